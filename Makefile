@@ -26,12 +26,17 @@ make packages-test  projects that depend on Quorate, its package and its service
 make check      format, ranks, purity, linters, analyzers, sanitized tests
 make sim        SEEDS random runs of clusters in virtual time, from SEED on;
                 SEED=n alone: that one again, and what of its faults it needs
+make replay     places the sandboxes of recorded traces in virtual time, beside
+                other ways to choose workers; PLOT=file: and draws it as SVG
 make sim-mutations  whether the simulator finds known faults of the log
+make erl-mutations  whether the suites find known faults of names in memory
 make fuzz       every fuzz target for SECS seconds (T=name: one of them)
 make chaos      SECS seconds of everything that goes wrong with five hosts,
-                from SEED; takes root
+                from SEED; takes root; SHORT=1: some seconds
+make chaos FORM=1  nodes that are started and connected at random, RUNS times
+                (100); SEED=n alone: that one again
 make soak       SECS seconds or MESSAGES messages at full speed; memory stays
-make bench      measures, side by side with plain Erlang and Mnesia
+make bench      measures, side by side with plain Erlang, Mnesia, ra and etcd
 make docs       writes the tables in docs/ that come from the sources
 make interop    writes docs/interop.md from what its suite sees
 make instructions  counts instructions a call, against docs/bench.md
@@ -251,7 +256,8 @@ UNIT_TESTS := $(patsubst %.c,$B/%,$(UNIT_SOURCES))
 UNIT_OBJECTS := $(call objects,$(call sources,$(FOLDERS)) \
     $(wildcard test/lib/*.c) \
     $(filter-out %_test.c,$(foreach f,$(FOLDERS),$(wildcard test/unit/$f/*.c))) \
-    $(if $(filter raft,$(FOLDERS)),$(wildcard test/sim/*.c) \
+    $(if $(filter placement,$(FOLDERS)),$(wildcard test/replay/*.c)) \
+    $(if $(filter raft state,$(FOLDERS)),$(wildcard test/sim/*.c) \
         $(call sources,$(CORE_FOLDERS))))
 
 $B/test/%.o: test/%.c $B/flags | deps-test
@@ -287,11 +293,25 @@ $B/sim/sim: $(SIM_OBJECTS) $(SIM_CALLS) $B/libquorate_shell.a \
 	@mkdir -p $(@D)
 	$(call link)
 
-.PHONY: sim sim-mutations
+.PHONY: sim sim-mutations erl-mutations
 sim: deps-test $B/sim/sim
 	$(Q)$B/sim/sim '$(or $(SEED),0)' '$(SEEDS)'
 sim-mutations: deps-test
 	$(Q)test/sim/mutations.sh '$B/sim'
+erl-mutations: deps-test all
+	$(Q)test/erl/mutations.sh
+
+# --- Replay ------------------------------------------------------------------
+
+REPLAY_OBJECTS := $(call objects,$(wildcard test/replay/*.c \
+    test/replay/program/*.c))
+$B/replay/replay: $(REPLAY_OBJECTS) $B/libquorate_core.a $B/link
+	@mkdir -p $(@D)
+	$(call link)
+
+.PHONY: replay
+replay: deps-test $B/replay/replay
+	$(Q)$B/replay/replay test/replay/data $(PLOT)
 
 # --- Fuzzing -----------------------------------------------------------------
 
@@ -368,7 +388,8 @@ endif
 .PHONY: test check demo soak chaos bench analyzer core
 core: $B/libquorate_core.a
 analyzer: $(CORE_OBJECTS)
-test: deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS)
+test: deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
+    $(CHAOS_PROGRAMS)
 	$(Q)$(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' MAKE='$(MAKE)' \
 	    test/check/suites.sh
 check: deps-check
@@ -383,10 +404,18 @@ soak: all erl deps-test
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(MESSAGES),MESSAGES='$(MESSAGES)') \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/soak/run
+ifeq ($(FORM),1)
+RUNS ?= $(if $(SEED),1,100)
+chaos: deps-test all erl
+	$(Q)$(outside) $(if $(SEED),SEED='$(SEED)') FORMS='$(RUNS)' ONLY=erlang \
+	    SUITE=forming_SUITE CASE=one_cluster_in_the_end \
+	    MAKE='$(MAKE)' test/check/suites.sh
+else
 chaos: all erl deps-test $(CHAOS_PROGRAMS)
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(SEED),SEED='$(SEED)') OPTIONAL='$(OPTIONAL)' QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_CHAOS_PROGRAMS='$(CURDIR)/$B/chaos' test/chaos/run
+endif
 bench: all erl deps-test $(BENCH_PROGRAMS)
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_BENCH_PROGRAMS='$(CURDIR)/$B/bench' test/bench/run
@@ -419,6 +448,6 @@ help:
 	@echo "$$HELP"
 
 -include $(patsubst %.o,%.d,$(UNIT_OBJECTS) $(CORE_OBJECTS) $(SHELL_OBJECTS) \
-    $(SIM_OBJECTS) $(MAIN_OBJECT) $(UNIT_TESTS:%=%.o) \
+    $(SIM_OBJECTS) $(REPLAY_OBJECTS) $(MAIN_OBJECT) $(UNIT_TESTS:%=%.o) \
     $(call objects,$(wildcard test/fuzz/*.c test/bench/*.c \
     test/peer/*.c)))

@@ -21,10 +21,14 @@
 -export([version/0, status/0, status/1, members/0, workers/0]).
 -export([create_sandbox/2, create_sandbox/3, ensure_sandbox/2, ensure_sandbox/3,
          await_sandbox/1, await_sandbox/2, stop_sandbox/1, retry_sandbox/1, via/1, via/2]).
+-export([move_sandbox/2, move_sandbox/3, pin/1, unpin/1, change_sandbox/2]).
+-export([sleep/1, wake/1, wake/2]).
+-export([cordon/1, uncordon/1, drain/1, drain/2, label_worker/2]).
+-export([call/2, call/3]).
 -export([sandbox/1, sandbox/2, sandboxes/0, sandboxes/1]).
 -export([replicate_state/1, replicate_state/2, replicate_state/3,
          replicate_state/4, recover_state/1, recover_state/2, get_state/1,
-         delete_state/2, replicas/1]).
+         delete_state/2, replicas/0, replicas/1]).
 -export([epoch/0, sandbox_id/0, check_epoch/2]).
 -export([register_name/2, whereis_name/1, unregister_name/1, send/2]).
 -export([register/3, unregister/2, whereis/1, whereis/2, lookup/1, lookup/2,
@@ -33,18 +37,22 @@
 -export([has_quorum/0, token/0, detect_partition/0, partition_report/0,
          expected_nodes/0, set_expected_nodes/1, subscribe/2, unsubscribe/1]).
 -export([perform_health_check/0, node_health_check/0]).
+-export([needs_rebalancing/0, rebalance_cluster/0]).
+-export([plan_moves/0, plan_moves/1, execute_plan/1, execute_plan/2, abort_plan/1]).
+-export([pause_moves/1, resume_moves/0]).
 -export([conflicts/0, copies/1, copy/2, restore_copy/2, restore_copy/3, discard_copy/2,
          discard_copies/1,
          resolve_duplicate_sandboxes/1]).
--export([select_optimal_node/1, select/2]).
+-export([select_optimal_node/1, select/2, explain/1]).
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
 -export([add_member/2, remove_member/1, remove_member/2]).
 -export([transfer_leadership/1, transfer_leadership/2]).
 -export([child_spec/1, start_link/1]).
 
--export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0,
-              status/0, read_options/0, resources/0, options/0, spec/0, reason/0, result/1,
-              name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0, log_levels/0]).
+-export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
+              resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
+              result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
+              log_levels/0, plan/0, plan_result/0]).
 
 -define(TIMEOUT_MS, 5000).
 -define(MEMBERS_TIMEOUT_MS, 60000).
@@ -63,22 +71,55 @@
 %% state, or undefined without a state. A new owner gets the state under its own epoch,
 %% as version `{Epoch, 0}', whichever epoch wrote it.
 -type read_options() :: #{consistency => local | linearizable, timeout => pos_integer()}.
--type status() :: starting | running | unplaced | stopping | {failed, term()} | provisional.
+-type status() :: starting | running | unplaced | stopping | sleeping | {failed, term()}
+                | provisional.
 -type sandbox() :: #{id := id(), epoch := epoch(), status := status(),
-                     worker := node() | undefined, pid := pid() | undefined}.
--type resources() :: #{cpu => non_neg_integer(), memory => non_neg_integer()}.
-%% Thousandths of a core, and MiB.
+                     worker := node() | undefined, pid := pid() | undefined,
+                     moving => true, pinned => true}.
+%% `moving': it is about to end there, and to go on elsewhere. `pinned': see {@link pin/1}.
+-type resources() :: #{cpu => non_neg_integer(), memory => non_neg_integer(),
+                       custom => #{atom() => non_neg_integer()}}.
+%% Thousandths of a core, MiB, and up to four other resources. Of these a worker has as much as
+%% its label of that name says.
+-type labels() :: #{atom() | binary() => atom() | binary()}.
+-type placement() :: #{required => labels(), forbidden => labels(), preferred => labels(),
+                       group => atom() | binary(), max_per_worker => pos_integer(),
+                       domain => atom() | binary(), max_skew => pos_integer(),
+                       max_unavailable => pos_integer(),
+                       near => atom() | binary(), apart => atom() | binary()}.
+%% What a sandbox demands of each worker that gets it: labels ({@link label_worker/2}), how many
+%% of its group may run there, how even the group is spread over the values of a label, and a
+%% group beside which it runs, or never does.
 -type options() :: #{resources => resources(), rf => 1..7, mode => strong | available,
-                     durability => majority_disk, profile => spread | pack | random,
+                     durability => majority_disk, profile => spread | balanced | pack | random,
                      priority => 0..9, timeout => pos_integer(),
-                     conflict => quorate_conflict:policy(),
+                     conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => #{interval => pos_integer(),
                                      callback => {module(), atom()}},
-                     restarts => #{max => non_neg_integer(), period => pos_integer()}}.
+                     restarts => #{max => non_neg_integer(), period => pos_integer()},
+                     sleep_after => pos_integer() | infinity, placement => placement()}.
 %% `checkpoint': every `interval' ms Quorate calls the callback with the sandbox's pid and
 %% saves the result as its state. The default callback is {@link quorate_checkpoint:take/2}.
 %% `restarts': a failed child is restarted on its worker at most `max' times within `period'
 %% ms; after that another worker gets the sandbox. The default is 3 in 5000.
+%% `sleep_after': after as many ms without use the sandbox sleeps, see {@link sleep/1}. It needs
+%% `checkpoint'.
+-type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
+                     conflict => quorate_conflict:policy(), allow_move => module(),
+                     checkpoint => map(), restarts => map(),
+                     sleep_after => pos_integer() | infinity, placement => placement()}.
+%% Those of {@link options()} that {@link change_sandbox/2} takes.
+%% Which sandboxes would move for an even load. The load of a worker is what is committed, in
+%% percent of its processors plus percent of its memory; or the number of its sandboxes.
+-type plan() :: #{plan := pos_integer(),
+                  moves := [#{id := id(), epoch := epoch(), from := node(), to := node(),
+                              cpu := non_neg_integer(), memory := non_neg_integer(),
+                              keeps_state := boolean()}],
+                  whole := boolean(), mean := float(), most := float(),
+                  workers := [#{node := node(), load := float(), load_after := float()}],
+                  left_out := #{pinned | resting | moving := non_neg_integer()}}.
+-type plan_result() :: #{'end' := done | aborted | timeout, moved := non_neg_integer(),
+                         outdated := [id()], left := [id()]}.
 -type spec() :: supervisor:child_spec() | #{start := mfargs(), _ => _} | mfargs().
 -type mfargs() :: {module(), atom(), [term()]}.
 -type conflict() :: #{copy := pos_integer(), id := id(), epoch := epoch(),
@@ -99,9 +140,12 @@
                 | no_capacity | {no_capacity, map()} | busy | no_space
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over
+                | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
+                | {left, [id()]}
                 | already_member | last_member | limit | unreachable | stalled | too_slow
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
-                | {holds_states, pos_integer()}.
+                | {holds_states, pos_integer()}
+                | {ended, term()}.
 -type result(Value) :: {ok, Value} | {error, reason()}.
 
 %% @doc Returns the version of the member.
@@ -172,17 +216,32 @@ await_sandbox(_, _) ->
 via(Id) -> via(Id, ?TIMEOUT_MS).
 
 %% @doc Returns a name for calls to a sandbox, wherever it runs:
-%% `gen_server:call(quorate:via(cart), get)'. Each use looks up the current owner, as
-%% {@link await_sandbox/2} does, and waits at most `Timeout' ms for it.
+%% `gen_server:call(quorate:via(cart), get)'. Each use finds the current owner, as
+%% {@link await_sandbox/2} does, and waits at most `Timeout' ms for it. A call in the moment of
+%% its end exits, as with any process; see {@link call/3}.
 -spec via(any_id(), pos_integer()) -> {via, ?MODULE, sandbox_name()}.
 via(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
     {via, ?MODULE, {quorate_sandbox, Id, Timeout}}.
+
+%% @equiv call(Target, Request, 5000)
+-spec call(quorate_owner_call:target(), term()) -> result(term()).
+call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
+
+%% @doc Calls the process of a sandbox, as {@link gen_server:call/3} does, and returns
+%% `{ok, Reply}'. For a registered process `Target' is its `{via, Module, Name}'. Waits while
+%% the sandbox starts, or moves away from a lost worker, and asks the cluster who owns it unless
+%% this node does. Answers within `Timeout' ms. The request is sent only once: after
+%% `{error, timeout}', and after `{error, {ended, Reason}}' if the process ended before it
+%% answered, it may have been carried out.
+-spec call(quorate_owner_call:target(), term(), pos_integer()) -> result(term()).
+call(Target, Request, Timeout) -> quorate_owner_call:call(Target, Request, Timeout).
 
 create(Function, Id, Spec, Options) when is_map(Options) ->
     %% Members don't read these terms: an error in them must be found here, before the
     %% sandbox exists.
     case [Reason || {error, Reason} <- [quorate_spec:parse(Spec), quorate_spec:checkpoint(Options),
-                                        quorate_spec:restarts(Options)]] of
+                                        quorate_spec:restarts(Options),
+                                        quorate_spec:sleep_after(Options)]] of
         [] ->
             ok = quorate_node_table:creating(Id),
             once(quorate, Function, [Id, Spec, Options], timeout(Options));
@@ -199,6 +258,90 @@ stop_sandbox(Id) -> once(quorate, stop_sandbox, [Id], ?TIMEOUT_MS).
 %% @doc Starts a failed sandbox again, with its state. Has no effect on a running one.
 -spec retry_sandbox(any_id()) -> ok | {error, reason()}.
 retry_sandbox(Id) -> once(quorate, retry_sandbox, [Id], ?TIMEOUT_MS).
+
+%% @equiv move_sandbox(Id, Worker, #{})
+-spec move_sandbox(any_id(), node()) -> result(sandbox()).
+move_sandbox(Id, Worker) -> move_sandbox(Id, Worker, #{}).
+
+%% @doc Moves a sandbox to another worker, with its state, and returns it once it runs there.
+%% Callers that use {@link via/2} or {@link await_sandbox/2} wait meanwhile. If the worker is
+%% lost during the move, the answer has another one. If the last state can't be saved, the
+%% sandbox stays where it is: `{error, not_moved}'.
+-spec move_sandbox(any_id(), node(), #{timeout => pos_integer()}) -> result(sandbox()).
+move_sandbox(Id, Worker, Options) when is_map(Options) ->
+    repeatable(quorate, move_sandbox, [Id, Worker, Options], timeout(Options));
+move_sandbox(_, _, _) ->
+    {error, {badarg, options}}.
+
+%% @doc Changes options of a sandbox while it exists; those that are not given stay. It goes on
+%% running, and uses them from now on. A lower `rf' counts once the state gets other replicas.
+-spec change_sandbox(any_id(), changes()) -> ok | {error, reason()}.
+change_sandbox(Id, Options) when is_map(Options) ->
+    case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options),
+          quorate_spec:sleep_after(Options)} of
+        {{error, _}, _, _} -> {error, {badarg, checkpoint}};
+        {_, {error, _}, _} -> {error, {badarg, restarts}};
+        {_, _, {error, {bad_spec, _}}} -> {error, {badarg, sleep_after}};
+        %% It may have checkpoints already, which the members know.
+        _ -> repeatable(quorate, change_sandbox, [Id, Options], ?TIMEOUT_MS)
+    end;
+change_sandbox(_, _) ->
+    {error, {badarg, options}}.
+
+%% @doc Puts a sandbox to sleep, and doesn't wait for that: its last state is saved, and its
+%% processes end. It needs no room on a worker until somebody calls it, by {@link call/3} or
+%% {@link via/2}, or wakes it. It must have checkpoints, and not be pinned.
+-spec sleep(any_id()) -> ok | {error, reason()}.
+sleep(Id) -> repeatable(quorate, sleep, [Id], ?TIMEOUT_MS).
+
+%% @equiv wake(Id, #{})
+-spec wake(any_id()) -> result(sandbox()).
+wake(Id) -> wake(Id, #{}).
+
+%% @doc Wakes a sandbox, on any worker, and returns it once it runs. Has no effect on one that is
+%% awake.
+-spec wake(any_id(), #{timeout => pos_integer()}) -> result(sandbox()).
+wake(Id, Options) when is_map(Options) ->
+    repeatable(quorate, wake, [Id, Options], timeout(Options));
+wake(_, _) ->
+    {error, {badarg, options}}.
+
+%% @doc Pins a sandbox to its worker: it moves only by {@link move_sandbox/2}, and as the last one
+%% from a drained worker. If its worker is lost, another one gets it.
+-spec pin(any_id()) -> ok | {error, reason()}.
+pin(Id) -> repeatable(quorate, pin, [Id], ?TIMEOUT_MS).
+
+%% @doc Takes {@link pin/1} back.
+-spec unpin(any_id()) -> ok | {error, reason()}.
+unpin(Id) -> repeatable(quorate, unpin, [Id], ?TIMEOUT_MS).
+
+%% @doc Gives a worker no more sandboxes. Those that it has stay. This lasts until
+%% {@link uncordon/1}, also when the node is restarted.
+-spec cordon(node()) -> ok | {error, reason()}.
+cordon(Worker) -> repeatable(quorate, cordon, [Worker], ?TIMEOUT_MS).
+
+%% @doc Gives a worker sandboxes again, and ends a drain.
+-spec uncordon(node()) -> ok | {error, reason()}.
+uncordon(Worker) -> repeatable(quorate, uncordon, [Worker], ?TIMEOUT_MS).
+
+%% @equiv drain(Worker, #{})
+-spec drain(node()) -> ok | {error, reason()}.
+drain(Worker) -> drain(Worker, #{}).
+
+%% @doc Cordons a worker, moves its sandboxes to others, and returns once none is left, so that
+%% the node can be stopped. After `timeout' ms (60,000) the rest stays there, and the answer is
+%% `{error, {left, Ids}}' with the first 100.
+-spec drain(node(), #{timeout => pos_integer()}) -> ok | {error, reason()}.
+drain(Worker, #{} = Options) ->
+    repeatable(quorate, drain, [Worker, Options],
+               maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
+drain(_, _) ->
+    {error, {badarg, options}}.
+
+%% @doc Sets the labels of a worker, in place of earlier ones. {@link workers/0} returns them, with
+%% binaries as keys and values.
+-spec label_worker(node(), labels()) -> ok | {error, reason()}.
+label_worker(Worker, Labels) -> repeatable(quorate, label_worker, [Worker, Labels], ?TIMEOUT_MS).
 
 %% @doc Returns a sandbox: its epoch, status, worker and process. The read is
 %% linearizable: it sees everything acknowledged before the call.
@@ -279,6 +422,10 @@ get_state(Id) -> read(state_replicator, get_state, [Id]).
 -spec delete_state(any_id(), epoch()) -> ok | {error, reason()}.
 delete_state(Id, Epoch) -> repeatable(state_replicator, delete_state, [Id, Epoch], ?TIMEOUT_MS).
 
+%% @doc Returns how many states have all of their replicas, with a map for each member.
+-spec replicas() -> [map()] | {error, reason()}.
+replicas() -> read(quorate, replicas, []).
+
 %% @doc Lists the members that hold the state of a sandbox.
 -spec replicas(any_id()) -> result([node()]).
 replicas(Id) -> read(state_replicator, replicas, [Id]).
@@ -320,20 +467,15 @@ register_name(Name, Pid) when is_pid(Pid) ->
         {error, _} -> no
     end.
 
-%% @doc Returns the process with this name, by a linearizable read. Returns `undefined'
-%% for a dead process of this node, even if its name has not been freed yet. With a name
-%% from {@link via/2} it returns the process of the sandbox.
+%% @doc Returns the process with this name, or `undefined'. With a name from {@link via/2} it
+%% returns the process of the sandbox. It is for calls and messages: it looks in the memory of
+%% this node first, so the answer may be as old as a lease (docs/guarantees.md, Names).
+%% {@link whereis/1} always asks the cluster.
 -spec whereis_name(name()) -> pid() | undefined.
 whereis_name({quorate_sandbox, Id, Timeout}) ->
-    case quorate_whereabouts:await(Id, Timeout) of
-        {ok, #{pid := Pid}} -> Pid;
-        {error, _} -> undefined
-    end;
+    quorate_lookup:sandbox(Id, fun() -> await_process(Id, Timeout) end);
 whereis_name(Name) ->
-    case whereis(Name) of
-        {ok, Pid, _} -> quorate_naming:if_alive(Pid);
-        {error, _} -> undefined
-    end.
+    quorate_lookup:name(Name).
 
 %% @doc Frees a name.
 -spec unregister_name(name()) -> ok.
@@ -349,7 +491,7 @@ unregister_name(Name) ->
 %% `{badarg, {Name, Message}}' if there is none.
 -spec send(name(), term()) -> pid().
 send(Name, Message) ->
-    case whereis_name(Name) of
+    case receiver(Name) of
         undefined -> exit({badarg, {Name, Message}});
         Pid -> Pid ! Message, Pid
     end.
@@ -459,6 +601,59 @@ set_expected_nodes(Nodes) ->
 -spec perform_health_check() -> map() | {error, reason()}.
 perform_health_check() -> read(health_checker, perform_health_check, []).
 
+%% @doc Returns whether the load of the workers is uneven, or about to become even.
+-spec needs_rebalancing() -> boolean() | {error, reason()}.
+needs_rebalancing() -> read(load_rebalancer, needs_rebalancing, []).
+
+%% @doc Evens out the load now, also by sandboxes that don't move by themselves (see
+%% docs/placement.md). Doesn't wait for that. Pinned ones stay.
+-spec rebalance_cluster() -> ok | {error, reason()}.
+rebalance_cluster() ->
+    repeatable(load_rebalancer, rebalance_cluster, [], ?TIMEOUT_MS).
+
+%% @equiv plan_moves(#{})
+-spec plan_moves() -> result(plan()).
+plan_moves() -> plan_moves(#{}).
+
+%% @doc Returns what {@link rebalance_cluster/0} would move, at most `limit' (1000) sandboxes,
+%% and moves nothing. {@link execute_plan/1} does, also if you have deleted some of the `moves'.
+-spec plan_moves(#{limit => pos_integer(), timeout => pos_integer()}) -> result(plan()).
+plan_moves(#{} = Options) ->
+    repeatable(load_rebalancer, plan, [Options], timeout(Options));
+plan_moves(_) ->
+    {error, {badarg, options}}.
+
+%% @equiv execute_plan(Plan, #{})
+-spec execute_plan(plan()) -> result(plan_result()).
+execute_plan(Plan) -> execute_plan(Plan, #{}).
+
+%% @doc Carries out a plan, and returns when it has ended, or after `timeout' (60,000 ms).
+%% Sandboxes that have ended or got another owner since the plan are `outdated'. Those that
+%% could not move are `left'.
+-spec execute_plan(plan(), #{timeout => pos_integer()}) -> result(plan_result()).
+execute_plan(Plan, #{} = Options) ->
+    repeatable(load_rebalancer, execute, [Plan, Options],
+               maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
+execute_plan(_, _) ->
+    {error, {badarg, options}}.
+
+%% @doc Ends a plan that is being carried out: no further sandbox moves. `not_found': there is
+%% no such plan any more.
+-spec abort_plan(plan()) -> ok | {error, reason()}.
+abort_plan(Plan) ->
+    repeatable(load_rebalancer, abort, [Plan], ?TIMEOUT_MS).
+
+%% @doc For this time, in ms, no sandbox moves for an even load, and plans wait. Sandboxes can
+%% still be moved by hand, and leave drained workers.
+-spec pause_moves(pos_integer()) -> ok | {error, reason()}.
+pause_moves(Period) ->
+    repeatable(load_rebalancer, pause, [Period], ?TIMEOUT_MS).
+
+%% @doc Ends a pause.
+-spec resume_moves() -> ok | {error, reason()}.
+resume_moves() ->
+    repeatable(load_rebalancer, resume, [], ?TIMEOUT_MS).
+
 %% @doc Returns the problems of the connected member only.
 -spec node_health_check() -> map() | {error, reason()}.
 node_health_check() -> read(health_checker, node_health_check, []).
@@ -468,7 +663,11 @@ node_health_check() -> read(health_checker, node_health_check, []).
 %% `{quorate, healed, Report}' when none is missing any more. The subscription is kept by
 %% the member `node(Reference)'. It ends with the process, and with the connection to that
 %% member; `erlang:monitor(process, {quorate, node(Reference)})' notices the latter.
--spec subscribe(partition, pid()) -> result(reference()).
+%%
+%% With `clusters' it gets `{quorate, clusters_apart, [Cluster]}' every minute while connected
+%% nodes belong to another cluster that can't become one with this one, and once with `[]'
+%% when that is over.
+-spec subscribe(partition | clusters, pid()) -> result(reference()).
 subscribe(Topic, Pid) -> once(quorate, subscribe, [Topic, Pid], ?TIMEOUT_MS).
 
 %% @doc Ends a subscription.
@@ -559,8 +758,14 @@ resolve_duplicate_sandboxes(Id) ->
 select_optimal_node(Resources) -> read(node_selector, select_optimal_node, [Resources]).
 
 %% @doc As {@link select_optimal_node/1}, with the score of every candidate.
--spec select(resources(), #{profile => atom(), timeout => pos_integer()}) -> result(map()).
+-spec select(resources(), #{profile => atom(), placement => placement(),
+                            timeout => pos_integer()}) -> result(map()).
 select(Resources, Options) -> read(node_selector, select, [Resources, Options], Options).
+
+%% @doc Returns why a sandbox got its worker: all workers as they were known then, with their
+%% scores and verdicts. `not_found': that was too long ago, or another member led then.
+-spec explain(any_id()) -> result(map()).
+explain(Id) -> read(node_selector, explain, [Id]).
 
 %% @doc Adds a member that was started with `--join', and returns all voters. The new member
 %% gets the log, then a vote; the cluster works on meanwhile. After `{error, timeout}' the
@@ -606,11 +811,21 @@ child_spec(Settings) ->
     #{id => ?MODULE, start => {?MODULE, start_link, [Settings]}, type => supervisor,
       shutdown => infinity}.
 
-%% @doc Starts a member as configured, and attaches this node as a worker.
+%% @doc Starts a member as configured, and attaches this node as a worker. What `Settings'
+%% don't have comes from the environment of the application.
 -spec start_link([{atom(), term()}]) -> {ok, pid()} | {error, term()}.
-start_link(Settings) -> quorate_sup:start_link(Settings).
+start_link(Settings) -> quorate_sup:start_link(quorate_app:settings(Settings)).
 
 %% Internals
+
+receiver({quorate_sandbox, _, _} = Name) -> whereis_name(Name);
+receiver(Name) -> quorate_lookup:receiver(Name).
+
+await_process(Id, Timeout) ->
+    case quorate_whereabouts:await(Id, Timeout) of
+        {ok, #{pid := Pid, epoch := Epoch}} -> {ok, Pid, Epoch};
+        {error, Reason} -> {error, Reason}
+    end.
 
 read(Module, Function, Args) -> repeatable(Module, Function, Args, ?TIMEOUT_MS).
 

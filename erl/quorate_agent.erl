@@ -28,7 +28,7 @@
 -module(quorate_agent).
 -behaviour(gen_server).
 
--export([start_link/1, member_ready/1, member_event/1, await_attached/1, leave/0]).
+-export([start_link/1, member_ready/1, member_event/1, await_attached/1, leave/0, know/1]).
 -export([may_act/2, run/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
@@ -46,7 +46,8 @@
 %% The number of remembered incarnations that available sandboxes have outlived.
 -define(OUTLIVED_MAX, 16).
 
--type arguments() :: #{own := node() | undefined, others := [node()], capacity := map()}.
+-type arguments() :: #{own := node() | undefined, others := [node()], capacity := map(),
+                       max_load := quorate_admission:max_load()}.
 
 -record(state,
         {lease :: quorate_lease:lease(),
@@ -54,8 +55,7 @@
          namekeeper :: pid(),
          capacity :: map(),
          os :: quorate_os:identity(),
-         cpu :: quorate_os:cpu_sample(),
-         groups :: [quorate_cgroup:group()],
+         admission :: quorate_admission:admission(),
          sender :: pid(),
          fence :: pid(),
          fenced_until :: term(),                       % the last lease that it was told
@@ -71,7 +71,9 @@
          boot :: pid() | undefined,                    % ends when this node has started
          held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot'
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
+         leave_timer :: reference() | undefined,
          leavers = [] :: [gen_server:from()],          % callers of leave
+         returns = [] :: [gen_server:from()],          % callers of hand_back
          refusal :: {term(), integer()} | undefined}). % the last one logged, and when
 
 -spec start_link(arguments()) -> gen_server:start_ret().
@@ -110,6 +112,11 @@ leave() ->
         exit:_ -> ok % There is no agent, or it has ended meanwhile.
     end.
 
+%% @doc Tells the agent of further members that it can attach to.
+-spec know([node()]) -> ok.
+know(Members) ->
+    gen_server:cast(?MODULE, {know, Members}).
+
 %% @doc Returns whether the agent of a node holds the lease under which this epoch was
 %% granted.
 -spec may_act(node(), quorate:epoch()) -> boolean().
@@ -132,11 +139,12 @@ run() ->
 
 %% @doc Ends the sandboxes that a previous agent left: they have no lease any more.
 -spec init(arguments()) -> {ok, #state{}}.
-init(#{own := Own, others := Others, capacity := Capacity}) ->
+init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad}) ->
     _ = process_flag(trap_exit, true),
     _ = process_flag(priority, high),
     _ = process_flag(message_queue_data, off_heap),
     ok = quorate_os:hold_clock(),
+    ok = quorate_lease_end:clear(),
     ok = end_rest(quorate_node_table:list()),
     Lease = quorate_lease:new(Own, Others, quorate_os:clock()),
     ok = quorate_node_table:put_members(quorate_lease:members(Lease)),
@@ -150,8 +158,8 @@ init(#{own := Own, others := Others, capacity := Capacity}) ->
                                own -> quorate_boot:watch();
                                _ -> undefined
                            end,
-                    cpu = quorate_os:cpu_sample(),
-                    groups = quorate_cgroup:find(),
+                    admission = quorate_admission:new(MaxLoad, maps:get(sandboxes, Capacity),
+                                                      quorate_cgroup:find(memory)),
                     fence = Fence,
                     namekeeper = quorate_namekeeper:start_link(Fence),
                     sender = quorate_sender:start_link()})}.
@@ -169,6 +177,10 @@ handle_call(run, _, #state{lease = Lease} = State) ->
     {reply, quorate_lease:incarnation(Lease), State};
 handle_call(leave, From, #state{leavers = Leavers} = State) ->
     {noreply, check_left(begin_leaving(State#state{leavers = [From | Leavers]}))};
+%% The cluster goes over into another one (quorate_merge). This node hands over its sandboxes
+%% and gives its lease back, as if it left, and then looks for a new lease.
+handle_call(hand_back, From, #state{returns = Returns} = State) ->
+    {noreply, check_left(begin_leaving(State#state{returns = [From | Returns]}))};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
@@ -179,6 +191,10 @@ handle_cast({Kind, _} = Event, State) when Kind =:= member_exited; Kind =:= memb
     {noreply, step(Event, State)};
 handle_cast({member_leads, _, _} = Event, State) ->
     {noreply, step(Event, State)};
+handle_cast({know, Members}, State) ->
+    #state{lease = Lease} = State1 = step({know, Members}, State),
+    ok = quorate_node_table:put_members(quorate_lease:members(Lease)),
+    {noreply, State1};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -198,9 +214,23 @@ handle_info({quorate, ?VERSION, provisional,
     {noreply, provisional(Order, on_time(State))};
 handle_info({quorate, ?VERSION, running, #{incarnation := I, id := Id}}, State) ->
     {noreply, tell_running(I, Id, State)};
+handle_info({quorate, ?VERSION, stop, #{id := Id, epoch := Epoch, moves := true} = Order},
+            State) ->
+    To = case Order of
+             #{sleeps := true} -> nowhere;
+             #{} -> maps:get(to, Order, undefined)
+         end,
+    {noreply, ordered_move(Id, Epoch, To, State)};
 handle_info({quorate, ?VERSION, stop, #{id := Id, epoch := Epoch} = Order}, State) ->
     Reason = maps:get(reason, Order, shutdown),
     {noreply, ordered_stop(Id, Epoch, Reason, State)};
+handle_info({quorate, ?VERSION, options, #{id := Id, epoch := Epoch, options := Options}},
+            #state{table = Table} = State) ->
+    _ = case quorate_sandbox_table:current(Id, Epoch, Table) of
+            {ok, #{sandbox := Sandbox}} -> quorate_sandbox:change(Sandbox, Options);
+            error -> it_starts_with_them
+        end,
+    {noreply, State};
 handle_info({quorate, ?VERSION, confirm, #{id := Id, epoch := Epoch}}, State) ->
     {noreply, confirm(Id, Epoch, State)};
 handle_info({quorate, ?VERSION, Kind, Body}, State)
@@ -214,6 +244,8 @@ handle_info({sandbox, Sandbox, {started, Child}}, State) ->
     {noreply, started(Sandbox, Child, State)};
 handle_info({sandbox, Sandbox, stale}, State) ->
     {noreply, stale(Sandbox, State)};
+handle_info({sandbox, Sandbox, {stays, Why}}, State) ->
+    {noreply, stays(Sandbox, Why, State)};
 handle_info({'DOWN', Ref, process, _, _}, #state{watched = {Ref, Member}} = State) ->
     {noreply, step({down, Member}, State#state{watched = undefined})};
 handle_info({'DOWN', _, process, Pid, Reason}, State) ->
@@ -236,8 +268,8 @@ handle_info({timeout, Timer, offer}, #state{offers = Offers} = State) ->
 handle_info(forget, #state{table = Table} = State) ->
     _ = erlang:send_after(?FORGET_MS, self(), forget),
     {noreply, State#state{table = quorate_sandbox_table:forget(quorate_os:clock(), Table)}};
-handle_info(leave_overdue, State) ->
-    {noreply, leave_overdue(State)};
+handle_info(leave_overdue, #state{leave_until = Until} = State) when Until =/= undefined ->
+    {noreply, check_left(leave_overdue(State))};
 handle_info({'EXIT', Boot, _}, #state{boot = Boot} = State) ->
     {noreply, has_booted(State#state{boot = undefined})};
 handle_info({'EXIT', Sender, Reason}, #state{sender = Sender} = State) ->
@@ -267,7 +299,7 @@ step(Event, #state{lease = Lease} = State) ->
     {Effects, Lease1} = quorate_lease:step(Event, quorate_os:clock(), Lease),
     check_left(arm(fence(lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects)))).
 
-%% Tells the fence when the lease ends, if that has changed.
+%% Tells the fence and everybody else when the lease ends, if that has changed.
 fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
     Told = {quorate_lease:incarnation(Lease), quorate_lease:home(Lease)},
     Until = quorate_lease:ends(Lease),
@@ -276,8 +308,12 @@ fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
             State;
         Now ->
             ok = quorate_fence:lease(Fence, Told, left(Until)),
+            ok = publish_end(quorate_lease:until(Lease), left(Until), Lease),
             State#state{fenced_until = Now}
     end.
+
+publish_end(infinity, _, _) -> quorate_lease_end:clear();
+publish_end(_, Left, Lease) -> quorate_lease_end:put(Left, quorate_lease:granted_after(Lease)).
 
 left(infinity) -> infinity;
 left(Until) -> max(0, Until - quorate_os:clock()).
@@ -294,16 +330,21 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              serves => State#state.serves},
     say(Member, attach, Body, State);
 effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) ->
-    Cpu = quorate_os:cpu_sample(),
-    Load = #{cpu => quorate_os:cpu_percent(State#state.cpu, Cpu),
-             memory => quorate_os:memory_percent(State#state.groups),
-             sandboxes => quorate_sandbox_table:size(Table)},
-    Body = #{incarnation => Incarnation, clock => Clock, load => Load},
-    say(Member, keepalive, case quorate_node_table:take_heaviest() of
-                               {ok, Lists} -> Body#{heaviest => Lists};
-                               none -> Body
-                           end,
-        State#state{cpu = Cpu});
+    {Measured, State1} = take_load(State),
+    Load = Measured#{sandboxes => quorate_sandbox_table:size(Table)},
+    Heaviest = case quorate_node_table:take_heaviest() of
+                   {ok, Lists} -> #{heaviest => Lists};
+                   none -> #{}
+               end,
+    Names = case quorate_remembered:index() of
+                none -> #{};
+                Index -> #{names => Index}
+            end,
+    Body = maps:merge(Heaviest, Names),
+    say(Member, keepalive, Body#{incarnation => Incarnation, clock => Clock, load => Load}, State1);
+effect({names, News, Until}, State) ->
+    ok = quorate_remembered:news(News, left(Until)),
+    State;
 effect({left, Member, Incarnation}, State) ->
     say(Member, left, #{incarnation => Incarnation}, State);
 effect({detach, Member, Incarnation}, #state{outlived = Outlived} = State) ->
@@ -313,6 +354,8 @@ effect({detach, Member, Incarnation}, #state{outlived = Outlived} = State) ->
            end,
     say(Member, Kind, #{incarnation => Incarnation}, State);
 effect({kill_all, Why}, #state{table = Table, fence = Fence} = State) ->
+    ok = quorate_lease_end:clear(),
+    ok = quorate_remembered:clear(),
     {Boxes, Table1} = quorate_sandbox_table:take_others(quorate_fence:end_leased(Fence), Table),
     lists:foreach(fun(Box) ->
                           ok = record_available_end(Box),
@@ -328,6 +371,7 @@ effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
+    ok = quorate_remembered:attached(quorate_lease:id(State#state.lease)),
     logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
     offer(tell_serves(State#state{waiting = []}));
 effect({members, Member, Members}, State) ->
@@ -342,6 +386,14 @@ effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
 effect({refused, Reason}, State) ->
     logger:debug("quorate: attach refused: ~0tp", [Reason]),
     State.
+
+take_load(#state{admission = Admission} = State) ->
+    case quorate_node_table:take_load() of
+        {ok, #{cpu := Cpu} = Load} ->
+            {Load, State#state{admission = quorate_admission:put_cpu(Cpu, Admission)}};
+        none ->
+            {#{}, State}
+    end.
 
 %% The first attachment is a progress report of the application's start. Elixir does not show
 %% those, which keeps this line out of its first prompt.
@@ -435,7 +487,20 @@ ordered_start(#{id := Id, epoch := Epoch} = Order, State) ->
         {surrender, #{epoch := Before}} ->
             ordered_surrender(Id, Before, {Epoch, mode(Order)}, State);
         {replace, Box} -> replace(Order, kill_box(Box, superseded, State));
-        start -> start_or_hold(Order, State)
+        start -> admit(Order, State)
+    end.
+
+%% Starts a sandbox, or has it start elsewhere if this node has no room for it now.
+admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
+    {Answer, Admission} = quorate_admission:check(quorate_sandbox_table:size(Table),
+                                                  State#state.admission),
+    case Answer of
+        ok ->
+            start_or_hold(Order, State#state{admission = Admission});
+        {lacks, What} ->
+            {Report, Table1} = quorate_sandbox_table:refused(Id, Epoch, {refused, What},
+                                                             quorate_os:clock(), Table),
+            report(Report, State#state{admission = Admission, table = Table1})
     end.
 
 %% Older members ignore `serves' and send all orders at once. An order for a sandbox of
@@ -554,6 +619,33 @@ ordered_stop(Id, Epoch, Reason, #state{table = Table} = State) ->
             State#state{table = quorate_sandbox_table:stopping(Box, Table)}
     end.
 
+%% Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). One that is
+%% still starting has to run first, and the order is repeated then.
+ordered_move(Id, Epoch, To, #state{table = Table} = State) ->
+    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+        {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
+            %% From now on callers of this node wait for the next owner, too.
+            ok = quorate_node_table:delete_child(Id, Leader),
+            ok = quorate_sandbox:move(Sandbox, To),
+            State#state{table = quorate_sandbox_table:stopping(Box, Table)};
+        {report, Report, Table1} ->
+            report(Report, State#state{table = Table1});
+        _ ->
+            State
+    end.
+
+%% A sandbox goes on here: its last state could not be saved, or it must not move. If this
+%% message is lost, the order is repeated, and the sandbox tries again.
+stays(Sandbox, Why, #state{table = Table} = State) ->
+    case quorate_sandbox_table:find(Sandbox, Table) of
+        {ok, #{id := Id, epoch := Epoch} = Box} ->
+            ok = put_child(Box#{stopping := false}),
+            report({stays, {Id, Epoch, Why}},
+                   State#state{table = quorate_sandbox_table:staying(Box, Table)});
+        error ->
+            State
+    end.
+
 confirm(Id, Epoch, #state{table = Table} = State) ->
     case quorate_sandbox_table:confirm(Id, Epoch, quorate_os:clock(), Table) of
         {Report, Table1} -> report(Report, State#state{table = Table1});
@@ -596,10 +688,17 @@ started(Sandbox, Child, #state{table = Table} = State) ->
             ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
             {ok, #{leader := Leader} = Box} = quorate_sandbox_table:find(Sandbox, Table1),
             ok = quorate_fence:child(State#state.fence, Leader, Child),
+            ok = put_child(Box),
             started_box(Box, Report, State#state{table = Table1});
         nothing ->
             State
     end.
+
+put_child(#{stopping := false, id := Id, leader := Leader, child := Child, mode := Mode})
+  when is_pid(Child) ->
+    quorate_node_table:put_child(Id, Leader, Child, Mode);
+put_child(_) ->
+    ok.
 
 %% Reports a provisional start to the members that asked for it, and offers the sandbox if
 %% this node has a lease by now.
@@ -623,6 +722,7 @@ ended_box(Box, Crash, State) ->
     kill_box(Box, failed, {failed, Crash}, State).
 
 cause({stopped, handed_over}) -> handed_over;
+cause({stopped, asleep}) -> handed_over;
 cause({Kind, _}) -> Kind.
 
 kill_box(Box, Reason, State) ->
@@ -663,6 +763,7 @@ told(End, _) ->
 
 %% A sandbox that fails while this node leaves is handed over, to be started elsewhere.
 ending({stopped, handed_over}, _, _) -> {handed_over, shutdown};
+ending({stopped, asleep}, _, _) -> {handed_over, {shutdown, sleep}};
 ending({failed, _}, #{child := Child}, #state{serves = none}) when is_pid(Child) ->
     {handed_over, crashed};
 ending(End, _, _) -> End.
@@ -684,6 +785,7 @@ record_lease(Member, Lease) ->
     quorate_journal:record(lease, #{worker => atom_to_binary(Member),
                                     run => quorate_lease:incarnation(Lease),
                                     lease => quorate_lease:id(Lease),
+                                    cluster => quorate_lease:cluster(Lease),
                                     worker_clock => quorate_os:clock(),
                                     until => quorate_lease:until(Lease)}).
 
@@ -691,6 +793,7 @@ record_start(Id, Epoch, Mode, #state{lease = Lease}) ->
     quorate_journal:record(starting, #{id => Id, epoch => Epoch, mode => Mode,
                                        run => quorate_lease:incarnation(Lease),
                                        lease => quorate_lease:id(Lease),
+                                       cluster => quorate_lease:cluster(Lease),
                                        until => quorate_lease:until(Lease)}).
 
 %% Records the end of an available sandbox. If others go on, the fence's record covers the
@@ -779,13 +882,18 @@ begin_leaving(#state{leave_until = undefined, table = Table} = State) ->
     {Boxes, _} = quorate_sandbox_table:take_all(Table),
     State1 = serve(none, State),
     lists:foreach(fun(#{sandbox := Sandbox}) -> ok = quorate_sandbox:hand_over(Sandbox) end, Boxes),
-    _ = erlang:send_after(?HANDOVER_MS, self(), leave_overdue),
-    State1#state{held = #{}, leave_until = erlang:monotonic_time(millisecond) + ?HANDOVER_MS};
+    State1#state{held = #{}, leave_until = erlang:monotonic_time(millisecond) + ?HANDOVER_MS,
+                 leave_timer = erlang:send_after(?HANDOVER_MS, self(), leave_overdue)};
 begin_leaving(State) ->
     State.
 
 %% Lets the callers of `leave' go on once no sandbox runs here. Processes with names belong
 %% to the user's applications and end with them, so they keep the lease.
+check_left(#state{returns = [_ | _], leavers = [], table = Table} = State) ->
+    case quorate_sandbox_table:size(Table) of
+        0 -> begin_again(State);
+        _ -> State
+    end;
 check_left(#state{leavers = [_ | _], table = Table, fence = Fence} = State) ->
     case quorate_sandbox_table:size(Table) of
         0 ->
@@ -799,6 +907,14 @@ check_left(#state{leavers = [_ | _], table = Table, fence = Fence} = State) ->
     end;
 check_left(State) ->
     State.
+
+%% Gives the lease back, and looks for another one.
+begin_again(#state{returns = Returns, leave_timer = Timer, lease = Lease} = State) ->
+    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+    State1 = step({lease_lost, #{incarnation => quorate_lease:incarnation(Lease)}},
+                  State#state{returns = [], leave_until = undefined, leave_timer = undefined}),
+    lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Returns),
+    serve(quorate_boot:serves(), State1).
 
 %% Kills the sandboxes that did not end within the time that a host has to stop.
 leave_overdue(#state{table = Table} = State) ->

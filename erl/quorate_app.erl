@@ -4,12 +4,11 @@
 -module(quorate_app).
 -behaviour(application).
 
--export([start/2, stop/1]).
+-export([start/2, stop/1, settings/1]).
 
 -spec start(application:start_type(), term()) -> {ok, pid()} | {error, term()}.
 start(_, _) ->
-    Settings = [Setting || {Key, _} = Setting <- application:get_all_env(quorate),
-                           Key =/= included_applications, not is_epmd_flag(Key)],
+    Settings = settings([]),
     case proplists:get_value(autostart, Settings, true) of
         true -> quorate_sup:start_link(Settings);
         false -> quorate_sup:start_empty()
@@ -19,7 +18,22 @@ start(_, _) ->
 stop(_) ->
     ok.
 
+%% @doc Returns the settings of the application's environment, with these in their place.
+-spec settings(quorate_config:settings() | map()) -> quorate_config:settings() | term().
+settings(Given) ->
+    _ = application:load(quorate),
+    Environment = [Setting || {Key, _} = Setting <- application:get_all_env(quorate),
+                              Key =/= included_applications, not is_epmd_flag(Key)],
+    try maps:from_list(pairs(Given)) of
+        Map -> maps:to_list(maps:merge(maps:from_list(Environment), Map))
+    catch
+        error:_ -> Given % quorate_config says what is wrong with it
+    end.
+
 %% Internals
+
+pairs(Given) when is_map(Given) -> maps:to_list(Given);
+pairs(Given) -> Given.
 
 %% Flags of {@link quorate_epmd}, which the kernel reads before any application runs. They
 %% look like settings of this application.

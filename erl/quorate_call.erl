@@ -73,17 +73,25 @@ answer(lost, once, _, _, _) -> {error, timeout};
 answer(lost, {_, First}, Request, Others, Until) -> next({repeated, First}, Request, Others, Until);
 answer(late, _, _, _, _) -> {error, timeout}.
 
+attempt(Request, Member, Left) ->
+    case quorate_connection:call(Member, Request, Left) of
+        closed -> connect_and_send(Request, Member, Left);
+        Outcome -> Outcome
+    end.
+
 %% Connects before it sends: a missing connection then counts as `unsent', one that breaks
 %% later as `lost'.
-attempt(Request, Member, Left) ->
+connect_and_send(Request, Member, Left) ->
     case connected(Member, min(Left, ?CONNECT_MS)) of
         true -> send(Request, Member, Left);
         false -> unsent
     end.
 
 send(Request, Member, Left) ->
-    try
-        {answer, gen_server:call({quorate, Member}, Request, Left)}
+    try gen_server:call({quorate, Member}, Request, Left) of
+        Answer ->
+            ok = quorate_connection:open(Member),
+            {answer, Answer}
     catch
         exit:{noproc, _} -> unsent;
         exit:{timeout, _} -> late;

@@ -1,26 +1,30 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Reads the memory limit of this process from its control groups, for containers and
+%% @doc Reads the limits of this process from its control groups, for containers and
 %% services that may use less than their machine. Any group above the process may set a
 %% limit, and the lowest one counts. Supports both versions of the kernel's interface
 %% (cgroups(7)), and systems that use both at once.
 -module(quorate_cgroup).
 
--export([find/0, find/1, memory/1]).
+-export([find/1, find/2, memory/1, cpu/1, pressure/2]).
 
--export_type([group/0]).
+-export_type([group/0, cpu/0]).
 
 -opaque group() :: {v1 | v2, Dir :: file:filename_all()}.
+-type resource() :: cpu | memory.
+-type cpu() :: {Limit :: pos_integer(), Used :: non_neg_integer()}.
+%% Thousandths of a core, and microseconds so far.
 
-%% @doc Finds the groups that may limit the memory of this process: its own, and all visible
+%% @doc Finds the groups that may limit a resource of this process: its own, and all visible
 %% ones above it. They don't change while the process runs.
--spec find() -> [group()].
-find() -> find("/proc/self").
+-spec find(resource()) -> [group()].
+find(Resource) -> find(Resource, "/proc/self").
 
-%% @doc As {@link find/0}, with the files below this directory.
--spec find(file:filename()) -> [group()].
-find(Self) ->
-    directories(groups(read(filename:join(Self, "cgroup"))),
-                mounts(read(filename:join(Self, "mountinfo")))).
+%% @doc As {@link find/1}, with the files below this directory.
+-spec find(resource(), file:filename()) -> [group()].
+find(Resource, Self) ->
+    Controller = atom_to_binary(Resource),
+    directories(groups(Controller, read(filename:join(Self, "cgroup"))),
+                mounts(Controller, read(filename:join(Self, "mountinfo")))).
 
 %% @doc Returns the lowest limit in bytes, and how much of it is in use and can't be
 %% reclaimed; `none' without a limit.
@@ -32,20 +36,60 @@ memory(Groups) ->
         [] -> none
     end.
 
+%% @doc Returns the lowest limit of processor time, and what its group has used; `none'
+%% without a limit.
+-spec cpu([group()]) -> cpu() | none.
+cpu(Groups) ->
+    case lists:sort([{max(1, 1000 * Quota div Period), Used}
+                     || Group <- Groups, [{ok, Quota}, {ok, Period}] <- [quota(Group)],
+                        Quota > 0, Period > 0, Used <- cpu_used(Group)]) of
+        [Lowest | _] -> Lowest;
+        [] -> none
+    end.
+
+%% @doc Returns in how many percent of the last ten seconds some task waited for a resource: one
+%% of the own group, or else of the machine. `none' if the kernel doesn't tell.
+-spec pressure(resource(), [group()]) -> 0..100 | none.
+pressure(Resource, Groups) ->
+    Name = atom_to_list(Resource),
+    Own = [filename:join(Dir, Name ++ ".pressure") || {v2, Dir} <- lists:reverse(Groups)],
+    first_pressure(lists:sublist(Own, 1) ++ ["/proc/pressure/" ++ Name]).
+
 %% Internals
 
+%% "50000 100000" in version 2. No limit is "max" there, and -1 in version 1.
+quota({v2, Dir}) ->
+    [integer(Word) || Word <- words(read(filename:join(Dir, "cpu.max")), [<<" ">>, <<"\n">>])];
+quota({v1, Dir}) ->
+    [number(filename:join(Dir, File)) || File <- ["cpu.cfs_quota_us", "cpu.cfs_period_us"]].
+
+cpu_used({v2, Dir}) ->
+    values(filename:join(Dir, "cpu.stat"), [<<"usage_usec">>]);
+cpu_used({v1, Dir}) ->
+    [Ns div 1000 || {ok, Ns} <- [number(filename:join(Dir, "cpuacct.usage"))]].
+
+%% "some avg10=1.50 avg60=..."
+first_pressure([Path | Others]) ->
+    case [Percent || <<"some avg10=", Rest/binary>> <- [read(Path)],
+                     {ok, Percent} <- [integer(hd(binary:split(Rest, <<".">>)))]] of
+        [Found] -> max(0, min(100, Found));
+        [] -> first_pressure(Others)
+    end;
+first_pressure([]) ->
+    none.
+
 %% "4:memory:/group" in version 1, "0::/group" in version 2.
-groups(Text) ->
+groups(Controller, Text) ->
     [{version(Controllers), Path}
      || Line <- lines(Text), [_, Controllers, Path] <- [split(Line, ":", 3)],
-        Controllers =:= <<>> orelse lists:member(<<"memory">>, words(Controllers, <<",">>))].
+        Controllers =:= <<>> orelse lists:member(Controller, words(Controllers, <<",">>))].
 
 version(<<>>) -> v2;
 version(_) -> v1.
 
 %% "36 35 98:0 /root /mount/point options - type source options". The root is the part of the
 %% hierarchy that is mounted there.
-mounts(Text) ->
+mounts(Controller, Text) ->
     [{Version, Root, unescape(Point)}
      || Line <- lines(Text),
         [Front, Back] <- [binary:split(Line, <<" - ">>)],
@@ -53,7 +97,7 @@ mounts(Text) ->
         [Type, _, Options | _] <- [words(Back, <<" ">>)],
         Version <- [v2 || Type =:= <<"cgroup2">>]
                    ++ [v1 || Type =:= <<"cgroup">>,
-                             lists:member(<<"memory">>, words(Options, <<",">>))]].
+                             lists:member(Controller, words(Options, <<",">>))]].
 
 directories(Groups, Mounts) ->
     [{Version, filename:join([Point | Names])}
@@ -78,11 +122,10 @@ limit(Version, Dir) ->
         _ -> []
     end.
 
-%% Subtracts inactive page cache, which the kernel reclaims when memory is needed.
+%% Subtracts the page cache, which the kernel reclaims when memory is needed. A node that has
+%% read many files is not full.
 used(Version, Dir) ->
-    Given = [binary_to_integer(Value)
-             || Line <- lines(read(filename:join(Dir, "memory.stat"))),
-                [Key, Value] <- [words(Line, <<" ">>)], Key =:= file_of(inactive, Version)],
+    Given = values(filename:join(Dir, "memory.stat"), cached(Version)),
     case number(filename:join(Dir, file_of(usage, Version))) of
         {ok, Used} -> max(0, Used - lists:sum(Given));
         error -> 0
@@ -91,13 +134,22 @@ used(Version, Dir) ->
 file_of(limit, v1) -> "memory.limit_in_bytes";
 file_of(limit, v2) -> "memory.max";
 file_of(usage, v1) -> "memory.usage_in_bytes";
-file_of(usage, v2) -> "memory.current";
-file_of(inactive, v1) -> <<"total_inactive_file">>;
-file_of(inactive, v2) -> <<"inactive_file">>.
+file_of(usage, v2) -> "memory.current".
+
+cached(v1) -> [<<"total_inactive_file">>, <<"total_active_file">>];
+cached(v2) -> [<<"inactive_file">>, <<"active_file">>].
+
+%% Of the lines "key value" with one of these keys.
+values(Path, Keys) ->
+    [Value || Line <- lines(read(Path)), [Key, Text] <- [words(Line, <<" ">>)],
+              lists:member(Key, Keys), {ok, Value} <- [integer(Text)]].
 
 number(Path) ->
-    try {ok, binary_to_integer(hd(lines(read(Path))))}
-    catch error:_ -> error % not there, or "max"
+    integer(hd(binary:split(read(Path), <<"\n">>))).
+
+integer(Text) ->
+    try {ok, binary_to_integer(Text)}
+    catch error:badarg -> error % not there, or "max"
     end.
 
 %% A raw read bypasses the file server, which may be slow on a busy node.

@@ -15,12 +15,17 @@
 %% state.
 -module(quorate_checkpoint).
 
--export([take/2]).
+-export([take/2, can_suspend/1]).
 
 %% @doc Returns the state of a process. Exits after `Timeout' ms.
 -spec take(pid(), pos_integer()) -> term().
 take(Pid, Timeout) ->
     take_until(Pid, erlang:monotonic_time(millisecond) + Timeout).
+
+%% @doc Returns whether {@link take/2} works while this process is suspended.
+-spec can_suspend(pid()) -> boolean().
+can_suspend(Pid) ->
+    kind(Pid) =:= generic.
 
 %% Internals
 

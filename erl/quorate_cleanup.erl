@@ -3,7 +3,7 @@
 %%
 %% Finding them takes a look at every process of the node. If thousands of sandboxes end at
 %% once, one search for each would keep the node busy for minutes. So sandboxes that end
-%% during a search share the next one.
+%% during a search, or soon after it, share the next one.
 -module(quorate_cleanup).
 -behaviour(gen_server).
 
@@ -11,8 +11,14 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -define(PATIENCE_MS, 500).
+%% After a search for a few sandboxes the node does other work for this many times as long.
+%% If many end slowly, what they wait for would get no time otherwise.
+-define(FEW, 32).
+-define(PAUSES, 2).
+-define(PAUSE_MAX_MS, 100).
 
--record(state, {asked = [] :: [{gen_server:from(), quorate_process_tree:target()}]}).
+-record(state, {asked = [] :: [{gen_server:from(), quorate_process_tree:target()}],
+                due :: integer()}). % when the next search may begin
 
 -spec start_link() -> gen_server:start_ret().
 start_link() ->
@@ -32,13 +38,14 @@ sweep(Leader, Roots) ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    {ok, #state{}}.
+    {ok, #state{due = erlang:monotonic_time(millisecond)}}.
 
 %% Collects the requests that are in the mailbox before the search starts.
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {noreply, #state{}} | {reply, {error, unknown}, #state{}}.
-handle_call({sweep, Target}, From, #state{asked = Asked} = State) ->
-    _ = Asked =:= [] andalso (self() ! look),
+handle_call({sweep, Target}, From, #state{asked = Asked, due = Due} = State) ->
+    _ = Asked =:= [] andalso
+        erlang:send_after(max(0, Due - erlang:monotonic_time(millisecond)), self(), look),
     {noreply, State#state{asked = [{From, Target} | Asked]}};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
@@ -49,8 +56,14 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info(look, #state{asked = Asked} = State) ->
+    Begun = erlang:monotonic_time(millisecond),
     ok = look(Asked),
-    {noreply, State#state{asked = []}};
+    Ended = erlang:monotonic_time(millisecond),
+    Pause = case length(Asked) < ?FEW of
+                true -> min(?PAUSES * (Ended - Begun), ?PAUSE_MAX_MS);
+                false -> 0
+            end,
+    {noreply, State#state{asked = [], due = Ended + Pause}};
 handle_info(_, State) ->
     {noreply, State}.
 

@@ -20,7 +20,15 @@
 %%                needed where this node speaks TLS
 %%   settings     #{Name => Value}: other settings of the own member, by the names of its
 %%                options; Value is a word, a number, a text, or a list of these
+%%   cluster      its name: only nodes with the same one become one cluster
+%%   cluster_size  a new cluster creates nothing before it has so many nodes
+%%   found        false: the own member joins a cluster, and never founds one
+%%   on_stop      leave: the own member gives its vote away before it ends; stay
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
+%%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
+%%                start sandboxes
+%%   lookups      memory: names are looked up on this node where that is possible;
+%%                cluster: always by a linearizable read
 %%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
 %%                16 MiB beside the own member, unless it says otherwise
 %% '''
@@ -31,12 +39,15 @@
 -export_type([config/0, member/0, settings/0]).
 
 -define(SETTINGS,
-        [autostart, member, name, members, join, data_dir, listen, daemon_path, tls,
-         settings, capacity, ownership_journal]).
+        [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
+         cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
--define(MEMBER_SETTINGS, [name, members, join, data_dir, listen, daemon_path, tls, settings]).
+-define(MEMBER_SETTINGS,
+        [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
+         on_stop]).
+-define(SIZE_MAX, 7).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name]).
 
 -type settings() :: [{atom(), term()}].
@@ -48,11 +59,13 @@
                     tls := tls() | none, settings => [{Option :: string(), string()}]}.
 -type tls() :: #{cert_file := file:filename_all(), key_file := file:filename_all(),
                  ca_file := file:filename_all(), verify_name => strict | off}.
--type config() :: #{own := member() | none, others := [node()],
+-type config() :: #{own := member() | none, others := [node()], cluster := binary(),
+                    lookups := quorate_lookup:where(),
                     journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
                                   memory => non_neg_integer(),
-                                  sandboxes => non_neg_integer()}}.
+                                  sandboxes => non_neg_integer()},
+                    max_load := quorate_admission:max_load()}.
 
 -type defaults() :: #{data_dir := fun((node()) -> file:filename_all()),
                       temporary := fun(() -> file:filename_all()),
@@ -67,7 +80,10 @@ read(Settings, Node, Defaults) ->
         Known = known(Settings, ?SETTINGS),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
-        {ok, Member#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal}}
+        {ok, Member#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
+                     max_load => max_load(maps:get(max_load, Known, #{})),
+                     lookups => lookups(maps:get(lookups, Known, memory)),
+                     cluster => cluster(maps:get(cluster, Known, default))}}
     catch
         throw:{invalid, Text} -> {error, Text}
     end.
@@ -133,8 +149,34 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             daemon_path => path(daemon_path, Settings, fun() -> undefined end),
             tls => tls(maps:get(tls, Settings, none)),
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
-    #{own => with_options(maps:get(settings, Settings, #{}), Own),
+    #{own => with_options(maps:get(settings, Settings, #{}), formed(Settings, Own)),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
+
+%% A member that no list has set up belongs to a cluster that forms and grows by itself.
+formed(Settings, #{members := [], join := []} = Own) ->
+    Own#{settings => [{"--voters", "3"}] ++ waits_for(Settings) ++ founds(Settings)
+             ++ stops(Settings)};
+formed(Settings, Own) ->
+    case [Key || Key <- [cluster_size, found, on_stop], is_map_key(Key, Settings)] of
+        [] -> Own;
+        [Key | _] -> invalid("~0tp is for a cluster that forms by itself, without members and join",
+                             [Key])
+    end.
+
+waits_for(#{cluster_size := Size}) when is_integer(Size), Size >= 0, Size =< ?SIZE_MAX ->
+    [{"--cluster-size", integer_to_list(Size)}];
+waits_for(#{cluster_size := Other}) ->
+    invalid("cluster_size is a number up to ~b, not ~0tp", [?SIZE_MAX, Other]);
+waits_for(#{}) ->
+    [].
+
+founds(#{found := Founds}) when is_boolean(Founds) -> [{"--found", atom_to_list(Founds)}];
+founds(#{found := Other}) -> invalid("found is true or false, not ~0tp", [Other]);
+founds(#{}) -> [].
+
+stops(#{on_stop := How}) when How =:= leave; How =:= stay -> [{"--on-stop", atom_to_list(How)}];
+stops(#{on_stop := Other}) -> invalid("on_stop is leave or stay, not ~0tp", [Other]);
+stops(#{}) -> [].
 
 %% Settings that the member alone understands, as its options. It knows their names, and
 %% says what is wrong with them.
@@ -143,8 +185,10 @@ with_options(Given, Own) when Given =:= #{}; Given =:= [] ->
 with_options([{_, _} | _] = Given, Own) ->
     with_options(maps:from_list(Given), Own);
 with_options(#{} = Given, Own) ->
-    Own#{settings => lists:append([options(Key, Value)
-                                   || {Key, Value} <- lists:sort(maps:to_list(Given))])};
+    Options = lists:append([options(Key, Value)
+                            || {Key, Value} <- lists:sort(maps:to_list(Given))]),
+    Own#{settings => [Default || {Option, _} = Default <- maps:get(settings, Own, []),
+                                 not lists:keymember(Option, 1, Options)] ++ Options};
 with_options(Other, _) ->
     invalid("settings is a map of names and values, not ~0tp", [Other]).
 
@@ -307,6 +351,30 @@ capacity(#{} = Capacity) ->
     end;
 capacity(Other) ->
     invalid("capacity is a map, not ~0tp", [Other]).
+
+max_load(#{} = MaxLoad) ->
+    case [Pair || {Key, Value} = Pair <- maps:to_list(MaxLoad),
+                  not lists:member(Key, [cpu, memory])
+                      orelse not is_integer(Value) orelse Value < 1 orelse Value > 100] of
+        [] -> MaxLoad;
+        [Wrong | _] -> invalid("max_load has numbers from 1 to 100 for cpu and memory, not ~0tp",
+                               [Wrong])
+    end;
+max_load(Other) ->
+    invalid("max_load is a map, not ~0tp", [Other]).
+
+lookups(Where) when Where =:= memory; Where =:= cluster -> Where;
+lookups(Other) -> invalid("lookups is memory or cluster, not ~0tp", [Other]).
+
+cluster(Name) when is_atom(Name) ->
+    atom_to_binary(Name);
+cluster(Name) ->
+    try unicode:characters_to_binary(Name) of
+        Text when is_binary(Text), Text =/= <<>>, byte_size(Text) < 256 -> Text;
+        _ -> invalid("cluster is a name, not ~0tp", [Name])
+    catch
+        error:badarg -> invalid("cluster is a name, not ~0tp", [Name])
+    end.
 
 journal(off, _, _, _) ->
     off;

@@ -18,7 +18,7 @@
 -type config() :: #{dir := file:filename_all(), size := pos_integer()} | off.
 -type type() :: open | close | gap | lease | starting | running | ended | fenced | gone | live.
 
--define(VERSION, 2).
+-define(VERSION, 3).
 -define(WORKER, 2).
 -define(PARTS, 4).
 -define(FILES_MAX, 256).
@@ -26,6 +26,7 @@
 -define(TEXT_MAX, 255).
 -define(QUEUE_MAX, 50000).   % records on their way
 -define(BATCH_MAX, 1000).
+-define(STARTS_MS, 10).      % between two writes that only have starts
 -define(HEAD_SIZE, 2048).    % more than a file begins with
 -define(CLOSE_SIZE, 15).
 -define(COMPLAIN_MS, 60000).
@@ -44,6 +45,7 @@
          at = 0 :: non_neg_integer(),        % where the next record goes
          number = 0 :: non_neg_integer(),    % of the file
          written = 0 :: non_neg_integer(),   % records of this run
+         wrote_at :: integer() | undefined,  % monotonic, ms
          counters :: atomics:atomics_ref(),
          gap :: {non_neg_integer(), integer(), atom()} | undefined,
          complained :: integer() | undefined,
@@ -109,7 +111,8 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{} | off) -> {noreply, #state{} | off}.
 handle_info({?MODULE, Type, Clock, Fields}, #state{} = State) ->
-    {noreply, write([{Type, Clock, Fields} | more(?BATCH_MAX)], State)};
+    State1 = write(gather({Type, Clock, Fields}, ?BATCH_MAX, State#state.wrote_at), State),
+    {noreply, State1#state{wrote_at = erlang:monotonic_time(millisecond)}};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -127,19 +130,23 @@ terminate(_, State) ->
 %% The fields are in the order of c_src/journal/record.h.
 form(open) ->
     {1, [{u8, code}, {text, worker}, {run, run}, {u64, first}, {u32, pid}, {u64, start_time},
-         {u32, resolution}, {text, boot}, {text, space}, {text, text}]};
+         {u32, resolution}, {text, boot}, {text, space}, {text, text},
+         {u64, cluster}, {u64, other}]};
 form(close) -> {2, []};
 form(gap) -> {3, [{u8, code}, {u64, count}, {u64, since}]};
-form(lease) -> {64, [{text, worker}, {run, run}, {u64, lease}, {u64, worker_clock}, {u64, until}]};
+form(lease) ->
+    {64, [{text, worker}, {run, run}, {u64, lease}, {u64, worker_clock}, {u64, until},
+          {u64, cluster}]};
 form(starting) ->
-    {65, [{text, id}, {u64, epoch}, {run, run}, {u64, lease}, {u64, until}, {mode, mode}]};
+    {65, [{text, id}, {u64, epoch}, {run, run}, {u64, lease}, {u64, until}, {mode, mode},
+          {u64, cluster}]};
 form(running) -> {66, [{text, id}, {u64, epoch}]};
 form(ended) -> {67, [{u8, code}, {text, id}, {u64, epoch}, {u64, until}]};
 form(fenced) -> {68, [{u8, code}, {run, run}, {u64, until}, {u64, count}]};
 form(gone) -> {69, [{run, run}, {u32, pid}, {u64, start_time}]};
 form(live) ->
     {70, [{text, id}, {u64, epoch}, {run, run}, {u64, lease}, {u64, until}, {u64, since},
-          {mode, mode}]}.
+          {mode, mode}, {u64, cluster}]}.
 
 field(u8, Cause) -> <<(code(Cause)):8>>;
 field(mode, available) -> <<2:8>>;
@@ -191,6 +198,19 @@ entry(Crc, Bits) when Crc band 1 =:= 1 -> entry((Crc bsr 1) bxor 16#82f63b78, Bi
 entry(Crc, Bits) -> entry(Crc bsr 1, Bits - 1).
 
 %% Internals: writing
+
+%% A write costs about as much as the start of a sandbox, so starts in a row share one. All other
+%% records may be the last ones of this node, and don't wait.
+gather({Type, _, _} = Record, Count, WroteAt)
+  when (Type =:= starting orelse Type =:= running), Count > 0, is_integer(WroteAt) ->
+    receive
+        {?MODULE, Next, Clock, Fields} ->
+            [Record | gather({Next, Clock, Fields}, Count - 1, WroteAt)]
+    after max(0, WroteAt + ?STARTS_MS - erlang:monotonic_time(millisecond)) ->
+        [Record]
+    end;
+gather(Record, Count, _) ->
+    [Record | more(Count)].
 
 more(0) ->
     [];

@@ -29,8 +29,8 @@
 %% had been renewed at that moment.
 -module(quorate_lease).
 
--export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, member/1, home/1,
-         members/1, incarnation/1]).
+-export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, granted_after/1,
+         member/1, home/1, members/1, incarnation/1, cluster/1]).
 
 -export_type([lease/0, event/0, effect/0, clock/0, incarnation/0]).
 
@@ -53,6 +53,7 @@
          pending = [] :: [{clock(), node()}], % unanswered attaches, newest first
          failures = 0 :: non_neg_integer(), % members lost in a row
          id :: non_neg_integer() | undefined,
+         cluster = 0 :: non_neg_integer(),  % that granted the last lease; 0: unknown
          floor = 0 :: non_neg_integer(),   % older than all claims of this incarnation
          ttl = 0 :: non_neg_integer(),
          interval = ?ATTACH_RETRY_MS :: pos_integer(),
@@ -73,6 +74,7 @@
   | {attached, map()}
   | {renewed, map()}
   | {members, map()}
+  | {know, [node()]}                   % further members
   | {lease_lost, map()}
   | leave
   | {probe, map()}
@@ -87,6 +89,7 @@
   | {kill_all, expired | lease_lost}
   | {attached, node(), Members :: [node()]}
   | {members, node(), Members :: [node()]}
+  | {names, quorate_remembered:news(), Until :: clock()}
   | {moving, From :: node(), Why :: down | silent}
   | {refused, term()}.
 
@@ -134,6 +137,10 @@ id(#lease{id = Id}) -> Id.
 may_act(Epoch, Now, #lease{until = Until, floor = Floor} = Lease) ->
     is_integer(Until) andalso Now < ends(Lease) andalso Epoch > Floor.
 
+%% @doc Returns an epoch that is older than all that were granted under this lease.
+-spec granted_after(lease()) -> non_neg_integer().
+granted_after(#lease{floor = Floor}) -> Floor.
+
 %% @doc Returns the member that this node is attached to, or undefined.
 -spec member(lease()) -> node() | undefined.
 member(#lease{phase = attached, member = Member}) -> Member;
@@ -149,6 +156,11 @@ members(#lease{members = Members}) -> Members.
 
 -spec incarnation(lease()) -> incarnation().
 incarnation(#lease{incarnation = Incarnation}) -> Incarnation.
+
+%% @doc Returns the number of the cluster that granted the last lease. 0: there was none yet,
+%% or its member is older and didn't tell.
+-spec cluster(lease()) -> non_neg_integer().
+cluster(#lease{cluster = Cluster}) -> Cluster.
 
 %% Internals
 
@@ -187,13 +199,16 @@ on({attached, #{incarnation := I, lease := _, clock := _, ttl_owner := _,
                 keepalive_interval := _, members := _} = Body},
    Now, #lease{incarnation = I} = Lease) ->
     attached(Body, Now, Lease);
-on({renewed, #{lease := Id, clock := Clock}}, Now, #lease{id = Id} = Lease) ->
-    {[], Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until),
-                     heard = Now}};
+on({renewed, #{lease := Id, clock := Clock} = Body}, Now, #lease{id = Id} = Lease) ->
+    {[{names, News, Clock + Lease#lease.ttl} || #{names := News} <- [Body]],
+     Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until),
+                 heard = Now}};
 on({members, #{incarnation := I, members := Members}}, _,
    #lease{incarnation = I, phase = attached, own = Own, member = Member} = Lease) ->
     Known = order(Own, Member, Members, []),
     {[{members, Member, Known}], Lease#lease{members = Known}};
+on({know, Others}, _, #lease{members = Members} = Lease) ->
+    {[], Lease#lease{members = Members ++ (lists:usort(Others) -- Members)}};
 on({lease_lost, #{incarnation := I}}, Now, #lease{incarnation = I} = Lease) ->
     over(lease_lost, Now, Lease);
 on({probe, #{incarnation := I, member := Member}}, _, #lease{incarnation = I} = Lease) ->
@@ -236,6 +251,7 @@ attached(Body, Now, Lease) ->
              ++ [{attached, Member, Known}],
              Lease#lease{phase = attached, member = Member, home = Member, members = Known,
                          pending = [], failures = 0, id = Id, ttl = Ttl,
+                         cluster = maps:get(cluster, Body, 0),
                          floor = floor(Id, Lease), interval = Interval,
                          until = later(Clock + Ttl, Lease#lease.until), absent = no,
                          heard = Now, next = Now + Interval}};

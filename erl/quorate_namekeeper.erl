@@ -12,12 +12,17 @@
 %% else. The member frees it before it is forgotten here: a process stays watched while its
 %% name could not be freed.
 %%
+%% Registered names are also in a table that every process of this node reads. A name is there
+%% no earlier than it is registered, and no longer than it may belong to nobody else. If
+%% another node frees it, it goes a moment later.
+%%
 %% This process ends with its agent. So does the fence, which then kills all processes with
 %% names, since no process knows them any more.
 -module(quorate_namekeeper).
 -behaviour(gen_server).
 
--export([start_link/1, expect/2, keep/3, drop/2, forget/2, names_of/1]).
+-export([start_link/1, expect/2, confirm/4, drop/2, hide/2, hide_freed/2, hide_all/0,
+         forget/2, names_of/1, find/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([attempt/2]).
 
@@ -50,16 +55,37 @@ start_link(Fence) ->
     end.
 
 %% @doc Announces the registration of a name for a process of this node. From now on the end
-%% of the process frees the name, even if the caller has ended.
--spec expect(quorate:name(), pid()) -> ok | {error, term()}.
+%% of the process frees the name, even if the caller has ended. Returns this name keeper.
+-spec expect(quorate:name(), pid()) -> {ok, pid()} | {error, term()}.
 expect(Name, Pid) ->
-    call(node(), {expect, Name, Pid}).
+    case whereis(?MODULE) of
+        undefined ->
+            {error, {badarg, not_a_worker}};
+        Keeper ->
+            case call(Keeper, {expect, Name, Pid}) of
+                ok -> {ok, Keeper};
+                {error, Reason} -> {error, Reason}
+            end
+    end.
 
-%% @doc Confirms a registration. Returns an error if this node has no lease for the name any
-%% more: the process must not keep it then.
--spec keep(quorate:name(), quorate:epoch(), pid()) -> ok | {error, term()}.
+%% @doc Confirms a registration. `Expected' is the name keeper that has expected it, or
+%% `none'. Returns an error if the process's node has no lease for the name any more: the
+%% process must not keep it then.
+-spec confirm(pid() | none, quorate:name(), quorate:epoch(), pid()) -> ok | {error, term()}.
+confirm(Expected, Name, Epoch, Pid) ->
+    %% The same name keeper means the same agent. So all that depends on its lease is known.
+    case is_pid(Expected) andalso quorate_lease_end:has_granted(Epoch)
+        andalso whereis(?MODULE) =:= Expected of
+        true ->
+            %% The caller may use the name at once. If the process has ended, the name keeper
+            %% takes it out again.
+            ok = show_name(Name, Epoch, Pid),
+            gen_server:cast(Expected, {keep, Name, Epoch, Pid});
+        false -> keep(Name, Epoch, Pid)
+    end.
+
 keep(Name, Epoch, Pid) ->
-    case call(node(Pid), {keep, Name, Epoch, Pid}) of
+    case call({?MODULE, node(Pid)}, {keep, Name, Epoch, Pid}) of
         ok ->
             case quorate_agent:may_act(node(Pid), Epoch) of
                 true -> ok;
@@ -74,6 +100,35 @@ keep(Name, Epoch, Pid) ->
 drop(Name, Pid) ->
     gen_server:cast(?MODULE, {drop, Name, Pid}).
 
+%% @doc Takes the name of a process of this node out of the table, before it is freed.
+-spec hide(quorate:name(), pid()) -> ok.
+hide(Name, Pid) ->
+    _ = call(?MODULE, {hide, Name, Pid}),
+    ok.
+
+%% @doc Takes a name out of the table that was freed in the log. It had this epoch.
+-spec hide_freed(quorate:name(), quorate:epoch()) -> ok.
+hide_freed(Name, Epoch) ->
+    case find(Name) of
+        undefined -> ok;
+        _ -> gen_server:cast(?MODULE, {hide_freed, Name, Epoch})
+    end.
+
+%% @doc Takes all names out of the table, because any of them may have been freed.
+-spec hide_all() -> ok.
+hide_all() ->
+    gen_server:cast(?MODULE, hide_all).
+
+%% @doc Returns the process of this node that has the name. It may have ended.
+-spec find(quorate:name()) -> pid() | undefined.
+find(Name) ->
+    try ets:lookup(?MODULE, Name) of
+        [{_, Pid, _}] -> Pid;
+        [] -> undefined
+    catch
+        error:badarg -> undefined % there is no name keeper
+    end.
+
 %% @doc Forgets a name that the process no longer has.
 -spec forget(quorate:name(), pid()) -> ok.
 forget(Name, Pid) when is_pid(Pid) ->
@@ -82,13 +137,14 @@ forget(Name, Pid) when is_pid(Pid) ->
 %% @doc Returns the names of a process, as its node knows them.
 -spec names_of(pid()) -> [quorate:name()].
 names_of(Pid) ->
-    case call(node(Pid), {names_of, Pid}) of
+    case call({?MODULE, node(Pid)}, {names_of, Pid}) of
         Names when is_list(Names) -> Names;
         {error, _} -> []
     end.
 
 -spec init(pid()) -> {ok, #state{}}.
 init(Fence) ->
+    ?MODULE = ets:new(?MODULE, [named_table, public, {read_concurrency, true}]),
     {ok, #state{fence = Fence}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
@@ -98,7 +154,10 @@ handle_call({expect, Name, Pid}, _, State) ->
         false -> {reply, {error, {badarg, not_alive}}, State}
     end;
 handle_call({keep, Name, Epoch, Pid}, _, State) ->
-    {reply, ok, put_name(Name, Epoch, Pid, State)};
+    {reply, ok, register_name(Name, Epoch, Pid, State)};
+handle_call({hide, Name, Pid}, _, State) ->
+    ok = hide_name(Name, Pid),
+    {reply, ok, State};
 handle_call({names_of, Pid}, _, #state{names = Names} = State) ->
     {reply, [Name || {Name, Epoch} <- quorate_names:of_process(Pid, Names), Epoch =/= expected],
      State};
@@ -106,8 +165,18 @@ handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+handle_cast({keep, Name, Epoch, Pid}, State) ->
+    {noreply, register_name(Name, Epoch, Pid, State)};
 handle_cast({forget, Name, Pid}, #state{names = Names} = State) ->
+    ok = hide_name(Name, Pid),
     {noreply, let_go(Pid, quorate_names:remove(Name, Pid, Names), State)};
+handle_cast({hide_freed, Name, Epoch}, State) ->
+    _ = [true = ets:delete(?MODULE, Name)
+         || {_, _, Before} <- ets:lookup(?MODULE, Name), Before =< Epoch],
+    {noreply, State};
+handle_cast(hide_all, State) ->
+    true = ets:delete_all_objects(?MODULE),
+    {noreply, State};
 handle_cast({drop, Name, Pid}, #state{names = Names} = State) ->
     {noreply, let_go(Pid, quorate_names:drop_expected(Name, Pid, Names), State)};
 handle_cast(_, State) ->
@@ -117,6 +186,7 @@ handle_cast(_, State) ->
 handle_info({'DOWN', Ref, process, Pid, Outcome}, #state{names = Names} = State) ->
     case quorate_names:ended(Pid, Ref, Names) of
         {Own, Names1} ->
+            lists:foreach(fun({Name, _}) -> ok = hide_name(Name, Pid) end, Own),
             ok = quorate_fence:release(State#state.fence, Pid),
             {noreply, free(Pid, Own, State#state{names = Names1})};
         error ->
@@ -129,9 +199,9 @@ handle_info(_, State) ->
 
 %% Internals: watching
 
-call(Node, Request) ->
+call(Keeper, Request) ->
     try
-        gen_server:call({?MODULE, Node}, Request, ?CALL_MS)
+        gen_server:call(Keeper, Request, ?CALL_MS)
     catch
         exit:_ -> {error, {badarg, not_a_worker}}
     end.
@@ -145,6 +215,26 @@ put_name(Name, Epoch, Pid, #state{names = Names} = State) ->
             ok = quorate_fence:name(State#state.fence, Pid),
             Watched = quorate_names:watch(Pid, erlang:monitor(process, Pid), Names),
             State#state{names = quorate_names:put(Name, Epoch, Pid, Watched)}
+    end.
+
+register_name(Name, Epoch, Pid, State) ->
+    State1 = put_name(Name, Epoch, Pid, State),
+    ok = show_name(Name, Epoch, Pid),
+    State1.
+
+%% A process that has ended may be confirmed late, after its successor.
+show_name(Name, Epoch, Pid) ->
+    try ets:lookup(?MODULE, Name) of
+        [{_, _, Later}] when Later >= Epoch -> ok;
+        _ -> true = ets:insert(?MODULE, {Name, Pid, Epoch}), ok
+    catch
+        error:badarg -> ok % the name keeper has ended
+    end.
+
+hide_name(Name, Pid) ->
+    case ets:lookup(?MODULE, Name) of
+        [{_, Pid, _}] -> true = ets:delete(?MODULE, Name), ok;
+        _ -> ok
     end.
 
 let_go(_, {used, Names}, State) ->

@@ -4,7 +4,7 @@
 %% member does.
 -module(quorate_naming).
 
--export([register/3, unregister/2, if_alive/1, life/1, no_member/0]).
+-export([register/3, unregister/2, if_alive/1, life/1, ask_its_node/2, no_member/0]).
 
 -define(TIMEOUT_MS, 5000).
 %% Timeout for asking a process's node whether the process has ended.
@@ -31,12 +31,14 @@ unregister(Name, Pid) ->
     unregister(Name, Pid, ?TIMEOUT_MS).
 
 unregister(Name, Pid, Timeout) ->
+    _ = node(Pid) =:= node() andalso quorate_namekeeper:hide(Name, Pid),
     case free(Name, Pid, Timeout) of
         {error, no_member} ->
             {error, no_member()};
         {error, Reason} when Reason =/= not_found ->
             {error, Reason};
         Answer ->
+            ok = quorate_remembered:forget(Name),
             ok = quorate_namekeeper:forget(Name, Pid),
             Answer
     end.
@@ -64,23 +66,35 @@ if_alive(Pid) ->
 life(Pid) when node(Pid) =:= node() ->
     life_of(is_process_alive(Pid));
 life(Pid) ->
+    case ask_its_node(Pid, {erlang, is_process_alive, [Pid]}) of
+        {ok, IsAlive} -> life_of(IsAlive);
+        not_ours_to_connect -> alive;
+        _ -> unknown
+    end.
+
+%% @doc Returns the result of a function on the node of a process; `undefined' if that node
+%% doesn't have the function, `unknown' if it doesn't answer.
+-spec ask_its_node(pid(), {module(), atom(), [term()]}) ->
+          {ok, term()} | undefined | unknown | not_ours_to_connect.
+ask_its_node(Pid, {Module, Function, Args}) ->
     case reach(node(Pid)) of
-        reached -> ask_its_node(Pid);
-        unreachable -> unknown;
-        not_ours_to_connect -> alive
+        reached ->
+            try
+                {ok, erpc:call(node(Pid), Module, Function, Args, ?ASK_MS)}
+            catch
+                error:{exception, undef, [{Module, Function, _, _} | _]} -> undefined;
+                _:_ -> unknown
+            end;
+        unreachable ->
+            unknown;
+        not_ours_to_connect ->
+            not_ours_to_connect
     end.
 
 %% Internals
 
 life_of(true) -> alive;
 life_of(false) -> ended.
-
-ask_its_node(Pid) ->
-    try
-        life_of(erpc:call(node(Pid), erlang, is_process_alive, [Pid], ?ASK_MS))
-    catch
-        _:_ -> unknown
-    end.
 
 %% With `dist_auto_connect' set, connecting nodes is left to the user.
 reach(Node) ->
@@ -106,11 +120,11 @@ instead(undefined, Name, Other, {Pid, Meta}, Until) ->
 
 register_once(Name, Pid, Meta, Until) when node(Pid) =:= node() ->
     case quorate_namekeeper:expect(Name, Pid) of
-        ok -> registered(ask(Name, Pid, Meta, Until), Name, Pid, Until);
+        {ok, Keeper} -> registered(ask(Name, Pid, Meta, Until), {Name, Pid}, Keeper, Until);
         {error, Reason} -> {error, Reason}
     end;
 register_once(Name, Pid, Meta, Until) ->
-    registered(ask(Name, Pid, Meta, Until), Name, Pid, Until).
+    registered(ask(Name, Pid, Meta, Until), {Name, Pid}, none, Until).
 
 ask(Name, Pid, Meta, Until) ->
     quorate_call:once(consistency_manager, register, [Name, Pid, Meta], left(Until)).
@@ -131,19 +145,19 @@ left(Until) ->
     max(1, Until - erlang:monotonic_time(millisecond)).
 
 %% After a timeout the registration may still happen, so the process stays watched.
-registered({ok, Epoch}, Name, Pid, Until) ->
-    keep(Name, Epoch, Pid, Until);
+registered({ok, Epoch}, Named, Keeper, Until) ->
+    confirm(Epoch, Named, Keeper, Until);
 registered({error, timeout}, _, _, _) ->
     {error, timeout};
-registered({error, Reason}, Name, Pid, _) ->
+registered({error, Reason}, {Name, Pid}, _, _) ->
     ok = quorate_namekeeper:drop(Name, Pid),
     {error, Reason}.
 
 %% The name keeper of the process's node must have the name. Otherwise the name would not be
 %% freed when the process ends, and the process not killed when the lease ends. Without time
 %% left to free the name, it ends with the lease.
-keep(Name, Epoch, Pid, Until) ->
-    case quorate_namekeeper:keep(Name, Epoch, Pid) of
+confirm(Epoch, {Name, Pid}, Keeper, Until) ->
+    case quorate_namekeeper:confirm(Keeper, Name, Epoch, Pid) of
         ok ->
             {ok, Epoch};
         {error, Reason} ->

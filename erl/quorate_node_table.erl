@@ -10,8 +10,12 @@
 %%   is_booting              whether the system is starting
 %%   {created, Id}           by a process of this node, meanwhile
 %%   {leader, GroupLeader}   Id, Epoch of the sandbox whose processes have it
-%%   {id, Id}                Epoch, GroupLeader, its process, its numbering
+%%   {id, Id}                Epoch, GroupLeader, its process, its counters
+%%   {child, Id}             GroupLeader, the child of the sandbox, its mode
+%%   {connection, Member}    the process that stands for it, and its calls under way
+%%                           (quorate_connection)
 %%   heaviest                those sandboxes, until the member is told
+%%   load                    of this node, likewise
 %% '''
 %%
 %% Each sandbox has its own group leader, which processes inherit from their parents. So any
@@ -19,16 +23,23 @@
 -module(quorate_node_table).
 
 -export([new/0, members/0, put_members/1, add/4, delete/2, list/0, context/1,
-         next_seq/2]).
+         next_seq/2, put_child/4, delete_child/2, child/1]).
+-export([counters/1, count_callers/2, callers/1]).
 -export([put_booting/1, creating/1, is_created_here/1]).
--export([put_heaviest/1, take_heaviest/0]).
+-export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
+-export([put_heaviest/1, take_heaviest/0, put_load/1, take_load/0]).
 
--export_type([row/0]).
+-export_type([row/0, counters/0]).
+
+%% Of a sandbox: its writes, and those who are about to call it (quorate_gate).
+-opaque counters() :: atomics:atomics_ref().
 
 -type row() :: #{id := quorate:id(), epoch := quorate:epoch(), leader := pid(),
                  sandbox := pid()}.
 
 -define(TABLE, quorate_node_table).
+-define(WRITES, 1).
+-define(CALLERS, 2).
 
 %% @doc Creates the table. The calling process owns it.
 -spec new() -> ok.
@@ -79,9 +90,9 @@ is_created_here(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Numbering = atomics:new(1, [{signed, false}]),
+    Counters = atomics:new(2, [{signed, true}]),
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
-                               {{id, Id}, Epoch, Leader, Sandbox, Numbering}]),
+                               {{id, Id}, Epoch, Leader, Sandbox, Counters}]),
     ok.
 
 %% @doc Deletes a sandbox whose processes have all ended.
@@ -89,7 +100,32 @@ add(Id, Epoch, Leader, Sandbox) ->
 delete(Id, Leader) ->
     true = ets:delete(?TABLE, {leader, Leader}),
     true = ets:match_delete(?TABLE, {{id, Id}, '_', Leader, '_', '_'}),
+    delete_child(Id, Leader).
+
+%% @doc Notes the child of a sandbox, again after each restart.
+-spec put_child(quorate:id(), pid(), pid(), quorate_sandbox_table:mode()) -> ok.
+put_child(Id, Leader, Child, Mode) ->
+    true = ets:insert(?TABLE, {{child, Id}, Leader, Child, Mode}),
     ok.
+
+%% @doc Forgets the child of a sandbox that is to end, or has ended.
+-spec delete_child(quorate:id(), pid()) -> ok.
+delete_child(Id, Leader) ->
+    true = ets:match_delete(?TABLE, {{child, Id}, Leader, '_', '_'}),
+    ok.
+
+%% @doc Returns the child of a sandbox of this node. It may have ended.
+-spec child(quorate:any_id()) -> {ok, pid(), quorate_sandbox_table:mode()} | error.
+child(AnyId) ->
+    case id(AnyId) of
+        {ok, Id} ->
+            case lookup({child, Id}) of
+                [{_, _, Child, Mode}] -> {ok, Child, Mode};
+                [] -> error
+            end;
+        error ->
+            error
+    end.
 
 -spec list() -> [row()].
 list() ->
@@ -113,6 +149,47 @@ next_seq(AnyId, Epoch) ->
         error -> error
     end.
 
+%% @doc Returns the counters of a sandbox of this node.
+-spec counters(quorate:any_id()) -> {ok, counters()} | error.
+counters(AnyId) ->
+    case id(AnyId) of
+        {ok, Id} ->
+            case lookup({id, Id}) of
+                [{_, _, _, _, Counters}] -> {ok, Counters};
+                [] -> error
+            end;
+        error ->
+            error
+    end.
+
+%% @doc Adds to the number of those who are about to call the child.
+-spec count_callers(counters(), 1 | -1) -> ok.
+count_callers(Counters, Change) ->
+    atomics:add(Counters, ?CALLERS, Change).
+
+-spec callers(counters()) -> integer().
+callers(Counters) ->
+    atomics:get(Counters, ?CALLERS).
+
+-spec put_connection(node(), pid(), quorate_connection:pending()) -> ok.
+put_connection(Member, Pid, Pending) ->
+    insert({{connection, Member}, Pid, Pending}).
+
+-spec connection(node()) -> {pid(), quorate_connection:pending()} | undefined.
+connection(Member) ->
+    case lookup({connection, Member}) of
+        [{_, Pid, Pending}] -> {Pid, Pending};
+        [] -> undefined
+    end.
+
+-spec delete_connection(node(), pid()) -> ok.
+delete_connection(Member, Pid) ->
+    delete_match({{connection, Member}, Pid, '_'}).
+
+-spec delete_connections() -> ok.
+delete_connections() ->
+    delete_match({{connection, '_'}, '_', '_'}).
+
 -spec put_heaviest(quorate_heaviest:lists()) -> ok.
 put_heaviest(Lists) ->
     true = ets:insert(?TABLE, {heaviest, Lists}),
@@ -121,14 +198,26 @@ put_heaviest(Lists) ->
 %% @doc The heaviest sandboxes, if they were measured since this was called last.
 -spec take_heaviest() -> {ok, quorate_heaviest:lists()} | none.
 take_heaviest() ->
-    case ets:take(?TABLE, heaviest) of
-        [{_, Lists}] -> {ok, Lists};
-        [] -> none
-    end.
+    take(heaviest).
+
+-spec put_load(quorate_load:load()) -> ok.
+put_load(Load) ->
+    insert({load, Load}).
+
+%% @doc The load, if it was measured since this was called last.
+-spec take_load() -> {ok, quorate_load:load()} | none.
+take_load() ->
+    take(load).
 
 %% Internals
 
-next([{_, Epoch, _, _, Numbering}], Epoch) -> {ok, atomics:add_get(Numbering, 1, 1)};
+take(Key) ->
+    case ets:take(?TABLE, Key) of
+        [{_, Value}] -> {ok, Value};
+        [] -> none
+    end.
+
+next([{_, Epoch, _, _, Counters}], Epoch) -> {ok, atomics:add_get(Counters, ?WRITES, 1)};
 next(_, _) -> error.
 
 id(Id) when is_binary(Id) -> {ok, Id};
@@ -146,6 +235,15 @@ id(_) -> error.
 insert(Row) ->
     try
         true = ets:insert(?TABLE, Row),
+        ok
+    catch
+        error:badarg -> ok
+    end.
+
+%% As in lookup/2.
+delete_match(Pattern) ->
+    try
+        true = ets:match_delete(?TABLE, Pattern),
         ok
     catch
         error:badarg -> ok

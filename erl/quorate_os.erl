@@ -9,7 +9,7 @@
 %% start of the virtual machine.
 -module(quorate_os).
 
--export([clock/0, hold_clock/0, identity/0, capacity/0, cpu_sample/0, cpu_percent/2,
+-export([clock/0, hold_clock/0, identity/0, capacity/0, cpu_sample/1, cpu_percent/2,
          memory_percent/1, is_alive/1, is_process/2]).
 
 -export_type([identity/0, cpu_sample/0]).
@@ -17,32 +17,40 @@
 -type identity() :: #{host => binary(), pid => pos_integer(),
                       start_time => non_neg_integer(), boot_id => binary(),
                       pid_namespace => binary()}.
--opaque cpu_sample() :: {Busy :: non_neg_integer(), Total :: non_neg_integer()}.
+-opaque cpu_sample() :: {Machine :: {Busy :: non_neg_integer(), Total :: non_neg_integer()},
+                         quorate_cgroup:cpu() | none, Microseconds :: integer()}.
 
 -define(SANDBOXES_DEFAULT, 100000).
 -define(UPTIME, "/proc/uptime").
 -define(UPTIME_SIZE, 64).
--define(HELD_MS, 5).
+-define(HELD_US, 50000).
+-define(APART_US, 5000).
+
+%% A reading of the file, and what the two clocks of the virtual machine said then.
+-record(held, {file :: file:io_device(),
+               read_ms :: non_neg_integer(),
+               monotonic_us :: integer(),
+               wall_us :: integer(),
+               last_ms :: non_neg_integer()}). % the last result
 
 %% @doc Returns `CLOCK_BOOTTIME' in milliseconds.
 -spec clock() -> non_neg_integer().
 clock() ->
     case get(?MODULE) of
         undefined -> boot_time(read(?UPTIME));
-        Held -> held_clock(Held, erlang:monotonic_time(millisecond))
+        Held -> held_clock(Held)
     end.
 
 %% @doc Makes {@link clock/0} cheap in the calling process, for processes that live long and
-%% ask often: keeps the file open, and reads it at most once in 5 ms. A reading goes through
-%% another thread and takes a hundred times as long as the work with it. Between readings the
-%% monotonic clock is added. That clock stands still while the machine is suspended, so for 5
-%% ms afterwards the result may be behind, as if the process had been suspended between
-%% reading the clock and acting on it.
+%% ask often: keeps the file open, and reads it once in 50 ms. A reading goes through another
+%% thread and takes a hundred times as long as the work with it. Between readings the monotonic
+%% clock is added. That clock stands still while the machine is suspended, and the wall clock
+%% doesn't: so the file is read at once when the two are 5 ms apart.
 -spec hold_clock() -> ok.
 hold_clock() ->
     case file:open(?UPTIME, [read, raw, binary]) of
         {ok, File} ->
-            _ = put(?MODULE, {File, clock(), erlang:monotonic_time(millisecond)}),
+            _ = put(?MODULE, held(File, fun clock/0, 0)),
             ok;
         {error, _} ->
             ok
@@ -71,27 +79,21 @@ capacity() ->
       sandboxes => ?SANDBOXES_DEFAULT}.
 
 %% @doc Returns a sample for {@link cpu_percent/2}.
--spec cpu_sample() -> cpu_sample().
-cpu_sample() ->
-    case first_line("/proc/stat") of
-        {ok, <<"cpu ", Numbers/binary>>} ->
-            Ticks = [binary_to_integer(N)
-                     || N <- binary:split(Numbers, <<" ">>, [global, trim_all])],
-            %% user nice system idle iowait irq softirq steal; user time includes guest time.
-            Counted = lists:sublist(Ticks, 8),
-            Idle = lists:sum(lists:sublist(Counted, 4, 2)),
-            Total = lists:sum(Counted),
-            {Total - Idle, Total};
-        _ ->
-            {0, 0}
-    end.
+-spec cpu_sample([quorate_cgroup:group()]) -> cpu_sample().
+cpu_sample(Groups) ->
+    {machine_ticks(), quorate_cgroup:cpu(Groups), erlang:monotonic_time(microsecond)}.
 
-%% @doc Returns the load of the processors between two samples, 0 to 100.
+%% @doc Returns the load of the processors between two samples, 0 to 100: of the machine, or of
+%% what this node may use of it, whichever is greater.
 -spec cpu_percent(cpu_sample(), cpu_sample()) -> 0..100.
-cpu_percent({Busy1, Total1}, {Busy2, Total2}) when Total2 > Total1 ->
-    percent(Busy2 - Busy1, Total2 - Total1);
-cpu_percent(_, _) ->
-    0.
+cpu_percent({{Busy1, Total1}, Group1, At1}, {{Busy2, Total2}, Group2, At2}) ->
+    Machine = percent(Busy2 - Busy1, max(0, Total2 - Total1)),
+    case {Group1, Group2} of
+        {{Limit, Used1}, {Limit, Used2}} ->
+            max(Machine, percent(1000 * (Used2 - Used1), Limit * (At2 - At1)));
+        _ ->
+            Machine
+    end.
 
 %% @doc Returns how much of this node's memory limit is in use, 0 to 100.
 -spec memory_percent([quorate_cgroup:group()]) -> 0..100.
@@ -124,10 +126,24 @@ is_process(OsPid, StartTime) ->
 
 %% Internals
 
+machine_ticks() ->
+    case first_line("/proc/stat") of
+        {ok, <<"cpu ", Numbers/binary>>} ->
+            Ticks = [binary_to_integer(N)
+                     || N <- binary:split(Numbers, <<" ">>, [global, trim_all])],
+            %% user nice system idle iowait irq softirq steal; user time includes guest time.
+            Counted = lists:sublist(Ticks, 8),
+            Idle = lists:sum(lists:sublist(Counted, 4, 2)),
+            Total = lists:sum(Counted),
+            {Total - Idle, Total};
+        _ ->
+            {0, 0}
+    end.
+
 %% In bytes.
 memory_total() ->
     Machine = maps:get(<<"MemTotal">>, meminfo(), 0) * 1024,
-    case quorate_cgroup:memory(quorate_cgroup:find()) of
+    case quorate_cgroup:memory(quorate_cgroup:find(memory)) of
         {Limit, _} when Machine =:= 0; Limit < Machine -> Limit;
         _ -> Machine
     end.
@@ -135,16 +151,31 @@ memory_total() ->
 percent(_, 0) -> 0;
 percent(Part, Whole) -> max(0, min(100, (100 * Part) div Whole)).
 
-held_clock({_, Read, At}, Now) when Now - At < ?HELD_MS ->
-    Read + Now - At;
-held_clock({File, Before, At}, Now) ->
-    Read = case file:pread(File, 0, ?UPTIME_SIZE) of
-               %% Never goes back behind the previous result: the number in the file is cut.
-               {ok, _} = Text -> max(boot_time(Text), Before + ?HELD_MS - 1);
-               _ -> Before + Now - At
+held_clock(#held{file = File, last_ms = Last} = Held) ->
+    Passed = erlang:monotonic_time(microsecond) - Held#held.monotonic_us,
+    Apart = abs(os:system_time(microsecond) - Held#held.wall_us - Passed),
+    Counted = Held#held.read_ms + Passed div 1000,
+    Next = case Passed < ?HELD_US andalso Apart < ?APART_US of
+               true -> Held#held{last_ms = max(Last, Counted)};
+               false -> held(File, fun() -> read_held(File, Counted) end, Last)
            end,
-    _ = put(?MODULE, {File, Read, Now}),
-    Read.
+    _ = put(?MODULE, Next),
+    Next#held.last_ms.
+
+%% The wall clock is read before the file, and the monotonic one after it. So a reading that was
+%% slow, or had a suspension in it, is not used again. The result never goes back, though the
+%% number in the file is cut.
+held(File, Read, Last) ->
+    Wall = os:system_time(microsecond),
+    Ms = Read(),
+    #held{file = File, read_ms = Ms, monotonic_us = erlang:monotonic_time(microsecond),
+          wall_us = Wall, last_ms = max(Last, Ms)}.
+
+read_held(File, Counted) ->
+    case file:pread(File, 0, ?UPTIME_SIZE) of
+        {ok, _} = Text -> boot_time(Text);
+        _ -> max(Counted, boot_time(read(?UPTIME)))
+    end.
 
 boot_time({ok, Text}) ->
     [Seconds, Rest] = binary:split(Text, <<".">>),

@@ -44,7 +44,7 @@ reap(Targets, Spare, Patience) ->
     Leaders = maps:from_keys([Leader || {_, Leader} <- Targets], true),
     Spared = maps:from_keys([self() | Spare] ++ maps:keys(Leaders), true),
     Roots = [Root || {Some, _} <- Targets, Root <- Some, not is_map_key(Root, Spared)],
-    Known = kill(Roots, #{}),
+    Known = maps:map(fun if_alive/2, kill(Roots, #{})),
     rounds(Leaders, Spared, Known, until(Patience), ?ROUNDS_MAX).
 
 %% @doc Kills all processes of one target, however long that takes, in a process of its own
@@ -78,6 +78,14 @@ kill(Pids, Known) ->
                         true = exit(Pid, kill),
                         All#{Pid => erlang:monitor(process, Pid)}
                 end, Known, Pids).
+
+%% What has ended before the search can't start anything during it, so one search is enough.
+if_alive(Pid, Ref) ->
+    receive
+        {'DOWN', Ref, process, Pid, _} -> ended
+    after 0 ->
+        Ref
+    end.
 
 rounds(_, _, Known, _, 0) ->
     forget(Known),

@@ -23,6 +23,7 @@
 -export([match/3, match/4, count_match/3, count_match/4, unregister_match/3, unregister_match/4,
          select/2, count_select/2]).
 -export([register_name/2, whereis_name/1, unregister_name/1, send/2]).
+-export([name_of/1]).
 
 -export_type([registry/0, key/0, options/0, reason/0]).
 
@@ -207,7 +208,7 @@ unregister_name(Via) ->
 %% `{badarg, {Via, Message}}' if there is none.
 -spec send({registry(), key()} | {registry(), key(), term()}, term()) -> pid().
 send(Via, Message) ->
-    case whereis_name(Via) of
+    case quorate_lookup:receiver(name_of(Via)) of
         undefined -> exit({badarg, {Via, Message}});
         Pid -> Pid ! Message, Pid
     end.
@@ -232,6 +233,8 @@ name(_, _) ->
 %% The size of the external term format, without the version byte.
 external(Term) -> byte_size(term_to_binary(Term, [{minor_version, 2}])) - 1.
 
+%% @private The name of {@link quorate:register/3} for a key.
+-spec name_of({registry(), key()} | {registry(), key(), term()}) -> quorate:name().
 name_of({Registry, Key}) -> name_or_error(Registry, Key);
 name_of({Registry, Key, _}) -> name_or_error(Registry, Key);
 name_of(Via) -> error({badarg, {registry, Via}}).

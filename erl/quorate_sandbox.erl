@@ -16,7 +16,8 @@
 -module(quorate_sandbox).
 -behaviour(gen_server).
 
--export([start_link/1, start/2, stop/2, hand_over/1, surrender/3, take_over/2]).
+-export([start_link/1, start/2, stop/2, hand_over/1, move/2, surrender/3, take_over/2,
+         change/2]).
 -export([save/2, give/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
@@ -35,6 +36,8 @@
 -define(RECOVER_RETRY_MS, 500).
 -define(CHECKPOINT_MS, 5000).
 -define(LAST_CHECKPOINT_MS, 2000).
+%% A move can be tried again, so the child gets more time to finish what it does.
+-define(MOVE_MS, 10000).
 %% Limits the shutdown time of a specification, because a caller waits for the stop.
 -define(SHUTDOWN_MAX_MS, 30000).
 
@@ -51,8 +54,10 @@
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it
          restarts = [] :: [integer()],          % when, newest first
          checkpoint = none :: quorate_spec:checkpoint() | none,
+         timer :: reference() | undefined,      % until the next checkpoint
          saver :: {pid(), reference()} | undefined,
          saved :: binary() | undefined,         % digest of the last checkpoint
+         idleness = none :: quorate_idleness:watch(),
          complaint :: term()}).                 % the last logged error
 
 -spec start_link(arguments()) -> gen_server:start_ret().
@@ -70,10 +75,18 @@ start(Sandbox, Order) ->
 stop(Sandbox, Reason) ->
     gen_server:cast(Sandbox, {stop, Reason}).
 
-%% @doc As {@link stop/2}, after a last checkpoint if the sandbox has checkpoints.
+%% @doc As {@link stop/2}, after a last checkpoint if the sandbox has checkpoints, and after the
+%% child has answered its callers.
 -spec hand_over(pid()) -> ok.
 hand_over(Sandbox) ->
     gen_server:cast(Sandbox, hand_over).
+
+%% @doc As {@link hand_over/1}. But if a module of the user's forbids it, or the state can't be
+%% saved, the child goes on, and the agent gets `{sandbox, Sandbox, {stays, Why}}'. `nowhere': it
+%% sleeps, and goes on when somebody calls it.
+-spec move(pid(), node() | undefined | nowhere) -> ok.
+move(Sandbox, To) ->
+    gen_server:cast(Sandbox, {move, To}).
 
 %% @doc Ends a duplicate. `OwnerEpoch' and `OwnerMode' are those of the owner. The child ends
 %% at once, and its last state is kept as a conflict copy.
@@ -85,6 +98,11 @@ surrender(Sandbox, OwnerEpoch, OwnerMode) ->
 -spec take_over(pid(), quorate:epoch()) -> ok.
 take_over(Sandbox, Epoch) ->
     gen_server:cast(Sandbox, {take_over, Epoch}).
+
+%% @doc Gives a running sandbox its new options, in external term format.
+-spec change(pid(), binary()) -> ok.
+change(Sandbox, Options) ->
+    gen_server:cast(Sandbox, {change, Options}).
 
 -spec init(arguments()) -> {ok, #state{}}.
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
@@ -111,6 +129,8 @@ handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     ok = quorate_telemetry:taken_over(Id, Epoch, Before),
     %% A checkpoint that is under way is of the epoch before, and refused.
     {noreply, (without_saver(State))#state{epoch = Epoch}};
+handle_cast({change, Options}, State) ->
+    {noreply, changed(binary_to_term(Options), State)};
 handle_cast({stop, restore}, State) ->
     ok = last_checkpoint(State),
     ok = stop_child(State),
@@ -120,10 +140,20 @@ handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->
 handle_cast({stop, Reason}, State) ->
     ok = stop_child(State),
     finish({stopped, Reason}, State);
-handle_cast(hand_over, State) ->
-    ok = last_checkpoint(State),
-    ok = stop_child(State),
-    finish({stopped, handed_over}, State);
+handle_cast(hand_over, #state{id = Id, leader = Leader} = State) ->
+    %% From now on callers of this node wait for the next owner.
+    ok = quorate_node_table:delete_child(Id, Leader),
+    Settled = settle(?LAST_CHECKPOINT_MS, State),
+    _ = is_atom(Settled) orelse complain({last_checkpoint, Settled}, State),
+    hand_over_now(Settled, handed_over, State);
+handle_cast({move, nowhere}, State) ->
+    move_now(settle(?MOVE_MS, State), asleep, State);
+handle_cast({move, To}, #state{id = Id, options = Options} = State) ->
+    case quorate_move_policy:ask(Options, Id, To) of
+        ok -> move_now(settle(?MOVE_MS, State), handed_over, State);
+        {error, forbidden} -> stay(forbidden, State);
+        {error, Reason} -> stay(forbidden, complain({allow_move, Reason}, State))
+    end;
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -134,12 +164,13 @@ handle_info({'EXIT', Pid, Reason}, #state{pid = Pid} = State) ->
     ended(Reason, State#state{pid = undefined});
 handle_info(restart, State) ->
     restart(State);
-handle_info(checkpoint, State) ->
+handle_info({timeout, Timer, checkpoint}, #state{timer = Timer} = State) ->
     {noreply, schedule(save(State))};
-handle_info({'DOWN', Ref, process, Pid, Outcome}, #state{saver = {Pid, Ref}} = State) ->
-    saved(Outcome, State#state{saver = undefined});
-handle_info(_, State) ->
-    {noreply, State}.
+handle_info({'DOWN', Ref, process, Pid, Result}, #state{saver = {Pid, Ref}} = State) ->
+    {Outcome, Watch} = quorate_idleness:saved(Result, State#state.idleness),
+    saved(Outcome, State#state{saver = undefined, idleness = Watch});
+handle_info(Message, #state{idleness = Watch} = State) ->
+    {noreply, State#state{idleness = quorate_idleness:handle(Message, Watch)}}.
 
 %% Internals: the child
 
@@ -192,7 +223,12 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     true = link(Pid),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
-    {noreply, State#state{pid = Pid, last = [Pid]}, hibernate}.
+    {noreply, watch(State#state{pid = Pid, last = [Pid]}), hibernate}.
+
+%% The members have checked the option.
+watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
+    After = maps:get(sleep_after, Options, infinity),
+    State#state{idleness = quorate_idleness:watch(Id, After, Pid, Before)}.
 
 failed(Reason, State) ->
     finish({failed, Reason}, State).
@@ -244,7 +280,8 @@ without_saver(#state{saver = undefined} = State) ->
     State;
 without_saver(#state{saver = {_, Ref}} = State) ->
     true = erlang:demonitor(Ref, [flush]),
-    State#state{saver = undefined}.
+    {_, Watch} = quorate_idleness:saved(undefined, State#state.idleness),
+    State#state{saver = undefined, idleness = Watch}.
 
 %% A provisional sandbox has no acknowledged state.
 recover(#state{epoch = 0} = State) ->
@@ -276,15 +313,31 @@ stop_child(_) ->
 schedule(#state{checkpoint = none} = State) ->
     State;
 schedule(#state{checkpoint = #{interval := Interval}} = State) ->
-    _ = erlang:send_after(Interval, self(), checkpoint),
-    State.
+    State#state{timer = erlang:start_timer(Interval, self(), checkpoint)}.
+
+%% Options that can't be read leave the earlier ones in force; the next start fails with them.
+changed(Options, State) ->
+    case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options)} of
+        {{ok, Checkpoint}, {ok, Limit}} ->
+            checkpoints(Checkpoint, watch(State#state{options = Options, limit = Limit}));
+        {Checkpoint, Limit} ->
+            complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
+    end.
+
+checkpoints(Checkpoint, #state{checkpoint = Checkpoint} = State) ->
+    State;
+checkpoints(Checkpoint, #state{timer = Timer} = State) ->
+    _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
+    schedule(State#state{checkpoint = Checkpoint}).
 
 %% Saves in a process of its own, so that a child that doesn't answer delays no stop. A
 %% provisional sandbox has no replicas to save to.
 save(#state{epoch = 0} = State) ->
     State;
-save(#state{pid = Pid, saver = undefined} = State) when is_pid(Pid) ->
-    State#state{saver = spawn_monitor(?MODULE, save, [?CHECKPOINT_MS, State])};
+save(#state{pid = Pid, saver = undefined, idleness = Watch} = State) when is_pid(Pid) ->
+    {Saver, Watch1} = quorate_idleness:start_save(fun() -> replicate(?CHECKPOINT_MS, State) end,
+                                                  Watch),
+    State#state{saver = Saver, idleness = Watch1};
 save(State) ->
     State.
 
@@ -345,6 +398,54 @@ last_checkpoint(State) ->
         _ = complain({last_checkpoint, timeout}, State),
         ok
     end.
+
+%% Internals: moving
+
+%% Saves the last state, and lets the child finish its work, in a process of its own. After an
+%% error the child goes on.
+settle(_, #state{pid = undefined}) ->
+    running;
+settle(Timeout, #state{pid = Pid, saved = Saved} = State) ->
+    {Settler, Ref} = spawn_monitor(quorate_handover, settle,
+                                   [Pid, {can_suspend(State), Saved}, saver(Timeout, State)]),
+    Result = receive
+                 {'DOWN', Ref, process, Settler, {settled, Settled}} -> Settled;
+                 {'DOWN', Ref, process, Settler, Crash} -> {error, Crash}
+             after Timeout ->
+                 true = exit(Settler, kill),
+                 true = erlang:demonitor(Ref, [flush]),
+                 {error, timeout}
+             end,
+    _ = is_atom(Result) orelse quorate_handover:resume(Pid),
+    Result.
+
+move_now({error, Reason}, _, State) ->
+    {noreply, _} = stay(not_saved, State),
+    saved({error, Reason}, State);
+move_now(Settled, End, State) ->
+    hand_over_now(Settled, End, State).
+
+stay(Why, #state{agent = Agent} = State) ->
+    Agent ! {sandbox, self(), {stays, Why}},
+    {noreply, State}.
+
+%% A callback of the user's may call the child.
+can_suspend(#state{checkpoint = #{callback := {_, _}}}) -> false;
+can_suspend(_) -> true.
+
+saver(_, #state{checkpoint = none}) -> fun(_) -> unchanged end;
+saver(_, #state{epoch = 0}) -> fun(_) -> unchanged end;
+saver(Timeout, State) -> fun(Saved) -> replicate(Timeout, State#state{saved = Saved}) end.
+
+%% A suspended child stops when its parent says so. One that another process has started has
+%% to be resumed for that.
+hand_over_now(suspended, End, #state{pid = Pid} = State) ->
+    true = exit(Pid, shutdown),
+    ok = quorate_handover:resume(Pid),
+    hand_over_now(running, End, State);
+hand_over_now(_, End, State) ->
+    ok = stop_child(State),
+    finish({stopped, End}, State).
 
 %% Internals: giving up
 

@@ -8,7 +8,8 @@
 -module(quorate_sandbox_table).
 
 -export([new/0, size/1, start/4, confirm/4, stop/4, add/5, started/3, take_over/3, stopping/2,
-         lingering/2, ended/5, find/2, take_all/1, take_others/2, running/1, forget/2]).
+         staying/2, lingering/2, ended/5, refused/5, find/2, current/3, take_all/1, take_others/2,
+         running/1, forget/2]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
 -export_type([table/0, box/0, report/0, ending/0, mode/0, terms/0, asked/0]).
@@ -206,6 +207,11 @@ take_over(#{id := Id, child := Child} = Box, Epoch, #table{boxes = Boxes} = Tabl
 stopping(#{id := Id} = Box, #table{boxes = Boxes} = Table) ->
     Table#table{boxes = Boxes#{Id := Box#{stopping := true}}}.
 
+%% @doc Takes {@link stopping/2} back.
+-spec staying(box(), table()) -> table().
+staying(#{id := Id} = Box, #table{boxes = Boxes} = Table) ->
+    Table#table{boxes = Boxes#{Id := Box#{stopping := false}}}.
+
 %% @doc Marks a killed sandbox of which some processes have not ended yet. It is reported
 %% neither as running nor as ended, and nothing starts in its place.
 -spec lingering(box(), table()) -> table().
@@ -221,6 +227,13 @@ ended(#{id := Id, epoch := Epoch, sandbox := Sandbox}, Kind, Reason, Now, Table)
      Table#table{boxes = maps:remove(Id, Boxes), ids = maps:remove(Sandbox, Ids),
                    ends = last(Id, {Epoch, Kind, Reason, Now}, Ends)}}.
 
+%% @doc Remembers that this node refused to start a sandbox, which then never starts here under
+%% that epoch. It is to start elsewhere.
+-spec refused(quorate:id(), quorate:epoch(), term(), integer(), table()) -> {report(), table()}.
+refused(Id, Epoch, Reason, Now, #table{ends = Ends} = Table) ->
+    {{handed_over, {Id, Epoch, Reason}},
+     Table#table{ends = last(Id, {Epoch, handed_over, Reason, Now}, Ends)}}.
+
 %% Keeps the end of the latest epoch, and its first reason: a later order to stop doesn't
 %% change it.
 last(Id, {Epoch, _, _, _} = End, Ends) ->
@@ -233,6 +246,14 @@ last(Id, {Epoch, _, _, _} = End, Ends) ->
 find(Sandbox, #table{boxes = Boxes, ids = Ids}) ->
     case Ids of
         #{Sandbox := Id} -> {ok, maps:get(Id, Boxes)};
+        #{} -> error
+    end.
+
+%% @doc Returns the sandbox that runs here under this epoch.
+-spec current(quorate:id(), quorate:epoch(), table()) -> {ok, box()} | error.
+current(Id, Epoch, #table{boxes = Boxes}) ->
+    case Boxes of
+        #{Id := #{epoch := Epoch} = Box} -> {ok, Box};
         #{} -> error
     end.
 

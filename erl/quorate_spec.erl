@@ -6,7 +6,7 @@
 %% the sandbox.
 -module(quorate_spec).
 
--export([parse/1, checkpoint/1, restarts/1, restarts/2]).
+-export([parse/1, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
 
@@ -28,6 +28,9 @@
 -define(RESTARTS_MAX, 3).
 -define(RESTARTS_PERIOD_MS, 5000).
 -define(RESTARTS_MAX_MAX, 1000).
+-define(SLEEP_AFTER_MIN_MS, 100).
+%% The longest time of a timer.
+-define(SLEEP_AFTER_MAX_MS, 16#ffffffff).
 
 %% @doc Parses a specification. The default of `restart' is `transient': a child that ends
 %% normally has done its work.
@@ -71,6 +74,22 @@ restarts(#{restarts := Given}) ->
     {error, {bad_spec, {restarts, Given}}};
 restarts(_) ->
     {ok, {?RESTARTS_MAX, ?RESTARTS_PERIOD_MS}}.
+
+%% @doc Returns after which time without use a sandbox is to sleep. Without checkpoints it would
+%% lose what it has in memory.
+-spec sleep_after(term()) -> {ok, pos_integer() | infinity} | {error, reason() | no_checkpoint}.
+sleep_after(#{sleep_after := infinity}) ->
+    {ok, infinity};
+sleep_after(#{sleep_after := Ms} = Options)
+  when is_integer(Ms), Ms >= ?SLEEP_AFTER_MIN_MS, Ms =< ?SLEEP_AFTER_MAX_MS ->
+    case Options of
+        #{checkpoint := _} -> {ok, Ms};
+        #{} -> {error, no_checkpoint}
+    end;
+sleep_after(#{sleep_after := Given}) ->
+    {error, {bad_spec, {sleep_after, Given}}};
+sleep_after(_) ->
+    {ok, infinity}.
 
 %% @doc Returns whether a child that ended with this reason is restarted.
 -spec restarts(restart(), term()) -> boolean().

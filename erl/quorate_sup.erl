@@ -44,17 +44,26 @@ start_empty() ->
           {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(empty) ->
     {ok, {#{}, []}};
-init(#{own := Own, others := Others, capacity := Capacity, journal := Journal}) ->
+init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
+       cluster := Cluster, lookups := Lookups, max_load := MaxLoad}) ->
     ok = quorate_node_table:new(),
+    ok = quorate_lease_end:new(),
+    ok = quorate_remembered:new(),
+    ok = quorate_lookup:set(Lookups),
     _ = quorate_telemetry:find(),
     Agent = #{own => own_name(Own), others => Others,
-              capacity => maps:merge(quorate_os:capacity(), Capacity)},
+              capacity => maps:merge(quorate_os:capacity(), Capacity), max_load => MaxLoad},
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10},
           [#{id => quorate_member, start => {quorate_member, start_link, [Own]}, shutdown => 10000}
            || Own =/= none]
-          ++ [#{id => quorate_journal, start => {quorate_journal, start_link, [Journal]}},
-              #{id => quorate_neighbours, start => {quorate_neighbours, start_link, []}},
+          ++ [#{id => quorate_remembered, start => {quorate_remembered, start_link, []}}
+              || Lookups =:= memory]
+          ++ [#{id => quorate_connection, start => {quorate_connection, start_link, []}},
+              #{id => quorate_journal, start => {quorate_journal, start_link, [Journal]}},
+              #{id => quorate_neighbours,
+                start => {quorate_neighbours, start_link, [neighbours(Own, Cluster)]}},
               #{id => quorate_cleanup, start => {quorate_cleanup, start_link, []}},
+              #{id => quorate_load, start => {quorate_load, start_link, []}},
               #{id => quorate_heaviest, start => {quorate_heaviest, start_link, []},
                 shutdown => brutal_kill},
               #{id => quorate_sandbox_sup, type => supervisor, shutdown => infinity,
@@ -112,6 +121,13 @@ started({ok, Pid}) -> {ok, Pid};
 started({error, {shutdown, {failed_to_start_child, _, {shutdown, Text}}}}) -> {error, Text};
 started({error, Reason}) -> {error, Reason};
 started(ignore) -> {error, ignore}.
+
+neighbours(Own, Cluster) ->
+    #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own)}.
+
+%% Whether the own member belongs to a cluster that was set up by a list.
+is_listed(#{members := [], join := []}) -> false;
+is_listed(_) -> true.
 
 own_name(none) -> undefined;
 own_name(#{name := Name}) -> Name.

@@ -38,7 +38,7 @@
 -define(ID_SIZE_MAX, 255).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
-         restarts]).
+         restarts, sleep_after, placement]).
 -define(OWN_OPTIONS, [name, strategy, max_children, max_restarts, max_seconds, extra_arguments,
                       context]).
 -define(RESTARTS_MAX, 3).
@@ -164,13 +164,15 @@ sandbox_id(_, _) ->
     {error, {badarg, supervisor}}.
 
 %% @doc Returns the process of a child, for `{via, quorate_supervisor, {Supervisor, Id}}'.
-%% Every child has this name without being registered.
+%% Every child has this name without being registered. It is looked up as
+%% {@link quorate:whereis_name/1} does.
 -spec whereis_name({name(), child_id()}) -> pid() | undefined.
 whereis_name({Supervisor, Id}) ->
-    case whereis(Supervisor, Id) of
-        {ok, Pid, _} -> Pid;
-        {error, {badarg, _} = Reason} -> error(Reason);
-        {error, _} -> undefined
+    case sandbox_id(Supervisor, Id) of
+        {ok, SandboxId} ->
+            quorate_lookup:sandbox(SandboxId, fun() -> whereis(Supervisor, Id) end);
+        {error, Reason} ->
+            error(Reason)
     end.
 
 %% @doc Sends a message to a child. Exits with `{badarg, {Via, Message}}' if it does not run.

@@ -6,6 +6,8 @@
 #include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "registry/custom.h"
+#include "registry/options.h"
 
 enum {
     RESOURCE_MAX = INT32_MAX, /* so that two of them can be added */
@@ -221,6 +223,14 @@ int arguments_resources(struct bytes raw, struct resources *ret_resources,
             return arguments_fail(reason, "resources");
         }
         key_reader = etf_reader_of(key);
+        if (etf_take_atom(&key_reader, "custom")) {
+            struct custom_needs needs;
+
+            if (custom_read(value, &needs) != 0) {
+                return arguments_fail(reason, "custom");
+            }
+            continue;
+        }
         is_cpu = etf_take_atom(&key_reader, "cpu");
         if (!is_cpu && !etf_take_atom(&key_reader, "memory")) {
             return arguments_fail_key(reason, key);
@@ -236,4 +246,14 @@ int arguments_resources(struct bytes raw, struct resources *ret_resources,
     }
     *ret_resources = resources;
     return 0;
+}
+
+int arguments_needs(struct bytes raw, struct api_request *request,
+                    struct buf *reason)
+{
+    request->raw_resources = raw;
+    if (options_have(raw, "custom")) {
+        request->since = API_PLACEMENT_SINCE;
+    }
+    return arguments_resources(raw, &request->resources, reason);
 }

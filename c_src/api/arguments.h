@@ -42,9 +42,14 @@ int arguments_nodes(struct bytes raw, struct bytes *ret_nodes,
 int arguments_node(struct bytes raw, struct api_request *request,
                    struct buf *reason) MUST_USE;
 
-/* Reads #{cpu => Millicores, memory => MiB}, both optional. */
+/* Reads #{cpu => Millicores, memory => MiB, custom => Map}, all optional. The
+ * last one is only checked. */
 int arguments_resources(struct bytes raw, struct resources *ret_resources,
                         struct buf *reason) MUST_USE;
+
+/* Reads these into a request. */
+int arguments_needs(struct bytes raw, struct api_request *request,
+                    struct buf *reason) MUST_USE;
 
 /* options.c: reads the options map of `request->function`. */
 int arguments_options(struct bytes raw, struct api_request *request,

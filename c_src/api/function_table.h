@@ -22,6 +22,8 @@
          A(OPTIONS))                                                           \
     ONE(MEMBERS, 1, QUORATE, "members", 0, LOCAL, READ, A(0), 0)               \
     ONE(WORKERS, 1, QUORATE, "workers", 0, LOCAL, READ, A(0), 0)               \
+    /* How many states have all of their replicas. */                          \
+    ONE(HOMES, 3, QUORATE, "replicas", 0, LOCAL, READ, A(0), 0)                \
     BOTH(CREATE_SANDBOX, 1, QUORATE, "create_sandbox", 2, LEADER, SANDBOX,     \
          A(ID, SPEC), CREATE_OPTIONS, A(ID, SPEC, OPTIONS))                    \
     ONE(STOP_SANDBOX, 1, QUORATE, "stop_sandbox", 1, LEADER, SANDBOX, A(ID),   \
@@ -31,6 +33,35 @@
          A(ID, SPEC), CREATE_OPTIONS, A(ID, SPEC, OPTIONS))                    \
     ONE(RETRY_SANDBOX, 2, QUORATE, "retry_sandbox", 1, LEADER, SANDBOX, A(ID), \
         0)                                                                     \
+    ONE(CORDON, 3, QUORATE, "cordon", 1, LEADER, MANAGE, A(WORKER), 0)         \
+    ONE(UNCORDON, 3, QUORATE, "uncordon", 1, LEADER, MANAGE, A(WORKER), 0)     \
+    BOTH(DRAIN, 3, QUORATE, "drain", 1, LEADER, MANAGE, A(WORKER),             \
+         API_OPTION_TIMEOUT, A(WORKER, OPTIONS))                               \
+    ONE(LABEL_WORKER, 3, QUORATE, "label_worker", 2, LEADER, MANAGE,           \
+        A(WORKER, LABELS), 0)                                                  \
+    ONE(CHANGE_SANDBOX, 3, QUORATE, "change_sandbox", 2, LEADER, SANDBOX,      \
+        A(ID, OPTIONS), CHANGE_OPTIONS)                                        \
+    ONE(NEEDS_REBALANCING, 3, REBALANCER, "needs_rebalancing", 0, LEADER,      \
+        READ, A(0), 0)                                                         \
+    ONE(REBALANCE_CLUSTER, 3, REBALANCER, "rebalance_cluster", 0, LEADER,      \
+        MANAGE, A(0), 0)                                                       \
+    /* What it would move. */                                                  \
+    BOTH(PLAN_MOVES, 3, REBALANCER, "plan", 0, LEADER, READ, A(0),             \
+         API_OPTION_TIMEOUT | API_OPTION_LIMIT, A(OPTIONS))                    \
+    BOTH(EXECUTE_PLAN, 3, REBALANCER, "execute", 1, LEADER, MANAGE, A(PLAN),   \
+         API_OPTION_TIMEOUT, A(PLAN, OPTIONS))                                 \
+    ONE(ABORT_PLAN, 3, REBALANCER, "abort", 1, LEADER, MANAGE, A(PLAN), 0)     \
+    ONE(PAUSE_MOVES, 3, REBALANCER, "pause", 1, LEADER, MANAGE, A(PERIOD), 0)  \
+    ONE(RESUME_MOVES, 3, REBALANCER, "resume", 0, LEADER, MANAGE, A(0), 0)     \
+    ONE(PIN, 3, QUORATE, "pin", 1, LEADER, SANDBOX, A(ID), 0)                  \
+    ONE(UNPIN, 3, QUORATE, "unpin", 1, LEADER, SANDBOX, A(ID), 0)              \
+    /* Until somebody calls it. */                                             \
+    ONE(SLEEP, 3, QUORATE, "sleep", 1, LEADER, SANDBOX, A(ID), 0)              \
+    BOTH(WAKE, 3, QUORATE, "wake", 1, LEADER, SANDBOX, A(ID),                  \
+         API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
+    /* To a worker that the caller chooses. */                                 \
+    BOTH(MOVE_SANDBOX, 3, QUORATE, "move_sandbox", 2, LEADER, SANDBOX,         \
+         A(ID, WORKER), API_OPTION_TIMEOUT, A(ID, WORKER, OPTIONS))            \
     BOTH(SANDBOX, 1, QUORATE, "sandbox", 1, READ, READ, A(ID), READ_OPTIONS,   \
          A(ID, OPTIONS))                                                       \
     BOTH(SANDBOXES, 1, QUORATE, "sandboxes", 0, LOCAL, READ, A(0),             \
@@ -86,8 +117,10 @@
     ONE(REPLICAS, 1, REPLICATOR, "replicas", 1, LOCAL, READ, A(ID), 0)         \
     ONE(SELECT_OPTIMAL_NODE, 1, SELECTOR, "select_optimal_node", 1, LEADER,    \
         SELECT, A(RESOURCES), 0)                                               \
+    ONE(EXPLAIN, 3, SELECTOR, "explain", 1, LEADER, SELECT, A(ID), 0)          \
     ONE(SELECT, 1, SELECTOR, "select", 2, LEADER, SELECT,                      \
-        A(RESOURCES, OPTIONS), API_OPTION_TIMEOUT | API_OPTION_PROFILE)        \
+        A(RESOURCES, OPTIONS),                                                 \
+        API_OPTION_TIMEOUT | API_OPTION_PROFILE | API_OPTION_PLACEMENT)        \
     ONE(ADD_MEMBER, 1, MANAGER, "add_member", 2, LEADER, MANAGE,               \
         A(NODE, OPTIONS), API_OPTION_TIMEOUT | API_OPTION_ADDRESS)             \
     BOTH(REMOVE_MEMBER, 1, MANAGER, "remove_member", 1, LEADER, MANAGE,        \
@@ -111,6 +144,31 @@
         A(ID, EPOCH, STATE, ABOUT), 0)                                         \
     ONE(RESTORED, 1, RESOLVER, "restored", 4, LEADER, STATE,                   \
         A(ID, EPOCH, COPY, ABOUT), 0)                                          \
+    /* The next ones are for nodes whose cluster goes over into another one.   \
+     */                                                                        \
+    ONE(MERGE_LOOK, 1, MERGER, "look", 0, LOCAL, READ, A(0), 0)                \
+    /* The node has met clusters that can't become one with this one. */       \
+    ONE(MERGE_APART, 1, MERGER, "apart", 1, LOCAL, MANAGE, A(WARDS), 0)        \
+    ONE(MERGE_PLAN, 1, MERGER, "plan", 0, LOCAL, READ, A(0), 0)                \
+    /* A person wants this cluster to go over into that one. */                \
+    ONE(MERGE_AGREE, 3, MERGER, "agree", 1, LEADER, MANAGE, A(CLUSTER), 0)     \
+    ONE(MERGE_RECEIVE, 3, MERGER, "receive_guest", 1, LEADER, MANAGE,          \
+        A(GUEST), 0)                                                           \
+    ONE(MERGE_BRING, 3, MERGER, "bring", 4, LEADER, MANAGE,                    \
+        A(GUEST, RECORD, EPOCH, STATE), 0)                                     \
+    ONE(MERGE_ADMIT, 3, MERGER, "admit", 4, LEADER, MANAGE,                    \
+        A(GUEST, EPOCH, COUNT, WARDS), 0)                                      \
+    ONE(MERGE_DISMISS, 3, MERGER, "dismiss", 1, LEADER, MANAGE, A(GUEST), 0)   \
+    ONE(MERGE_SUSPEND, 3, MERGER, "suspend", 1, STATE, MANAGE, A(GUEST), 0)    \
+    ONE(MERGE_DEPART, 3, MERGER, "depart", 2, STATE, MANAGE,                   \
+        A(GUEST, IDENTITY), 0)                                                 \
+    ONE(MERGE_REMAIN, 3, MERGER, "remain", 1, STATE, MANAGE, A(GUEST), 0)      \
+    ONE(MERGE_STAY, 3, MERGER, "stay", 1, STATE, MANAGE, A(GUEST), 0)          \
+    ONE(MERGE_TAKE, 3, MERGER, "take", 1, STATE, MANAGE, A(ID), 0)             \
+    ONE(MERGE_COPIES, 3, MERGER, "copies", 0, LOCAL, READ, A(0), 0)            \
+    ONE(MERGE_TAKE_COPY, 3, MERGER, "take_copy", 2, STATE, MANAGE,             \
+        A(ID, COPY), 0)                                                        \
+    ONE(MERGE_JOIN, 1, MERGER, "join", 1, STATE, MANAGE, A(IDENTITY), 0)       \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \
     ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0), 0)

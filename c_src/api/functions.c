@@ -18,12 +18,19 @@
 #define SELECTOR   NAME("node_selector")
 #define RESOLVER   NAME("conflict_resolver")
 #define HEALTH     NAME("health_checker")
+#define MERGER     NAME("cluster_merger")
+#define REBALANCER NAME("load_rebalancer")
 
-#define CREATE_OPTIONS                                                   \
-    (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |         \
-     API_OPTION_MODE | API_OPTION_DURABILITY | API_OPTION_PROFILE |      \
-     API_OPTION_PRIORITY | API_OPTION_CHECKPOINT | API_OPTION_CONFLICT | \
-     API_OPTION_RESTARTS)
+#define CREATE_OPTIONS                                                      \
+    (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |            \
+     API_OPTION_MODE | API_OPTION_DURABILITY | API_OPTION_PROFILE |         \
+     API_OPTION_PRIORITY | API_OPTION_CHECKPOINT | API_OPTION_CONFLICT |    \
+     API_OPTION_RESTARTS | API_OPTION_ALLOW_MOVE | API_OPTION_SLEEP_AFTER | \
+     API_OPTION_PLACEMENT)
+#define CHANGE_OPTIONS                                                   \
+    (API_OPTION_RESOURCES | API_OPTION_RF | API_OPTION_PRIORITY |        \
+     API_OPTION_CHECKPOINT | API_OPTION_CONFLICT | API_OPTION_RESTARTS | \
+     API_OPTION_ALLOW_MOVE | API_OPTION_SLEEP_AFTER | API_OPTION_PLACEMENT)
 #define READ_OPTIONS  (API_OPTION_TIMEOUT | API_OPTION_CONSISTENCY)
 #define PROOF_OPTIONS (API_OPTION_TIMEOUT | API_OPTION_REQUIRED)
 #define LIST_OPTIONS \
@@ -40,6 +47,8 @@
 #define OPTIONS   API_ARG_OPTIONS
 #define NODE      API_ARG_NODE
 #define NODES     API_ARG_NODES
+#define WORKER    API_ARG_WORKER
+#define LABELS    API_ARG_LABELS
 #define TOPIC     API_ARG_TOPIC
 #define REFERENCE API_ARG_REFERENCE
 #define MFA       API_ARG_MFA
@@ -47,6 +56,14 @@
 #define ABOUT     API_ARG_ABOUT
 #define PART      API_ARG_PART
 #define LEVEL     API_ARG_LEVEL
+#define PLAN      API_ARG_PLAN
+#define PERIOD    API_ARG_PERIOD
+#define GUEST     API_ARG_GUEST
+#define CLUSTER   API_ARG_CLUSTER
+#define RECORD    API_ARG_RECORD
+#define COUNT     API_ARG_COUNT
+#define WARDS     API_ARG_WARDS
+#define IDENTITY  API_ARG_IDENTITY
 
 #define A(...)      \
     {               \

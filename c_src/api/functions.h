@@ -39,15 +39,26 @@ enum api_argument {
     API_ARG_META,
     API_ARG_RESOURCES,
     API_ARG_OPTIONS,
-    API_ARG_NODE,  /* NAME@HOST of a member */
-    API_ARG_NODES, /* a list of node names */
-    API_ARG_TOPIC, /* the topic of a subscription: `partition` */
+    API_ARG_NODE,   /* NAME@HOST of a member */
+    API_ARG_NODES,  /* a list of node names */
+    API_ARG_LABELS, /* a map of texts */
+    API_ARG_WORKER, /* the node name of a worker */
+    API_ARG_TOPIC,  /* of a subscription: `partition` or `clusters` */
     API_ARG_REFERENCE,
-    API_ARG_MFA,   /* {Module, Function, Args} */
-    API_ARG_COPY,  /* the number of a conflict copy */
-    API_ARG_ABOUT, /* a short term that describes a copy */
-    API_ARG_PART,  /* of the program, whose log lines are meant; or `all` */
-    API_ARG_LEVEL, /* of the log; or `default` */
+    API_ARG_MFA,    /* {Module, Function, Args} */
+    API_ARG_COPY,   /* the number of a conflict copy */
+    API_ARG_ABOUT,  /* a short term that describes a copy */
+    API_ARG_PART,   /* of the program, whose log lines are meant; or `all` */
+    API_ARG_LEVEL,  /* of the log; or `default` */
+    API_ARG_PLAN,   /* of moves, as load_rebalancer:plan() returns it */
+    API_ARG_PERIOD, /* ms */
+    /* Of a cluster that goes over into another one (api/guest.h): */
+    API_ARG_GUEST,
+    API_ARG_CLUSTER,
+    API_ARG_RECORD,
+    API_ARG_COUNT,
+    API_ARG_WARDS,
+    API_ARG_IDENTITY, /* of a member, as in its file */
 };
 
 /* Keys of options maps, as bits: which ones a function takes. */
@@ -70,6 +81,9 @@ enum api_argument {
 #define API_OPTION_CONFLICT    (UINT64_C(1) << 16)
 #define API_OPTION_HOW         (UINT64_C(1) << 17)
 #define API_OPTION_RESTARTS    (UINT64_C(1) << 18)
+#define API_OPTION_ALLOW_MOVE  (UINT64_C(1) << 20)
+#define API_OPTION_SLEEP_AFTER (UINT64_C(1) << 19)
+#define API_OPTION_PLACEMENT   (UINT64_C(1) << 21)
 
 struct api_function {
     struct bytes module;

@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Decodes option maps by a table of the keys. */
+#include "registry/options.h"
+
 #include "api/arguments.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "config/value.h"
 #include "etf/reader.h"
+#include "etf/writer.h"
+#include "placement/demands.h"
 
 static int read_timeout(struct bytes raw, struct api_request *request)
 {
@@ -72,9 +76,9 @@ static int read_mode(struct bytes raw, struct api_request *request)
     return is_atom(raw, "strong") || is_atom(raw, "available") ? 0 : ERR_BADARG;
 }
 
-/* Ignored here: the agent reads it from `options`: registered, earliest,
- * latest, or a module. */
-static int read_conflict(struct bytes raw, struct api_request *request)
+/* Ignored here: the agent reads it from `options`: a module, or of `conflict`
+ * registered, earliest or latest. */
+static int read_module(struct bytes raw, struct api_request *request)
 {
     struct etf_reader reader = etf_reader_of(raw);
     struct bytes name;
@@ -104,12 +108,16 @@ static int read_profile(struct bytes raw, struct api_request *request)
         const char *name;
         enum placement_profile profile;
     } profiles[] = {{"spread", PLACEMENT_SPREAD},
+                    {"balanced", PLACEMENT_BALANCED},
                     {"pack", PLACEMENT_PACK},
                     {"random", PLACEMENT_RANDOM}};
 
     for (size_t i = 0; i < sizeof(profiles) / sizeof(profiles[0]); i++) {
         if (is_atom(raw, profiles[i].name)) {
             request->profile = profiles[i].profile;
+            if (request->profile == PLACEMENT_BALANCED) {
+                request->since = API_PLACEMENT_SINCE;
+            }
             return 0;
         }
     }
@@ -124,6 +132,18 @@ static int read_agents_own(struct bytes raw, struct api_request *request)
 
     (void)request;
     return etf_read_map(&reader, &pairs);
+}
+
+/* The agent reads the time from `options`. */
+static int read_sleep_after(struct bytes raw, struct api_request *request)
+{
+    uint64_t value;
+
+    if (is_atom(raw, "infinity")) {
+        return 0;
+    }
+    request->sleeps = true;
+    return arguments_number(raw, API_SLEEP_AFTER_MS_MIN, UINT32_MAX, &value);
 }
 
 static int read_consistency(struct bytes raw, struct api_request *request)
@@ -205,6 +225,27 @@ static int read_after(struct bytes raw, struct api_request *request,
     return 0;
 }
 
+/* The option `placement` is kept with the others; here it is only checked. */
+static int read_placement(struct bytes raw, struct api_request *request,
+                          struct buf *reason)
+{
+    struct demands demands;
+    struct bytes wrong;
+    int rv = demands_read(raw, &demands, &wrong);
+
+    request->since = API_PLACEMENT_SINCE;
+    if (rv == ERR_NOT_FOUND) {
+        return arguments_fail_key(reason, wrong);
+    }
+    if (rv != 0 && wrong.size > 0) {
+        etf_put_tuple(reason, 2);
+        etf_put_atom(reason, "placement");
+        etf_put_raw(reason, wrong);
+        return ERR_BADARG;
+    }
+    return rv == 0 ? 0 : arguments_fail(reason, "placement");
+}
+
 static const struct option {
     const char *name;
     uint64_t option; /* API_OPTION_... */
@@ -220,6 +261,7 @@ static const struct option {
     {"priority", API_OPTION_PRIORITY, read_priority},
     {"checkpoint", API_OPTION_CHECKPOINT, read_agents_own},
     {"restarts", API_OPTION_RESTARTS, read_agents_own},
+    {"sleep_after", API_OPTION_SLEEP_AFTER, read_sleep_after},
     {"consistency", API_OPTION_CONSISTENCY, read_consistency},
     {"limit", API_OPTION_LIMIT, read_limit},
     {"after", API_OPTION_AFTER, NULL},
@@ -228,8 +270,10 @@ static const struct option {
     {"address", API_OPTION_ADDRESS, NULL},
     {"required", API_OPTION_REQUIRED, read_required},
     {"node", API_OPTION_NODE, read_run_on},
-    {"conflict", API_OPTION_CONFLICT, read_conflict},
+    {"conflict", API_OPTION_CONFLICT, read_module},
+    {"allow_move", API_OPTION_ALLOW_MOVE, read_module},
     {"how", API_OPTION_HOW, read_how},
+    {"placement", API_OPTION_PLACEMENT, NULL},
 };
 
 static int read_option(struct bytes key, struct bytes value,
@@ -252,13 +296,16 @@ static int read_option(struct bytes key, struct bytes value,
         return arguments_fail_key(reason, key);
     }
     if (option->option == API_OPTION_RESOURCES) {
-        return arguments_resources(value, &request->resources, reason);
+        return arguments_needs(value, request, reason);
     }
     if (option->option == API_OPTION_AFTER) {
         return read_after(value, request, reason);
     }
     if (option->option == API_OPTION_ADDRESS) {
         return read_address(value, request, reason);
+    }
+    if (option->option == API_OPTION_PLACEMENT) {
+        return read_placement(value, request, reason);
     }
     ensure(option->read != NULL);
     if (option->read(value, request) != 0) {
@@ -286,6 +333,11 @@ int arguments_options(struct bytes raw, struct api_request *request,
             return arguments_fail(reason, "options");
         }
         rv = read_option(key, value, request, reason);
+    }
+    /* One that exists may have checkpoints already. */
+    if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&
+        !options_have(raw, "checkpoint")) {
+        return arguments_fail(reason, "no_checkpoint");
     }
     if (rv == 0) {
         request->options = raw;

@@ -3,6 +3,7 @@
 #include "api/request.h"
 
 #include "api/arguments.h"
+#include "api/guest.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/keys.h"
@@ -61,14 +62,19 @@ static int take_id(struct bytes raw, struct api_request *request,
     return rv;
 }
 
-/* Reads the topic. There is only one so far. */
-static int take_topic(struct bytes raw, struct buf *reason)
+static int take_topic(struct bytes raw, struct api_request *request,
+                      struct buf *reason)
 {
     struct etf_reader reader = etf_reader_of(raw);
 
-    return etf_take_atom(&reader, "partition")
-               ? 0
-               : arguments_fail(reason, "topic");
+    if (etf_take_atom(&reader, "partition")) {
+        request->topic = API_TOPIC_PARTITION;
+        return 0;
+    }
+    reader = etf_reader_of(raw);
+    request->topic = API_TOPIC_CLUSTERS;
+    return etf_take_atom(&reader, "clusters") ? 0
+                                              : arguments_fail(reason, "topic");
 }
 
 static int take_reference(struct bytes raw, struct api_request *request,
@@ -119,6 +125,44 @@ static int take_atom(struct bytes raw, const char *what, struct bytes *ret_name,
                                                  : arguments_fail(reason, what);
 }
 
+static int take_binary(struct bytes raw, const char *what,
+                       struct bytes *ret_bytes, struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    return etf_read_binary(&reader, ret_bytes) == 0
+               ? 0
+               : arguments_fail(reason, what);
+}
+
+static int take_period(struct bytes raw, struct api_request *request,
+                       struct buf *reason)
+{
+    uint64_t period_ms;
+
+    if (arguments_number(raw, 1, API_PERIOD_MS_MAX, &period_ms) != 0) {
+        return arguments_fail(reason, "period");
+    }
+    request->period_ms = (uint32_t)period_ms;
+    return 0;
+}
+
+static int take_of_guest(struct bytes raw, enum api_argument argument,
+                         struct api_request *request, struct buf *reason)
+{
+    if (argument == API_ARG_GUEST) {
+        return guest_take(raw, request, reason);
+    }
+    if (argument == API_ARG_CLUSTER) {
+        return guest_take_host(raw, request, reason);
+    }
+    if (argument == API_ARG_RECORD) {
+        return guest_take_record(raw, request, reason);
+    }
+    return argument == API_ARG_COUNT ? guest_take_count(raw, request, reason)
+                                     : guest_take_wards(raw, request, reason);
+}
+
 static int take_argument(struct bytes raw, enum api_argument argument,
                          struct api_request *request, struct buf *reason)
 {
@@ -142,15 +186,21 @@ static int take_argument(struct bytes raw, enum api_argument argument,
         return take_term(raw, API_META_SIZE_MAX, "meta", &request->meta,
                          reason);
     case API_ARG_RESOURCES:
-        return arguments_resources(raw, &request->resources, reason);
+        return arguments_needs(raw, request, reason);
     case API_ARG_OPTIONS:
         return arguments_options(raw, request, reason);
     case API_ARG_NODE:
         return arguments_node(raw, request, reason);
     case API_ARG_NODES:
         return arguments_nodes(raw, &request->nodes, reason);
+    case API_ARG_LABELS:
+        return take_term(raw, REGISTRY_LABELS_SIZE_MAX, "labels",
+                         &request->meta, reason);
+    case API_ARG_WORKER:
+        return arguments_id(raw, "worker", request->text[1], &request->worker,
+                            reason);
     case API_ARG_TOPIC:
-        return take_topic(raw, reason);
+        return take_topic(raw, request, reason);
     case API_ARG_REFERENCE:
         return take_reference(raw, request, reason);
     case API_ARG_MFA:
@@ -167,6 +217,19 @@ static int take_argument(struct bytes raw, enum api_argument argument,
         return take_atom(raw, "part", &request->part, reason);
     case API_ARG_LEVEL:
         return take_atom(raw, "level", &request->level, reason);
+    case API_ARG_PLAN:
+        request->plan = raw;
+        return 0;
+    case API_ARG_PERIOD:
+        return take_period(raw, request, reason);
+    case API_ARG_GUEST:
+    case API_ARG_CLUSTER:
+    case API_ARG_RECORD:
+    case API_ARG_COUNT:
+    case API_ARG_WARDS:
+        return take_of_guest(raw, argument, request, reason);
+    case API_ARG_IDENTITY:
+        return take_binary(raw, "identity", &request->identity, reason);
     case API_ARG_NONE:
         break;
     }
@@ -198,6 +261,7 @@ static void set_defaults(struct api_request *request,
         .function = function,
         .type = function->type,
         .route = function->route,
+        .since = api_since(function->type),
         .timeout_ms = API_TIMEOUT_MS_DEFAULT,
         .options = {.data = empty_map, .size = sizeof(empty_map)},
         .profile = PLACEMENT_SPREAD,

@@ -24,14 +24,20 @@ enum {
     API_RF_DEFAULT = 3,
     API_PRIORITY_DEFAULT = 5,
     API_PRIORITY_MAX = 9,
-    API_LIMIT_MAX = 10000, /* rows in an answer; also the default */
+    API_PLACEMENT_SINCE = 3, /* the option, a cluster version */
+    API_LIMIT_MAX = 10000,   /* rows in an answer; also the default */
     API_META_SIZE_MAX = 16 * 1024,
     API_STATE_SIZE_MAX = 64 * 1024 * 1024,
     API_NODES_MAX = 256,          /* names in one list */
     API_REFERENCE_SIZE_MAX = 600, /* bytes of a raw reference */
     API_MFA_SIZE_MAX = 64 * 1024, /* bytes of {M, F, Args}, raw */
     API_REQUIRED_MAX = 1024,      /* members */
+    API_PERIOD_MS_MAX = 7 * 24 * 3600 * 1000,
+    API_SLEEP_AFTER_MS_MIN = 100,
 };
+
+/* What a process may be informed of. */
+enum api_topic { API_TOPIC_PARTITION, API_TOPIC_CLUSTERS };
 
 /* A decoded call. Bytes are borrowed from the arguments, except for ids that
  * were given as strings, and arguments from a list of small integers: they are
@@ -41,15 +47,18 @@ struct api_request {
     const struct api_function *function;
     enum api_type type;
     enum api_route route; /* API_LOCAL if the caller asked for a local read */
+    uint32_t since;       /* the cluster version that it needs */
     uint32_t timeout_ms;
 
     struct bytes id;                /* 1..255 bytes */
     struct bytes spec;              /* raw, CREATE_SANDBOX */
     struct bytes options;           /* raw map; empty by default */
     struct resources resources;     /* CREATE_SANDBOX, SELECT* */
+    struct bytes raw_resources;     /* the same, with the custom ones */
     enum placement_profile profile; /* CREATE_SANDBOX, SELECT */
     uint8_t rf;                     /* 1..7 */
     uint8_t priority;               /* 0..9 */
+    bool sleeps; /* CREATE_SANDBOX, CHANGE_SANDBOX: with `sleep_after` */
 
     uint64_t epoch; /* REPLICATE_STATE, DELETE_STATE, KEEP_COPY, RESTORED */
     uint64_t seq;   /* REPLICATE_STATE, if has_seq; >= 1 */
@@ -59,7 +68,7 @@ struct api_request {
     struct bytes name; /* raw, REGISTER, UNREGISTER, WHEREIS, LOOKUP;
                           NAMES: those after it, or empty */
     struct bytes pid;  /* raw, REGISTER, UNREGISTER, SUBSCRIBE */
-    struct bytes meta; /* raw, REGISTER, KEEP_COPY, RESTORED */
+    struct bytes meta; /* raw, REGISTER, KEEP_COPY, RESTORED, LABEL_WORKER */
 
     uint64_t copy;         /* COPY, RESTORE_COPY, DISCARD_COPY, RESTORED */
     enum copy_restore how; /* RESTORE_COPY */
@@ -67,11 +76,12 @@ struct api_request {
     uint32_t limit;     /* SANDBOXES, NAMES, 1..10000 */
     struct bytes after; /* SANDBOXES: an id, or empty */
     /* Node name; SANDBOXES, NAMES: filter, or empty; REGISTER, UNREGISTER,
-     * SUBSCRIBE: the node of `pid` */
+     * SUBSCRIBE: the node of `pid`; MOVE_SANDBOX: the target */
     struct bytes worker;
 
     struct bytes nodes;     /* SET_EXPECTED_NODES: a raw list of atoms */
     struct bytes reference; /* UNSUBSCRIBE, raw */
+    enum api_topic topic;   /* SUBSCRIBE */
 
     struct bytes node;    /* ADD_MEMBER, REMOVE_MEMBER, TRANSFER_LEADERSHIP:
                              NAME@HOST */
@@ -79,6 +89,19 @@ struct api_request {
 
     struct bytes part;  /* SET_LOG_LEVEL: atom names */
     struct bytes level; /* idem */
+
+    struct {
+        uint64_t cluster; /* its number */
+        uint64_t attempt;
+        uint64_t host;     /* number of the cluster that it goes over into */
+    } guest;               /* MERGE_...: all but LOOK, TAKE, JOIN */
+    bool has_run;          /* MERGE_BRING: the sandbox has */
+    uint32_t count;        /* MERGE_ADMIT: sandboxes */
+    struct bytes wards;    /* MERGE_ADMIT: a raw list */
+    struct bytes identity; /* MERGE_DEPART, MERGE_JOIN: text */
+
+    struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw */
+    uint32_t period_ms; /* PAUSE_MOVES, at least 1 */
 
     uint32_t required;   /* TOKEN, EXECUTE: members, 0 if not given */
     struct bytes run_on; /* EXECUTE: a node name, or empty: the caller's */
@@ -88,7 +111,7 @@ struct api_request {
         struct bytes args;     /* a raw proper list */
     } mfa;                     /* EXECUTE */
 
-    /* Converted strings: `id` or `node`, `after` or `address`. */
+    /* Converted strings: `id` or `node`; `after`, `address` or `worker`. */
     uint8_t text[2][REGISTRY_ID_SIZE_MAX];
     uint8_t small[API_ARITY_MAX][2]; /* raw integers from a STRING */
 };

@@ -172,6 +172,9 @@ static void put_sandbox_status(struct buf *buf, const struct sandbox *sandbox)
         etf_put_atom(buf, "failed");
         put_raw_or_undefined(buf, sandbox->reason);
         break;
+    case SANDBOX_SLEEPING:
+        etf_put_atom(buf, "sleeping");
+        break;
     }
 }
 
@@ -188,12 +191,25 @@ static void put_sandbox_pairs(struct buf *buf, const struct sandbox *sandbox)
                  worker != NULL ? worker->name : bytes_of(NULL, 0));
     etf_put_atom(buf, "pid");
     put_raw_or_undefined(buf, sandbox->pid);
+    if (sandbox->is_moving) {
+        put_key_bool(buf, "moving", true);
+    }
+    if (sandbox->is_pinned) {
+        put_key_bool(buf, "pinned", true);
+    }
+}
+
+/* Begins a map with the pairs of a sandbox, and further ones. */
+static void put_sandbox_map(struct buf *buf, const struct sandbox *sandbox,
+                            uint32_t further)
+{
+    etf_put_map(buf, 5U + sandbox->is_moving + sandbox->is_pinned + further);
+    put_sandbox_pairs(buf, sandbox);
 }
 
 void results_put_sandbox(struct buf *buf, const struct sandbox *sandbox)
 {
-    etf_put_map(buf, 5);
-    put_sandbox_pairs(buf, sandbox);
+    put_sandbox_map(buf, sandbox, 0);
 }
 
 void results_put_ok_sandbox(struct buf *buf, const struct sandbox *sandbox)
@@ -206,8 +222,7 @@ void results_put_local_sandbox(struct buf *buf, const struct sandbox *sandbox,
                                uint64_t applied_index, uint64_t silent_ms)
 {
     results_put_ok_tuple(buf, 2);
-    etf_put_map(buf, 8);
-    put_sandbox_pairs(buf, sandbox);
+    put_sandbox_map(buf, sandbox, 3);
     put_key_atom(buf, "consistency", "local");
     put_key_u64(buf, "applied_index", applied_index);
     put_silence(buf, silent_ms);
@@ -216,8 +231,7 @@ void results_put_local_sandbox(struct buf *buf, const struct sandbox *sandbox,
 void results_put_listed_sandbox(struct buf *buf, const struct sandbox *sandbox,
                                 uint64_t silent_ms)
 {
-    etf_put_map(buf, 6);
-    put_sandbox_pairs(buf, sandbox);
+    put_sandbox_map(buf, sandbox, 1);
     put_silence(buf, silent_ms);
 }
 
@@ -263,7 +277,7 @@ void results_put_nodes(struct buf *buf, const struct bytes *names, size_t count)
 
 void results_put_member(struct buf *buf, const struct results_member *member)
 {
-    etf_put_map(buf, 8);
+    etf_put_map(buf, 9);
     put_key_node(buf, "name", member->name);
     put_key_bool(buf, "up", member->is_up);
     put_key_atom(buf, "role", member->role);
@@ -278,13 +292,14 @@ void results_put_member(struct buf *buf, const struct results_member *member)
         etf_put_u64(buf, member->version);
     }
     put_silence(buf, member->silent_ms);
+    put_key_bool(buf, "lost", member->is_lost);
 }
 
 void results_put_worker(struct buf *buf, const struct results_worker *worker)
 {
     const struct worker *record = worker->worker;
 
-    etf_put_map(buf, 10);
+    etf_put_map(buf, 12);
     put_key_node(buf, "name", record->name);
     put_key_u64(buf, "lease", record->lease);
     put_key_node(buf, "member", worker->member);
@@ -301,10 +316,24 @@ void results_put_worker(struct buf *buf, const struct results_worker *worker)
     put_key_u64(buf, "cpu", record->committed.cpu);
     put_key_u64(buf, "memory", record->committed.memory);
     etf_put_atom(buf, "load");
-    etf_put_map(buf, 2);
-    put_key_u64(buf, "cpu", worker->cpu_load);
-    put_key_u64(buf, "memory", worker->memory_load);
+    etf_put_map(buf, LOAD_FIGURES + 1);
+    for (size_t i = 0; i < LOAD_FIGURES; i++) {
+        put_key_u64(buf, load_figure_name((enum load_figure)i),
+                    worker->load.figures[i] / 10);
+    }
+    put_key_u64(buf, "age_ms", worker->load_age_ms);
     put_silence(buf, worker->silent_ms);
+    put_key_atom(buf, "standing",
+                 record->standing == WORKER_DRAINING &&
+                         record->sandbox_count == 0
+                     ? "drained"
+                     : registry_standing_name(record->standing));
+    etf_put_atom(buf, "labels");
+    if (record->labels.size > 0) {
+        etf_put_raw(buf, record->labels);
+    } else {
+        etf_put_map(buf, 0);
+    }
 }
 
 /* --- Names and states ----------------------------------------------------- */

@@ -6,6 +6,7 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "placement/load.h"
 #include "placement/placement.h"
 #include "registry/registry.h"
 
@@ -86,6 +87,7 @@ struct results_member {
     uint32_t version;     /* the highest cluster version that it knows; 0: not
                              reachable */
     uint64_t silent_ms;
+    bool is_lost; /* silent for so long that it gets a successor */
 };
 void results_put_member(struct buf *buf, const struct results_member *member);
 
@@ -103,8 +105,8 @@ struct results_worker {
     const struct worker *worker;
     struct bytes member; /* node name; empty: not known */
     bool is_up;
-    uint16_t cpu_load; /* percent */
-    uint16_t memory_load;
+    struct load load;
+    uint64_t load_age_ms;
     uint64_t silent_ms;
 };
 void results_put_worker(struct buf *buf, const struct results_worker *worker);

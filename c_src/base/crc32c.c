@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/crc32c.h"
 
+#if defined(__x86_64__)
+#include <immintrin.h>
+#endif
+
 enum { NIBBLES = 16 };
 
 /* crc of each 4-bit value under the reflected polynomial 0x82f63b78. */
@@ -21,23 +25,13 @@ uint32_t crc32c_portable(uint32_t crc, struct bytes bytes)
 }
 
 #if defined(__x86_64__)
-enum { LANE_SIZE = 8192 }; /* bytes */
+enum {
+    PART = sizeof(__m128i),
+    PARTS = 4, /* side by side, since each step waits for the one before */
+    PAIRS_SIZE_MIN = 512, /* bytes */
+};
 
-static const uint32_t polynomial = 0x82f63b78;
-static const uint32_t lane_shift = 0x28461564; /* x^(8 * LANE_SIZE) */
-
-/* Returns the state after a lane of zeros: its product with lane_shift, modulo
- * the polynomial. Bits are reflected, so the highest one is x^0. */
-static uint32_t shift_lane(uint32_t state)
-{
-    uint32_t product = 0;
-
-    for (uint32_t factor = lane_shift; factor != 0; factor <<= 1) {
-        product ^= state & (0U - (factor >> 31));
-        state = (state >> 1) ^ (polynomial & (0U - (state & 1)));
-    }
-    return product;
-}
+#define FOLDED __attribute__((target("sse4.2,pclmul")))
 
 static uint64_t word_at(const uint8_t *data)
 {
@@ -47,39 +41,98 @@ static uint64_t word_at(const uint8_t *data)
     return word;
 }
 
-/* An instruction takes three cycles, and one can begin in each, so three lanes
- * side by side take no longer than one. At the end the states of the first two
- * are shifted over the lanes after them. */
-__attribute__((target("sse4.2"))) static uint32_t
-lanes_sse42(uint32_t state, const uint8_t *data)
+FOLDED static __m128i part_at(const uint8_t *data)
 {
-    const uint8_t *data_2 = data + LANE_SIZE;
-    const uint8_t *data_3 = data_2 + LANE_SIZE;
-    uint64_t first = state;
-    uint64_t second = 0;
-    uint64_t third = 0;
+    __m128i part;
 
-    for (size_t i = 0; i < LANE_SIZE; i += 8) {
-        first = __builtin_ia32_crc32di(first, word_at(data + i));
-        second = __builtin_ia32_crc32di(second, word_at(data_2 + i));
-        third = __builtin_ia32_crc32di(third, word_at(data_3 + i));
+    memcpy(&part, data, sizeof(part));
+    return part;
+}
+
+/* Moves a part over the bytes up to `next`, and adds that. Each half of it is
+ * multiplied by x^distance, modulo the polynomial. Bits are reflected, so the
+ * first half has the greater powers, and products are one bit too far. */
+FOLDED static __m128i fold(__m128i part, __m128i factors, __m128i next)
+{
+    __m128i first = _mm_clmulepi64_si128(part, factors, 0x00);
+    __m128i second = _mm_clmulepi64_si128(part, factors, 0x11);
+
+    return _mm_xor_si128(_mm_xor_si128(first, second), next);
+}
+
+/* Does the steps of fold_all() with two parts in each register. */
+__attribute__((target("avx2,vpclmulqdq"))) static void
+fold_pairs(__m128i parts[PARTS], __m128i by_all, const uint8_t *data,
+           size_t size)
+{
+    const __m256i factors = _mm256_broadcastsi128_si256(by_all);
+    __m256i pairs[PARTS / 2];
+
+    for (size_t i = 0; i < PARTS / 2; i++) {
+        pairs[i] = _mm256_set_m128i(parts[2 * i + 1], parts[2 * i]);
     }
-    second ^= shift_lane((uint32_t)first);
-    return shift_lane((uint32_t)second) ^ (uint32_t)third;
+    for (size_t at = sizeof(pairs); at < size; at += sizeof(pairs)) {
+        for (size_t i = 0; i < PARTS / 2; i++) {
+            __m256i first = _mm256_clmulepi64_epi128(pairs[i], factors, 0x00);
+            __m256i second = _mm256_clmulepi64_epi128(pairs[i], factors, 0x11);
+            __m256i next;
+
+            memcpy(&next, data + at + i * sizeof(next), sizeof(next));
+            pairs[i] = _mm256_xor_si256(_mm256_xor_si256(first, next), second);
+        }
+    }
+    for (size_t i = 0; i < PARTS / 2; i++) {
+        parts[2 * i] = _mm256_castsi256_si128(pairs[i]);
+        parts[2 * i + 1] = _mm256_extracti128_si256(pairs[i], 1);
+    }
+}
+
+/* Returns the state after `size` bytes, a multiple of PARTS * PART. */
+FOLDED static uint32_t fold_all(uint32_t state, const uint8_t *data,
+                                size_t size)
+{
+    /* x^(distance - 33) and x^(distance + 31), for 512 and 128 bits */
+    const __m128i by_all = _mm_set_epi64x(0x9e4addf8, 0x740eef02);
+    const __m128i by_one = _mm_set_epi64x(0x493c7d27, 0xf20c0dfe);
+    __m128i parts[PARTS];
+    uint64_t halves[2];
+
+    for (size_t i = 0; i < PARTS; i++) {
+        parts[i] = part_at(data + i * PART);
+    }
+    parts[0] = _mm_xor_si128(parts[0], _mm_cvtsi32_si128((int)state));
+    if (size >= PAIRS_SIZE_MIN && __builtin_cpu_supports("avx2") &&
+        __builtin_cpu_supports("vpclmulqdq")) {
+        fold_pairs(parts, by_all, data, size);
+    } else {
+        for (size_t at = sizeof(parts); at < size; at += sizeof(parts)) {
+            for (size_t i = 0; i < PARTS; i++) {
+                parts[i] =
+                    fold(parts[i], by_all, part_at(data + at + i * PART));
+            }
+        }
+    }
+    for (size_t i = 1; i < PARTS; i++) {
+        parts[i] = fold(parts[i - 1], by_one, parts[i]);
+    }
+    memcpy(halves, &parts[PARTS - 1], sizeof(halves));
+    return (uint32_t)__builtin_ia32_crc32di(
+        __builtin_ia32_crc32di(0, halves[0]), halves[1]);
 }
 
 __attribute__((target("sse4.2"))) static uint32_t
 crc32c_sse42(uint32_t crc, struct bytes bytes)
 {
-    const size_t lanes_size = (size_t)3 * LANE_SIZE;
     const uint8_t *next = bytes.data;
     size_t left = bytes.size;
     uint64_t state = ~crc;
 
-    while (left >= lanes_size) {
-        state = lanes_sse42((uint32_t)state, next);
-        next += lanes_size;
-        left -= lanes_size;
+    if (left >= (size_t)2 * PARTS * PART && __builtin_cpu_supports("pclmul")) {
+        size_t size = left - left % ((size_t)PARTS * PART);
+
+        state = fold_all((uint32_t)state, next, size);
+        next += size;
+        left -= size;
     }
     while (left >= 8) {
         state = __builtin_ia32_crc32di(state, word_at(next));

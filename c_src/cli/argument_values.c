@@ -28,14 +28,20 @@ static int parse_output(struct bytes value, enum options_output *ret_output,
 static int parse_wait(struct bytes value, enum options_wait *ret_wait,
                       struct buf *error)
 {
-    if (!text_is(value, "ready") && !text_is(value, "quorum")) {
-        value_put_quoted(error, value);
-        buf_printf(error, " is nothing to wait for; give ready or quorum");
-        return ERR_BADARG;
+    static const char *const names[] = {[OPTIONS_WAIT_READY] = "ready",
+                                        [OPTIONS_WAIT_QUORUM] = "quorum",
+                                        [OPTIONS_WAIT_REPLICAS] = "replicas"};
+
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (text_is(value, names[i])) {
+            *ret_wait = (enum options_wait)i;
+            return 0;
+        }
     }
-    *ret_wait =
-        text_is(value, "ready") ? OPTIONS_WAIT_READY : OPTIONS_WAIT_QUORUM;
-    return 0;
+    value_put_quoted(error, value);
+    buf_printf(error,
+               " is nothing to wait for; give ready, quorum or replicas");
+    return ERR_BADARG;
 }
 
 /* Parses NAME@HOST[=ADDR:PORT]. */

@@ -41,6 +41,9 @@
     ASK(SANDBOXES, "sandboxes", client_run, sandboxes_question, NULL, 0, ASKS, \
         "the sandboxes and their owners",                                      \
         "quorate sandboxes -t q1@10.0.0.1 --timeout 30000")                    \
+    ASK(REPLICAS, "replicas", client_run, replicas_question, NULL, 0, ASKS,    \
+        "the states that have all of their replicas",                          \
+        "quorate replicas  -t q1@10.0.0.1")                                    \
     ASK(PARTITIONS, "partitions", client_run, partitions_question, NULL, 0,    \
         ASKS, "the nodes that a member reaches or misses",                     \
         "quorate partitions -t q1@10.0.0.1")                                   \
@@ -65,10 +68,47 @@
         cluster_version_question, NULL, 0, ASKS TAKES(HOLD) TAKES(RELEASE),    \
         "the version of the cluster; hold or release it",                      \
         "quorate cluster version [--hold | --release] -t q1@10.0.0.1")         \
+    ASK(CLUSTER_MERGE, "cluster merge", client_run, cluster_merge_question,    \
+        "plan | apply CLUSTER", 2, ASKS, "show clusters met, or join one",     \
+        "quorate cluster merge apply 0123456789abcdef -t q1@10.0.0.1")         \
     ASK(SANDBOX_RETRY, "sandbox retry", client_run, sandbox_retry_question,    \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "restart a failed sandbox",                                            \
         "quorate sandbox retry user-42 -t q1@10.0.0.1")                        \
+    ASK(SANDBOX_SLEEP, "sandbox sleep", client_run, sandbox_sleep_question,    \
+        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
+        "end a sandbox until it is called",                                    \
+        "quorate sandbox sleep user-42 -t q1@10.0.0.1")                        \
+    ASK(SANDBOX_WAKE, "sandbox wake", client_run, sandbox_wake_question, "ID", \
+        1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                         \
+        "start a sandbox that sleeps",                                         \
+        "quorate sandbox wake user-42 -t q1@10.0.0.1")                         \
+    ASK(EXPLAIN, "explain", client_run, explain_question, "ID", 1, ASKS,       \
+        "why a sandbox got its worker",                                        \
+        "quorate explain user-42 -t q1@10.0.0.1")                              \
+    ASK(REBALANCE, "rebalance", client_run, rebalance_question,                \
+        "plan|run|pause MS|resume", 2, ASKS, "moves for an even load",         \
+        "quorate rebalance plan -t q1@10.0.0.1")                               \
+    ASK(SANDBOX_MOVE, "sandbox move", client_run, sandbox_move_question,       \
+        "ID NAME@HOST", 2, ASKS, "move a sandbox to another worker",           \
+        "quorate sandbox move user-42 app2@10.0.0.2 -t q1@10.0.0.1")           \
+    ASK(WORKER_CORDON, "worker cordon", client_run, worker_cordon_question,    \
+        "NAME@HOST", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),            \
+        "give a worker no more sandboxes",                                     \
+        "quorate worker cordon app1@10.0.0.1 -t q1@10.0.0.1")                  \
+    ASK(WORKER_UNCORDON, "worker uncordon", client_run,                        \
+        worker_uncordon_question, "NAME@HOST", 1,                              \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
+        "give it sandboxes again; ends a drain",                               \
+        "quorate worker uncordon app1@10.0.0.1 -t q1@10.0.0.1")                \
+    ASK(WORKER_DRAIN, "worker drain", client_run, worker_drain_question,       \
+        "NAME@HOST", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),            \
+        "cordon it, and move its sandboxes away",                              \
+        "quorate worker drain app1@10.0.0.1 --timeout 600000")                 \
+    ASK(WORKER_LABEL, "worker label", client_run, worker_label_question,       \
+        "NAME@HOST [KEY=VALUE...]", OPTIONS_WORDS_MAX,                         \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG), "set all of its labels",   \
+        "quorate worker label app1@10.0.0.1 zone=a rack=7")                    \
     RUN(PKI_INIT, "pki init", pki_init_run, NULL, 0,                           \
         NEEDS(DIR) TAKES(CLUSTER) TAKES(DAYS),                                 \
         "create the TLS authority of a cluster",                               \
@@ -120,6 +160,7 @@
     GROUP("member", "the members of a cluster, and its leader")       \
     GROUP("cluster", "the cluster as a whole")                        \
     GROUP("sandbox", "one sandbox")                                   \
+    GROUP("worker", "one worker: what it gets, and what leaves it")   \
     GROUP("pki", "certificates for TLS between the nodes")            \
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
     GROUP("recover", "what to do when most voters are lost for good") \
@@ -184,10 +225,11 @@
            "also if another survivor has more entries",                        \
            "`recover apply`: also if another survivor has entries that this "  \
            "one lacks, which are then lost")                                   \
-    OPTION(FOR, for, 0, WAIT, "ready|quorum", NULL, 0,                    \
+    OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas", NULL, 0,                    \
         "what to wait for (default ready)",                                    \
         "`wait`: `quorum`: a majority is reachable; `ready` (default): also, "\
-        "the member has applied all committed entries")                        \
+        "the member has applied all committed entries; `replicas`: also, all " \
+        "states have all of their replicas")                                   \
     OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
            "keep the version, to be able to go back",                          \
            "`cluster version`: keep the version, to be able to [go "           \

@@ -175,6 +175,23 @@ static const struct advice {
     {"not_taken_over", NULL, CLI_EXIT_TEMPFAIL,
      "it did not take over in time, and another one leads; nothing was lost; "
      "see whether it keeps up, then try again"},
+    {"unknown_worker", NULL, CLI_EXIT_CONFIG,
+     "no worker has had this name; see `quorate workers`"},
+    {"worker_not_ready", NULL, CLI_EXIT_TEMPFAIL,
+     "it is not attached, is starting, or leaves; see `quorate workers`"},
+    {"no_capacity", NULL, CLI_EXIT_TEMPFAIL,
+     "the worker has no room for it; see `quorate workers`"},
+    {"left", "", CLI_EXIT_TEMPFAIL,
+     "these are still there, and go on; no other worker has room for them, or "
+     "there was too little time; see `quorate workers`, then try again"},
+    {"moving", NULL, CLI_EXIT_TEMPFAIL,
+     "it is moving to another worker already; wait for that"},
+    {"not_moved", NULL, CLI_EXIT_TEMPFAIL,
+     "its last state could not be saved, so it goes on where it was; see the "
+     "log of that node"},
+    {"sleeping", NULL, CLI_EXIT_TEMPFAIL,
+     "it sleeps, and has no worker; whoever calls it next wakes it"},
+    {"pinned", NULL, CLI_EXIT_CONFIG, "it is pinned to its worker"},
     {"already_raised", NULL, CLI_EXIT_CONFIG,
      "the cluster has the highest version that this member knows, and older "
      "programs do not start on its data any more"},

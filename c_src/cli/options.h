@@ -42,7 +42,11 @@ enum options_command {
 enum options_output { OPTIONS_TABLE, OPTIONS_JSON };
 
 /* Conditions of `quorate wait`. */
-enum options_wait { OPTIONS_WAIT_READY, OPTIONS_WAIT_QUORUM };
+enum options_wait {
+    OPTIONS_WAIT_READY,
+    OPTIONS_WAIT_QUORUM,
+    OPTIONS_WAIT_REPLICAS,
+};
 
 /* The member that a command asks. */
 struct options_target {

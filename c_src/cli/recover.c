@@ -119,12 +119,25 @@ static bool is_replica(const struct sandbox *sandbox, uint64_t id)
     return false;
 }
 
+/* Returns whether a member may have got the state of a sandbox that moves. */
+static bool is_next_replica(const struct sandbox *sandbox, uint64_t id)
+{
+    for (uint32_t i = 0; sandbox->next != NULL && i < sandbox->next->count;
+         i++) {
+        if (sandbox->next->replicas[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Judges a state by the number of replicas in force that were asked. */
 static enum recover_find judge(const struct sandbox *sandbox, uint32_t asked,
                                bool has_copy)
 {
     uint32_t lost = sandbox->replica_count - asked;
 
-    if (sandbox->replica_count > 0 && asked == 0) {
+    if (sandbox->replica_count > 0 && asked == 0 && !has_copy) {
         return RECOVER_LOST;
     }
     if (!has_copy) {
@@ -147,10 +160,11 @@ int recover_look(struct recover *recover, const struct sandbox *sandbox,
         struct survivor_state state;
         int rv;
 
-        if (!is_replica(sandbox, survivor->descriptor.id)) {
+        if (is_replica(sandbox, survivor->descriptor.id)) {
+            asked++;
+        } else if (!is_next_replica(sandbox, survivor->descriptor.id)) {
             continue;
         }
-        asked++;
         rv = survivor_state(survivor, sandbox, &state);
         if (rv != 0) {
             buf_close(&state.bytes);

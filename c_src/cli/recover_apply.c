@@ -235,9 +235,9 @@ static int begin(struct survivor *survivor, struct buf *error)
     return rv;
 }
 
-/* Replaces the state here by a newer copy of another directory. Its new version
- * is higher than any that the lost members may have written, and lower than
- * future ones. */
+/* Replaces the state here by a newer copy of another directory. Its new
+ * version, and the home that it is for, are higher than any that the lost
+ * members may have written, and lower than future ones. */
 static int take_state(struct recover *recover, const struct sandbox *sandbox)
 {
     struct survivor *target = &recover->survivors[0];
@@ -250,11 +250,13 @@ static int take_state(struct recover *recover, const struct sandbox *sandbox)
         return rv;
     }
     if (holder != NULL && holder != target) {
+        uint64_t epoch =
+            command_epoch(&target->machine, recovery_index(target)) +
+            COMMAND_EPOCH_JUMP;
+
         state.stamp = (struct state_stamp){
-            .version = {.epoch = command_epoch(&target->machine,
-                                               recovery_index(target)) +
-                                 COMMAND_EPOCH_JUMP,
-                        .seq = 1}};
+            .home = target->machine.version >= COMMAND_VERSION_3 ? epoch : 0,
+            .version = {.epoch = epoch, .seq = 1}};
         rv = survivor_put_state(target, sandbox, &state);
     }
     buf_close(&state.bytes);
@@ -270,6 +272,8 @@ static int take_copies(struct recover *recover, struct buf *error)
         const struct sandbox stored = {.id = bytes_of(key, sizeof(key)),
                                        .birth = copy->number,
                                        .epoch = copy->number,
+                                       .home = copy->home,
+                                       .next = copy->next,
                                        .replicas = copy->replicas,
                                        .replica_count = copy->replica_count};
         int rv;

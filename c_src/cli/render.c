@@ -253,3 +253,12 @@ int render(struct buf *text, const struct question *question,
     }
     return rv == ERR_NOMEM || rv == ERR_LIMIT || rv == 0 ? rv : ERR_MALFORMED;
 }
+
+int render_nothing(struct buf *text, enum options_output output,
+                   struct bytes answer)
+{
+    (void)text;
+    (void)output;
+    (void)answer;
+    return 0;
+}

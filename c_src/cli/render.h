@@ -14,4 +14,8 @@
 int render(struct buf *text, const struct question *question,
            enum options_output output, struct bytes raw) MUST_USE;
 
+/* Prints nothing after a success: the `render` of such a question. */
+int render_nothing(struct buf *text, enum options_output output,
+                   struct bytes answer);
+
 #endif

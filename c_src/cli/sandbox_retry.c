@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate sandbox retry`: restarts a failed sandbox. */
 #include "cli/commands.h"
+#include "cli/render.h"
 #include "etf/writer.h"
 
 static void put_call(struct buf *out, const struct options *options)
@@ -11,16 +12,6 @@ static void put_call(struct buf *out, const struct options *options)
     etf_put_list(out, 1);
     etf_put_string_binary(out, options->local.words[0]);
     etf_put_nil(out);
-}
-
-/* Prints nothing after a success. */
-static int render_nothing(struct buf *text, enum options_output output,
-                          struct bytes answer)
-{
-    (void)text;
-    (void)output;
-    (void)answer;
-    return 0;
 }
 
 const struct question sandbox_retry_question = {

@@ -7,6 +7,7 @@
 #include "command/command_restore.h"
 #include "config/settings.h"
 #include "consensus/membership.h"
+#include "state/coordinator.h"
 #include "store/snapshot_reader.h"
 
 #include <errno.h>
@@ -330,6 +331,7 @@ int survivor_state(struct survivor *survivor, const struct sandbox *sandbox,
 {
     const struct state_message request = {.kind = STATE_KIND_READ,
                                           .ticket = 1,
+                                          .stamp.home = STATE_HOME_ANY,
                                           .birth = sandbox->birth,
                                           .id = sandbox->id};
     struct state_message answer;

@@ -111,7 +111,13 @@ static void put_cluster(const struct top_page *page, struct buf *text)
     put_plain(text, status, "sandboxes");
     buf_printf(text, " (");
     put_plain(text, status, "sandboxes_failed");
-    buf_printf(text, " failed)   states ");
+    buf_printf(text, " failed");
+    if (fields_number(status, "sandboxes_sleeping") > 0) {
+        buf_printf(text, ", ");
+        put_plain(text, status, "sandboxes_sleeping");
+        buf_printf(text, " asleep");
+    }
+    buf_printf(text, ")   states ");
     put_plain(text, status, "store");
     buf_put_u8(text, '\n');
 }

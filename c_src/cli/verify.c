@@ -110,6 +110,8 @@ static int read_head(struct verify *verify, const char *path,
     }
     *file = (struct verify_file){.version = version,
                                  .role = open.code,
+                                 .cluster = open.cluster,
+                                 .former = open.other,
                                  .first = open.first,
                                  .first_clock = open.clock,
                                  .last_clock = open.clock,
@@ -271,6 +273,12 @@ static int read_all(const struct verify *verify, struct proof *proof)
     struct buf bytes;
     int rv = 0;
 
+    for (size_t i = 0; rv == 0 && i < verify->count; i++) {
+        if (verify->files[i].cluster != 0) {
+            rv = proof_announce(proof, verify->files[i].cluster,
+                                verify->files[i].former);
+        }
+    }
     buf_init(&bytes, FILE_SIZE_MAX);
     for (size_t i = 0; rv == 0 && i < verify->count; i++) {
         struct verify_file *file = &verify->files[i];

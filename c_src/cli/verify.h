@@ -21,6 +21,8 @@ struct verify_file {
     uint8_t run[JOURNAL_RUN_SIZE];
     uint16_t version;     /* version of the format */
     uint8_t role;         /* enum journal_role */
+    uint64_t cluster;     /* of a member; 0: none is named */
+    uint64_t former;      /* from which that one was recovered; 0: none */
     uint64_t first;       /* number of its first record */
     uint64_t records;     /* records after its OPEN */
     uint64_t first_clock; /* ms */

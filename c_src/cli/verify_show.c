@@ -63,7 +63,12 @@ static void put_number(struct buf *text, const struct journal_record *record,
     const char *key;
     const char *word = word_of(record, name, value, &key);
 
-    if (word == NULL) {
+    if (strcmp(name, "cluster") == 0 || strcmp(name, "other") == 0) {
+        /* As everywhere else; some readers of JSON round such numbers. */
+        buf_printf(text,
+                   is_json ? ",\"%s\":\"%016" PRIx64 "\"" : " %s=%016" PRIx64,
+                   key, value);
+    } else if (word == NULL) {
         buf_printf(text, is_json ? ",\"%s\":%" PRIu64 : " %s=%" PRIu64, key,
                    value);
     } else {
@@ -235,11 +240,12 @@ static void put_json(const struct verify_show *show,
         ",\"intervals\":%" PRIu64 ",\"writes\":%" PRIu64 ",\"unseen\":%" PRIu64
         ",\"kept\":%" PRIu64 ",\"unread\":%" PRIu64 ",\"together\":%" PRIu64
         ",\"maybe_together\":%" PRIu64 ",\"provisional\":%" PRIu64
-        ",\"proven\":{",
+        ",\"clusters\":%" PRIu64 ",\"taken_over\":%" PRIu64 ",\"proven\":{",
         verify_verdict(counts), counts->records, counts->runs, counts->unclosed,
         counts->sandboxes, counts->claims, counts->intervals, counts->writes,
         counts->unseen, counts->kept, counts->unread, counts->together,
-        counts->maybe_together, counts->provisional);
+        counts->maybe_together, counts->provisional, counts->clusters,
+        counts->taken_over);
     for (int i = 0; i < PROOF_BASES; i++) {
         buf_printf(text, "%s\"%s\":%" PRIu64, i > 0 ? "," : "",
                    proof_basis_name((enum proof_basis)i), counts->bases[i]);
@@ -288,6 +294,12 @@ static void put_people(const struct verify_show *show,
                " run by workers, %" PRIu64 " state writes\n",
                counts->sandboxes, counts->claims, counts->intervals,
                counts->writes);
+    if (counts->clusters > 1) {
+        buf_printf(text,
+                   "%" PRIu64 " clusters, of which %" PRIu64
+                   " went over into another one\n",
+                   counts->clusters, counts->taken_over);
+    }
     if (counts->kept > 0) {
         buf_printf(text, "%" PRIu64 " states are on a majority of disks\n",
                    counts->kept);

@@ -21,7 +21,8 @@ struct store {
 struct stores {
     struct store items[STORES_MAX];
     size_t count;
-    const struct survivor *newest; /* the most advanced log; or NULL */
+    const struct survivor *newest; /* the most advanced log of the cluster that
+                                      is checked */
 };
 
 static bool is_data_dir(const char *path)
@@ -42,11 +43,27 @@ static void open_store(struct stores *stores, const char *path)
     store->status = survivor_open(&store->survivor, path, &error);
     buf_close(&error);
     stores->count++;
-    if (store->status == 0 &&
-        (stores->newest == NULL ||
-         survivor_compare(&store->survivor, stores->newest) > 0)) {
-        stores->newest = &store->survivor;
+}
+
+/* Returns whether no other directory of its cluster has a more advanced log. Of
+ * two equal ones it is the first. */
+static bool is_newest(const struct stores *stores, const struct store *store)
+{
+    const struct survivor *survivor = &store->survivor;
+
+    for (size_t i = 0; store->status == 0 && i < stores->count; i++) {
+        const struct store *other = &stores->items[i];
+        int order = other->status != 0 || other == store ||
+                            other->survivor.descriptor.cluster !=
+                                survivor->descriptor.cluster
+                        ? -1
+                        : survivor_compare(&other->survivor, survivor);
+
+        if (order > 0 || (order == 0 && other < store)) {
+            return false;
+        }
     }
+    return store->status == 0;
 }
 
 static struct store *find_store(struct stores *stores, uint64_t id)
@@ -92,12 +109,15 @@ static int look(struct store *store, const struct sandbox *sandbox,
 static int check_sandbox(struct stores *stores, const struct sandbox *sandbox,
                          struct proof *proof)
 {
-    struct proof_replicas replicas = {.id = sandbox->id,
+    uint64_t cluster = stores->newest->descriptor.cluster;
+    struct proof_replicas replicas = {.cluster = cluster,
+                                      .id = sandbox->id,
                                       .birth = sandbox->birth,
                                       .count = sandbox->replica_count};
     struct proof_version wanted;
 
-    if (!proof_acknowledged(proof, sandbox->id, sandbox->birth, &wanted)) {
+    if (!proof_acknowledged(proof, cluster, sandbox->id, sandbox->birth,
+                            &wanted)) {
         return 0;
     }
     for (uint32_t i = 0; i < sandbox->replica_count; i++) {
@@ -120,9 +140,6 @@ static int check_all(struct stores *stores, struct proof *proof)
     size_t position = 0;
     int rv = 0;
 
-    if (stores->newest == NULL) {
-        return 0;
-    }
     while (rv == 0 &&
            (sandbox = map_next(&stores->newest->machine.registry.sandboxes,
                                &position)) != NULL) {
@@ -134,7 +151,7 @@ static int check_all(struct stores *stores, struct proof *proof)
 int verify_states(const struct options_local *local, struct proof *proof)
 {
     struct stores *stores = mem_alloc(sizeof(*stores));
-    int rv;
+    int rv = 0;
 
     if (stores == NULL) {
         return ERR_NOMEM;
@@ -145,7 +162,12 @@ int verify_states(const struct options_local *local, struct proof *proof)
             open_store(stores, local->words[i]);
         }
     }
-    rv = check_all(stores, proof);
+    for (size_t i = 0; rv == 0 && i < stores->count; i++) {
+        if (is_newest(stores, &stores->items[i])) {
+            stores->newest = &stores->items[i].survivor;
+            rv = check_all(stores, proof);
+        }
+    }
     for (size_t i = 0; i < stores->count; i++) {
         survivor_close(&stores->items[i].survivor);
     }

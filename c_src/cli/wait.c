@@ -4,6 +4,7 @@
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "cli/fields.h"
+#include "command/command.h"
 #include "etf/writer.h"
 
 #include <stdio.h>
@@ -15,17 +16,18 @@ enum {
     REFUSALS_MAX = 5,       /* in a row */
 };
 
-/* Asks for the local status, which is enough and needs no quorum. */
+/* Asks for the local status, which is enough and needs no quorum. Only the
+ * leader surely knows of a new member, which is to have replicas. */
 static void put_call(struct buf *out, const struct options *options)
 {
-    (void)options;
     etf_put_tuple(out, 3);
     etf_put_atom(out, "quorate");
     etf_put_atom(out, "status");
     etf_put_list(out, 1);
     etf_put_map(out, 1);
     etf_put_atom(out, "consistency");
-    etf_put_atom(out, "local");
+    etf_put_atom(out, options->wait == OPTIONS_WAIT_REPLICAS ? "linearizable"
+                                                             : "local");
     etf_put_nil(out);
 }
 
@@ -51,6 +53,23 @@ static void pause_ms(uint64_t ms)
     (void)nanosleep(&pause, NULL); /* a signal only makes it shorter */
 }
 
+static const char *missing_replicas(struct bytes status)
+{
+    struct bytes states;
+
+    if (fields_find(status, "states", &states) != 0) {
+        return "its program is too old to know about replicas";
+    }
+    if (fields_number(status, "states_complete") >=
+        fields_number(status, "states")) {
+        return NULL;
+    }
+    return fields_number(status, "cluster_version") < COMMAND_VERSION_3
+               ? "states keep their replicas until all members have been "
+                 "upgraded"
+               : "some states lack replicas; `quorate replicas` shows how many";
+}
+
 /* Returns what is missing; NULL: nothing. "Ready" has the same meaning as in
  * the member's log. */
 static const char *missing_in(struct bytes status, enum options_wait wait)
@@ -58,12 +77,12 @@ static const char *missing_in(struct bytes status, enum options_wait wait)
     if (!fields_is_true(status, "quorum")) {
         return "it has no quorum yet";
     }
-    if (wait == OPTIONS_WAIT_READY &&
+    if (wait != OPTIONS_WAIT_QUORUM &&
         fields_number(status, "applied_index") <
             fields_number(status, "commit_index")) {
         return "it has not caught up yet";
     }
-    return NULL;
+    return wait == OPTIONS_WAIT_REPLICAS ? missing_replicas(status) : NULL;
 }
 
 /* Asks once. Returns CLI_EXIT_OK, or another code with a reason. */

@@ -13,6 +13,7 @@ static const struct ask_column columns[] = {
     {"CPU%", "load", "cpu", NULL},
     {"MEM%", "load", "memory", NULL},
     {"SILENT", "silent_ms", NULL, NULL},
+    {"STANDING", "standing", NULL, NULL},
 };
 
 const struct question workers_question = {

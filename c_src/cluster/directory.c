@@ -5,6 +5,10 @@
 #include "base/ensure.h"
 #include "base/err.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
 /* Checks a text, which must fit between blanks in a line. */
 static bool is_plain(struct bytes text)
 {
@@ -35,6 +39,28 @@ int directory_entry_init(struct directory_entry *entry, uint64_t id,
     }
     *entry = made;
     return 0;
+}
+
+static const char freed[] = "lost-";
+
+void directory_free_name(struct directory_entry *entry)
+{
+    char name[DIRECTORY_NAME_SIZE_MAX + 1];
+    int size = snprintf(name, sizeof(name), "%s%08" PRIx32 "-", freed,
+                        (uint32_t)entry->id);
+    size_t left = sizeof(name) - 1 - (size_t)size;
+    size_t old = strlen(entry->name);
+    /* Of a very long name the end is kept, with the host. */
+    const char *end = entry->name + (old > left ? old - left : 0);
+
+    memcpy(name + size, end, strlen(end) + 1);
+    memcpy(entry->name, name, sizeof(name));
+}
+
+bool directory_is_freed(struct bytes name)
+{
+    return name.size > strlen(freed) &&
+           memcmp(name.data, freed, strlen(freed)) == 0;
 }
 
 static struct directory_entry *find(const struct directory *directory,

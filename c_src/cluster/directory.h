@@ -46,6 +46,11 @@ directory_find_name(const struct directory *directory, struct bytes name);
 int directory_put(struct directory *directory,
                   const struct directory_entry *entry) MUST_USE;
 
+/* Gives a lost member another name, since a new one has come under the old one.
+ * Nobody dials such a name. */
+void directory_free_name(struct directory_entry *entry);
+bool directory_is_freed(struct bytes name);
+
 /* Removes an entry. Returns whether it existed. */
 bool directory_drop(struct directory *directory, uint64_t id);
 

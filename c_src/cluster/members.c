@@ -109,7 +109,8 @@ int members_add(struct members *members, const struct directory_entry *entry,
     if (members->count == MEMBERS_MAX) {
         return ERR_LIMIT;
     }
-    member = mem_alloc(sizeof(*member) + name.size + 1);
+    /* With room for another name. */
+    member = mem_alloc(sizeof(*member) + sizeof(entry->name));
     if (member == NULL) {
         return ERR_NOMEM;
     }
@@ -124,6 +125,14 @@ int members_add(struct members *members, const struct directory_entry *entry,
         *ret_member = member;
     }
     return 0;
+}
+
+void members_rename(struct member *member, const char *name)
+{
+    char *text = (char *)(member + 1);
+
+    memcpy(text, name, strlen(name) + 1);
+    member->name = bytes_of(text, strlen(name));
 }
 
 void members_remove(struct members *members, struct member *member)

@@ -80,6 +80,9 @@ int members_add(struct members *members, const struct directory_entry *entry,
                 struct member **ret_member) MUST_USE;
 void members_remove(struct members *members, struct member *member);
 
+/* Gives a member another name, which no other one has. */
+void members_rename(struct member *member, const char *name);
+
 /* Returns a member as an entry of the directory. */
 void members_entry(const struct member *member,
                    struct directory_entry *ret_entry);

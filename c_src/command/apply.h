@@ -21,7 +21,18 @@ enum command_mutation {
     COMMAND_MUTATION_EXPIRE_BLIND, /* ends leases that were renewed since */
     COMMAND_MUTATION_STALE_REPORT, /* accepts reports of older owners */
     COMMAND_MUTATION_ATTACH_LATE,  /* an old attach replaces a new one */
-    COMMAND_MUTATION_ATTACH_ENDS /* a new run ends the lease of the last one */
+    COMMAND_MUTATION_ATTACH_ENDS, /* a new run ends the lease of the last one */
+    COMMAND_MUTATION_DEPART_EARLY,  /* before the workers have ended */
+    COMMAND_MUTATION_GOING_WORKS,   /* a cluster works on while it goes over */
+    COMMAND_MUTATION_ATTEMPT_AGAIN, /* a refused attempt may begin again */
+    COMMAND_MUTATION_EPOCHS_STAY,   /* below those of the guest */
+    COMMAND_MUTATION_GUEST_GIVES_WAY, /* its state, if the host has the id */
+    /* 12 and 13: state/mutation.h */
+    COMMAND_MUTATION_MOVED_LATE = 14, /* though a newer move has begun */
+    COMMAND_MUTATION_ADMIT_EARLY,     /* before the states are there */
+    /* 16: state/mutation.h */
+    COMMAND_MUTATION_PASS_EARLY = 17, /* a sandbox moves before its end */
+    COMMAND_MUTATION_SLEEP_EARLY = 18 /* it sleeps before its end */
 };
 
 #ifdef RAFT_MUTATIONS
@@ -64,13 +75,36 @@ int apply_rest(struct apply *apply) MUST_USE;
 struct worker *apply_leased_worker(struct apply *apply);
 
 /* command_sandboxes.c */
-/* Lets a sandbox that has failed, or waits after a failure, start as soon as a
- * worker has room. */
+/* Lets a sandbox that has failed, waits after a failure, or sleeps start as
+ * soon as a worker has room. */
 void apply_try_again(struct apply *apply, struct sandbox *sandbox);
+
+/* Checks whether a worker accepts a sandbox. 0; ERR_CLOSED: it leaves;
+ * ERR_NO_CAPACITY. */
+int apply_worker_takes(const struct registry *registry,
+                       const struct worker *worker,
+                       const struct sandbox *sandbox) MUST_USE;
 
 /* Handles the end of the owner's lease: the sandbox waits for another worker,
  * or is removed if it was about to be stopped. */
 void apply_lose_owner(struct apply *apply, struct sandbox *sandbox);
+
+/* command_sandboxes.c: `capacity`: 0: no limit but that of the type. */
+bool apply_amount_fits(uint32_t committed, uint32_t need, uint32_t capacity);
+
+/* command_relocate.c: ends the ownership of a sandbox that moves, and gives it
+ * to its target. */
+void apply_pass_on(struct apply *apply, struct sandbox *sandbox);
+
+/* command_sleep.c: returns whether a sandbox is to sleep once its owner gives
+ * it back; and lets it. */
+bool apply_goes_to_sleep(const struct sandbox *sandbox);
+void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox);
+
+/* command_homes.c */
+/* RECOVER: makes the remaining member the only replica of a state. ERR_NOMEM;
+ * ERR_NOT_FOUND: the state is lost. */
+int apply_recover_home(struct apply *apply, struct bytes key) MUST_USE;
 
 /* command_names.c */
 void apply_remove_name(struct apply *apply, struct registered_name *name);
@@ -87,8 +121,18 @@ void apply_remember(const struct apply *apply);
 /* command_copies.c */
 /* Cancels a restore because the sandbox or its copy is removed. */
 void apply_forget_restore(struct apply *apply, struct sandbox *sandbox);
-/* RECOVER: removes copies whose states are lost. */
-void apply_recover_copies(struct apply *apply);
+/* RECOVER: removes copies whose states are lost. ERR_NOMEM. */
+int apply_recover_copies(struct apply *apply) MUST_USE;
+
+/* Removes a copy, and has its state deleted. */
+void apply_drop_copy(struct apply *apply, struct copy *copy);
+/* Returns the number for a new copy. */
+uint64_t apply_next_copy(const struct apply *apply);
+
+/* command_guests.c: returns whether the command is allowed now. While this
+ * cluster goes over into another one, only those are that end something here;
+ * while it waits for its first members, those are not that create something. */
+bool apply_is_allowed(const struct apply *apply);
 
 /* command_apply.c: reports events to the caller. */
 void apply_emit_worker(struct apply *apply, enum command_event_type type,
@@ -103,6 +147,10 @@ void apply_emit_copy(struct apply *apply, enum command_event_type type,
                      struct copy *copy);
 void apply_emit_members(struct apply *apply);
 void apply_emit_raised(struct apply *apply);
+void apply_emit_guest(struct apply *apply, enum command_event_type type,
+                      uint64_t cluster);
+void apply_emit_home(struct apply *apply, enum command_event_type type,
+                     const uint64_t *left, size_t left_count);
 /* Reports a sandbox that its owner gave back. */
 void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,
                          struct worker *owner);

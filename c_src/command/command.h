@@ -20,6 +20,7 @@
 #include "cluster/directory.h"
 #include "command/command_table.h"
 #include "command/sessions.h"
+#include "registry/guests.h"
 #include "registry/registry.h"
 
 #include <stdbool.h>
@@ -42,8 +43,10 @@ enum {
      * of it gets one. A sandbox that has run is started again without a
      * limit. */
     COMMAND_VERSION_2 = 2,
+    /* Adds the commands since 29. */
+    COMMAND_VERSION_3 = 3,
     /* The newest that this program knows. */
-    COMMAND_VERSION_MAX = COMMAND_VERSION_2
+    COMMAND_VERSION_MAX = COMMAND_VERSION_3
 };
 
 /* A command. Each field names the commands that use it. Bytes are borrowed. */
@@ -52,15 +55,16 @@ struct command {
     struct request_id request; /* all but OPEN_SESSION; all 0: none */
     /* Below, ATTACH includes ATTACH_PROCESS. */
     struct bytes worker;      /* ATTACH RENEW EXPIRE RELEASE CLAIM PLACE
-                                 REGISTER SERVE */
+                                 REGISTER SERVE RELOCATE CORDON LABEL */
     struct bytes incarnation; /* ATTACH: 16 bytes */
-    uint64_t lease; /* RENEW EXPIRE RELEASE CLAIM PLACE SERVE; REGISTER: 0, the
-                       worker's current one; ATTACH_PROCESS: that of an earlier
-                       run that has certainly ended; 0: none */
+    uint64_t lease;         /* RENEW EXPIRE RELEASE CLAIM PLACE SERVE RELOCATE;
+                               REGISTER: 0, the worker's current one;
+                               ATTACH_PROCESS: that of an earlier run that has
+                               certainly ended; 0: none */
     uint32_t term_ms;       /* ATTACH: time that its member waits before another
                                worker may own */
-    uint64_t clock;         /* ATTACH RENEW: the agent's clock, ms; KEEP:
-                               Unix time, seconds */
+    uint64_t clock;         /* ATTACH RENEW: the agent's clock, ms; KEEP
+                               BRING PAUSE: Unix time, seconds */
     uint64_t renewed_index; /* EXPIRE: the last known renewal */
     /* ATTACH: id of the worker's member; PUT_MEMBER DROP_MEMBER OPEN_SESSION:
      * id; RECOVER: id of the remaining member. */
@@ -72,17 +76,24 @@ struct command {
     uint32_t version;          /* RAISE */
     struct bytes id;           /* CLAIM PLACE STARTED FAILED STOP STOPPED KEEP
                                   DISCARD RESTORE RESTORED RETURN RETRY
-                                  GIVE_UP */
+                                  GIVE_UP BRING RELOCATE SLEEP WAKE; MOVE
+                                  MOVED: that of a sandbox, or the key of a
+                                  conflict copy */
     uint64_t epoch; /* PLACE: the epoch that it replaces; STARTED FAILED STOPPED
-                       KEEP RESTORED RETURN GIVE_UP: that of the ownership;
-                       UNREGISTER: 0: any; RECOVER: added to later epochs;
-                       RESUME: that of the recovery */
-    struct bytes spec;     /* CLAIM */
-    struct bytes options;  /* CLAIM */
-    struct resources need; /* CLAIM */
-    uint8_t priority;      /* CLAIM */
-    uint8_t replica_count; /* CLAIM KEEP; RECOVER, at least 1 */
-    /* CLAIM KEEP; RECOVER: the members whose states the remaining one has. */
+                       KEEP RESTORED RETURN GIVE_UP RELOCATE SLEEP: that of the
+                       ownership; UNREGISTER: 0: any; RECOVER: added to later
+                       epochs;
+                       RESUME: that of the recovery; MOVE: the birth of the
+                       sandbox, or the copy's number; MOVED: the number of the
+                       next home; BRING: that in the guest; ADMIT: the greatest
+                       one of the guest */
+    struct bytes spec;     /* CLAIM BRING */
+    struct bytes options;  /* CLAIM BRING CHANGE */
+    struct resources need; /* CLAIM BRING CHANGE */
+    uint8_t priority;      /* CLAIM BRING CHANGE */
+    uint8_t replica_count; /* CLAIM KEEP BRING; RECOVER MOVE, at least 1 */
+    /* CLAIM KEEP BRING; MOVE: the next ones; RECOVER: the members whose states
+     * the remaining one has. */
     uint64_t replicas[REGISTRY_REPLICAS_MAX];
     struct bytes pid; /* STARTED REGISTER UNREGISTER: raw term */
     /* FAILED STOPPED RETURN; RESTORED: the outcome; raw term. */
@@ -94,10 +105,20 @@ struct command {
     /* PUT_MEMBER: 0: unknown; RECOVER: that of the new cluster. */
     uint64_t instance;
     uint64_t nonce;     /* OPEN_SESSION: random number of the member */
-    struct bytes about; /* KEEP: raw term */
-    uint64_t size;      /* KEEP: size of the state in bytes */
+    struct bytes about; /* KEEP BRING: raw term */
+    uint64_t size;      /* KEEP BRING: size of the state in bytes */
     uint64_t copy;      /* DISCARD RESTORE RESTORED: number of the copy */
     uint8_t how;        /* RESTORE: enum copy_restore */
+    /* RECEIVE BRING ADMIT DISMISS: number of the guest; SUSPEND DEPART REMAIN:
+     * of the host. */
+    uint64_t cluster;
+    uint64_t attempt;   /* the same: of the guest; grows */
+    uint32_t count;     /* ADMIT: sandboxes of the guest; AWAIT: members */
+    struct bytes wards; /* ADMIT: the clusters that the guest has taken in: for
+                           each one its number and attempt, 64 bits each */
+    uint8_t has_run;    /* BRING: the sandbox has */
+    uint8_t standing;   /* CORDON: enum worker_standing */
+    uint8_t is_pinned;  /* PIN */
 };
 
 /* Returns the cluster version that a command needs. */
@@ -131,18 +152,29 @@ enum command_event_type {
     EVENT_CLAIMED,       /* sandbox: its worker has to start it */
     EVENT_STARTED,       /* sandbox */
     EVENT_START_FAILED,  /* sandbox: UNPLACED (will start again) or FAILED */
-    EVENT_UNPLACED,      /* sandbox: has lost its owner */
+    EVENT_UNPLACED,      /* sandbox: has lost its owner, or was woken; it may
+                            sleep now */
     EVENT_STOPPING,      /* sandbox: its worker has to stop it */
     EVENT_REMOVED,       /* sandbox: freed after the callback */
     EVENT_NAME_REGISTERED,
     EVENT_NAME_REMOVED,    /* name: freed after the callback */
     EVENT_WORKER_REMOVED,  /* worker: had no lease, and another one needed its
                               place; freed after the callback */
+    EVENT_WORKER_CHANGED,  /* worker: its standing or its labels */
     EVENT_MEMBERS_CHANGED, /* the directory has changed */
-    EVENT_YIELDING,        /* sandbox: its worker has to end it for a restore */
+    EVENT_YIELDING,        /* sandbox: its worker has to end it, so that it
+                              starts again with a copy, or elsewhere */
+    EVENT_STAYING,         /* sandbox: it was to move, and doesn't */
+    EVENT_CHANGED,         /* sandbox: its options */
     EVENT_COPY_KEPT,       /* copy */
     EVENT_COPY_DROPPED,    /* copy: freed after the callback */
     EVENT_VERSION_RAISED,
+    EVENT_GUEST_ADMITTED, /* its sandboxes are those of this cluster now */
+    EVENT_GUEST_REFUSED,  /* its sandboxes are dropped */
+    EVENT_GOING_CHANGED,  /* this cluster goes over into another one, or
+                             doesn't any more */
+    EVENT_MOVING,         /* key: its state is to get another home */
+    EVENT_MOVED,          /* key: its state has got it */
 };
 
 /* An event. It is reported while the command is being applied, so use only the
@@ -156,8 +188,13 @@ struct command_event {
     struct sandbox *sandbox;      /* NULL if none */
     struct registered_name *name; /* NULL if none */
     struct copy *copy;            /* NULL if none */
+    uint64_t cluster;             /* GUEST_...: its number */
     uint64_t lease;               /* LEASE_ENDED: its id */
     bool is_returned;             /* UNPLACED: its owner gave it back */
+    struct bytes key;             /* MOVING MOVED: of the state: homes.h */
+    /* MOVING MOVED: the members that don't have to store it any more. */
+    const uint64_t *left;
+    size_t left_count;
 };
 
 typedef void command_event_cb(void *arg, const struct command_event *event);
@@ -168,8 +205,9 @@ struct command_result {
                name is that of another id);
                ERR_NOT_FOUND; ERR_STALE_EPOCH (EXPIRE: renewed since; ATTACH:
                the worker was heard since); ERR_CLOSED (the lease is not live,
-               or the worker leaves); ERR_IN_USE (ATTACH: another run of the
-               worker has a lease); ERR_UNSUPPORTED (not in this version);
+               or the worker leaves; BRING ADMIT: the answer is no); ERR_IN_USE
+               (ATTACH: another run of the worker has a lease; DEPART: a worker
+               has one); ERR_UNSUPPORTED (not in this version);
                ERR_LIMIT; ERR_BUSY; ERR_NO_CAPACITY (worker full);
                ERR_STALE_REQUEST: not applied now, and nobody knows whether it
                was before */
@@ -186,15 +224,23 @@ struct command_machine {
     struct registry registry;
     struct directory directory; /* the members, by the log so far */
     struct sessions sessions;   /* outcomes of earlier commands */
+    struct guests guests;       /* clusters that go over into this one */
+    struct going going;         /* this cluster goes over into another one */
+    /* The members that a new cluster must have before it creates anything; 0:
+     * it has them, or needs no number. */
+    uint32_t awaited_members;
+    bool is_founded; /* it had to wait for them, and has them */
     uint64_t applied_index;
     uint32_t version; /* of the cluster */
     /* Of the entry that raised the version to 2; 0: none. */
     uint64_t raised_epoch;
-    uint64_t epoch_base;  /* the sum that recoveries have added */
-    uint64_t held_epoch;  /* of a recovery after which no lease may be granted
-                             yet; 0: leases may be granted */
-    uint64_t burnt_index; /* an epoch: an entry has granted it and ended it, so
-                             no other grant may use it */
+    uint64_t epoch_base;   /* the sum that recoveries have added */
+    uint64_t held_epoch;   /* of a recovery after which no lease may be granted
+                              yet; 0: leases may be granted */
+    uint64_t burnt_index;  /* an epoch: an entry has granted it and ended it, so
+                              no other grant may use it */
+    uint64_t paused_until; /* Unix time, seconds: no sandbox moves for an even
+                              load before; 0: no pause */
     /* A worker whose lease an unfinished command has ended; more of its
      * sandboxes and names follow; NULL: none. */
     struct worker *ending;
@@ -209,7 +255,7 @@ enum { COMMAND_START_FAILURES_MAX = 5 };
 /* The number that a recovery adds to all later epochs. The lost members may
  * have committed entries that the remaining one never got, and no epoch may be
  * granted twice. 2^40 entries take more than a year at 20,000 a second, and
- * after 8,000 recoveries epochs are still below 2^53, the limit for exact
+ * after 6,000 recoveries epochs are still below 2^53, the limit for exact
  * numbers in JSON. */
 #define COMMAND_EPOCH_JUMP (UINT64_C(1) << 40)
 #define COMMAND_EPOCH_MAX  ((uint64_t)INT64_MAX)
@@ -221,6 +267,31 @@ void command_machine_close(struct command_machine *machine);
 /* Returns the epoch of a grant in the entry at `index`. For the last applied
  * entry that is the greatest possible epoch so far. */
 uint64_t command_epoch(const struct command_machine *machine, uint64_t index);
+
+/* Returns whether the cluster may create sandboxes and names. */
+static inline bool command_may_create(const struct command_machine *machine)
+{
+    return machine->going.phase == GOING_NOT && machine->awaited_members == 0;
+}
+
+/* Returns whether epochs begin at the first index still. Users have epochs in
+ * their databases, to refuse former owners. After all disks were lost, a new
+ * cluster would grant smaller ones, and be refused. So it begins at the time of
+ * its birth: seconds since 1970 * 2^20, more than a cluster can grant. */
+static inline bool command_may_begin(const struct command_machine *machine)
+{
+    return machine->epoch_base == 0 && machine->registry.sandboxes.count == 0 &&
+           machine->registry.names.count == 0;
+}
+
+/* Returns whether nothing has ever run in the cluster. */
+static inline bool command_is_new(const struct command_machine *machine)
+{
+    const struct registry *registry = &machine->registry;
+
+    return !machine->is_founded && !machine->going.has_grown &&
+           registry->workers.count == 0 && registry->sandboxes.count == 0;
+}
 
 /* Returns whether every ownership of this id up to `epoch` has ended for good,
  * by the applied log: the sandbox was removed, or created again. */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The state machine: creates it, ends it, and calls the function of each
  * command. The commands are in command_leases.c, command_sandboxes.c,
- * command_names.c, command_copies.c and command_members.c; command_repeat.c
- * recognizes repeated ones. */
+ * command_names.c, command_copies.c, command_members.c and command_guests.c;
+ * command_repeat.c recognizes repeated ones. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
@@ -26,6 +26,7 @@ void command_machine_close(struct command_machine *machine)
     if (machine != NULL) {
         registry_close(&machine->registry);
         sessions_close(&machine->sessions);
+        guests_close(&machine->guests);
     }
 }
 
@@ -83,9 +84,24 @@ void apply_emit_members(struct apply *apply)
     emit(apply, &(struct command_event){.type = EVENT_MEMBERS_CHANGED});
 }
 
+void apply_emit_guest(struct apply *apply, enum command_event_type type,
+                      uint64_t cluster)
+{
+    emit(apply, &(struct command_event){.type = type, .cluster = cluster});
+}
+
 void apply_emit_raised(struct apply *apply)
 {
     emit(apply, &(struct command_event){.type = EVENT_VERSION_RAISED});
+}
+
+void apply_emit_home(struct apply *apply, enum command_event_type type,
+                     const uint64_t *left, size_t left_count)
+{
+    emit(apply, &(struct command_event){.type = type,
+                                        .key = apply->command->id,
+                                        .left = left,
+                                        .left_count = left_count});
 }
 
 void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,
@@ -140,6 +156,9 @@ static int dispatch(struct apply *apply)
      * alike. */
     if (!apply_has_version(apply, command_since(apply->command->type))) {
         return ERR_UNSUPPORTED;
+    }
+    if (!apply_is_allowed(apply)) {
+        return ERR_BUSY;
     }
     return functions[apply->command->type](apply);
 }

@@ -50,6 +50,11 @@ enum part {
     HOW,
     PROCESS,
     VERSION,
+    CLUSTER,
+    WARDS,
+    PAST,
+    STANDING,
+    PINNED,
 };
 
 struct field {
@@ -103,6 +108,13 @@ static const struct field fields[] = {
     {PROCESS, FIELD_BYTES, AT(process), 0, REGISTRY_PROCESS_SIZE_MAX},
     {PROCESS, FIELD_U8, AT(serves), SERVES_ALL, SERVES_NONE},
     {VERSION, FIELD_U32, AT(version), COMMAND_VERSION_2, UINT32_MAX},
+    {CLUSTER, FIELD_U64, AT(cluster), 1, UINT64_MAX},
+    {CLUSTER, FIELD_U64, AT(attempt), 1, INT64_MAX},
+    {WARDS, FIELD_U32, AT(count), 0, GUESTS_SANDBOXES_MAX},
+    {WARDS, FIELD_BYTES, AT(wards), 0, GUESTS_WARDS_SIZE_MAX},
+    {PAST, FIELD_U8, AT(has_run), 0, 1},
+    {STANDING, FIELD_U8, AT(standing), WORKER_OPEN, WORKER_DRAINING},
+    {PINNED, FIELD_U8, AT(is_pinned), 0, 1},
 };
 
 enum { FIELD_COUNT = sizeof(fields) / sizeof(fields[0]) };

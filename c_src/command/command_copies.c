@@ -14,7 +14,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/tables.h"
 
-static void drop_copy(struct apply *apply, struct copy *copy)
+void apply_drop_copy(struct apply *apply, struct copy *copy)
 {
     registry_take_copy(&apply->machine->registry, copy);
     apply_emit_copy(apply, EVENT_COPY_DROPPED, copy);
@@ -24,7 +24,7 @@ static void drop_copy(struct apply *apply, struct copy *copy)
 /* Returns the next number of a copy. The numbers are independent of epochs,
  * since one entry may have many copies. After a recovery they are greater than
  * all lost ones. */
-static uint64_t next_number(const struct apply *apply)
+uint64_t apply_next_copy(const struct apply *apply)
 {
     uint64_t last = apply->machine->registry.copy_number_last;
 
@@ -36,7 +36,7 @@ int apply_keep(struct apply *apply)
     const struct command *command = apply->command;
     struct registry *registry = &apply->machine->registry;
     const struct sandbox *sandbox = registry_sandbox(registry, command->id);
-    struct copy values = {.number = next_number(apply),
+    struct copy values = {.number = apply_next_copy(apply),
                           .epoch = command->epoch,
                           .time_s = command->clock,
                           .size = command->size,
@@ -58,7 +58,7 @@ int apply_keep(struct apply *apply)
            command->replica_count * sizeof(values.replicas[0]));
     while ((copy = registry_copy_in_the_way(registry, command->id,
                                             command->size, &is_full)) != NULL) {
-        drop_copy(apply, copy);
+        apply_drop_copy(apply, copy);
     }
     if (is_full) {
         return ERR_BUSY;
@@ -92,7 +92,7 @@ int apply_discard(struct apply *apply)
     if (copy->restore_epoch != 0) {
         return ERR_BUSY;
     }
-    drop_copy(apply, copy);
+    apply_drop_copy(apply, copy);
     return 0;
 }
 
@@ -111,7 +111,7 @@ int apply_discard_all(struct apply *apply)
             continue;
         }
         if (copy->restore_epoch == 0) {
-            drop_copy(apply, copy);
+            apply_drop_copy(apply, copy);
             rv = 0;
         } else if (rv != 0) {
             rv = ERR_BUSY;
@@ -160,6 +160,9 @@ int apply_restored(struct apply *apply)
     rv = registry_put_outcome(copy, command->reason);
     if (rv == 0) {
         registry_restore_from(registry, sandbox, NULL, COPY_TAKE);
+        if (copy->kind == COPY_MOVES) {
+            apply_drop_copy(apply, copy);
+        }
     }
     return rv;
 }
@@ -172,40 +175,29 @@ void apply_forget_restore(struct apply *apply, struct sandbox *sandbox)
     }
 }
 
-static bool is_among(uint64_t replica, const struct command *command)
-{
-    for (uint32_t i = 0; i < command->replica_count; i++) {
-        if (command->replicas[i] == replica) {
-            return true;
-        }
-    }
-    return false;
-}
-
-void apply_recover_copies(struct apply *apply)
+int apply_recover_copies(struct apply *apply)
 {
     struct list *head = &apply->machine->registry.copies;
     struct list *next;
 
     for (struct list *link = head->next; link != head; link = next) {
         struct copy *copy = LIST_ENTRY(link, struct copy, link);
-        bool is_here = copy->replica_count == 0;
+        int rv;
 
         next = link->next;
-        for (uint32_t i = 0; i < copy->replica_count; i++) {
-            is_here |= is_among(copy->replicas[i], apply->command);
+        rv = apply_recover_home(apply, bytes_of(copy->key, sizeof(copy->key)));
+        if (rv == ERR_NOMEM) {
+            return rv;
         }
-        if (!is_here) {
+        if (rv == ERR_NOT_FOUND) {
             struct sandbox *sandbox =
                 registry_sandbox(&apply->machine->registry, copy->id);
 
             if (sandbox != NULL && copy->restore_epoch != 0) {
                 apply_forget_restore(apply, sandbox);
             }
-            drop_copy(apply, copy);
-        } else if (copy->replica_count > 0) {
-            copy->replicas[0] = apply->command->member;
-            copy->replica_count = 1;
+            apply_drop_copy(apply, copy);
         }
     }
+    return 0;
 }

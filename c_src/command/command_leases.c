@@ -17,6 +17,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
+#include "registry/relocations.h"
 #include "registry/tables.h"
 
 struct worker *apply_leased_worker(struct apply *apply)
@@ -66,8 +67,27 @@ bool apply_end_lease(struct apply *apply, struct worker *worker)
 
     apply_end_grant(apply, lease);
     worker->lease = 0;
+    registry_worker_changed(&apply->machine->registry, worker);
+    registry_lose_target(&apply->machine->registry, worker);
     apply_emit_lease_ended(apply, worker, lease);
     return end_owned(apply, worker);
+}
+
+/* Returns whether a person has said something about a worker, which would get
+ * lost with it. */
+static bool is_marked(const struct worker *worker)
+{
+    return worker->standing != WORKER_OPEN || worker->labels.size > 0;
+}
+
+static bool is_older(const struct worker *a, const struct worker *b)
+{
+    if (is_marked(a) != is_marked(b)) {
+        return is_marked(b);
+    }
+    return a->renewed_index != b->renewed_index
+               ? a->renewed_index < b->renewed_index
+               : bytes_compare(a->name, b->name) < 0;
 }
 
 /* Returns the worker that has been without a lease for longest. Names break
@@ -82,9 +102,7 @@ static struct worker *find_evictable(const struct registry *registry)
         if (worker->lease != 0) {
             continue;
         }
-        if (oldest == NULL || worker->renewed_index < oldest->renewed_index ||
-            (worker->renewed_index == oldest->renewed_index &&
-             bytes_compare(worker->name, oldest->name) < 0)) {
+        if (oldest == NULL || is_older(worker, oldest)) {
             oldest = worker;
         }
     }
@@ -137,6 +155,7 @@ static void put_attached(struct apply *apply, struct worker *worker)
     }
     worker->capacity = command->capacity;
     worker->sandboxes_max = command->sandboxes_max;
+    registry_worker_changed(&apply->machine->registry, worker);
     apply->result->worker = worker;
     apply_emit_worker(apply, EVENT_LEASE_GRANTED, worker);
 }
@@ -262,6 +281,7 @@ int apply_serve(struct apply *apply)
     rv = registry_put_process(worker, apply->command->process);
     if (rv == 0) {
         worker->serves = (enum worker_serves)apply->command->serves;
+        registry_worker_changed(&apply->machine->registry, worker);
     }
     return rv;
 }

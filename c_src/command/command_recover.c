@@ -10,6 +10,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
+#include "registry/sleeping.h"
 #include "registry/tables.h"
 
 /* The term `state_lost`. */
@@ -33,30 +34,18 @@ static struct worker *find_leased(const struct registry *registry)
     return first;
 }
 
-static bool has_copy(const struct sandbox *sandbox,
-                     const struct command *command)
-{
-    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
-        for (uint32_t j = 0; j < command->replica_count; j++) {
-            if (sandbox->replicas[i] == command->replicas[j]) {
-                return true;
-            }
-        }
-    }
-    return sandbox->replica_count == 0;
-}
-
 /* Gives the sandboxes to the remaining member. A sandbox whose state is lost
  * must not restart as if it never had one. */
 static int adopt(struct apply *apply, struct sandbox *sandbox)
 {
     struct registry *registry = &apply->machine->registry;
-    bool is_lost = !has_copy(sandbox, apply->command);
-    int rv;
+    int rv = apply_recover_home(apply, sandbox->id);
 
-    registry_lone_replica(registry, sandbox, apply->command->member);
-    if (!is_lost || sandbox->status != SANDBOX_UNPLACED) {
-        return 0;
+    if (rv == ERR_NOT_FOUND && sandbox->status == SANDBOX_SLEEPING) {
+        registry_wake(registry, sandbox);
+    }
+    if (rv != ERR_NOT_FOUND || sandbox->status != SANDBOX_UNPLACED) {
+        return rv == ERR_NOT_FOUND ? 0 : rv;
     }
     rv = registry_put_failures(registry, sandbox, sandbox->failures,
                                bytes_of(state_lost, sizeof(state_lost)));
@@ -115,10 +104,10 @@ int apply_recover(struct apply *apply)
         ensure(apply_end_lease(&at_once, worker));
     }
     rv = adopt_all(apply);
+    rv = rv == 0 ? apply_recover_copies(apply) : rv;
     if (rv != 0) {
         return rv;
     }
-    apply_recover_copies(apply);
     forget_others(apply);
     machine->epoch_base += command->epoch;
     machine->held_epoch = apply->index;

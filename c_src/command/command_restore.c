@@ -4,10 +4,14 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "command/guests_record.h"
+#include "command/restore_copies.h"
+#include "command/restore_home.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_fields.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
+#include "registry/relocations.h"
 #include "registry/rings.h"
 #include "registry/tables.h"
 
@@ -40,7 +44,7 @@ static int restore_header(struct command_restore *restore,
     struct command_machine *machine = restore->machine;
 
     restore->version = take_u32(fields);
-    if (fields->rv == 0 && restore->version > SNAPSHOT_STATE_VERSION_2) {
+    if (fields->rv == 0 && restore->version > SNAPSHOT_STATE_VERSION_3) {
         return ERR_UNSUPPORTED;
     }
     if (restore->version < SNAPSHOT_STATE_VERSION) {
@@ -72,6 +76,11 @@ static bool has_version_2(const struct command_restore *restore)
     return restore->version >= SNAPSHOT_STATE_VERSION_2;
 }
 
+static bool has_version_3(const struct command_restore *restore)
+{
+    return restore->version >= SNAPSHOT_STATE_VERSION_3;
+}
+
 static int restore_version(struct command_restore *restore,
                            struct fields *fields)
 {
@@ -80,7 +89,9 @@ static int restore_version(struct command_restore *restore,
     machine->version = take_u32(fields);
     machine->raised_epoch = take_u64(fields);
     if (!fields_end(fields) || !has_version_2(restore) ||
-        restore->record_count != 1 || machine->version < COMMAND_VERSION_2) {
+        restore->record_count != 1 ||
+        machine->version <
+            (has_version_3(restore) ? COMMAND_VERSION_3 : COMMAND_VERSION_2)) {
         return ERR_MALFORMED;
     }
     return machine->version > COMMAND_VERSION_MAX ? ERR_UNSUPPORTED : 0;
@@ -103,6 +114,12 @@ static int restore_recovery(struct command_restore *restore,
         return ERR_MALFORMED;
     }
     return 0;
+}
+
+static int restore_pause(struct command_restore *restore, struct fields *fields)
+{
+    restore->machine->paused_until = take_u64(fields);
+    return fields_end(fields) ? 0 : ERR_MALFORMED;
 }
 
 static int restore_member(struct command_restore *restore,
@@ -132,6 +149,7 @@ static int restore_worker(struct command_restore *restore,
                                           REGISTRY_INCARNATION_SIZE);
     struct worker values = {.lease = take_u64(fields)};
     uint8_t serves = SERVES_ALL;
+    uint8_t standing = WORKER_OPEN;
     struct worker *worker;
     int rv;
 
@@ -146,7 +164,15 @@ static int restore_worker(struct command_restore *restore,
         values.process = take_block(fields, 0, REGISTRY_PROCESS_SIZE_MAX);
         serves = take_u8(fields);
     }
+    if (has_version_3(restore)) {
+        standing = take_u8(fields);
+        values.standing_since = take_u64(fields);
+        values.drain_until = take_u64(fields);
+        values.labels = take_block(fields, 0, REGISTRY_LABELS_SIZE_MAX);
+    }
     if (!fields_end(fields) || serves > SERVES_NONE ||
+        standing > WORKER_DRAINING ||
+        values.standing_since > last_epoch(restore) ||
         values.lease > values.renewed_index ||
         values.term_ms > REGISTRY_TERM_MS_MAX ||
         values.renewed_index > last_epoch(restore) ||
@@ -156,10 +182,14 @@ static int restore_worker(struct command_restore *restore,
     }
     rv = registry_add_worker(registry, name, &worker);
     rv = rv == 0 ? registry_put_process(worker, values.process) : rv;
+    rv = rv == 0 ? registry_put_labels(worker, values.labels) : rv;
     if (rv != 0) {
         return rv;
     }
     worker->serves = (enum worker_serves)serves;
+    worker->standing = (enum worker_standing)standing;
+    worker->standing_since = values.standing_since;
+    worker->drain_until = values.drain_until;
     memcpy(worker->incarnation, incarnation.data, incarnation.size);
     worker->lease = values.lease;
     worker->renewed_index = values.renewed_index;
@@ -198,12 +228,15 @@ static bool sandbox_is_valid(const struct command_restore *restore,
 {
     return sandbox->birth > 0 && sandbox->birth <= sandbox->epoch &&
            sandbox->epoch <= last_epoch(restore) &&
-           sandbox->status <= SANDBOX_FAILED &&
+           sandbox->status <=
+               (has_version_3(restore) ? SANDBOX_SLEEPING : SANDBOX_FAILED) &&
            (sandbox->worker != NULL) ==
                registry_status_has_owner(sandbox->status) &&
            (sandbox->pid.size > 0) == (sandbox->status == SANDBOX_RUNNING) &&
-           (sandbox->ring_order == 0) == (sandbox->status == SANDBOX_FAILED) &&
-           !(sandbox->is_restoring && sandbox->status == SANDBOX_FAILED) &&
+           (sandbox->ring_order == 0) ==
+               registry_status_is_idle(sandbox->status) &&
+           !(sandbox->is_restoring &&
+             registry_status_is_idle(sandbox->status)) &&
            (sandbox->failures <= COMMAND_START_FAILURES_MAX ||
             has_version_2(restore)) &&
            sandbox->priority <= REGISTRY_PRIORITY_MAX &&
@@ -211,83 +244,41 @@ static bool sandbox_is_valid(const struct command_restore *restore,
                                        sandbox->replica_count);
 }
 
-static bool copy_is_valid(const struct command_restore *restore,
-                          const struct copy *copy)
+/* Continues the move of a sandbox to another worker. `target`: see
+ * snapshot_record.h. */
+static int restore_relocation(struct command_restore *restore,
+                              const struct sandbox *values,
+                              struct worker *target)
 {
-    const struct registry *registry = &restore->machine->registry;
-    const struct copy *last =
-        list_is_empty(&registry->copies)
-            ? NULL
-            : LIST_ENTRY(registry->copies.prev, struct copy, link);
+    struct registry *registry = &restore->machine->registry;
+    struct sandbox *sandbox;
+    int rv;
 
-    return copy->number > 0 && copy->number <= registry->copy_number_last &&
-           (last == NULL || copy->number > last->number) &&
-           copy->epoch <= last_epoch(restore) &&
-           copy->restore_epoch <= last_epoch(restore) &&
-           copy->size <= REGISTRY_COPY_SIZE_MAX &&
-           (copy->how == COPY_TAKE || copy->how == COPY_RESOLVE) &&
-           registry->copy_count < restore->copy_total &&
-           registry_replicas_are_valid(copy->replicas, copy->replica_count);
-}
-
-static int restore_copy(struct command_restore *restore, struct fields *fields)
-{
-    struct copy values = {.number = take_u64(fields)};
-    struct copy *copy;
-
-    values.epoch = take_u64(fields);
-    values.time_s = take_u64(fields);
-    values.size = take_u64(fields);
-    values.restore_epoch = take_u64(fields);
-    values.how = (enum copy_restore)take_u8(fields);
-    values.id = take_block(fields, 1, REGISTRY_ID_SIZE_MAX);
-    values.about = take_block(fields, 0, REGISTRY_COPY_ABOUT_SIZE_MAX);
-    values.outcome = take_block(fields, 0, REGISTRY_REASON_SIZE_MAX);
-    values.replica_count = take_u8(fields);
-    if (values.replica_count > REGISTRY_REPLICAS_MAX) {
+    if (values->worker == NULL || values->worker == target ||
+        (values->falls_asleep && target != NULL) ||
+        values->status == SANDBOX_STOPPING ||
+        (target != NULL &&
+         (values->need.cpu > UINT32_MAX - target->awaited.cpu ||
+          values->need.memory > UINT32_MAX - target->awaited.memory))) {
         return ERR_MALFORMED;
     }
-    for (size_t i = 0; i < values.replica_count; i++) {
-        values.replicas[i] = take_u64(fields);
+    sandbox = registry_sandbox(registry, values->id);
+    rv = blame_bytes(registry_relocate(registry, sandbox, target));
+    if (rv == 0) {
+        sandbox->falls_asleep = values->falls_asleep;
     }
-    if (!fields_end(fields) || !copy_is_valid(restore, &values)) {
-        return ERR_MALFORMED;
-    }
-    return blame_bytes(
-        registry_add_copy(&restore->machine->registry, &values, &copy));
-}
-
-/* Checks that each restarting sandbox has exactly one copy for it, and that
- * there are no others. */
-static bool copies_are_valid(const struct command_restore *restore)
-{
-    const struct registry *registry = &restore->machine->registry;
-    uint32_t count = 0;
-
-    LIST_FOREACH (link, &registry->copies) {
-        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
-        const struct sandbox *sandbox;
-
-        if (copy->restore_epoch == 0) {
-            continue;
-        }
-        sandbox = registry_sandbox(registry, copy->id);
-        if (sandbox == NULL || !sandbox->is_restoring ||
-            copy->restore_epoch > sandbox->epoch ||
-            registry_restoring(registry, sandbox) != copy) {
-            return false;
-        }
-        count++;
-    }
-    return count == restore->restoring_count &&
-           registry->copy_count == restore->copy_total;
+    return rv;
 }
 
 static int restore_sandbox(struct command_restore *restore,
                            struct fields *fields)
 {
     uint64_t replicas[REGISTRY_REPLICAS_MAX] = {0};
+    struct restored_home home = {0};
+    struct worker *target = NULL;
+    bool is_moving = false;
     uint8_t past;
+    int rv;
     struct sandbox values = {
         .id = take_block(fields, 1, REGISTRY_ID_SIZE_MAX),
     };
@@ -317,12 +308,28 @@ static int restore_sandbox(struct command_restore *restore,
     past = has_version_2(restore) ? take_u8(fields) : 0;
     values.has_run = (past & SNAPSHOT_HAS_RUN) != 0;
     values.never_ran = (past & SNAPSHOT_NEVER_RAN) != 0;
+    values.is_pinned = (past & SNAPSHOT_PINNED) != 0;
+    values.has_changed = (past & SNAPSHOT_CHANGED) != 0;
+    values.falls_asleep = (past & SNAPSHOT_FALLS_ASLEEP) != 0;
+    if (has_version_3(restore)) {
+        take_home(fields, values.birth, last_epoch(restore), &home);
+        values.home = home.number;
+        is_moving = take_u8(fields) != 0;
+        target = take_owner(restore, fields);
+    }
     restore->restoring_count += values.is_restoring;
-    if (!fields_end(fields) || !sandbox_is_valid(restore, &values)) {
+    if (!fields_end(fields) || !sandbox_is_valid(restore, &values) ||
+        (values.falls_asleep && !is_moving)) {
         return ERR_MALFORMED;
     }
-    return blame_bytes(
+    rv = blame_bytes(
         registry_restore_sandbox(&restore->machine->registry, &values));
+    if (rv == 0 && is_moving) {
+        rv = restore_relocation(restore, &values, target);
+    }
+    return rv == 0 ? restore_next_home(&restore->machine->registry, values.id,
+                                       &home)
+                   : rv;
 }
 
 static int restore_name(struct command_restore *restore, struct fields *fields)
@@ -360,7 +367,7 @@ static int restore_end(struct command_restore *restore, struct fields *fields)
         restore->worker_count != restore->worker_total ||
         registry->sandboxes.count != restore->sandbox_total ||
         registry->names.count != restore->name_total ||
-        !copies_are_valid(restore)) {
+        !guests_are_whole(&machine->guests) || !restore_has_copies(restore)) {
         return ERR_MALFORMED;
     }
     restore->is_whole = true;
@@ -393,7 +400,14 @@ static int restore_record(struct command_restore *restore, struct bytes record)
     } else if (kind == SNAPSHOT_NAME) {
         rv = restore_name(restore, &fields);
     } else if (kind == SNAPSHOT_COPY) {
-        rv = restore_copy(restore, &fields);
+        rv = restore_add_copy(restore, &fields);
+    } else if (kind >= SNAPSHOT_GUEST && kind <= SNAPSHOT_GOING &&
+               restore->version >= SNAPSHOT_STATE_VERSION_3) {
+        rv = guests_take_record(restore->machine, (enum snapshot_record)kind,
+                                &fields);
+    } else if (kind == SNAPSHOT_PAUSE &&
+               restore->version >= SNAPSHOT_STATE_VERSION_3) {
+        rv = restore_pause(restore, &fields);
     } else if (kind == SNAPSHOT_SESSION) {
         rv = sessions_take_session(&restore->machine->sessions, &fields.cursor,
                                    last_epoch(restore));

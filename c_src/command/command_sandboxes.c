@@ -7,6 +7,8 @@
  *                └────────────────────  UNPLACED ──STOP──> removed
  *
  * RETURN: the owner gives the sandbox back, which becomes UNPLACED at once.
+ * One that moves (command_relocate.c) gets its next owner instead, and one that
+ * falls asleep (command_sleep.c) gets none.
  *
  * After too many failed starts in a row: FAILED instead of UNPLACED, until a
  * RETRY. Since version 2 this applies only to a sandbox that has never run: one
@@ -16,6 +18,8 @@
 #include "command/apply.h"
 #include "etf/reader.h"
 #include "registry/conflict_copies.h"
+#include "registry/custom.h"
+#include "registry/sleeping.h"
 #include "registry/tables.h"
 
 static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
@@ -23,6 +27,10 @@ static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
     struct worker *owner = sandbox->worker;
 
     apply_end_grant(apply, sandbox->epoch);
+    if (sandbox->next != NULL) {
+        /* Its number would be above the birth of a successor. */
+        apply_end_grant(apply, sandbox->next->number);
+    }
     apply_forget_restore(apply, sandbox);
     registry_take_sandbox(&apply->machine->registry, sandbox);
     apply->result->sandbox = NULL;
@@ -43,7 +51,7 @@ void apply_lose_owner(struct apply *apply, struct sandbox *sandbox)
     apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, owner);
 }
 
-static bool amount_fits(uint32_t committed, uint32_t need, uint32_t capacity)
+bool apply_amount_fits(uint32_t committed, uint32_t need, uint32_t capacity)
 {
     /* Without a capacity the sum must still fit its type. */
     uint32_t limit = capacity == 0 ? UINT32_MAX : capacity;
@@ -51,21 +59,24 @@ static bool amount_fits(uint32_t committed, uint32_t need, uint32_t capacity)
     return committed <= limit && need <= limit - committed;
 }
 
-/* Checks whether a worker accepts a sandbox. 0; ERR_CLOSED: it leaves;
- * ERR_NO_CAPACITY. */
-static int worker_takes(const struct worker *worker,
-                        const struct resources *need)
+int apply_worker_takes(const struct registry *registry,
+                       const struct worker *worker,
+                       const struct sandbox *sandbox)
 {
+    const struct resources *need = &sandbox->need;
     bool has_room;
 
     if (worker->serves == SERVES_NONE) {
         return ERR_CLOSED;
     }
     has_room =
-        amount_fits(worker->committed.cpu, need->cpu, worker->capacity.cpu) &&
-        amount_fits(worker->committed.memory, need->memory,
-                    worker->capacity.memory) &&
-        amount_fits(worker->sandbox_count, 1, worker->sandboxes_max);
+        apply_amount_fits(worker->committed.cpu + worker->awaited.cpu,
+                          need->cpu, worker->capacity.cpu) &&
+        apply_amount_fits(worker->committed.memory + worker->awaited.memory,
+                          need->memory, worker->capacity.memory) &&
+        apply_amount_fits(worker->sandbox_count + worker->awaited_count, 1,
+                          worker->sandboxes_max) &&
+        custom_fits(registry, worker, sandbox->options, bytes_of(NULL, 0));
     return has_room ? 0 : ERR_NO_CAPACITY;
 }
 
@@ -97,7 +108,10 @@ int apply_claim(struct apply *apply)
     if (!apply_may_grant(apply)) {
         return ERR_BUSY;
     }
-    rv = worker_takes(worker, &command->need);
+    if (worker->standing != WORKER_OPEN) {
+        return ERR_CLOSED;
+    }
+    rv = apply_worker_takes(registry, worker, &values);
     if (rv != 0) {
         return rv;
     }
@@ -133,7 +147,11 @@ int apply_place(struct apply *apply)
     if (worker == NULL) {
         return ERR_CLOSED;
     }
-    rv = worker_takes(worker, &sandbox->need);
+    /* An available one may run there still. */
+    if (worker->standing != WORKER_OPEN && sandbox->mode == SANDBOX_STRONG) {
+        return ERR_CLOSED;
+    }
+    rv = apply_worker_takes(registry, worker, sandbox);
     if (rv != 0) {
         return rv;
     }
@@ -249,6 +267,10 @@ int apply_failed(struct apply *apply)
         remove_sandbox(apply, sandbox);
         return 0;
     }
+    if (sandbox->is_moving) {
+        apply_pass_on(apply, sandbox);
+        return 0;
+    }
     if (registry_must_yield(&apply->machine->registry, sandbox)) {
         apply_lose_owner(apply, sandbox);
         return 0;
@@ -308,6 +330,10 @@ int apply_stopped(struct apply *apply)
         remove_sandbox(apply, sandbox);
         return 0;
     }
+    if (sandbox->is_moving) {
+        apply_pass_on(apply, sandbox);
+        return 0;
+    }
     return start_failed(apply, sandbox);
 }
 
@@ -322,6 +348,16 @@ int apply_return(struct apply *apply)
     }
     if (sandbox->status == SANDBOX_STOPPING) {
         remove_sandbox(apply, sandbox);
+        return 0;
+    }
+    /* With another reason it may lack its last state, or an answer. */
+    if (apply_goes_to_sleep(sandbox) &&
+        reason_is_normal(apply->command->reason)) {
+        apply_fall_asleep(apply, sandbox);
+        return 0;
+    }
+    if (sandbox->is_moving) {
+        apply_pass_on(apply, sandbox);
         return 0;
     }
     /* The reason is for people; this is not a failure. */
@@ -366,6 +402,11 @@ void apply_try_again(struct apply *apply, struct sandbox *sandbox)
                      apply_has_version(apply, COMMAND_VERSION_2);
     int rv;
 
+    if (sandbox->status == SANDBOX_SLEEPING) {
+        registry_wake(registry, sandbox);
+        apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
+        return;
+    }
     if (sandbox->status != SANDBOX_FAILED && !is_paused) {
         return; /* it runs, or is about to */
     }

@@ -5,15 +5,18 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "command/guests_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
 #include "registry/iterator.h"
+#include "registry/relocations.h"
 
 _Static_assert(1 + 5 * 4 + REGISTRY_ID_SIZE_MAX + REGISTRY_SPEC_SIZE_MAX +
                        REGISTRY_OPTIONS_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
                        REGISTRY_REASON_SIZE_MAX + 4 + 3 * 8 + 2 * 4 + 5 +
-                       REGISTRY_REPLICAS_MAX * 8 + 1 <=
+                       REGISTRY_REPLICAS_MAX * 8 + 1 + 1 + 2 * 8 + 1 +
+                       REGISTRY_REPLICAS_MAX * 8 + 1 + 4 <=
                    SNAPSHOT_RECORD_SIZE_MAX,
                "every sandbox fits into a record");
 _Static_assert(1 + 3 * 4 + REGISTRY_NAME_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
@@ -50,8 +53,7 @@ static void put_header(struct command_snapshot *snapshot)
     size_t start = open_record(snapshot, SNAPSHOT_HEADER);
     struct buf *bytes = &snapshot->bytes;
 
-    buf_put_u32(bytes, snapshot->has_version_2 ? SNAPSHOT_STATE_VERSION_2
-                                               : SNAPSHOT_STATE_VERSION);
+    buf_put_u32(bytes, snapshot->version);
     buf_put_u64(bytes, machine->applied_index);
     buf_put_u64(bytes, machine->burnt_index);
     buf_put_u64(bytes, registry->ring_order_last);
@@ -69,7 +71,7 @@ static void put_version(struct command_snapshot *snapshot)
 {
     size_t start;
 
-    if (!snapshot->has_version_2) {
+    if (snapshot->version < SNAPSHOT_STATE_VERSION_2) {
         return;
     }
     start = open_record(snapshot, SNAPSHOT_VERSION);
@@ -121,9 +123,15 @@ static void put_worker(struct command_snapshot *snapshot,
     buf_put_u32(bytes, worker->capacity.cpu);
     buf_put_u32(bytes, worker->capacity.memory);
     buf_put_u32(bytes, worker->sandboxes_max);
-    if (snapshot->has_version_2) {
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_2) {
         buf_put_block(bytes, worker->process);
         buf_put_u8(bytes, (uint8_t)worker->serves);
+    }
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_3) {
+        buf_put_u8(bytes, (uint8_t)worker->standing);
+        buf_put_u64(bytes, worker->standing_since);
+        buf_put_u64(bytes, worker->drain_until);
+        buf_put_block(bytes, worker->labels);
     }
     close_record(snapshot, start);
 }
@@ -133,6 +141,38 @@ static void put_worker(struct command_snapshot *snapshot,
 static void put_worker_number(struct buf *bytes, const struct worker *worker)
 {
     buf_put_u32(bytes, worker == NULL ? 0 : worker->snapshot_number);
+}
+
+static void put_home(struct command_snapshot *snapshot, uint64_t number,
+                     const struct next_home *next)
+{
+    struct buf *bytes = &snapshot->bytes;
+
+    if (snapshot->version < SNAPSHOT_STATE_VERSION_3) {
+        return;
+    }
+    buf_put_u64(bytes, number);
+    buf_put_u8(bytes, next == NULL ? 0 : next->count);
+    if (next == NULL) {
+        return;
+    }
+    buf_put_u64(bytes, next->number);
+    for (uint8_t i = 0; i < next->count; i++) {
+        buf_put_u64(bytes, next->replicas[i]);
+    }
+}
+
+static void put_relocation(struct command_snapshot *snapshot,
+                           const struct sandbox *sandbox)
+{
+    const struct relocation *relocation =
+        registry_relocation(&snapshot->machine->registry, sandbox);
+
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_3) {
+        buf_put_u8(&snapshot->bytes, relocation != NULL);
+        put_worker_number(&snapshot->bytes,
+                          relocation == NULL ? NULL : relocation->target);
+    }
 }
 
 static void put_sandbox(struct command_snapshot *snapshot,
@@ -160,11 +200,17 @@ static void put_sandbox(struct command_snapshot *snapshot,
         buf_put_u64(bytes, sandbox->replicas[i]);
     }
     buf_put_u8(bytes, sandbox->is_restoring ? 1 : 0);
-    if (snapshot->has_version_2) {
-        buf_put_u8(bytes,
-                   (uint8_t)((sandbox->has_run ? SNAPSHOT_HAS_RUN : 0) |
-                             (sandbox->never_ran ? SNAPSHOT_NEVER_RAN : 0)));
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_2) {
+        buf_put_u8(
+            bytes,
+            (uint8_t)((sandbox->has_run ? SNAPSHOT_HAS_RUN : 0) |
+                      (sandbox->never_ran ? SNAPSHOT_NEVER_RAN : 0) |
+                      (sandbox->is_pinned ? SNAPSHOT_PINNED : 0) |
+                      (sandbox->has_changed ? SNAPSHOT_CHANGED : 0) |
+                      (sandbox->falls_asleep ? SNAPSHOT_FALLS_ASLEEP : 0)));
     }
+    put_home(snapshot, sandbox->home, sandbox->next);
+    put_relocation(snapshot, sandbox);
     close_record(snapshot, start);
 }
 
@@ -263,7 +309,63 @@ static void put_copy(struct command_snapshot *snapshot, const struct copy *copy)
     for (size_t i = 0; i < copy->replica_count; i++) {
         buf_put_u64(bytes, copy->replicas[i]);
     }
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_3) {
+        buf_put_u8(bytes, (uint8_t)copy->kind);
+    }
+    put_home(snapshot, copy->home, copy->next);
     close_record(snapshot, start);
+}
+
+static void put_going(struct command_snapshot *snapshot)
+{
+    size_t start;
+
+    if (snapshot->version < SNAPSHOT_STATE_VERSION_3) {
+        return;
+    }
+    start = open_record(snapshot, SNAPSHOT_GOING);
+    going_put(&snapshot->bytes, snapshot->machine);
+    close_record(snapshot, start);
+}
+
+static void put_pause(struct command_snapshot *snapshot)
+{
+    size_t start;
+
+    if (snapshot->machine->paused_until == 0) {
+        return; /* it needs version 3 */
+    }
+    start = open_record(snapshot, SNAPSHOT_PAUSE);
+    buf_put_u64(&snapshot->bytes, snapshot->machine->paused_until);
+    close_record(snapshot, start);
+}
+
+static void put_guests(struct command_snapshot *snapshot)
+{
+    const struct guests *guests = &snapshot->machine->guests;
+
+    for (uint32_t i = 0; i < guests->count; i++) {
+        size_t start = open_record(snapshot, SNAPSHOT_GUEST);
+
+        guest_put(&snapshot->bytes, guests->items[i]);
+        close_record(snapshot, start);
+        LIST_FOREACH (link, &guests->items[i]->sandboxes) {
+            start = open_record(snapshot, SNAPSHOT_GUEST_SANDBOX);
+            guest_put_sandbox(&snapshot->bytes,
+                              LIST_ENTRY(link, struct guest_sandbox, link));
+            close_record(snapshot, start);
+        }
+    }
+}
+
+/* Returns the version of the format for a cluster's version. */
+static uint32_t format_for(uint32_t cluster_version)
+{
+    if (cluster_version >= COMMAND_VERSION_3) {
+        return SNAPSHOT_STATE_VERSION_3;
+    }
+    return cluster_version >= COMMAND_VERSION_2 ? SNAPSHOT_STATE_VERSION_2
+                                                : SNAPSHOT_STATE_VERSION;
 }
 
 int command_snapshot_begin(struct command_snapshot *snapshot,
@@ -272,13 +374,14 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     int rv;
 
     ensure(snapshot->machine == NULL);
-    *snapshot = (struct command_snapshot){.machine = machine,
-                                          .has_version_2 = machine->version >=
-                                                           COMMAND_VERSION_2};
+    *snapshot = (struct command_snapshot){
+        .machine = machine, .version = format_for(machine->version)};
     buf_init(&snapshot->bytes, size_max);
     put_header(snapshot);
     put_version(snapshot);
     put_recovery(snapshot);
+    put_going(snapshot);
+    put_pause(snapshot);
     for (uint32_t i = 0; i < machine->directory.count; i++) {
         put_member(snapshot, &machine->directory.entries[i]);
     }
@@ -287,6 +390,7 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     LIST_FOREACH (link, &machine->registry.copies) {
         put_copy(snapshot, LIST_ENTRY(link, struct copy, link));
     }
+    put_guests(snapshot);
     rv = buf_error(&snapshot->bytes);
     registry_iterator_begin(&machine->registry, visit, snapshot);
     if (rv != 0) {

@@ -23,9 +23,9 @@ struct command_snapshot {
     struct command_machine *machine; /* NULL: there is no snapshot */
     struct buf bytes; /* encoded; the caller takes and clears them */
     uint64_t record_count;
-    /* The cluster had version 2 at the start. Otherwise members of version 1
-     * read the snapshot. */
-    bool has_version_2;
+    /* Of the format, SNAPSHOT_STATE_...: all members of the cluster can read
+     * it, since it is that of the cluster's version at the start. */
+    uint32_t version;
     bool is_whole; /* `bytes` has the end of the snapshot */
 };
 

@@ -80,6 +80,55 @@
     /* Fails a new sandbox that no worker can run. */                          \
     ROW(GIVE_UP, 27, 2, give_up, HAS(ID) | HAS(EPOCH), SANDBOX)                \
     /* Deletes all conflict copies of a sandbox. */                            \
-    ROW(DISCARD_ALL, 28, 2, discard_all, HAS(ID), NOTHING)
+    ROW(DISCARD_ALL, 28, 2, discard_all, HAS(ID), NOTHING)                     \
+    /* A state gets other replicas: their number is this entry. */             \
+    ROW(MOVE, 29, 3, move, HAS(ID) | HAS(EPOCH) | HAS(REPLICAS), SANDBOX)      \
+    /* They have it. Ignored if a newer move has begun. */                     \
+    ROW(MOVED, 30, 3, moved, HAS(ID) | HAS(EPOCH), SANDBOX)                    \
+    /* Another cluster, the guest, is to go over into this one. */             \
+    ROW(RECEIVE, 31, 3, receive, HAS(CLUSTER), NOTHING)                        \
+    /* A sandbox of the guest, kept apart until ADMIT. */                      \
+    ROW(BRING, 32, 3, bring,                                                   \
+        HAS(CLUSTER) | HAS(CLOCK) | HAS(ID) | HAS(EPOCH) | HAS(SPEC) |         \
+            HAS(REPLICAS) | HAS(ABOUT) | HAS(PAST),                            \
+        NOTHING)                                                               \
+    /* The answer to the guest: yes, if all of its sandboxes are here. */      \
+    ROW(ADMIT, 33, 3, admit, HAS(CLUSTER) | HAS(EPOCH) | HAS(WARDS), NOTHING)  \
+    /* The answer to the guest: no. */                                         \
+    ROW(DISMISS, 34, 3, dismiss, HAS(CLUSTER), NOTHING)                        \
+    /* This cluster is to go over into another one: it grants nothing more. */ \
+    ROW(SUSPEND, 35, 3, suspend, HAS(CLUSTER), NOTHING)                        \
+    /* All of its workers have ended; from here on the other one decides. */   \
+    ROW(DEPART, 36, 3, depart, HAS(CLUSTER), NOTHING)                          \
+    /* It doesn't go over, and works on. */                                    \
+    ROW(REMAIN, 37, 3, remain, HAS(CLUSTER), NOTHING)                          \
+    /* The cluster has several voters, so it never goes over any more. */      \
+    ROW(GROW, 38, 3, grow, 0, NOTHING)                                         \
+    /* A new cluster creates nothing before it has so many members. */         \
+    ROW(AWAIT, 39, 3, await, HAS(WARDS), NOTHING)                              \
+    /* It has them. */                                                         \
+    ROW(FOUND, 40, 3, found, 0, NOTHING)                                       \
+    /* A person wants this cluster to go over, although it has grown. */       \
+    ROW(AGREE, 41, 3, agree, HAS(CLUSTER), NOTHING)                            \
+    /* The epochs of a new cluster begin after this one. */                    \
+    ROW(BEGIN, 42, 3, begin, HAS(EPOCH), NOTHING)                              \
+    /* REMAIN, if this cluster does not wait for the answer yet. */            \
+    ROW(STAY, 43, 3, stay, HAS(CLUSTER), NOTHING)                              \
+    /* A sandbox is to move to this worker; or, if that owns it, to stay. */   \
+    ROW(RELOCATE, 44, 3, relocate,                                             \
+        HAS(WORKER) | HAS(LEASE) | HAS(ID) | HAS(EPOCH), SANDBOX)              \
+    /* Whether a worker gets sandboxes, and keeps them. */                     \
+    ROW(CORDON, 45, 3, cordon,                                                 \
+        HAS(WORKER) | HAS(CLOCK) | HAS(EPOCH) | HAS(STANDING), WORKER)         \
+    ROW(LABEL, 46, 3, label, HAS(WORKER) | HAS(META), WORKER)                  \
+    /* A sandbox is to stay where it is, or need not. */                       \
+    ROW(PIN, 47, 3, pin, HAS(ID) | HAS(PINNED), SANDBOX)                       \
+    /* Some options of a sandbox change; its specification doesn't. */         \
+    ROW(CHANGE, 48, 3, change, HAS(ID) | HAS(SPEC), SANDBOX)                   \
+    /* Until then no sandbox moves for an even load. */                        \
+    ROW(PAUSE, 49, 3, pause, HAS(CLOCK), NOTHING)                              \
+    /* A sandbox is to end, and to keep its state until somebody wakes it. */  \
+    ROW(SLEEP, 50, 3, sleep, HAS(ID) | HAS(EPOCH), SANDBOX)                    \
+    ROW(WAKE, 51, 3, wake, HAS(ID), SANDBOX)
 
 #endif

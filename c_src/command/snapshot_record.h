@@ -13,7 +13,8 @@
 
 enum {
     SNAPSHOT_STATE_VERSION = 1,   /* of a cluster of version 1 */
-    SNAPSHOT_STATE_VERSION_2 = 2, /* of a later one: fields after a `|` */
+    SNAPSHOT_STATE_VERSION_2 = 2, /* of version 2: fields after a `|` */
+    SNAPSHOT_STATE_VERSION_3 = 3, /* of version 3: fields after a `||` */
     SNAPSHOT_RECORD_SIZE_MAX = 128 * 1024,
 };
 
@@ -26,12 +27,15 @@ enum snapshot_record {
     SNAPSHOT_MEMBER = 2,
     /* name incarnation lease:64 renewed_index:64 renewed_clock:64 member:64
      * term_ms:32 capacity.cpu:32 capacity.memory:32 sandboxes_max:32
-     * | process serves:8 */
+     * | process serves:8 || standing:8 standing_since:64 drain_until:64
+     * labels */
     SNAPSHOT_WORKER = 3,
     /* id spec options pid reason worker:32 birth:64 epoch:64 ring_order:64
      * need.cpu:32 need.memory:32 status:8 failures:8 priority:8
      * replica_count:8, then as many ids of 64 bits; is_restoring:8
-     * | enum snapshot_past:8 */
+     * | enum snapshot_past:8
+     * || home:64 next_count:8, and if that isn't 0 next:64 and as many ids of
+     * 64 bits; is_moving:8 target:32, a worker */
     SNAPSHOT_SANDBOX = 4,
     /* name pid meta worker:32 epoch:64 ring_order:64 */
     SNAPSHOT_NAME = 5,
@@ -48,14 +52,33 @@ enum snapshot_record {
      * recovery. */
     SNAPSHOT_RECOVERY = 9,
     /* number epoch time_s size restore_epoch, 64 bits each; how:8 id about
-     * outcome replica_count:8, then as many ids of 64 bits. After the WORKERs,
-     * the oldest first. */
+     * outcome replica_count:8, then as many ids of 64 bits || kind:8, home and
+     * next ones as above. After the WORKERs, the oldest first. */
     SNAPSHOT_COPY = 10,
     /* | version:32 raised_epoch:64; after the header. */
     SNAPSHOT_VERSION = 11,
+    /* || cluster attempt, 64 bits each; answer:8; the number of its sandboxes,
+     * 32 bits. The oldest first, after the COPYs. */
+    SNAPSHOT_GUEST = 12,
+    /* || One of the last GUEST: number epoch time_s size, 64 bits each; id
+     * about spec options need.cpu:32 need.memory:32 priority:8 has_run:8
+     * replica_count:8, then as many ids of 64 bits. */
+    SNAPSHOT_GUEST_SANDBOX = 13,
+    /* || phase:8 cluster:64 attempt:64 has_grown:8 agreed:64
+     * awaited_members:32 is_founded:8; after the header. */
+    SNAPSHOT_GOING = 14,
+    /* || until:64, Unix time in seconds: no sandbox moves for an even load.
+     * After the header, if there has been a pause. */
+    SNAPSHOT_PAUSE = 15,
 };
 
-/* The history of a sandbox, as bits. */
-enum snapshot_past { SNAPSHOT_HAS_RUN = 1, SNAPSHOT_NEVER_RAN = 2 };
+/* The history of a sandbox, and what is wanted of it, as bits. */
+enum snapshot_past {
+    SNAPSHOT_HAS_RUN = 1,
+    SNAPSHOT_NEVER_RAN = 2,
+    SNAPSHOT_PINNED = 4,       /* || */
+    SNAPSHOT_CHANGED = 8,      /* || */
+    SNAPSHOT_FALLS_ASLEEP = 16 /* || */
+};
 
 #endif

@@ -77,6 +77,18 @@ static int check_members(const struct settings *settings, struct buf *error)
     return 0;
 }
 
+static int check_voters(const struct settings *settings, struct buf *error)
+{
+    if (settings->voters > 0 && settings->voters % 2 == 0) {
+        buf_printf(error,
+                   "voters is %" PRIu32 "; an even number bears no more losses "
+                   "than one fewer: give 1, 3, 5 or 7",
+                   settings->voters);
+        return ERR_BADARG;
+    }
+    return 0;
+}
+
 static int check_joins(const struct settings *settings, struct buf *error)
 {
     if (settings->join_count > 0 && settings->member_count > 0) {
@@ -243,6 +255,9 @@ int settings_check(struct settings *settings, struct buf *error)
     rv = check_members(settings, error);
     if (rv == 0) {
         rv = check_joins(settings, error);
+    }
+    if (rv == 0) {
+        rv = check_voters(settings, error);
     }
     if (rv == 0) {
         rv = check_reachable(settings, error);

@@ -56,6 +56,33 @@
     LIST(MEMBER, join, START, "a member of the cluster to join; repeated",     \
          "instead of `member`: a member of the cluster to join, "              \
          "NAME@HOST=ADDR:PORT; a few of them are enough")                      \
+    VALUE(NUMBER, voters, START, "0", 0, 7,                                    \
+          "how many voters the cluster aims for by itself",                    \
+          "how many voters the cluster aims for by itself: 1, 3, 5 or 7; it "  \
+          "takes in members that `join`, and replaces lost ones; 0: members "  \
+          "change only by `quorate member`; see "                              \
+          "[replacing.md](replacing.md)")                                      \
+    VALUE(NUMBER, cluster_size, START, "0", 0, 7,                              \
+          "how many members a new cluster waits for",                          \
+          "how many members a new cluster must have before it creates "        \
+          "anything; 0: it needs no others")                                   \
+    VALUE(BOOL, found, START, "true", 0, 0, "may found a cluster",             \
+          "`false`: with an empty data directory this member only joins a "    \
+          "cluster, and never founds one")                                     \
+    VALUE(NUMBER, replace_after_ms, START, NULL, 0, 604800000,                 \
+          "how long a voter is silent before it is replaced",                  \
+          "how long no voter must hear a member before it counts as lost and " \
+          "is replaced; 0: never; if not given, 60000 with `voters`, and "     \
+          "never in a cluster that was founded by several `member`s")          \
+    VALUE(NUMBER, replace_well_ms, START, "10000", 0, 604800000,               \
+          "how long a new voter must have been there",                         \
+          "how long a member must have been heard before it gets a vote")      \
+    WORDS(on_stop, START, "stay", "stay|leave", "will not do",                 \
+          WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave"),                   \
+          "keep the vote or give it away before the end",                      \
+          "what a member does before it ends: `stay`: it keeps its vote and "  \
+          "comes back; `leave`: with `voters`, it first gives its vote to "    \
+          "another member; see [replacing.md](replacing.md)")                  \
     LIST(PEER_COOKIE, peer_cookie, START,                                      \
          "another cookie for some peers; repeated",                            \
          "PATTERN=PATH: another cookie for peers whose names match; `*` "      \
@@ -126,6 +153,14 @@
           "what to do with a worker on this host that has not given up its "   \
           "lease in time: `kill` its virtual machine, or `report` it; see "    \
           "[leases](#leases)")                                                 \
+    WORDS(                                                                     \
+        rebalance, START, "checkpoint", "none|checkpoint|all", "is not known", \
+        WORD(REBALANCE_NONE, "none") WORD(REBALANCE_CHECKPOINT, "checkpoint")  \
+            WORD(REBALANCE_ALL, "all"),                                        \
+        "which sandboxes move for an even load",                               \
+        "which sandboxes [move to other workers by "                           \
+        "themselves](placement.md#moving-for-an-even-load): those with "       \
+        "checkpoints (`checkpoint`), `all`, or `none`")                        \
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
           16 * SETTING_TIB, "the size limit of all states on disk",            \
           "size limit of all states on disk; a multiple of 4 KiB; units: "     \

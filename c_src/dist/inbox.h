@@ -109,6 +109,7 @@ struct call {
     struct bytes args;             /* raw list (NIL, LIST or STRING) */
     const struct etf_spans *spans; /* of long `args`; borrowed; or NULL */
     uint32_t arity;
+    bool is_batched;         /* other calls are in the same frame */
     struct process *process; /* copies of spawned calls: the process */
     void *owner;             /* copies: for the caller's use */
 };
@@ -164,6 +165,14 @@ int inbox_receive(struct inbox *inbox, struct inbox_peer *peer,
                   struct bytes frame, struct buf *out,
                   struct inbox_event *ret_event,
                   const char **ret_cause) MUST_USE;
+
+/* Opens one of several calls that came in one message: {From, Request}, with
+ * the From of a gen_server call, and the request in external form. So one that
+ * can't be read harms no other one. Returns whether there is an event; if not,
+ * the call was answered. */
+bool inbox_open_batched(struct inbox *inbox, struct inbox_peer *peer,
+                        struct bytes item, struct buf *out,
+                        struct inbox_event *ret_event) MUST_USE;
 
 /* Removes a lost link; the caller repeats it until it returns false. Each call
  * returns one event: our monitors, links and calls on that node end with

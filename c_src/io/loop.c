@@ -188,6 +188,9 @@ static void on_prepare(uv_prepare_t *prepare)
         loop->config.turn(loop->config.arg);
     }
     run_hooks(loop, true);
+    if (loop->config.flushed != NULL) {
+        loop->config.flushed(loop->config.arg);
+    }
     set_timer(loop);
     loop->clock->is_stale = true;
     if (loop->input_size > 0 || loop->has_output) {

@@ -19,9 +19,10 @@ typedef void loop_signal_cb(void *arg, int signum);
 typedef void loop_stdin_cb(void *arg, struct bytes bytes);
 
 struct loop_config {
-    loop_cb *turn;  /* once per turn, after its input and before the flush */
-    loop_cb *timer; /* the deadline has come; `turn` follows; NULL: `turn` is
-                       enough */
+    loop_cb *turn;    /* once per turn, after its input and before the flush */
+    loop_cb *flushed; /* after the flush; may be NULL */
+    loop_cb *timer;   /* the deadline has come; `turn` follows; NULL: `turn` is
+                         enough */
     loop_signal_cb *on_signal; /* SIGTERM, SIGINT, SIGHUP */
     loop_stdin_cb *on_stdin;   /* NULL: standard input is not read */
     void *arg;

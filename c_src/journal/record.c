@@ -29,51 +29,62 @@ struct form {
 static const struct form forms[TYPES] = {
     [JOURNAL_OPEN] = {"open", F(code) | F(worker) | F(run) | F(first) | F(pid) |
                                   F(start_time) | F(resolution) | F(boot) |
-                                  F(space) | F(text)},
+                                  F(space) | F(text) | F(cluster) | F(other)},
     [JOURNAL_CLOSE] = {"close", 0},
     [JOURNAL_GAP] = {"gap", F(code) | F(count) | F(since)},
     [JOURNAL_LEASE_GRANTED] = {"lease_granted", F(index) | F(worker) | F(run) |
                                                     F(lease) | F(worker_clock) |
-                                                    F(until)},
+                                                    F(until) | F(cluster)},
     [JOURNAL_LEASE_ENDED] = {"lease_ended", F(code) | F(index) | F(worker) |
                                                 F(run) | F(lease) |
                                                 F(worker_clock) | F(until) |
-                                                F(heard)},
+                                                F(heard) | F(cluster)},
     [JOURNAL_CLAIMED] = {"claimed", F(index) | F(id) | F(epoch) | F(prior) |
                                         F(worker) | F(run) | F(lease) |
-                                        F(mode)},
-    [JOURNAL_STARTED] = {"started",
-                         F(index) | F(id) | F(epoch) | F(worker) | F(run)},
+                                        F(mode) | F(cluster)},
+    [JOURNAL_STARTED] = {"started", F(index) | F(id) | F(epoch) | F(worker) |
+                                        F(run) | F(cluster)},
     [JOURNAL_START_FAILED] = {"start_failed", F(code) | F(index) | F(id) |
                                                   F(epoch) | F(worker) |
-                                                  F(run)},
-    [JOURNAL_UNPLACED] = {"unplaced", F(code) | F(index) | F(id) | F(epoch)},
-    [JOURNAL_STOPPING] = {"stopping", F(code) | F(index) | F(id) | F(epoch)},
-    [JOURNAL_REMOVED] = {"removed", F(code) | F(index) | F(id) | F(epoch)},
-    [JOURNAL_RESTORED] = {"restored", F(index)},
-    [JOURNAL_ORDERED_START] = {"ordered_start",
-                               F(id) | F(epoch) | F(worker) | F(run)},
-    [JOURNAL_ORDERED_STOP] = {"ordered_stop",
-                              F(id) | F(epoch) | F(worker) | F(run)},
-    [JOURNAL_DEATH] = {"death", F(code) | F(worker) | F(run) | F(lease)},
-    [JOURNAL_KILLED] = {"killed", F(code) | F(worker) | F(run) | F(lease)},
-    [JOURNAL_PLACED] = {"placed",
-                        F(id) | F(prior) | F(worker) | F(lease) | F(text)},
-    [JOURNAL_ACCEPTED] = {"accepted", F(id) | F(epoch) | F(seq)},
-    [JOURNAL_PROMISED] = {"promised", F(id) | F(epoch)},
-    [JOURNAL_ACKNOWLEDGED] = {"acknowledged", F(id) | F(epoch) | F(seq)},
-    [JOURNAL_FORGOTTEN] = {"forgotten", F(id) | F(epoch)},
-    [JOURNAL_SEALED] = {"sealed", F(id) | F(epoch) | F(prior) | F(seq)},
+                                                  F(run) | F(cluster)},
+    [JOURNAL_UNPLACED] = {"unplaced",
+                          F(code) | F(index) | F(id) | F(epoch) | F(cluster)},
+    [JOURNAL_STOPPING] = {"stopping",
+                          F(code) | F(index) | F(id) | F(epoch) | F(cluster)},
+    [JOURNAL_REMOVED] = {"removed",
+                         F(code) | F(index) | F(id) | F(epoch) | F(cluster)},
+    [JOURNAL_RESTORED] = {"restored", F(index) | F(cluster)},
+    [JOURNAL_ADMITTED] = {"admitted", F(index) | F(cluster) | F(other)},
+    [JOURNAL_SUSPENDED] = {"suspended", F(index) | F(cluster) | F(other)},
+    [JOURNAL_DEPARTED] = {"departed", F(index) | F(cluster) | F(other)},
+    [JOURNAL_REMAINED] = {"remained", F(index) | F(cluster) | F(other)},
+    [JOURNAL_ORDERED_START] = {"ordered_start", F(id) | F(epoch) | F(worker) |
+                                                    F(run) | F(cluster)},
+    [JOURNAL_ORDERED_STOP] = {"ordered_stop", F(id) | F(epoch) | F(worker) |
+                                                  F(run) | F(cluster)},
+    [JOURNAL_DEATH] = {"death",
+                       F(code) | F(worker) | F(run) | F(lease) | F(cluster)},
+    [JOURNAL_KILLED] = {"killed",
+                        F(code) | F(worker) | F(run) | F(lease) | F(cluster)},
+    [JOURNAL_PLACED] = {"placed", F(id) | F(prior) | F(worker) | F(lease) |
+                                      F(text) | F(cluster)},
+    [JOURNAL_ACCEPTED] = {"accepted", F(id) | F(epoch) | F(seq) | F(cluster)},
+    [JOURNAL_PROMISED] = {"promised", F(id) | F(epoch) | F(cluster)},
+    [JOURNAL_ACKNOWLEDGED] = {"acknowledged",
+                              F(id) | F(epoch) | F(seq) | F(cluster)},
+    [JOURNAL_FORGOTTEN] = {"forgotten", F(id) | F(epoch) | F(cluster)},
+    [JOURNAL_SEALED] = {"sealed",
+                        F(id) | F(epoch) | F(prior) | F(seq) | F(cluster)},
     [JOURNAL_LEASE] = {"lease", F(worker) | F(run) | F(lease) |
-                                    F(worker_clock) | F(until)},
+                                    F(worker_clock) | F(until) | F(cluster)},
     [JOURNAL_STARTING] = {"starting", F(id) | F(epoch) | F(run) | F(lease) |
-                                          F(until) | F(mode)},
+                                          F(until) | F(mode) | F(cluster)},
     [JOURNAL_RUNNING] = {"running", F(id) | F(epoch)},
     [JOURNAL_ENDED] = {"ended", F(code) | F(id) | F(epoch) | F(until)},
     [JOURNAL_FENCED] = {"fenced", F(code) | F(run) | F(until) | F(count)},
     [JOURNAL_GONE] = {"gone", F(run) | F(pid) | F(start_time)},
     [JOURNAL_LIVE] = {"live", F(id) | F(epoch) | F(run) | F(lease) | F(until) |
-                                  F(since) | F(mode)},
+                                  F(since) | F(mode) | F(cluster)},
 };
 
 static const char *const causes[] = {
@@ -240,8 +251,10 @@ static int read_fields(struct cursor cursor, uint32_t fields,
 /* Returns the fields of a record type in a file of this version, as bits. */
 static uint32_t fields_of(uint8_t type, uint16_t version)
 {
-    return version < JOURNAL_VERSION ? forms[type].fields & ~F(mode)
-                                     : forms[type].fields;
+    uint32_t later =
+        (version < 2 ? F(mode) : 0) | (version < 3 ? F(cluster) | F(other) : 0);
+
+    return forms[type].fields & ~later;
 }
 
 int journal_record_read(uint16_t version, struct bytes bytes,

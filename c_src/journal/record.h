@@ -10,8 +10,10 @@
  *
  * Numbers are big-endian. A file begins with `QUORATEJ`, a version:16 and a
  * record JOURNAL_OPEN, which names its writer. The n-th record after it has the
- * number `first` + n - 1 in its run. Files of version 1 have no `mode`, since
- * all sandboxes were strong; they are read and not written. */
+ * number `first` + n - 1 in its run.
+ *
+ * Older files are read and not written: those of version 1 have no `mode`,
+ * since all sandboxes were strong, and those of version 2 name no cluster. */
 #ifndef QUORATE_JOURNAL_RECORD_H
 #define QUORATE_JOURNAL_RECORD_H
 
@@ -24,7 +26,7 @@
 #include <stdint.h>
 
 enum {
-    JOURNAL_VERSION = 2,
+    JOURNAL_VERSION = 3,
     JOURNAL_VERSION_MIN = 1, /* the oldest that is read */
     JOURNAL_MAGIC_SIZE = 8,
     JOURNAL_FILE_HEAD_SIZE = JOURNAL_MAGIC_SIZE + 2,
@@ -50,6 +52,11 @@ enum journal_type {
     JOURNAL_STOPPING = 22,
     JOURNAL_REMOVED = 23,
     JOURNAL_RESTORED = 24, /* a snapshot replaced entries */
+    /* A cluster goes over into another one (registry/guests.h). */
+    JOURNAL_ADMITTED = 25,  /* here: all that `other` had is this cluster's */
+    JOURNAL_SUSPENDED = 26, /* into `other`: nothing is granted any more */
+    JOURNAL_DEPARTED = 27,  /* all owners have ended, and `other` decides */
+    JOURNAL_REMAINED = 28,  /* it works on */
 
     /* This member's own observations and actions. */
     JOURNAL_ORDERED_START = 33, /* written before the order is sent */
@@ -125,7 +132,10 @@ enum journal_cause {
     X(text, boot)        /* which boot of which machine */         \
     X(text, space)       /* pid namespace that `pid` counts in */  \
     X(text, text)        /* for people */                          \
-    X(u8, mode)          /* enum journal_mode */
+    X(u8, mode)          /* enum journal_mode */                   \
+    X(u64, cluster)      /* whose log `index`, `epoch` and `lease` \
+                            count; 0: unknown */                   \
+    X(u64, other)        /* another cluster */
 
 typedef uint64_t journal_u64;
 typedef uint32_t journal_u32;

@@ -7,12 +7,14 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "base/version.h"
+#include "cluster/descriptor.h"
 #include "node/audit/audit.h"
 #include "node/calls/requests.h"
 #include "node/consensus/consensus.h"
 #include "node/internal.h"
 #include "node/links/links.h"
 #include "node/membership/membership.h"
+#include "node/merging/merging.h"
 #include "node/monitoring/monitoring.h"
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
@@ -31,7 +33,9 @@ enum {
     EXIT_IOERR = 74,
     EXIT_CONFIG = 78,
     MAPPED_SIZE_MIN = 1024 * 1024,
-    TICK_MS = 50, /* interval of parts_tick() */
+    KEPT_SIZE_MAX = 16 * 1024 * 1024,
+    TICK_MS = 50,     /* interval of parts_tick() */
+    ALONE_MS = 20000, /* less than the application waits for a member */
 };
 
 static const struct part lifecycle_part = {.name = "lifecycle",
@@ -45,9 +49,19 @@ static const struct part lifecycle_part = {.name = "lifecycle",
  * Closing follows the reverse order: first the calls end that wait in other
  * parts, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &audit_part,     &membership_part, &scheduling_part, &workers_part,
-    &sandboxes_part, &consensus_part,  &links_part,      &partitions_part,
-    &calls_part,     &monitoring_part, &lifecycle_part,  NULL,
+    &audit_part,
+    &membership_part,
+    &scheduling_part,
+    &workers_part,
+    &merging_part,
+    &sandboxes_part,
+    &consensus_part,
+    &links_part,
+    &partitions_part,
+    &calls_part,
+    &monitoring_part,
+    &lifecycle_part,
+    NULL,
 };
 
 static void command_event(void *arg, const struct command_event *event)
@@ -99,13 +113,23 @@ static void catch_up(struct node *node)
     }
 }
 
+/* Returns whether this member has looked for the others long enough. They may
+ * stay away for hours, or its cluster may have gone over into another one,
+ * which the application finds once it runs. */
+static bool is_left_alone(const struct node *node)
+{
+    return consensus_leader(node) == 0 &&
+           node->now_ms - node->started_ms >= ALONE_MS;
+}
+
 static void announce_serving(struct node *node)
 {
-    if (membership_is_waiting(node)) {
+    if (membership_is_waiting(node) || is_left_alone(node)) {
         tell_supervisor(node);
         return;
     }
-    if (node->lifecycle->is_serving || consensus_leader(node) == 0 ||
+    if (node->lifecycle->is_serving || merging_is_beginning(node) ||
+        consensus_leader(node) == 0 ||
         node->machine.applied_index < consensus_commit_index(node)) {
         return;
     }
@@ -132,6 +156,7 @@ void member_turn(struct node *node)
         return;
     }
     node->now_ms = loop_now_ms(node->loop);
+    audit_set_cluster(node, membership_descriptor(node)->cluster);
     workers_begin_turn(node);
     consensus_drain(node);
     states_drain(node);
@@ -152,6 +177,11 @@ void member_turn(struct node *node)
     loop_set_deadline(node->loop, earlier(node->lifecycle->tick_due_ms,
                                           earlier(consensus_deadline_ms(node),
                                                   states_deadline_ms(node))));
+}
+
+static void flushed(void *arg)
+{
+    states_release((struct node *)arg);
 }
 
 static void on_signal(void *arg, int signum)
@@ -209,7 +239,7 @@ static int open_stores(struct node *node, struct buf *error)
     if (rv == 0) {
         /* Last, since a refused start must not change anything. */
         sys_make_private(node->settings->data_dir);
-        audit_begin(node);
+        audit_begin(node, membership_descriptor(node)->cluster);
     }
     return rv;
 }
@@ -217,7 +247,7 @@ static int open_stores(struct node *node, struct buf *error)
 static int open_node(struct node *node, loop_cb *turn, struct buf *error)
 {
     struct loop_config loop = {
-        .turn = turn, .on_signal = on_signal, .arg = node};
+        .turn = turn, .flushed = flushed, .on_signal = on_signal, .arg = node};
     int rv;
 
     if (node->settings->supervised) {
@@ -324,18 +354,18 @@ static void turn(void *arg)
     member_turn((struct node *)arg);
 }
 
-int member_run(const struct settings *settings)
+/* Runs a member until it ends. `ret_begins_anew`: it was dropped by its
+ * cluster, and is to be opened again. */
+static int run(const struct settings *settings, bool *ret_begins_anew)
 {
     struct node *node = member_new(settings);
     struct buf error;
     int rv;
 
+    *ret_begins_anew = false;
     if (node == NULL) {
         return EXIT_SOFTWARE;
     }
-    /* Big buffers then grow by remapping their pages instead of copying, and
-     * return their memory when freed. An error only costs speed. */
-    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_SIZE_MIN);
     if (!settings->supervised) {
         /* Else it is the manager of the virtual machine that started us. */
         service_manager_open(&node->lifecycle->manager);
@@ -353,7 +383,27 @@ int member_run(const struct settings *settings)
     }
     rv = rv != 0 ? exit_code_of(rv) : node->exit_code;
     buf_close(&error);
+    *ret_begins_anew = rv == 0 && node->begins_anew;
     member_close(node);
     log_line(LOG_INFO, "stopped", "exit_code=%d", rv);
+    return rv;
+}
+
+int member_run(const struct settings *settings)
+{
+    bool begins_anew = true;
+    int rv = 0;
+
+    /* Big buffers then grow by remapping their pages instead of copying, and
+     * return their memory when freed. An error only costs speed. */
+    (void)mallopt(M_MMAP_THRESHOLD, MAPPED_SIZE_MIN);
+    /* Smaller ones are used again: fetching their pages from the kernel each
+     * time costs more than copying a state. */
+    (void)mallopt(M_TRIM_THRESHOLD, KEPT_SIZE_MAX);
+    while (begins_anew) {
+        rv = run(settings, &begins_anew);
+        /* Its supervisor starts it again, since the cookie comes from there. */
+        begins_anew = begins_anew && !settings->supervised;
+    }
     return rv;
 }

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Shutting down. A member first does what would otherwise cost the others
  * seconds: it gives back the leases of workers that have ended, so that their
- * sandboxes restart at once, and transfers the leadership. */
+ * sandboxes restart at once, and transfers the leadership. With `on_stop =
+ * leave` it first gives its vote away. */
 
 #include "node/consensus/consensus.h"
 #include "node/internal.h"
+#include "node/membership/membership.h"
 #include "node/workers/agents.h"
 
 enum {
@@ -13,6 +15,7 @@ enum {
      * between them. */
     EXIT_SEEN_MS = 200,
     HAND_OVER_MS = 1000,
+    LEAVE_MAX_MS = STOP_MAX_MS - HAND_OVER_MS - 500,
     LOOK_AGAIN_MS = 10,
 };
 
@@ -55,6 +58,12 @@ static bool has_more_to_give_back(const struct node *node)
     return false;
 }
 
+static bool is_to_leave(struct node *node)
+{
+    return node->now_ms - node->lifecycle->shutdown.since_ms < LEAVE_MAX_MS &&
+           membership_has_to_leave(node);
+}
+
 static bool is_to_hand_over(struct node *node)
 {
     struct shutdown *stopping = &node->lifecycle->shutdown;
@@ -77,8 +86,10 @@ void shutdown_turn(struct node *node)
     if (stopping->since_ms == 0) {
         return;
     }
-    if (node->now_ms >= stopping->due_ms || !consensus_has_quorum(node) ||
-        (!has_more_to_give_back(node) && !is_to_hand_over(node))) {
+    if (node->now_ms >= stopping->due_ms ||
+        (!is_to_leave(node) &&
+         (!consensus_has_quorum(node) ||
+          (!has_more_to_give_back(node) && !is_to_hand_over(node))))) {
         end(node);
         return;
     }

@@ -53,6 +53,20 @@ static const char *standing_of(const struct node *node, uint32_t roles)
     return (roles & ROLE_LEARNER) != 0 ? "learner" : "none";
 }
 
+/* Returns whether a member has been silent for so long that it is replaced. The
+ * leader decides, which may have counted from a later time on. */
+static bool is_lost(const struct node *node, const struct member *member)
+{
+    uint64_t after_ms = membership_replaces_after_ms(node);
+    uint64_t silent_ms = partitions_silence(node, member);
+
+    if (silent_ms == RESULTS_NEVER_HEARD) {
+        silent_ms = node->now_ms - node->started_ms;
+    }
+    return after_ms != 0 && member->is_expected &&
+           !parts_are_hearing(node, member->id) && silent_ms >= after_ms;
+}
+
 static void put_members(struct node *node, const struct api_request *api,
                         struct buf *result)
 {
@@ -73,7 +87,8 @@ static void put_members(struct node *node, const struct api_request *api,
             .address = member->address,
             .version = versions_known(node, member),
             .silent_ms =
-                member == node->self ? 0 : partitions_silence(node, member)};
+                member == node->self ? 0 : partitions_silence(node, member),
+            .is_lost = is_lost(node, member)};
 
         if (member == node->self) {
             row.role = consensus_role(node);

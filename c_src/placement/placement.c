@@ -1,154 +1,193 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Filter, score, choose: one scan for verdicts and scores, one to pick among
- * the near ties. The best alone would be chosen by every selector at once
- * (Mitzenmacher, "How useful is old information?", 2000); a random one of the
- * good ones spreads them. */
+ * Filter, score, choose: one scan for the scores, one to pick among the near
+ * ties. The best alone would be chosen by every selector at once (Mitzenmacher,
+ * "How useful is old information?", 2000); a random one of the good ones
+ * spreads them. */
 #include "placement/placement.h"
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "placement/constraints.h"
+#include "placement/kernel.h"
+#include "placement/scores.h"
 
 enum {
-    SCORE_MAX = 100000,     /* 100 points */
-    NEAR_TIE_MILLI = 2000,  /* 2 points: the step of the load reports */
-    POINT_MILLI = 1000,     /* one sandbox costs one point of its term */
-    PERMILLE_TO_MILLI = 100 /* thousandths of a load to score units */
+    NEAR_TIE = 2 * PLACEMENT_POINT, /* the step of the load reports */
 };
 
-static const char *const verdict_names[PLACEMENT_VERDICTS] = {
-    [PLACEMENT_CHOSEN] = "chosen",       [PLACEMENT_FITS] = "fits",
-    [PLACEMENT_NOT_READY] = "not_ready", [PLACEMENT_NO_CPU] = "no_cpu",
-    [PLACEMENT_NO_MEMORY] = "no_memory", [PLACEMENT_NO_SLOT] = "no_slot",
-    [PLACEMENT_EXCLUDED] = "excluded",
-};
-
-const char *placement_verdict_name(enum placement_verdict verdict)
+static size_t blocks_of(const struct placement_workers *workers)
 {
-    ensure(verdict < PLACEMENT_VERDICTS);
-    return verdict_names[verdict];
+    return (workers->count + PLACEMENT_BLOCK - 1) / PLACEMENT_BLOCK;
 }
 
-/* Returns whether a need fits. A capacity of 0 is unlimited. Claims in command/
- * follow the same rule. */
-static bool amount_fits(uint32_t committed, uint32_t need, uint32_t capacity)
-{
-    uint32_t limit = capacity == 0 ? UINT32_MAX : capacity;
+/* --- Resources that few requests ask for ---------------------------------- */
 
-    return committed <= limit && need <= limit - committed;
-}
-
-static enum placement_verdict filter(const struct placement_candidate *c,
-                                     const struct placement_request *request)
+static uint64_t with_amount(const uint32_t *free, uint32_t need)
 {
-    if (!c->is_ready) {
-        return PLACEMENT_NOT_READY;
+    uint64_t set = 0;
+
+    for (size_t i = 0; i < PLACEMENT_BLOCK; i++) {
+        set |= (uint64_t)(free[i] >= need) << i;
     }
-    if (c->is_excluded) {
-        return PLACEMENT_EXCLUDED;
-    }
-    if (!amount_fits(c->cpu_committed, request->cpu, c->cpu_capacity)) {
-        return PLACEMENT_NO_CPU;
-    }
-    if (!amount_fits(c->memory_committed, request->memory,
-                     c->memory_capacity)) {
-        return PLACEMENT_NO_MEMORY;
-    }
-    if (!amount_fits(c->sandboxes, 1, c->sandboxes_max)) {
-        return PLACEMENT_NO_SLOT;
-    }
-    return PLACEMENT_FITS;
+    return set;
 }
 
-/* Returns the used part of a capacity in score units: 0..SCORE_MAX. */
-static uint32_t committed_milli(uint32_t committed, uint32_t need,
-                                uint32_t capacity)
+/* Amounts are numbers of 32 bits. What can't be counted can't be claimed, also
+ * if the capacity is unlimited. */
+static void keep_countable(struct placement_workers *workers,
+                           const struct placement_request *request)
 {
-    if (capacity == 0) {
-        return 0;
+    if ((workers->amounts | request->cpu | request->memory) <= INT32_MAX) {
+        return; /* no sum is too large */
     }
-    /* It fits, so the quotient is at most SCORE_MAX. */
-    return (uint32_t)(((uint64_t)committed + need) * SCORE_MAX / capacity);
-}
+    for (size_t i = 0; i < workers->count; i++) {
+        const struct placement_candidate *row = &workers->rows[i];
 
-static uint32_t load_milli(uint16_t load_permille)
-{
-    uint32_t milli = (uint32_t)load_permille * PERMILLE_TO_MILLI;
-
-    return milli < SCORE_MAX ? milli : SCORE_MAX;
-}
-
-static uint32_t greater(uint32_t a, uint32_t b)
-{
-    return a > b ? a : b;
-}
-
-static uint32_t sandboxes_milli(uint32_t sandboxes)
-{
-    return sandboxes < SCORE_MAX / POINT_MILLI ? sandboxes * POINT_MILLI
-                                               : SCORE_MAX;
-}
-
-/* 0.4, 0.4 and 0.2 of three terms of 0..SCORE_MAX. */
-static uint32_t weigh(uint32_t cpu, uint32_t memory, uint32_t sandboxes)
-{
-    return (4 * cpu + 4 * memory + 2 * sandboxes) / 10;
-}
-
-static uint32_t score(const struct placement_candidate *c,
-                      const struct placement_request *request)
-{
-    uint32_t cpu =
-        committed_milli(c->cpu_committed, request->cpu, c->cpu_capacity);
-    uint32_t memory = committed_milli(c->memory_committed, request->memory,
-                                      c->memory_capacity);
-    uint32_t sandboxes = sandboxes_milli(c->sandboxes);
-
-    if (request->profile == PLACEMENT_PACK) {
-        /* Only committed resources attract a sandbox, not the measured load. */
-        return weigh(cpu, memory, sandboxes);
+        if (row->cpu_committed > UINT32_MAX - request->cpu ||
+            row->memory_committed > UINT32_MAX - request->memory) {
+            workers->sets[i / PLACEMENT_BLOCK].eligible &=
+                ~((uint64_t)1 << i % PLACEMENT_BLOCK);
+        }
     }
-    cpu = greater(cpu, load_milli(c->cpu_load_permille));
-    memory = greater(memory, load_milli(c->memory_load_permille));
-    return weigh(SCORE_MAX - cpu, SCORE_MAX - memory, SCORE_MAX - sandboxes);
 }
 
-int placement_select(struct placement_candidate *candidates, size_t count,
+static void keep_with_custom(struct placement_workers *workers,
+                             const struct placement_request *request)
+{
+    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
+        if (request->custom[i] == 0) {
+            continue;
+        }
+        for (size_t j = 0; j < blocks_of(workers); j++) {
+            workers->sets[j].eligible &= with_amount(
+                workers->blocks[j].custom_free[i], request->custom[i]);
+        }
+    }
+}
+
+/* --- Scores --------------------------------------------------------------- */
+
+static bool has_preferences(const struct placement_request *request)
+{
+    for (size_t i = 0; i < request->rule_count; i++) {
+        if (request->rules[i].kind == PLACEMENT_PREFERRED) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_preferences(const struct placement_workers *workers,
+                            const struct placement_request *request,
+                            int32_t *scores)
+{
+    for (size_t i = 0; i < workers->count; i++) {
+        int32_t least = scores[i] < 0 ? -KERNEL_BUSY : 0;
+
+        if (scores[i] != PLACEMENT_NO_SCORE) {
+            scores[i] += placement_preference(request, i);
+            scores[i] = scores[i] > least ? scores[i] : least;
+        }
+    }
+}
+
+/* Returns the highest score of the eligible workers, or PLACEMENT_NO_SCORE. */
+static int32_t best_of(struct placement_workers *workers,
+                       const struct placement_request *request,
+                       const int32_t *scores)
+{
+    int32_t best = PLACEMENT_NO_SCORE;
+
+    keep_countable(workers, request);
+    keep_with_custom(workers, request);
+    for (size_t i = 0; i < blocks_of(workers); i++) {
+        struct placement_sets *sets = &workers->sets[i];
+        int32_t score;
+
+        sets->eligible &= sets->has_slot;
+        score = kernel_best(scores + i * PLACEMENT_BLOCK, sets->eligible);
+        best = score > best ? score : best;
+    }
+    return best;
+}
+
+/* --- The choice ----------------------------------------------------------- */
+
+/* Returns the least score that is a near tie with the best one. Scores are
+ * compared in whole thousandths of a point. */
+static int32_t near_tie(int32_t best, enum placement_profile profile)
+{
+    int32_t zero = best < 0 ? -KERNEL_BUSY : 0; /* there are only busy ones */
+    int32_t least = (best - zero) / PLACEMENT_WEIGHTS - NEAR_TIE;
+
+    return profile == PLACEMENT_RANDOM || least < 0
+               ? zero
+               : zero + least * PLACEMENT_WEIGHTS;
+}
+
+/* Returns the worker at this place in the sets of all blocks. */
+static size_t worker_at(const struct placement_workers *workers, uint64_t place)
+{
+    size_t i = 0;
+    uint64_t set = workers->sets[0].eligible;
+
+    while (place >= (uint64_t)__builtin_popcountll(set)) {
+        place -= (uint64_t)__builtin_popcountll(set);
+        i++;
+        ensure(i < blocks_of(workers));
+        set = workers->sets[i].eligible;
+    }
+    for (; place > 0; place--) {
+        set &= set - 1;
+    }
+    return i * PLACEMENT_BLOCK + (size_t)__builtin_ctzll(set);
+}
+
+static size_t pick(struct placement_workers *workers, const int32_t *scores,
+                   int32_t least, struct rng *rng)
+{
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < blocks_of(workers); i++) {
+        struct placement_sets *sets = &workers->sets[i];
+
+        sets->eligible &= kernel_at_least(scores + i * PLACEMENT_BLOCK, least);
+        count += (uint64_t)__builtin_popcountll(sets->eligible);
+    }
+    return worker_at(workers, rng_below(rng, count));
+}
+
+int placement_choose(struct placement_workers *workers,
                      const struct placement_request *request, struct rng *rng,
                      size_t *ret_index)
 {
-    uint32_t window =
-        request->profile == PLACEMENT_RANDOM ? SCORE_MAX : NEAR_TIE_MILLI;
-    uint32_t best = 0;
-    uint64_t tie_count = 0;
-    uint64_t skip;
-    size_t i;
+    const struct placement_size size = {.cpu = request->cpu,
+                                        .memory = request->memory,
+                                        .profile = request->profile};
+    int32_t *scores = placement_scores_for(workers, &size);
+    int32_t best;
 
-    for (i = 0; i < count; i++) {
-        struct placement_candidate *c = &candidates[i];
-
-        c->verdict = filter(c, request);
-        c->score_milli = c->verdict == PLACEMENT_FITS ? score(c, request) : 0;
-        best = greater(best, c->score_milli);
+    if (scores == NULL) {
+        return ERR_NOMEM;
     }
-    for (i = 0; i < count; i++) {
-        tie_count += candidates[i].verdict == PLACEMENT_FITS &&
-                     best - candidates[i].score_milli <= window;
+    if (has_preferences(request)) {
+        add_preferences(workers, request, scores);
+        placement_scores_forget(workers, &size);
     }
-    if (tie_count == 0) {
+    placement_constrain(workers, request, false, false);
+    best = best_of(workers, request, scores);
+    if (best == PLACEMENT_NO_SCORE) {
+        placement_constrain(workers, request, true, false);
+        best = best_of(workers, request, scores);
+    }
+    if (best == PLACEMENT_NO_SCORE) {
         return ERR_NO_CAPACITY;
     }
-    skip = rng_below(rng, tie_count);
-    for (i = 0; i < count; i++) {
-        if (candidates[i].verdict == PLACEMENT_FITS &&
-            best - candidates[i].score_milli <= window && skip-- == 0) {
-            break;
-        }
-    }
-    ensure(i < count);
-    candidates[i].verdict = PLACEMENT_CHOSEN;
-    *ret_index = i;
+    *ret_index = pick(workers, scores, near_tie(best, request->profile), rng);
     return 0;
 }
+
+/* --- Replicas ------------------------------------------------------------- */
 
 /* FNV-1a (Fowler, Noll, Vo), 64 bits. */
 static uint64_t hash_bytes(const uint8_t *data, size_t size)

@@ -262,6 +262,10 @@ void change_advance(struct raft *raft)
     }
     switch (raft->change.phase) {
     case MEMBERSHIP_CHANGE_LEARNING:
+        if (RAFT_IS_MUTATED(VOTE_BEFORE_LOG)) {
+            append_joint(raft);
+            return;
+        }
         enter(raft, MEMBERSHIP_CHANGE_CATCH_UP);
         begin_round(raft);
         catch_up(raft);

@@ -40,6 +40,20 @@ static uint32_t insert(uint64_t *numbers, uint32_t count, uint64_t number)
     return count + 1;
 }
 
+/* For a mutation: voters that have been silent for long. */
+static uint32_t count_lost(const struct raft *raft, uint32_t half)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        const struct peer *peer = &raft->peers[i];
+
+        count += is_counted(peer, half) && peer->is_heard &&
+                 raft->now_ms - peer->heard_ms >= 4 * raft_timeout_ms(raft);
+    }
+    return count;
+}
+
 static uint64_t half_reach(const struct raft *raft, uint32_t half,
                            enum quorum_of what, uint64_t own)
 {
@@ -56,6 +70,9 @@ static uint64_t half_reach(const struct raft *raft, uint32_t half,
             count =
                 insert(numbers, count, number_of(raft, &raft->peers[i], what));
         }
+    }
+    if (RAFT_IS_MUTATED(LOST_DONT_COUNT)) {
+        voters -= count_lost(raft, half);
     }
     ensure(voters >= 1);
     ensure(count >= voters);
@@ -99,4 +116,16 @@ bool raft_can_write(const struct raft *raft, uint64_t now_ms)
     return raft_has_quorum(raft, now_ms) &&
            (raft->uncommitted_ms == 0 || now_ms <= raft->uncommitted_ms ||
             now_ms - raft->uncommitted_ms < raft_timeout_ms(raft));
+}
+
+uint64_t raft_match(const struct raft *raft, uint64_t id)
+{
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        if (raft->peers[i].id == id) {
+            return raft->role == RAFT_LEADER && !raft->peers[i].has_lapsed
+                       ? raft->peers[i].match
+                       : 0;
+        }
+    }
+    return 0;
 }

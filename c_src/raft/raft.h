@@ -284,6 +284,10 @@ bool raft_has_quorum(const struct raft *raft, uint64_t now_ms);
  * committed. Voters may answer although their disks are full. */
 bool raft_can_write(const struct raft *raft, uint64_t now_ms);
 
+/* Returns the index up to which another member has the log on its disk, as this
+ * leader knows; 0: unknown. */
+uint64_t raft_match(const struct raft *raft, uint64_t id);
+
 /* Returns the entry at `index` (first..last), borrowed until the next step;
  * ERR_NOT_FOUND. */
 int raft_entry_get(const struct raft *raft, uint64_t index,

@@ -65,6 +65,9 @@ struct copy *registry_copy_in_the_way(const struct registry *registry,
         struct copy *copy = copy_at(link);
         bool is_of_id = bytes_equal(copy->id, id);
 
+        if (copy->kind != COPY_OF_DUPLICATE) {
+            continue;
+        }
         count_of_id += is_of_id;
         if (copy->restore_epoch != 0) {
             continue;
@@ -76,7 +79,7 @@ struct copy *registry_copy_in_the_way(const struct registry *registry,
     if (count_of_id >= REGISTRY_COPIES_OF_ONE_MAX) {
         return oldest_of_id; /* at most one copy of an id is being restored */
     }
-    if (registry->copy_count < REGISTRY_COPIES_MAX &&
+    if (registry->duplicate_count < REGISTRY_COPIES_MAX &&
         size <= REGISTRY_COPIES_SIZE_MAX - registry->copies_size) {
         return NULL;
     }
@@ -95,14 +98,44 @@ static struct bytes copy_behind(uint8_t **next, struct bytes bytes)
     return copy;
 }
 
+static bool has_room(const struct registry *registry, const struct copy *values)
+{
+    if (values->kind != COPY_OF_DUPLICATE) {
+        return registry->copy_count < REGISTRY_COPIES_ALL_MAX;
+    }
+    return registry->duplicate_count < REGISTRY_COPIES_MAX &&
+           values->size <= REGISTRY_COPIES_SIZE_MAX - registry->copies_size;
+}
+
+/* Inserts a copy in the order of the numbers. It is nearly always the last
+ * one. */
+static void insert(struct registry *registry, struct copy *copy)
+{
+    struct list *next = &registry->copies;
+
+    while (next->prev != &registry->copies &&
+           copy_at(next->prev)->number > copy->number) {
+        next = next->prev;
+    }
+    list_append(next, &copy->link);
+    registry->copy_count++;
+    if (copy->kind == COPY_OF_DUPLICATE) {
+        registry->duplicate_count++;
+        registry->copies_size += copy->size;
+    }
+    if (copy->number > registry->copy_number_last) {
+        registry->copy_number_last = copy->number;
+    }
+}
+
 int registry_add_copy(struct registry *registry, const struct copy *values,
                       struct copy **ret_copy)
 {
     struct copy *copy;
+    struct home home;
     uint8_t *next;
 
-    if (registry->copy_count >= REGISTRY_COPIES_MAX ||
-        values->size > REGISTRY_COPIES_SIZE_MAX - registry->copies_size) {
+    if (!has_room(registry, values)) {
         return ERR_LIMIT;
     }
     copy = mem_alloc(sizeof(*copy) + values->id.size + values->about.size);
@@ -114,16 +147,15 @@ int registry_add_copy(struct registry *registry, const struct copy *values,
     copy->id = copy_behind(&next, values->id);
     copy->about = copy_behind(&next, values->about);
     copy->outcome = bytes_of(NULL, 0);
-    if (registry_put_outcome(copy, values->outcome) != 0) {
-        mem_free(copy);
+    copy->next = NULL;
+    registry_copy_key(copy->number, copy->key);
+    home = registry_home_of_copy(copy);
+    if (registry_put_outcome(copy, values->outcome) != 0 ||
+        homes_add(&registry->homes, &home) != 0) {
+        registry_free_copy(copy);
         return ERR_NOMEM;
     }
-    list_append(&registry->copies, &copy->link);
-    registry->copy_count++;
-    registry->copies_size += copy->size;
-    if (copy->number > registry->copy_number_last) {
-        registry->copy_number_last = copy->number;
-    }
+    insert(registry, copy);
     *ret_copy = copy;
     return 0;
 }
@@ -163,13 +195,38 @@ int registry_put_outcome(struct copy *copy, struct bytes outcome)
     return 0;
 }
 
+struct home registry_home_of_copy(const struct copy *copy)
+{
+    return (struct home){.birth = copy->number,
+                         .number = copy->home,
+                         .replicas = copy->replicas,
+                         .count = copy->replica_count,
+                         .wanted = HOMES_WANTED_DEFAULT,
+                         .next = copy->next};
+}
+
+void registry_put_home_of_copy(struct copy *copy, const struct next_home *next)
+{
+    copy->home = next->number;
+    copy->replica_count = next->count;
+    memcpy(copy->replicas, next->replicas,
+           next->count * sizeof(next->replicas[0]));
+}
+
 void registry_take_copy(struct registry *registry, struct copy *copy)
 {
+    struct home home = registry_home_of_copy(copy);
+
     ensure(copy->restore_epoch == 0);
     ensure(registry->copy_count > 0);
     list_remove(&copy->link);
+    homes_drop(&registry->homes, &home);
+    copy->next = NULL;
     registry->copy_count--;
-    registry->copies_size -= copy->size;
+    if (copy->kind == COPY_OF_DUPLICATE) {
+        registry->duplicate_count--;
+        registry->copies_size -= copy->size;
+    }
 }
 
 void registry_free_copy(struct copy *copy)
@@ -178,6 +235,7 @@ void registry_free_copy(struct copy *copy)
         int rv = registry_put_outcome(copy, bytes_of(NULL, 0));
 
         ensure(rv == 0); /* nothing is allocated */
+        homes_free_next(copy->next);
         mem_free(copy);
     }
 }
@@ -190,6 +248,7 @@ void registry_free_copies(struct registry *registry)
         registry_free_copy(copy_at(first));
     }
     registry->copy_count = 0;
+    registry->duplicate_count = 0;
     registry->copies_size = 0;
 }
 
@@ -211,6 +270,7 @@ void registry_check_copies(const struct registry *registry)
 {
     uint64_t size = 0;
     uint64_t number = 0;
+    uint32_t duplicates = 0;
     uint32_t count = 0;
 
     LIST_FOREACH (link, &registry->copies) {
@@ -226,11 +286,15 @@ void registry_check_copies(const struct registry *registry)
             ensure(registry_restoring(registry, sandbox) == copy);
             ensure(copy->restore_epoch <= sandbox->epoch);
         }
-        size += copy->size;
+        if (copy->kind == COPY_OF_DUPLICATE) {
+            size += copy->size;
+            duplicates++;
+        }
         count++;
     }
     ensure(number <= registry->copy_number_last);
     ensure(size == registry->copies_size);
     ensure(count == registry->copy_count);
-    ensure(count <= REGISTRY_COPIES_MAX);
+    ensure(duplicates == registry->duplicate_count);
+    ensure(duplicates <= REGISTRY_COPIES_MAX);
 }

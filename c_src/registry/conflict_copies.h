@@ -5,7 +5,8 @@
  *   KEEP ──> one list, oldest first ──DISCARD, no room, too old──> dropped
  *              └─ RESTORE: its sandbox restarts with it ─ RESTORED ─┘
  *
- * There are few (REGISTRY_COPIES_MAX), so a search goes through the list. */
+ * Copies of sandboxes that came from another cluster have a kind of their own.
+ * There are few, so a search goes through the list. */
 #ifndef QUORATE_REGISTRY_CONFLICT_COPIES_H
 #define QUORATE_REGISTRY_CONFLICT_COPIES_H
 
@@ -18,18 +19,28 @@
 #include <stdint.h>
 
 enum {
-    REGISTRY_COPIES_MAX = 1024,
-    REGISTRY_COPIES_OF_ONE_MAX = 8, /* of one sandbox */
+    REGISTRY_COPIES_MAX = 1024,          /* of duplicates */
+    REGISTRY_COPIES_ALL_MAX = 32 * 1024, /* of all kinds */
+    REGISTRY_COPIES_OF_ONE_MAX = 8,      /* of one sandbox */
     REGISTRY_COPY_SIZE_MAX = 64 * 1024 * 1024,
     REGISTRY_COPY_ABOUT_SIZE_MAX = 2048,
     REGISTRY_COPY_KEY_SIZE = 6 + 8, /* prefix, number */
 };
 
-#define REGISTRY_COPIES_SIZE_MAX (UINT64_C(1) << 30) /* bytes of all states */
+/* Bytes of all states of duplicates. */
+#define REGISTRY_COPIES_SIZE_MAX (UINT64_C(1) << 30)
 
 enum copy_restore {
     COPY_TAKE = 1,    /* the sandbox restarts with the copy */
     COPY_RESOLVE = 2, /* the sandbox's callback chooses the state */
+};
+
+/* What becomes of a copy. */
+enum copy_kind {
+    COPY_OF_DUPLICATE, /* gives way to newer ones, and is dropped after days */
+    COPY_LASTS,        /* stays until somebody discards it */
+    COPY_MOVES,        /* of a sandbox that came from another cluster: dropped
+                          once the sandbox has it */
 };
 
 struct copy {
@@ -42,8 +53,12 @@ struct copy {
     uint64_t restore_epoch; /* epoch of the sandbox when a restore was
                                requested; 0: none */
     enum copy_restore how;  /* of the restore, else COPY_TAKE */
+    enum copy_kind kind;
+    uint64_t home;          /* number of its replicas: homes.h */
+    struct next_home *next; /* owned; NULL: its state doesn't move */
     uint8_t replica_count;
     uint64_t replicas[REGISTRY_REPLICAS_MAX]; /* member ids */
+    uint8_t key[REGISTRY_COPY_KEY_SIZE];      /* registry_copy_key() */
     struct bytes id;    /* of the sandbox; memory after this structure */
     struct bytes about; /* raw term from the worker that kept it; idem */
     /* Raw term: the result of a restore; owned; or empty. */
@@ -69,8 +84,9 @@ struct copy *registry_copy_in_the_way(const struct registry *registry,
                                       struct bytes id, uint64_t size,
                                       bool *ret_is_full);
 
-/* Adds a copy as the newest one. Id, about and outcome of `values` are copied.
- * ERR_NOMEM; ERR_LIMIT: there are too many. */
+/* Adds a copy, whose state doesn't move, in the order of the numbers. Id, about
+ * and outcome of `values` are copied. ERR_NOMEM; ERR_LIMIT: there are too
+ * many. */
 int registry_add_copy(struct registry *registry, const struct copy *values,
                       struct copy **ret_copy) MUST_USE;
 
@@ -81,6 +97,10 @@ void registry_restore_from(struct registry *registry, struct sandbox *sandbox,
 
 /* Sets the outcome of a copy. ERR_NOMEM: nothing has changed. */
 int registry_put_outcome(struct copy *copy, struct bytes outcome) MUST_USE;
+
+/* For homes.c: the home of a copy; and makes `next` the one in force. */
+struct home registry_home_of_copy(const struct copy *copy);
+void registry_put_home_of_copy(struct copy *copy, const struct next_home *next);
 
 void registry_take_copy(struct registry *registry, struct copy *copy);
 void registry_free_copy(struct copy *copy); /* NULL is allowed */

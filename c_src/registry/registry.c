@@ -5,7 +5,10 @@
 #include "base/ensure.h"
 #include "etf/reader.h"
 #include "registry/conflict_copies.h"
+#include "registry/custom.h"
+#include "registry/groups.h"
 #include "registry/iterator.h"
+#include "registry/relocations.h"
 #include "registry/tables.h"
 
 static void init_unplaced(struct registry *registry)
@@ -23,6 +26,12 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->names, REGISTRY_NAMES_MAX, seed + 2);
     init_unplaced(registry);
     list_init(&registry->copies);
+    list_init(&registry->relocations);
+    list_init(&registry->changed);
+    map_init(&registry->groups, REGISTRY_SANDBOXES_MAX, seed + 3);
+    map_init(&registry->resources,
+             (size_t)CUSTOM_KINDS_MAX * REGISTRY_SANDBOXES_MAX, seed + 3);
+    homes_init(&registry->homes);
     registry_iterator_init(&registry->walk);
 }
 
@@ -47,11 +56,15 @@ void registry_close(struct registry *registry)
         registry_free_worker(value);
     }
     registry_free_copies(registry);
+    registry_free_relocations(registry);
+    groups_close(registry);
+    homes_close(&registry->homes);
     map_close(&registry->names);
     map_close(&registry->sandboxes);
     map_close(&registry->workers);
     init_unplaced(registry);
     registry->unplaced_count = 0;
+    registry->sleeping_count = 0;
     registry_iterator_init(&registry->walk);
 }
 
@@ -61,12 +74,17 @@ void registry_move(struct registry *to, struct registry *from)
     *to = *from;
     init_unplaced(to);
     list_init(&to->copies);
+    list_init(&to->relocations);
+    list_init(&to->changed);
     list_init(&to->walk.seen);
     list_init(&to->walk.waiting);
     for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
         list_append_all(&to->unplaced[i], &from->unplaced[i]);
     }
     list_append_all(&to->copies, &from->copies);
+    list_append_all(&to->relocations, &from->relocations);
+    list_append_all(&to->changed, &from->changed);
+    homes_move(&to->homes, &from->homes);
     list_append_all(&to->walk.seen, &from->walk.seen);
     registry_init(from, 0);
 }
@@ -98,9 +116,15 @@ bool registry_status_has_owner(enum sandbox_status status)
         return true;
     case SANDBOX_UNPLACED:
     case SANDBOX_FAILED:
+    case SANDBOX_SLEEPING:
         return false;
     }
     unreachable();
+}
+
+bool registry_status_is_idle(enum sandbox_status status)
+{
+    return status == SANDBOX_FAILED || status == SANDBOX_SLEEPING;
 }
 
 enum sandbox_mode registry_mode_of(struct bytes options)
@@ -138,6 +162,19 @@ const char *registry_serves_name(enum worker_serves serves)
     unreachable();
 }
 
+const char *registry_standing_name(enum worker_standing standing)
+{
+    switch (standing) {
+    case WORKER_OPEN:
+        return "open";
+    case WORKER_CORDONED:
+        return "cordoned";
+    case WORKER_DRAINING:
+        return "draining";
+    }
+    unreachable();
+}
+
 bool registry_replicas_are_valid(const uint64_t *replicas, size_t count)
 {
     if (count > REGISTRY_REPLICAS_MAX) {
@@ -171,8 +208,10 @@ static void check_sandbox(const struct sandbox *sandbox)
     ensure((sandbox->worker != NULL) ==
            registry_status_has_owner(sandbox->status));
     ensure((sandbox->pid.size > 0) == (sandbox->status == SANDBOX_RUNNING));
-    ensure((sandbox->ring_order == 0) == (sandbox->status == SANDBOX_FAILED));
-    if (sandbox->status == SANDBOX_FAILED) {
+    ensure((sandbox->ring_order == 0) ==
+           registry_status_is_idle(sandbox->status));
+    ensure(!sandbox->falls_asleep || sandbox->is_moving);
+    if (registry_status_is_idle(sandbox->status)) {
         ensure(list_is_empty(&sandbox->worker_link));
         ensure(!sandbox->is_restoring);
     }
@@ -289,6 +328,8 @@ void registry_check(const struct registry *registry)
     size_t named_count;
     size_t unplaced_count = 0;
     size_t failed_count = 0;
+    size_t sleeping_count = 0;
+    size_t moving_count = 0;
     size_t position = 0;
 
     check_workers(registry, &owned_count, &named_count);
@@ -298,12 +339,20 @@ void registry_check(const struct registry *registry)
     ensure(unplaced_count == registry->unplaced_count);
     check_walk(registry);
     registry_check_copies(registry);
+    registry_check_homes(registry);
+    registry_check_relocations(registry);
+    registry_check_groups(registry);
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         ensure(registry_sandbox(registry, sandbox->id) == sandbox);
         check_sandbox(sandbox);
         failed_count += sandbox->status == SANDBOX_FAILED;
+        sleeping_count += sandbox->status == SANDBOX_SLEEPING;
+        moving_count += sandbox->is_moving;
     }
-    ensure(owned_count + registry->unplaced_count + failed_count ==
+    ensure(moving_count == registry->relocation_count);
+    ensure(sleeping_count == registry->sleeping_count);
+    ensure(owned_count + registry->unplaced_count + failed_count +
+               sleeping_count ==
            registry->sandboxes.count);
     position = 0;
     while ((name = map_next(&registry->names, &position)) != NULL) {

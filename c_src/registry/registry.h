@@ -6,7 +6,9 @@
  *   worker 1 ──< sandbox (epoch)     a sandbox without an owner is in the list
  *          └──< name (epoch)         `unplaced` of its priority, oldest first
  *
- * conflict_copies.h has the conflict copies of sandboxes. */
+ * conflict_copies.h has the conflict copies of sandboxes, homes.h who stores
+ * states, relocations.h the sandboxes that move to another worker, sleeping.h
+ * those that sleep, groups.h where those of a group run. */
 #ifndef QUORATE_REGISTRY_REGISTRY_H
 #define QUORATE_REGISTRY_REGISTRY_H
 
@@ -14,6 +16,7 @@
 #include "base/bytes.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "registry/homes.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -35,6 +38,7 @@ enum {
     REGISTRY_TERM_MS_MAX = 30 * 60 * 1000,
     REGISTRY_INCARNATION_SIZE = 16,
     REGISTRY_PROCESS_SIZE_MAX = 1024,
+    REGISTRY_LABELS_SIZE_MAX = 4096,
 };
 
 struct resources {
@@ -50,6 +54,13 @@ enum worker_serves {
     SERVES_NONE, /* none; a worker that leaves also gives back its sandboxes */
 };
 
+/* What a person wants of a worker. */
+enum worker_standing {
+    WORKER_OPEN,
+    WORKER_CORDONED, /* it gets no sandbox, unless one is moved there by hand */
+    WORKER_DRAINING, /* as before, and its sandboxes move away */
+};
+
 struct worker {
     struct bytes name; /* node name; owned; the map's key */
     uint8_t incarnation[REGISTRY_INCARNATION_SIZE];
@@ -62,12 +73,20 @@ struct worker {
     struct bytes process; /* the process with the lease, in the form of
                              cluster/process.h; owned; empty: unknown */
     enum worker_serves serves;
+    enum worker_standing standing; /* this and the next three outlive the
+                                      lease */
+    uint64_t standing_since;       /* the entry that set it */
+    uint64_t drain_until;          /* DRAINING: Unix time, seconds */
+    struct bytes labels;           /* raw map; owned; or empty */
     struct resources capacity;
     uint32_t sandboxes_max;     /* slots */
     struct resources committed; /* sum over its sandboxes */
     uint32_t sandbox_count;
+    struct resources awaited; /* reserved for sandboxes that move here */
+    uint32_t awaited_count;
     struct list sandboxes;    /* of struct sandbox, by worker_link */
     struct list names;        /* of struct registered_name */
+    struct list changed_link; /* in registry->changed */
     uint32_t snapshot_number; /* in the current snapshot, from 1 */
     void *user_data;          /* the caller's own record; not used here */
 };
@@ -78,6 +97,7 @@ enum sandbox_status {
     SANDBOX_UNPLACED, /* without an owner; waits for a worker */
     SANDBOX_STOPPING, /* about to be stopped and removed */
     SANDBOX_FAILED,   /* not started any more; kept with its reason */
+    SANDBOX_SLEEPING, /* without an owner until somebody wakes it */
 };
 
 /* The modes: what happens to a sandbox at the end of its worker's lease. */
@@ -102,19 +122,28 @@ struct sandbox {
     const uint64_t *replicas; /* replica_count member ids, owned */
     uint64_t birth;           /* index of the first claim */
     uint64_t epoch;           /* index of the current claim */
+    uint64_t home;            /* number of these replicas: homes.h */
+    struct next_home *next;   /* owned; NULL: its state doesn't move */
     struct worker *worker;    /* owner, NULL if none */
     struct list worker_link;  /* in worker->sandboxes, or registry unplaced */
     uint64_t ring_order;      /* grows along each of these lists; 0: in none */
     struct registry_item item;
     struct resources need;
-    /* Eight bits each, since there may be a million sandboxes. */
+    /* Eight bytes in all, since there may be a million sandboxes. */
     enum sandbox_status status : 8;
-    enum sandbox_mode mode : 8; /* from `options` */
-    uint8_t failures;           /* failed starts in a row */
-    uint8_t priority;           /* 0..REGISTRY_PRIORITY_MAX */
+    enum sandbox_mode mode : 4;   /* from `options` */
+    unsigned replicas_wanted : 4; /* idem */
+    uint8_t failures;             /* failed starts in a row */
+    uint8_t priority;             /* 0..REGISTRY_PRIORITY_MAX */
     uint8_t replica_count;
-    bool is_restoring; /* about to restart with a conflict copy */
-    bool has_run;      /* has run; known since cluster version 2 */
+    bool is_restoring : 1; /* about to restart with a conflict copy */
+    bool is_moving : 1;    /* about to leave its worker: relocations.h */
+    bool is_pinned : 1;    /* moves only if it has to */
+    bool has_changed : 1;  /* its options aren't those of its claim */
+    bool owns_options : 1; /* they have a block of their own: options.c */
+    bool falls_asleep : 1; /* it sleeps after its move: sleeping.h */
+    bool has_group : 1;    /* groups.h */
+    bool has_run;          /* has run; known since cluster version 2 */
     bool never_ran;  /* its first start failed; known since cluster version 2 */
     void *user_data; /* the caller's own record; not used here */
 };
@@ -149,11 +178,19 @@ struct registry {
     /* Of struct sandbox, by worker_link; one list for each priority. */
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
     uint32_t unplaced_count;  /* in all of them */
+    uint32_t sleeping_count;  /* sandboxes that sleep; in no list */
     uint64_t ring_order_last; /* the last one used */
     struct list copies;       /* of struct copy, the oldest first */
     uint32_t copy_count;
-    uint64_t copies_size;      /* of their states, bytes */
+    uint32_t duplicate_count;  /* those of them that are of duplicates */
+    uint64_t copies_size;      /* of the states of these, bytes */
     uint64_t copy_number_last; /* the last one used */
+    struct homes homes;        /* who stores how many states */
+    struct list relocations;   /* of struct relocation, in no order */
+    uint32_t relocation_count;
+    struct map groups;    /* of struct group, by name */
+    struct map resources; /* the same for custom resources */
+    struct list changed;  /* of struct worker: registry_worker_changed() */
     struct registry_iterator walk;
 };
 
@@ -171,8 +208,19 @@ struct sandbox *registry_sandbox(const struct registry *registry,
 struct registered_name *registry_name(const struct registry *registry,
                                       struct bytes name);
 
+/* Notes that something of a worker has changed that counts for the choice of
+ * one: its lease, its standing, its capacity, its sandboxes. */
+void registry_worker_changed(struct registry *registry, struct worker *worker);
+
+/* Returns a worker that has changed since it was last returned, or NULL. */
+struct worker *registry_take_changed(struct registry *registry);
+
 /* Returns whether a sandbox with this status has an owner. */
 bool registry_status_has_owner(enum sandbox_status status);
+
+/* Returns whether a sandbox with this status is in no list: it has no owner,
+ * and waits for none. */
+bool registry_status_is_idle(enum sandbox_status status);
 
 /* Returns the mode in a sandbox's options, a raw map. The default is strong,
  * also for unknown modes. */
@@ -181,6 +229,7 @@ enum sandbox_mode registry_mode_of(struct bytes options);
 /* Return the names of the atoms; static texts. */
 const char *registry_mode_name(enum sandbox_mode mode);
 const char *registry_serves_name(enum worker_serves serves);
+const char *registry_standing_name(enum worker_standing standing);
 
 /* Returns whether these are different member ids, not too many and none 0. */
 bool registry_replicas_are_valid(const uint64_t *replicas, size_t count);

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "registry/owners.h"
 
 #include <stdlib.h>
 
@@ -19,17 +20,17 @@ static int compare_places(const void *a, const void *b)
     return left < right ? -1 : left > right;
 }
 
-static int join_worker(struct sandbox *sandbox)
+static int join_worker(struct registry *registry, struct sandbox *sandbox)
 {
     struct worker *worker = sandbox->worker;
+    uint64_t cpu = (uint64_t)worker->committed.cpu + sandbox->need.cpu;
+    uint64_t memory = (uint64_t)worker->committed.memory + sandbox->need.memory;
 
-    if (sandbox->need.cpu > UINT32_MAX - worker->committed.cpu ||
-        sandbox->need.memory > UINT32_MAX - worker->committed.memory) {
+    if (cpu + worker->awaited.cpu > UINT32_MAX ||
+        memory + worker->awaited.memory > UINT32_MAX) {
         return ERR_MALFORMED;
     }
-    worker->committed.cpu += sandbox->need.cpu;
-    worker->committed.memory += sandbox->need.memory;
-    worker->sandbox_count++;
+    owners_add(registry, sandbox);
     list_append(&worker->sandboxes, &sandbox->worker_link);
     return 0;
 }
@@ -46,15 +47,22 @@ static int join(struct registry *registry, struct registry_item *item)
     }
     sandbox = LIST_ENTRY(item, struct sandbox, item);
     if (sandbox->worker != NULL) {
-        return join_worker(sandbox);
+        return join_worker(registry, sandbox);
     }
     list_append(&registry->unplaced[sandbox->priority], &sandbox->worker_link);
     registry->unplaced_count++;
     return 0;
 }
 
-/* Collects the items that belong into a list, and returns their number. */
-static size_t collect(const struct registry *registry, struct place *places)
+static bool sleeps(struct registry_item *item)
+{
+    return !item->is_name &&
+           LIST_ENTRY(item, struct sandbox, item)->status == SANDBOX_SLEEPING;
+}
+
+/* Collects the items that belong into a list, and returns their number. Counts
+ * the sleeping ones, which belong into none. */
+static size_t collect(struct registry *registry, struct place *places)
 {
     size_t count = 0;
 
@@ -66,6 +74,7 @@ static size_t collect(const struct registry *registry, struct place *places)
                 ? LIST_ENTRY(item, struct registered_name, item)->ring_order
                 : LIST_ENTRY(item, struct sandbox, item)->ring_order;
 
+        registry->sleeping_count += sleeps(item);
         if (order != 0) {
             places[count++] = (struct place){.order = order, .item = item};
         }

@@ -7,7 +7,11 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "registry/groups.h"
 #include "registry/iterator.h"
+#include "registry/options.h"
+#include "registry/owners.h"
+#include "registry/relocations.h"
 
 /* Copies `bytes` to `*next`, moves `*next` behind them, and returns the
  * copy. */
@@ -64,11 +68,13 @@ int registry_add_worker(struct registry *registry, struct bytes name,
     worker->name = copy_behind(&next, name);
     list_init(&worker->sandboxes);
     list_init(&worker->names);
+    list_init(&worker->changed_link);
     rv = map_put(&registry->workers, worker->name, worker);
     if (rv != 0) {
         mem_free(worker);
         return rv;
     }
+    registry_worker_changed(registry, worker);
     *ret_worker = worker;
     return 0;
 }
@@ -76,6 +82,11 @@ int registry_add_worker(struct registry *registry, struct bytes name,
 int registry_put_process(struct worker *worker, struct bytes process)
 {
     return replace_bytes(&worker->process, process);
+}
+
+int registry_put_labels(struct worker *worker, struct bytes labels)
+{
+    return replace_bytes(&worker->labels, labels);
 }
 
 void registry_take_worker(struct registry *registry, struct worker *worker)
@@ -89,6 +100,8 @@ void registry_free_worker(struct worker *worker)
 {
     if (worker != NULL) {
         drop_bytes(&worker->process);
+        drop_bytes(&worker->labels);
+        list_remove(&worker->changed_link);
         mem_free(worker);
     }
 }
@@ -106,26 +119,17 @@ static void join_owner(struct registry *registry, struct sandbox *sandbox,
                        struct worker *owner)
 {
     ensure(sandbox->worker == NULL);
-    ensure(sandbox->need.cpu <= UINT32_MAX - owner->committed.cpu);
-    ensure(sandbox->need.memory <= UINT32_MAX - owner->committed.memory);
     sandbox->worker = owner;
     join_ring(registry, &owner->sandboxes, sandbox);
-    owner->committed.cpu += sandbox->need.cpu;
-    owner->committed.memory += sandbox->need.memory;
-    owner->sandbox_count++;
+    owners_add(registry, sandbox);
 }
 
-static void leave_owner(struct sandbox *sandbox)
+static void leave_owner(struct registry *registry, struct sandbox *sandbox)
 {
-    struct worker *owner = sandbox->worker;
-
-    ensure(owner != NULL);
-    ensure(owner->sandbox_count > 0);
+    ensure(sandbox->worker != NULL);
+    owners_subtract(registry, sandbox);
     list_remove(&sandbox->worker_link);
     sandbox->worker = NULL;
-    owner->committed.cpu -= sandbox->need.cpu;
-    owner->committed.memory -= sandbox->need.memory;
-    owner->sandbox_count--;
 }
 
 static void leave_unplaced(struct registry *registry, struct sandbox *sandbox)
@@ -151,6 +155,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     struct bytes replicas = bytes_of(
         values->replicas, values->replica_count * sizeof(values->replicas[0]));
     struct sandbox *sandbox;
+    struct home home;
     uint8_t *next;
     int rv;
 
@@ -175,11 +180,23 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     sandbox->need = values->need;
     sandbox->status = SANDBOX_STARTING;
     sandbox->mode = registry_mode_of(sandbox->options);
+    sandbox->replicas_wanted =
+        registry_wanted_replicas(sandbox->options) & 0xfU;
+    sandbox->home = values->home;
     sandbox->priority = values->priority;
     sandbox->replica_count = values->replica_count;
     list_init(&sandbox->worker_link);
-    rv = map_put(&registry->sandboxes, sandbox->id, sandbox);
+    home = registry_home_of(sandbox);
+    rv = groups_join(registry, sandbox);
+    rv = rv == 0 ? homes_add(&registry->homes, &home) : rv;
+    if (rv == 0) {
+        rv = map_put(&registry->sandboxes, sandbox->id, sandbox);
+        if (rv != 0) {
+            homes_drop(&registry->homes, &home);
+        }
+    }
     if (rv != 0) {
+        groups_leave(registry, sandbox);
         mem_free(sandbox);
         return rv;
     }
@@ -202,6 +219,21 @@ int registry_add_sandbox(struct registry *registry,
     return rv;
 }
 
+int registry_add_unplaced(struct registry *registry,
+                          const struct sandbox *values,
+                          struct sandbox **ret_sandbox)
+{
+    int rv;
+
+    ensure(registry_sandbox(registry, values->id) == NULL);
+    rv = new_sandbox(registry, values, ret_sandbox);
+    if (rv == 0) {
+        (*ret_sandbox)->has_run = values->has_run;
+        join_unplaced(registry, *ret_sandbox);
+    }
+    return rv;
+}
+
 void registry_place_sandbox(struct registry *registry, struct sandbox *sandbox,
                             struct worker *owner, uint64_t epoch)
 {
@@ -217,7 +249,8 @@ void registry_unplace_sandbox(struct registry *registry,
                               struct sandbox *sandbox)
 {
     registry_iterator_before_change(registry, &sandbox->item);
-    leave_owner(sandbox);
+    registry_end_relocation(registry, sandbox);
+    leave_owner(registry, sandbox);
     drop_bytes(&sandbox->pid);
     join_unplaced(registry, sandbox);
 }
@@ -225,8 +258,9 @@ void registry_unplace_sandbox(struct registry *registry,
 void registry_fail_sandbox(struct registry *registry, struct sandbox *sandbox)
 {
     registry_iterator_before_change(registry, &sandbox->item);
+    registry_end_relocation(registry, sandbox);
     if (sandbox->worker != NULL) {
-        leave_owner(sandbox);
+        leave_owner(registry, sandbox);
     } else {
         leave_unplaced(registry, sandbox);
     }
@@ -242,14 +276,48 @@ void registry_revive_sandbox(struct registry *registry, struct sandbox *sandbox)
     join_unplaced(registry, sandbox);
 }
 
-void registry_lone_replica(struct registry *registry, struct sandbox *sandbox,
-                           uint64_t member)
+/* new_sandbox() has put the first replicas after the structure. A later home
+ * with more of them stays where it was made. */
+static uint64_t *own_replicas(struct sandbox *sandbox)
 {
-    if (sandbox->replica_count > 0) {
-        registry_iterator_before_change(registry, &sandbox->item);
-        /* new_sandbox() has put them after the structure. */
-        memcpy(sandbox + 1, &member, sizeof(member));
-        sandbox->replica_count = 1;
+    return (uint64_t *)(sandbox + 1);
+}
+
+static void free_home(struct sandbox *sandbox)
+{
+    void *owned;
+
+    if (sandbox->replicas != own_replicas(sandbox)) {
+        memcpy(&owned, &sandbox->replicas, sizeof(owned));
+        mem_free(owned);
+    }
+}
+
+struct home registry_home_of(const struct sandbox *sandbox)
+{
+    return (struct home){.birth = sandbox->birth,
+                         .number = sandbox->home,
+                         .replicas = sandbox->replicas,
+                         .count = sandbox->replica_count,
+                         .wanted = (uint8_t)sandbox->replicas_wanted,
+                         .next = sandbox->next};
+}
+
+void registry_put_home(struct sandbox *sandbox, struct next_home *next)
+{
+    size_t size = next->count * sizeof(next->replicas[0]);
+    size_t room =
+        (size_t)(sandbox->id.data - (const uint8_t *)own_replicas(sandbox));
+
+    free_home(sandbox);
+    sandbox->home = next->number;
+    sandbox->replica_count = next->count;
+    if (size <= room) {
+        memcpy(own_replicas(sandbox), next->replicas, size);
+        sandbox->replicas = own_replicas(sandbox);
+    } else {
+        sandbox->replicas = next->replicas;
+        next->replicas = NULL;
     }
 }
 
@@ -272,6 +340,7 @@ void registry_stop_sandbox(struct registry *registry, struct sandbox *sandbox)
 {
     ensure(sandbox->worker != NULL);
     registry_iterator_before_change(registry, &sandbox->item);
+    registry_end_relocation(registry, sandbox);
     drop_bytes(&sandbox->pid);
     sandbox->status = SANDBOX_STOPPING;
 }
@@ -291,12 +360,19 @@ int registry_put_failures(struct registry *registry, struct sandbox *sandbox,
 
 void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
 {
+    struct home home = registry_home_of(sandbox);
+
+    registry_end_relocation(registry, sandbox);
     registry_iterator_before_end(registry, &sandbox->item);
+    registry->sleeping_count -= sandbox->status == SANDBOX_SLEEPING;
     if (sandbox->worker != NULL) {
-        leave_owner(sandbox);
+        leave_owner(registry, sandbox);
     } else if (sandbox->status == SANDBOX_UNPLACED) {
         leave_unplaced(registry, sandbox);
     }
+    groups_leave(registry, sandbox);
+    homes_drop(&registry->homes, &home);
+    sandbox->next = NULL;
     ensure(map_remove(&registry->sandboxes, sandbox->id) == sandbox);
 }
 
@@ -305,6 +381,9 @@ void registry_free_sandbox(struct sandbox *sandbox)
     if (sandbox != NULL) {
         drop_bytes(&sandbox->pid);
         drop_bytes(&sandbox->reason);
+        free_home(sandbox);
+        registry_free_options(sandbox);
+        homes_free_next(sandbox->next);
         mem_free(sandbox);
     }
 }
@@ -397,6 +476,8 @@ int registry_restore_sandbox(struct registry *registry,
     sandbox->is_restoring = values->is_restoring;
     sandbox->has_run = values->has_run;
     sandbox->never_ran = values->never_ran;
+    sandbox->is_pinned = values->is_pinned;
+    sandbox->has_changed = values->has_changed;
     return 0;
 }
 

@@ -5,7 +5,7 @@
  * allowed.
  *
  *   add ──> owned by a worker <──> in the list `unplaced` ──> take ──> free
- *                     └──> failed: in no list ─────────────────┘
+ *                     └──> failed, sleeping: in no list ───────┘
  *
  * `take` removes a record from the tables. The caller frees it once it is not
  * used any more. */
@@ -24,16 +24,26 @@ int registry_add_worker(struct registry *registry, struct bytes name,
  * ERR_NOMEM. */
 int registry_put_process(struct worker *worker, struct bytes process) MUST_USE;
 
+/* Sets the labels of a worker to a copy. ERR_NOMEM. */
+int registry_put_labels(struct worker *worker, struct bytes labels) MUST_USE;
+
 /* Removes a worker from the table. It must own no sandbox and no name. */
 void registry_take_worker(struct registry *registry, struct worker *worker);
 void registry_free_worker(struct worker *worker); /* NULL is allowed */
 
 /* Adds a sandbox that `owner` has to start. Uses id, spec and options (copied),
- * birth, epoch, need, priority and replicas of `values`. The id must be new.
+ * birth, epoch, need, priority, replicas and home of `values`. The id must be
+ * new.
  * ERR_LIMIT, ERR_NOMEM. */
 int registry_add_sandbox(struct registry *registry,
                          const struct sandbox *values, struct worker *owner,
                          struct sandbox **ret_sandbox) MUST_USE;
+
+/* As registry_add_sandbox(), for a sandbox without an owner, at the end of
+ * `unplaced`. Uses has_run as well. */
+int registry_add_unplaced(struct registry *registry,
+                          const struct sandbox *values,
+                          struct sandbox **ret_sandbox) MUST_USE;
 
 /* Moves a sandbox from `unplaced` to `owner`, which has to start it. */
 void registry_place_sandbox(struct registry *registry, struct sandbox *sandbox,
@@ -52,9 +62,10 @@ void registry_fail_sandbox(struct registry *registry, struct sandbox *sandbox);
 void registry_revive_sandbox(struct registry *registry,
                              struct sandbox *sandbox);
 
-/* Makes this member the only replica, if the sandbox has replicas. */
-void registry_lone_replica(struct registry *registry, struct sandbox *sandbox,
-                           uint64_t member);
+/* For homes.c: the home of a sandbox's state; and makes `next` the one in
+ * force, which may take its replicas. */
+struct home registry_home_of(const struct sandbox *sandbox);
+void registry_put_home(struct sandbox *sandbox, struct next_home *next);
 
 /* Marks a sandbox as running as `pid` (copied). ERR_NOMEM. */
 int registry_run_sandbox(struct registry *registry, struct sandbox *sandbox,

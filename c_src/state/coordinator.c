@@ -53,7 +53,7 @@ static void finish_read_query(struct state_table *table,
         table_begin_store(table, operation, operation->newest, operation->holds,
                           now_ms);
     } else {
-        if (operation->has_lost) {
+        if (operation->has_lost || operation->request.is_repair) {
             /* Repairs damaged replicas after the operation is complete. */
             table_begin_store(table, operation, operation->newest,
                               operation->holds, now_ms);
@@ -80,6 +80,28 @@ static void finish_write_query(struct state_table *table,
     table_begin_store(table, operation, stamp, 0, now_ms);
 }
 
+/* Sends what the replicas in force have to the next ones. Without a state they
+ * get "no state", as the first owner began with, so that they refuse earlier
+ * homes as well. */
+static int finish_move_query(struct state_table *table,
+                             struct operation *operation, uint64_t now_ms)
+{
+    struct state_request *request = &operation->request;
+    struct state_stamp stamp = {.version = {.epoch = request->birth}};
+
+    if (operation->has_newest) {
+        stamp = operation->newest;
+    } else if (operation_take_nothing(operation) != 0) {
+        return ERR_NOMEM;
+    } else {
+        table->bytes_held += operation_store_size(operation);
+    }
+    memcpy(request->replicas, request->next, sizeof(request->next));
+    request->replica_count = request->next_count;
+    table_begin_store(table, operation, stamp, 0, now_ms);
+    return 0;
+}
+
 /* Ends a phase after the answers of a majority. */
 static int finish_phase(struct state_table *table, struct operation *operation,
                         uint64_t now_ms)
@@ -97,6 +119,8 @@ static int finish_phase(struct state_table *table, struct operation *operation,
     case STATE_WRITE:
         finish_write_query(table, operation, now_ms);
         return 0;
+    case STATE_MOVE:
+        return finish_move_query(table, operation, now_ms);
     }
     unreachable();
 }
@@ -115,6 +139,7 @@ static int failure_of(enum state_status status)
     case STATE_STATUS_STALE_BALLOT:
     case STATE_STATUS_STALE_VERSION:
     case STATE_STATUS_IO:
+    case STATE_STATUS_STALE_HOME:
     case STATE_STATUS_COUNT:
         break;
     }
@@ -287,6 +312,24 @@ static int note_damaged(struct state_table *table, struct operation *operation,
     return rv;
 }
 
+/* Handles a replica that refuses this home, since the state moves. Perhaps a
+ * majority doesn't know yet. Otherwise the operation follows the state. */
+static void note_stale_home(struct state_table *table,
+                            struct operation *operation, unsigned bit,
+                            uint64_t now_ms)
+{
+    if (operation->request.type == STATE_MOVE) {
+        table_complete(table, operation, ERR_CLOSED, NOTHING);
+        return;
+    }
+    operation->refused |= bit;
+    if (!operation->is_away) {
+        operation->is_away = true;
+        table_look_soon(table, operation, now_ms);
+    }
+    check_hope(table, operation, now_ms);
+}
+
 static int note_answer(struct state_table *table, struct operation *operation,
                        unsigned bit, const struct state_message *answer,
                        uint64_t now_ms)
@@ -310,6 +353,9 @@ static int note_answer(struct state_table *table, struct operation *operation,
         }
         operation->refused |= bit;
         break;
+    case STATE_STATUS_STALE_HOME:
+        note_stale_home(table, operation, bit, now_ms);
+        return 0;
     case STATE_STATUS_CORRUPT:
         return answer->has_version && operation->phase == OPERATION_QUERY
                    ? note_lost(table, operation, bit, answer, now_ms)
@@ -325,90 +371,13 @@ static int note_answer(struct state_table *table, struct operation *operation,
     return 0;
 }
 
-/* Returns the kind of answer that the operation waits for. */
-static enum state_kind awaited_kind(const struct operation *operation)
-{
-    if (operation->phase == OPERATION_STORE) {
-        return STATE_KIND_WRITE_ACK;
-    }
-    return operation->request.type == STATE_SEAL ? STATE_KIND_PROMISE_ACK
-                                                 : STATE_KIND_READ_ACK;
-}
-
-static bool is_awaited(const struct operation *operation, unsigned bit,
-                       const struct state_message *answer)
-{
-    unsigned done =
-        operation->answered | operation->refused | operation->failed;
-
-    return (operation->phase == OPERATION_QUERY ||
-            operation->phase == OPERATION_STORE) &&
-           bit != 0 && (done & bit) == 0 &&
-           answer->kind == awaited_kind(operation);
-}
-
-/* Returns whether the request can get such a refusal. */
-static bool is_possible(const struct operation *operation,
-                        const struct state_message *answer)
-{
-    uint64_t epoch = operation->phase == OPERATION_STORE
-                         ? operation->stored.epoch
-                         : operation->request.epoch;
-
-    switch (answer->status) {
-    case STATE_STATUS_STALE_EPOCH:
-        return answer->kind != STATE_KIND_READ_ACK && answer->promised > epoch;
-    case STATE_STATUS_STALE_BALLOT:
-        return answer->kind != STATE_KIND_READ_ACK &&
-               operation->request.type != STATE_WRITE;
-    case STATE_STATUS_STALE_VERSION:
-        return answer->kind == STATE_KIND_WRITE_ACK && answer->has_version;
-    case STATE_STATUS_OK:
-    case STATE_STATUS_NO_SPACE:
-    case STATE_STATUS_IO:
-    case STATE_STATUS_CORRUPT:
-    case STATE_STATUS_COUNT:
-        break;
-    }
-    return true;
-}
-
 /* --- Events --------------------------------------------------------------- */
-
-static int check_request(const struct state_request *request)
-{
-    bool is_write = request->type == STATE_WRITE;
-
-    if (request->value.size > STATE_SIZE_MAX) {
-        return ERR_LIMIT;
-    }
-    if (request->id.size == 0 || request->id.size > STATE_ID_SIZE_MAX ||
-        request->replica_count == 0 ||
-        request->replica_count > STATE_REPLICAS_MAX ||
-        request->birth > STATE_NUMBER_MAX ||
-        request->epoch > STATE_NUMBER_MAX || request->seq > STATE_NUMBER_MAX) {
-        return ERR_BADARG;
-    }
-    if (request->type != STATE_READ && request->epoch == 0) {
-        return ERR_BADARG;
-    }
-    /* Replicas must differ, since two votes of one would make a false
-     * majority. */
-    for (uint32_t i = 1; i < request->replica_count; i++) {
-        for (uint32_t j = 0; j < i; j++) {
-            if (request->replicas[i] == request->replicas[j]) {
-                return ERR_BADARG;
-            }
-        }
-    }
-    return is_write || request->seq == 0 ? 0 : ERR_BADARG;
-}
 
 int state_start(struct state_table *table, const struct state_request *request,
                 uint64_t now_ms, struct state_effects *effects)
 {
     struct operation *operation;
-    int rv = check_request(request);
+    int rv = operation_check(request);
 
     table_begin_call(table);
     table_end_call(table, effects);
@@ -453,10 +422,10 @@ int state_receive(struct state_table *table, uint64_t from,
         return 0;
     }
     bit = operation_bit(operation, from);
-    if (!is_awaited(operation, bit, &answer)) {
+    if (!operation_awaits(operation, bit, &answer)) {
         return 0;
     }
-    if (!is_possible(operation, &answer)) {
+    if (!operation_may_get(operation, &answer)) {
         return ERR_MALFORMED;
     }
     answer.blob = blob;
@@ -488,11 +457,8 @@ int state_tick(struct state_table *table, uint64_t now_ms,
         operation = LIST_ENTRY(first, struct operation, timer);
         if (operation->request.deadline_ms <= now_ms) {
             table_complete(table, operation, ERR_TIMEOUT, NOTHING);
-        } else if (operation->phase == OPERATION_BACKOFF) {
-            table_begin_query(table, operation, now_ms);
         } else {
-            operation->retries++;
-            table_send(table, operation, now_ms);
+            table_go_on(table, operation, now_ms);
         }
     }
     table_end_call(table, effects);

@@ -11,6 +11,15 @@
  *                        be done again, and then finds the same
  *   read()               newest of a majority; written back under its own
  *                        version unless that majority agrees on it
+ *   move(H, next)        all promise to refuse earlier homes than H and tell
+ *                        their newest; the newest of a majority is written to a
+ *                        majority of `next`, whatever they have promised
+ *
+ * The replicas of a state are its home (state/version.h). The log says which
+ * one is in force: "move H" names the next one, "moved H" makes it the one in
+ * force, unless a newer move has begun. Writes, seals and reads name the home
+ * that they are sent to. One that is refused because the state moves is sent
+ * again, to the next home, and counts there from the beginning.
  *
  * The owner chooses S, not the member that it calls: 1, 2, 3, ..., and a retry
  * keeps its number. If members chose it, a write that timed out at one member
@@ -40,7 +49,10 @@ enum {
                              more for each 16 KiB of a big value */
 };
 
-enum state_operation_type { STATE_WRITE, STATE_SEAL, STATE_READ };
+enum state_operation_type { STATE_WRITE, STATE_SEAL, STATE_READ, STATE_MOVE };
+
+/* Reads any replica, whatever the state's home is. */
+#define STATE_HOME_ANY STATE_NUMBER_MAX
 
 struct state_request {
     enum state_operation_type type;
@@ -49,13 +61,18 @@ struct state_request {
                        same id, and don't count */
     uint64_t epoch; /* WRITE, SEAL */
     uint64_t seq;   /* WRITE; 0: the one after the newest version, which is read
-                       first */
+                       first ... */
+    bool is_brief;  /* ... without its value: since cluster version 3 */
+    bool is_repair; /* READ: a replica is damaged, and may answer too late */
     struct bytes value; /* WRITE; copied, unless ... */
     struct blob *blob;  /* ... it is most of this blob, which is held */
     bool has_crc;       /* `crc` is set */
     uint32_t crc;
-    uint64_t replicas[STATE_REPLICAS_MAX]; /* member ids */
+    uint64_t home; /* number of the home in force; MOVE: of the next one */
+    uint64_t replicas[STATE_REPLICAS_MAX]; /* member ids; those in force */
     uint32_t replica_count;
+    uint64_t next[STATE_REPLICAS_MAX]; /* MOVE: the next ones */
+    uint32_t next_count;
     uint64_t deadline_ms;
     uint64_t user; /* returned in the completion */
 };
@@ -71,11 +88,13 @@ struct state_completion {
     uint64_t user;
     enum state_operation_type type;
     int rv; /* 0; ERR_STALE_EPOCH (version.epoch is the current epoch);
+               ERR_CLOSED (MOVE: a newer move has begun); ERR_NOT_FOUND (the
+               state has ended);
                ERR_STALE_VERSION (version is the stored one); ERR_TIMEOUT;
                ERR_NO_SPACE, ERR_IO, ERR_CORRUPT (no majority without) */
     struct state_version version;
     struct state_version found; /* SEAL: the newest version of a majority */
-    bool has_value;             /* SEAL, READ: something is stored */
+    bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
     struct blob *blob;          /* holds `value`; NULL: not in a blob */
 };
@@ -89,9 +108,19 @@ struct state_effects {
 
 struct state_table;
 
+/* Sets home, replicas and replica_count of `request` to those that are in force
+ * for its id and birth, by the log of this member. False: there is no such
+ * state any more. */
+typedef bool state_home_cb(void *arg, struct state_request *request);
+
 int state_table_new(uint64_t own_id, uint64_t seed,
                     struct state_table **ret_table) MUST_USE;
 void state_table_free(struct state_table *table);
+
+/* Sets how operations learn of another home. Without it they go on with their
+ * replicas. */
+void state_follow(struct state_table *table, state_home_cb *find_home,
+                  void *arg);
 
 /* Starts an operation. ERR_BUSY, ERR_LIMIT (the value), ERR_NOMEM, ERR_BADARG
  * (invalid id, numbers or replicas): nothing was started. */

@@ -8,6 +8,7 @@
 
 enum {
     FORMAT = 1,
+    FORMAT_HOMES = 2,
     KIND_AT = 1,
     TICKET_AT = 4,
     EPOCH_AT = 20,
@@ -16,10 +17,11 @@ enum {
     ID_SIZE_AT = 64,
     FLAG_VERSION = 1,
     FLAG_VALUE = 2,
+    FLAG_MOVE = 4, /* format 2 */
+    FLAG_BRIEF = 8,
 };
 
-_Static_assert((int)STATE_MESSAGE_SIZE_MAX - STATE_MESSAGE_HEADER_SIZE -
-                       STATE_ID_SIZE_MAX ==
+_Static_assert((int)STATE_MESSAGE_SIZE_MAX - STATE_MESSAGE_HEAD_SIZE_MAX ==
                    (int)STATE_SIZE_MAX,
                "the greatest value fits the greatest message");
 _Static_assert(ID_SIZE_AT + 5 == STATE_MESSAGE_HEADER_SIZE,
@@ -28,17 +30,23 @@ _Static_assert(ID_SIZE_AT + 5 == STATE_MESSAGE_HEADER_SIZE,
 static int encode(const struct state_message *message, struct bytes value,
                   struct buf *buf)
 {
-    size_t size = STATE_MESSAGE_HEADER_SIZE + message->id.size + value.size;
+    bool has_homes = message->stamp.home != 0 || message->home != 0;
+    size_t size = STATE_MESSAGE_HEADER_SIZE +
+                  (has_homes ? STATE_MESSAGE_HOMES_SIZE : 0U) +
+                  message->id.size + value.size;
     unsigned flags = (message->has_version ? FLAG_VERSION : 0U) |
-                     (message->has_value ? FLAG_VALUE : 0U);
+                     (message->has_value ? FLAG_VALUE : 0U) |
+                     (message->is_move ? FLAG_MOVE : 0U) |
+                     (message->is_brief ? FLAG_BRIEF : 0U);
 
     ensure(message->id.size <= STATE_ID_SIZE_MAX);
     ensure(message->value.size <= STATE_SIZE_MAX);
     ensure(message->has_value || message->value.size == 0);
+    ensure(has_homes || !message->is_move);
     if (buf_reserve(buf, size) == NULL) {
         return buf_error(buf);
     }
-    buf_put_u8(buf, FORMAT);
+    buf_put_u8(buf, has_homes ? FORMAT_HOMES : FORMAT);
     buf_put_u8(buf, (uint8_t)message->kind);
     buf_put_u8(buf, (uint8_t)message->status);
     buf_put_u8(buf, (uint8_t)flags);
@@ -52,6 +60,10 @@ static int encode(const struct state_message *message, struct bytes value,
     buf_put_u32(buf, message->crc);
     buf_put_u8(buf, (uint8_t)message->id.size);
     buf_put_u32(buf, (uint32_t)message->value.size);
+    if (has_homes) {
+        buf_put_u64(buf, message->stamp.home);
+        buf_put_u64(buf, message->home);
+    }
     buf_put_bytes(buf, message->id);
     buf_put_bytes(buf, value);
     return buf_error(buf);
@@ -68,24 +80,30 @@ int state_message_encode_head(const struct state_message *message,
     return encode(message, bytes_of(NULL, 0), buf);
 }
 
-static int decode_head(struct cursor *cursor, struct state_message *message)
+static int decode_head(struct cursor *cursor, struct state_message *message,
+                       bool *ret_has_homes)
 {
     uint8_t head[4] = {0};
+    unsigned flags = FLAG_VERSION | FLAG_VALUE | FLAG_BRIEF;
 
     for (size_t i = 0; i < sizeof(head); i++) {
         if (cursor_u8(cursor, &head[i]) != 0) {
             return ERR_TRUNCATED;
         }
     }
-    if (head[0] != FORMAT || head[1] < STATE_KIND_WRITE ||
+    *ret_has_homes = head[0] == FORMAT_HOMES;
+    flags |= *ret_has_homes ? FLAG_MOVE : 0U;
+    if ((head[0] != FORMAT && !*ret_has_homes) || head[1] < STATE_KIND_WRITE ||
         head[1] > STATE_KIND_READ_ACK || head[2] >= STATE_STATUS_COUNT ||
-        (head[3] & ~(FLAG_VERSION | FLAG_VALUE)) != 0) {
+        (head[3] & ~flags) != 0) {
         return ERR_MALFORMED;
     }
     message->kind = (enum state_kind)head[1];
     message->status = (enum state_status)head[2];
     message->has_version = (head[3] & FLAG_VERSION) != 0;
     message->has_value = (head[3] & FLAG_VALUE) != 0;
+    message->is_move = (head[3] & FLAG_MOVE) != 0;
+    message->is_brief = (head[3] & FLAG_BRIEF) != 0;
     return 0;
 }
 
@@ -115,12 +133,32 @@ static int decode_numbers(struct cursor *cursor, struct state_message *message)
     return 0;
 }
 
-/* Reads the id and the value. The value is in the message, or in `value`. */
-static int decode_blocks(struct cursor *cursor, struct bytes value,
-                         struct state_message *message)
+/* Reads the homes, if they are there. A message without any has none. */
+static int decode_homes(struct cursor *cursor, bool has_homes,
+                        struct state_message *message)
+{
+    if (!has_homes) {
+        return 0;
+    }
+    if (cursor_u64(cursor, &message->stamp.home) != 0 ||
+        cursor_u64(cursor, &message->home) != 0) {
+        return ERR_TRUNCATED;
+    }
+    return message->stamp.home > STATE_NUMBER_MAX ||
+                   message->home > STATE_NUMBER_MAX ||
+                   (message->stamp.home == 0 && message->home == 0)
+               ? ERR_MALFORMED
+               : 0;
+}
+
+/* Reads the homes, the id and the value. The value is in the message; or in
+ * `value`; or elsewhere, if that is NULL. */
+static int decode_blocks(struct cursor *cursor, const struct bytes *value,
+                         bool has_homes, struct state_message *message)
 {
     uint8_t id_size = 0;
     uint32_t value_size = 0;
+    int rv;
 
     if (cursor_u32(cursor, &message->crc) != 0 ||
         cursor_u8(cursor, &id_size) != 0 ||
@@ -130,12 +168,17 @@ static int decode_blocks(struct cursor *cursor, struct bytes value,
     if (value_size > STATE_SIZE_MAX) {
         return ERR_MALFORMED;
     }
+    rv = decode_homes(cursor, has_homes, message);
+    if (rv != 0) {
+        return rv;
+    }
     if (cursor_take(cursor, id_size, &message->id) != 0) {
         return ERR_TRUNCATED;
     }
-    if (value.size > 0) {
-        message->value = value;
-        return value.size == value_size ? cursor_end(cursor) : ERR_MALFORMED;
+    if (value == NULL || value->size > 0) {
+        message->value = value == NULL ? bytes_of(NULL, value_size) : *value;
+        return message->value.size == value_size ? cursor_end(cursor)
+                                                 : ERR_MALFORMED;
     }
     return cursor_take(cursor, value_size, &message->value) == 0
                ? cursor_end(cursor)
@@ -150,14 +193,32 @@ static bool is_sound_stamp(const struct state_message *message)
 
     if (message->kind == STATE_KIND_PROMISE ||
         message->kind == STATE_KIND_READ) {
-        return !message->has_version && stamp.version.seq == 0;
+        return !message->has_version && stamp.version.seq == 0 &&
+               (!message->is_move ||
+                (stamp.version.epoch == 0 && stamp.ballot == 0));
     }
     if (!message->has_version) {
         return message->kind != STATE_KIND_WRITE && stamp.ballot == 0 &&
-               stamp.version.epoch == 0 && stamp.version.seq == 0;
+               stamp.version.epoch == 0 && stamp.version.seq == 0 &&
+               stamp.home == 0;
     }
     return stamp.version.epoch > 0 &&
            (stamp.version.seq == 0 || stamp.ballot == 0);
+}
+
+/* Checks the homes. Requests are sent to one, and answers tell two. */
+static bool is_sound_home(const struct state_message *message)
+{
+    if (message->is_move &&
+        (message->stamp.home == 0 || message->kind == STATE_KIND_READ ||
+         !state_kind_is_request(message->kind))) {
+        return false;
+    }
+    if (state_kind_is_request(message->kind)) {
+        return message->home == 0;
+    }
+    return message->stamp.home <= message->home &&
+           (message->status != STATE_STATUS_STALE_HOME || message->home > 0);
 }
 
 static bool is_sound_value(const struct state_message *message)
@@ -171,7 +232,9 @@ static bool is_sound_value(const struct state_message *message)
 /* Checks the fields that each kind may and must have. */
 static bool is_sound(const struct state_message *message)
 {
-    if (!is_sound_stamp(message) || !is_sound_value(message)) {
+    if (!is_sound_stamp(message) || !is_sound_value(message) ||
+        !is_sound_home(message) ||
+        (message->is_brief && message->kind != STATE_KIND_READ)) {
         return false;
     }
     if (state_kind_is_request(message->kind)) {
@@ -189,18 +252,19 @@ int state_message_decode(struct bytes bytes, struct state_message *ret_message)
     return state_message_decode_pieces(bytes, bytes_of(NULL, 0), ret_message);
 }
 
-int state_message_decode_pieces(struct bytes head, struct bytes value,
-                                struct state_message *ret_message)
+static int decode(struct bytes head, const struct bytes *value,
+                  struct state_message *ret_message)
 {
     struct state_message message = {.kind = STATE_KIND_READ};
     struct cursor cursor = cursor_of(head);
-    int rv = decode_head(&cursor, &message);
+    bool has_homes = false;
+    int rv = decode_head(&cursor, &message, &has_homes);
 
     if (rv == 0) {
         rv = decode_numbers(&cursor, &message);
     }
     if (rv == 0) {
-        rv = decode_blocks(&cursor, value, &message);
+        rv = decode_blocks(&cursor, value, has_homes, &message);
     }
     if (rv == 0 && !is_sound(&message)) {
         rv = ERR_MALFORMED;
@@ -211,12 +275,27 @@ int state_message_decode_pieces(struct bytes head, struct bytes value,
     return rv;
 }
 
+int state_message_decode_pieces(struct bytes head, struct bytes value,
+                                struct state_message *ret_message)
+{
+    return decode(head, &value, ret_message);
+}
+
+int state_message_decode_head(struct bytes head,
+                              struct state_message *ret_message)
+{
+    return decode(head, NULL, ret_message);
+}
+
 size_t state_message_head_size(struct bytes bytes)
 {
     size_t size = STATE_MESSAGE_HEADER_SIZE;
 
     if (bytes.size < size) {
         return bytes.size;
+    }
+    if (bytes.data[0] == FORMAT_HOMES) {
+        size += STATE_MESSAGE_HOMES_SIZE;
     }
     return size_min(size + bytes.data[ID_SIZE_AT], bytes.size);
 }

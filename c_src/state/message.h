@@ -5,7 +5,12 @@
  *   u8 format, u8 kind, u8 status, u8 flags
  *   u64 ticket, birth, epoch, seq, ballot, promised, promised_ballot
  *   u32 crc32c of the value, u8 size of the id, u32 size of the value
+ *   [u64 home of the stamp, promised home]
  *   id, value
+ *
+ * The homes are there in format 2, which is only used where one of them isn't
+ * 0: members of a cluster below version 3 know format 1 alone, and no brief
+ * questions.
  *
  * The fixed fields have fixed offsets, so that an encoded message can be sent
  * again under another ticket or version without copying its value. */
@@ -39,14 +44,17 @@ enum state_status {
     STATE_STATUS_NO_SPACE,
     STATE_STATUS_IO,
     STATE_STATUS_CORRUPT,
+    STATE_STATUS_STALE_HOME, /* the state is moving to a later home */
     STATE_STATUS_COUNT
 };
 
 enum {
     STATE_ID_SIZE_MAX = 255,
     STATE_MESSAGE_HEADER_SIZE = 4 + 7 * 8 + 4 + 1 + 4,
-    STATE_MESSAGE_SIZE_MAX =
-        STATE_MESSAGE_HEADER_SIZE + STATE_ID_SIZE_MAX + 64 * 1024 * 1024,
+    STATE_MESSAGE_HOMES_SIZE = 2 * 8, /* of format 2, after the header */
+    STATE_MESSAGE_HEAD_SIZE_MAX = STATE_MESSAGE_HEADER_SIZE +
+                                  STATE_MESSAGE_HOMES_SIZE + STATE_ID_SIZE_MAX,
+    STATE_MESSAGE_SIZE_MAX = STATE_MESSAGE_HEAD_SIZE_MAX + 64 * 1024 * 1024,
 };
 
 struct state_message {
@@ -54,12 +62,18 @@ struct state_message {
     enum state_status status; /* answers; requests: OK */
     bool has_version;         /* answers: something is stored */
     bool has_value;           /* the version has a value */
+    /* Requests of a move. PROMISE: of the home, not of an epoch; WRITE: taken
+     * whatever epoch the replica has promised. */
+    bool is_move;
+    bool is_brief;   /* READ: the answer has the version without its value */
     uint64_t ticket; /* number of the request, repeated in the answer */
     uint64_t birth;  /* requests: lower epochs don't count */
     struct state_stamp stamp; /* WRITE: the version to store; PROMISE: the epoch
-                                 and ballot; answers: the stored version */
+                                 and ballot; requests: the home that they are
+                                 sent to; answers: the stored version */
     uint64_t promised;        /* answers: the promised epoch; 0: none */
     uint64_t promised_ballot; /* answers */
+    uint64_t home;            /* answers: earlier homes are refused */
     uint32_t crc;             /* of the value, computed by the coordinator */
     struct bytes id;          /* requests; borrowed */
     struct bytes value;       /* WRITE, PROMISE_ACK, READ_ACK; borrowed */
@@ -97,6 +111,11 @@ int state_message_decode(struct bytes bytes,
 int state_message_decode_pieces(struct bytes head, struct bytes value,
                                 struct state_message *ret_message) MUST_USE;
 
+/* As state_message_decode_pieces(), where the bytes of the value are elsewhere:
+ * it has its size, and NULL. */
+int state_message_decode_head(struct bytes head,
+                              struct state_message *ret_message) MUST_USE;
+
 /* Returns the number of bytes before the value of an encoded message; all of
  * them if it is not a message. */
 size_t state_message_head_size(struct bytes bytes);
@@ -107,7 +126,8 @@ bool state_message_is_intact(const struct state_message *message);
 /* Returns whether the kind in these bytes is a request; checks nothing else. */
 bool state_message_is_request(struct bytes bytes);
 
-/* Replaces the ticket and the stamp of the encoded message in `buf`. */
+/* Replaces the ticket and the stamp, but for its home, of the encoded message
+ * in `buf`. */
 void state_message_restamp(struct buf *buf, uint64_t ticket,
                            struct state_stamp stamp);
 

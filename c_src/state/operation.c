@@ -13,6 +13,49 @@ enum {
     QUERY_DOUBLINGS_MAX = 3,
 };
 
+/* Checks a home. Replicas must differ, since two votes of one would make a
+ * false majority. */
+static bool are_sound(const uint64_t *replicas, uint32_t count)
+{
+    if (count == 0 || count > STATE_REPLICAS_MAX) {
+        return false;
+    }
+    for (uint32_t i = 1; i < count; i++) {
+        for (uint32_t j = 0; j < i; j++) {
+            if (replicas[i] == replicas[j]) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+int operation_check(const struct state_request *request)
+{
+    bool is_write = request->type == STATE_WRITE;
+
+    if (request->value.size > STATE_SIZE_MAX) {
+        return ERR_LIMIT;
+    }
+    if (request->id.size == 0 || request->id.size > STATE_ID_SIZE_MAX ||
+        !are_sound(request->replicas, request->replica_count) ||
+        request->home > STATE_NUMBER_MAX || request->birth > STATE_NUMBER_MAX ||
+        request->epoch > STATE_NUMBER_MAX || request->seq > STATE_NUMBER_MAX) {
+        return ERR_BADARG;
+    }
+    if (request->type == STATE_MOVE) {
+        return request->epoch == 0 && request->seq == 0 &&
+                       request->home > request->birth && request->birth > 0 &&
+                       are_sound(request->next, request->next_count)
+                   ? 0
+                   : ERR_BADARG;
+    }
+    if (request->type != STATE_READ && request->epoch == 0) {
+        return ERR_BADARG;
+    }
+    return is_write || request->seq == 0 ? 0 : ERR_BADARG;
+}
+
 void operation_init(struct operation *operation)
 {
     *operation = (struct operation){.phase = OPERATION_OVER};
@@ -75,25 +118,31 @@ void operation_close(struct operation *operation)
     }
 }
 
-static int encode_query(struct operation *operation)
+static int encode_query(const struct operation *operation, struct buf *buf)
 {
+    enum state_operation_type type = operation->request.type;
     struct state_message message = {
-        .kind = operation->request.type == STATE_SEAL ? STATE_KIND_PROMISE
-                                                      : STATE_KIND_READ,
+        .kind = type == STATE_SEAL || type == STATE_MOVE ? STATE_KIND_PROMISE
+                                                         : STATE_KIND_READ,
+        .is_move = type == STATE_MOVE,
+        .is_brief = type == STATE_WRITE && operation->request.is_brief,
         .birth = operation->request.birth,
-        .stamp.version.epoch = operation->request.epoch,
+        .stamp = {.home = operation->request.home,
+                  .version.epoch = operation->request.epoch},
         .id = operation->request.id};
 
-    return state_message_encode(&message, &operation->query);
+    return state_message_encode(&message, buf);
 }
 
-/* Encodes the WRITE. `write` has the version and the value; kind, id and birth
- * come from the operation. */
+/* Encodes the WRITE. `write` has the version and the value; the rest comes from
+ * the operation. */
 static int encode_store(const struct operation *operation,
                         const struct state_message *write, bool is_shared,
                         struct buf *buf)
 {
     struct state_message message = {.kind = STATE_KIND_WRITE,
+                                    .is_move =
+                                        operation->request.type == STATE_MOVE,
                                     .has_version = true,
                                     .has_value = write->has_value,
                                     .birth = operation->request.birth,
@@ -102,6 +151,7 @@ static int encode_store(const struct operation *operation,
                                     .id = operation->request.id,
                                     .value = write->value};
 
+    message.stamp.home = operation->request.home;
     return is_shared ? state_message_encode_head(&message, buf)
                      : state_message_encode(&message, buf);
 }
@@ -139,7 +189,7 @@ int operation_prepare(struct operation *operation,
         hold_value(operation, request->value, request->blob);
     }
     if (rv == 0 && (request->type != STATE_WRITE || request->seq == 0)) {
-        rv = encode_query(operation);
+        rv = encode_query(operation, &operation->query);
     }
     return rv;
 }
@@ -189,6 +239,52 @@ int operation_take_newest(struct operation *operation,
     return 0;
 }
 
+/* Encodes a write again, for another home. */
+static int encode_again(const struct operation *operation, struct buf *buf)
+{
+    struct state_message write;
+    int rv = state_message_decode_pieces(buf_bytes(&operation->store),
+                                         operation->value, &write);
+
+    ensure(rv == 0);
+    return encode_store(operation, &write, operation->blob != NULL, buf);
+}
+
+int operation_follow(struct operation *operation,
+                     const struct state_request *request)
+{
+    struct state_request before = operation->request;
+    struct buf query;
+    struct buf store;
+    int rv = 0;
+
+    buf_init(&query, STATE_MESSAGE_SIZE_MAX);
+    buf_init(&store, STATE_MESSAGE_SIZE_MAX);
+    operation->request.home = request->home;
+    operation->request.replica_count = request->replica_count;
+    memcpy(operation->request.replicas, request->replicas,
+           sizeof(request->replicas));
+    if (operation->query.size > 0) {
+        rv = encode_query(operation, &query);
+    }
+    if (rv == 0 && before.type == STATE_WRITE) {
+        rv = encode_again(operation, &store);
+    }
+    if (rv != 0) {
+        buf_close(&query);
+        buf_close(&store);
+        operation->request = before;
+        return ERR_NOMEM;
+    }
+    buf_close(&operation->query);
+    operation->query = query;
+    if (before.type == STATE_WRITE) {
+        buf_close(&operation->store);
+        operation->store = store;
+    }
+    return 0;
+}
+
 int operation_take_nothing(struct operation *operation)
 {
     struct state_message nothing = {.has_version = true};
@@ -207,6 +303,7 @@ static void begin_phase(struct operation *operation, enum operation_phase phase,
     operation->refused = 0;
     operation->failed = 0;
     operation->damaged = 0;
+    operation->is_away = false;
     operation->has_lost = false;
 }
 
@@ -224,6 +321,7 @@ void operation_begin_query(struct operation *operation, uint64_t ticket)
 void operation_begin_store(struct operation *operation, uint64_t ticket,
                            struct state_stamp stamp, unsigned holds)
 {
+    ensure(operation->request.home != STATE_HOME_ANY);
     begin_phase(operation, OPERATION_STORE, ticket);
     operation->answered = holds;
     operation->stored = stamp.version;
@@ -253,4 +351,60 @@ uint64_t operation_patience_ms(const struct operation *operation)
     }
     return STATE_RETRY_MS +
            operation_store_size(operation) / PATIENCE_BYTES_PER_MS;
+}
+
+/* Returns the kind of answer that the operation waits for. */
+static enum state_kind awaited_kind(const struct operation *operation)
+{
+    if (operation->phase == OPERATION_STORE) {
+        return STATE_KIND_WRITE_ACK;
+    }
+    return operation->request.type == STATE_SEAL ||
+                   operation->request.type == STATE_MOVE
+               ? STATE_KIND_PROMISE_ACK
+               : STATE_KIND_READ_ACK;
+}
+
+bool operation_awaits(const struct operation *operation, unsigned bit,
+                      const struct state_message *answer)
+{
+    unsigned done =
+        operation->answered | operation->refused | operation->failed;
+
+    return (operation->phase == OPERATION_QUERY ||
+            operation->phase == OPERATION_STORE) &&
+           bit != 0 && (done & bit) == 0 &&
+           answer->kind == awaited_kind(operation);
+}
+
+bool operation_may_get(const struct operation *operation,
+                       const struct state_message *answer)
+{
+    uint64_t epoch = operation->phase == OPERATION_STORE
+                         ? operation->stored.epoch
+                         : operation->request.epoch;
+
+    if (operation->request.type == STATE_MOVE &&
+        (answer->status == STATE_STATUS_STALE_EPOCH ||
+         answer->status == STATE_STATUS_STALE_BALLOT)) {
+        return false;
+    }
+    switch (answer->status) {
+    case STATE_STATUS_STALE_HOME:
+        return answer->home > operation->request.home;
+    case STATE_STATUS_STALE_EPOCH:
+        return answer->kind != STATE_KIND_READ_ACK && answer->promised > epoch;
+    case STATE_STATUS_STALE_BALLOT:
+        return answer->kind != STATE_KIND_READ_ACK &&
+               operation->request.type != STATE_WRITE;
+    case STATE_STATUS_STALE_VERSION:
+        return answer->kind == STATE_KIND_WRITE_ACK && answer->has_version;
+    case STATE_STATUS_OK:
+    case STATE_STATUS_NO_SPACE:
+    case STATE_STATUS_IO:
+    case STATE_STATUS_CORRUPT:
+    case STATE_STATUS_COUNT:
+        break;
+    }
+    return true;
 }

@@ -5,7 +5,8 @@
  *
  *   QUERY (PROMISE or READ) --> STORE (WRITE) --> over
  *     ^                           |
- *     +------- BACKOFF <----------+   another seal was ahead */
+ *     +------- BACKOFF <----------+   another seal was ahead, or the state
+ *                                     moves to another home */
 #ifndef QUORATE_STATE_OPERATION_H
 #define QUORATE_STATE_OPERATION_H
 
@@ -37,7 +38,9 @@ struct operation {
     unsigned answered;             /* replicas that succeeded, one bit each */
     unsigned refused;              /* replicas with a higher ballot */
     unsigned failed;               /* replicas with an error */
-    unsigned damaged;              /* ... because their record is damaged */
+    bool is_away;                  /* a replica says that the state moves */
+    uint64_t again_ms;     /* then: when to ask the same replicas again */
+    unsigned damaged;      /* ... because their record is damaged */
     unsigned holds;        /* replicas that have exactly the newest version */
     int failure;           /* the last error */
     uint64_t ballot;       /* SEAL: ballot of this attempt */
@@ -45,15 +48,19 @@ struct operation {
     bool has_newest;       /* `store` holds the newest version */
     bool newest_has_value; /* ... which has a value */
     uint32_t newest_crc;   /* ... with this checksum */
-    struct state_stamp newest;   /* its version */
-    bool has_lost;               /* a replica has ... */
-    struct state_stamp lost;     /* ... this version, its value damaged */
-    struct state_version stored; /* the version that STORE writes */
-    struct buf query;            /* the encoded PROMISE or READ */
-    struct buf store;            /* the encoded WRITE, with the value ... */
-    struct bytes value;          /* ... or the value is here, */
-    struct blob *blob; /* ... in this blob, which is held; else NULL */
+    struct state_stamp newest; /* its version */
+    bool has_lost;             /* a replica has ... */
+    struct state_stamp lost;   /* ... this version, its value damaged */
+    struct state_version
+        stored;         /* the version that STORE writes; 0: none yet */
+    struct buf query;   /* the encoded PROMISE or READ */
+    struct buf store;   /* the encoded WRITE, with the value ... */
+    struct bytes value; /* ... or the value is here, */
+    struct blob *blob;  /* ... in this blob, which is held; else NULL */
 };
+
+/* Checks a request: 0, ERR_LIMIT, ERR_BADARG. */
+int operation_check(const struct state_request *request) MUST_USE;
 
 void operation_init(struct operation *operation);
 
@@ -100,6 +107,14 @@ static inline bool operation_lacks_newest(const struct operation *operation)
 /* Returns the bit of replica `from`, or 0 if it isn't one. */
 unsigned operation_bit(const struct operation *operation, uint64_t from);
 
+/* Returns whether this phase waits for such an answer of the replica `bit`. */
+bool operation_awaits(const struct operation *operation, unsigned bit,
+                      const struct state_message *answer);
+
+/* Returns whether this phase can get such a refusal. */
+bool operation_may_get(const struct operation *operation,
+                       const struct state_message *answer);
+
 /* Makes `answer`, which is newer than the newest version so far, the newest
  * one. References or copies its value. ERR_NOMEM: nothing has changed. */
 int operation_take_newest(struct operation *operation,
@@ -107,6 +122,11 @@ int operation_take_newest(struct operation *operation,
 
 /* Makes "no state" the newest version. ERR_NOMEM. */
 int operation_take_nothing(struct operation *operation) MUST_USE;
+
+/* Directs the operation to the home in `request`, for its next phase.
+ * ERR_NOMEM: nothing has changed. */
+int operation_follow(struct operation *operation,
+                     const struct state_request *request) MUST_USE;
 
 /* Begins a phase under a new ticket, without answers. */
 void operation_begin_query(struct operation *operation, uint64_t ticket);

@@ -2,6 +2,11 @@
 #include "state/replica.h"
 
 #include "base/ensure.h"
+#include "state/mutation.h"
+
+#ifdef RAFT_MUTATIONS
+enum state_mutation state_mutation;
+#endif
 
 /* Returns whether the promise allows this request. */
 static enum state_status check_promise(const struct state_replica *replica,
@@ -46,7 +51,9 @@ static void decide_write(const struct state_message *request,
 {
     struct state_replica *next = &decision->next;
 
-    decision->status = check_promise(next, request);
+    if (!request->is_move) {
+        decision->status = check_promise(next, request);
+    }
     if (decision->status != STATE_STATUS_OK) {
         return;
     }
@@ -63,6 +70,7 @@ static void decide_write(const struct state_message *request,
     }
     promise(decision, request->stamp.version.epoch, request->stamp.ballot);
     next->stamp = request->stamp;
+    next->home = request->stamp.home;
     next->has_version = true;
     next->has_value = request->has_value;
     next->crc = request->crc;
@@ -70,6 +78,23 @@ static void decide_write(const struct state_message *request,
     decision->has_version = true;
     decision->is_changed = true;
     decision->takes_value = true;
+}
+
+static void decide_promise(const struct state_message *request,
+                           struct state_decision *decision)
+{
+    struct state_replica *next = &decision->next;
+
+    if (request->is_move) {
+        decision->is_changed = request->stamp.home > next->home &&
+                               !STATE_IS_MUTATED(HOME_UNWRITTEN);
+        next->home = request->stamp.home;
+        return;
+    }
+    decision->status = check_promise(next, request);
+    if (decision->status == STATE_STATUS_OK) {
+        promise(decision, request->stamp.version.epoch, request->stamp.ballot);
+    }
 }
 
 void state_replica_decide(const struct state_replica *replica,
@@ -80,16 +105,21 @@ void state_replica_decide(const struct state_replica *replica,
         .has_version = replica->has_version &&
                        replica->stamp.version.epoch >= request->birth,
         .next = *replica};
+    /* A predecessor with the same id had its last home before this birth. */
+    if (replica->home <= request->birth) {
+        ret_decision->next.home = 0;
+    }
+    if (request->stamp.home < ret_decision->next.home &&
+        !STATE_IS_MUTATED(OLD_HOME_SERVES)) {
+        ret_decision->status = STATE_STATUS_STALE_HOME;
+        return;
+    }
     switch (request->kind) {
     case STATE_KIND_WRITE:
         decide_write(request, ret_decision);
         break;
     case STATE_KIND_PROMISE:
-        ret_decision->status = check_promise(replica, request);
-        if (ret_decision->status == STATE_STATUS_OK) {
-            promise(ret_decision, request->stamp.version.epoch,
-                    request->stamp.ballot);
-        }
+        decide_promise(request, ret_decision);
         break;
     case STATE_KIND_READ:
         break;
@@ -100,6 +130,7 @@ void state_replica_decide(const struct state_replica *replica,
     }
     /* Answers to writes, and refusals, have no value. */
     ret_decision->shows_value = request->kind != STATE_KIND_WRITE &&
+                                !request->is_brief &&
                                 ret_decision->status == STATE_STATUS_OK &&
                                 ret_decision->has_version && replica->has_value;
 }
@@ -116,9 +147,13 @@ void state_replica_answer(const struct state_message *request,
                                .ticket = request->ticket,
                                .promised = replica->promised,
                                .promised_ballot = replica->promised_ballot,
+                               .home = replica->home,
                                .has_version = decision->has_version};
     if (decision->has_version) {
         ret_answer->stamp = replica->stamp;
+        if (ret_answer->home < replica->stamp.home) {
+            ret_answer->home = replica->stamp.home;
+        }
     }
     if (decision->shows_value) {
         ensure(value.size == replica->size);
@@ -145,13 +180,30 @@ bool state_replica_forget(struct state_replica *replica, uint64_t epoch)
     if (replica->has_version && replica->stamp.version.epoch <= epoch) {
         *replica =
             (struct state_replica){.promised = replica->promised,
-                                   .promised_ballot = replica->promised_ballot};
+                                   .promised_ballot = replica->promised_ballot,
+                                   .home = replica->home};
         is_forgotten = true;
     }
     if (replica->promised > 0 && replica->promised <= epoch) {
         ensure(!replica->has_version);
-        *replica = (struct state_replica){0};
+        *replica = (struct state_replica){.home = replica->home};
+        is_forgotten = true;
+    }
+    if (replica->home > 0 && replica->home <= epoch && !replica->has_version) {
+        replica->home = 0;
         is_forgotten = true;
     }
     return is_forgotten;
+}
+
+bool state_replica_retire(struct state_replica *replica, uint64_t home)
+{
+    /* What has a greater epoch may be of a later sandbox with the same id, and
+     * what has a later home came with a later entry. */
+    if (replica->promised > home || replica->home >= home ||
+        (!replica->has_version && replica->promised == 0)) {
+        return false;
+    }
+    *replica = (struct state_replica){.home = home};
+    return true;
 }

@@ -14,6 +14,7 @@
 struct state_replica {
     uint64_t promised;        /* lower epochs are refused; 0: no promise */
     uint64_t promised_ballot; /* at that epoch, lower ballots are refused */
+    uint64_t home;            /* requests to earlier homes are refused */
     struct state_stamp stamp; /* of the stored version */
     bool has_version;         /* something is stored */
     bool has_value;           /* false: the version is "no state" */
@@ -49,5 +50,17 @@ void state_replica_refuse(const struct state_message *request,
 /* Forgets everything up to `epoch`. False if there is nothing to forget. A
  * promise or a version above `epoch` stays. */
 bool state_replica_forget(struct state_replica *replica, uint64_t epoch);
+
+/* Forgets the state, but goes on refusing earlier homes than `home`: the entry
+ * by which this replica isn't one any more. False: it has already got something
+ * that is newer than this entry, and nothing has changed. */
+bool state_replica_retire(struct state_replica *replica, uint64_t home);
+
+/* Returns whether the record is as good as none. */
+static inline bool state_replica_is_empty(const struct state_replica *replica)
+{
+    return !replica->has_version && replica->promised == 0 &&
+           replica->home == 0;
+}
 
 #endif

@@ -9,6 +9,8 @@ enum {
     IDLE_MAX = 64,         /* operations kept for the next requests */
     IDLE_BYTES_MAX = 8192, /* memory that each of their buffers may keep */
     BALLOT_RANDOM_BITS = 40,
+    /* A state moves within some flushes of disks. */
+    LOOK_MS = 10,
 };
 
 /* The last round. A later seal can only reach the same one. */
@@ -35,6 +37,13 @@ int state_table_new(uint64_t own_id, uint64_t seed,
     list_init(&table->idle);
     *ret_table = table;
     return 0;
+}
+
+void state_follow(struct state_table *table, state_home_cb *find_home,
+                  void *arg)
+{
+    table->find_home = find_home;
+    table->find_home_arg = arg;
 }
 
 static void free_operation(struct operation *operation)
@@ -229,7 +238,11 @@ void table_send(struct state_table *table, struct operation *operation,
             table->send_count++;
         }
     }
-    set_timer(table, operation, now_ms + operation_patience_ms(operation));
+    operation->again_ms = now_ms + operation_patience_ms(operation);
+    set_timer(table, operation, operation->again_ms);
+    if (operation->is_away) {
+        table_look_soon(table, operation, now_ms);
+    }
 }
 
 /* Gives the operation a new ticket, so that answers to its earlier requests
@@ -287,6 +300,76 @@ void table_begin_backoff(struct state_table *table, struct operation *operation,
                          uint64_t now_ms)
 {
     operation->phase = OPERATION_BACKOFF;
-    set_timer(table, operation,
-              now_ms + 1 + rng_below(&table->rng, STATE_RETRY_MS));
+    operation->again_ms = now_ms + 1 + rng_below(&table->rng, STATE_RETRY_MS);
+    set_timer(table, operation, operation->again_ms);
+    if (operation->is_away) {
+        table_look_soon(table, operation, now_ms);
+    }
+}
+
+void table_look_soon(struct state_table *table, struct operation *operation,
+                     uint64_t now_ms)
+{
+    if (operation->timer.key > now_ms + LOOK_MS) {
+        set_timer(table, operation, now_ms + LOOK_MS);
+    }
+}
+
+/* Begins from the start. A write that has its number keeps it. */
+static void begin_again(struct state_table *table, struct operation *operation,
+                        uint64_t now_ms)
+{
+    struct state_stamp stamp = {.version = operation->stored};
+
+    if (operation->request.type == STATE_WRITE && stamp.version.epoch != 0) {
+        table_begin_store(table, operation, stamp, 0, now_ms);
+    } else {
+        table_begin_query(table, operation, now_ms);
+    }
+}
+
+/* Returns whether the operation has to go elsewhere, and sends it there. */
+static bool follow_home(struct state_table *table, struct operation *operation,
+                        uint64_t now_ms)
+{
+    struct state_request now = operation->request;
+    size_t before = operation_store_size(operation);
+
+    if (table->find_home == NULL || now.type == STATE_MOVE ||
+        now.home == STATE_HOME_ANY) {
+        return false;
+    }
+    if (!table->find_home(table->find_home_arg, &now)) {
+        if (operation->is_away) {
+            table_complete(table, operation, ERR_NOT_FOUND,
+                           (struct state_version){0});
+        }
+        return operation->is_away;
+    }
+    if (now.home <= operation->request.home ||
+        operation_follow(operation, &now) != 0) {
+        return false;
+    }
+    table->bytes_held -= before;
+    table->bytes_held += operation_store_size(operation);
+    begin_again(table, operation, now_ms);
+    return true;
+}
+
+void table_go_on(struct state_table *table, struct operation *operation,
+                 uint64_t now_ms)
+{
+    if (follow_home(table, operation, now_ms)) {
+        return;
+    }
+    if (operation->is_away && now_ms < operation->again_ms) {
+        set_timer(table, operation,
+                  operation->again_ms < now_ms + LOOK_MS ? operation->again_ms
+                                                         : now_ms + LOOK_MS);
+    } else if (operation->phase == OPERATION_BACKOFF) {
+        begin_again(table, operation, now_ms);
+    } else {
+        operation->retries++;
+        table_send(table, operation, now_ms);
+    }
 }

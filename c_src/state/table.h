@@ -22,7 +22,9 @@ enum {
 };
 
 struct state_table {
-    struct rng rng;          /* tickets, ballots, backoff */
+    struct rng rng;           /* tickets, ballots, backoff */
+    state_home_cb *find_home; /* state_follow(); or NULL */
+    void *find_home_arg;
     uint64_t next_ticket;    /* counts up */
     struct map by_ticket;    /* struct operation */
     struct heap timers;      /* the same operations */
@@ -67,9 +69,17 @@ void table_begin_query(struct state_table *table, struct operation *operation,
 void table_begin_store(struct state_table *table, struct operation *operation,
                        struct state_stamp stamp, unsigned holds,
                        uint64_t now_ms);
-/* Repeats the query a little later, because another seal had a higher
- * ballot. */
+/* Repeats the query a little later, because another seal had a higher ballot,
+ * or once the state has another home. */
 void table_begin_backoff(struct state_table *table, struct operation *operation,
                          uint64_t now_ms);
+
+/* Looks soon whether the state has another home. */
+void table_look_soon(struct state_table *table, struct operation *operation,
+                     uint64_t now_ms);
+
+/* Continues an operation whose time has come. */
+void table_go_on(struct state_table *table, struct operation *operation,
+                 uint64_t now_ms);
 
 #endif

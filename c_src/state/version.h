@@ -23,10 +23,17 @@ struct state_version {
 /* <0, 0, >0 */
 int state_version_compare(struct state_version a, struct state_version b);
 
-/* A version with its ballot (0 unless seq is 0). */
+/* What decides which of two stored versions is the newer one.
+ *
+ * The replicas of a state are its home. A home has a number, which only grows:
+ * the index of the log entry that named it, or 0 for the replicas that the
+ * state was created with. What was sent to a later home is newer, whatever its
+ * version: the earlier one may still hold writes that were never
+ * acknowledged. */
 struct state_stamp {
+    uint64_t home; /* the one that it was sent to */
     struct state_version version;
-    uint64_t ballot;
+    uint64_t ballot; /* 0 unless seq is 0 */
 };
 
 /* <0, 0, >0 */

@@ -21,6 +21,7 @@ struct journal {
     pthread_cond_t wake; /* by the monotonic clock */
     bool is_closing;
     /* The following fields need the mutex. */
+    uint64_t cluster; /* named by records to come */
     struct buf filling;
     uint64_t filling_count;
     struct journal_record gap; /* `count` 0: none */
@@ -88,6 +89,7 @@ void journal_add(struct journal *journal, const struct journal_record *record)
     }
     lock(journal);
     stamped.clock = clock_ms();
+    stamped.cluster = journal->cluster;
     was_empty = journal->filling.size == 0;
     journal->status.records++;
     if (put_gap(journal, stamped.clock) == 0) {
@@ -105,10 +107,19 @@ void journal_add(struct journal *journal, const struct journal_record *record)
     unlock(journal);
 }
 
+void journal_set_cluster(struct journal *journal, uint64_t cluster)
+{
+    if (journal != NULL) {
+        lock(journal);
+        journal->cluster = cluster;
+        unlock(journal);
+    }
+}
+
 /* --- Writing -------------------------------------------------------------- */
 
 /* Begins a new file, with the description of its writer. */
-static int begin_file(struct journal *journal)
+static int begin_file(struct journal *journal, uint64_t cluster)
 {
     struct journal_record open = journal->config.open;
     struct buf head;
@@ -117,6 +128,7 @@ static int begin_file(struct journal *journal)
     open.type = JOURNAL_OPEN;
     open.clock = clock_ms();
     open.first = journal->written + 1;
+    open.cluster = cluster;
     buf_init(&head, JOURNAL_FILE_HEAD_SIZE + JOURNAL_RECORD_HEAD_SIZE +
                         JOURNAL_FIELDS_SIZE_MAX);
     journal_file_head(&head);
@@ -128,13 +140,13 @@ static int begin_file(struct journal *journal)
 }
 
 static int write_batch(struct journal *journal, const struct buf *batch,
-                       uint64_t count)
+                       uint64_t count, uint64_t cluster)
 {
     int rv = 0;
 
     if (journal->files.fd < 0 ||
         journal->files.size + batch->size > journal->part_size) {
-        rv = begin_file(journal);
+        rv = begin_file(journal, cluster);
     }
     rv = rv == 0 ? journal_files_write(&journal->files, buf_bytes(batch)) : rv;
     if (rv == 0) {
@@ -169,6 +181,7 @@ static void wait_for_work(struct journal *journal)
 static void write_waiting(struct journal *journal, struct buf *batch)
 {
     uint64_t count = journal->filling_count;
+    uint64_t cluster = journal->cluster;
     struct buf taken = journal->filling;
     struct journal_record first;
     size_t size;
@@ -178,7 +191,7 @@ static void write_waiting(struct journal *journal, struct buf *batch)
     journal->filling_count = 0;
     *batch = taken;
     unlock(journal);
-    rv = write_batch(journal, batch, count);
+    rv = write_batch(journal, batch, count, cluster);
     lock(journal);
     journal->status.error = rv;
     if (rv != 0) {
@@ -257,11 +270,12 @@ int journal_open(const struct journal_config *config, struct buf *error,
         return ERR_NOMEM;
     }
     journal->config = *config;
+    journal->cluster = config->open.cluster;
     journal->part_size = (size_t)(config->size_max / JOURNAL_PARTS);
     buf_init(&journal->filling,
              size_min(JOURNAL_BUFFER_SIZE_MAX, journal->part_size / 2));
     rv = journal_files_open(&journal->files, config->dir, config->size_max);
-    rv = rv == 0 ? begin_file(journal) : rv;
+    rv = rv == 0 ? begin_file(journal, journal->cluster) : rv;
     if (rv != 0) {
         buf_printf(error, "no ownership journal in %s: %s", config->dir,
                    err_text(rv));

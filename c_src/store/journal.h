@@ -31,7 +31,8 @@ struct journal_config {
     const char *dir;            /* must exist; locked by the caller */
     uint64_t size_max;          /* bytes of all files */
     struct journal_record open; /* its texts must outlive the journal; `first`
-                                   and the clock are filled in */
+                                   and the clock are filled in. All records get
+                                   its `cluster` */
 };
 
 /* Begins a new file. ERR_NOMEM, ERR_IO, ERR_NO_SPACE: there is no journal, and
@@ -44,6 +45,9 @@ void journal_close(struct journal *journal);
 
 /* Adds a record with the current time, from any thread. NULL: does nothing. */
 void journal_add(struct journal *journal, const struct journal_record *record);
+
+/* Changes the cluster that later records name. NULL: does nothing. */
+void journal_set_cluster(struct journal *journal, uint64_t cluster);
 
 struct journal_status {
     uint64_t records; /* added since the start */

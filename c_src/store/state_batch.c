@@ -30,9 +30,20 @@ void state_batch_refuse(struct state_item *item, int rv)
     }
 }
 
+static int carry_out(struct state_txn *txn, struct state_item *item)
+{
+    if (!item->is_forget) {
+        return state_txn_request(txn, &item->request, &item->answer);
+    }
+    return item->is_retire
+               ? state_txn_retire(txn, item->request.id, item->forget_epoch)
+               : state_txn_forget(txn, item->request.id, item->forget_epoch);
+}
+
 int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
                           size_t begin, size_t *end, size_t *ret_done)
 {
+    bool may_place = txn->may_place;
     bool is_changed = txn->is_changed;
     size_t answer_bytes = 0;
 
@@ -42,12 +53,16 @@ int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
 
         buf_clear(&item->answer);
         txn->is_changed = false;
-        txn->may_mend = item->may_mend;
-        rv = item->is_forget
-                 ? state_txn_forget(txn, item->request.id, item->forget_epoch)
-                 : state_txn_request(txn, &item->request, &item->answer);
+        txn->may_mend = item->log.may_mend;
+        txn->log_epoch = item->log.epoch;
+        txn->may_place = may_place && state_item_may_place(item);
+        rv = carry_out(txn, item);
         item->wants_room = txn->wants_room;
         item->is_changed = txn->is_changed;
+        item->has_record = !item->is_forget && txn->has_record;
+        item->record = txn->record;
+        item->is_damaged =
+            !item->is_forget && txn->is_damaged && !txn->is_changed;
         is_changed = is_changed || txn->is_changed;
         txn->is_changed = is_changed;
         if (rv != 0) {
@@ -61,4 +76,32 @@ int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
     }
     *ret_done = *end - begin;
     return 0;
+}
+
+void state_batch_tell(const struct state_item *item,
+                      state_db_change_cb *changed, void *arg)
+{
+    const struct state_message *request = &item->request;
+    struct state_message answer;
+
+    if (item->is_forget) {
+        changed(arg, STATE_DB_FORGOTTEN, bytes_of(item->data, item->data_size),
+                item->forget_epoch, 0);
+        return;
+    }
+    if (item->is_damaged) {
+        changed(arg, STATE_DB_DAMAGED, request->id, 0, 0);
+    }
+    /* A copy may have a lower epoch than the replica has promised. */
+    if (request->kind == STATE_KIND_READ || request->is_move ||
+        item->answer.size == 0 ||
+        state_message_decode(buf_bytes(&item->answer), &answer) != 0 ||
+        answer.status != STATE_STATUS_OK) {
+        return;
+    }
+    changed(arg,
+            request->kind == STATE_KIND_WRITE ? STATE_DB_ACCEPTED
+                                              : STATE_DB_PROMISED,
+            request->id, request->stamp.version.epoch,
+            request->stamp.version.seq);
 }

@@ -23,4 +23,8 @@ void state_batch_refuse(struct state_item *item, int rv);
 /* Returns the status of a replica's answer for an error. */
 enum state_status state_batch_status(int rv);
 
+/* Reports the change that an item has made, by its answer. */
+void state_batch_tell(const struct state_item *item,
+                      state_db_change_cb *changed, void *arg);
+
 #endif

@@ -9,10 +9,13 @@
 #include "base/mem.h"
 #include "state/coordinator.h"
 #include "state/message.h"
+#include "store/state_batch.h"
 #include "store/state_db_item.h"
 #include "store/state_db_txn.h"
+#include "store/state_recent.h"
 #include "store/state_sizes.h"
 #include "store/state_writer.h"
+#include "store/thread.h"
 #include "store/unreadable.h"
 
 #include <pthread.h>
@@ -25,7 +28,6 @@ enum {
     BATCH_BYTES_MAX = 8 * 1024 * 1024,
     /* Bytes of waiting answers above which no further work begins. */
     ANSWER_BYTES_MAX = 64 * 1024 * 1024,
-    STACK_SIZE = 256 * 1024,
     IDLE_MS = 50,   /* pause without work after which changes are committed */
     DIRTY_MS = 500, /* longest time without a commit */
 };
@@ -36,8 +38,10 @@ struct state_db {
     state_db_ready_cb *ready;    /* config */
     state_db_change_cb *changed; /* config */
     void *ready_arg;             /* config */
+    bool is_batched;             /* config */
+    atomic_bool has_new;         /* requests, since state_db_release() */
     pthread_t thread;            /* the writer */
-    pthread_mutex_t lock;        /* guards the next seven */
+    pthread_mutex_t lock;        /* guards the next eight */
     pthread_cond_t work;         /* the queue or `is_closing` changed */
     pthread_cond_t room;         /* answers were taken, or closing */
     struct list queue;           /* waiting items */
@@ -46,19 +50,13 @@ struct state_db {
     size_t item_bytes;           /* their requests */
     size_t answer_bytes;         /* of the waiting answers */
     bool is_closing;             /* the writer ends after the last item */
+    struct state_recent recent;  /* versions that are on disk */
     atomic_bool is_ahead;        /* there are changes that LMDB doesn't have */
     atomic_int trouble;          /* state_writer_trouble() */
     struct state_item *batch[BATCH_COUNT_MAX]; /* writer thread only */
 };
 
 /* --- Answers -------------------------------------------------------------- */
-
-static void free_item(struct state_item *item)
-{
-    blob_release(item->blob);
-    buf_close(&item->answer);
-    mem_free(item);
-}
 
 /* Frees values on this thread, since freeing much memory takes time. */
 static void drop_values(struct state_db *db, size_t begin, size_t end)
@@ -69,38 +67,13 @@ static void drop_values(struct state_db *db, size_t begin, size_t end)
     }
 }
 
-/* Reports the change of an item, by its answer. */
-static void tell_change(const struct state_db *db,
-                        const struct state_item *item)
-{
-    const struct state_message *request = &item->request;
-    struct state_message answer;
-
-    if (item->is_forget) {
-        db->changed(db->ready_arg, STATE_DB_FORGOTTEN,
-                    bytes_of(item->data, item->data_size), item->forget_epoch,
-                    0);
-        return;
-    }
-    if (request->kind == STATE_KIND_READ || item->answer.size == 0 ||
-        state_message_decode(buf_bytes(&item->answer), &answer) != 0 ||
-        answer.status != STATE_STATUS_OK) {
-        return;
-    }
-    db->changed(db->ready_arg,
-                request->kind == STATE_KIND_WRITE ? STATE_DB_ACCEPTED
-                                                  : STATE_DB_PROMISED,
-                request->id, request->stamp.version.epoch,
-                request->stamp.version.seq);
-}
-
 /* Releases the answers of a range. */
 static void publish(struct state_db *db, size_t begin, size_t end)
 {
     size_t ready = 0;
 
     for (size_t i = begin; db->changed != NULL && i < end; i++) {
-        tell_change(db, db->batch[i]);
+        state_batch_tell(db->batch[i], db->changed, db->ready_arg);
     }
     drop_values(db, begin, end);
     (void)pthread_mutex_lock(&db->lock);
@@ -108,10 +81,11 @@ static void publish(struct state_db *db, size_t begin, size_t end)
         struct state_item *item = db->batch[i];
 
         db->batch[i] = NULL;
+        state_recent_note(&db->recent, item);
         if (item->is_forget || item->answer.size == 0) {
             db->item_count--;
             db->item_bytes -= item->size;
-            free_item(item);
+            state_item_free(item);
         } else {
             db->answer_bytes += item->answer.size;
             list_append(&db->answers, &item->link);
@@ -241,24 +215,9 @@ static void *write_loop(void *arg)
 
 /* --- Opening and closing -------------------------------------------------- */
 
-static int start_thread(struct state_db *db)
-{
-    pthread_attr_t attributes;
-    int status;
-
-    if (pthread_attr_init(&attributes) != 0) {
-        return ERR_NOMEM;
-    }
-    status = pthread_attr_setstacksize(&attributes, STACK_SIZE);
-    if (status == 0) {
-        status = pthread_create(&db->thread, &attributes, write_loop, db);
-    }
-    (void)pthread_attr_destroy(&attributes);
-    return status == 0 ? 0 : ERR_NOMEM;
-}
-
 static void destroy(struct state_db *db)
 {
+    state_recent_close(&db->recent);
     (void)pthread_cond_destroy(&db->room);
     (void)pthread_cond_destroy(&db->work);
     (void)pthread_mutex_destroy(&db->lock);
@@ -274,11 +233,13 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
     int rv;
 
     ensure(config->ready != NULL);
-    if (db == NULL) {
+    if (db == NULL || state_recent_open(&db->recent) != 0) {
+        mem_free(db);
         return ERR_NOMEM;
     }
     db->ready = config->ready;
     db->changed = config->changed;
+    db->is_batched = config->is_batched;
     db->ready_arg = config->ready_arg;
     list_init(&db->queue);
     list_init(&db->answers);
@@ -298,7 +259,7 @@ int state_db_open(const struct state_db_config *config, struct buf *error,
         return rv;
     }
     db->is_ahead = state_writer_is_dirty(&db->writer);
-    rv = start_thread(db);
+    rv = thread_start(&db->thread, write_loop, db);
     if (rv != 0) {
         if (error != NULL) {
             buf_printf(error, "no thread for the state store");
@@ -326,7 +287,7 @@ void state_db_close(struct state_db *db)
     (void)pthread_join(db->thread, NULL);
     ensure(list_is_empty(&db->queue));
     while ((node = list_take_first(&db->answers)) != NULL) {
-        free_item(LIST_ENTRY(node, struct state_item, link));
+        state_item_free(LIST_ENTRY(node, struct state_item, link));
     }
     state_writer_close(&db->writer);
     destroy(db);
@@ -334,21 +295,47 @@ void state_db_close(struct state_db *db)
 
 /* --- Requests ------------------------------------------------------------- */
 
-static struct state_item *new_item(struct bytes data)
+/* Answers a question for a version, if it is known without the writer. */
+static bool answer_at_once(struct state_db *db, struct state_item *item)
 {
-    /* Not mem_alloc(), which would write 64 MiB of zeros first. */
-    struct state_item *item = mem_realloc(NULL, sizeof(*item) + data.size);
+    if (item->is_forget || !item->request.is_brief ||
+        !state_recent_answer(&db->recent, &item->request, &item->answer)) {
+        return false;
+    }
+    db->answer_bytes += item->answer.size;
+    list_append(&db->answers, &item->link);
+    return true;
+}
 
-    if (item == NULL) {
-        return NULL;
+static void append(struct state_db *db, struct state_item *item)
+{
+    if (!item->is_forget && item->request.kind == STATE_KIND_WRITE) {
+        state_recent_expect(&db->recent, &item->request);
     }
-    *item = (struct state_item){.size = data.size, .data_size = data.size};
-    list_init(&item->link);
-    buf_init(&item->answer, STATE_MESSAGE_SIZE_MAX);
-    if (data.size > 0) {
-        memcpy(item->data, data.data, data.size);
+    if (item->is_forget || item->request.kind != STATE_KIND_READ) {
+        atomic_store(&db->is_ahead, true);
     }
-    return item;
+    list_append(&db->queue, &item->link);
+}
+
+void state_db_release(struct state_db *db)
+{
+    bool has_work;
+    bool has_answers;
+
+    if (!atomic_exchange(&db->has_new, false)) {
+        return;
+    }
+    (void)pthread_mutex_lock(&db->lock);
+    has_work = !list_is_empty(&db->queue);
+    has_answers = !list_is_empty(&db->answers);
+    (void)pthread_mutex_unlock(&db->lock);
+    if (has_work) {
+        (void)pthread_cond_signal(&db->work);
+    }
+    if (has_answers) {
+        db->ready(db->ready_arg);
+    }
 }
 
 static int enqueue(struct state_db *db, struct state_item *item)
@@ -362,66 +349,82 @@ static int enqueue(struct state_db *db, struct state_item *item)
     } else {
         db->item_count++;
         db->item_bytes += item->size;
-        list_append(&db->queue, &item->link);
-        if (item->is_forget || item->request.kind != STATE_KIND_READ) {
-            atomic_store(&db->is_ahead, true);
+        if (!answer_at_once(db, item)) {
+            append(db, item);
         }
-        (void)pthread_cond_signal(&db->work);
     }
     (void)pthread_mutex_unlock(&db->lock);
+    atomic_store(&db->has_new, true);
+    if (!db->is_batched) {
+        state_db_release(db);
+    }
     if (rv != 0) {
-        free_item(item);
+        state_item_free(item);
     }
     return rv;
 }
 
 int state_db_submit(struct state_db *db, uint64_t from, struct bytes message)
 {
+    const struct state_db_log log = {.epoch = UINT64_MAX};
+
     return state_db_submit_shared(db, from, message, bytes_of(NULL, 0), NULL,
-                                  false);
+                                  log);
 }
 
 int state_db_submit_shared(struct state_db *db, uint64_t from,
                            struct bytes head, struct bytes value,
-                           struct blob *blob, bool may_mend)
+                           struct blob *blob, struct state_db_log log)
 {
     struct state_item *item;
 
     if (head.size + value.size > STATE_MESSAGE_SIZE_MAX) {
         return ERR_MALFORMED;
     }
-    item = new_item(head);
+    item = state_item_new(head);
     if (item == NULL) {
         return ERR_NOMEM;
     }
     item->from = from;
-    item->may_mend = may_mend;
+    item->log = log;
     item->size += value.size;
     item->value = value;
     item->blob = value.size == 0 ? NULL : blob_hold(blob);
     if (state_message_decode_pieces(bytes_of(item->data, item->data_size),
                                     value, &item->request) != 0 ||
         !state_kind_is_request(item->request.kind)) {
-        free_item(item);
+        state_item_free(item);
         return ERR_MALFORMED;
     }
     return enqueue(db, item);
 }
 
-int state_db_delete(struct state_db *db, struct bytes id, uint64_t epoch)
+static int forget(struct state_db *db, struct bytes id, uint64_t epoch,
+                  bool is_retire)
 {
     struct state_item *item;
 
     ensure(id.size > 0);
     ensure(id.size <= STATE_ID_SIZE_MAX);
-    item = new_item(id);
+    item = state_item_new(id);
     if (item == NULL) {
         return ERR_NOMEM;
     }
     item->is_forget = true;
+    item->is_retire = is_retire;
     item->forget_epoch = epoch;
     item->request.id = bytes_of(item->data, item->data_size);
     return enqueue(db, item);
+}
+
+int state_db_delete(struct state_db *db, struct bytes id, uint64_t epoch)
+{
+    return forget(db, id, epoch, false);
+}
+
+int state_db_retire(struct state_db *db, struct bytes id, uint64_t home)
+{
+    return forget(db, id, home, true);
 }
 
 int state_db_take(struct state_db *db, uint64_t *ret_to,
@@ -452,7 +455,7 @@ int state_db_take(struct state_db *db, uint64_t *ret_to,
 int state_db_get(struct state_db *db, struct bytes id, uint64_t birth,
                  uint64_t *ret_epoch, uint64_t *ret_seq, struct buf *ret_value)
 {
-    struct state_replica replica;
+    struct state_replica replica = {0};
     size_t size = ret_value->size;
     int rv;
 

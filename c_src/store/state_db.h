@@ -21,13 +21,15 @@ enum {
     STATE_DB_QUEUE_BYTES_MAX = 256 * 1024 * 1024, /* then ERR_BUSY */
 };
 
-/* Called on the writer thread when answers are ready. */
+/* Called when answers are ready: on the writer thread, or within
+ * state_db_release(). */
 typedef void state_db_ready_cb(void *arg);
 
 enum state_db_change {
     STATE_DB_ACCEPTED,  /* a version was stored, or existed already */
     STATE_DB_PROMISED,  /* lower epochs will be refused */
     STATE_DB_FORGOTTEN, /* everything up to this epoch was deleted */
+    STATE_DB_DAMAGED,   /* the record can't be read, and stays as it is */
 };
 
 /* Reports a change that is on disk. Called on the writer thread before the
@@ -38,6 +40,8 @@ typedef void state_db_change_cb(void *arg, enum state_db_change change,
 struct state_db_config {
     const char *dir;   /* must exist; locked by the caller */
     uint64_t map_size; /* limit of the store in bytes */
+    bool is_batched;   /* the caller calls state_db_release(); else each request
+                          does */
     state_db_ready_cb *ready;
     state_db_change_cb *changed; /* may be NULL */
     void *ready_arg;             /* for both */
@@ -60,20 +64,40 @@ void state_db_close(struct state_db *db);
 int state_db_submit(struct state_db *db, uint64_t from,
                     struct bytes message) MUST_USE;
 
+/* What the log of this member says about a request. */
+struct state_db_log {
+    /* A damaged record has lost its promises. A write may replace it if all
+     * others are in every majority, since there are one or two replicas; or if
+     * it is the copy of a move that this member knows to be the newest one. */
+    bool may_mend;
+    /* The greatest epoch in the log so far. The copy of a move is not taken if
+     * the replica has promised a greater one: that may be of a later sandbox
+     * with the same id. */
+    uint64_t epoch;
+    /* Large values may be stored in the form that came with cluster version 3:
+     * earlier releases refuse a store that has one. */
+    bool may_place;
+};
+
 /* As state_db_submit(), for a message of which only `head` is copied. `value`
- * is the rest, in a blob that is held.
- *
- * A damaged record has lost its promises. It is only written to with
- * `may_mend`: there are one or two replicas, so every majority includes all
- * others, which know the promises. */
+ * is the rest, in a blob that is held. */
 int state_db_submit_shared(struct state_db *db, uint64_t from,
                            struct bytes head, struct bytes value,
-                           struct blob *blob, bool may_mend) MUST_USE;
+                           struct blob *blob, struct state_db_log log) MUST_USE;
 
 /* Queues the deletion of everything under `id` up to `epoch`: ERR_BUSY,
  * ERR_NOMEM. Works in a full store too. */
 int state_db_delete(struct state_db *db, struct bytes id,
                     uint64_t epoch) MUST_USE;
+
+/* As state_db_delete(), for a state that has got another home by the entry
+ * `home`: requests to earlier homes stay refused. */
+int state_db_retire(struct state_db *db, struct bytes id,
+                    uint64_t home) MUST_USE;
+
+/* Wakes the writer for what was queued. Woken for the first request of a turn,
+ * it would flush for that one alone while the others wait. */
+void state_db_release(struct state_db *db);
 
 /* Takes the next answer: its receiver, and the message (the caller closes the
  * buf). 0, or ERR_NOT_FOUND if none is ready. */
@@ -99,6 +123,7 @@ int state_db_trouble(const struct state_db *db,
 struct state_db_figures {
     struct histogram flushes;   /* until a batch was on disk */
     _Atomic uint64_t requests;  /* in these batches */
+    _Atomic uint64_t no_room;   /* values refused, as there was no room */
     _Atomic uint64_t used_size; /* bytes of the map that were ever in use: what
                                    is free among them is used again */
 };

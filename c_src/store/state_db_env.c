@@ -3,6 +3,8 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/state_places.h"
+#include "store/state_values_mutation.h"
 #include "store/unreadable.h"
 
 #include <errno.h>
@@ -24,6 +26,8 @@ enum {
 /* Shorter than the key of any id. */
 static const char format_key[] = "F";
 static const char format_value[] = "quorate state 1";
+static const char format_places[] = "quorate state 2";
+static const char log_end_key[] = "L";
 
 int state_env_error(int status)
 {
@@ -66,6 +70,10 @@ static int check_format(struct state_env *env, MDB_txn *txn)
     }
     status = mdb_get(txn, env->dbi, &key, &value);
     if (status == 0) {
+        env->has_places = bytes_is(state_bytes_of_val(&value), format_places);
+        if (env->has_places) {
+            return state_places_open(env, txn);
+        }
         return bytes_is(state_bytes_of_val(&value), format_value)
                    ? 0
                    : ERR_UNSUPPORTED;
@@ -137,13 +145,10 @@ static int flush_dir(const char *dir)
     return close(fd) == 0 ? rv : ERR_IO;
 }
 
-static int open_file(struct state_env *env)
+static int open_env(struct state_env *env, const char *path, unsigned flags)
 {
-    char path[PATH_SIZE_MAX];
     int status = mdb_env_create(&env->env);
-    int rv;
 
-    (void)snprintf(path, sizeof(path), "%s/state.mdb", env->dir);
     if (status != 0) {
         env->env = NULL;
         return state_env_error(status);
@@ -153,11 +158,53 @@ static int open_file(struct state_env *env)
         status = mdb_env_set_maxreaders(env->env, READERS_MAX);
     }
     if (status == 0) {
-        status = mdb_env_open(env->env, path,
-                              MDB_NOSUBDIR | MDB_NORDAHEAD | MDB_NOTLS, 0600);
+        status = mdb_env_set_maxdbs(env->env, 1);
     }
-    if (status != 0) {
-        return state_env_error(status);
+    if (status == 0) {
+        status = mdb_env_open(env->env, path,
+                              MDB_NOSUBDIR | MDB_NORDAHEAD | MDB_NOTLS | flags,
+                              0600);
+    }
+    return state_env_error(status);
+}
+
+/* Creates the file under another name first: LMDB refuses one that a power cut
+ * has left half written. */
+static int create_file(struct state_env *env, const char *path)
+{
+    char created[PATH_SIZE_MAX + 4];
+    int rv;
+
+    (void)snprintf(created, sizeof(created), "%s.new", path);
+    if (unlink(created) != 0 && errno != ENOENT) {
+        return ERR_IO;
+    }
+    rv = open_env(env, created, MDB_NOLOCK);
+    if (rv == 0) {
+        rv = open_table(env);
+    }
+    if (env->env != NULL) {
+        mdb_env_close(env->env);
+        env->env = NULL;
+    }
+    if (rv == 0 && rename(created, path) != 0) {
+        rv = ERR_IO;
+    }
+    return rv == 0 ? flush_dir(env->dir) : rv;
+}
+
+static int open_file(struct state_env *env)
+{
+    char path[PATH_SIZE_MAX];
+    int rv = 0;
+
+    (void)snprintf(path, sizeof(path), "%s/state.mdb", env->dir);
+    if (access(path, F_OK) != 0 && errno == ENOENT) {
+        rv = create_file(env, path);
+    }
+    rv = rv == 0 ? open_env(env, path, 0) : rv;
+    if (rv != 0) {
+        return rv;
     }
     rv = restore_length(env, path);
     if (rv == 0) {
@@ -262,20 +309,94 @@ void state_env_shrink(struct state_env *env)
     }
 }
 
-void state_env_age(struct state_env *env)
+int state_env_limit(struct state_env *env, size_t map_size)
+{
+    env->map_size = map_size;
+    return move_map(env, map_size);
+}
+
+bool state_env_is_quiet(struct state_env *env)
+{
+    if (pthread_rwlock_trywrlock(&env->remap) != 0) {
+        return false;
+    }
+    (void)pthread_rwlock_unlock(&env->remap);
+    return true;
+}
+
+static int put_format(struct state_env *env, const char *format)
 {
     MDB_val key = state_val_of(format_key, strlen(format_key));
-    MDB_val value = state_val_of(format_value, strlen(format_value));
+    MDB_val value = state_val_of(format, strlen(format));
     MDB_txn *txn;
+    int rv = state_env_error(mdb_txn_begin(env->env, NULL, 0, &txn));
 
-    if (mdb_txn_begin(env->env, NULL, 0, &txn) != 0) {
-        return;
+    if (rv != 0) {
+        return rv;
     }
-    if (mdb_put(txn, env->dbi, &key, &value, 0) != 0) {
+    if (format == format_places) {
+        rv = state_places_open(env, txn);
+    }
+    if (rv == 0) {
+        rv = state_env_error(mdb_put(txn, env->dbi, &key, &value, 0));
+    }
+    if (rv != 0) {
         mdb_txn_abort(txn);
-        return;
+        return rv;
     }
-    (void)mdb_txn_commit(txn);
+    return state_env_error(mdb_txn_commit(txn));
+}
+
+int state_env_begin_places(struct state_env *env)
+{
+    int rv = put_format(env, format_places);
+
+    env->has_places = env->has_places || rv == 0;
+    return rv;
+}
+
+int state_env_get_log_end(const struct state_env *env, MDB_txn *txn,
+                          struct state_log_end *ret_end)
+{
+    MDB_val key = state_val_of(log_end_key, strlen(log_end_key));
+    struct state_log_end end = {0};
+    struct cursor cursor;
+    MDB_val value;
+    int status = mdb_get(txn, env->dbi, &key, &value);
+
+    if (status == 0) {
+        cursor = cursor_of(state_bytes_of_val(&value));
+        if (cursor_u64(&cursor, &end.generation) != 0 ||
+            cursor_u64(&cursor, &end.number) != 0 || cursor_end(&cursor) != 0) {
+            return ERR_CORRUPT;
+        }
+    } else if (status != MDB_NOTFOUND) {
+        return state_env_error(status);
+    }
+    if (STATE_VALUES_IS_MUTATED(REPEATED)) {
+        end = (struct state_log_end){0};
+    }
+    *ret_end = end;
+    return 0;
+}
+
+int state_env_put_log_end(const struct state_env *env, MDB_txn *txn,
+                          struct state_log_end end)
+{
+    MDB_val key = state_val_of(log_end_key, strlen(log_end_key));
+    uint8_t bytes[16];
+    MDB_val value = state_val_of(bytes, sizeof(bytes));
+
+    for (int i = 0; i < 8; i++) {
+        bytes[i] = (uint8_t)(end.generation >> (56 - 8 * i));
+        bytes[8 + i] = (uint8_t)(end.number >> (56 - 8 * i));
+    }
+    return state_env_error(mdb_put(txn, env->dbi, &key, &value, 0));
+}
+
+void state_env_age(struct state_env *env)
+{
+    (void)!put_format(env, env->has_places ? format_places : format_value);
 }
 
 bool state_env_is_disk_below(const struct state_env *env, uint64_t size)

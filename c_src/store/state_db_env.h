@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The state store's LMDB environment: one file with one table. Each id has two
+ * The state store's LMDB environment: one file with a table. Each id has two
  * adjacent keys: id + 0 is its record (state_db_record.h), id + 1 its value.
  * Private to state_db.
  *
  * MDB_NOSYNC and MDB_NOMETASYNC are off, so a commit is on disk when it
  * returns. MDB_WRITEMAP is off, so a full disk is an error of write() and not a
  * signal.
+ *
+ * The key "F" has the format, and "L", since places came, up to where the table
+ * has the write-ahead log.
  *
  * A full store must still be able to delete and to promise. So `reserve` bytes
  * of the map are kept for transactions that store no value. */
@@ -24,13 +27,18 @@
 
 enum { STATE_ENV_PATH_SIZE_MAX = 4096 };
 
+struct state_values;
+
 struct state_env {
     MDB_env *env;    /* owned */
-    MDB_dbi dbi;     /* the one table */
+    MDB_dbi dbi;     /* the table of records and values */
+    MDB_dbi places;  /* state_places.h, if has_places */
     size_t map_size; /* bytes; the limit for values */
     size_t reserve;  /* further bytes, see above */
     bool is_lost;    /* must be opened again, as after MDB_PANIC */
     bool has_damage; /* a damaged value was found; writes may repair it */
+    bool has_places; /* the format has places of values (state_values.h) */
+    struct state_values *values; /* borrowed; reads get values there, too */
     pthread_rwlock_t remap; /* read lock: readers; write lock: moving the map */
     char dir[STATE_ENV_PATH_SIZE_MAX];
 };
@@ -48,6 +56,28 @@ int state_env_reopen(struct state_env *env) MUST_USE;
  * transaction; those of other threads are waited for. */
 int state_env_grow(struct state_env *env) MUST_USE;
 void state_env_shrink(struct state_env *env);
+
+/* Sets the limit for values in the table. As state_env_grow(). */
+int state_env_limit(struct state_env *env, size_t map_size) MUST_USE;
+
+/* Begins to use the format with places. An earlier release refuses it. */
+int state_env_begin_places(struct state_env *env) MUST_USE;
+
+/* Up to where the table has the write-ahead log: all of the earlier
+ * generations, and the records before `number` of this one. Zeros: not known.
+ */
+struct state_log_end {
+    uint64_t generation;
+    uint64_t number;
+};
+int state_env_get_log_end(const struct state_env *env, MDB_txn *txn,
+                          struct state_log_end *ret_end) MUST_USE;
+int state_env_put_log_end(const struct state_env *env, MDB_txn *txn,
+                          struct state_log_end end) MUST_USE;
+
+/* Returns whether no other thread reads: all later reads see the last commit.
+ */
+bool state_env_is_quiet(struct state_env *env);
 
 /* Commits an empty transaction: pages freed by one transaction can be used from
  * the second one after it. If this fails, the next one shows it. */

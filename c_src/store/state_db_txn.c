@@ -4,7 +4,8 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "store/state_db_record.h"
+#include "store/state_places.h"
+#include "store/state_values.h"
 
 #include <string.h>
 
@@ -71,7 +72,7 @@ void state_txn_abort(struct state_txn *txn)
 
 /* Reads the record of an id; an empty one if there is none. */
 static int get_record(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
-                      struct state_replica *ret_replica)
+                      struct state_record *ret_record)
 {
     struct key key;
     MDB_val name = make_key(&key, id, KEY_RECORD);
@@ -79,7 +80,7 @@ static int get_record(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
     int status = mdb_get(txn, dbi, &name, &value);
 
     if (status == MDB_NOTFOUND) {
-        *ret_replica = (struct state_replica){0};
+        *ret_record = (struct state_record){.place = 0};
         return 0;
     }
     if (status != 0) {
@@ -88,48 +89,97 @@ static int get_record(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
         ensure(rv != 0);
         return rv;
     }
-    return state_record_decode(state_bytes_of_val(&value), id, ret_replica);
+    return state_record_decode(state_bytes_of_val(&value), id, ret_record);
 }
 
-/* Reads the value of `replica`, borrowed until the next change. ERR_CORRUPT:
- * damaged. */
-static int get_value(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
-                     const struct state_replica *replica,
-                     struct bytes *ret_value)
+/* Finds the bytes of a value in the table, borrowed until the next change; or
+ * appends them to `room`, if they have a place. */
+static int find_value(const struct state_env *env, MDB_txn *txn,
+                      struct bytes id, const struct state_record *record,
+                      struct buf *room, struct bytes *ret_value)
 {
     struct key key;
     MDB_val name = make_key(&key, id, KEY_VALUE);
+    size_t begin = room->size;
     MDB_val value;
     int status;
 
-    if (!replica->has_value) {
-        *ret_value = bytes_of(NULL, 0);
-        return 0;
+    if (record->place != 0) {
+        int rv = state_values_get(env->values, record->place,
+                                  record->replica.size, room);
+
+        if (rv == 0) {
+            *ret_value = bytes_of(room->data + begin, room->size - begin);
+        }
+        return rv;
     }
-    status = mdb_get(txn, dbi, &name, &value);
+    status = mdb_get(txn, env->dbi, &name, &value);
     if (status != 0) {
         int rv = status == MDB_NOTFOUND ? ERR_CORRUPT : state_env_error(status);
 
         ensure(rv != 0);
         return rv;
     }
-    if (value.mv_size != replica->size ||
-        crc32c(0, state_bytes_of_val(&value)) != replica->crc) {
-        return ERR_CORRUPT;
-    }
     *ret_value = state_bytes_of_val(&value);
     return 0;
 }
 
-static int put_record(const struct state_txn *txn, struct bytes id,
-                      const struct state_replica *replica)
+/* As find_value(), with a check. ERR_CORRUPT: damaged. */
+static int get_value(const struct state_env *env, MDB_txn *txn, struct bytes id,
+                     const struct state_record *record, struct buf *room,
+                     struct bytes *ret_value)
 {
-    uint8_t record[STATE_RECORD_SIZE];
+    size_t begin = room->size;
+    struct bytes value;
+    int rv;
+
+    if (!record->replica.has_value) {
+        *ret_value = bytes_of(NULL, 0);
+        return 0;
+    }
+    rv = find_value(env, txn, id, record, room, &value);
+    if (rv == 0 && (value.size != record->replica.size ||
+                    crc32c(0, value) != record->replica.crc)) {
+        rv = ERR_CORRUPT;
+    }
+    if (rv != 0) {
+        buf_truncate(room, begin);
+        return rv;
+    }
+    *ret_value = value;
+    return 0;
+}
+
+bool state_txn_is_lost(const struct state_env *env, MDB_txn *txn,
+                       struct bytes id, const struct state_record *record)
+{
+    struct bytes value;
+    struct buf room;
+    int rv;
+
+    buf_init(&room, STATE_MESSAGE_SIZE_MAX);
+    rv = get_value(env, txn, id, record, &room, &value);
+    buf_close(&room);
+    return rv == ERR_CORRUPT;
+}
+
+/* As get_value(), on the writer's thread: borrowed until its next call. */
+static int get_own_value(const struct state_txn *txn, struct bytes id,
+                         const struct state_record *record,
+                         struct bytes *ret_value)
+{
+    return get_value(txn->env, txn->txn, id, record,
+                     state_values_room(txn->env->values), ret_value);
+}
+
+static int put_record(const struct state_txn *txn, struct bytes id,
+                      const struct state_record *record)
+{
+    uint8_t bytes[STATE_RECORD_SIZE_MAX];
     struct key key;
     MDB_val name = make_key(&key, id, KEY_RECORD);
-    MDB_val value = state_val_of(record, sizeof(record));
+    MDB_val value = state_val_of(bytes, state_record_encode(record, id, bytes));
 
-    state_record_encode(replica, id, record);
     return state_env_error(mdb_put(txn->txn, txn->env->dbi, &name, &value, 0));
 }
 
@@ -143,24 +193,38 @@ static int remove_key(const struct state_txn *txn, struct bytes id,
     return status == MDB_NOTFOUND ? 0 : state_env_error(status);
 }
 
-/* Stores the value of a write, unless the same bytes are there already: a seal
- * gives a new version to a value that most replicas have. ERR_REFUSED: the
- * transaction accepts no values; nothing has changed. */
-static int put_value(struct state_txn *txn, const struct state_replica *old,
-                     const struct state_message *request)
+/* Returns whether the value of a write is stored already: a seal gives a new
+ * version to a value that most replicas have, and checkpoints may repeat one.
+ */
+static bool is_stored(const struct state_txn *txn,
+                      const struct state_record *old,
+                      const struct state_message *request)
+{
+    struct bytes stored;
+
+    return old->replica.has_value && old->replica.crc == request->crc &&
+           old->replica.size == request->value.size &&
+           find_value(txn->env, txn->txn, request->id, old,
+                      state_values_room(txn->env->values), &stored) == 0 &&
+           bytes_equal(stored, request->value);
+}
+
+/* Stores the value of a write, and sets its place. ERR_REFUSED: the transaction
+ * accepts no values; nothing has changed. */
+static int put_value(struct state_txn *txn, const struct state_record *old,
+                     const struct state_message *request, uint64_t *ret_place)
 {
     struct bytes id = request->id;
     struct key key;
     MDB_val name = make_key(&key, id, KEY_VALUE);
     MDB_val value = state_val_of(request->value.data, request->value.size);
-    struct bytes stored;
 
-    if (!request->has_value) {
-        return remove_key(txn, id, KEY_VALUE);
+    *ret_place = txn->given_place;
+    if (!request->has_value || txn->given_place != 0) {
+        return old->place != 0 ? 0 : remove_key(txn, id, KEY_VALUE);
     }
-    if (old->has_value && old->crc == request->crc &&
-        get_value(txn->txn, txn->env->dbi, id, old, &stored) == 0 &&
-        bytes_equal(stored, request->value)) {
+    if (is_stored(txn, old, request)) {
+        *ret_place = old->place;
         return 0;
     }
     /* An empty value is a deleted state. */
@@ -168,7 +232,30 @@ static int put_value(struct state_txn *txn, const struct state_replica *old,
     if (txn->wants_room && txn->refusal != STATE_STATUS_OK) {
         return ERR_REFUSED;
     }
+    if (txn->may_place && request->value.size >= STATE_PLACED_MIN &&
+        state_values_put(txn->env->values, request->value, ret_place) == 0) {
+        return old->place != 0 ? 0 : remove_key(txn, id, KEY_VALUE);
+    }
+    if (txn->wants_room && txn->is_table_full) {
+        return ERR_REFUSED;
+    }
     return state_env_error(mdb_put(txn->txn, txn->env->dbi, &name, &value, 0));
+}
+
+/* Notes that the record of an id changes, and with it the place of its value.
+ */
+static int replace_place(const struct state_txn *txn,
+                         const struct state_record *old,
+                         const struct state_record *next)
+{
+    if (old->place == next->place) {
+        return 0;
+    }
+    if (old->place != 0) {
+        state_values_drop(txn->env->values, old->place, old->replica.size);
+    }
+    return state_places_replace(txn->env, txn->txn, old->place, next->place,
+                                next->replica.size);
 }
 
 static int answer_refusal(const struct state_message *request,
@@ -184,6 +271,7 @@ static int answer_refusal(const struct state_message *request,
  * is only read if damage is known: reading big values for each repetition would
  * take ever longer. */
 static bool is_to_repair(const struct state_txn *txn,
+                         const struct state_record *record,
                          const struct state_message *request,
                          const struct state_decision *decision)
 {
@@ -191,81 +279,116 @@ static bool is_to_repair(const struct state_txn *txn,
 
     return txn->env->has_damage && request->kind == STATE_KIND_WRITE &&
            decision->status == STATE_STATUS_OK && !decision->is_changed &&
-           get_value(txn->txn, txn->env->dbi, request->id, &decision->next,
-                     &value) == ERR_CORRUPT;
+           get_own_value(txn, request->id, record, &value) == ERR_CORRUPT;
 }
 
-/* Carries out a decision. ERR_REFUSED as in put_value(). */
-static int change(struct state_txn *txn, const struct state_replica *replica,
+/* Carries out a decision, and sets the next record. ERR_REFUSED as in
+ * put_value(). */
+static int change(struct state_txn *txn, const struct state_record *old,
                   const struct state_message *request,
-                  const struct state_decision *decision)
+                  const struct state_decision *decision,
+                  struct state_record *next)
 {
     int rv = txn->is_frozen ? ERR_REFUSED : 0;
 
     if (rv == 0 && decision->takes_value) {
-        rv = put_value(txn, replica, request);
+        rv = put_value(txn, old, request, &next->place);
     }
     if (rv == 0) {
-        rv = put_record(txn, request->id, &decision->next);
+        rv = put_record(txn, request->id, next);
+    }
+    if (rv == 0) {
+        rv = replace_place(txn, old, next);
     }
     txn->is_changed = txn->is_changed || rv == 0;
     return rv;
 }
 
+/* Answers with the value, or tells that it is damaged. */
+static int answer_value(struct state_txn *txn,
+                        const struct state_message *request,
+                        const struct state_record *record,
+                        struct state_decision *decision, struct buf *answer)
+{
+    struct bytes value = bytes_of(NULL, 0);
+    struct state_message message;
+
+    if (decision->shows_value) {
+        int rv = get_own_value(txn, request->id, record, &value);
+
+        if (rv == ERR_CORRUPT) {
+            /* The answer has the version, whose value another replica may
+             * have. */
+            txn->env->has_damage = true;
+            decision->status = STATE_STATUS_CORRUPT;
+            decision->shows_value = false;
+        } else if (rv != 0) {
+            return rv;
+        }
+    }
+    state_replica_answer(request, decision, value, &message);
+    return state_message_encode(&message, answer);
+}
+
 int state_txn_request(struct state_txn *txn,
                       const struct state_message *request, struct buf *answer)
 {
-    struct state_replica replica = {0};
+    struct state_record record = {.place = 0};
+    struct state_record next;
     struct state_decision decision;
-    struct state_message message;
-    struct bytes value = bytes_of(NULL, 0);
-    int rv = get_record(txn->txn, txn->env->dbi, request->id, &replica);
+    int rv = get_record(txn->txn, txn->env->dbi, request->id, &record);
 
     txn->wants_room = false;
+    txn->has_record = false;
+    txn->is_damaged = rv == ERR_CORRUPT;
     if (rv == ERR_CORRUPT && txn->may_mend &&
         request->kind == STATE_KIND_WRITE) {
         rv = 0;
     }
-    if (rv == ERR_CORRUPT || !state_message_is_intact(request)) {
+    if (rv == ERR_CORRUPT ||
+        (txn->given_place == 0 && !state_message_is_intact(request))) {
         return answer_refusal(request, STATE_STATUS_CORRUPT, answer);
     }
     if (rv != 0) {
         return rv;
     }
-    state_replica_decide(&replica, request, &decision);
-    if (is_to_repair(txn, request, &decision)) {
+    if (request->is_move && request->kind == STATE_KIND_WRITE &&
+        record.replica.promised > txn->log_epoch) {
+        return 0;
+    }
+    state_replica_decide(&record.replica, request, &decision);
+    if (is_to_repair(txn, &record, request, &decision)) {
         decision.is_changed = true;
         decision.takes_value = true;
     }
+    next =
+        (struct state_record){.replica = decision.next, .place = record.place};
     if (decision.is_changed) {
-        rv = change(txn, &replica, request, &decision);
+        rv = change(txn, &record, request, &decision, &next);
         if (rv != 0) {
             return rv == ERR_REFUSED
-                       ? answer_refusal(request, txn->refusal, answer)
+                       ? answer_refusal(request,
+                                        txn->refusal == STATE_STATUS_OK
+                                            ? STATE_STATUS_NO_SPACE
+                                            : txn->refusal,
+                                        answer)
                        : rv;
         }
     }
-    if (decision.shows_value) {
-        rv = get_value(txn->txn, txn->env->dbi, request->id, &decision.next,
-                       &value);
-        if (rv == ERR_CORRUPT) {
-            /* The answer has the version, whose value another replica may
-             * have. */
-            txn->env->has_damage = true;
-            decision.status = STATE_STATUS_CORRUPT;
-            decision.shows_value = false;
-        } else if (rv != 0) {
-            return rv;
-        }
+    if (request->kind == STATE_KIND_WRITE &&
+        decision.status == STATE_STATUS_OK) {
+        txn->has_record = true;
+        txn->record = next;
     }
-    state_replica_answer(request, &decision, value, &message);
-    return state_message_encode(&message, answer);
+    return answer_value(txn, request, &next, &decision, answer);
 }
 
-int state_txn_forget(struct state_txn *txn, struct bytes id, uint64_t epoch)
+static int forget(struct state_txn *txn, struct bytes id, uint64_t epoch,
+                  bool is_retired)
 {
-    struct state_replica replica;
-    int rv = get_record(txn->txn, txn->env->dbi, id, &replica);
+    struct state_record record;
+    struct state_record old;
+    int rv = get_record(txn->txn, txn->env->dbi, id, &record);
 
     txn->wants_room = false;
     if (rv == ERR_CORRUPT) {
@@ -273,36 +396,60 @@ int state_txn_forget(struct state_txn *txn, struct bytes id, uint64_t epoch)
          * refused. */
         return 0;
     }
-    if (rv != 0 || txn->is_frozen || !state_replica_forget(&replica, epoch)) {
+    old = record;
+    if (rv != 0 || txn->is_frozen ||
+        !(is_retired ? state_replica_retire(&record.replica, epoch)
+                     : state_replica_forget(&record.replica, epoch))) {
         return rv;
     }
     txn->is_changed = true;
+    if (!record.replica.has_value) {
+        record.place = 0;
+    }
     rv = remove_key(txn, id, KEY_VALUE);
     if (rv == 0) {
-        rv = replica.promised > 0 ? put_record(txn, id, &replica)
-                                  : remove_key(txn, id, KEY_RECORD);
+        rv = state_replica_is_empty(&record.replica)
+                 ? remove_key(txn, id, KEY_RECORD)
+                 : put_record(txn, id, &record);
+    }
+    if (rv == 0) {
+        rv = replace_place(txn, &old, &record);
     }
     return rv;
 }
 
-static int get_both(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
+int state_txn_forget(struct state_txn *txn, struct bytes id, uint64_t epoch)
+{
+    return forget(txn, id, epoch, false);
+}
+
+int state_txn_retire(struct state_txn *txn, struct bytes id, uint64_t home)
+{
+    return forget(txn, id, home, true);
+}
+
+static int get_both(const struct state_env *env, MDB_txn *txn, struct bytes id,
                     struct state_replica *ret_replica, struct buf *ret_value)
 {
+    struct state_record record;
     struct bytes value;
-    int rv = get_record(txn, dbi, id, ret_replica);
+    int rv = get_record(txn, env->dbi, id, &record);
 
     if (rv != 0) {
         return rv;
     }
+    *ret_replica = record.replica;
     /* Checked before its pages are read, which takes long for a big value. */
-    if (ret_replica->size > ret_value->size_max - ret_value->size) {
+    if (record.replica.size > ret_value->size_max - ret_value->size) {
         return ERR_LIMIT;
     }
-    rv = get_value(txn, dbi, id, ret_replica, &value);
+    rv = get_value(env, txn, id, &record, ret_value, &value);
     if (rv != 0) {
         return rv;
     }
-    buf_put_bytes(ret_value, value);
+    if (record.place == 0) {
+        buf_put_bytes(ret_value, value);
+    }
     return buf_error(ret_value);
 }
 
@@ -313,7 +460,7 @@ int state_txn_get(struct state_env *env, struct bytes id,
     int rv = state_env_begin_read(env, &read);
 
     if (rv == 0) {
-        rv = get_both(read.txn, env->dbi, id, ret_replica, ret_value);
+        rv = get_both(env, read.txn, id, ret_replica, ret_value);
     }
     state_env_end_read(env, &read);
     return rv;

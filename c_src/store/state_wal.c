@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "store/state_values_mutation.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,6 +17,7 @@
 enum {
     PATH_SIZE_MAX = 4096,
     CRC_OFFSET = STATE_WAL_HEADER_SIZE - 4,
+    DIRECT_SIZE_MAX = 1024 * 1024, /* bytes of one write */
     ZEROS_SIZE = 256 * 1024,
     RECORD_KEPT_MAX = 1024 * 1024, /* bytes of memory kept between records */
 };
@@ -89,6 +91,26 @@ static int fill(int fd, uint64_t from)
     return rv == 0 && fsync(fd) != 0 ? error_of_errno() : rv;
 }
 
+/* Records are only read after a failure, so the page cache would be a detour.
+ * Where that isn't possible they take it. */
+static void open_direct(struct state_wal *journal, const char *path)
+{
+    journal->memory = mem_alloc(DIRECT_SIZE_MAX + STATE_WAL_PAGE);
+    if (journal->memory != NULL) {
+        journal->direct_fd = open(path, O_WRONLY | O_DIRECT | O_CLOEXEC);
+    }
+}
+
+static void close_direct(struct state_wal *journal)
+{
+    if (journal->direct_fd >= 0) {
+        (void)close(journal->direct_fd);
+        journal->direct_fd = -1;
+    }
+    mem_free(journal->memory);
+    journal->memory = NULL;
+}
+
 int state_wal_open(struct state_wal *journal, const char *dir,
                    struct buf *error)
 {
@@ -97,7 +119,7 @@ int state_wal_open(struct state_wal *journal, const char *dir,
     int size = snprintf(path, sizeof(path), "%s/state.journal", dir);
     int rv = 0;
 
-    *journal = (struct state_wal){.fd = -1, .generation = 1};
+    *journal = (struct state_wal){.fd = -1, .direct_fd = -1, .generation = 1};
     buf_init(&journal->record, STATE_WAL_SIZE);
     if (size < 0 || (size_t)size >= sizeof(path)) {
         rv = ERR_LIMIT;
@@ -116,8 +138,10 @@ int state_wal_open(struct state_wal *journal, const char *dir,
                        path, err_text(rv));
         }
         state_wal_close(journal);
+        return rv;
     }
-    return rv;
+    open_direct(journal, path);
+    return 0;
 }
 
 void state_wal_close(struct state_wal *journal)
@@ -126,6 +150,7 @@ void state_wal_close(struct state_wal *journal)
         (void)close(journal->fd);
         journal->fd = -1;
     }
+    close_direct(journal);
     buf_close(&journal->record);
 }
 
@@ -261,6 +286,45 @@ bool state_wal_has_room(const struct state_wal *journal, size_t size)
            journal->offset <= STATE_WAL_SIZE - STATE_WAL_HEADER_SIZE - size;
 }
 
+int state_wal_flush(struct state_wal *journal)
+{
+    return fdatasync(journal->fd) == 0 ? 0 : ERR_IO;
+}
+
+/* Writes the record in whole pages. They still need a flush. */
+static int write_direct(const struct state_wal *journal)
+{
+    const struct buf *record = &journal->record;
+    uintptr_t address = (uintptr_t)journal->memory;
+    uint8_t *aligned = journal->memory + (pages(address) - address);
+    int rv = 0;
+
+    for (size_t at = 0; rv == 0 && at < record->size; at += DIRECT_SIZE_MAX) {
+        size_t left = record->size - at;
+        size_t size = left < DIRECT_SIZE_MAX ? left : DIRECT_SIZE_MAX;
+
+        memcpy(aligned, record->data + at, size);
+        memset(aligned + size, 0, pages(size) - size);
+        rv = write_all(journal->direct_fd, aligned, pages(size),
+                       journal->offset + at);
+    }
+    return rv;
+}
+
+static int write_record(struct state_wal *journal)
+{
+    if (journal->direct_fd >= 0) {
+        int rv = write_direct(journal);
+
+        if (rv == 0 || errno != EINVAL) {
+            return rv;
+        }
+        close_direct(journal); /* the disk has larger blocks */
+    }
+    return write_all(journal->fd, journal->record.data, journal->record.size,
+                     journal->offset);
+}
+
 int state_wal_write(struct state_wal *journal)
 {
     struct buf *record = &journal->record;
@@ -280,9 +344,9 @@ int state_wal_write(struct state_wal *journal)
     crc =
         crc32c(crc, bytes_of(record->data + STATE_WAL_HEADER_SIZE, data_size));
     buf_patch_u32(record, CRC_OFFSET, crc);
-    rv = write_all(journal->fd, record->data, record->size, journal->offset);
-    if (rv == 0 && fdatasync(journal->fd) != 0) {
-        rv = ERR_IO;
+    rv = write_record(journal);
+    if (rv == 0 && !STATE_VALUES_IS_MUTATED(RECORD_UNFLUSHED)) {
+        rv = state_wal_flush(journal);
     }
     if (rv == 0) {
         journal->offset += pages(record->size);

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The write-ahead log of the state store, file `state.journal`. It makes a
+ * The write-ahead log of the state store, the first 8 MiB of the file
+ * `state.journal` (state_values.h has the rest). It makes a
  * batch durable with one write and one flush of a preallocated file, so that
  * LMDB needs to commit only now and then. Private to state_db.
  *
- *   file   [ record | record | ... | older generation or zeros ]
+ *   log    [ record | record | ... | older generation or zeros ]
  *   record magic, generation, number, size, crc32c, data; starts on a page
  *
  * Records are numbered from 0 in each generation. Once LMDB has committed them,
@@ -21,13 +22,15 @@
 #include <stdint.h>
 
 enum {
-    STATE_WAL_SIZE = 8 * 1024 * 1024, /* bytes of the file */
+    STATE_WAL_SIZE = 8 * 1024 * 1024, /* bytes */
     STATE_WAL_PAGE = 4096,            /* alignment of records */
     STATE_WAL_HEADER_SIZE = 32,
 };
 
 struct state_wal {
-    int fd;              /* owned; -1: closed */
+    int fd;          /* owned; -1: closed */
+    int direct_fd;   /* owned; the same file past the page cache; -1: refused */
+    uint8_t *memory; /* owned; has the aligned pages that this takes */
     uint64_t generation; /* current generation */
     uint64_t number;     /* of the next record */
     uint64_t offset;     /* and its offset */
@@ -53,6 +56,9 @@ int state_wal_next(struct state_wal *journal, struct bytes *ret_data) MUST_USE;
 void state_wal_begin(struct state_wal *journal);
 bool state_wal_has_room(const struct state_wal *journal, size_t size);
 int state_wal_write(struct state_wal *journal) MUST_USE;
+
+/* Flushes the file: the values behind the log, too. ERR_IO. */
+int state_wal_flush(struct state_wal *journal) MUST_USE;
 
 /* Begins the next generation, after LMDB has committed all records. */
 void state_wal_reset(struct state_wal *journal);

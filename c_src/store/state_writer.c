@@ -11,8 +11,7 @@
 #include "store/clock.h"
 #include "store/state_batch.h"
 #include "store/state_replay.h"
-
-#include <time.h>
+#include "store/state_values_mutation.h"
 
 enum {
     RANGE_COUNT_MAX = 1024,
@@ -22,207 +21,8 @@ enum {
     DISK_FOR_QUICK = 16 * 1024 * 1024, /* bytes left on the disk */
     /* Reserved for promises and deletions while LMDB can't commit. */
     JOURNAL_KEPT = 1024 * 1024,
-    /* After a failure at most a tenth of the time is spent on new attempts. */
-    PAUSE_MIN_MS = 100,
-    PAUSE_FACTOR = 10,
     JOURNAL_PAUSE_MS = 1000,
 };
-
-uint64_t state_writer_now_ms(void)
-{
-    struct timespec now;
-
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
-/* Bytes of the map that were ever in use; UINT64_MAX: not known. */
-static uint64_t note_used_size(struct state_writer *writer)
-{
-    MDB_envinfo info;
-    MDB_stat stat;
-    uint64_t used;
-
-    if (mdb_env_info(writer->env.env, &info) != 0 ||
-        mdb_env_stat(writer->env.env, &stat) != 0) {
-        return UINT64_MAX;
-    }
-    used = ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize;
-    atomic_store_explicit(&writer->figures.used_size, used,
-                          memory_order_relaxed);
-    return used;
-}
-
-/* --- Settling ------------------------------------------------------------- */
-
-/* Carries out again the requests that only the write-ahead log has. */
-static int catch_up(struct state_writer *writer)
-{
-    struct state_wal view = writer->journal;
-    int rv;
-
-    view.offset = 0;
-    view.number = 0;
-    buf_init(&view.record, STATE_WAL_SIZE);
-    rv = state_replay(&view, writer->journal.number, &writer->txn);
-    if (rv == 0 && view.number != writer->journal.number) {
-        rv = ERR_IO;
-    }
-    buf_close(&view.record);
-    return rv;
-}
-
-/* Opens the transaction with all acknowledged changes. */
-static int open_txn(struct state_writer *writer)
-{
-    int rv;
-
-    if (writer->is_open) {
-        return 0;
-    }
-    rv = state_txn_begin(&writer->env, false, &writer->txn);
-    if (rv == 0 && writer->is_behind) {
-        rv = catch_up(writer);
-    }
-    if (rv != 0) {
-        state_txn_abort(&writer->txn);
-        return rv;
-    }
-    writer->is_open = true;
-    writer->is_behind = false;
-    return 0;
-}
-
-/* After a failure of the write-ahead log, writes an empty first record. It
- * shows whether the log works again, and hides remains of the failed write. */
-static void try_journal(struct state_writer *writer)
-{
-    uint64_t now_ms = state_writer_now_ms();
-
-    if (!writer->is_slow || now_ms < writer->journal_ms) {
-        return;
-    }
-    state_wal_begin(&writer->journal);
-    writer->is_slow = state_wal_write(&writer->journal) != 0;
-    writer->journal_ms = now_ms + JOURNAL_PAUSE_MS;
-}
-
-static void note_failure(struct state_writer *writer, int failure,
-                         uint64_t begin_ms)
-{
-    uint64_t end_ms = state_writer_now_ms();
-
-    writer->failure = failure;
-    writer->settle_ms =
-        end_ms + PAUSE_MIN_MS + (end_ms - begin_ms) * PAUSE_FACTOR;
-}
-
-int state_writer_settle(struct state_writer *writer)
-{
-    uint64_t begin_ms = state_writer_now_ms();
-    int rv = 0;
-
-    /* Tries twice, because LMDB gives up after some errors and must be
-     * reopened. */
-    for (int i = 0; i < 2 && (writer->is_open || writer->is_behind); i++) {
-        rv = open_txn(writer);
-        if (rv == 0) {
-            writer->is_open = false;
-            rv = state_txn_commit(&writer->txn);
-            writer->is_behind = rv != 0;
-        }
-        if (rv == ERR_NO_SPACE) {
-            break;
-        }
-    }
-    if (rv != 0) {
-        note_failure(writer, rv, begin_ms);
-        return rv;
-    }
-    writer->failure = 0;
-    state_wal_reset(&writer->journal);
-    try_journal(writer);
-    return 0;
-}
-
-/* Aborts the open transaction. The write-ahead log has its acknowledged
- * part. */
-static void roll_back(struct state_writer *writer)
-{
-    if (writer->txn.txn != NULL) {
-        state_txn_abort(&writer->txn);
-    }
-    writer->is_open = false;
-    writer->is_behind = writer->journal.number > 0;
-}
-
-int state_writer_open(struct state_writer *writer, const char *dir,
-                      uint64_t map_size, struct buf *error)
-{
-    struct state_txn txn;
-    int rv;
-
-    *writer = (struct state_writer){.is_open = false};
-    rv = state_env_open(&writer->env, dir, map_size, error);
-    if (rv != 0) {
-        return rv;
-    }
-    rv = state_wal_open(&writer->journal, dir, error);
-    if (rv != 0) {
-        state_env_close(&writer->env);
-        return rv;
-    }
-    rv = state_txn_begin(&writer->env, false, &txn);
-    if (rv == 0) {
-        rv = state_replay(&writer->journal, UINT64_MAX, &txn);
-        if (rv != 0) {
-            state_txn_abort(&txn);
-        } else {
-            rv = state_txn_commit(&txn);
-            writer->is_behind = rv == ERR_NO_SPACE;
-        }
-    }
-    if (writer->is_behind) {
-        /* The write-ahead log has everything, and LMDB gets it once there is
-         * room. */
-        writer->failure = rv;
-        return 0;
-    }
-    if (rv != 0) {
-        if (error != NULL) {
-            buf_printf(error,
-                       "%s/state.journal: %s; check the disk, and do not start "
-                       "this member on an empty or older directory; "
-                       "docs/operations.md says what can be done",
-                       dir, err_text(rv));
-        }
-        state_wal_close(&writer->journal);
-        state_env_close(&writer->env);
-        return rv;
-    }
-    state_wal_reset(&writer->journal);
-    (void)note_used_size(writer); /* for those who ask before the first write */
-    return 0;
-}
-
-void state_writer_close(struct state_writer *writer)
-{
-    int rv = state_writer_settle(writer);
-
-    if (rv == 0 && !writer->is_slow) {
-        /* Writes an empty first record, so that the next start has nothing to
-         * replay. A failure does no harm. */
-        state_wal_begin(&writer->journal);
-        rv = state_wal_write(&writer->journal);
-    }
-    if (rv != 0) {
-        /* Changes that can't be committed now are in the write-ahead log for
-         * the next start. */
-        roll_back(writer);
-    }
-    state_wal_close(&writer->journal);
-    state_env_close(&writer->env);
-}
 
 static void count_flush(struct state_writer *writer, uint64_t began_us,
                         size_t requests)
@@ -232,6 +32,35 @@ static void count_flush(struct state_writer *writer, uint64_t began_us,
 }
 
 /* --- The slow way --------------------------------------------------------- */
+
+/* Large values are only there after a flush. */
+static int commit_range(struct state_writer *writer, struct state_txn *txn)
+{
+    bool is_flushed =
+        writer->values.taken.count == 0 || STATE_VALUES_IS_MUTATED(UNFLUSHED);
+    int rv = is_flushed ? 0 : state_wal_flush(&writer->journal);
+
+    if (rv != 0) {
+        writer->is_slow = true;
+        state_txn_abort(txn);
+        state_values_undo(&writer->values, true);
+        return rv;
+    }
+    rv = state_writer_commit(writer, txn, writer->journal.number);
+    if (rv != 0) {
+        state_values_undo(&writer->values, rv == ERR_NO_SPACE);
+        return rv;
+    }
+    state_values_keep(&writer->values);
+    state_writer_committed(writer);
+    return 0;
+}
+
+/* Returns whether large values can have a place of their own. */
+static bool may_place(const struct state_writer *writer)
+{
+    return writer->env.has_places && writer->is_mapped && !writer->is_slow;
+}
 
 /* Carries out a range in one committed transaction. On an error nothing is
  * stored, and `*ret_fitting` is the number of items that may fit. */
@@ -243,15 +72,18 @@ static int try_range(struct state_writer *writer, struct state_item **batch,
     uint64_t began_us;
 
     *ret_fitting = 0;
+    txn.may_place = may_place(writer);
+    txn.is_table_full = writer->values.is_reserve_given;
     if (rv == 0) {
         rv = state_batch_carry_out(&txn, batch, begin, end, ret_fitting);
     }
     if (rv != 0 || !txn.is_changed) {
         state_txn_abort(&txn);
+        state_values_undo(&writer->values, true);
         return rv;
     }
     began_us = clock_now_us();
-    rv = state_txn_commit(&txn);
+    rv = commit_range(writer, &txn);
     if (rv != 0) {
         *ret_fitting = (*end - begin) / 2;
         return rv;
@@ -314,6 +146,10 @@ static size_t run_slowly(struct state_writer *writer, struct state_item **batch,
         if (rv != 0) {
             end = begin + 1;
             state_batch_refuse(batch[begin], rv);
+            if (rv == ERR_NO_SPACE) {
+                atomic_fetch_add_explicit(&writer->figures.no_room, 1,
+                                          memory_order_relaxed);
+            }
         }
         width = width > RANGE_COUNT_MAX / 2 ? RANGE_COUNT_MAX : width * 2;
         done(arg, begin, end);
@@ -328,7 +164,7 @@ static size_t run_slowly(struct state_writer *writer, struct state_item **batch,
  * knows how to do with the last ones; an open transaction only takes pages. */
 static bool is_tight(struct state_writer *writer)
 {
-    uint64_t used = note_used_size(writer);
+    uint64_t used = state_writer_used_size(writer);
 
     return used > writer->env.map_size ||
            writer->env.map_size - used < ROOM_FOR_QUICK ||
@@ -342,6 +178,9 @@ static bool fits_journal(struct state_writer *writer, struct state_item **batch,
 
     for (size_t i = 0; i < count; i++) {
         size += batch[i]->size + STATE_ENTRY_OVERHEAD;
+        if (may_place(writer) && state_item_may_place(batch[i])) {
+            size -= batch[i]->request.value.size;
+        }
     }
     *ret_size = size;
     return !writer->is_slow && size <= JOURNAL_BATCH_MAX && !is_tight(writer);
@@ -380,7 +219,7 @@ static int journal_range(struct state_writer *writer, struct state_item **batch,
 static int run_range(struct state_writer *writer, struct state_item **batch,
                      size_t begin, size_t *end, size_t *ret_fitting)
 {
-    int rv = open_txn(writer);
+    int rv = state_writer_begin(writer);
 
     *ret_fitting = 0;
     if (rv != 0) {
@@ -391,13 +230,17 @@ static int run_range(struct state_writer *writer, struct state_item **batch,
                               ? STATE_STATUS_OK
                               : state_batch_status(writer->failure);
     writer->txn.is_frozen = writer->failure != 0 && writer->is_slow;
+    writer->txn.may_place = may_place(writer);
+    writer->txn.is_table_full = writer->values.is_reserve_given;
     rv = state_batch_carry_out(&writer->txn, batch, begin, end, ret_fitting);
     if (rv == 0 && writer->txn.is_changed) {
         rv = journal_range(writer, batch, begin, *end);
         *ret_fitting = (*end - begin) / 2;
     }
     if (rv != 0) {
-        roll_back(writer);
+        state_writer_undo(writer);
+    } else {
+        state_values_keep(&writer->values);
     }
     return rv;
 }
@@ -456,13 +299,17 @@ void state_writer_run(struct state_writer *writer, struct state_item **batch,
 {
     size_t begin = 0;
     size_t size;
-    bool is_quick = fits_journal(writer, batch, count, &size);
-    bool is_due =
-        writer->failure == 0
-            ? writer->is_behind || !is_quick ||
-                  !state_wal_has_room(&writer->journal, size + JOURNAL_KEPT)
-            : state_writer_now_ms() >= writer->settle_ms;
-    int rv = is_due ? state_writer_settle(writer) : writer->failure;
+    bool is_quick;
+    bool is_due;
+    int rv;
+
+    state_writer_make_room(writer, batch, count);
+    is_quick = fits_journal(writer, batch, count, &size);
+    is_due = writer->failure == 0 ? writer->is_behind || !is_quick ||
+                                        !state_wal_has_room(&writer->journal,
+                                                            size + JOURNAL_KEPT)
+                                  : state_writer_now_ms() >= writer->settle_ms;
+    rv = is_due ? state_writer_settle(writer) : writer->failure;
 
     if (rv == 0 && is_quick) {
         begin = run_quickly(writer, batch, count, done, arg);
@@ -472,9 +319,13 @@ void state_writer_run(struct state_writer *writer, struct state_item **batch,
     }
     if (rv == 0) {
         begin = run_slowly(writer, batch, begin, count, done, arg);
+        if (begin < count && state_values_yield(&writer->values)) {
+            begin = run_slowly(writer, batch, begin, count, done, arg);
+        }
         if (begin < count) {
             /* The disk is full. The write-ahead log has its own room. */
-            note_failure(writer, ERR_NO_SPACE, state_writer_now_ms());
+            state_writer_note_failure(writer, ERR_NO_SPACE,
+                                      state_writer_now_ms());
         }
     }
     run_without_commit(writer, batch, begin, count, done, arg);

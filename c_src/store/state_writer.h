@@ -15,6 +15,9 @@
  * fits: those too big for the log, all after an error, and all while the
  * table's file is nearly full.
  *
+ * Large values go to their place in the log's file when their batch is carried
+ * out, are flushed with its record, and never reach LMDB (state_values.h).
+ *
  * While LMDB can't commit, for example on a full disk, the open transaction
  * goes on answering, and the log has room for promises and deletions. Values
  * are refused, and the commit is repeated after a pause. */
@@ -27,6 +30,7 @@
 #include "store/state_db_env.h"
 #include "store/state_db_item.h"
 #include "store/state_db_txn.h"
+#include "store/state_values.h"
 #include "store/state_wal.h"
 
 #include <stdbool.h>
@@ -38,11 +42,15 @@ typedef void state_writer_done_cb(void *arg, size_t begin, size_t end);
 struct state_writer {
     struct state_env env;
     struct state_wal journal;
-    struct state_txn txn; /* the open transaction, if is_open */
-    bool is_open;         /* it has changes that LMDB has not committed */
+    struct state_values values; /* in the journal's file */
+    uint64_t size_max;          /* of the table and the values together */
+    uint64_t room_ms;           /* when to look for more room for values */
+    struct state_txn txn;       /* the open transaction, if is_open */
+    bool is_open;               /* it has changes that LMDB has not committed */
     bool is_behind;       /* they were rolled back; only the journal has them */
     bool is_reserve_open; /* the range under way stores no values */
     bool is_slow;         /* the journal failed: every batch the slow way */
+    bool is_mapped;       /* `values` knows which places are in use */
     int failure;          /* why LMDB could not commit; 0: it did */
     uint64_t settle_ms;   /* then: when to try again */
     uint64_t journal_ms;  /* is_slow: when to try the journal again */
@@ -69,6 +77,39 @@ static inline bool state_writer_is_dirty(const struct state_writer *writer)
     return writer->is_open || writer->is_behind || writer->failure != 0;
 }
 int state_writer_settle(struct state_writer *writer) MUST_USE;
+
+/* Opens the transaction with all acknowledged changes, unless it is open. */
+int state_writer_begin(struct state_writer *writer) MUST_USE;
+/* Aborts it. The write-ahead log has its acknowledged part. */
+void state_writer_undo(struct state_writer *writer);
+
+/* Notes that LMDB could not commit since `begin_ms`. */
+void state_writer_note_failure(struct state_writer *writer, int failure,
+                               uint64_t begin_ms);
+
+/* Commits a transaction that has all of the write-ahead log before the record
+ * `number`, so that a start doesn't carry it out again. */
+int state_writer_commit(struct state_writer *writer, struct state_txn *txn,
+                        uint64_t number) MUST_USE;
+
+/* To be called after each commit of the table. */
+void state_writer_committed(struct state_writer *writer);
+
+/* Learns which places of values are in use. No transaction may be open. */
+void state_writer_map(struct state_writer *writer);
+
+/* Leaves the table what the values don't have of the size limit. */
+int state_writer_share(struct state_writer *writer,
+                       uint64_t values_size) MUST_USE;
+
+/* Makes room for the large values of a batch. Where there is none they go into
+ * the table. */
+void state_writer_make_room(struct state_writer *writer,
+                            struct state_item **batch, size_t count);
+
+/* Returns the bytes of the table that were ever in use; UINT64_MAX: not known.
+ * Tells the figures. */
+uint64_t state_writer_used_size(struct state_writer *writer);
 
 /* Returns the current problem with the disk: 0, or the error of LMDB or of the
  * write-ahead log. */

@@ -51,6 +51,11 @@ bool unreadable_as_zeros(bool is_on)
     return was_on;
 }
 
+void unreadable_note(void)
+{
+    atomic_fetch_add(&count, 1);
+}
+
 uint64_t unreadable_count(void)
 {
     return atomic_load_explicit(&count, memory_order_relaxed);

@@ -15,6 +15,9 @@ void unreadable_begin(void);
 /* Turns this on or off for the calling thread. Returns the previous value. */
 bool unreadable_as_zeros(bool is_on);
 
+/* Counts a block that a system call could not read. */
+void unreadable_note(void);
+
 /* Returns the number of unreadable blocks since the start, of all threads. */
 uint64_t unreadable_count(void);
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Adds files and records. Records of workers become spans here, those of
- * members are passed to proof_log.c. */
+ * Adds files and records, and begins the check. */
 #include "verify/proof.h"
 
 #include "base/ensure.h"
@@ -12,7 +11,6 @@
 
 enum {
     NOTES_MAX = 10000, /* while adding; more are counted */
-    RECENT_MAX = 16,   /* latest spans searched for the one that ends */
 };
 
 static const char *const bases[PROOF_BASES] = {
@@ -49,6 +47,7 @@ int proof_new(uint64_t seed, struct proof **ret_proof)
     if (proof == NULL) {
         return ERR_NOMEM;
     }
+    map_init(&proof->clusters, PROOF_CLUSTERS_MAX, seed + 7);
     map_init(&proof->names, SIZE_MAX / sizeof(struct map_slot), seed);
     map_init(&proof->runs_by_key, PROOF_FILES_MAX, seed + 1);
     map_init(&proof->subjects, PROOF_SANDBOXES_MAX, seed + 2);
@@ -78,6 +77,7 @@ _Static_assert(offsetof(struct proof_span, link) == 0 &&
                    offsetof(struct proof_order, link) == 0 &&
                    offsetof(struct proof_hearing, link) == 0 &&
                    offsetof(struct proof_death, link) == 0 &&
+                   offsetof(struct proof_reach, link) == 0 &&
                    offsetof(struct proof_note, link) == 0,
                "free_ring() frees what the link is at the beginning of");
 
@@ -88,6 +88,8 @@ void proof_free(struct proof *proof)
     struct proof_life *life;
     struct proof_subject *subject;
     struct proof_run *run;
+    struct proof_cluster *cluster;
+    struct proof_name *name;
     void *value;
     size_t at;
 
@@ -115,8 +117,13 @@ void proof_free(struct proof *proof)
         free_ring(&run->gones);
         mem_free(run);
     }
-    for (at = 0; (value = map_next(&proof->names, &at)) != NULL;) {
-        mem_free(value);
+    for (at = 0; (name = map_next(&proof->names, &at)) != NULL;) {
+        free_ring(&name->reaches);
+        mem_free(name);
+    }
+    for (at = 0; (cluster = map_next(&proof->clusters, &at)) != NULL;) {
+        free_ring(&cluster->admissions);
+        mem_free(cluster);
     }
     for (at = 0; (value = map_next(&proof->floors, &at)) != NULL;) {
         mem_free(value);
@@ -129,6 +136,7 @@ void proof_free(struct proof *proof)
     map_close(&proof->lives);
     map_close(&proof->runs_by_key);
     map_close(&proof->names);
+    map_close(&proof->clusters);
     mem_free(proof);
 }
 
@@ -238,173 +246,6 @@ int proof_file(struct proof *proof, const struct journal_record *open,
     return rv;
 }
 
-/* --- Workers -------------------------------------------------------------- */
-
-static struct proof_span *find_span(const struct proof *proof,
-                                    const struct proof_subject *subject,
-                                    uint64_t epoch)
-{
-    struct list *item = subject->spans.prev;
-
-    for (int i = 0; i < RECENT_MAX && item != &subject->spans; i++) {
-        struct proof_span *span = LIST_ENTRY(item, struct proof_span, link);
-
-        if (span->run == proof->run && span->epoch == epoch) {
-            return span;
-        }
-        item = item->prev;
-    }
-    return NULL;
-}
-
-/* Notes the first log index that the journals of a worker know. Records of
- * earlier times don't count as missing. */
-static void know_from(const struct proof_run *run, uint64_t index)
-{
-    if (index != 0 && index < run->name->index_from) {
-        run->name->index_from = index;
-    }
-}
-
-static int begin_span(struct proof *proof, const struct journal_record *record,
-                      struct proof_place place)
-{
-    struct proof_subject *subject = proof_subject(proof, record->id);
-    struct proof_span *span;
-
-    if (subject == NULL) {
-        return ERR_NOMEM;
-    }
-    span = find_span(proof, subject, record->epoch);
-    if (record->type == JOURNAL_LIVE && span != NULL && !span->has_end) {
-        return 0;
-    }
-    span = mem_alloc(sizeof(*span));
-    if (span == NULL) {
-        return ERR_NOMEM;
-    }
-    *span = (struct proof_span){
-        .subject = subject,
-        .run = proof->run,
-        .epoch = record->epoch,
-        .lease = record->lease,
-        .until = record->until,
-        .begin = record->type == JOURNAL_LIVE ? record->since : record->clock,
-        .mode = record->mode,
-        .begin_number = proof->run->number,
-        .begin_place = place};
-    memcpy(span->life, record->run.data, sizeof(span->life));
-    if (record->type == JOURNAL_STARTING) {
-        know_from(proof->run, record->epoch);
-        know_from(proof->run, record->lease);
-    }
-    list_append(&subject->spans, &span->link);
-    list_append(&proof->run->open, &span->open_link);
-    proof->counts.intervals++;
-    return 0;
-}
-
-static void end_span(struct proof *proof, struct proof_span *span,
-                     const struct journal_record *record,
-                     struct proof_place place)
-{
-    span->has_end = true;
-    span->end = record->clock;
-    span->end_number = proof->run->number;
-    span->end_place = place;
-    span->until = record->until;
-    list_remove(&span->open_link);
-}
-
-/* Ends the spans of a run at its fence; with FENCED, available sandboxes
- * continue, and record their own end. The fence knows each sandbox before its
- * start is recorded. Two processes write these records, so their order is
- * decided by the clock. */
-static void fence_spans(struct proof *proof,
-                        const struct journal_record *record,
-                        struct proof_place place)
-{
-    struct list *open = &proof->run->open;
-    struct list *next;
-
-    for (struct list *item = open->next; item != open; item = next) {
-        struct proof_span *span =
-            LIST_ENTRY(item, struct proof_span, open_link);
-
-        next = item->next;
-        if (span->begin <= record->clock &&
-            (record->code != JOURNAL_CAUSE_FENCED ||
-             span->mode != JOURNAL_AVAILABLE)) {
-            end_span(proof, span, record, place);
-            span->is_fenced = true;
-        }
-    }
-}
-
-static int add_tenure(struct proof_run *run,
-                      const struct journal_record *record)
-{
-    struct proof_tenure *tenure = mem_alloc(sizeof(*tenure));
-
-    if (tenure == NULL) {
-        return ERR_NOMEM;
-    }
-    tenure->number = run->number;
-    tenure->lease = record->lease;
-    list_append(&run->tenures, &tenure->link);
-    run->lease = run->lease == 0 ? record->lease : run->lease;
-    know_from(run, record->lease);
-    return 0;
-}
-
-static int add_gone(struct proof *proof, const struct journal_record *record)
-{
-    struct proof_run *run = proof_run(proof, record->run.data);
-    struct proof_gone *gone = run == NULL ? NULL : mem_alloc(sizeof(*gone));
-
-    if (gone == NULL) {
-        return ERR_NOMEM;
-    }
-    gone->run = proof->run;
-    gone->clock = record->clock;
-    list_append(&run->gones, &gone->link);
-    return 0;
-}
-
-static int add_worker(struct proof *proof, const struct journal_record *record,
-                      struct proof_place place)
-{
-    struct proof_run *run = proof->run;
-    struct proof_subject *subject;
-    struct proof_span *span;
-
-    switch ((unsigned)record->type) {
-    case JOURNAL_STARTING:
-    case JOURNAL_LIVE:
-        return begin_span(proof, record, place);
-    case JOURNAL_ENDED:
-        subject = map_get(&proof->subjects, record->id);
-        span =
-            subject == NULL ? NULL : find_span(proof, subject, record->epoch);
-        /* A fenced span has ended already. */
-        if (span != NULL && !span->is_fenced) {
-            end_span(proof, span, record, place);
-        }
-        return 0;
-    case JOURNAL_FENCED:
-        fence_spans(proof, record, place);
-        return 0;
-    case JOURNAL_GONE:
-        return add_gone(proof, record);
-    case JOURNAL_LEASE:
-        return add_tenure(run, record);
-    case JOURNAL_RUNNING:
-        return 0;
-    default:
-        return ERR_MALFORMED;
-    }
-}
-
 /* --- Records -------------------------------------------------------------- */
 
 static int add_gap(struct proof *proof, const struct journal_record *record,
@@ -443,9 +284,11 @@ int proof_add(struct proof *proof, const struct journal_record *record,
     } else if (record->type == JOURNAL_OPEN) {
         rv = ERR_MALFORMED;
     } else if (run->role == JOURNAL_WORKER) {
-        rv = add_worker(proof, record, place);
+        rv = proof_enter(proof, record);
+        rv = rv == 0 ? proof_add_worker(proof, record, place) : rv;
     } else {
-        rv = proof_add_member(proof, record, place);
+        rv = proof_enter(proof, record);
+        rv = rv == 0 ? proof_add_member(proof, record, place) : rv;
     }
     run->last = place;
     run->last_clock = record->clock;
@@ -454,13 +297,14 @@ int proof_add(struct proof *proof, const struct journal_record *record,
 
 /* --- The check ------------------------------------------------------------ */
 
-bool proof_is_covered(const struct proof *proof, uint64_t index)
+bool proof_is_covered(const struct proof *proof,
+                      const struct proof_cluster *cluster, uint64_t index)
 {
     LIST_FOREACH (item, &proof->runs) {
         const struct proof_run *run = LIST_ENTRY(item, struct proof_run, link);
 
-        if (run->role == JOURNAL_MEMBER && run->from < index &&
-            index <= run->to) {
+        if (run->role == JOURNAL_MEMBER && run->cluster == cluster &&
+            run->from < index && index <= run->to) {
             return true;
         }
     }
@@ -474,6 +318,7 @@ int proof_check(struct proof *proof, proof_finding_cb *cb, void *arg)
     proof->cb = cb;
     proof->cb_arg = arg;
     proof->counts.sandboxes = proof->subjects.count;
+    proof_count_clusters(proof);
     LIST_FOREACH (item, &proof->runs) {
         const struct proof_run *run = LIST_ENTRY(item, struct proof_run, link);
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Checks the ownership journals of a cluster: did each strong sandbox have only
- * one owner at a time? docs/ownership-journal.md has the rules. The check is
- * pure, and never claims more than the records show: undecidable cases are
- * findings with a reason.
+ * Checks the ownership journals of a cluster, or of several: did each strong
+ * sandbox have only one owner at a time? docs/ownership-journal.md has the
+ * rules. The check is pure, and never claims more than the records show:
+ * undecidable cases are findings with a reason.
  *
  *   file, record, record, ... file, record, ... ──▶ check ──▶ findings
  *
@@ -70,16 +70,18 @@ const char *proof_kind_name(enum proof_kind kind);
 struct proof_counts {
     uint64_t records;
     uint64_t runs;
-    uint64_t sandboxes;
-    uint64_t claims;    /* ownerships granted */
-    uint64_t intervals; /* times of sandboxes on workers */
-    uint64_t writes;    /* states accepted or acknowledged */
-    uint64_t kept;      /* states that a majority of replicas still has */
-    uint64_t unseen;    /* claims older than the journals of their workers */
-    uint64_t unread;    /* intervals older than the journals of members */
-    uint64_t unclosed;  /* runs without a final record */
-    uint64_t together;  /* pairs of owners at the same time, of which the first
-                           had an available sandbox */
+    uint64_t clusters;
+    uint64_t taken_over; /* clusters that went over into another one */
+    uint64_t sandboxes;  /* of all clusters */
+    uint64_t claims;     /* ownerships granted */
+    uint64_t intervals;  /* times of sandboxes on workers */
+    uint64_t writes;     /* states accepted or acknowledged */
+    uint64_t kept;       /* states that a majority of replicas still has */
+    uint64_t unseen;     /* claims older than the journals of their workers */
+    uint64_t unread;     /* intervals older than the journals of members */
+    uint64_t unclosed;   /* runs without a final record */
+    uint64_t together;   /* pairs of owners at the same time, of which the first
+                            had an available sandbox */
     uint64_t maybe_together;     /* pairs for which that is possible */
     uint64_t provisional;        /* intervals of epoch 0, without a grant */
     uint64_t bases[PROOF_BASES]; /* pairs of owners, by kind of proof */
@@ -88,6 +90,12 @@ struct proof_counts {
 
 int proof_new(uint64_t seed, struct proof **ret_proof) MUST_USE;
 void proof_free(struct proof *proof); /* NULL is allowed */
+
+/* Announces a cluster. `former`: the one from which `quorate recover` made it;
+ * 0: none. Before any record is added: records without a cluster belong to the
+ * one that was announced, if there is only one. ERR_NOMEM. */
+int proof_announce(struct proof *proof, uint64_t cluster,
+                   uint64_t former) MUST_USE;
 
 /* Begins a file with its first record. ERR_MALFORMED: not an OPEN; ERR_EXISTS:
  * the records were added before; ERR_BADARG: wrong order; ERR_LIMIT,
@@ -100,17 +108,19 @@ int proof_file(struct proof *proof, const struct journal_record *open,
 int proof_add(struct proof *proof, const struct journal_record *record,
               uint64_t offset) MUST_USE;
 
-/* Returns the newest acknowledged version of a state, among owners since
- * `birth`. False: none. */
+/* Returns the newest acknowledged version of a state in this cluster, among
+ * owners since `birth`. False: none. */
 struct proof_version {
     uint64_t epoch;
     uint64_t seq;
 };
-bool proof_acknowledged(const struct proof *proof, struct bytes id,
-                        uint64_t birth, struct proof_version *ret_version);
+bool proof_acknowledged(const struct proof *proof, uint64_t cluster,
+                        struct bytes id, uint64_t birth,
+                        struct proof_version *ret_version);
 
 /* The replicas of a sandbox's state, as found on disk. */
 struct proof_replicas {
+    uint64_t cluster;
     struct bytes id;
     uint64_t birth;   /* first epoch of this sandbox; lower ones belong to an
                          earlier one */

@@ -103,6 +103,8 @@ static void check_claims(struct proof *proof,
                          const struct sorted *sorted)
 {
     const struct proof_claim *last = NULL;
+    uint64_t departure =
+        subject->cluster->host == NULL ? 0 : proof_departure(subject->cluster);
 
     for (size_t i = 0; i < sorted->claim_count; i++) {
         const struct proof_claim *claim = sorted->claims[i];
@@ -112,7 +114,12 @@ static void check_claims(struct proof *proof,
         if (claim->place.offset == 0) {
             continue;
         }
-        if (claim->prior != 0 && claim->prior >= claim->epoch) {
+        if (departure != 0 && claim->index > departure) {
+            violate(proof, subject, "cluster",
+                    "it was granted after its cluster had gone over into "
+                    "another one",
+                    (struct proof_place[2]){claim->place, claim->place});
+        } else if (claim->prior != 0 && claim->prior >= claim->epoch) {
             violate(proof, subject, "epoch",
                     "it follows an epoch that is not below it", places);
         } else if (last != NULL && claim->index <= last->index) {
@@ -132,6 +139,21 @@ static void check_claims(struct proof *proof,
     }
 }
 
+/* Returns the first index that the journals of a worker know. */
+static uint64_t reach_of(const struct proof_name *worker,
+                         const struct proof_cluster *cluster)
+{
+    LIST_FOREACH (item, &worker->reaches) {
+        const struct proof_reach *reach =
+            LIST_ENTRY(item, struct proof_reach, link);
+
+        if (reach->cluster == cluster) {
+            return reach->from;
+        }
+    }
+    return UINT64_MAX;
+}
+
 /* Checks that a sandbox started according to the log is in its worker's
  * journal. */
 static void check_worker(struct proof *proof,
@@ -144,6 +166,7 @@ static void check_worker(struct proof *proof,
                                     .first = claim->place,
                                     .second = claim->started_place};
     struct proof_name *worker = claim->worker;
+    const struct proof_cluster *cluster = subject->cluster;
 
     if (claim->place.offset == 0 || !claim->is_started || claim->has_span) {
         return;
@@ -152,7 +175,7 @@ static void check_worker(struct proof *proof,
         worker->is_missed = true;
         finding.reason = "no journal of its worker was given";
         proof_find(proof, &finding);
-    } else if (worker->is_worker && claim->epoch > worker->index_from) {
+    } else if (worker->is_worker && claim->epoch > reach_of(worker, cluster)) {
         finding.reason = "it was started, and its worker's journal has not";
         proof_find(proof, &finding);
     } else {
@@ -188,7 +211,7 @@ static void check_grant(struct proof *proof,
                     "it ran as an available one, and the log has it as strong",
                     places);
         }
-    } else if (proof_is_covered(proof, span->epoch)) {
+    } else if (proof_is_covered(proof, subject->cluster, span->epoch)) {
         violate(proof, subject, "grant",
                 "it was started under an epoch that was not granted", places);
     } else {
@@ -300,6 +323,56 @@ static void check_provisional(struct proof *proof,
     }
 }
 
+/* Checks that an owner had ended when its cluster went over into another one.
+ * Returns whether nothing was found. */
+static bool check_outlived(struct proof *proof, const struct proof_span *span)
+{
+    struct proof_judgement judgement;
+    struct proof_place admission;
+
+    if (leave_of(proof, span) != NO_LEAVE ||
+        !proof_outlived(proof, span, &judgement, &admission)) {
+        return true;
+    }
+    proof_find(proof, &(struct proof_finding){.kind = judgement.verdict ==
+                                                              PROOF_OVERDUE
+                                                          ? PROOF_LATE
+                                                          : PROOF_VIOLATION,
+                                              .rule = "cluster",
+                                              .sandbox = span->subject->id,
+                                              .reason = judgement.reason,
+                                              .first = admission,
+                                              .second = judgement.place});
+    return false;
+}
+
+/* Checks the owners in a cluster that went over into another one: all had ended
+ * by then, and the last one also before the next one began over there. */
+static void check_last_owners(struct proof *proof,
+                              const struct proof_subject *subject,
+                              const struct proof_span *last,
+                              const struct proof_span *strict)
+{
+    const struct proof_span *next = proof_next_owner(proof, subject);
+    bool is_over = true;
+
+    if (subject->cluster->host == NULL) {
+        return;
+    }
+    LIST_FOREACH (item, &subject->spans) {
+        const struct proof_span *span =
+            LIST_ENTRY(item, struct proof_span, link);
+
+        is_over = (span->epoch == 0 || check_outlived(proof, span)) && is_over;
+    }
+    if (is_over && last != NULL && next != NULL) {
+        check_pair(proof, last, next, true);
+        if (strict != NULL && strict != last) {
+            check_pair(proof, strict, next, false);
+        }
+    }
+}
+
 /* Checks each span against the previous one. If that one may run beside others,
  * also checks the last one that may not. */
 static void check_owners(struct proof *proof,
@@ -324,6 +397,11 @@ static void check_owners(struct proof *proof,
         }
         strict = leave_of(proof, span) == NO_LEAVE ? span : strict;
     }
+    check_last_owners(proof, subject,
+                      first == sorted->span_count
+                          ? NULL
+                          : sorted->spans[sorted->span_count - 1],
+                      strict);
 }
 
 int proof_check_subjects(struct proof *proof)

@@ -250,7 +250,7 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
     unsigned type = (unsigned)record->type;
     int rv = 0;
 
-    if (type >= JOURNAL_LEASE_GRANTED && type <= JOURNAL_RESTORED) {
+    if (type >= JOURNAL_LEASE_GRANTED && type <= JOURNAL_REMAINED) {
         rv = follow_log(proof, record, place);
     }
     if (rv != 0) {
@@ -273,6 +273,11 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
         return add_death(proof, record, place);
     case JOURNAL_STARTED:
         return add_started(proof, record, place);
+    case JOURNAL_ADMITTED:
+    case JOURNAL_SUSPENDED:
+    case JOURNAL_DEPARTED:
+    case JOURNAL_REMAINED:
+        return proof_add_going(proof, record, place);
     case JOURNAL_ACCEPTED:
     case JOURNAL_PROMISED:
     case JOURNAL_FORGOTTEN:

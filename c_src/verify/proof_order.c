@@ -24,6 +24,20 @@ static void order(struct proof_judgement *judgement, enum proof_basis basis)
         (struct proof_judgement){.verdict = PROOF_ORDERED, .basis = basis};
 }
 
+/* Returns whether an entry of this cluster's log came before the second owner
+ * began. The log of a cluster that has gone over into another one had all up to
+ * its departure before that. */
+static bool is_earlier(const struct proof_cluster *cluster, uint64_t index,
+                       const struct proof_span *before,
+                       const struct proof_span *after)
+{
+    if (cluster == after->subject->cluster) {
+        return index < after->epoch;
+    }
+    return cluster == before->subject->cluster &&
+           index <= proof_departure(cluster);
+}
+
 /* Finds the first observed death of a span's process on the same clock. NULL:
  * none. */
 static const struct proof_death *find_death(const struct proof *proof,
@@ -97,17 +111,24 @@ static bool has_died_before(const struct proof *proof,
         if (death->cause == JOURNAL_CAUSE_REPLACED) {
             return false; /* may have been the reason */
         }
-        is_known |= is_death_of(death, span) && death->index < index;
+        is_known |= is_death_of(death, span) && death->index < index &&
+                    death->run->cluster == span->subject->cluster;
     }
     return is_known;
+}
+
+static const struct proof_lease *lease_of(const struct proof *proof,
+                                          const struct proof_span *span)
+{
+    return proof_find_lease(proof, span->subject->cluster, span->run->name,
+                            span->lease);
 }
 
 /* Returns the end of the lease on the worker's clock; 0: unknown. */
 static uint64_t lease_end(const struct proof *proof,
                           const struct proof_span *span)
 {
-    const struct proof_lease *lease =
-        proof_find_lease(proof, span->run->name, span->lease);
+    const struct proof_lease *lease = lease_of(proof, span);
     uint64_t until = span->has_end ? span->until : 0;
 
     return lease != NULL && lease->until > until ? lease->until : until;
@@ -124,16 +145,23 @@ static bool is_overdue(const struct proof *proof,
     return until != 0 && until <= before->end && until <= after->begin;
 }
 
-/* Returns whether a later run saw that this one was gone, and got its lease in
- * an entry before `epoch`. */
-static bool is_gone_before(const struct proof_span *span, uint64_t epoch)
+/* Returns whether a later run saw that this one was gone, and got a lease
+ * before the second owner began. */
+static bool is_gone_before(const struct proof_span *span,
+                           const struct proof_span *after)
 {
     LIST_FOREACH (item, &span->run->gones) {
         const struct proof_run *next =
             LIST_ENTRY(item, struct proof_gone, link)->run;
 
-        if (next->lease != 0 && next->lease < epoch) {
-            return true;
+        LIST_FOREACH (other, &next->tenures) {
+            const struct proof_tenure *tenure =
+                LIST_ENTRY(other, struct proof_tenure, link);
+
+            if (tenure->lease != 0 &&
+                is_earlier(tenure->cluster, tenure->lease, span, after)) {
+                return true;
+            }
         }
     }
     return false;
@@ -153,10 +181,35 @@ static bool is_gone_by(const struct proof_span *span, uint64_t clock)
     return false;
 }
 
-/* Returns whether its agent got another lease later, in an entry before
- * `epoch`. An agent only asks for a lease after everything but its available
+/* Returns whether a lease was requested after the end of the span. In another
+ * cluster an agent may have got one before, while its own member was down. */
+static bool is_later_lease(const struct proof_span *span,
+                           const struct proof_tenure *tenure)
+{
+    if (tenure->number < span->end_number) {
+        return false;
+    }
+    if (tenure->cluster == span->subject->cluster) {
+        return tenure->lease > span->epoch && tenure->lease > span->lease;
+    }
+    LIST_FOREACH (item, &span->run->tenures) {
+        const struct proof_tenure *other =
+            LIST_ENTRY(item, struct proof_tenure, link);
+
+        if (other->number < span->end_number &&
+            other->cluster == tenure->cluster &&
+            other->lease == tenure->lease) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns whether its agent got another lease later, before the second owner
+ * began. An agent only asks for a lease after everything but its available
  * sandboxes has ended. */
-static bool is_followed_by_lease(const struct proof_span *span, uint64_t epoch)
+static bool is_followed_by_lease(const struct proof_span *span,
+                                 const struct proof_span *after)
 {
     if (!span->has_end || span->mode == JOURNAL_AVAILABLE) {
         return false;
@@ -165,12 +218,29 @@ static bool is_followed_by_lease(const struct proof_span *span, uint64_t epoch)
         const struct proof_tenure *tenure =
             LIST_ENTRY(item, struct proof_tenure, link);
 
-        if (tenure->number > span->end_number && tenure->lease > span->epoch &&
-            tenure->lease > span->lease) {
-            return tenure->lease < epoch;
+        if (is_later_lease(span, tenure) &&
+            is_earlier(tenure->cluster, tenure->lease, span, after)) {
+            return true;
         }
     }
     return false;
+}
+
+/* Returns whether the reported end of an ownership came before the second one.
+ * The entry with the end of a sandbox that moves also names its next owner. */
+static bool is_ended(const struct proof_claim *claim,
+                     const struct proof_span *before,
+                     const struct proof_span *after)
+{
+    const struct proof_cluster *cluster = before->subject->cluster;
+
+    return claim != NULL && claim->end_index != 0 &&
+           (claim->end_cause == JOURNAL_CAUSE_STOPPED ||
+            claim->end_cause == JOURNAL_CAUSE_FAILED ||
+            claim->end_cause == JOURNAL_CAUSE_HANDED_OVER) &&
+           (is_earlier(cluster, claim->end_index, before, after) ||
+            (cluster == after->subject->cluster &&
+             claim->end_index == after->epoch));
 }
 
 /* Returns whether the log proves the order, in one of these ways: the agent
@@ -183,22 +253,17 @@ static bool is_ordered_by_log(const struct proof *proof,
 {
     const struct proof_claim *claim =
         proof_find_claim(proof, before->subject, before->epoch);
-    const struct proof_lease *lease =
-        proof_find_lease(proof, before->run->name, before->lease);
+    const struct proof_cluster *cluster = before->subject->cluster;
+    const struct proof_lease *lease = lease_of(proof, before);
 
-    if (claim != NULL && claim->end_index != 0 &&
-        claim->end_index < after->epoch &&
-        (claim->end_cause == JOURNAL_CAUSE_STOPPED ||
-         claim->end_cause == JOURNAL_CAUSE_FAILED ||
-         claim->end_cause == JOURNAL_CAUSE_HANDED_OVER)) {
+    if (is_ended(claim, before, after)) {
         return true;
     }
-    if (is_gone_before(before, after->epoch) ||
-        is_followed_by_lease(before, after->epoch)) {
+    if (is_gone_before(before, after) || is_followed_by_lease(before, after)) {
         return true;
     }
     return lease != NULL && lease->end_index != 0 &&
-           lease->end_index < after->epoch &&
+           is_earlier(cluster, lease->end_index, before, after) &&
            lease->end_cause == JOURNAL_CAUSE_RELEASED &&
            has_died_before(proof, before, lease->end_index);
 }
@@ -210,14 +275,14 @@ static bool is_ordered_by_lease(const struct proof *proof,
                                 const struct proof_span *before,
                                 const struct proof_span *after)
 {
-    const struct proof_lease *lease =
-        proof_find_lease(proof, before->run->name, before->lease);
+    const struct proof_lease *lease = lease_of(proof, before);
     const struct proof_claim *claim =
         proof_find_claim(proof, after->subject, after->epoch);
     uint64_t end;
 
     if (lease == NULL || lease->end_index == 0 || claim == NULL ||
-        lease->end_index >= after->epoch ||
+        !is_earlier(before->subject->cluster, lease->end_index, before,
+                    after) ||
         (!before->has_end && !has_died(proof, before))) {
         return false;
     }
@@ -362,4 +427,41 @@ void proof_judge(const struct proof *proof, const struct proof_span *before,
             "they are on different clocks, and nothing relates them",
             before->has_end ? before->end_place : before->begin_place);
     }
+}
+
+/* Returns whether the span had not ended at this time of its own clock. A
+ * worker whose journal goes on without an end still has the sandbox. */
+static bool is_there_at(const struct proof_span *span, uint64_t clock)
+{
+    return span->has_end
+               ? span->end > clock
+               : span->run->gaps == 0 && span->run->last_clock > clock;
+}
+
+bool proof_outlived(const struct proof *proof, const struct proof_span *span,
+                    struct proof_judgement *ret_judgement,
+                    struct proof_place *ret_admission)
+{
+    uint64_t until = lease_end(proof, span);
+
+    LIST_FOREACH (item, &span->subject->cluster->admissions) {
+        const struct proof_order *admission =
+            LIST_ENTRY(item, struct proof_order, link);
+        bool was_free =
+            span->has_end && until != 0 && until <= admission->clock;
+
+        if (admission->run->boot == span->run->boot &&
+            span->run->boot->text.size > 0 &&
+            is_there_at(span, admission->clock)) {
+            put(ret_judgement, was_free ? PROOF_OVERDUE : PROOF_UNORDERED,
+                was_free ? "its lease was over, and its processes ended only "
+                           "after its cluster had gone over into another one"
+                         : "it ran on after its cluster had gone over into "
+                           "another one",
+                span->has_end ? span->end_place : span->begin_place);
+            *ret_admission = admission->place;
+            return true;
+        }
+    }
+    return false;
 }

@@ -3,7 +3,7 @@
  *
  *   proof ──< run ──< span (open ones)
  *     │                 │
- *     ├──< subject ──< span, claim ──< order
+ *     ├──< cluster ──< subject ──< span, claim ──< order
  *     ├──< lease ──< hearing
  *     └──< life ──< death */
 #ifndef QUORATE_VERIFY_PROOF_PARTS_H
@@ -13,12 +13,44 @@
 #include "base/map.h"
 #include "verify/proof.h"
 
+enum { PROOF_CLUSTERS_MAX = 65536 };
+
+/* A cluster: indices, epochs and leases are compared only within one. */
+struct proof_cluster {
+    uint8_t key[8]; /* its number; the map's key. 0: records name none */
+    /* `quorate recover` made it from this one, and the log goes on: both are
+     * one here. NULL: none. */
+    struct proof_cluster *former;
+    bool is_seen; /* has records */
+    /* Entries of its own log. 0: not read. */
+    uint64_t suspended; /* the first one after which it granted nothing */
+    uint64_t departed;  /* the last one by which all owners had ended */
+    uint64_t remained;  /* the last one after which it worked on */
+    /* The one that it has gone over into; NULL: none. */
+    const struct proof_cluster *host;
+    uint64_t admitted;      /* entry of the host's log */
+    struct list admissions; /* struct proof_order: when it was applied */
+};
+
+/* Returns the entry by which a cluster had ended for good; 0: not read. */
+static inline uint64_t proof_departure(const struct proof_cluster *cluster)
+{
+    return cluster->departed > cluster->remained ? cluster->departed : 0;
+}
+
 /* An interned text. */
 struct proof_name {
     struct bytes text;   /* after the structure; the map's key */
     bool is_worker;      /* a worker with a journal */
     bool is_missed;      /* its missing journal was reported */
-    uint64_t index_from; /* first log index known to its journals */
+    struct list reaches; /* struct proof_reach, one for each cluster */
+};
+
+/* The first index of a cluster's log that the journals of a worker know. */
+struct proof_reach {
+    struct list link; /* in name->reaches */
+    const struct proof_cluster *cluster;
+    uint64_t from;
 };
 
 /* A run of a process that writes a journal. */
@@ -26,6 +58,8 @@ struct proof_run {
     struct list link; /* in proof->runs */
     uint8_t key[JOURNAL_RUN_SIZE];
     enum journal_role role;
+    struct proof_cluster *cluster; /* of the last record that has one; or
+                                      NULL */
     struct proof_name *name;
     const struct proof_name *boot; /* runs of one boot have one clock */
     uint32_t resolution;           /* of its clock, ms */
@@ -38,7 +72,6 @@ struct proof_run {
     uint64_t gaps;       /* gaps in the records so far */
     struct list open;    /* struct proof_span, by open_link */
     struct list gones;   /* struct proof_gone, unsorted */
-    uint64_t lease;      /* a worker's first lease; 0: none read */
     struct list tenures; /* of a worker: struct proof_tenure, sorted */
     /* The log entries covered by a member's records. */
     uint64_t from; /* exclusive */
@@ -57,6 +90,7 @@ struct proof_gone {
 struct proof_tenure {
     struct list link; /* in run->tenures */
     uint64_t number;  /* of the record in the run */
+    const struct proof_cluster *cluster;
     uint64_t lease;
 };
 
@@ -102,12 +136,15 @@ struct proof_claim {
     struct proof_place started_place;
     /* Writes in this epoch: any one, and the last acknowledged one. */
     struct proof_place write_place;
+    struct proof_place copy_place;  /* a replica only took over what it had */
     struct proof_place acked_place; /* offset 0: none */
     uint64_t acked_seq;
+    uint64_t acked_cluster; /* as the record names it; 0: not named */
     /* The version found by the seal of this epoch; the lowest of several. */
     struct proof_place sealed_place; /* offset 0: none */
     uint64_t sealed_epoch;
     uint64_t sealed_seq;
+    uint64_t sealed_cluster;
 };
 
 /* The highest epoch that a replica promised or accepted for a sandbox. */
@@ -118,17 +155,20 @@ struct proof_floor {
     struct proof_place place;
 };
 
-/* A clock reading before the owner could begin. */
+/* A clock reading of a member: before an owner could begin; or when it applied
+ * that a cluster was taken over. */
 struct proof_order {
     struct list link;
     const struct proof_run *run;
     uint64_t clock;
+    struct proof_place place; /* of an admission */
 };
 
-enum { PROOF_LEASE_KEY_SIZE = 16 };
+enum { PROOF_LEASE_KEY_SIZE = 24 };
 
 struct proof_lease {
-    uint8_t key[PROOF_LEASE_KEY_SIZE]; /* number and worker; the map's key */
+    uint8_t key[PROOF_LEASE_KEY_SIZE]; /* number, worker, cluster; the map's
+                                            key */
     uint64_t worker_clock;
     uint64_t until;
     uint64_t end_index; /* 0: the end was not read */
@@ -147,6 +187,7 @@ struct proof_hearing {
 /* An incarnation of an agent. */
 struct proof_life {
     uint8_t key[JOURNAL_RUN_SIZE]; /* the map's key */
+    struct proof_cluster *cluster; /* that gave it leases; NULL: not named */
     struct list deaths;
 };
 
@@ -159,8 +200,11 @@ struct proof_death {
     struct proof_place place;
 };
 
+/* A sandbox of one cluster. */
 struct proof_subject {
-    struct bytes id; /* after the structure; the map's key */
+    const struct proof_cluster *cluster;
+    struct bytes id; /* after the structure, behind the cluster's number. Both
+                        are the map's key */
     uint64_t number;
     struct list claims;
     struct list spans;
@@ -179,6 +223,8 @@ struct proof_note {
 };
 
 struct proof {
+    struct map clusters;
+    uint32_t named_count; /* clusters with a number */
     struct map names;
     struct map runs_by_key;
     struct map subjects;
@@ -198,25 +244,54 @@ struct proof {
 
 /* proof_tables.c: find or create a record. NULL: no memory, or too many. */
 struct proof_name *proof_name(struct proof *proof, struct bytes text);
+/* These two are of the cluster of the present record. */
 struct proof_subject *proof_subject(struct proof *proof, struct bytes id);
 struct proof_claim *proof_claim(struct proof *proof,
                                 struct proof_subject *subject, uint64_t epoch,
                                 bool *ret_is_new);
 struct proof_lease *proof_lease(struct proof *proof, struct bytes name,
                                 uint64_t number);
+
 struct proof_life *proof_life(struct proof *proof, const uint8_t *key);
 struct proof_floor *proof_floor(struct proof *proof,
                                 const struct proof_subject *subject);
 struct proof_run *proof_run(struct proof *proof, const uint8_t *key);
+/* Lowers the first index that a worker's journals know. ERR_NOMEM. */
+int proof_reach(struct proof_name *name, const struct proof_cluster *cluster,
+                uint64_t index) MUST_USE;
 /* Find a record. */
+struct proof_subject *proof_find_subject(const struct proof *proof,
+                                         const struct proof_cluster *cluster,
+                                         struct bytes id);
 struct proof_claim *proof_find_claim(const struct proof *proof,
                                      const struct proof_subject *subject,
                                      uint64_t epoch);
 const struct proof_lease *proof_find_lease(const struct proof *proof,
+                                           const struct proof_cluster *cluster,
                                            const struct proof_name *worker,
                                            uint64_t number);
 const struct proof_life *proof_find_life(const struct proof *proof,
                                          const uint8_t *key);
+
+/* proof_clusters.c: proof_enter() finds the cluster of a record, and makes it
+ * that of its run. proof_add_going() adds a record of a cluster that goes over
+ * into another one. */
+int proof_enter(struct proof *proof,
+                const struct journal_record *record) MUST_USE;
+int proof_add_going(struct proof *proof, const struct journal_record *record,
+                    struct proof_place place) MUST_USE;
+const struct proof_cluster *proof_find_cluster(const struct proof *proof,
+                                               uint64_t number);
+void proof_count_clusters(struct proof *proof);
+
+/* Returns the first owner of a sandbox after its cluster had gone over into
+ * another one. NULL: none. */
+const struct proof_span *proof_next_owner(const struct proof *proof,
+                                          const struct proof_subject *subject);
+
+/* proof_worker.c: adds a record of a worker. */
+int proof_add_worker(struct proof *proof, const struct journal_record *record,
+                     struct proof_place place) MUST_USE;
 
 /* proof_log.c: adds a record of a member. */
 int proof_add_member(struct proof *proof, const struct journal_record *record,
@@ -236,8 +311,10 @@ void proof_find(struct proof *proof, const struct proof_finding *finding);
 int proof_note(struct proof *proof,
                const struct proof_finding *finding) MUST_USE;
 
-/* Returns whether a member's records cover the log entry with this index. */
-bool proof_is_covered(const struct proof *proof, uint64_t index);
+/* Returns whether a member's records cover the entry with this index of a
+ * cluster's log. */
+bool proof_is_covered(const struct proof *proof,
+                      const struct proof_cluster *cluster, uint64_t index);
 
 /* proof_check.c */
 int proof_check_subjects(struct proof *proof) MUST_USE;
@@ -260,5 +337,11 @@ struct proof_judgement {
 void proof_judge(const struct proof *proof, const struct proof_span *before,
                  const struct proof_span *after,
                  struct proof_judgement *ret_judgement);
+
+/* Returns whether an owner was still there when its cluster had been taken over
+ * by another one, and what that is: UNORDERED or OVERDUE. */
+bool proof_outlived(const struct proof *proof, const struct proof_span *span,
+                    struct proof_judgement *ret_judgement,
+                    struct proof_place *ret_admission);
 
 #endif

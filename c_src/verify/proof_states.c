@@ -13,6 +13,8 @@ static const char lost[] =
     "the next owner found less than what was acknowledged";
 static const char gone[] =
     "no majority of its replicas has what was acknowledged";
+static const char given_up[] =
+    "what was acknowledged before `quorate recover` is lost";
 static const char damaged[] =
     "no majority of its replicas can be read, and has what was acknowledged";
 
@@ -59,7 +61,17 @@ static void acknowledge(struct proof_claim *claim,
     if (claim->acked_place.offset == 0 || record->seq > claim->acked_seq) {
         claim->acked_place = place;
         claim->acked_seq = record->seq;
+        claim->acked_cluster = record->cluster;
     }
+}
+
+/* Returns whether `quorate recover` made another cluster since a state was
+ * acknowledged. It goes on without what only the lost members had, and says
+ * so. */
+static bool is_given_up(const struct proof_claim *acked, uint64_t cluster)
+{
+    return acked->acked_cluster != 0 && cluster != 0 &&
+           acked->acked_cluster != cluster;
 }
 
 static bool is_less(uint64_t epoch, uint64_t seq, uint64_t than_epoch,
@@ -79,6 +91,7 @@ static void seal(struct proof_claim *claim, const struct journal_record *record,
         claim->sealed_place = place;
         claim->sealed_epoch = record->prior;
         claim->sealed_seq = record->seq;
+        claim->sealed_cluster = record->cluster;
     }
 }
 
@@ -110,7 +123,8 @@ int proof_add_state(struct proof *proof, const struct journal_record *record,
         acknowledge(claim, record, place);
     }
     if (record->type != JOURNAL_PROMISED && record->type != JOURNAL_SEALED) {
-        claim->write_place = place;
+        /* Owners number their writes from 1. */
+        *(record->seq > 0 ? &claim->write_place : &claim->copy_place) = place;
         proof->counts.writes++;
     }
     return 0;
@@ -120,12 +134,28 @@ static void violate(struct proof *proof, const struct proof_subject *subject,
                     const char *reason, struct proof_place first,
                     struct proof_place second)
 {
-    proof_find(proof, &(struct proof_finding){.kind = PROOF_VIOLATION,
+    proof_find(proof, &(struct proof_finding){.kind = reason == given_up
+                                                          ? PROOF_UNDECIDED
+                                                          : PROOF_VIOLATION,
                                               .rule = "state",
                                               .sandbox = subject->id,
                                               .reason = reason,
                                               .first = first,
                                               .second = second});
+}
+
+/* Returns where a state was written without a grant; offset 0: nowhere. A
+ * cluster that goes over into another one reads its states once more, under
+ * epochs that nobody has. */
+static struct proof_place stray_write(const struct proof_subject *subject,
+                                      const struct proof_claim *claim)
+{
+    uint64_t suspended = subject->cluster->suspended;
+
+    return claim->write_place.offset != 0 ||
+                   (suspended != 0 && claim->epoch >= suspended)
+               ? claim->write_place
+               : claim->copy_place;
 }
 
 void proof_check_states(struct proof *proof,
@@ -138,11 +168,11 @@ void proof_check_states(struct proof *proof,
     for (size_t i = 0; i < count; i++) {
         const struct proof_claim *claim = claims[i];
         bool is_granted = claim->place.offset != 0;
+        struct proof_place stray = stray_write(subject, claim);
 
-        if (!is_granted && claim->write_place.offset != 0 &&
-            proof_is_covered(proof, claim->epoch)) {
-            violate(proof, subject, not_granted, claim->write_place,
-                    claim->write_place);
+        if (!is_granted && stray.offset != 0 &&
+            proof_is_covered(proof, subject->cluster, claim->epoch)) {
+            violate(proof, subject, not_granted, stray, stray);
         }
         /* The first owner finds no state, and the predecessor must be known. */
         if (!is_granted || last == NULL || claim->prior != last->epoch) {
@@ -151,8 +181,9 @@ void proof_check_states(struct proof *proof,
         if (acked != NULL && claim->sealed_place.offset != 0 &&
             is_less(claim->sealed_epoch, claim->sealed_seq, acked->epoch,
                     acked->acked_seq)) {
-            violate(proof, subject, lost, acked->acked_place,
-                    claim->sealed_place);
+            violate(proof, subject,
+                    is_given_up(acked, claim->sealed_cluster) ? given_up : lost,
+                    acked->acked_place, claim->sealed_place);
         }
         if (claim->acked_place.offset != 0) {
             acked = claim;
@@ -181,10 +212,20 @@ find_acknowledged(const struct proof_subject *subject, uint64_t birth)
     return newest;
 }
 
-bool proof_acknowledged(const struct proof *proof, struct bytes id,
-                        uint64_t birth, struct proof_version *ret_version)
+/* Returns a sandbox of this cluster; NULL: no record has it. */
+static const struct proof_subject *subject_of(const struct proof *proof,
+                                              uint64_t number, struct bytes id)
 {
-    const struct proof_subject *subject = map_get(&proof->subjects, id);
+    const struct proof_cluster *cluster = proof_find_cluster(proof, number);
+
+    return cluster == NULL ? NULL : proof_find_subject(proof, cluster, id);
+}
+
+bool proof_acknowledged(const struct proof *proof, uint64_t cluster,
+                        struct bytes id, uint64_t birth,
+                        struct proof_version *ret_version)
+{
+    const struct proof_subject *subject = subject_of(proof, cluster, id);
     const struct proof_claim *claim =
         subject == NULL ? NULL : find_acknowledged(subject, birth);
 
@@ -200,23 +241,28 @@ int proof_add_replicas(struct proof *proof,
                        const struct proof_replicas *replicas)
 {
     const struct proof_subject *subject =
-        map_get(&proof->subjects, replicas->id);
+        subject_of(proof, replicas->cluster, replicas->id);
     const struct proof_claim *claim =
         subject == NULL ? NULL : find_acknowledged(subject, replicas->birth);
     uint32_t majority = replicas->count / 2 + 1;
     uint32_t possible = replicas->having + replicas->unread;
-    bool is_damaged = possible + replicas->damaged >= majority;
+    const char *reason = gone;
 
     if (claim == NULL || possible >= majority) {
         proof->counts.kept += claim != NULL && replicas->having >= majority;
         return 0;
     }
+    if (is_given_up(claim, replicas->cluster)) {
+        reason = given_up;
+    } else if (possible + replicas->damaged >= majority) {
+        reason = damaged;
+    }
     return proof_note(
-        proof, &(struct proof_finding){.kind = is_damaged ? PROOF_UNDECIDED
-                                                          : PROOF_VIOLATION,
+        proof, &(struct proof_finding){.kind = reason == gone ? PROOF_VIOLATION
+                                                              : PROOF_UNDECIDED,
                                        .rule = "state",
                                        .sandbox = subject->id,
-                                       .reason = is_damaged ? damaged : gone,
+                                       .reason = reason,
                                        .first = claim->acked_place,
                                        .second = claim->acked_place});
 }

@@ -1,8 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Finds or creates the records of a proof. */
+#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "verify/proof_parts.h"
+
+enum {
+    SUBJECT_KEY_SIZE_MAX = 8 + JOURNAL_TEXT_SIZE_MAX, /* cluster, id */
+};
 
 /* Adds a structure to a map. Its key is in the structure or after it. */
 static void *put(struct map *map, struct bytes key, void *value)
@@ -29,29 +34,76 @@ struct proof_name *proof_name(struct proof *proof, struct bytes text)
         memcpy(name + 1, text.data, text.size);
     }
     name->text = bytes_of(name + 1, text.size);
-    name->index_from = UINT64_MAX;
+    list_init(&name->reaches);
     return put(&proof->names, name->text, name);
+}
+
+int proof_reach(struct proof_name *name, const struct proof_cluster *cluster,
+                uint64_t index)
+{
+    struct proof_reach *reach;
+
+    LIST_FOREACH (item, &name->reaches) {
+        reach = LIST_ENTRY(item, struct proof_reach, link);
+        if (reach->cluster == cluster) {
+            reach->from = index < reach->from ? index : reach->from;
+            return 0;
+        }
+    }
+    reach = mem_alloc(sizeof(*reach));
+    if (reach == NULL) {
+        return ERR_NOMEM;
+    }
+    reach->cluster = cluster;
+    reach->from = index;
+    list_append(&name->reaches, &reach->link);
+    return 0;
+}
+
+/* Writes the cluster's number and the id. */
+static struct bytes subject_key(uint8_t key[SUBJECT_KEY_SIZE_MAX],
+                                const struct proof_cluster *cluster,
+                                struct bytes id)
+{
+    ensure(id.size <= JOURNAL_TEXT_SIZE_MAX);
+    memcpy(key, cluster->key, sizeof(cluster->key));
+    if (id.size > 0) {
+        memcpy(key + sizeof(cluster->key), id.data, id.size);
+    }
+    return bytes_of(key, sizeof(cluster->key) + id.size);
+}
+
+struct proof_subject *proof_find_subject(const struct proof *proof,
+                                         const struct proof_cluster *cluster,
+                                         struct bytes id)
+{
+    uint8_t key[SUBJECT_KEY_SIZE_MAX];
+
+    return map_get(&proof->subjects, subject_key(key, cluster, id));
 }
 
 struct proof_subject *proof_subject(struct proof *proof, struct bytes id)
 {
-    struct proof_subject *subject = map_get(&proof->subjects, id);
+    const struct proof_cluster *cluster = proof->run->cluster;
+    uint8_t key[SUBJECT_KEY_SIZE_MAX];
+    struct bytes whole = subject_key(key, cluster, id);
+    struct proof_subject *subject = map_get(&proof->subjects, whole);
 
     if (subject != NULL) {
         return subject;
     }
-    subject = mem_alloc(sizeof(*subject) + id.size);
+    subject = mem_alloc(sizeof(*subject) + whole.size);
     if (subject == NULL) {
         return NULL;
     }
-    if (id.size > 0) {
-        memcpy(subject + 1, id.data, id.size);
-    }
-    subject->id = bytes_of(subject + 1, id.size);
+    memcpy(subject + 1, whole.data, whole.size);
+    whole = bytes_of(subject + 1, whole.size);
+    subject->cluster = cluster;
+    subject->id = bytes_of(whole.data + sizeof(cluster->key), id.size);
     subject->number = proof->subjects.count + 1;
     list_init(&subject->claims);
     list_init(&subject->spans);
-    return put(&proof->subjects, subject->id, subject);
+    return put(&proof->subjects, whole, subject);
 }
 
 static void put_number(uint8_t *to, uint64_t number)
@@ -105,19 +157,22 @@ struct proof_claim *proof_claim(struct proof *proof,
 
 /* One log entry can grant leases to several workers. */
 static void put_lease_key(uint8_t key[PROOF_LEASE_KEY_SIZE],
+                          const struct proof_cluster *cluster,
                           const struct proof_name *worker, uint64_t number)
 {
     put_number(key, number);
     put_number(key + 8, (uintptr_t)worker);
+    put_number(key + 16, (uintptr_t)cluster);
 }
 
 const struct proof_lease *proof_find_lease(const struct proof *proof,
+                                           const struct proof_cluster *cluster,
                                            const struct proof_name *worker,
                                            uint64_t number)
 {
     uint8_t key[PROOF_LEASE_KEY_SIZE];
 
-    put_lease_key(key, worker, number);
+    put_lease_key(key, cluster, worker, number);
     return map_get(&proof->leases, bytes_of(key, sizeof(key)));
 }
 
@@ -131,7 +186,7 @@ struct proof_lease *proof_lease(struct proof *proof, struct bytes name,
     if (worker == NULL) {
         return NULL;
     }
-    put_lease_key(key, worker, number);
+    put_lease_key(key, proof->run->cluster, worker, number);
     lease = map_get(&proof->leases, bytes_of(key, sizeof(key)));
     if (lease != NULL) {
         return lease;

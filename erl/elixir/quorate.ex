@@ -158,7 +158,8 @@ defmodule Quorate do
 
   Options:
 
-    * `:resources`: the needs of the sandbox, `%{cpu: millicores, memory: mib}`
+    * `:resources`: the needs of the sandbox, `%{cpu: millicores, memory: mib}`, and others
+      as in `%{custom: %{gpu: 1}}`
     * `:rf`: the number of replicas of its state, 1 to 7, by default 3
     * `:priority`: 0 to 9; the highest is started first
     * `:timeout`: milliseconds
@@ -166,6 +167,9 @@ defmodule Quorate do
       `%{interval: ms, callback: {module, function}}`, both optional
     * `:restarts`: how often a failed child is restarted on its worker, before another
       worker gets the sandbox; `%{max: n, period: ms}`, by default 3 in 5000
+    * `:placement`: what it demands of its worker, such as
+      `%{required: %{disk: :ssd}, group: :shop, max_per_worker: 1}`
+      (docs/placement.md, What a sandbox demands)
     * `:mode`: `:strong` (default), or `:available`: the sandbox goes on without a majority,
       and may run twice until the cluster heals
     * `:conflict`: the policy for a sandbox that ran twice, see `Quorate.ConflictResolver`
@@ -225,10 +229,29 @@ defmodule Quorate do
   def await_sandbox(id, options \\ %{}), do: :quorate.await_sandbox(id, Map.new(options))
 
   @doc """
+  Calls the process of a sandbox, or of a `:via` name, and returns `{:ok, reply}`.
+
+  Waits while the sandbox starts, or moves away from a lost worker. The request is sent
+  only once: after `{:error, :timeout}` and `{:error, {:ended, reason}}` it may have been
+  carried out.
+
+      iex> {:ok, _} = Quorate.create_sandbox("grace", {MyApp.Counter, 41})
+      iex> Quorate.call("grace", :next)
+      {:ok, 42}
+      iex> Quorate.stop_sandbox("grace")
+      :ok
+      iex> Quorate.call("grace", :next)
+      {:error, :not_found}
+  """
+  @spec call(id() | {:via, module(), term()}, term(), pos_integer()) ::
+          {:ok, term()} | {:error, reason()}
+  def call(target, request, timeout \\ 5000), do: :quorate.call(target, request, timeout)
+
+  @doc """
   Returns a name for calls to a sandbox, wherever it runs.
 
-  Each use looks up the current owner, as `await_sandbox/2` does, and waits at most
-  `timeout` ms for it.
+  Each use finds the current owner, as `await_sandbox/2` does, and waits at most
+  `timeout` ms for it. A call in the moment of its end exits, as with any process.
 
       iex> {:ok, _} = Quorate.create_sandbox("frank", {MyApp.Counter, 41})
       iex> GenServer.call(Quorate.via("frank"), :next)
@@ -250,6 +273,100 @@ defmodule Quorate do
   """
   @spec retry_sandbox(id()) :: :ok | {:error, reason()}
   defdelegate retry_sandbox(id), to: :quorate
+
+  @doc """
+  Moves a sandbox to another worker, with its state, and returns it once it runs there.
+
+  Callers that use `via/2` or `await_sandbox/2` wait meanwhile. If the last state can't be
+  saved, the sandbox stays where it is: `{:error, :not_moved}`. The option is `:timeout`.
+
+      iex> Quorate.move_sandbox("nobody", node())
+      {:error, :not_found}
+  """
+  @spec move_sandbox(id(), node(), Enumerable.t()) :: {:ok, map()} | {:error, reason()}
+  def move_sandbox(id, worker, options \\ %{}),
+    do: :quorate.move_sandbox(id, worker, Map.new(options))
+
+  @doc """
+  Changes options of a sandbox while it exists: `:resources`, `:rf`, `:priority`, `:conflict`,
+  `:checkpoint`, `:restarts`, `:sleep_after`, `:placement`. Those that are not given stay.
+
+      iex> Quorate.change_sandbox("nobody", priority: 7)
+      {:error, :not_found}
+  """
+  @spec change_sandbox(id(), Enumerable.t()) :: :ok | {:error, reason()}
+  def change_sandbox(id, options), do: :quorate.change_sandbox(id, Map.new(options))
+
+  @doc """
+  Puts a sandbox to sleep, and doesn't wait for that.
+
+  Its last state is saved, and its processes end. It needs no room on a worker until somebody
+  calls it, by `call/3` or `via/2`, or wakes it. It must have checkpoints, and not be pinned.
+
+      iex> {:ok, _} = Quorate.create_sandbox("heidi", {MyApp.Counter, 41}, checkpoint: %{})
+      iex> Quorate.sleep("heidi")
+      :ok
+      iex> Quorate.call("heidi", :next)
+      {:ok, 42}
+      iex> Quorate.stop_sandbox("heidi")
+      :ok
+  """
+  @spec sleep(id()) :: :ok | {:error, reason()}
+  defdelegate sleep(id), to: :quorate
+
+  @doc """
+  Wakes a sandbox, on any worker, and returns it once it runs. The option is `:timeout`.
+
+      iex> Quorate.wake("nobody")
+      {:error, :not_found}
+  """
+  @spec wake(id(), Enumerable.t()) :: {:ok, map()} | {:error, reason()}
+  def wake(id, options \\ %{}), do: :quorate.wake(id, Map.new(options))
+
+  @doc """
+  Pins a sandbox to its worker: it moves only by `move_sandbox/3`, and as the last one from a
+  drained worker. `unpin/1` takes it back.
+
+      iex> Quorate.pin("nobody")
+      {:error, :not_found}
+  """
+  @spec pin(id()) :: :ok | {:error, reason()}
+  defdelegate pin(id), to: :quorate
+
+  @doc "Takes `pin/1` back."
+  @spec unpin(id()) :: :ok | {:error, reason()}
+  defdelegate unpin(id), to: :quorate
+
+  @doc """
+  Gives a worker no more sandboxes. Those that it has stay. This lasts until `uncordon/1`, also
+  when the node is restarted.
+
+      iex> Quorate.cordon(:nobody@nowhere)
+      {:error, :unknown_worker}
+  """
+  @spec cordon(node()) :: :ok | {:error, reason()}
+  defdelegate cordon(worker), to: :quorate
+
+  @doc "Gives a worker sandboxes again, and ends a drain."
+  @spec uncordon(node()) :: :ok | {:error, reason()}
+  defdelegate uncordon(worker), to: :quorate
+
+  @doc """
+  Cordons a worker, moves its sandboxes to others, and returns once none is left, so that the
+  node can be stopped.
+
+  After `:timeout` ms (60,000) the rest stays there, and the answer is
+  `{:error, {:left, ids}}` with the first 100.
+  """
+  @spec drain(node(), Enumerable.t()) :: :ok | {:error, reason()}
+  def drain(worker, options \\ %{}), do: :quorate.drain(worker, Map.new(options))
+
+  @doc """
+  Sets the labels of a worker, in place of earlier ones. `workers/0` returns them, with binaries
+  as keys and values.
+  """
+  @spec label_worker(node(), map()) :: :ok | {:error, reason()}
+  defdelegate label_worker(worker, labels), to: :quorate
 
   @doc """
   Returns a sandbox: its epoch, status, worker and process.
@@ -447,7 +564,12 @@ defmodule Quorate do
   @spec register_name(term(), pid()) :: :yes | :no
   defdelegate register_name(name, pid), to: :quorate
 
-  @doc "Returns the process with this name, by a linearizable read."
+  @doc """
+  Returns the process with this name, for calls and messages.
+
+  It looks in the memory of this node first, so the answer may be as old as a lease
+  (docs/guarantees.md, Names). `Quorate.ConsistencyManager.whereis/1` always asks the cluster.
+  """
   @spec whereis_name(term()) :: pid() | :undefined
   defdelegate whereis_name(name), to: :quorate
 
@@ -474,13 +596,15 @@ defmodule Quorate do
 
   The process gets `{:quorate, :partition, report}` and `{:quorate, :healed, report}`. The
   member `node(reference)` keeps the subscription until the process ends or the connection
-  to the member is lost.
+  to the member is lost. With `:clusters` the process gets
+  `{:quorate, :clusters_apart, [cluster]}` while connected nodes belong to another cluster that
+  can't become one with this one.
 
       iex> {:ok, reference} = Quorate.subscribe(:partition, self())
       iex> Quorate.unsubscribe(reference)
       :ok
   """
-  @spec subscribe(:partition, pid()) :: {:ok, reference()} | {:error, reason()}
+  @spec subscribe(:partition | :clusters, pid()) :: {:ok, reference()} | {:error, reason()}
   defdelegate subscribe(topic, pid), to: :quorate
 
   @doc "Ends a subscription."

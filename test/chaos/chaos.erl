@@ -12,6 +12,8 @@
 -define(START_MS, 30000).
 -define(PROGRESS_MS, 10000).
 -define(CALL_MS, 60000).
+%% A cluster of this many voters and two members in reserve, which replaces the lost ones.
+-define(VOTERS, 3).
 %% 200 in all.
 -define(CLUSTERS_REPLACED, 10).
 -define(ROUNDS_REPLACED, 20).
@@ -48,13 +50,28 @@ story(Net, Top, Work, Secs, Seed) ->
     ok = await_well(Context, "the start", ?START_MS),
     ok = create_base(Context),
     ok = await_well(Context, "the first sandboxes", ?START_MS),
+    ok = await_settled(Context, "the start"),
     Begin = now_ms(),
     _ = spawn_link(fun() -> progress(Context) end),
+    Replacer = chaos_replace:start(Seed, Context),
     Times = rounds(1, Seed, Options, Begin + 1000 * Secs, Context, []),
-    chaos_log:say("all mended; looking at what has been", []),
+    Replaced = chaos_replace:stop(Replacer),
+    chaos_log:say("all mended, ~b members were replaced for good; looking at what has been",
+                  [Replaced]),
+    ok = await_settled(Context, "the end"),
     ok = check(Context, Times),
-    ok = replaced(Top, Work, Seed),
+    _ = is_short() orelse replaced(Top, Work, Seed),
     conclude(Seed).
+
+is_short() -> os:getenv("SHORT") =:= "1".
+
+%% Whoever was lost has a successor, and all states have all of their replicas.
+await_settled(Context, What) ->
+    Begin = now_ms(),
+    case chaos_replace:await_settled(?RECOVER_MS, Context) of
+        ok -> chaos_log:event("~ts: settled after ~b ms", [What, now_ms() - Begin]);
+        {error, Why} -> chaos_log:violation("~ts: lost members are not replaced: ~0p", [What, Why])
+    end.
 
 now_ms() -> erlang:monotonic_time(millisecond).
 
@@ -68,7 +85,8 @@ start(Net, Top, Work) ->
     Cookie = [$a - 1 + rand:uniform(26) || _ <- lists:seq(1, 20)],
     ok = file:write_file(filename:join(Work, "cookie"), Cookie),
     ok = file:change_mode(filename:join(Work, "cookie"), 8#600),
-    Context = #{top => Top, work => Work, disks => Disks, cookie => Cookie,
+    Context = #{top => Top, work => Work, disks => Disks, cookie => Cookie, net => Net,
+                program => program(Top), voters => ?VOTERS,
                 sink => filename:join(Work, "sink"), record => filename:join(Work, "record")},
     Clocks = os:getenv("CLOCKS") =:= "1",
     Host = #{net => Net, clocks => Clocks, work => Work,
@@ -87,24 +105,33 @@ disk(Work, Host) -> filename:join(Work, "disk" ++ integer_to_list(Host)).
 
 program(Top) -> os:getenv("QUORATE_PROGRAM", filename:join([Top, "priv", "quorate"])).
 
-data_dir(Host, #{work := Work, disks := Disks}) ->
+data_dir(Host, Generation, #{work := Work, disks := Disks}) ->
     Dir = maps:get(Host, Disks, filename:join(Work, "host" ++ integer_to_list(Host))),
-    filename:join(Dir, "data").
+    filename:join(Dir, "data" ++ integer_to_list(Generation)).
 
+%% Of a worker, and of a member: what is lost with a member goes with its directory. It is on
+%% a disk that is never full.
 journal_dir(Host, #{work := Work}) ->
     filename:join(Work, "journal" ++ integer_to_list(Host)).
 
-command(member, Host, #{top := Top, work := Work} = Context) ->
-    Address = fun(H) -> test_net:address(H) ++ ":4370" end,
-    ok = filelib:ensure_dir(data_dir(Host, Context)),
-    ok = filelib:ensure_dir(filename:join(journal_dir(Host, Context), "x")),
-    {[program(Top), "start", "--name", atom_to_list(chaos_api:member(Host)),
-      "--cookie-file", filename:join(Work, "cookie"), "--data-dir", data_dir(Host, Context),
-      "--epmd=false", "--listen", Address(Host), "--snapshot-log-size", "4MiB",
-      "--ownership-journal-dir", journal_dir(Host, Context), "--ownership-journal-size", "1GiB"
-      | lists:append([["--member", atom_to_list(chaos_api:member(H)) ++ "=" ++ Address(H)]
-                      || H <- chaos_plan:hosts()])],
-     [{"CHAOS_DISK", data_dir(Host, Context)}]};
+journal_dir(Host, Generation, #{work := Work}) ->
+    filename:join(Work, lists:concat(["journal", Host, "x", Generation])).
+
+command(member, Host, #{program := Program, work := Work} = Context) ->
+    Generation = chaos_api:generation(Host),
+    _ = [file:del_dir_r(Dir) || Lost <- lists:seq(0, Generation - 1),
+                                Dir <- [data_dir(Host, Lost, Context),
+                                        journal_dir(Host, Lost, Context)]],
+    Dir = data_dir(Host, Generation, Context),
+    Journal = journal_dir(Host, Generation, Context),
+    ok = filelib:ensure_dir(Dir),
+    ok = filelib:ensure_dir(filename:join(Journal, "x")),
+    {[Program, "start", "--name", atom_to_list(chaos_api:member(Host)),
+      "--cookie-file", filename:join(Work, "cookie"), "--data-dir", Dir,
+      "--epmd=false", "--listen", chaos_api:address(Host), "--snapshot-log-size", "4MiB",
+      "--ownership-journal-dir", Journal, "--ownership-journal-size", "1GiB",
+      "--voters", integer_to_list(?VOTERS) | patience() ++ joins(Host, Generation)],
+     [{"CHAOS_DISK", Dir}]};
 command(worker, Host, #{work := Work, sink := Sink} = Context) ->
     Others = [chaos_api:member(H) || H <- chaos_plan:hosts(), H =/= Host],
     {[os:find_executable("erl"), "-noshell", "-noinput", "-name",
@@ -115,6 +142,21 @@ command(worker, Host, #{work := Work, sink := Sink} = Context) ->
             journal_dir(Host, Context)
             | [atom_to_list(M) || M <- [chaos_api:member(Host) | Others]]]],
      [{"CHAOS_WORKER", "1"} | node_env(Context)]}.
+
+%% Longer than most faults, which don't last, and short enough to replace many members.
+patience() ->
+    {After, Well} = case is_short() of
+                        true -> {"4000", "500"};
+                        false -> {"12000", "2000"}
+                    end,
+    ["--replace-after-ms", After, "--replace-well-ms", Well].
+
+%% One member founds the cluster, and all others, now and later, join.
+joins(1, 0) ->
+    [];
+joins(Host, _) ->
+    lists:append([["--join", lists:concat([chaos_api:member(H), "=", chaos_api:address(H)])]
+                  || H <- chaos_plan:hosts(), H =/= Host]).
 
 node_args(#{cookie := Cookie}) ->
     ["-setcookie", Cookie, "-start_epmd", "false", "-epmd_module", "quorate_epmd",
@@ -263,9 +305,11 @@ recovers(Id, Ids, Context) ->
                                      [Id, Saved, Other])
     end.
 
-verify(#{top := Top} = Context) ->
-    Dirs = [journal_dir(H, Context) || H <- chaos_plan:hosts()],
-    Text = os:cmd(lists:flatten([program(Top), " verify ", lists:join(" ", Dirs),
+verify(#{program := Program} = Context) ->
+    Dirs = lists:append([[journal_dir(H, Context),
+                          journal_dir(H, chaos_api:generation(H), Context)]
+                         || H <- chaos_plan:hosts()]),
+    Text = os:cmd(lists:flatten([Program, " verify ", lists:join(" ", Dirs),
                                  "; echo status=$?"])),
     ok = file:write_file(filename:join(maps:get(work, Context), "verify"), Text),
     chaos_log:say("quorate verify:~n~ts", [string:slice(string:trim(Text), 0, 4000)]),

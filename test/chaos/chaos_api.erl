@@ -3,19 +3,43 @@
 %% them, each with a time of its own; the controller has it run them.
 -module(chaos_api).
 
--export([members/0, member/1, workers/0, worker/1, nodes_text/0]).
+-export([members/0, member/1, workers/0, worker/1, address/1, nodes_text/0]).
+-export([generation/1, put_generation/2, generations_max/0]).
 -export([statuses/0, leader/0, ask/3, on_workers/3, on_workers/4, picture/0]).
 
 -define(ASK_MS, 1500).
--define(PORT, 4370).
+-define(WORKER_PORT, 4370).
+-define(MEMBER_PORT, 4380).
+%% Everybody is told at the start where all members will ever be.
+-define(GENERATIONS_MAX, 60).
 
+%% The member that a host has now: each one that is replaced for good has a successor of
+%% another name and port.
 -spec member(chaos_host:host()) -> node().
-member(Host) -> list_to_atom("q" ++ at(Host)).
+member(Host) -> member(Host, generation(Host)).
+
+member(Host, Generation) ->
+    list_to_atom(lists:concat(["q", Host, "x", Generation, "@", test_net:address(Host)])).
 
 -spec worker(chaos_host:host()) -> node().
-worker(Host) -> list_to_atom("w" ++ at(Host)).
+worker(Host) -> list_to_atom(lists:concat(["w", Host, "@", test_net:address(Host)])).
 
-at(Host) -> lists:flatten([integer_to_list(Host), "@", test_net:address(Host)]).
+%% Where the member of a host listens.
+-spec address(chaos_host:host()) -> string().
+address(Host) -> address(Host, generation(Host)).
+
+address(Host, Generation) ->
+    lists:concat([test_net:address(Host), ":", ?MEMBER_PORT + Generation]).
+
+%% How many members a host has lost.
+-spec generation(chaos_host:host()) -> non_neg_integer().
+generation(Host) -> persistent_term:get({?MODULE, Host}, 0).
+
+-spec put_generation(chaos_host:host(), non_neg_integer()) -> ok.
+put_generation(Host, Generation) -> persistent_term:put({?MODULE, Host}, Generation).
+
+-spec generations_max() -> pos_integer().
+generations_max() -> ?GENERATIONS_MAX.
 
 -spec members() -> [node()].
 members() -> [member(H) || H <- chaos_plan:hosts()].
@@ -26,10 +50,11 @@ workers() -> [worker(H) || H <- chaos_plan:hosts()].
 %% Where all of them are: nobody has an epmd.
 -spec nodes_text() -> string().
 nodes_text() ->
-    Text = [[io_lib:format("~s=~s:~b", [member(H), test_net:address(H), ?PORT]),
-             io_lib:format("~s=~s:~b", [worker(H), test_net:address(H), ?PORT + 1])]
-            || H <- chaos_plan:hosts()],
-    lists:flatten(lists:join(",", lists:append(Text))).
+    Workers = [io_lib:format("~s=~s:~b", [worker(H), test_net:address(H), ?WORKER_PORT])
+               || H <- chaos_plan:hosts()],
+    Members = [io_lib:format("~s=~s", [member(H, G), address(H, G)])
+               || H <- chaos_plan:hosts(), G <- lists:seq(0, ?GENERATIONS_MAX)],
+    lists:flatten(lists:join(",", Workers ++ Members)).
 
 %% What each member says of itself, without asking the others.
 -spec statuses() -> [{node(), map() | {error, term()}}].

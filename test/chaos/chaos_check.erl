@@ -101,8 +101,7 @@ judge({At, Id, Epoch, _}, Seen, Faults) ->
             unknown;
         [{Host, Homes} | _] ->
             Home = [M || {T, M} <- Homes, T =< At],
-            Own = atom_to_binary(chaos_api:member(Host)),
-            IsHome = Home =/= [] andalso hd(Home) =:= Own,
+            IsHome = Home =/= [] andalso is_on(hd(Home), Host),
             case IsHome andalso not lists:any(fun({From, To, Fault}) ->
                      disturbs(Fault, Host) andalso From =< At
                          andalso To + ?BEFORE_US >= At
@@ -111,6 +110,10 @@ judge({At, Id, Epoch, _}, Seen, Faults) ->
                 false -> excused
             end
     end.
+
+%% Whether a member is, or was, that of the host.
+is_on(Member, Host) ->
+    lists:last(binary:split(Member, <<"@">>)) =:= list_to_binary(test_net:address(Host)).
 
 %% Whether a member may not have been able to kill the worker of its host.
 disturbs({kill, member, Host, _}, Host) -> true;
@@ -121,6 +124,8 @@ disturbs({freeze, [member | _], Host, _}, Host) -> true;
 disturbs({freeze_leader, _}, _) -> true;
 disturbs({stutter, member, Host, _, _, _}, Host) -> true;
 disturbs({restart, member, Host}, Host) -> true;
+disturbs({replace, Host}, Host) -> true;
+disturbs({moves, _, _, kill_leader, _}, _) -> true;
 disturbs({rolling, member}, _) -> true;
 disturbs({full_disk, Host, _}, Host) -> true;
 disturbs({slow_disk, Host, _, _}, Host) -> true;

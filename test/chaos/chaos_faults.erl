@@ -17,6 +17,9 @@
 -define(EIO, 5).
 -define(MEND_MS, 30000).
 -define(ROLLING_MS, 10000).
+%% In the middle of a plan of moves, and the time that it has.
+-define(MIDDLE_MS, 40).
+-define(PLAN_MS, 5000).
 
 %% Makes what processes are told by. The calling process owns the clocks.
 -spec open(context()) -> ok.
@@ -50,6 +53,11 @@ round(#{faults := Faults, ms := Ms}, EndMs, Context) ->
 
 -spec mend(context()) -> ok.
 mend(#{disks := Disks} = Context) ->
+    ok = mend_hosts(Disks, Context),
+    Until = now_ms() + ?MEND_MS,
+    lists:foreach(fun(Host) -> uncordon(Host, Until, Context) end, chaos_plan:hosts()).
+
+mend_hosts(Disks, Context) ->
     ok = chaos_net:clear(),
     lists:foreach(fun(Host) -> tell(Host, ?SYNC_AT, <<0:96>>, Context) end, chaos_plan:hosts()),
     lists:foreach(fun(Dir) -> file:delete(filler(Dir)) end, maps:values(Disks)),
@@ -85,6 +93,7 @@ kind({freeze, [Service], _, _}) -> {freeze, Service};
 kind({freeze, _, _, _}) -> {freeze, both};
 kind({loss, all, _, _}) -> {loss, all};
 kind({loss, _, _, _}) -> {loss, host};
+kind({moves, _, _, Then, _}) -> {moves, Then};
 kind(Fault) -> element(1, Fault).
 
 carry_out({kill, Service, Host, Ms}, _) ->
@@ -135,9 +144,46 @@ carry_out({restart, Service, Host}, _) ->
     chaos_host:stop(Host, Service);
 carry_out({rolling, Service}, Context) ->
     rolling(Service, chaos_plan:hosts(), Context);
+carry_out({drain, Host, Ms}, Context) ->
+    _ = call(Context, ask, [quorate, drain, [chaos_api:worker(Host), #{timeout => Ms}]]),
+    uncordon(Host, now_ms(), Context);
+carry_out({moves, From, To, Then, Ms}, Context) ->
+    {Pid, Ref} = spawn_monitor(fun() -> exit({moved, move_all(From, To, Context)}) end),
+    _ = hold(?MIDDLE_MS),
+    _ = case Then of
+            kill_leader -> carry_out({kill_leader, Ms}, Context);
+            kill_target -> carry_out({kill, worker, To, Ms}, Context);
+            freeze_source -> carry_out({freeze, [worker], From, Ms}, Context)
+        end,
+    receive {'DOWN', Ref, process, Pid, End} -> chaos_log:event("plan ended with ~0p", [End]) end;
 carry_out({transfer, Host}, Context) ->
     call(Context, ask, [quorum_manager, transfer_leadership,
                         [chaos_api:member(Host), #{timeout => 3000}]]).
+
+%% A plan like those of load_rebalancer:plan/1, which would often be empty.
+move_all(From, To, Context) ->
+    case call(Context, ask, [quorate, sandboxes, [#{worker => chaos_api:worker(From)}]]) of
+        Rows when is_list(Rows) ->
+            Moves = [#{id => Id, epoch => Epoch, to => chaos_api:worker(To)}
+                     || #{id := Id, epoch := Epoch} <- Rows],
+            call(Context, ask, [load_rebalancer, execute,
+                                [#{plan => 1, moves => Moves}, #{timeout => ?PLAN_MS}]]);
+        Error ->
+            Error
+    end.
+
+%% Tries it once, and then until that time.
+uncordon(Host, Until, Context) ->
+    case call(Context, ask, [quorate, uncordon, [chaos_api:worker(Host)]]) of
+        ok ->
+            ok;
+        {error, unknown_worker} ->
+            ok;
+        _ ->
+            Left = Until - now_ms(),
+            Left > 0 andalso hold(200) =:= over andalso uncordon(Host, Until, Context),
+            ok
+    end.
 
 with_leader(Context, Fun) ->
     case call(Context, leader, []) of

@@ -13,7 +13,7 @@
 -module(chaos_host).
 -behaviour(gen_server).
 
--export([start/2, close/1, kill/3, lose/2, stop/2, freeze/2, thaw/2, os_pid/2]).
+-export([start/2, close/1, kill/3, replace/2, lose/2, stop/2, freeze/2, thaw/2, os_pid/2]).
 -export([mend/1, are_up/1, left/1, control/2, address/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
@@ -62,6 +62,11 @@ call(Host, Request) -> gen_server:call(name(Host), Request, ?CALL_MS).
 %% SIGKILL; it is not started again for so long.
 -spec kill(host(), service(), non_neg_integer()) -> boolean().
 kill(Host, Service, DownMs) -> call(Host, {kill, Service, DownMs}).
+
+%% SIGKILL of the member, which never comes back: the next one has another name, another port
+%% and an empty disk.
+-spec replace(host(), non_neg_integer()) -> boolean().
+replace(Host, DownMs) -> call(Host, {replace, DownMs}).
 
 %% The cable first: nobody hears that the processes have ended.
 -spec lose(host(), non_neg_integer()) -> ok.
@@ -113,6 +118,9 @@ handle_call({kill, Service, DownMs}, _, State) ->
     Done = signal(Record, "KILL"),
     {reply, Done, put_service(Service, Record#service{killed = Done orelse Record#service.killed,
                                                       held = now_ms() + DownMs}, State)};
+handle_call({replace, DownMs}, From, #state{host = Host} = State) ->
+    ok = chaos_api:put_generation(Host, chaos_api:generation(Host) + 1),
+    handle_call({kill, member, DownMs}, From, State);
 handle_call({lose, DownMs}, _, #state{context = #{net := Net}, host = Host} = State) ->
     ok = test_net:link(Net, Host, down),
     _ = erlang:send_after(DownMs, self(), link_up),

@@ -29,7 +29,10 @@
                | {clock, host(), Ppb :: integer()}
                | {restart, service(), host()}
                | {rolling, service()}
-               | {transfer, host()}.
+               | {transfer, host()}
+               | {drain, host(), ms()}
+               | {moves, host(), host(), Then :: kill_leader | kill_target | freeze_source, ms()}
+               | {replace, host()}. % see chaos_replace: not of a plan
 -type plan() :: #{round := pos_integer(), style := atom(), faults := [{ms(), fault()}],
                   ms := ms()}.
 
@@ -43,8 +46,8 @@ hosts() -> [1, 2, 3, 4, 5].
 -spec round(integer(), pos_integer(), map()) -> plan().
 round(Seed, Number, Options) ->
     Rand = rand:seed_s(exsss, erlang:phash2({Seed, Number}, 1 bsl 32)),
-    {Style, Rand1} = pick([single, single, nets, freezes, kills, disks, rolling, storm, storm],
-                          Rand),
+    {Style, Rand1} = pick([single, single, nets, freezes, kills, disks, rolling, moves, storm,
+                           storm], Rand),
     {Seconds, Rand2} = between(20, 40, Rand1),
     Faults = faults(Style, 500, Seconds * 1000, Options, Rand2, []),
     #{round => Number, style => Style, faults => Faults, ms => Seconds * 1000}.
@@ -64,10 +67,12 @@ faults(Style, At, End, Options, Rand, Faults) ->
 
 kinds(nets) -> nets();
 kinds(freezes) -> [freeze, freeze, freeze_both, freeze_leader, stutter, transfer, clock];
-kinds(kills) -> [kill_worker, kill_member, kill_leader, lose_host, lose_leader, restart_worker];
+kinds(kills) -> [kill_worker, kill_member, kill_leader, lose_host, lose_leader, restart_worker,
+                 drain, moves];
 kinds(disks) -> [full_disk, slow_disk, slow_disk, failing_disk, kill_member, transfer, clock];
 kinds(rolling) -> [rolling_members, rolling_workers, restart_member, restart_worker, transfer,
-                   transfer];
+                   transfer, drain, drain];
+kinds(moves) -> [moves, moves, moves, drain, kill_leader, transfer];
 kinds(_) ->
     kinds(freezes) ++ kinds(kills) ++ kinds(disks) ++ nets()
         ++ [restart_member, restart_worker, rolling_members].
@@ -90,6 +95,7 @@ lasts(Fault) ->
         {clock, _, _} -> 0;
         {transfer, _} -> 500;
         {restart, _, _} -> 2000;
+        {moves, _, _, _, Ms} -> Ms + 1000;
         {_, _, Ms} -> Ms + 1000;
         {_, Ms} -> Ms + 1000
     end.
@@ -157,7 +163,11 @@ fault(restart_member, _, R) -> with([host], R, fun([H]) -> {restart, member, H} 
 fault(restart_worker, _, R) -> with([host], R, fun([H]) -> {restart, worker, H} end);
 fault(rolling_members, _, R) -> {{rolling, member}, R};
 fault(rolling_workers, _, R) -> {{rolling, worker}, R};
-fault(transfer, _, R) -> with([host], R, fun([H]) -> {transfer, H} end).
+fault(transfer, _, R) -> with([host], R, fun([H]) -> {transfer, H} end);
+fault(drain, _, R) -> with([host, down], R, fun([H, Ms]) -> {drain, H, Ms} end);
+fault(moves, _, R) ->
+    with([two_hosts, {of_list, [kill_leader, kill_target, freeze_source]}, down], R,
+         fun([{From, To}, Then, Ms]) -> {moves, From, To, Then, Ms} end).
 
 %% Drawn one after another, and put together.
 with(Whats, Rand, Make) ->

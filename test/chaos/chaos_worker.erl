@@ -154,6 +154,7 @@ work_on(#{own := Own} = State) ->
                Low when Low =< 2, Own =/= [] -> stop(one_of(Own), State);
                Low when Low =< 6 -> crash(), State;
                Low when Low =< 10 -> name(State), State;
+               Low when Low =< 14 -> move(one_of([<<"base-1">>, <<"base-2">> | Own]), State), State;
                _ -> read(one_of([<<"base-1">>, <<"none">> | Own]), State), State
            end,
     work(Next).
@@ -208,6 +209,11 @@ name(State) ->
     _ = rand:uniform(2) =:= 1
         andalso call(unregister, <<"name">>, fun() -> quorate:unregister(Name, Pid) end, State),
     true = exit(Pid, kill).
+
+%% To wherever it may be, which may be lost meanwhile.
+move(Id, State) ->
+    Worker = one_of(chaos_api:workers()),
+    call(move, Id, fun() -> quorate:move_sandbox(Id, Worker) end, State).
 
 read(Id, State) ->
     {Op, Fun} = one_of([{sandbox, fun() -> quorate:sandbox(Id) end},

@@ -7,11 +7,16 @@
 export ERL_INCLUDE=${ERL_ROOT:-/usr/lib/erlang}/usr/include
 export CACHE=_build/tidy
 mkdir -p "$CACHE"
+# States that the analyzer looks at in a function. The default, 225,000, takes
+# six times as long for a few large functions.
+export STATES_MAX=50000
 
 tidy_one() {
     local file=$1 key log
     local flags=(-std=c11 -D_GNU_SOURCE -Ic_src -isystem "$ERL_INCLUDE"
         -idirafter /usr/share/include/llhttp)
+    local analyzer=(--extra-arg=-Xclang --extra-arg=-analyzer-config
+        --extra-arg=-Xclang --extra-arg="max-nodes=$STATES_MAX")
 
     key=$(
         {
@@ -22,7 +27,8 @@ tidy_one() {
     )
     [ ! -e "$CACHE/$key" ] || return 0
     log=$CACHE/$(tr / _ <<<"$file").log
-    if clang-tidy --quiet "$file" -- "${flags[@]}" >"$log" 2>"$log.err"; then
+    if clang-tidy --quiet "${analyzer[@]}" "$file" -- "${flags[@]}" \
+        >"$log" 2>"$log.err"; then
         touch "$CACHE/$key"
     else
         # What failed may be a file that does not compile: errors go there.

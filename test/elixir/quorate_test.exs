@@ -54,6 +54,21 @@ defmodule QuorateTest do
     Quorate.stop_sandbox("missing")
   end
 
+  test "whoever sees a process end may start the next one at once" do
+    name = {:via, Quorate, :successors}
+
+    for n <- 1..100 do
+      {:ok, pid} = Agent.start(fn -> n end, name: name)
+      assert Agent.get(name, & &1) == n
+      assert {:error, {:already_started, ^pid}} = Agent.start(fn -> 0 end, name: name)
+      ref = Process.monitor(pid)
+      Process.exit(pid, :kill)
+      assert_receive {:DOWN, ^ref, :process, ^pid, :killed}
+    end
+
+    assert Quorate.whereis_name(:successors) == :undefined
+  end
+
   test "a crashed child starts again with its acknowledged state" do
     sandbox = sandbox({MyApp.Counter, 10})
     assert GenServer.call(sandbox.pid, :next) == 11

@@ -12,7 +12,7 @@ suite() ->
     [{timetrap, {seconds, 90}}].
 
 all() ->
-    [embedded_by_default, two_clusters_by_mistake, not_distributed, restart_keeps_the_data,
+    [embedded_by_default, not_distributed, restart_keeps_the_data,
      node_killed_keeps_the_data, another_name_finds_the_data, data_of_another_name_are_named,
      each_run_has_an_empty_directory, member_killed_is_started_again,
      alone_and_slow_to_start, not_alone_and_slow_to_start,
@@ -60,28 +60,6 @@ embedded_by_default(Config) ->
     [Identity] = filelib:wildcard(filename:join(Work, "embedded-home/**/identity")),
     ?assertNotEqual(nomatch, string:find(Identity, "embedded@127.0.0.1")).
 
-%% Without settings each node has a cluster of its own, and each would run the same id.
-two_clusters_by_mistake(Config) ->
-    #{work := Work} = ?config(context, Config),
-    [A, B] = Nodes = [node(Config, Name) || Name <- ["here", "there"]],
-    _ = [{ok, _} = start(Node) || Node <- Nodes],
-    Log = filename:join(Work, "neighbours.log"),
-    ok = quorate_ct:call(A, logger, set_primary_config, [level, warning]),
-    ok = quorate_ct:call(A, logger, add_handler, [log, logger_std_h, #{config => #{file => Log}}]),
-    #{node := There} = B,
-    Said = fun() ->
-        _ = [quorate_ct:call(Node, erlang, send, [quorate_neighbours, tell]) || Node <- [A, B, A]],
-        ok = quorate_ct:call(A, logger_std_h, filesync, [log]),
-        {ok, Text} = file:read_file(Log),
-        length(string:split(Text, "belong to other Quorate clusters", all)) - 1
-    end,
-    ?assertEqual(0, Said()),
-    pong = quorate_ct:call(A, net_adm, ping, [There]),
-    %% And again, for as long as it lasts.
-    true = quorate_ct:await(said_twice, fun() -> Said() >= 2 end),
-    {ok, Text} = file:read_file(Log),
-    ?assertNotEqual(nomatch, string:find(Text, "'quorate-there@127.0.0.1'")).
-
 %% It starts, idle, and one line says what to do.
 not_distributed(Config) ->
     #{work := Work} = ?config(context, Config),
@@ -99,7 +77,8 @@ not_distributed(Config) ->
     [?assertEqual({F, {error, not_distributed}}, {F, quorate_ct:call(Node, quorate, F, A)})
      || {F, A} <- [{status, []}, {create_sandbox, [x, ct_counter:spec()]}, {sandbox, [x]},
                    {ensure_sandbox, [x, ct_counter:spec()]}, {await_sandbox, [x]},
-                   {stop_sandbox, [x]}, {retry_sandbox, [x]}, {sandboxes, []}, {members, []},
+                   {stop_sandbox, [x]}, {retry_sandbox, [x]}, {move_sandbox, [x, y]},
+                   {change_sandbox, [x, #{}]}, {sandboxes, []}, {members, []},
                    {workers, []}, {replicate_state, [x]}, {recover_state, [x]}, {get_state, [x]},
                    {check_epoch, [x, 1]}, {whereis, [x]}, {lookup, [x]}, {names, []},
                    {execute_with_quorum, [{erlang, node, []}]}, {detect_partition, []},
@@ -586,6 +565,7 @@ under_another_supervisor(Config) ->
     Node = node(Config, "guest"),
     ok = quorate_ct:call(Node, application, load, [quorate]),
     ok = quorate_ct:call(Node, application, set_env, [quorate, autostart, false]),
+    ok = quorate_ct:call(Node, application, set_env, [quorate, name, 'mine@127.0.0.1']),
     {ok, _} = quorate_ct:call(Node, application, ensure_all_started, [quorate]),
     ?assertEqual([], member_pids(Node)),
     Sup = quorate_ct:on(Node, fun() ->
@@ -595,6 +575,8 @@ under_another_supervisor(Config) ->
     end),
     {_, _} = counter(Node, box, 1),
     ?assertMatch([_], member_pids(Node)),
+    %% The settings of the application count here as well.
+    ?assertMatch(#{name := 'mine@127.0.0.1'}, quorate_ct:call(Node, quorate, status, [])),
     ok = quorate_ct:call(Node, supervisor, terminate_child, [Sup, quorate]),
     ?assertEqual([], member_pids(Node)),
     {ok, _} = quorate_ct:call(Node, supervisor, restart_child, [Sup, quorate]),

@@ -46,7 +46,11 @@ values_come_back(Config) ->
     lists:foreach(fun({Seq, Kind}) ->
         ok = quorate_ct:call(Client, ?MODULE, write_and_read, [Nodes, Id, {Epoch, Seq}, Kind],
                              ?CALL_MS)
-    end, lists:enumerate([binary, integers, terms])).
+    end, lists:enumerate(kinds(?config(context, Config)))).
+
+%% What a value is made of matters to members, and not to TLS.
+kinds(#{pki := _}) -> [binary];
+kinds(_) -> [binary, integers, terms].
 
 %% Made and compared where it is called: it does not travel to us.
 write_and_read([A | _] = Nodes, Id, {Epoch, Seq}, Kind) ->

@@ -13,7 +13,7 @@ suite() ->
 
 all() ->
     [by_any_form_of_the_id, what_does_not_run_has_no_process, a_start_is_waited_for,
-     a_killed_owner, a_frozen_owner, everything_is_started_again].
+     many_callers_share_messages, a_killed_owner, a_frozen_owner, everything_is_started_again].
 
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(calls), Config).
@@ -80,6 +80,54 @@ a_start_is_waited_for(Config) ->
     ?assert(Took >= 300 andalso Took < 1300),
     ?assertEqual(0, quorate_ct:on(W2, fun() -> gen_server:call(quorate:via(slow), get) end)),
     receive {created, Created} -> ?assertMatch({ok, #{status := running}}, Created) end.
+
+%% Each gets its own answer, also beside requests that no member can read. A name is the same
+%% one, whichever way it comes.
+many_callers_share_messages(Config) ->
+    [W | _] = ?config(workers, Config),
+    Found = quorate_ct:on(W, fun() ->
+        Here = [{here, self()}, 'Zoë', 'Ω', <<"Zoë"/utf8>>, <<5:3>>, 1.5, 1 bsl 70, -1, "abc",
+                [a | b], make_ref(), hd(erlang:ports()), fun lists:map/2, {}, [], #{a => 1},
+                maps:from_list([{N, N} || N <- lists:seq(1, 40)])],
+        Own = [begin
+                   {ok, Epoch} = quorate:register(Name, self(), #{}),
+                   {Name, {ok, self(), Epoch}}
+               end || Name <- Here],
+        [Member | _] = quorate_node_table:members(),
+        {Connection, Pending} = until_shared(Member),
+        _ = erlang:trace(Connection, true, [send]),
+        Names = [{nowhere, {error, not_found}},
+                 {nested(600), {error, {badarg, {limit, depth}}}} | Own],
+        Calls = [spawn_monitor(fun() ->
+            exit({Name, lists:usort([quorate:whereis(Name) || _ <- lists:seq(1, 20)])})
+        end) || _ <- lists:seq(1, 10), {Name, _} <- Names],
+        Answers = [receive {'DOWN', Ref, process, Pid, Got} -> Got end || {Pid, Ref} <- Calls],
+        _ = erlang:trace(Connection, false, [send]),
+        [ok = quorate:unregister(Name, self()) || Name <- Here],
+        {lists:usort(Answers) -- [{Name, [Answer]} || {Name, Answer} <- Names],
+         atomics:get(Pending, 1), longest(0)}
+    end),
+    ct:pal("~p", [Found]),
+    ?assertMatch({[], Pending, Longest} when abs(Pending) < 10 andalso Longest > 1,
+                 Found).
+
+until_shared(Member) ->
+    case quorate_node_table:connection(Member) of
+        {Connection, Pending} when Pending =/= none -> {Connection, Pending};
+        _ -> receive after 10 -> until_shared(Member) end
+    end.
+
+nested(0) -> [];
+nested(Depth) -> {nested(Depth - 1)}.
+
+%% Of the messages that were sent: the most calls in one.
+longest(Most) ->
+    receive
+        {trace, _, send, {quorate, 1, calls, Calls}, _} -> longest(max(Most, length(Calls)));
+        {trace, _, _, _, _} -> longest(Most)
+    after 100 ->
+        Most
+    end.
 
 a_killed_owner(Config) ->
     taken_over(Config, fun(Owner) ->

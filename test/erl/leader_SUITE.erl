@@ -56,8 +56,9 @@ followers_answer_themselves(Config) ->
     {ok, Token} = quorate_ct:ask(Client, Leader, {quorum_manager, token}, []),
     {ok, Same} = quorate_ct:ask(Client, Follower, {quorum_manager, token}, []),
     ?assert(Same >= Token),
+    #{applied_index := Least} = quorate_ct:ask(Client, Leader, {quorate, status}, []),
     [begin
-         ?assertMatch(#{consistency := linearizable, applied_index := Index} when Index >= Token,
+         ?assertMatch(#{consistency := linearizable, applied_index := Index} when Index >= Least,
                       quorate_ct:ask(Client, M, {quorate, status}, [])),
          ?assertMatch(#{consistency := local},
                       quorate_ct:ask(Client, M, {quorate, status}, [#{consistency => local}])),

@@ -211,10 +211,16 @@ five_become_three(Config) ->
     _ = quorate_ct:await_leader(Client, [A, B, C]),
     ?assertEqual([], lost(Client, [A, B, C], Acknowledged)).
 
+%% As long as members of an older program may be there, states keep their replicas, and
+%% these can't be removed. After that the states go first.
 states_keep_a_member(Config) ->
-    Client = ?config(client, Config),
-    [First] = founders(Config, ["1"]),
-    Worker = quorate_ct:worker(?config(context, Config), "keep_w", [First], #{}),
+    {Context, Client} = {?config(context, Config), ?config(client, Config)},
+    #{dir := Dir} = First = member(Config, "1", []),
+    ok = filelib:ensure_dir(filename:join(Dir, "x")),
+    ok = file:write_file(filename:join(Dir, "hold_version"), <<>>),
+    _ = quorate_ct:start_member(Context, First),
+    _ = quorate_ct:await_leader(Client, [First]),
+    Worker = quorate_ct:worker(Context, "keep_w", [First], #{}),
     _ = quorate_ct:await_worker(Client, First, Worker),
     [{ok, _} = create(Config, First, Id) || Id <- [<<"one">>, <<"two">>]],
     ?assertEqual({error, last_member}, remove(Config, First, First)),
@@ -224,11 +230,15 @@ states_keep_a_member(Config) ->
     ?assertEqual({error, {holds_states, 2}}, remove(Config, Second, First)),
     {78, <<>>, Text} = command(Config, First, ["member", "remove", atom_to_list(node_of(First))]),
     ?assertMatch({_, _}, binary:match(Text, <<"too few replicas">>)),
-    [ok = quorate_ct:ask(Client, First, {quorate, stop_sandbox}, [Id])
-     || Id <- [<<"one">>, <<"two">>]],
+    #{held := false} = quorate_ct:ask(Client, First, {quorum_manager, release_cluster_version}, []),
+    true = quorate_ct:await(raised, fun() ->
+        3 =:= maps:get(cluster_version, quorate_ct:ask(Client, First, {quorate, status}, []))
+    end),
     {ok, Left} = remove(Config, Second, First),
     ?assertEqual([node_of(Second)], Left),
-    _ = quorate_ct:await_leader(Client, [Second]).
+    _ = quorate_ct:await_leader(Client, [Second]),
+    [?assertEqual({ok, Left}, quorate_ct:ask(Client, Second, {state_replicator, replicas}, [Id]))
+     || Id <- [<<"one">>, <<"two">>]].
 
 lost_member_is_replaced(Config) ->
     Context = ?config(context, Config),

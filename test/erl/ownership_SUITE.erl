@@ -10,7 +10,7 @@
 -define(MOVED_MS, 12000).
 %% More than the leader looks for a place for at once.
 -define(BIG_ONES, 300).
-%% They take some seconds to be started elsewhere.
+%% More than start elsewhere at once.
 -define(MANY, 2000).
 %% Once it is known that the majority is gone.
 -define(NO_QUORUM_MS, 50).
@@ -268,11 +268,12 @@ awaited_one_is_before_many_others(Config) ->
     Other = attach(Config, Booted, #{sandboxes => 2 * ?MANY}),
     ok = quorate_ct:kill_node(Context, Lost),
     Node = maps:get(node, Other),
-    {ok, #{worker := Node, status := running}} = receive {created, Answer} -> Answer end,
+    {ok, #{worker := Node, status := running, epoch := Epoch}} =
+        receive {created, Answer} -> Answer end,
     Rows = quorate_ct:ask(Client, M, {quorate, sandboxes}, []),
-    Left = [Id || #{id := Id, status := unplaced} <- Rows],
-    ct:pal("~b of ~b are still to be started", [length(Left), ?MANY]),
-    ?assertNotEqual([], Left),
+    Before = [Id || #{id := Id, worker := W, epoch := E} <- Rows, W =:= Node, E < Epoch],
+    ct:pal("~b of ~b got their worker before", [length(Before), ?MANY]),
+    ?assert(length(Before) < ?MANY div 4),
     ok = quorate_ct:kill_node(Context, Other).
 
 worker(Config, Name, Capacity) ->

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The memory that a container may use: of a real group where one can be made, and of files
+%% What a container may use: of a real group where one can be made, and of files
 %% as both versions of the kernel's interface write them.
 -module(quorate_cgroup_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -9,7 +9,8 @@
 -define(MIB, 1024 * 1024).
 
 all() ->
-    [in_a_real_group, lowest_limit_of_those_above, in_a_container, both_versions, without_groups].
+    [in_a_real_group, lowest_limit_of_those_above, in_a_container, both_versions, without_groups,
+     processor_limits, a_container_at_its_limit_is_busy, pressure_of_the_own_group].
 
 %% The whole way, from the kernel to what a worker says of itself.
 in_a_real_group(_) ->
@@ -38,7 +39,7 @@ lowest_limit_of_those_above(Config) ->
     Self = files(Config, ?FUNCTION_NAME, "0::/a/b/c\n", [{"cgroup2", "/", "rw"}],
                  [{"a/memory.max", "900000000\n"}, {"a/b/memory.max", "400000000\n"},
                   {"a/b/memory.current", "300000000\n"},
-                  {"a/b/memory.stat", "anon 1\ninactive_file 100000000\n"},
+                  {"a/b/memory.stat", "anon 1\ninactive_file 90000000\nactive_file 10000000\n"},
                   {"a/b/c/memory.max", "max\n"}]),
     ?assertEqual({400000000, 200000000}, memory(Self)).
 
@@ -67,9 +68,41 @@ both_versions(Config) ->
 without_groups(Config) ->
     ?assertEqual(none, memory(?config(priv_dir, Config))).
 
+processor_limits(Config) ->
+    Cpu = fun(Self) -> quorate_cgroup:cpu(quorate_cgroup:find(cpu, Self)) end,
+    ?assertEqual({500, 7}, Cpu(files(Config, cpu_2, "0::/a/b\n", [{"cgroup2", "/", "rw"}],
+                                     [{"a/cpu.max", "50000 100000\n"},
+                                      {"a/cpu.stat", "usage_usec 7\nuser_usec 5\n"},
+                                      {"a/b/cpu.max", "max 100000\n"},
+                                      {"a/b/cpu.stat", "usage_usec 3\n"}]))),
+    First = fun(Name, Quota) ->
+        files(Config, Name, "4:cpu,cpuacct:/\n", [{"cgroup", "/", "rw,cpu,cpuacct"}],
+              [{"cpu.cfs_quota_us", Quota}, {"cpu.cfs_period_us", "100000\n"},
+               {"cpuacct.usage", "9000\n"}])
+    end,
+    ?assertEqual({2000, 9}, Cpu(First(cpu_1, "200000\n"))),
+    ?assertEqual(none, Cpu(First(cpu_free, "-1\n"))).
+
+%% However idle its machine is.
+a_container_at_its_limit_is_busy(Config) ->
+    Sample = fun(Used) ->
+        Self = files(Config, ?FUNCTION_NAME, "0::/\n", [{"cgroup2", "/", "rw"}],
+                     [{"cpu.max", "1000 100000\n"}, {"cpu.stat", ["usage_usec ", Used, "\n"]}]),
+        quorate_os:cpu_sample(quorate_cgroup:find(cpu, Self))
+    end,
+    Before = Sample("0"),
+    ?assertEqual(100, quorate_os:cpu_percent(Before, Sample("1000000"))).
+
+pressure_of_the_own_group(Config) ->
+    Self = files(Config, ?FUNCTION_NAME, "0::/a\n", [{"cgroup2", "/", "rw"}],
+                 [{"memory.pressure", "some avg10=1.00 avg60=0.00 avg300=0.00 total=1\n"},
+                  {"a/memory.pressure", "some avg10=42.97 avg60=3.00 avg300=0.10 total=9\n"
+                                        "full avg10=7.00 avg60=1.00 avg300=0.00 total=2\n"}]),
+    ?assertEqual(42, quorate_cgroup:pressure(memory, quorate_cgroup:find(memory, Self))).
+
 %% Internals
 
-memory(Self) -> quorate_cgroup:memory(quorate_cgroup:find(Self)).
+memory(Self) -> quorate_cgroup:memory(quorate_cgroup:find(memory, Self)).
 
 %% As /proc/self has them. The groups are in a directory with a blank.
 files(Config, Name, Groups, Mounts, Files) ->

@@ -10,7 +10,8 @@
          the_member_of_a_directory_keeps_its_name/1, voters_become_arguments/1,
          certificates_become_arguments/1, members_to_join_become_arguments/1,
          addresses_are_written_as_the_member_reads_them/1, mistakes_are_one_line/1,
-         without_a_home_a_directory_must_be_given/1, other_settings_are_passed_on/1]).
+         without_a_home_a_directory_must_be_given/1, a_cluster_grows_by_itself/1,
+         other_settings_are_passed_on/1]).
 
 -define(NODE, 'w1@127.0.0.1').
 -define(JOURNAL, #{dir => {dir_of, ?NODE}, size => 16777216}).
@@ -30,13 +31,16 @@ owner(_) -> none.
 nothing_set_gives_an_embedded_member(_) ->
     ?assertEqual({ok, #{own => #{name => 'quorate-w1@127.0.0.1', data_dir => {dir_of, ?NODE},
                                  listen => {"127.0.0.1", 0}, members => [], join => [],
-                                 daemon_path => undefined, tls => none},
-                        others => [], capacity => #{}, journal => ?JOURNAL}},
+                                 daemon_path => undefined, tls => none,
+                                 settings => [{"--voters", "3"}]},
+                        others => [], capacity => #{}, max_load => #{}, journal => ?JOURNAL,
+                        lookups => memory, cluster => <<"default">>}},
                  read([])).
 
 existing_members_start_no_program(_) ->
     ?assertEqual({ok, #{own => none, others => ['q1@h', 'q2@h'], capacity => #{cpu => 1},
-                        journal => ?JOURNAL}},
+                        max_load => #{}, journal => ?JOURNAL, lookups => memory,
+                        cluster => <<"default">>}},
                  read([{member, {existing, ['q1@h', 'q2@h']}}, {capacity, #{cpu => 1}}])),
     %% As names come from the environment.
     ?assertMatch({ok, #{others := ['q1@h', 'q2@h']}},
@@ -89,17 +93,35 @@ certificates_become_arguments(_) ->
     Tls = #{cert_file => "c", key_file => "k", ca_file => "a"},
     Verify = fun(Settings) ->
         {ok, #{own := Own}} = read([{data_dir, "/d"}, {tls, Settings}]),
-        lists:nthtail(8, quorate_config:arguments(Own))
+        lists:nthtail(8, quorate_config:arguments(Own)) -- ["--voters", "3"]
     end,
     Files = ["--tls-cert-file", "c", "--tls-key-file", "k", "--tls-ca-file", "a", "--verify-name"],
     ?assertEqual(Files ++ ["strict"], Verify(Tls)),
     ?assertEqual(Files ++ ["off"], Verify(Tls#{verify_name => off})).
 
+%% A cluster that no list has set up grows by itself, and only with others of its name.
+a_cluster_grows_by_itself(_) ->
+    Voters = fun(Settings) ->
+        {ok, #{own := Own}} = read([{data_dir, "/d"} | Settings]),
+        case lists:dropwhile(fun(Word) -> Word =/= "--voters" end, quorate_config:arguments(Own)) of
+            [_, Count | Rest] -> {Count, lists:member("--voters", Rest)};
+            [] -> none
+        end
+    end,
+    ?assertEqual({"3", false}, Voters([])),
+    ?assertEqual({"5", false}, Voters([{settings, #{voters => 5}}])),
+    ?assertEqual(none, Voters([{name, q1@h}, {members, [{q1@h, {"h", 1}}]}])),
+    ?assertEqual(none, Voters([{join, [{q1@h, {"h", 1}}]}])),
+    [?assertMatch({ok, #{cluster := Name}}, read([{cluster, Given}]))
+     || {Given, Name} <- [{shop, <<"shop">>}, {"shop", <<"shop">>}, {<<"shop">>, <<"shop">>}]],
+    [?assertMatch({error, "quorate: cluster is a name" ++ _}, read([{cluster, Given}]))
+     || Given <- ["", 7, [[]]]].
+
 %% Whatever the member knows, this module need not.
 other_settings_are_passed_on(_) ->
     Options = fun(Settings) ->
         {ok, #{own := Own}} = read([{data_dir, "/d"} | Settings]),
-        lists:nthtail(8, quorate_config:arguments(Own))
+        lists:nthtail(8, quorate_config:arguments(Own)) -- ["--voters", "3"]
     end,
     ?assertEqual(["--log-format", "json", "--requests-max", "7", "--role", "a@*=worker",
                   "--role", "*=client", "--state-map-size", "1GiB"],
@@ -136,7 +158,9 @@ mistakes_are_one_line(_) ->
                                   verify_name => true}}],
                          [{memmber, embedded}], [{member, often}], [{member, {existing, ["q"]}}],
                          [{listen, "x"}], [{data_dir, 1}], [{capacity, #{cpu => -1}}],
-                         [{capacity, #{gpu => 1}}], [{members, [q]}], [{members, q}],
+                         [{capacity, #{gpu => 1}}], [{max_load, 90}],
+                         [{max_load, #{memory => 0}}], [{max_load, #{disk => 90}}],
+                         [{members, [q]}], [{members, q}],
                          [{members, [{'q2@h', {"h", 1}}]}], [{member, {supervised, #{x => 1}}}]]].
 
 %% As in a container whose environment is empty.

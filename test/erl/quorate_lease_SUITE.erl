@@ -16,7 +16,8 @@
          member_that_is_ready_again_changes_nothing/1,
          waits_for_a_member_that_is_alone/1, waits_for_no_other_member/1,
          member_that_was_left_is_told/1, end_is_told_to_both/1, nothing_follows_after_leaving/1,
-         others_are_asked_while_the_lease_lasts/1, invariants_hold_in_random_runs/1]).
+         others_are_asked_while_the_lease_lasts/1, knows_the_cluster_of_its_last_lease/1,
+         invariants_hold_in_random_runs/1]).
 
 -define(TTL, 2500).
 -define(OWN, 'own@host').
@@ -52,6 +53,16 @@ members_come_and_go(_) ->
     ?assertEqual({[], Shrunk},
                  quorate_lease:step({members, #{incarnation => <<1:128>>, members => []}}, 40,
                                     Shrunk)).
+
+%% Older members don't tell it.
+knows_the_cluster_of_its_last_lease(_) ->
+    ?assertEqual(0, quorate_lease:cluster(attached())),
+    {_, Asked} = quorate_lease:step(tick, 0, new()),
+    Body = (body(Asked, 0, 7))#{cluster => 1 bsl 63},
+    {_, Lease} = quorate_lease:step({attached, Body}, 10, Asked),
+    {_, Over} = quorate_lease:step(tick, ?TTL, Lease),
+    ?assertEqual(infinity, quorate_lease:until(Over)),
+    ?assertEqual([1 bsl 63, 1 bsl 63], [quorate_lease:cluster(L) || L <- [Lease, Over]]).
 
 attaches_to_the_own_member_first(_) ->
     {Effects, Lease} = quorate_lease:step(tick, 0, new()),

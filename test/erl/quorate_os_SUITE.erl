@@ -11,9 +11,9 @@
 
 all() ->
     [held_clock_is_the_same, held_clock_never_goes_back, held_clock_outlives_its_file,
-     what_has_ended_is_not_alive].
+     held_clock_notices_a_suspension, what_has_ended_is_not_alive].
 
-%% Asked at random times: within the 5 ms that are counted, and after longer pauses.
+%% Asked at random times: while it counts on from a reading, and when the next one is due.
 held_clock_is_the_same(_) ->
     ok = in_a_process(fun() ->
         ok = quorate_os:hold_clock(),
@@ -39,11 +39,20 @@ held_clock_never_goes_back(_) ->
 held_clock_outlives_its_file(_) ->
     ok = in_a_process(fun() ->
         ok = quorate_os:hold_clock(),
-        ok = file:close(element(1, get(quorate_os))),
+        ok = file:close(element(2, get(quorate_os))),
         looks(until(?LOOK_MS), fun(_) ->
             ok = compare(),
             receive after rand:uniform(40) -> ok end
         end)
+    end).
+
+%% As after a minute in which the monotonic clock stood still.
+held_clock_notices_a_suspension(_) ->
+    ok = in_a_process(fun() ->
+        ok = quorate_os:hold_clock(),
+        {held, File, Read, Monotonic, Wall, Last} = get(quorate_os),
+        _ = put(quorate_os, {held, File, Read - 60000, Monotonic, Wall - 60000000, Last - 60000}),
+        ?assert(quorate_os:clock() >= Last)
     end).
 
 %% The child of a program that never asks how it ended.

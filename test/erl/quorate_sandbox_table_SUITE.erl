@@ -8,7 +8,8 @@
 
 -export([all/0]).
 -export([start_is_done_once/1, started_is_reported_when_ordered_again/1,
-         ended_epoch_never_starts_again/1, greater_epoch_starts_after_an_end/1,
+         ended_epoch_never_starts_again/1, refused_epoch_never_starts/1,
+         greater_epoch_starts_after_an_end/1,
          what_is_not_there_never_starts_under_that_epoch/1,
          what_is_not_there_yet_does_not_replace_what_is/1, what_runs_is_confirmed/1,
          older_order_is_ignored/1, greater_epoch_replaces/1,
@@ -58,6 +59,13 @@ started_is_reported_when_ordered_again(_) ->
 ended_epoch_never_starts_again(_) ->
     ?assertEqual({report, {stopped, {?ID, 5, normal}}},
                  ?TABLE:start(?ID, 5, none, ended(5))).
+
+%% Another worker may have it by then.
+refused_epoch_never_starts(_) ->
+    {Report, Table} = ?TABLE:refused(?ID, 5, {refused, memory}, 0, ?TABLE:new()),
+    ?assertEqual({handed_over, {?ID, 5, {refused, memory}}}, Report),
+    ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Table)),
+    ?assertEqual(start, ?TABLE:start(?ID, 6, none, Table)).
 
 greater_epoch_starts_after_an_end(_) ->
     ?assertEqual(start, ?TABLE:start(?ID, 6, none, ended(5))).

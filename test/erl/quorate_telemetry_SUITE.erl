@@ -14,8 +14,8 @@ suite() ->
     [{timetrap, {seconds, 60}}].
 
 all() ->
-    [what_befalls_a_sandbox, calls, without_the_library, an_application_that_does_not_run_yet,
-     a_lease_that_is_over].
+    [what_befalls_a_sandbox, one_that_sleeps, calls, without_the_library,
+     an_application_that_does_not_run_yet, a_lease_that_is_over].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(telemetry),
@@ -24,12 +24,15 @@ init_per_suite(Config) ->
 end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-%% A worker that has the library.
+%% A worker that has the library, and gets all sandboxes from now on.
 worker(Name, Config) ->
     Node = quorate_ct:node(?config(context, Config), Name),
     ok = load(Node, ?WITH),
     ok = quorate_ct:call(Node, ?MODULE, listen, []),
-    quorate_ct:attach(Node, ?config(members, Config), #{}).
+    #{node := Own} = Worker = quorate_ct:attach(Node, ?config(members, Config), #{}),
+    [ok = quorate_ct:call(Worker, quorate, cordon, [Other])
+     || #{name := Other} <- quorate_ct:call(Worker, quorate, workers, []), Other =/= Own],
+    Worker.
 
 load(Node, Source) ->
     {module, telemetry} =
@@ -96,6 +99,14 @@ what_befalls_a_sandbox(Config) ->
         {[quorate, sandbox, stopped], #{count := 1}, #{epoch := Epoch, kind := stopped}}],
        Events),
     [?assert(Duration > 0) || {_, #{duration := Duration}, _} <- Events].
+
+one_that_sleeps(Config) ->
+    Node = worker("sleeps", Config),
+    {ok, _} = quorate_ct:call(Node, quorate, create_sandbox,
+                              [nap, ct_counter:spec(), #{checkpoint => #{}}]),
+    ok = quorate_ct:call(Node, quorate, sleep, [nap]),
+    ?assertMatch({_, _, #{kind := handed_over, reason := {shutdown, sleep}}},
+                 lists:last(events(Node, <<"nap">>, [quorate, sandbox, stopped]))).
 
 cart_id() ->
     {via, quorate, Name} = quorate:via(cart),

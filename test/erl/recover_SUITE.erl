@@ -101,7 +101,14 @@ three_of_five_are_lost(Config) ->
     Rows = quorate_ct:ask(Client, hd(Others), {quorate, sandboxes}, []),
     ?assertEqual(lists:sort(Ids), lists:sort([Id || #{id := Id} <- Rows])),
     {ok, Last} = quorate_ct:ask(Client, hd(Others), {quorum_manager, token}, []),
-    ?assert(Last > Later).
+    ?assert(Last > Later),
+    %% Owners of before and after it are compared: the log goes on.
+    {_, Json, _} = quorate_ct:run(Context, quorate,
+                                  ["verify", "-o", "json" | [Dir || #{dir := Dir} <- All]]),
+    #{<<"findings">> := Findings} = Verdict = ct_json:decode(Json),
+    ?assertMatch(#{<<"clusters">> := 1, <<"found">> := #{<<"violation">> := 0}}, Verdict),
+    %% Of the states only those are missed that the plan called lost.
+    ?assertEqual([], [Id || #{<<"rule">> := <<"state">>, <<"sandbox">> := Id} <- Findings] -- Gone).
 
 %% What was cut from the log is in a snapshot, and so is the recovery later on.
 from_a_snapshot(Config) ->

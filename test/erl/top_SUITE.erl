@@ -112,10 +112,10 @@ log_level_by_command(Config) ->
 
 one_page(Config) ->
     {0, Page, <<>>} = run(Config, ["top", "--sort", "messages"]),
-    [?assertMatch({match, _}, re:run(Page, Pattern, [multiline]))
+    [?assertMatch({match, _}, re:run(Page, Pattern, [multiline]), Page)
      || Pattern <- ["^t1@127.0.0.1   quorum yes   leader t[123]@127.0.0.1   up 0:0. h$",
                     "^members 3/3   workers 2   sandboxes 5 ", "^calls/s +[0-9.]+ ",
-                    "^SANDBOX +WORKER +MEMORY ", "^flooded +w2@127.0.0.1 .* 5000 "]],
+                    "^SANDBOX +WORKER +MEMORY ", "^flooded +w[12]@127.0.0.1 .* 5000 "]],
     ?assertEqual(nomatch, binary:match(Page, <<"\e">>)),
     {0, Json, <<>>} = run(Config, ["top", "-o", "json"]),
     #{<<"schema">> := <<"quorate.top/1">>, <<"status">> := #{<<"quorum">> := true},

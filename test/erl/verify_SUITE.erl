@@ -152,14 +152,20 @@ journal_of_version_1_is_gone_on_with(Config) ->
              start_time => 1, resolution => 10, boot => Boot, space => Space, text => <<"0">>},
     Before = filename:join(dir(Config, "a"), "worker-00000001.ownership"),
     ok = filelib:ensure_dir(Before),
-    ok = file:write_file(Before, [<<"QUORATEJ", 1:16>>, quorate_journal:encode(open, 1, Open)]),
+    ok = file:write_file(Before, [<<"QUORATEJ", 1:16>>, without_cluster(1, Open)]),
     A = worker(Config, "a", #{}),
     {ok, _} = create(A, <<"here">>),
     {0, #{<<"runs">> := Runs, <<"intervals">> := 1}} = verify(Config, all(Config)),
     ?assertEqual(3 + 2, Runs),
     Next = filename:join(dir(Config, "a"), "worker-00000002.ownership"),
-    {ok, <<"QUORATEJ", 2:16, Records/binary>>} = file:read_file(Next),
+    {ok, <<"QUORATEJ", 3:16, Records/binary>>} = file:read_file(Next),
     ?assertNotEqual(nomatch, binary:match(Records, Run)).
+
+%% The first record of a file, without the last two fields, which are of version 3.
+without_cluster(Clock, Open) ->
+    <<_:32, Size:16, Rest/binary>> = iolist_to_binary(quorate_journal:encode(open, Clock, Open)),
+    Body = <<(Size - 16):16, (binary:part(Rest, 0, byte_size(Rest) - 16))/binary>>,
+    [<<(quorate_journal:crc32c(Body)):32>>, Body].
 
 %% Rotation: what runs is known from each file, and old files go.
 small_journal_keeps_to_its_size(Config) ->

@@ -121,7 +121,7 @@ what_is_not_current_has_an_age(Config) ->
         Known = [Ms || Ms <- Silences(workers) ++ Silences(sandboxes), is_integer(Ms)],
         length(Known) =:= 2 andalso lists:min(Known) >= ?SILENT_MS
     end),
-    [?assertMatch({match, _}, re:run(table(Context, Asked, Command), " \\d+ s\n"))
+    [?assertMatch({match, _}, re:run(table(Context, Asked, Command), " \\d+ s( |\n)"))
      || Command <- ["workers", "sandboxes"]],
     {ok, #{silent_ms := Ms, consistency := local}} =
         quorate_ct:ask(Client, Asked, {quorate, sandbox}, [old, #{consistency => local}]),

@@ -3,11 +3,10 @@
  * proof_file, proof_add, proof_check.
  *
  * Byte 0 chooses. Even: the input is a file. Odd: it is records without their
- * heads, type:8 size:8 fields, of version 2 if its second bit is set and else
- * of version 1, which get good checksums, so that the proof is reached; an OPEN
- * among them begins another file. What is read comes out the
- * same when it is written again, and no finding names a record that was not
- * added. */
+ * heads, type:8 size:8 fields, which get good checksums, so that the proof is
+ * reached; its other bits choose their version, and an OPEN among them begins
+ * another file. What is read comes out the same when it is written again, and
+ * no finding names a record that was not added. */
 #include "base/buf.h"
 #include "base/crc32c.h"
 #include "base/ensure.h"
@@ -144,7 +143,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (data[0] % 2 == 0) {
         read_file(&story, bytes);
     } else {
-        story.version = (data[0] & 2) != 0 ? JOURNAL_VERSION : 1;
+        story.version = (uint16_t)(1 + data[0] / 2 % JOURNAL_VERSION);
         read_sealed(&story, bytes);
     }
     rv = proof_check(story.proof, found, &story);

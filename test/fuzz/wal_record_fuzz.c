@@ -48,7 +48,7 @@ static void read_payload(struct bytes bytes, uint32_t flags)
 static void read_raw(struct bytes bytes)
 {
     struct wal_segment_header header;
-    struct state_replica replica;
+    struct state_record state;
     struct wal_record record;
     int rv = wal_record_read(bytes, &record);
 
@@ -61,7 +61,7 @@ static void read_raw(struct bytes bytes)
     rv = wal_segment_header_decode(bytes, &header);
     ensure(rv == 0 || rv == ERR_MALFORMED || rv == ERR_UNSUPPORTED);
     ensure(rv != 0 || header.version <= WAL_VERSION);
-    rv = state_record_decode(bytes, bytes_of_string("id"), &replica);
+    rv = state_record_decode(bytes, bytes_of_string("id"), &state);
     ensure(rv == 0 || rv == ERR_CORRUPT);
 }
 

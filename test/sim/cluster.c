@@ -72,6 +72,9 @@ int cluster_step(struct cluster *cluster, struct cluster_node *node,
         raft_check(node->raft);
         return rv;
     }
+    if (event->type == RAFT_CHANGE) {
+        voting_asked(node);
+    }
     if (effects.persist.seq != 0) {
         disk_write_begin(cluster, node, &effects.persist);
     }
@@ -82,6 +85,9 @@ int cluster_step(struct cluster *cluster, struct cluster_node *node,
     }
     if (effects.change.phase != MEMBERSHIP_CHANGE_NONE) {
         node->change = effects.change;
+        if (effects.change.phase == MEMBERSHIP_CHANGE_JOINT) {
+            voting_joint(cluster, node);
+        }
         cluster->change_count += effects.change.phase == MEMBERSHIP_CHANGE_DONE;
     }
     snapshots_carry_out(cluster, node, &effects);

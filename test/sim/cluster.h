@@ -91,6 +91,7 @@ struct cluster_node {
     uint64_t paused_until_ms;
     uint64_t refused_count; /* messages that its core called malformed */
     struct membership_change change; /* the last one */
+    uint64_t change_commit;          /* commit index when it began */
     struct membership membership;    /* in use before the last step */
 };
 
@@ -109,6 +110,22 @@ struct cluster_read {
     bool is_answered;
     bool is_failed;
     uint64_t index;
+};
+
+/* Whom a leader hears, and since when. */
+struct cluster_sight {
+    bool is_heard;
+    uint64_t since_ms;
+};
+
+/* Voters that are chosen by the production rule: test/sim/voting.c. */
+struct cluster_voters {
+    bool are_chosen; /* in this seed */
+    uint64_t heard_ms[MEMBERSHIP_VOTERS_MAX][MEMBERSHIP_VOTERS_MAX];
+    struct cluster_sight sights[MEMBERSHIP_VOTERS_MAX][MEMBERSHIP_VOTERS_MAX];
+    uint64_t terms[MEMBERSHIP_VOTERS_MAX];      /* of these sights */
+    uint64_t leaving_ms[MEMBERSHIP_VOTERS_MAX]; /* until then it is to leave */
+    size_t plan_count;                          /* changes that were begun */
 };
 
 struct cluster_event;
@@ -143,7 +160,8 @@ struct cluster {
     uint64_t sent_count;
     struct clients *clients; /* owned */
     struct owners *owners;   /* owned; NULL: there are none */
-    size_t answered_count;   /* calls of clients, once checked */
+    struct cluster_voters voters;
+    size_t answered_count; /* calls of clients, once checked */
     size_t election_count;
     size_t change_count;              /* changes of members that were done */
     size_t leadership_transfer_count; /* votes asked for by way of one */

@@ -4,8 +4,9 @@
  * and snapshots.c the disks, storage.c their bytes, files.c and
  * system/calls.c what stands for files, clocks.c clocks and pauses, oracle.c
  * the rules that must hold, machines.c what the log means, clients.c those who
- * call, owners.c and owner_*.c those who own, plan.c what goes wrong, swarm.c
- * the random run, describe.c what a failure is told with. */
+ * call, voting.c who gets a vote, owners.c and owner_*.c those who own, plan.c
+ * what goes wrong, swarm.c the random run, describe.c what a failure is told
+ * with. */
 #ifndef QUORATE_TEST_SIM_CLUSTER_INTERNAL_H
 #define QUORATE_TEST_SIM_CLUSTER_INTERNAL_H
 
@@ -115,6 +116,15 @@ uint64_t clock_of(const struct cluster *cluster,
                   const struct cluster_node *node);
 uint64_t clock_when(const struct cluster *cluster,
                     const struct cluster_node *node, uint64_t local_ms);
+
+void voting_start(struct cluster *cluster);
+void voting_tick(struct cluster *cluster);
+/* The node is to give its vote away for a while. */
+void voting_leave(struct cluster *cluster, uint32_t node);
+void voting_check(struct cluster *cluster);
+/* This leader begins a change, and decides with both halves from now on. */
+void voting_asked(struct cluster_node *node);
+void voting_joint(struct cluster *cluster, const struct cluster_node *node);
 
 void clients_new(struct cluster *cluster);
 void clients_free(struct cluster *cluster);

@@ -15,22 +15,27 @@ program=$build/raft_mutations
 # CC may be two words, for a compiler cache.
 # shellcheck disable=SC2086
 ${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
-    c_src/{base,consensus,raft,registry,cluster,command}/*.c c_src/etf/{reader,skip,utf8}.c \
-    c_src/store/wal_*.c test/sim/*.c test/sim/*/*.c -o "$program"
+    c_src/{base,consensus,raft,registry,cluster,state,command}/*.c c_src/etf/{reader,skip,utf8,writer}.c \
+    c_src/store/wal_*.c test/sim/*.c test/sim/*/*.c -o "$program" -lei
 
 # In the order of enum raft_mutation.
 names=(none commit_old_term ack_last vote_twice send_early learner_counts
     forget_config install_over leadership_transfer_vote forget_vote stale_read
     ack_early one_half read_unapplied read_late_join read_same_ids
-    refusal_proves)
-# Of the command machine (enum command_mutation), of what is around it (enum
-# owners_mutation), and of the log on disk (enum wal_mutation): see put_mutation() in program/sim.c.
+    refusal_proves lost_dont_count vote_before_log)
+# Of the command machine (enum command_mutation) and the replicas of states (enum
+# state_mutation), of what is around them (enum owners_mutation), and of the log on
+# disk (enum wal_mutation): see put_mutation() in program/sim.c.
 names+=([101]=dedup_lost [102]=apply_twice [103]=expire_blind
     [104]=stale_report [105]=attach_late [106]=attach_ends
+    [107]=depart_early [108]=going_works [109]=attempt_again
+    [110]=epochs_stay [111]=guest_gives_way
+    [112]=old_home_serves [113]=home_unwritten [114]=moved_late [115]=admit_early
+    [116]=home_ignored [117]=pass_early [118]=sleep_early
     [201]=lease_uncommitted [202]=lease_short [203]=deadline_late
     [204]=attach_proves [205]=attach_overtaken [206]=expire_once
     [301]=torn_tail [302]=flush_ignored [303]=unproven
-    [304]=marked_removed [305]=name_unflushed [306]=direct_unflushed)
+    [304]=marked_removed [305]=name_unflushed [306]=direct_unflushed [400]=former_founds)
 failed=0
 for number in "${!names[@]}"; do
     name=${names[$number]}
@@ -52,6 +57,34 @@ for number in "${!names[@]}"; do
         verdict="FAILED: not found in $seeds seeds"
     else
         verdict="ok, found by $((seed + 1)) seeds: $how"
+    fi
+    case $verdict in FAILED*) failed=1 ;; esac
+    echo "mutation $name: $verdict"
+done
+
+# Those of the state store are for its own test, which cuts the power again and
+# again.
+program=$build/state_mutations
+# shellcheck disable=SC2086
+${CC:-gcc} -std=c11 -D_GNU_SOURCE -DRAFT_MUTATIONS -g -O2 -Ic_src -Itest \
+    c_src/{base,state}/*.c c_src/store/{state_*,thread,unreadable}.c \
+    test/unit/store/state_power_test.c -o "$program" -llmdb -lcmocka -lpthread
+names=(store reused_early unflushed unchecked repeated record_unflushed)
+for number in "${!names[@]}"; do
+    name=${names[$number]}
+    if [ -n "${ONLY:-}" ] && [[ " $ONLY " != *" $name "* ]]; then
+        continue
+    fi
+    rounds=2000
+    [ "$number" != 0 ] || rounds=200
+    log=$build/state_mutation_$number.log
+    if (MUTATION=$number POWER_CUTS=$rounds "$program") >"$log" 2>&1; then
+        verdict="ok, $rounds power cuts"
+        [ "$number" = 0 ] || verdict="FAILED: not found by $rounds power cuts"
+    else
+        verdict="ok, found by $(sed -n 's/^\([0-9]*\) power cuts.*/\1/p' "$log" |
+            tail -n 1) power cuts"
+        [ "$number" != 0 ] || verdict="FAILED, see $log"
     fi
     case $verdict in FAILED*) failed=1 ;; esac
     echo "mutation $name: $verdict"

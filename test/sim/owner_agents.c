@@ -98,13 +98,24 @@ static void kill_all(struct sim_agent *agent)
     }
 }
 
+/* While there are faults, it moves at random. Then it asks all in turn and
+ * stays with the one that answers, as erl/quorate_lease.erl does: the others
+ * may have been removed without a word, and never answer. */
+static uint32_t next_node(struct cluster *cluster,
+                          const struct sim_agent *agent)
+{
+    return cluster->owners->is_calm
+               ? (agent->node + 1) % cluster->node_count
+               : (uint32_t)owners_draw(cluster, cluster->node_count);
+}
+
 static void attach(struct cluster *cluster, uint32_t number)
 {
     struct sim_agent *agent = &cluster->owners->agents[number];
     struct owner_message message = {.epoch = 0};
 
     agent->is_attached = false;
-    agent->node = (uint32_t)owners_draw(cluster, cluster->node_count);
+    agent->node = next_node(cluster, agent);
     agent->connection = ++cluster->owners->connection_count;
     /* A connection may take long to come up; then another node is asked. */
     agent->busy_ms = owners_draw(cluster, 8) == 0 && !cluster->owners->is_calm
@@ -190,15 +201,19 @@ static void start(struct cluster *cluster, uint32_t number, uint64_t sandbox,
            epoch);
 }
 
+/* `moves`: it goes on elsewhere, unless its last state can't be saved. */
 static void stop(struct cluster *cluster, uint32_t number, uint64_t sandbox,
-                 uint64_t epoch)
+                 uint64_t epoch, bool moves)
 {
     struct agent_run *run = &cluster->owners->agents[number].runs[sandbox];
 
-    if (epoch >= run->epoch) {
+    if (moves && run->epoch == epoch && owners_draw(cluster, 8) == 0) {
+        report(cluster, number, COMMAND_RELOCATE, sandbox, epoch);
+    } else if (epoch >= run->epoch) {
         run->epoch = 0;
         run->seen = epoch > run->seen ? epoch : run->seen;
-        report(cluster, number, COMMAND_STOPPED, sandbox, epoch);
+        report(cluster, number, moves ? COMMAND_RETURN : COMMAND_STOPPED,
+               sandbox, epoch);
     }
 }
 
@@ -248,7 +263,8 @@ static void tick(struct cluster *cluster, uint32_t number)
         }
         is_silent = true;
     }
-    if (is_silent || (agent->is_attached && owners_draw(cluster, 60) == 0)) {
+    if (is_silent || (agent->is_attached && !cluster->owners->is_calm &&
+                      owners_draw(cluster, 60) == 0)) {
         attach(cluster, number);
         return;
     }
@@ -294,7 +310,7 @@ void owner_agents_receive(struct cluster *cluster, uint32_t number,
     } else if (type == TO_AGENT_START) {
         start(cluster, number, message->sandbox, message->epoch);
     } else if (type == TO_AGENT_STOP) {
-        stop(cluster, number, message->sandbox, message->epoch);
+        stop(cluster, number, message->sandbox, message->epoch, message->moves);
     } else if (type == TO_AGENT_CONFIRM) {
         confirm(cluster, number, message->sandbox, message->epoch);
     }

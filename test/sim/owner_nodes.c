@@ -113,17 +113,24 @@ static void receive_report(struct cluster *cluster,
                            const struct cluster_node *node,
                            const struct owner_message *message)
 {
-    /* The atom `killed`, or `normal` of one that was to be stopped. */
+    /* The atom `killed`, or `normal` of one that was to be stopped or to leave
+     * its owner. */
     static const uint8_t killed[] = {119, 6, 'k', 'i', 'l', 'l', 'e', 'd'};
     static const uint8_t normal[] = {119, 6, 'n', 'o', 'r', 'm', 'a', 'l'};
+    uint32_t number = owners_number_by(message->agent);
 
     owners_submit(
         cluster, node,
         &(struct command){.type = message->report,
+                          /* RELOCATE to where it is: it stays. */
+                          .worker = owners_worker(number),
+                          .lease =
+                              owners_shell(cluster, node)->agents[number].lease,
                           .id = owners_sandbox(message->sandbox),
                           .epoch = message->epoch,
                           .pid = bytes_of_string("pid"),
-                          .reason = message->report == COMMAND_STOPPED
+                          .reason = message->report == COMMAND_STOPPED ||
+                                            message->report == COMMAND_RETURN
                                         ? bytes_of(normal, sizeof(normal))
                                         : bytes_of(killed, sizeof(killed))});
 }
@@ -206,6 +213,7 @@ void owners_order(struct cluster *cluster, const struct cluster_node *node,
 {
     uint32_t number = owners_number_of(sandbox->worker);
     const struct attached *attached;
+    bool moves;
 
     if (number == NOT_AN_AGENT) {
         return;
@@ -214,9 +222,12 @@ void owners_order(struct cluster *cluster, const struct cluster_node *node,
     if (!attached->is_here || attached->lease != sandbox->worker->lease) {
         return;
     }
+    moves = sandbox->is_moving && sandbox->status == SANDBOX_RUNNING;
     tell(cluster, node, number,
-         sandbox->status == SANDBOX_STOPPING ? TO_AGENT_STOP : TO_AGENT_START,
+         moves || sandbox->status == SANDBOX_STOPPING ? TO_AGENT_STOP
+                                                      : TO_AGENT_START,
          (struct owner_message){.lease = attached->lease,
+                                .moves = moves,
                                 .sandbox = number_of(sandbox),
                                 .epoch = sandbox->epoch});
 }
@@ -333,7 +344,8 @@ void owners_event(struct cluster_machine *machine,
     if (number == NOT_AN_AGENT) {
         return;
     }
-    if (event->type == EVENT_CLAIMED || event->type == EVENT_STOPPING) {
+    if (event->type == EVENT_CLAIMED || event->type == EVENT_STOPPING ||
+        event->type == EVENT_YIELDING) {
         owners_order(cluster, machine->node, event->sandbox);
     } else if (event->sandbox == NULL && event->name == NULL) {
         worker_event(machine, event, number);

@@ -199,7 +199,7 @@ static void orders_again(struct cluster *cluster,
             &node->machine->machine.registry, owners_sandbox(i));
 
         if (sandbox != NULL && sandbox->worker != NULL &&
-            sandbox->status != SANDBOX_RUNNING &&
+            (sandbox->status != SANDBOX_RUNNING || sandbox->is_moving) &&
             owners_draw(cluster, 16) == 0) {
             owners_order(cluster, node, sandbox);
         }
@@ -210,11 +210,54 @@ static void orders_again(struct cluster *cluster,
 static void raise_version(struct cluster *cluster,
                           const struct cluster_node *node)
 {
+    uint32_t version = node->machine->machine.version;
+
     if (cluster->now_ms >= cluster->owners->raise_ms &&
-        node->machine->machine.version < COMMAND_VERSION_2) {
-        command_encode(&owners_shell(cluster, node)->batch,
-                       &(struct command){.type = COMMAND_RAISE,
-                                         .version = COMMAND_VERSION_2});
+        version <
+            (cluster->seed % 2 == 0 ? COMMAND_VERSION_3 : COMMAND_VERSION_2)) {
+        command_encode(
+            &owners_shell(cluster, node)->batch,
+            &(struct command){.type = COMMAND_RAISE, .version = version + 1});
+    }
+}
+
+/* Somebody wants a sandbox to run elsewhere. */
+static void relocate(struct cluster *cluster, const struct cluster_node *node)
+{
+    const struct sandbox *sandbox;
+    struct command command = {.type = COMMAND_RELOCATE};
+
+    if (node->machine->machine.version < COMMAND_VERSION_3 ||
+        owners_draw(cluster, 8) != 0) {
+        return;
+    }
+    command.id = owners_sandbox(owners_draw(cluster, OWNERS_SANDBOXES));
+    sandbox = registry_sandbox(&node->machine->machine.registry, command.id);
+    if (sandbox != NULL && sandbox->worker != NULL &&
+        owners_pick(cluster, node, &command)) {
+        command.epoch = sandbox->epoch;
+        command_encode(&owners_shell(cluster, node)->batch, &command);
+    }
+}
+
+/* Nobody uses a sandbox for a while, and then somebody does. */
+static void doze(struct cluster *cluster, const struct cluster_node *node)
+{
+    const struct sandbox *sandbox;
+    struct command command = {.type = COMMAND_SLEEP};
+
+    if (node->machine->machine.version < COMMAND_VERSION_3 ||
+        owners_draw(cluster, 8) != 0) {
+        return;
+    }
+    command.id = owners_sandbox(owners_draw(cluster, OWNERS_SANDBOXES));
+    sandbox = registry_sandbox(&node->machine->machine.registry, command.id);
+    if (sandbox != NULL) {
+        command.epoch = sandbox->epoch;
+        if (sandbox->status == SANDBOX_SLEEPING || sandbox->falls_asleep) {
+            command.type = COMMAND_WAKE;
+        }
+        command_encode(&owners_shell(cluster, node)->batch, &command);
     }
 }
 
@@ -247,6 +290,8 @@ static void lead(struct cluster *cluster, struct cluster_node *node)
     if (is_up_to_date(node)) {
         expire(cluster, node);
         place(cluster, node);
+        relocate(cluster, node);
+        doze(cluster, node);
         keep_names(shell, node);
         raise_version(cluster, node);
     }

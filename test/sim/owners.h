@@ -5,7 +5,8 @@
  * (c_src/node/workers/agents.c, attach.c, orders.c and controller.c, in small).
  * What is decided is decided by the production command machine.
  *
- * The cluster is of version 2 from the start, from some moment on, or never.
+ * The cluster is of version 2 from the start, from some moment on, or never. In
+ * half of the first two cases it gets version 3 as well, and sandboxes move.
  * Since version 2 the first worker's name has two bearers now and then: a
  * second agent, on a host and with a clock of its own, which comes and goes.
  *

@@ -47,6 +47,7 @@ struct owner_message {
     enum command_type report;
     uint64_t sandbox;
     uint64_t epoch;
+    bool moves; /* STOP: the sandbox goes on elsewhere */
     uint64_t running[OWNERS_SANDBOXES]; /* epochs; 0: it does not run */
 };
 

@@ -236,7 +236,9 @@ void plan_carry_out(struct cluster *cluster, const struct plan_fault *fault)
         return;
     case PLAN_CHANGE:
         /* Seeds without spare nodes change nothing. */
-        if (leader >= 0 && cluster->voter_count < cluster->node_count) {
+        if (cluster->voters.are_chosen) {
+            voting_leave(cluster, fault->a % cluster->node_count);
+        } else if (leader >= 0 && cluster->voter_count < cluster->node_count) {
             (void)cluster_change(cluster, leader, fault->a, fault->b);
         }
         return;

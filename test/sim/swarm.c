@@ -208,6 +208,7 @@ static void settle(struct cluster *cluster)
     cluster->live_ms = cluster->now_ms - since_ms;
     owners_check_served(cluster, SETTLE_MS);
     oracle_logs_match(cluster);
+    voting_check(cluster);
     clients_check(cluster);
 }
 
@@ -218,6 +219,7 @@ bool cluster_swarm_by(struct cluster *cluster, const struct plan *plan,
     size_t next = 0;
 
     owners_start(cluster);
+    voting_start(cluster);
     while (cluster->now_ms < start_ms + ms && cluster->failure[0] == '\0') {
         for (; next < plan->count &&
                plan->faults[next].ms <= cluster->now_ms - start_ms;
@@ -228,6 +230,7 @@ bool cluster_swarm_by(struct cluster *cluster, const struct plan *plan,
         }
         load(cluster);
         owners_tick(cluster);
+        voting_tick(cluster);
         take_snapshots(cluster);
         start_ended(cluster);
         cluster_run(cluster, 1 + draw(cluster, SLICE_MS));

@@ -192,7 +192,7 @@ raise({[First, Second, Third] = Members, _}, Config) ->
     ?assertEqual([1, 1, 1], Versions()),
     ok = cluster_version(First, "--release", Config),
     {Ms, true} = quorate_ct:take_time(fun() ->
-        quorate_ct:await(raised, fun() -> Versions() =:= [2, 2, 2] end)
+        quorate_ct:await(raised, fun() -> Versions() =:= [3, 3, 3] end)
     end),
     ct:pal("the version of the cluster is raised ~b ms after its release", [Ms]),
     ?assertEqual(0, quorate_ct:stop_member(Context, Third, "TERM")),

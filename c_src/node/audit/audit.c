@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/err.h"
 #include "base/version.h"
+#include "cluster/descriptor.h"
 #include "node/audit/internal.h"
 #include "node/consensus/consensus.h"
 #include "node/shared/node.h"
@@ -9,6 +10,7 @@
 #include "registry/conflict_copies.h"
 #include "store/journal.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -37,6 +39,25 @@ int audit_lock(struct node *node, struct buf *error)
     return rv;
 }
 
+/* Returns the cluster from which `quorate recover` made this one, whose log
+ * goes on here; 0: none. The copy that it keeps has the number. */
+static uint64_t recovered_from(const char *data_dir, uint64_t cluster)
+{
+    char path[SETTINGS_PATH_SIZE_MAX + 64];
+    struct descriptor before;
+    struct buf text;
+    bool is_there;
+
+    (void)snprintf(path, sizeof(path), "%s/before-%016" PRIx64 "/identity",
+                   data_dir, cluster);
+    buf_init(&text, DESCRIPTOR_SIZE_MAX);
+    is_there = cluster != 0 &&
+               sys_read_file(path, DESCRIPTOR_SIZE_MAX, &text) == 0 &&
+               descriptor_parse(buf_bytes(&text), &before) == 0;
+    buf_close(&text);
+    return is_there && before.cluster != cluster ? before.cluster : 0;
+}
+
 static void open_journal(struct node *node)
 {
     struct audit *audit = node->audit;
@@ -52,7 +73,9 @@ static void open_journal(struct node *node)
                  .resolution = 1,
                  .boot = bytes_of_string(host_boot_id()),
                  .space = bytes_of_string(host_pid_namespace()),
-                 .text = bytes_of_string(QUORATE_VERSION)}};
+                 .text = bytes_of_string(QUORATE_VERSION),
+                 .cluster = audit->cluster,
+                 .other = recovered_from(settings->data_dir, audit->cluster)}};
     struct buf error;
 
     if (size == 0) {
@@ -164,8 +187,28 @@ static void add_sandbox(struct node *node, const struct command_event *event,
         record->run = run_of(event->worker);
         record->lease = event->worker->lease;
     }
-    record->prior = command->type == COMMAND_PLACE ? command->epoch : 0;
+    if (event->type == EVENT_CLAIMED && command->type != COMMAND_CLAIM) {
+        record->code = JOURNAL_CAUSE_NONE;
+        record->prior =
+            command->epoch; /* whose end was reported, if it moves */
+    }
     journal_add(node->audit->journal, record);
+}
+
+/* Records that this cluster goes over into another one, or doesn't. */
+static void add_going(struct node *node, const struct command_event *event)
+{
+    static const enum journal_type types[] = {
+        [GOING_NOT] = JOURNAL_REMAINED,
+        [GOING_STOPS] = JOURNAL_SUSPENDED,
+        [GOING_WAITS] = JOURNAL_DEPARTED,
+    };
+    const struct journal_record record = {.type =
+                                              types[node->machine.going.phase],
+                                          .index = event->index,
+                                          .other = event->cluster};
+
+    journal_add(node->audit->journal, &record);
 }
 
 static void audit_event(struct node *node, const struct command_event *event)
@@ -202,15 +245,29 @@ static void audit_event(struct node *node, const struct command_event *event)
     case EVENT_REMOVED:
         record.type = JOURNAL_REMOVED;
         break;
+    case EVENT_GUEST_ADMITTED:
+        record.type = JOURNAL_ADMITTED;
+        record.other = event->cluster;
+        journal_add(node->audit->journal, &record);
+        return;
+    case EVENT_GOING_CHANGED:
+        add_going(node, event);
+        return;
     case EVENT_LEASE_RENEWED:
     case EVENT_NAME_REGISTERED:
     case EVENT_NAME_REMOVED:
     case EVENT_WORKER_REMOVED:
+    case EVENT_WORKER_CHANGED:
     case EVENT_MEMBERS_CHANGED:
     case EVENT_YIELDING:
+    case EVENT_STAYING:
+    case EVENT_CHANGED:
     case EVENT_COPY_KEPT:
     case EVENT_COPY_DROPPED:
     case EVENT_VERSION_RAISED:
+    case EVENT_GUEST_REFUSED:
+    case EVENT_MOVING:
+    case EVENT_MOVED:
         return;
     }
     add_sandbox(node, event, &record);
@@ -337,8 +394,17 @@ static void restored(struct node *node)
     record_restored(node, consensus_restored_index(node));
 }
 
-void audit_begin(struct node *node)
+void audit_set_cluster(struct node *node, uint64_t cluster)
 {
+    if (cluster != node->audit->cluster) {
+        node->audit->cluster = cluster;
+        journal_set_cluster(node->audit->journal, cluster);
+    }
+}
+
+void audit_begin(struct node *node, uint64_t cluster)
+{
+    node->audit->cluster = cluster;
     open_journal(node);
     if (consensus_restored_index(node) > 0) {
         restored(node);

@@ -43,8 +43,11 @@ struct audit_choice {
 int audit_lock(struct node *node, struct buf *error) MUST_USE;
 
 /* Opens the journal after the state was restored. On error the member continues
- * without a journal, and logs it. */
-void audit_begin(struct node *node);
+ * without a journal, and logs it. `cluster`: its number; 0: not known yet. */
+void audit_begin(struct node *node, uint64_t cluster);
+
+/* Says which cluster this member belongs to, as soon as that is known. */
+void audit_set_cluster(struct node *node, uint64_t cluster);
 
 /* Records an order before it is sent. */
 void audit_ordered(struct node *node, enum journal_type type,

@@ -12,6 +12,7 @@ struct audit {
     struct sys_lock lock;    /* on the journal's own directory */
     bool is_locked;
     uint8_t run[JOURNAL_RUN_SIZE];
+    uint64_t cluster;      /* that its records name */
     uint64_t dropped_told; /* lost records that were logged */
     bool is_failing;       /* the failure was logged */
 };

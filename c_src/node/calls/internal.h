@@ -60,6 +60,10 @@ int request_enter(struct node *node, struct request *request, struct link *link,
  * end. */
 int request_renumber(struct node *node, struct request *request) MUST_USE;
 
+/* Bytes of a state that is checked on the loop's thread at most: a small part
+ * of a turn. For shorter ones the way to another thread takes longer. */
+enum { VALIDATION_SIZE_MIN = 128 * 1024 };
+
 /* validation.c: validation_is_big() returns whether a state is checked in a
  * thread. validation_start() begins that; the request is started afterwards, or
  * fails. */

@@ -187,7 +187,7 @@ static int check(struct node *node, const struct link *link,
     }
     return call->arity == 0
                ? 0
-               : api_check_terms(api, STATE_SHARED_MIN, &node->rng, why);
+               : api_check_terms(api, VALIDATION_SIZE_MIN, &node->rng, why);
 }
 
 /* Answers with an error, or with node->result if `rv` is 0. */
@@ -303,7 +303,7 @@ static void receive_call(struct node *node, struct link *link,
                      &(struct call_result){.type = CALL_UNDEF});
         return;
     }
-    if (call->args.size >= STATE_SHARED_MIN) {
+    if (call->args.size >= STATE_SHARED_MIN && !call->is_batched) {
         source.blob = peer_take_frame(link->peer);
     }
     if (!answer_at_once(node, link, call, &source)) {

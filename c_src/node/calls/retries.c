@@ -77,6 +77,7 @@ bool retries_answer(struct node *node, struct request *request)
     struct command command = {.type = handler->command,
                               .request = request->id,
                               .id = request->api.id,
+                              .worker = request->api.worker,
                               .name = request->api.name};
     struct command_result result;
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Chooses where a call is answered: by this member, the leader, or the next
- * leader. */
+ * leader. While this cluster goes over into another one (registry/guests.h),
+ * calls wait for the end of that. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "node/calls/internal.h"
@@ -131,11 +132,20 @@ void request_at_read(struct node *node, struct request *request)
     request_finish(node, request);
 }
 
+/* Returns whether the call is one of those that make a new cluster complete. */
+static bool is_about_members(const struct request *request)
+{
+    return request->api.function->right == RIGHT_MANAGE;
+}
+
 static void start_as_leader(struct node *node, struct request *request)
 {
     if (request->is_unknown) {
         request_read(node, request);
-    } else if (consensus_has_quorum(node)) {
+    } else if (node_awaits_members(node) && !is_about_members(request)) {
+        request_fail(node, request, ERR_NO_QUORUM);
+    } else if (consensus_has_quorum(node) &&
+               node->machine.going.phase == GOING_NOT) {
         handler_of(node, &request->api)->lead(node, request);
     } else {
         park(node, request);
@@ -146,7 +156,8 @@ static void start_as_leader(struct node *node, struct request *request)
  * it which index to apply first. */
 static void start_read(struct node *node, struct request *request)
 {
-    if (consensus_is_leader(node) || leader_link(node) != NULL) {
+    if (node->machine.going.phase != GOING_WAITS &&
+        (consensus_is_leader(node) || leader_link(node) != NULL)) {
         request_read(node, request);
     } else {
         request_retry_read(node, request);
@@ -168,7 +179,7 @@ void request_start(struct node *node, struct request *request)
     const struct handler *handler = handler_of(node, &request->api);
     struct link *leader;
 
-    if (api_since(request->api.type) > node->machine.version) {
+    if (request->api.since > node->machine.version) {
         request_fail(node, request, ERR_UNSUPPORTED);
         return;
     }

@@ -139,7 +139,7 @@ static void start_next(struct node *node)
 
 bool validation_is_big(const struct api_request *api)
 {
-    return api->state.size >= STATE_SHARED_MIN;
+    return api->state.size >= VALIDATION_SIZE_MIN;
 }
 
 void validation_start(struct node *node, struct request *request)

@@ -132,6 +132,10 @@ uint64_t consensus_commit_index(const struct node *node);
 /* Returns the term of the last applied entry; 0: not known any more. */
 uint64_t consensus_applied_term(const struct node *node);
 
+/* Returns whether another member has the log up to `index`, on disk; leader
+ * only. */
+bool consensus_has_log(const struct node *node, uint64_t id, uint64_t index);
+
 const struct membership *consensus_membership(const struct node *node);
 bool consensus_is_membership_committed(const struct node *node);
 /* Proposes a membership; leader only. ERR_NOT_LEADER, ERR_BUSY, ERR_LIMIT,

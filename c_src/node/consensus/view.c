@@ -82,6 +82,11 @@ uint64_t consensus_commit_index(const struct node *node)
     return raft_commit_index(node->consensus->raft);
 }
 
+bool consensus_has_log(const struct node *node, uint64_t id, uint64_t index)
+{
+    return raft_match(node->consensus->raft, id) >= index;
+}
+
 const struct membership *consensus_membership(const struct node *node)
 {
     return raft_membership(node->consensus->raft);

@@ -12,7 +12,10 @@
 #include "node/links/internal.h"
 #include "node/links/secrets.h"
 
-enum { PROTOCOL_VERSION = 1 };
+enum {
+    PROTOCOL_VERSION = 1,
+    BATCH_MAX = 256, /* calls in one message */
+};
 
 /* A peer that belongs to the members by name, but may not be one by a setting
  * or its certificate, gets no messages, and its own are ignored. */
@@ -154,6 +157,15 @@ static int open_binary(struct bytes body, struct bytes *ret_content)
     return etf_read_binary(&reader, ret_content);
 }
 
+static void refused(void *arg, struct peer *peer, const char *cause)
+{
+    struct node *node = (struct node *)arg;
+
+    node->counters.refused_frames++;
+    log_line(LOG_WARN, "frame_refused", "peer=%.*s cause=\"%s\"",
+             (int)peer_name(peer).size, peer_name(peer).data, cause);
+}
+
 /* --- Messages of members -------------------------------------------------- */
 
 static const struct member_message *find_message(const struct node *node,
@@ -234,6 +246,35 @@ static void agent_message(struct node *node, struct link *link,
     }
 }
 
+/* Handles calls of several processes that their node has sent together. */
+static void receive_calls(struct node *node, struct link *link,
+                          struct bytes body)
+{
+    struct etf_reader reader = etf_reader_of(body);
+    struct inbox_event event;
+    struct etf_list list;
+    bool has_more = false;
+    int rv = etf_list_begin(&reader, &list);
+
+    for (int i = 0; rv == 0; i++) {
+        rv = etf_list_next(&list, &has_more);
+        if (rv != 0 || !has_more) {
+            return;
+        }
+        if (i == BATCH_MAX) {
+            refused(node, link->peer, "too many calls in one message");
+            peer_cut(link->peer, "too many calls in one message");
+            return;
+        }
+        if (inbox_open_batched(&node->links->inbox, &link->inbox_peer,
+                               bytes_of(list.element.cursor.next,
+                                        cursor_left(&list.element.cursor)),
+                               peer_out(link->peer), &event)) {
+            dispatch(node, link, &event);
+        }
+    }
+}
+
 static void receive_message(struct node *node, struct link *link,
                             const struct inbox_event *event)
 {
@@ -244,6 +285,10 @@ static void receive_message(struct node *node, struct link *link,
 
     if (rv != 0) {
         node->counters.unknown_messages++;
+        return;
+    }
+    if (bytes_is(event->name, "quorate") && bytes_is(kind, "calls")) {
+        receive_calls(node, link, body);
         return;
     }
     if (bytes_is(event->name, "quorate")) {
@@ -276,15 +321,6 @@ static void receive_message(struct node *node, struct link *link,
 static bool keeps(void *arg, struct bytes name, uint32_t creation)
 {
     return parts_keep_link((const struct node *)arg, name, creation);
-}
-
-static void refused(void *arg, struct peer *peer, const char *cause)
-{
-    struct node *node = (struct node *)arg;
-
-    node->counters.refused_frames++;
-    log_line(LOG_WARN, "frame_refused", "peer=%.*s cause=\"%s\"",
-             (int)peer_name(peer).size, peer_name(peer).data, cause);
 }
 
 /* Scans a long frame while it arrives. Scanning it at once would delay other

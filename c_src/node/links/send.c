@@ -5,6 +5,9 @@
 #include "etf/writer.h"
 #include "node/links/internal.h"
 
+/* Bytes of a message; longer ones are cut. */
+enum { WHOLE_SIZE_MAX = 96 * 1024 };
+
 struct link *links_find(const struct node *node, struct bytes name)
 {
     struct peer *peer = peers_find(node->links->peers, name);
@@ -101,14 +104,23 @@ static int send_a_copy(struct node *node, struct link *link, const char *kind,
     return rv;
 }
 
+/* Returns whether to cut a message into chunks, so that later ones need not
+ * wait for it. One that is hardly longer than a chunk goes in one piece, which
+ * costs less, unless much is waiting already. */
+static bool is_to_cut(struct link *link, size_t size)
+{
+    return size > CHUNKS_MESSAGE_MIN &&
+           (size > WHOLE_SIZE_MAX ||
+            peer_out(link->peer)->size + size > CHUNKS_WINDOW);
+}
+
 int links_send(struct node *node, struct link *link, const char *kind,
                const struct chunks_message *body)
 {
     struct buf *out;
     size_t begin;
 
-    if (body->head.size + body->body.size + body->end.size >
-        CHUNKS_MESSAGE_MIN) {
+    if (is_to_cut(link, body->head.size + body->body.size + body->end.size)) {
         return body->blob != NULL ? send_in_parts(node, link, kind, body)
                                   : send_a_copy(node, link, kind, body);
     }

@@ -30,6 +30,44 @@ static void remove_member(struct node *node, struct member *member)
     }
 }
 
+/* A new member has come under the name of a lost one. */
+static void adopt_names(struct node *node, const struct directory *directory)
+{
+    for (uint32_t i = 0; i < directory->count; i++) {
+        const struct directory_entry *entry = &directory->entries[i];
+        struct member *member = members_by_id(&node->members, entry->id);
+        struct link *link;
+
+        if (member == NULL || member == node->self ||
+            bytes_is(member->name, entry->name)) {
+            continue;
+        }
+        link = links_find(node, member->name);
+        log_line(LOG_WARN, "name_passed_on", "name=%.*s before=%s",
+                 (int)member->name.size, (const char *)member->name.data,
+                 entry->name);
+        members_rename(member, entry->name);
+        if (link != NULL) {
+            links_set_role(node, link);
+        }
+    }
+}
+
+void directory_take_back(struct node *node, struct link *link,
+                         const struct descriptor *descriptor)
+{
+    struct member *member = members_by_id(&node->members, descriptor->id);
+
+    if (link->role != ROLE_MEMBER && member != NULL &&
+        directory_is_freed(member->name) &&
+        member->instance == descriptor->instance &&
+        descriptor->cluster == node->membership->descriptor.cluster &&
+        members_by_name(&node->members, link->inbox_peer.name) == NULL) {
+        members_rename(member, descriptor->name);
+        links_set_role(node, link);
+    }
+}
+
 static int adopt_entry(struct node *node, const struct directory_entry *entry)
 {
     struct member *member = members_by_id(&node->members, entry->id);
@@ -62,6 +100,7 @@ void directory_adopt(struct node *node, const struct directory *directory)
             remove_member(node, member);
         }
     }
+    adopt_names(node, directory);
     for (uint32_t i = 0; rv == 0 && i < directory->count; i++) {
         rv = adopt_entry(node, &directory->entries[i]);
     }

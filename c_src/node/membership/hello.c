@@ -42,6 +42,10 @@ static const struct {
      "correct the --member lists",
      "it does not take this one for a member; add it with `quorate member "
      "add`, or correct the --member lists"},
+    {"gone_over", "its cluster has gone over into this one",
+     "the cluster of this member has gone over into that one; start this "
+     "member "
+     "with an empty --data-dir and --join"},
     {"removed", "it was removed from the cluster",
      "this member was removed from the cluster; stop it"},
     {"too_old",
@@ -92,6 +96,7 @@ static void show_descriptor(struct node *node, struct link *link,
 void hello_link_up(struct node *node, struct link *link)
 {
     if (link->role == ROLE_MEMBER) {
+        newcomers_say(node, link);
         show_descriptor(node, link, "hello");
     }
 }
@@ -141,9 +146,20 @@ void hello_refuse(struct node *node, struct link *link, const char *code)
 
 static void refused(struct node *node, struct link *link, struct bytes code)
 {
-    size_t i = refusal_of(code);
+    bool is_removed = bytes_is(code, "removed");
+    size_t i;
 
-    if (i == SIZE_MAX || link->role != ROLE_MEMBER) {
+    if (is_removed && link->member == NULL && membership_is_waiting(node)) {
+        is_removed = false; /* it has not been a member yet */
+        code = bytes_of_string("unknown_member");
+    }
+    if (bytes_is(code, "gone_over") && dropped_gone_over(node)) {
+        return;
+    }
+    i = refusal_of(code);
+    if (i == SIZE_MAX || link->role != ROLE_MEMBER ||
+        ((is_removed || bytes_is(code, "unknown_member")) &&
+         dropped_refused(node, is_removed, link->member))) {
         return;
     }
     log_line(LOG_ERROR, "refused_by_member", "member=%.*s why=\"%s\"",
@@ -153,11 +169,20 @@ static void refused(struct node *node, struct link *link, struct bytes code)
     if (link->member != NULL) {
         links_member_gone(node, link);
     }
-    if (bytes_is(code, "removed")) {
+    if (is_removed) {
         parts_expelled(node);
     } else if (bytes_is(code, "outdated")) {
         outdated_give_up(node);
     }
+}
+
+static bool has_gone_over(const struct node *node,
+                          const struct descriptor *descriptor)
+{
+    const struct guest *guest =
+        guests_find(&node->machine.guests, descriptor->cluster);
+
+    return guest != NULL && guest->answer == GUEST_ADMITTED;
 }
 
 /* Returns the code of what is wrong with the descriptor of a peer that has a
@@ -174,7 +199,7 @@ static const char *fault_of(const struct node *node,
     /* A member that has just been added has no cluster number yet. */
     if (descriptor->cluster != 0 &&
         descriptor->cluster != node->membership->descriptor.cluster) {
-        return "other_cluster";
+        return has_gone_over(node, descriptor) ? "gone_over" : "other_cluster";
     }
     if (member == NULL || is_same) {
         return NULL;
@@ -269,12 +294,22 @@ static int receive_descriptor(struct node *node, struct link *link,
     if (rv != 0) {
         return rv;
     }
+    directory_take_back(node, link, &descriptor);
     if (link->role != ROLE_MEMBER) {
-        if (is_hello && descriptor.cluster == 0 &&
+        if (is_hello &&
+            (descriptor.cluster == 0 ||
+             newcomers_find(node, descriptor.id) != NULL) &&
             role_may(link->role, RIGHT_READ)) {
             show_descriptor(node, link, "welcome");
+            versions_after_welcome(node, link);
         } else if (is_hello) {
-            hello_refuse(node, link, "unknown_member");
+            /* One that waits asks to be taken in once it knows the version. */
+            versions_before_descriptor(node, link);
+            if (has_gone_over(node, &descriptor)) {
+                hello_refuse(node, link, "gone_over");
+            } else if (!dropped_ask(node, &descriptor)) {
+                hello_refuse(node, link, "unknown_member");
+            }
         }
         return 0;
     }
@@ -284,6 +319,8 @@ static int receive_descriptor(struct node *node, struct link *link,
     }
     fault = fault_of(node, &descriptor);
     if (fault != NULL) {
+        /* One with an empty disk may ask to be taken in as a new one. */
+        versions_before_descriptor(node, link);
         hello_refuse(node, link, fault);
         return 0;
     }
@@ -318,6 +355,25 @@ static int receive_version(struct node *node, struct link *link,
                                      : 0;
 }
 
+/* The sender needs the right to add a member, since that is what it does. */
+static int receive_join(struct node *node, struct link *link,
+                        struct bytes content, struct blob *shared)
+{
+    (void)shared;
+    return role_may(link->role, RIGHT_MANAGE) || link->may_manage
+               ? newcomers_receive(node, link, content)
+               : 0;
+}
+
+static int receive_leaving(struct node *node, struct link *link,
+                           struct bytes content, struct blob *shared)
+{
+    (void)content;
+    (void)shared;
+    voters_note_leaving(node, link->member->id);
+    return 0;
+}
+
 const struct member_message hello_messages[] = {
     {.kind = "hello",
      .is_first = true,
@@ -335,5 +391,10 @@ const struct member_message hello_messages[] = {
      .is_first = true,
      .is_binary = true,
      .receive = receive_version},
+    {.kind = "join",
+     .is_first = true,
+     .is_binary = true,
+     .receive = receive_join},
+    {.kind = "leaving", .is_binary = true, .receive = receive_leaving},
     {.kind = NULL},
 };

@@ -10,6 +10,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "node/membership/internal.h"
+#include "node/membership/rejoin.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -78,6 +79,16 @@ static uint64_t random_number(void)
     return number;
 }
 
+uint64_t identity_new_instance(void)
+{
+    uint64_t instance;
+
+    do {
+        instance = random_number();
+    } while (members_is_void(instance));
+    return instance;
+}
+
 static int compare_names(const void *a, const void *b)
 {
     return strcmp((const char *)a, (const char *)b);
@@ -112,18 +123,18 @@ static void add_first_voter(struct descriptor *descriptor, const char *name,
     descriptor->voter_count++;
 }
 
-static void make_descriptor(struct node *node)
+void identity_make(const struct settings *settings,
+                   struct descriptor *ret_descriptor)
 {
-    const struct settings *settings = node->settings;
-    struct descriptor *descriptor = &node->membership->descriptor;
+    struct descriptor *descriptor = ret_descriptor;
     struct bytes own = bytes_of_string(settings->name);
 
+    *descriptor = (struct descriptor){.id = 0};
     descriptor->version = COMMAND_VERSION_FIRST;
     memcpy(descriptor->name, settings->name, sizeof(descriptor->name));
-    do {
-        descriptor->instance = random_number();
-    } while (members_is_void(descriptor->instance));
-    if (settings->join_count > 0) {
+    descriptor->instance = identity_new_instance();
+    if (settings->join_count > 0 ||
+        (!settings->found && settings->member_count == 0)) {
         descriptor->id = members_id_of_added(own, descriptor->instance);
         return;
     }
@@ -143,10 +154,14 @@ static void make_descriptor(struct node *node)
 
 static int read_descriptor(struct node *node, struct buf *error)
 {
+    struct descriptor *descriptor = &node->membership->descriptor;
     struct buf path;
     struct buf text;
-    int rv;
+    int rv = rejoin_continue(node->settings->data_dir, descriptor, error);
 
+    if (rv != ERR_NOT_FOUND) {
+        return rv;
+    }
     put_path(node, &path);
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
     rv = sys_read_file((const char *)path.data, DESCRIPTOR_SIZE_MAX, &text);
@@ -154,7 +169,7 @@ static int read_descriptor(struct node *node, struct buf *error)
         rv = descriptor_parse(buf_bytes(&text), &node->membership->descriptor);
         node->membership->is_descriptor_saved = rv == 0;
     } else if (rv == ERR_NOT_FOUND) {
-        make_descriptor(node);
+        identity_make(node->settings, descriptor);
         rv = 0;
     }
     if (rv != 0) {
@@ -261,6 +276,9 @@ int membership_begin(struct node *node, struct buf *error)
                    err_text(rv));
     }
     node->membership->is_descriptor_saved = rv == 0;
+    if (rv == 0) {
+        rejoin_end(node->settings->data_dir);
+    }
     return rv;
 }
 
@@ -314,6 +332,10 @@ int identity_check(const struct node *node, struct buf *error)
         return ERR_BADARG;
     }
     if (membership_is_waiting(node)) {
+        if (node->settings->join_count == 0 &&
+            (node->members.count > 1 || !node->settings->found)) {
+            return 0; /* it knows the members, or is told of them (rejoin.h) */
+        }
         if (node->settings->join_count == 0) {
             buf_printf(error,
                        "%s waits to be added to a cluster; say with --join "
@@ -321,6 +343,11 @@ int identity_check(const struct node *node, struct buf *error)
                        "--data-dir",
                        dir);
             return ERR_BADARG;
+        }
+        if (voters_are_chosen(node)) {
+            log_line(LOG_INFO, "waiting",
+                     "why=\"until the cluster takes this member in\"");
+            return 0;
         }
         log_line(LOG_INFO, "waiting",
                  "why=\"to be added to a cluster: quorate member add "

@@ -5,7 +5,9 @@
 
 #include "base/bytes.h"
 #include "cluster/descriptor.h"
+#include "cluster/voter_plan.h"
 #include "node/calls/requests.h"
+#include "node/consensus/consensus.h"
 #include "node/membership/membership.h"
 #include "node/membership/versions.h"
 
@@ -16,16 +18,27 @@ enum member_change_phase {
     MEMBER_CHANGE_IDLE,
     MEMBER_CHANGE_GREETING, /* dials the new member and waits for its hello */
     MEMBER_CHANGE_NAMING,   /* writes its name and address to the log */
+    MEMBER_CHANGE_EMPTYING, /* its states get other replicas */
     MEMBER_CHANGE_LINKING,  /* waits for its link, and for the log */
     MEMBER_CHANGE_CHANGING, /* the log changes its membership */
+};
+
+enum member_change_kind {
+    MEMBER_CHANGE_ADD, /* a person adds a voter */
+    MEMBER_CHANGE_REMOVE,
+    MEMBER_CHANGE_TAKE_IN, /* the cluster itself adds a learner */
+    MEMBER_CHANGE_VOTERS,  /* it changes the voters */
+    MEMBER_CHANGE_DROP,    /* it removes a lost learner */
 };
 
 /* The change of members in progress. There is at most one. */
 struct member_change {
     enum member_change_phase phase;
-    bool is_removal;
-    uint64_t request;             /* number of the request; 0: none */
-    uint64_t due_ms;              /* timeout of GREETING and LINKING */
+    enum member_change_kind kind;
+    struct membership target; /* VOTERS */
+    uint64_t request;         /* number of the request; 0: none */
+    uint64_t due_ms;          /* timeout of GREETING, LINKING and EMPTYING */
+    uint64_t needing;         /* EMPTYING: states that still need the member */
     struct directory_entry entry; /* its id may be 0 at first */
     struct redial redial;
     bool is_naming;                 /* a directory command is proposed */
@@ -39,6 +52,47 @@ struct transfer_wait {
     uint64_t term; /* in which this member leads: another one ends it */
 };
 
+/* How long a member has been heard, or not, in this term. */
+struct sight {
+    uint64_t id;
+    uint64_t since_ms;
+    bool is_heard;
+    bool is_lost;        /* logged */
+    uint64_t leaving_ms; /* when it said that it is about to end; 0: never */
+};
+
+/* A member that waits to be taken in, and says so again and again. */
+struct newcomer {
+    struct directory_entry entry; /* id 0: none */
+    uint64_t since_ms;
+    uint64_t heard_ms;
+    uint64_t due_ms; /* not taken in before, after an attempt that failed */
+};
+
+enum { NEWCOMERS_MAX = DIRECTORY_MAX };
+
+/* The leader's changes of voters by itself: voters.c. */
+struct voters {
+    uint64_t term;          /* in which it counts; 0: it doesn't lead */
+    uint64_t looked_ms;     /* time of the last look */
+    uint64_t due_ms;        /* no change before, after one that failed */
+    uint64_t committed;     /* commit index at the last look */
+    struct voter_plan plan; /* the change in progress */
+    struct sight sights[DIRECTORY_MAX];
+    struct newcomer newcomers[NEWCOMERS_MAX];
+    uint64_t said_ms; /* when this member last said that it waits or leaves */
+};
+
+/* Members that were dropped while they were away: dropped.c. */
+struct dropped {
+    struct consensus_read read; /* about a returned one */
+    bool is_reading;
+    uint64_t id;
+    char name[DIRECTORY_NAME_SIZE_MAX + 1];
+    bool is_expelled;  /* this member was, while it was there */
+    uint64_t again_ms; /* time of this member's next hello; 0: none */
+};
+
 struct membership_part {
     struct descriptor descriptor; /* the file `identity` */
     bool is_descriptor_saved;     /* the file is up to date */
@@ -48,6 +102,8 @@ struct membership_part {
     struct member_change change;
     struct transfer_wait transfer;
     struct versions versions;
+    struct voters voters;
+    struct dropped dropped;
 };
 
 extern const struct handler leadership_handlers[];
@@ -65,6 +121,13 @@ int identity_check(const struct node *node, struct buf *error) MUST_USE;
 
 /* Writes the file. After an error it is tried again. */
 void identity_save(struct node *node);
+
+/* Returns a random number for a new data directory. */
+uint64_t identity_new_instance(void);
+
+/* Makes the identity of a member with an empty data directory. */
+void identity_make(const struct settings *settings,
+                   struct descriptor *ret_descriptor);
 
 /* Returns whether the data directory is durably bound to its cluster. Must be
  * called before anything of a cluster enters the log. */
@@ -98,6 +161,11 @@ void reconnect_tick(struct node *node);
  * stay. */
 void directory_adopt(struct node *node, const struct directory *directory);
 
+/* Gives a lost member its name back, since it has returned with its disk and
+ * nobody else has the name. The leader tells the log. */
+void directory_take_back(struct node *node, struct link *link,
+                         const struct descriptor *descriptor);
+
 /* Follows changes of the log. */
 void directory_follow(struct node *node);
 
@@ -122,6 +190,80 @@ void member_change_greeted(struct node *node,
                            const struct descriptor *descriptor);
 void member_change_refused(struct node *node, struct bytes name,
                            const char *code);
+
+/* Begins a change of the cluster's own; there must be none. A learner is taken
+ * in, or dropped; or the voters become those of `target`, where `entry` is only
+ * for the log. */
+void member_change_learner(struct node *node,
+                           const struct directory_entry *entry, bool is_drop);
+void member_change_voters(struct node *node,
+                          const struct directory_entry *entry,
+                          const struct membership *target);
+
+/* --- replicas.c ----------------------------------------------------------- */
+
+/* Counts the states that would have too few replicas without a member. */
+uint64_t replicas_count_needing(const struct node *node, uint64_t id);
+
+/* Returns whether to wait until no state needs the member that is removed: as
+ * long as they become fewer. Before version 3, states keep their replicas. */
+bool replicas_may_leave(struct node *node, uint64_t count);
+
+/* --- newcomers.c ---------------------------------------------------------- */
+
+/* Say to a member, or to all, that this one waits to be taken in, if so. */
+void newcomers_say(struct node *node, struct link *link);
+void newcomers_tick(struct node *node);
+
+/* Handles the message `join`. ERR_MALFORMED. */
+int newcomers_receive(struct node *node, struct link *link,
+                      struct bytes content) MUST_USE;
+
+/* Return a member that waits, by its position or its id; NULL: none there. */
+const struct newcomer *newcomers_at(const struct node *node, uint32_t position);
+const struct newcomer *newcomers_find(const struct node *node, uint64_t id);
+
+/* Lets a newcomer wait for so long. */
+void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms);
+
+/* --- dropped.c ------------------------------------------------------------ */
+
+/* Finds out whether a peer that isn't a member was one, and tells it. False:
+ * not now. */
+bool dropped_ask(struct node *node, const struct descriptor *descriptor);
+
+/* This member was refused, because it is none or was removed. `by`: a member
+ * that knew it as one until now, or NULL. Returns whether that is all right: it
+ * waits to be taken in, or ends now to join as a new one. */
+bool dropped_refused(struct node *node, bool is_removed,
+                     const struct member *by);
+
+/* This member was refused, because its cluster has gone over into that of the
+ * peer. Returns whether it goes there by itself, now or later. */
+bool dropped_gone_over(struct node *node);
+void dropped_tick(struct node *node);
+
+/* --- leaving.c ------------------------------------------------------------ */
+
+/* Returns whether this member is about to end and wants to give its vote
+ * away. */
+bool leaving_is_asked(const struct node *node);
+
+/* Returns whether another one still wants that, by when it last said so. */
+bool leaving_is_recent(const struct node *node, uint64_t said_ms);
+
+/* --- voters.c ------------------------------------------------------------- */
+
+/* Returns whether the settings let the cluster choose its voters itself. */
+bool voters_are_chosen(const struct node *node);
+
+void voters_tick(struct node *node);
+
+/* Another member has said that it is about to end. */
+void voters_note_leaving(struct node *node, uint64_t id);
+
+/* A change of the cluster's own has ended. */
+void voters_changed(struct node *node, bool is_done);
 
 /* --- leadership.c --------------------------------------------------------- */
 

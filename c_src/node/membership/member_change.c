@@ -7,10 +7,15 @@
  *             │            │ to the log│            │
  *             └────────────┴───────────┴────────────┴─▶ error; directory_keep()
  *                                                       cleans up
- *   remove ──────────────▶ NAMING ──▶ LINKING ──▶ CHANGING ──▶ answer
- *                            │ later sandboxes get no replica there;
- *                            │ earlier ones must have enough other
- *                            │ replicas
+ *   remove ──▶ NAMING ──▶ EMPTYING ──▶ LINKING ──▶ CHANGING ──▶ answer
+ *                │ later       │ earlier ones get other
+ *                │ sandboxes   │ replicas, or have enough
+ *                │ get no replica there
+ *
+ * The cluster's own changes (voters.c) take a part of the same way: a new
+ * learner from NAMING on, a lost one that is dropped as one that is removed,
+ * and other voters only CHANGING. They give way to those that a person asks
+ * for.
  *
  * If the leader is lost, the next one continues from the log: it finishes a
  * joint membership, and removes the entry of a member that doesn't take
@@ -37,6 +42,30 @@ static const char *phase_name(enum membership_change_phase phase)
     return names[phase];
 }
 
+static const char *kind_name(enum member_change_kind kind)
+{
+    static const char *const names[] = {
+        [MEMBER_CHANGE_ADD] = "add",         [MEMBER_CHANGE_REMOVE] = "remove",
+        [MEMBER_CHANGE_TAKE_IN] = "take_in", [MEMBER_CHANGE_VOTERS] = "voters",
+        [MEMBER_CHANGE_DROP] = "drop",
+    };
+
+    return names[kind];
+}
+
+static bool is_removal(const struct member_change *change)
+{
+    return change->kind == MEMBER_CHANGE_REMOVE ||
+           change->kind == MEMBER_CHANGE_DROP;
+}
+
+/* Returns whether the change is the cluster's own. */
+static bool is_own(const struct member_change *change)
+{
+    return change->kind != MEMBER_CHANGE_ADD &&
+           change->kind != MEMBER_CHANGE_REMOVE;
+}
+
 /* --- Ending a change ------------------------------------------------------ */
 
 /* Ends the change. Returns the waiting request, if it still exists. */
@@ -46,9 +75,12 @@ static struct request *finish(struct node *node, const char *why)
     uint64_t number = change->request;
 
     log_line(LOG_INFO, "members_change_ended", "member=%s kind=%s why=\"%s\"",
-             change->entry.name, change->is_removal ? "remove" : "add", why);
+             change->entry.name, kind_name(change->kind), why);
     change->phase = MEMBER_CHANGE_IDLE;
     change->request = 0;
+    if (is_own(change)) {
+        voters_changed(node, strcmp(why, "done") == 0);
+    }
     return number == 0 ? NULL : requests_find(node, number);
 }
 
@@ -117,14 +149,23 @@ static int ask_for_change(struct node *node)
     if (membership_is_joint(&target)) {
         return ERR_BUSY;
     }
+    if (change->kind == MEMBER_CHANGE_VOTERS) {
+        return consensus_change_membership(node, &change->target);
+    }
     without(target.learners, &target.learner_count, id);
     without(target.voters, &target.voter_count, id);
-    if (!change->is_removal) {
+    if (change->kind == MEMBER_CHANGE_ADD) {
         if (target.voter_count == MEMBERSHIP_VOTERS_MAX) {
             return ERR_LIMIT;
         }
         target.voters[target.voter_count] = id;
         target.voter_count++;
+    } else if (change->kind == MEMBER_CHANGE_TAKE_IN) {
+        if (target.learner_count == MEMBERSHIP_LEARNERS_MAX) {
+            return ERR_LIMIT;
+        }
+        target.learners[target.learner_count] = id;
+        target.learner_count++;
     }
     return consensus_change_membership(node, &target);
 }
@@ -173,69 +214,33 @@ static void changed(struct node *node)
     }
 }
 
-/* --- Replicas ------------------------------------------------------------- */
-
-/* Returns whether a state would have too few replicas without this member.
- * Without a majority of its replicas, an acknowledged state can't be found
- * again. */
-static bool needs(const struct node *node, const uint64_t *replicas,
-                  uint32_t count, uint64_t id)
-{
-    const struct membership *now = consensus_membership(node);
-    uint32_t left = 0;
-    bool has_one = false;
-
-    for (uint32_t i = 0; i < count; i++) {
-        uint64_t replica = replicas[i];
-
-        has_one |= replica == id;
-        left +=
-            replica != id && (membership_roles(now, replica) & ROLE_VOTER) != 0;
-    }
-    return has_one && left < count / 2U + 1;
-}
-
-static uint64_t count_needing(const struct node *node, uint64_t id)
-{
-    const struct map *sandboxes = &node->machine.registry.sandboxes;
-    const struct sandbox *sandbox;
-    size_t position = 0;
-    uint64_t count = 0;
-
-    while ((sandbox = map_next(sandboxes, &position)) != NULL) {
-        count += needs(node, sandbox->replicas, sandbox->replica_count, id);
-    }
-    LIST_FOREACH (link, &node->machine.registry.copies) {
-        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
-
-        count += needs(node, copy->replicas, copy->replica_count, id);
-    }
-    return count;
-}
+/* --- Removing: replicas --------------------------------------------------- */
 
 uint64_t membership_leaving(const struct node *node)
 {
     const struct member_change *change = &node->membership->change;
 
-    return change->is_removal && change->phase != MEMBER_CHANGE_IDLE
+    return is_removal(change) && change->phase != MEMBER_CHANGE_IDLE
                ? change->entry.id
                : 0;
 }
 
-static bool may_leave(struct node *node)
+static void empty(struct node *node)
 {
-    uint64_t count = count_needing(node, node->membership->change.entry.id);
+    struct member_change *change = &node->membership->change;
+    uint64_t count = replicas_count_needing(node, change->entry.id);
     struct request *request;
 
     if (count == 0) {
-        return true;
+        change->phase = MEMBER_CHANGE_LINKING;
+        change->due_ms = node->now_ms + REACH_MS;
+    } else if (!replicas_may_leave(node, count)) {
+        request = finish(node, "holds_states");
+        if (request != NULL) {
+            results_put_error_number(result_begin(node), "holds_states", count);
+            request_finish(node, request);
+        }
     }
-    request = finish(node, "holds_states");
-    if (request != NULL) {
-        results_put_error_number(result_begin(node), "holds_states", count);
-        request_finish(node, request);
-    }
-    return false;
 }
 
 static void named(struct node *node, int rv)
@@ -249,7 +254,10 @@ static void named(struct node *node, int rv)
         fail_with_code(node, rv == ERR_LIMIT ? ERR_BUSY : rv);
         return;
     }
-    if (change->is_removal && !may_leave(node)) {
+    if (is_removal(change)) {
+        change->phase = MEMBER_CHANGE_EMPTYING;
+        change->needing = UINT64_MAX;
+        empty(node);
         return;
     }
     change->phase = MEMBER_CHANGE_LINKING;
@@ -282,7 +290,7 @@ void member_change_refused(struct node *node, struct bytes name,
     struct member_change *change = &node->membership->change;
     struct request *request;
 
-    if (change->is_removal || !bytes_is(name, change->entry.name) ||
+    if (is_removal(change) || !bytes_is(name, change->entry.name) ||
         (change->phase != MEMBER_CHANGE_GREETING &&
          change->phase != MEMBER_CHANGE_LINKING)) {
         return;
@@ -294,6 +302,21 @@ void member_change_refused(struct node *node, struct bytes name,
     }
 }
 
+/* Returns whether no change is in progress. One of the cluster's own is given
+ * up for that of a person, unless the log is changing already. */
+static bool give_way(struct node *node)
+{
+    struct member_change *change = &node->membership->change;
+
+    if (change->phase != MEMBER_CHANGE_IDLE && is_own(change) &&
+        change->phase != MEMBER_CHANGE_CHANGING) {
+        change->naming_done = NULL;
+        (void)finish(node, "gives_way");
+        newcomers_put_off(node, change->entry.id, 0); /* it is not at fault */
+    }
+    return change->phase == MEMBER_CHANGE_IDLE;
+}
+
 static bool may_begin(struct node *node, struct request *request)
 {
     if (!consensus_is_caught_up(node)) {
@@ -301,34 +324,26 @@ static bool may_begin(struct node *node, struct request *request)
         request_read(node, request);
         return false;
     }
-    if (node->membership->change.phase != MEMBER_CHANGE_IDLE ||
-        membership_is_joint(consensus_membership(node))) {
+    if (!give_way(node) || membership_is_joint(consensus_membership(node))) {
         request_fail(node, request, ERR_BUSY);
         return false;
     }
     return true;
 }
 
-static void begin(struct node *node, const struct request *request,
-                  bool is_removal)
+static void begin(struct node *node, const struct directory_entry *entry,
+                  enum member_change_kind kind, uint64_t request)
 {
     struct member_change *change = &node->membership->change;
-    struct directory_entry *entry = &change->entry;
-    struct bytes name = request->api.node;
-    struct bytes address = request->api.address;
 
     ensure(change->phase == MEMBER_CHANGE_IDLE);
-    *entry = (struct directory_entry){.id = 0};
-    memcpy(entry->name, name.data, name.size);
-    if (address.size > 0) {
-        memcpy(entry->address, address.data, address.size);
-    }
-    change->is_removal = is_removal;
-    change->request = request->number;
+    change->entry = *entry;
+    change->kind = kind;
+    change->request = request;
     change->due_ms = node->now_ms + REACH_MS;
     change->redial = (struct redial){.due_ms = 0};
     log_line(LOG_INFO, "members_change_begins", "member=%s kind=%s address=%s",
-             entry->name, is_removal ? "remove" : "add",
+             entry->name, kind_name(kind),
              entry->address[0] == '\0' ? "-" : entry->address);
 }
 
@@ -339,6 +354,9 @@ static void member_change_add(struct node *node, struct request *request)
     const struct member *member =
         members_by_name(&node->members, request->api.node);
     uint32_t roles = member == NULL ? 0 : membership_roles(now, member->id);
+    struct directory_entry entry = {.id = 0};
+    struct bytes name = request->api.node;
+    struct bytes address = request->api.address;
 
     if (!may_begin(node, request)) {
         return;
@@ -352,7 +370,11 @@ static void member_change_add(struct node *node, struct request *request)
         request_fail(node, request, ERR_LIMIT);
         return;
     }
-    begin(node, request, false);
+    memcpy(entry.name, name.data, name.size);
+    if (address.size > 0) {
+        memcpy(entry.address, address.data, address.size);
+    }
+    begin(node, &entry, MEMBER_CHANGE_ADD, request->number);
     change->phase = MEMBER_CHANGE_GREETING;
     if (roles != 0) {
         /* It is a learner already, after an interrupted change. */
@@ -366,6 +388,7 @@ static void member_change_add(struct node *node, struct request *request)
 
 static void member_change_remove(struct node *node, struct request *request)
 {
+    struct directory_entry entry;
     const struct membership *now = consensus_membership(node);
     const struct member *member =
         members_by_name(&node->members, request->api.node);
@@ -383,9 +406,30 @@ static void member_change_remove(struct node *node, struct request *request)
         request_finish(node, request);
         return;
     }
-    begin(node, request, true);
-    members_entry(member, &node->membership->change.entry);
+    members_entry(member, &entry);
+    begin(node, &entry, MEMBER_CHANGE_REMOVE, request->number);
     node->membership->change.phase = MEMBER_CHANGE_NAMING;
+}
+
+/* --- The cluster's own changes -------------------------------------------- */
+
+void member_change_learner(struct node *node,
+                           const struct directory_entry *entry, bool is_drop)
+{
+    begin(node, entry, is_drop ? MEMBER_CHANGE_DROP : MEMBER_CHANGE_TAKE_IN, 0);
+    node->membership->change.phase = MEMBER_CHANGE_NAMING;
+}
+
+void member_change_voters(struct node *node,
+                          const struct directory_entry *entry,
+                          const struct membership *target)
+{
+    struct member_change *change = &node->membership->change;
+
+    begin(node, entry, MEMBER_CHANGE_VOTERS, 0);
+    change->target = *target;
+    change->due_ms = node->now_ms; /* now or never: the target gets outdated */
+    begin_change(node);
 }
 
 /* --- Every tick ----------------------------------------------------------- */
@@ -395,7 +439,12 @@ static void link_new(struct node *node)
     const struct member *member =
         members_by_id(&node->members, node->membership->change.entry.id);
 
-    if (node->membership->change.is_removal ||
+    if (node->membership->change.kind == MEMBER_CHANGE_DROP && member != NULL &&
+        member->is_up) {
+        (void)finish(node, "returned");
+        return;
+    }
+    if (is_removal(&node->membership->change) ||
         (member != NULL && member->is_up)) {
         begin_change(node);
     } else if (node->now_ms >= node->membership->change.due_ms) {
@@ -424,6 +473,9 @@ void member_change_tick(struct node *node)
         if (!change->is_naming) {
             (void)directory_propose(node, &change->entry, false, named);
         }
+        break;
+    case MEMBER_CHANGE_EMPTYING:
+        empty(node);
         break;
     case MEMBER_CHANGE_LINKING:
         link_new(node);

@@ -6,9 +6,15 @@
  *   reconnect.c      dials members
  *   member_change.c  adds and removes a member, on the leader
  *   directory.c      keeps the table of members and the log's directory equal
+ *   voters.c         changes the voters without a person's help
+ *   newcomers.c      members that wait to be taken in
+ *   dropped.c        members that were removed while they were away
+ *   leaving.c        gives the vote away before the end of this member
+ *   replicas.c       which members the states of sandboxes need
  *   leadership.c     transfers the leadership on request
  *   versions.c       raises the version of the cluster
- *   outdated.c       finds members with an old copy of their data directory */
+ *   outdated.c       finds members with an old copy of their data directory
+ *   rejoin.c         starts anew, as a member of another cluster */
 #ifndef QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 #define QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 
@@ -20,6 +26,7 @@
 #include <stdint.h>
 
 struct consensus_config;
+struct descriptor;
 struct node;
 
 extern const struct part membership_part;
@@ -47,6 +54,17 @@ void membership_turn(struct node *node);
 /* Returns whether this member has not been added to a cluster yet. */
 bool membership_is_waiting(const struct node *node);
 
+/* Returns the silence after which a member counts as lost, and is replaced; 0:
+ * never. */
+uint64_t membership_replaces_after_ms(const struct node *node);
+
+/* Returns the number of voters that the cluster still lacks by its settings. */
+uint32_t membership_missing_voters(const struct node *node);
+
+/* Asks for a successor of this member, which is about to end (`on_stop`).
+ * Returns whether the end should wait for that. */
+bool membership_has_to_leave(struct node *node);
+
 /* Returns the id of the member being removed; 0: none. */
 uint64_t membership_leaving(const struct node *node);
 
@@ -54,6 +72,9 @@ uint64_t membership_leaving(const struct node *node);
  * membership_is_outdated() tells whether this one is. */
 uint64_t membership_count_outdated(const struct node *node);
 bool membership_is_outdated(const struct node *node);
+
+/* What this member tells others of itself and its cluster. */
+const struct descriptor *membership_descriptor(const struct node *node);
 
 /* Whether somebody keeps the cluster from the next version, by this member. */
 bool versions_are_held(const struct node *node);

@@ -38,7 +38,7 @@ const struct metric membership_metrics[] = {
     {"quorate_failure_tolerance", METRIC_GAUGE, METRIC_COUNT,
      "Number of further voters that can fail without the loss of the "
      "majority.",
-     .read = read_tolerance},
+     .read = read_tolerance, .status = "failure_tolerance"},
     {"quorate_cluster_version", METRIC_GAUGE, METRIC_COUNT,
      "Version of the cluster: the formats and features in use.",
      .read = read_cluster_version, .status = "cluster_version"},

@@ -25,6 +25,11 @@ int membership_verify(struct node *node, struct buf *error)
     return identity_check(node, error);
 }
 
+const struct descriptor *membership_descriptor(const struct node *node)
+{
+    return &node->membership->descriptor;
+}
+
 bool membership_is_outdated(const struct node *node)
 {
     return node->membership->is_outdated;
@@ -43,6 +48,9 @@ static void tick(struct node *node)
     reconnect_tick(node);
     directory_keep(node);
     versions_tick(node);
+    newcomers_tick(node);
+    dropped_tick(node);
+    voters_tick(node);
 }
 
 static void on_event(struct node *node, const struct command_event *event)

@@ -119,7 +119,8 @@ void reconnect_tick(struct node *node)
     for (uint32_t i = 0; i < node->members.count; i++) {
         struct member *member = members_at(&node->members, i);
 
-        if (member != node->self && !member->is_up) {
+        if (member != node->self && !member->is_up &&
+            !directory_is_freed(member->name)) {
             dial(node, member->name, member->address, &member->redial);
         }
     }

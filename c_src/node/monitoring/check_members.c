@@ -5,6 +5,7 @@
 #include "node/consensus/consensus.h"
 #include "node/links/links.h"
 #include "node/membership/membership.h"
+#include "node/merging/merging.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 
@@ -57,6 +58,27 @@ void check_no_failure_tolerance(const struct node *node,
     if (consensus_can_write(node) && count > 2 && there <= count / 2 + 1) {
         findings_add(findings, THE_CLUSTER, "%u of %u voters are heard",
                      (unsigned)there, (unsigned)count);
+    }
+}
+
+void check_clusters_apart(const struct node *node, struct findings *findings)
+{
+    uint64_t count = merging_count_apart(node);
+
+    if (count > 0) {
+        findings_add(findings, node->self->name, "%llu of them",
+                     (unsigned long long)count);
+    }
+}
+
+void check_few_voters(const struct node *node, struct findings *findings)
+{
+    uint32_t missing = membership_missing_voters(node);
+
+    if (missing > 0 && !membership_is_waiting(node)) {
+        findings_add(findings, THE_CLUSTER, "%u of %u voters",
+                     (unsigned)consensus_membership(node)->voter_count,
+                     (unsigned)node->settings->voters);
     }
 }
 

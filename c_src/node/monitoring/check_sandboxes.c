@@ -3,6 +3,7 @@
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
+#include "node/scheduling/scheduling.h"
 #include "node/shared/notes.h"
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"
@@ -60,6 +61,20 @@ void check_worker_name_in_use(const struct node *node,
            NULL) {
         if (workers_is_refused(node, worker)) {
             findings_add(findings, worker->name, "%s", "");
+        }
+    }
+}
+
+void check_drain_stuck(const struct node *node, struct findings *findings)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&node->machine.registry.workers, &position)) !=
+           NULL) {
+        if (scheduling_is_stuck(node, worker)) {
+            findings_add(findings, worker->name, "left: %u",
+                         (unsigned)worker->sandbox_count);
         }
     }
 }

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "etf/writer.h"
 #include "node/links/links.h"
+#include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/workers/agents.h"
@@ -41,8 +42,12 @@ static void add_own(const struct node *node, struct heaviest_lists *lists)
 static void tell(struct node *node)
 {
     struct heaviest_lists lists = {0};
-    struct buf *term = result_begin(node);
+    struct buf *term;
 
+    if (membership_is_waiting(node)) {
+        return; /* the others would refuse it */
+    }
+    term = result_begin(node);
     add_own(node, &lists);
     heaviest_put_term(&lists, term);
     for (uint32_t i = 0; buf_error(term) == 0 && i < node->members.count; i++) {

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/version.h"
 #include "node/links/links.h"
+#include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 
 #include <stdio.h>
@@ -110,6 +111,9 @@ void neighbours_tell(struct node *node, const struct findings *findings)
                                          bytes_of_string(QUORATE_VERSION)};
     struct buf content;
 
+    if (membership_is_waiting(node)) {
+        return; /* the others would refuse it */
+    }
     fill(findings, &message);
     message.wall_ms = sys_wall_ms();
     buf_init(&content, HEALTH_MESSAGE_SIZE_MAX);

@@ -59,7 +59,7 @@ void subscribers_remove(struct node *node, const struct api_request *api,
                         struct buf *result);
 /* Removes a subscriber whose process or link is gone. */
 void subscribers_down(struct node *node, struct bytes reference);
-/* Sends {quorate, Word, Report} to all subscribers. */
+/* Sends {quorate, Word, Report} to all subscribers to partitions. */
 void subscribers_tell(struct node *node, const char *word);
 void subscribers_close(struct node *node);
 

@@ -326,6 +326,29 @@ static enum majority majority(const struct node *node)
     return old_half > half ? old_half : half;
 }
 
+/* Members exchange whom they hear, so a voter counts that only another one
+ * hears. */
+static bool is_heard(const struct node *node, uint64_t id)
+{
+    const struct reach *reach = &node->partitions->reach;
+    const struct membership *now = consensus_membership(node);
+    const struct reach_peer *peer = reach_peer(reach, id);
+
+    if (id == node->self->id) {
+        return true;
+    }
+    for (uint32_t i = 0; peer != NULL && i < now->voter_count; i++) {
+        const struct reach_peer *voter = reach_peer(reach, now->voters[i]);
+
+        if (voter != NULL && voter != peer &&
+            (reach->matrix.links[voter - reach->peers] &
+             (1U << (peer - reach->peers))) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 uint64_t partitions_silence(const struct node *node,
                             const struct member *member)
 {
@@ -372,4 +395,5 @@ const struct part partitions_part = {.name = "partitions",
                                      .tick = tick,
                                      .member_up = member_up,
                                      .member_down = member_down,
-                                     .majority = majority};
+                                     .majority = majority,
+                                     .is_heard = is_heard};

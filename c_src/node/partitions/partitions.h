@@ -2,12 +2,13 @@
  * Detects partitions, and reports them to users.
  *
  *   partitions.c   connects the detector (cluster/reach.h) with the member
- *   report.c       compares reachable members and workers with the expected
- * ones subscribers.c  processes that get reports */
+ *   report.c       compares reachable members and workers with expected ones
+ *   subscribers.c  processes that get reports */
 #ifndef QUORATE_NODE_PARTITIONS_PARTITIONS_H
 #define QUORATE_NODE_PARTITIONS_PARTITIONS_H
 
 #include "api/partition_report.h"
+#include "api/request.h"
 #include "cluster/members.h"
 
 #include <stdbool.h>
@@ -40,6 +41,10 @@ typedef void partitions_missing_cb(void *arg, struct bytes name,
                                    bool has_lease);
 void partitions_each_missing(const struct node *node,
                              partitions_missing_cb *missing, void *arg);
+
+/* Sends a message to all who have subscribed to this topic. */
+void partitions_tell(struct node *node, enum api_topic topic,
+                     struct bytes message);
 
 /* A look at who is there, as it is now. */
 enum partition_verdict partitions_verdict(struct node *node);

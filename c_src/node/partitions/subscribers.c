@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Processes that are informed of partitions. Each one is monitored, and the
- * reference of its monitor identifies the subscription. A subscriber whose node
- * doesn't read is dropped, since a late message would mislead it. */
+ * Processes that are informed of partitions, or of other clusters. Each one is
+ * monitored, and the reference of its monitor identifies the subscription. A
+ * subscriber whose node doesn't read is dropped, since a late message would
+ * mislead it. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -10,6 +11,7 @@
 
 struct subscriber {
     struct list link; /* in partitions.subscribers */
+    enum api_topic topic;
     size_t pid_size;
     size_t reference_size;
     uint8_t pid[REGISTRY_PID_SIZE_MAX]; /* raw terms */
@@ -92,30 +94,36 @@ static int put_message(struct node *node, const char *word, struct buf *message)
     return buf_error(message);
 }
 
-void subscribers_tell(struct node *node, const char *word)
+void partitions_tell(struct node *node, enum api_topic topic,
+                     struct bytes message)
 {
     struct list *next;
+
+    for (struct list *item = node->partitions->subscribers.next;
+         item != &node->partitions->subscribers; item = next) {
+        struct subscriber *subscriber =
+            LIST_ENTRY(item, struct subscriber, link);
+
+        next = item->next;
+        if (subscriber->topic == topic && !tell(node, subscriber, message)) {
+            node->partitions->dropped++;
+            log_line(LOG_WARN, "subscriber_dropped", "peer=%.*s total=%llu",
+                     (int)subscriber->node_size, (const char *)subscriber->node,
+                     (unsigned long long)node->partitions->dropped);
+            leave(node, subscriber);
+        }
+    }
+}
+
+void subscribers_tell(struct node *node, const char *word)
+{
     struct buf message;
 
     if (node->partitions->subscriber_count == 0) {
         return;
     }
     if (put_message(node, word, &message) == 0) {
-        for (struct list *item = node->partitions->subscribers.next;
-             item != &node->partitions->subscribers; item = next) {
-            struct subscriber *subscriber =
-                LIST_ENTRY(item, struct subscriber, link);
-
-            next = item->next;
-            if (!tell(node, subscriber, buf_bytes(&message))) {
-                node->partitions->dropped++;
-                log_line(LOG_WARN, "subscriber_dropped", "peer=%.*s total=%llu",
-                         (int)subscriber->node_size,
-                         (const char *)subscriber->node,
-                         (unsigned long long)node->partitions->dropped);
-                leave(node, subscriber);
-            }
-        }
+        partitions_tell(node, API_TOPIC_PARTITION, buf_bytes(&message));
     }
     buf_close(&message);
 }
@@ -143,7 +151,8 @@ static void tell_new(struct node *node, const struct subscriber *subscriber)
 {
     struct buf message;
 
-    if (partitions_verdict(node) == PARTITION_NONE) {
+    if (subscriber->topic != API_TOPIC_PARTITION ||
+        partitions_verdict(node) == PARTITION_NONE) {
         return;
     }
     if (put_message(node, "partition", &message) == 0) {
@@ -173,6 +182,7 @@ void subscribers_add(struct node *node, const struct api_request *api,
         results_put_error_code(result, ERR_NOMEM);
         return;
     }
+    subscriber->topic = api->topic;
     memcpy(subscriber->pid, api->pid.data, api->pid.size);
     subscriber->pid_size = api->pid.size;
     memcpy(subscriber->node, api->worker.data, api->worker.size);

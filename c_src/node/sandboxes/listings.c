@@ -18,7 +18,7 @@ uint64_t sandboxes_count_failed(const struct node *node)
     while ((worker = map_next(&registry->workers, &position)) != NULL) {
         without_owner -= worker->sandbox_count;
     }
-    return without_owner - registry->unplaced_count;
+    return without_owner - registry->unplaced_count - registry->sleeping_count;
 }
 #include "registry/conflict_copies.h"
 

@@ -7,8 +7,7 @@
 #include "node/membership/membership.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
-
-#include <stdio.h>
+#include "registry/options.h"
 
 enum { CLAIM_ATTEMPTS_MAX = 4 };
 
@@ -42,6 +41,7 @@ void sandboxes_wait(struct node *node, struct request *request,
     }
     request->waits_for_sandbox = true;
     list_append(&note->waiters, &request->queue);
+    restart_limit_await(node, note);
 }
 
 static void state_leaves(struct node *node)
@@ -73,7 +73,8 @@ static void answer_existing(struct node *node, struct request *request,
 /* The data needed when a claim was applied. The request may be gone then. */
 struct claim {
     uint64_t request_number;
-    struct bytes worker; /* after this structure */
+    struct bytes id; /* after this structure, before `worker` */
+    struct bytes worker;
     struct resources need;
 };
 
@@ -84,6 +85,7 @@ static void claim_applied(struct node *node, void *arg,
     struct request *request = requests_find(node, claim->request_number);
 
     scheduler_unreserve(node, claim->worker, claim->need);
+    scheduler_settled(node, claim->id);
     mem_free(claim);
     if (request == NULL) {
         return;
@@ -102,18 +104,10 @@ size_t sandboxes_choose_replicas(const struct node *node,
                                  const struct api_request *api,
                                  uint64_t *chosen)
 {
-    const struct membership *now = consensus_membership(node);
-    uint64_t leaving = membership_leaving(node);
     uint64_t ids[MEMBERSHIP_VOTERS_MAX];
-    uint32_t count = 0;
-    size_t wanted;
+    uint32_t count = homes_members(node, api->rf, ids);
+    size_t wanted = api->rf < count ? api->rf : count;
 
-    for (uint32_t i = 0; i < now->voter_count; i++) {
-        if (now->voters[i] != leaving) {
-            ids[count++] = now->voters[i];
-        }
-    }
-    wanted = api->rf < count ? api->rf : count;
     placement_replicas(api->id.data, api->id.size, ids, count, wanted, chosen);
     return wanted;
 }
@@ -142,14 +136,19 @@ static int propose_claim(struct node *node, struct request *request,
     const struct api_request *api = &request->api;
     struct command command =
         sandboxes_claim(node, api, worker->name, worker->lease);
-    struct claim *claim = mem_alloc(sizeof(*claim) + worker->name.size);
+    struct claim *claim =
+        mem_alloc(sizeof(*claim) + api->id.size + worker->name.size);
+    uint8_t *text;
     int rv;
 
     if (claim == NULL) {
         return ERR_NOMEM;
     }
-    memcpy(claim + 1, worker->name.data, worker->name.size);
-    claim->worker = bytes_of(claim + 1, worker->name.size);
+    text = (uint8_t *)(claim + 1);
+    memcpy(text, api->id.data, api->id.size);
+    memcpy(text + api->id.size, worker->name.data, worker->name.size);
+    claim->id = bytes_of(text, api->id.size);
+    claim->worker = bytes_of(text + api->id.size, worker->name.size);
     claim->request_number = request->number;
     claim->need = api->resources;
     command.request = request->id;
@@ -169,6 +168,9 @@ static void claim_again(struct node *node, struct request *request)
     struct placement_request wanted = {.cpu = request->api.resources.cpu,
                                        .memory = request->api.resources.memory,
                                        .profile = request->api.profile};
+    const struct scheduler_sandbox sandbox = {.spec = request->api.spec,
+                                              .options = request->api.options,
+                                              .origin = request->origin};
     struct placement_view view;
     int rv = ERR_NO_CAPACITY;
 
@@ -180,10 +182,14 @@ static void claim_again(struct node *node, struct request *request)
     }
     if (request->attempts < CLAIM_ATTEMPTS_MAX) {
         request->attempts++;
-        rv = scheduler_select(node, &wanted, request->api.spec, request->origin,
-                              &view);
+        rv = scheduler_select(node, &wanted, &sandbox, &view);
         if (rv == 0) {
             rv = propose_claim(node, request, view.workers[view.chosen]);
+        } else if (rv == ERR_NO_CAPACITY &&
+                   options_are_demanding(request->api.options)) {
+            scheduler_put_refusals(node, result_begin(node));
+            request_finish(node, request);
+            return;
         }
     }
     if (rv == ERR_NOT_LEADER) {
@@ -240,8 +246,8 @@ static void sandboxes_stop(struct node *node, struct request *request)
     request_propose(node, request, &command, sandboxes_stopped);
 }
 
-static void sandboxes_retried(struct node *node, struct request *request,
-                              const struct command_result *result)
+void sandboxes_changed(struct node *node, struct request *request,
+                       const struct command_result *result)
 {
     if (result->rv != 0) {
         request_fail(node, request,
@@ -251,14 +257,6 @@ static void sandboxes_retried(struct node *node, struct request *request,
     }
     results_put_ok(result_begin(node));
     request_finish(node, request);
-}
-
-static void sandboxes_retry(struct node *node, struct request *request)
-{
-    const struct command command = {
-        .type = COMMAND_RETRY, .request = request->id, .id = request->api.id};
-
-    request_propose(node, request, &command, sandboxes_retried);
 }
 
 /* A running sandbox usually needs no note, and there may be a million. */
@@ -313,7 +311,10 @@ static void tell_waiters(struct node *node, struct sandbox *sandbox,
         if (request->api.type == API_STOP_SANDBOX && outcome != OUTCOME_GONE) {
             continue;
         }
-        if (request->api.type == API_RESTORE_COPY && sandbox->is_restoring) {
+        if ((request->api.type == API_RESTORE_COPY && sandbox->is_restoring) ||
+            ((request->api.type == API_MOVE_SANDBOX ||
+              request->api.type == API_WAKE) &&
+             sandbox->is_moving)) {
             continue;
         }
         list_remove(item);
@@ -338,6 +339,8 @@ static void answer_existing(struct node *node, struct request *request,
         request_finish(node, request);
     } else if (sandbox->status == SANDBOX_STOPPING) {
         request_fail(node, request, ERR_BUSY);
+    } else if (sandbox->status == SANDBOX_SLEEPING) {
+        sleeping_wake(node, request, sandbox);
     } else if (is_settled(sandbox)) {
         finish_waiter(node, request, sandbox,
                       sandbox->status == SANDBOX_RUNNING ? OUTCOME_RUNS
@@ -373,38 +376,16 @@ static void sandboxes_claimed(struct node *node, struct request *request,
     }
 }
 
-/* Logs a failed start. The id is quoted, so quotes in it are replaced. */
-static void log_failure(const struct command_event *event)
-{
-    const struct sandbox *sandbox = event->sandbox;
-    struct bytes worker =
-        event->worker == NULL ? bytes_of(NULL, 0) : event->worker->name;
-    char id[REGISTRY_ID_SIZE_MAX] = {0};
-    char about[REGISTRY_ID_SIZE_MAX + REGISTRY_NODE_SIZE_MAX + 80];
-
-    for (size_t i = 0; i < sandbox->id.size; i++) {
-        id[i] = (char)(sandbox->id.data[i] == '"' ? '?' : sandbox->id.data[i]);
-    }
-    (void)snprintf(about, sizeof(about),
-                   "id=\"%.*s\" epoch=%llu worker=%.*s failures=%u",
-                   (int)sandbox->id.size, id,
-                   (unsigned long long)sandbox->epoch, (int)worker.size,
-                   (const char *)worker.data, (unsigned)sandbox->failures);
-    if (sandbox->status == SANDBOX_FAILED) {
-        log_line(LOG_ERROR, "sandbox_failed", "%s", about);
-    } else {
-        log_line(LOG_WARN, "sandbox_start_failed", "%s", about);
-    }
-}
-
 static void on_event(struct node *node, const struct command_event *event)
 {
     struct sandbox *sandbox = event->sandbox;
 
+    rehoming_event(node, event);
+
     /* Only the leader logs it; the others, and a replayed log, would repeat
      * it. */
     if (event->type == EVENT_START_FAILED && consensus_is_leader(node)) {
-        log_failure(event);
+        failures_log(event);
     }
 
     if (event->type == EVENT_STARTED) {
@@ -415,7 +396,7 @@ static void on_event(struct node *node, const struct command_event *event)
         tell_waiters(node, sandbox, OUTCOME_GONE);
         /* If the queue is full, some unreachable bytes stay: a later sandbox of
          * this id has a greater birth. */
-        if (state_db_delete(node->sandboxes->db, sandbox->id, sandbox->epoch) !=
+        if (states_forget(node, sandbox->id, sandbox->epoch, event->index) !=
             0) {
             log_line(LOG_WARN, "state_left_behind", "epoch=%llu",
                      (unsigned long long)sandbox->epoch);
@@ -424,6 +405,11 @@ static void on_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_START_FAILED &&
                sandbox->status == SANDBOX_FAILED) {
         tell_waiters(node, sandbox, OUTCOME_FAILED);
+    } else if (event->type == EVENT_STAYING) {
+        moving_stays(node, sandbox);
+    } else if (event->type == EVENT_UNPLACED &&
+               sandbox->status == SANDBOX_SLEEPING) {
+        sleeping_begins(node, sandbox);
     }
 }
 
@@ -445,17 +431,14 @@ const struct handler sandboxes_handlers[] = {
      .command = COMMAND_STOP,
      .lead = sandboxes_stop,
      .applied = sandboxes_stopped},
-    {.type = API_RETRY_SANDBOX,
-     .repeat = HANDLER_BY_COMMAND,
-     .command = COMMAND_RETRY,
-     .lead = sandboxes_retry,
-     .applied = sandboxes_retried},
     {0},
 };
 
 static void open_sandboxes(struct node *node)
 {
     list_init(&node->sandboxes->waiting_applied);
+    list_init(&node->sandboxes->rehoming.moves);
+    (void)pthread_mutex_init(&node->sandboxes->damaged.lock, NULL);
     map_init(&node->sandboxes->executions, node->settings->requests_max,
              rng_next(&node->rng));
 }
@@ -464,10 +447,21 @@ static void close_sandboxes(struct node *node)
 {
     map_close(&node->sandboxes->executions);
     states_close(node);
+    rehoming_close(node);
+}
+
+static void tick(struct node *node)
+{
+    sizes_tick(node);
+    damaged_tick(node);
+    full_tick(node);
+    rehoming_tick(node);
 }
 
 static const struct member_message messages[] = {
     {.kind = "replica", .is_binary = true, .receive = states_receive},
+    {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
+    {.kind = "full", .is_binary = true, .receive = full_receive},
     {.kind = NULL},
 };
 
@@ -477,12 +471,13 @@ const struct part sandboxes_part = {
     .metrics = sandboxes_metrics,
     .place = offsetof(struct node, sandboxes),
     .handlers = {sandboxes_handlers, names_handlers, lookup_handlers,
-                 states_handlers, execute_handlers},
+                 states_handlers, execute_handlers, homes_handlers,
+                 moving_handlers, sleeping_handlers},
     .messages = messages,
     .inbox = {[INBOX_RESULT] = execute_result},
     .open = open_sandboxes,
     .close = close_sandboxes,
-    .tick = sizes_tick,
+    .tick = tick,
     .event = on_event,
     .applied = states_applied,
     .state_leaves = state_leaves,

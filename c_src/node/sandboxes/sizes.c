@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Finds the biggest states on the disk of this member. Another thread reads the
- * store in short steps with pauses, so that even a million states never load
- * the disk for long. */
+ * Finds the biggest states on the disk of this member, and damaged ones.
+ * Another thread reads the store in short steps with pauses, so that even a
+ * million states never load the disk for long. After the start, and then once a
+ * day, it is a scrub: a value that nobody reads would rot unnoticed. */
 #include "base/mem.h"
 #include "node/sandboxes/internal.h"
 #include "registry/conflict_copies.h"
@@ -13,23 +14,34 @@ enum {
     RECORDS_MAX = 2000, /* per step */
     PAUSE_MS = 100,     /* between two steps */
     AGAIN_MS = 5000,    /* between two iterations */
+    SCRUB_MS = 24 * 60 * 60 * 1000,
+    RESCRUB_MS = 30000, /* after one that found damage ... */
+    RESCRUB_REST = 10,  /* ... and so many times what it took */
 };
 
 /* Shared with the thread, which holds the mutex while it reads. `db` is
  * cleared under the mutex before the store is closed. */
 struct sizes_look {
     pthread_mutex_t mutex;
-    struct state_db *db; /* NULL: closed */
-    struct node *node;   /* NULL: closed; only used in the loop */
+    struct state_db *db;     /* NULL: closed */
+    struct node *node;       /* NULL: closed; only used in the loop */
+    struct damaged *damaged; /* of the sandboxes; valid while `db` is */
     struct state_sizes position;
     struct heaviest found;
+    uint32_t lost; /* values, in this iteration */
+    uint64_t began_ms;
     int rv;
 };
 
 static void weigh(void *arg, struct bytes id, uint32_t size)
 {
-    if (!registry_id_is_reserved(id)) {
-        heaviest_add((struct heaviest *)arg, id, size);
+    struct sizes_look *look = (struct sizes_look *)arg;
+
+    if (size == STATE_SIZES_DAMAGED || size == STATE_SIZES_LOST) {
+        damaged_note(look->damaged, id, size == STATE_SIZES_LOST);
+        look->lost += size == STATE_SIZES_LOST;
+    } else if (!registry_id_is_reserved(id)) {
+        heaviest_add(&look->found, id, size);
     }
 }
 
@@ -40,7 +52,7 @@ static void read_some(void *arg)
     (void)pthread_mutex_lock(&look->mutex);
     if (look->db != NULL) {
         look->rv = state_sizes_next(look->db, &look->position, RECORDS_MAX,
-                                    weigh, &look->found);
+                                    weigh, look);
     }
     (void)pthread_mutex_unlock(&look->mutex);
 }
@@ -49,6 +61,22 @@ static void free_look(struct sizes_look *look)
 {
     (void)pthread_mutex_destroy(&look->mutex);
     mem_free(look);
+}
+
+static void end_scrub(struct node *node, struct sizes_look *look)
+{
+    uint64_t took_ms = node->now_ms - look->began_ms;
+
+    if (look->lost > 0) {
+        log_line(LOG_WARN, "scrub_found_damage", "dir=%s values=%u",
+                 node->settings->data_dir, (unsigned)look->lost);
+    }
+    node->sandboxes->values_lost = look->lost;
+    node->sandboxes->scrub_due_ms =
+        node->now_ms + (look->rv == 0 && look->lost == 0
+                            ? SCRUB_MS
+                            : RESCRUB_MS + RESCRUB_REST * took_ms);
+    look->lost = 0;
 }
 
 /* Runs in the loop. After an error the iteration is repeated later. */
@@ -63,7 +91,9 @@ static void on_read(void *arg)
     }
     sandboxes = look->node->sandboxes;
     sandboxes->is_sizing = false;
-    sandboxes->sizes_due_ms = loop_now_ms(look->node->loop) + PAUSE_MS;
+    sandboxes->sizes_due_ms =
+        loop_now_ms(look->node->loop) + PAUSE_MS +
+        PAUSE_MS * look->position.scrubbed / STATE_SIZES_STEP;
     if (look->rv == 0 && !look->position.is_over) {
         return;
     }
@@ -71,6 +101,9 @@ static void on_read(void *arg)
         sandboxes->biggest = look->found;
     } else {
         sandboxes->sizes_written = 0;
+    }
+    if (look->position.is_scrub) {
+        end_scrub(look->node, look);
     }
     look->position = (struct state_sizes){0};
     look->found = (struct heaviest){0};
@@ -96,9 +129,10 @@ static bool is_wanted(struct sandboxes *sandboxes)
 void sizes_tick(struct node *node)
 {
     struct sandboxes *sandboxes = node->sandboxes;
+    bool is_scrub_due = node->now_ms >= sandboxes->scrub_due_ms;
 
     if (sandboxes->is_sizing || node->now_ms < sandboxes->sizes_due_ms ||
-        sandboxes->db == NULL || !is_wanted(sandboxes)) {
+        sandboxes->db == NULL || (!is_wanted(sandboxes) && !is_scrub_due)) {
         return;
     }
     if (sandboxes->sizes == NULL) {
@@ -108,7 +142,12 @@ void sizes_tick(struct node *node)
         }
         (void)pthread_mutex_init(&sandboxes->sizes->mutex, NULL);
         sandboxes->sizes->db = sandboxes->db;
+        sandboxes->sizes->damaged = &sandboxes->damaged;
         sandboxes->sizes->node = node;
+    }
+    if (sandboxes->sizes->position.last_size == 0) {
+        sandboxes->sizes->position.is_scrub = is_scrub_due;
+        sandboxes->sizes->began_ms = node->now_ms;
     }
     sandboxes->is_sizing =
         loop_work(node->loop, read_some, on_read, sandboxes->sizes) == 0;

@@ -35,7 +35,7 @@ static int send_replica(struct node *node, struct link *link,
 }
 
 /* Sends to another member. The coordinator repeats lost messages. */
-static void to_member(struct node *node, const struct state_send *send)
+void states_to_member(struct node *node, const struct state_send *send)
 {
     struct link *link = links_member(node, send->to);
     int rv;
@@ -50,34 +50,15 @@ static void to_member(struct node *node, const struct state_send *send)
     }
 }
 
-/* Returns whether a write may replace a damaged record: with one or two
- * replicas there is no majority without this one. */
-static bool may_mend(const struct node *node, struct bytes head,
-                     struct bytes value)
-{
-    const struct sandbox *sandbox;
-    struct state_message request;
-
-    if (state_message_decode_pieces(head, value, &request) != 0 ||
-        request.kind != STATE_KIND_WRITE) {
-        return false;
-    }
-    sandbox = registry_sandbox(&node->machine.registry, request.id);
-    return sandbox != NULL && sandbox->replica_count <= 2 &&
-           sandbox->epoch <= request.stamp.version.epoch;
-}
-
 static void to_replica(struct node *node, const struct state_send *send)
 {
     int rv;
 
     if (send->to != node->self->id) {
-        to_member(node, send);
+        states_to_member(node, send);
         return;
     }
-    rv = state_db_submit_shared(node->sandboxes->db, send->to, send->message,
-                                send->value, send->blob,
-                                may_mend(node, send->message, send->value));
+    rv = replica_submit(node, send->to, send->message, send->value, send->blob);
     if (rv != 0) {
         /* The coordinator repeats it, as after a lost message. */
         log_line(LOG_WARN, "replica_busy", "why=\"%s\"", err_text(rv));
@@ -144,9 +125,9 @@ static void carry_out(struct node *node, const struct state_effects *effects)
     for (size_t i = 0; i < effects->completion_count; i++) {
         const struct state_completion *done = &effects->completions[i];
 
-        if (done->type == STATE_SEAL) {
-            struct states_seal *seal =
-                (struct states_seal *)(uintptr_t)done->user;
+        if (done->type == STATE_SEAL || done->type == STATE_MOVE) {
+            struct states_task *seal =
+                (struct states_task *)(uintptr_t)done->user;
 
             seal->done(node, seal, done);
         } else {
@@ -180,44 +161,8 @@ static int receive_answer(struct node *node, uint64_t from,
     return rv;
 }
 
-/* Handles requests of an ended ownership. A replica forgets its promises when
- * the sandbox is removed, but requests of an earlier owner can arrive later,
- * from a member that is behind. The log knows that they are outdated, so they
- * are refused. Until this member has caught up after its start, or without
- * memory, requests are dropped, and repeated by their sender. */
-static bool refuse_over(struct node *node, const struct link *link,
-                        struct bytes head, struct bytes value)
-{
-    struct state_message request;
-    struct state_message answer;
-    struct state_send send = {.to = link->member->id};
-    struct buf message;
-
-    if (state_message_decode_pieces(head, value, &request) != 0 ||
-        request.kind == STATE_KIND_READ) {
-        return false;
-    }
-    if (!node->is_ready) {
-        return true;
-    }
-    if (!command_is_epoch_over(&node->machine, request.id,
-                               request.stamp.version.epoch)) {
-        return false;
-    }
-    state_replica_refuse(&request, STATE_STATUS_STALE_EPOCH, &answer);
-    answer.promised =
-        command_epoch(&node->machine, node->machine.applied_index);
-    buf_init(&message, STATE_MESSAGE_HEADER_SIZE + STATE_ID_SIZE_MAX);
-    if (state_message_encode(&answer, &message) == 0) {
-        send.message = buf_bytes(&message);
-        to_member(node, &send);
-    }
-    buf_close(&message);
-    return true;
-}
-
-int states_receive(struct node *node, struct link *link, struct bytes message,
-                   struct blob *shared)
+static int receive_replica(struct node *node, struct link *link,
+                           struct bytes message, struct blob *shared)
 {
     size_t head_size =
         shared != NULL ? state_message_head_size(message) : message.size;
@@ -228,11 +173,10 @@ int states_receive(struct node *node, struct link *link, struct bytes message,
         struct bytes value =
             bytes_of(message.data + head_size, message.size - head_size);
 
-        if (refuse_over(node, link, head, value)) {
+        if (replica_refuses(node, link, head, value)) {
             return 0;
         }
-        rv = state_db_submit_shared(node->sandboxes->db, link->member->id, head,
-                                    value, shared, may_mend(node, head, value));
+        rv = replica_submit(node, link->member->id, head, value, shared);
     } else {
         rv = receive_answer(node, link->member->id, message, shared);
     }
@@ -241,6 +185,19 @@ int states_receive(struct node *node, struct link *link, struct bytes message,
         peer_cut(link->peer, "malformed replica message");
     }
     return 0;
+}
+
+int states_receive(struct node *node, struct link *link, struct bytes message,
+                   struct blob *shared)
+{
+    struct blob *frame = shared == NULL && message.size >= STATE_SHARED_MIN
+                             ? peer_take_frame(link->peer)
+                             : NULL;
+    int rv =
+        receive_replica(node, link, message, shared != NULL ? shared : frame);
+
+    blob_release(frame);
+    return rv;
 }
 
 /* Passes on an answer of the local replica, and frees it. The bytes of a big
@@ -257,7 +214,7 @@ static void take_answer(struct node *node, uint64_t to, struct buf *message)
 
         ensure(rv == 0 || rv == ERR_NOMEM);
     } else {
-        to_member(node, &send);
+        states_to_member(node, &send);
     }
     blob_release(send.blob);
     buf_close(message);
@@ -284,13 +241,20 @@ void states_turn(struct node *node)
     }
 }
 
-static void fill_replicas(struct state_request *request,
-                          const struct sandbox *sandbox)
+bool states_find_home(void *arg, struct state_request *request)
 {
-    request->replica_count = sandbox->replica_count;
-    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
-        request->replicas[i] = sandbox->replicas[i];
+    const struct node *node = (const struct node *)arg;
+    struct home home;
+
+    if (!registry_find_home(&node->machine.registry, request->id, &home) ||
+        home.birth != request->birth) {
+        return false;
     }
+    request->home = home.number;
+    request->replica_count = home.count;
+    memcpy(request->replicas, home.replicas,
+           home.count * sizeof(home.replicas[0]));
+    return true;
 }
 
 static void states_replicate(struct node *node, struct request *request)
@@ -303,6 +267,7 @@ static void states_replicate(struct node *node, struct request *request)
         .id = api->id,
         .epoch = api->epoch,
         .seq = api->has_seq ? api->seq : 0,
+        .is_brief = node->machine.version >= COMMAND_VERSION_3,
         /* An empty value is a deleted state; no term is empty. */
         .value = api->type == API_DELETE_STATE ? bytes_of(NULL, 0) : api->state,
         .blob = request->blob,
@@ -331,7 +296,7 @@ static void states_replicate(struct node *node, struct request *request)
         return;
     }
     write.birth = sandbox->birth;
-    fill_replicas(&write, sandbox);
+    ensure(states_find_home(node, &write));
     rv = states_start(node, &write);
     if (rv != 0) {
         request_fail(node, request, rv);
@@ -363,6 +328,7 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         registry_sandbox(&node->machine.registry, request->api.id);
     struct state_request read = {.type = STATE_READ,
                                  .id = request->api.id,
+                                 .home = STATE_HOME_ANY,
                                  .replicas = {node->self->id},
                                  .replica_count = 1,
                                  .deadline_ms = request->deadline.key,
@@ -375,7 +341,7 @@ static void read_state(struct node *node, struct request *request, bool is_own)
     }
     read.birth = sandbox->birth;
     if (!is_own) {
-        fill_replicas(&read, sandbox);
+        ensure(states_find_home(node, &read));
     }
     rv = states_start(node, &read);
     if (rv != 0) {

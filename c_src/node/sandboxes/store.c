@@ -17,13 +17,20 @@ static void wake(void *arg)
 static void changed(void *arg, enum state_db_change change, struct bytes id,
                     uint64_t epoch, uint64_t seq)
 {
-    audit_stored((struct node *)arg, change, id, epoch, seq);
+    struct node *node = (struct node *)arg;
+
+    if (change == STATE_DB_DAMAGED) {
+        damaged_note(&node->sandboxes->damaged, id, false);
+    } else {
+        audit_stored(node, change, id, epoch, seq);
+    }
 }
 
 int states_open(struct node *node, bool is_begun, struct buf *error)
 {
     struct state_db_config config = {.dir = node->settings->data_dir,
                                      .map_size = node->settings->state_map_size,
+                                     .is_batched = true,
                                      .ready = wake,
                                      .changed = changed,
                                      .ready_arg = node};
@@ -32,9 +39,14 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
     if (rv == 0) {
         rv = state_db_open(&config, error, &node->sandboxes->db);
     }
-    return rv != 0 ? rv
-                   : state_table_new(node->self->id, rng_next(&node->rng),
-                                     &node->sandboxes->states);
+    if (rv == 0) {
+        rv = state_table_new(node->self->id, rng_next(&node->rng),
+                             &node->sandboxes->states);
+    }
+    if (rv == 0) {
+        state_follow(node->sandboxes->states, states_find_home, node);
+    }
+    return rv;
 }
 
 void states_close(struct node *node)
@@ -43,6 +55,11 @@ void states_close(struct node *node)
     state_db_close(node->sandboxes->db);
     state_table_free(node->sandboxes->states);
     node->sandboxes->db = NULL;
+}
+
+void states_release(struct node *node)
+{
+    state_db_release(node->sandboxes->db);
 }
 
 uint64_t states_deadline_ms(const struct node *node)
@@ -55,8 +72,36 @@ int states_delete(struct node *node, struct bytes key, uint64_t until)
     return state_db_delete(node->sandboxes->db, key, until);
 }
 
-/* Deletes the state of a sandbox that isn't in the restored registry. If its id
- * has a new sandbox, only older states are deleted. */
+int states_forget(struct node *node, struct bytes key, uint64_t epoch,
+                  uint64_t index)
+{
+    /* A successor may begin with the same entry, but not with its number. */
+    uint64_t last = node->machine.version >= COMMAND_VERSION_3 ? index - 1 : 0;
+
+    return states_delete(node, key, last > epoch ? last : epoch);
+}
+
+static bool is_replica(const struct node *node, const struct sandbox *sandbox)
+{
+    uint64_t self = node->self->id;
+
+    for (uint8_t i = 0; i < sandbox->replica_count; i++) {
+        if (sandbox->replicas[i] == self) {
+            return true;
+        }
+    }
+    for (uint8_t i = 0; sandbox->next != NULL && i < sandbox->next->count;
+         i++) {
+        if (sandbox->next->replicas[i] == self) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Deletes the state of a sandbox that isn't in the restored registry, or has
+ * got another home. If its id has a new sandbox, only older states are deleted.
+ */
 int states_sandbox_replaced(struct node *node, const struct sandbox *was)
 {
     const struct sandbox *now =
@@ -64,9 +109,14 @@ int states_sandbox_replaced(struct node *node, const struct sandbox *was)
     uint64_t until =
         command_epoch(&node->machine, consensus_restored_index(node));
 
-    if (node->sandboxes->db == NULL || node->is_stopping ||
-        (now != NULL && now->birth == was->birth)) {
+    if (node->sandboxes->db == NULL || node->is_stopping) {
         return 0;
+    }
+    if (now != NULL && now->birth == was->birth) {
+        return now->home == was->home || is_replica(node, now) ||
+                       !is_replica(node, was)
+                   ? 0
+                   : state_db_retire(node->sandboxes->db, was->id, until);
     }
     return states_delete(node, was->id, now != NULL ? now->birth - 1 : until);
 }

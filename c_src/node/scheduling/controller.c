@@ -89,7 +89,13 @@ void controller_turn(struct node *node)
     }
     resume(node);
     expire_leases(node);
-    scheduler_tick(node);
+    if (node->machine.going.phase == GOING_NOT) {
+        scheduler_tick(node);
+        drains_turn(node);
+        rebalancer_turn(node);
+        dry_run_turn(node);
+        plans_turn(node);
+    }
 }
 
 static void role_changed(struct node *node)
@@ -98,6 +104,10 @@ static void role_changed(struct node *node)
     size_t position = 0;
 
     node->scheduling->resumed_epoch = 0;
+    rebalancer_reset(node);
+    if (!consensus_is_leader(node)) {
+        plans_leave(node);
+    }
     while ((note = map_next(&node->worker_notes, &position)) != NULL) {
         note->expire_index = 0;
     }
@@ -123,6 +133,7 @@ static void restored(struct node *node)
     size_t position = 0;
 
     memset(node->scheduling->from, 0, sizeof(node->scheduling->from));
+    worker_table_reset(node);
     while ((note = find_stray(node)) != NULL) {
         mem_free(map_remove(&node->worker_notes, note->name));
     }
@@ -141,6 +152,12 @@ static void count(struct node *node, const struct command_event *event)
         scheduling->leases_ended++;
     } else if (event->type == EVENT_START_FAILED) {
         scheduling->start_failures++;
+    } else if (event->type == EVENT_STAYING) {
+        scheduling->moves_failed++;
+    } else if (event->type == EVENT_CLAIMED) {
+        /* Others are claimed by the end at the worker that they leave. */
+        scheduling->moves += node->command->type != COMMAND_CLAIM &&
+                             node->command->type != COMMAND_PLACE;
     } else if (event->type == EVENT_STARTED &&
                event->sandbox->user_data != NULL) {
         /* restart_limit.c has stored the time of the placement. */
@@ -157,6 +174,7 @@ static void on_event(struct node *node, const struct command_event *event)
 {
     struct worker_note *note;
 
+    rebalancer_event(node, event);
     if (consensus_is_leader(node)) {
         count(node, event);
     }
@@ -172,37 +190,56 @@ static void on_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_WORKER_REMOVED) {
         mem_free(map_remove(&node->worker_notes, event->worker->name));
         event->worker->user_data = NULL;
+        worker_table_reset(node);
+    } else if (event->type == EVENT_WORKER_CHANGED) {
+        labels_close(&node->scheduling->table.labels);
     } else if (event->type == EVENT_START_FAILED) {
         scheduler_start_failed(node, event);
     } else if (event->type == EVENT_UNPLACED &&
                (event->is_returned || event->worker == NULL)) {
         scheduler_returned(node, event);
+    } else if (event->type == EVENT_STAYING) {
+        drains_stayed(node, event->sandbox);
     }
     restart_limit_event(node, event);
+}
+
+static void state_leaves(struct node *node)
+{
+    rebalancer_reset(node);
+    restart_limit_leave_all(node);
 }
 
 static void open_scheduling(struct node *node)
 {
     restart_limit_init(node);
+    list_init(&node->scheduling->drains);
+    list_init(&node->scheduling->rebalancer.moves);
+    list_init(&node->scheduling->dry_run.requests);
+    list_init(&node->scheduling->plans);
+    list_init(&node->scheduling->decisions.all);
+    worker_table_init(node);
 }
 
 static void close_scheduling(struct node *node)
 {
-    struct placement_view *view = &node->scheduling->view;
-
-    mem_free(view->candidates);
-    mem_free(view->names);
-    mem_free(view->workers);
+    rebalancer_reset(node);
+    decisions_close(node);
+    selection_close(&node->scheduling->selection);
+    worker_table_close(node);
 }
 
-const struct part scheduling_part = {.name = "scheduling",
-                                     .size = sizeof(struct scheduling),
-                                     .metrics = scheduling_metrics,
-                                     .place = offsetof(struct node, scheduling),
-                                     .handlers = {selector_handlers},
-                                     .open = open_scheduling,
-                                     .close = close_scheduling,
-                                     .event = on_event,
-                                     .role_changed = role_changed,
-                                     .state_leaves = restart_limit_leave_all,
-                                     .state_restored = restored};
+const struct part scheduling_part = {
+    .name = "scheduling",
+    .size = sizeof(struct scheduling),
+    .metrics = scheduling_metrics,
+    .place = offsetof(struct node, scheduling),
+    .handlers = {selector_handlers, standing_handlers, rebalancer_handlers,
+                 decisions_handlers, dry_run_handlers, plans_handlers},
+    .open = open_scheduling,
+    .close = close_scheduling,
+    .tick = standing_tick,
+    .event = on_event,
+    .role_changed = role_changed,
+    .state_leaves = state_leaves,
+    .state_restored = restored};

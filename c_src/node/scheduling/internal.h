@@ -8,8 +8,12 @@
 #include "node/calls/handlers.h"
 #include "node/consensus/consensus.h"
 #include "node/scheduling/scheduling.h"
+#include "node/scheduling/worker_table.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
+#include "placement/planner.h"
+#include "placement/restart_window.h"
+#include "placement/workers.h"
 
 /* Starts in progress (restart_limit.c). Lists of struct sandbox_note, the
  * oldest first. */
@@ -20,22 +24,72 @@ struct restart_limit {
     uint32_t fresh_count;
     uint32_t moved_count;
     uint64_t created_ms; /* time of the last creation */
+    uint64_t moved_ms;   /* time of the last restart */
+    struct restart_window window;
+};
+
+/* The last choices of workers (decisions.c). */
+struct decisions {
+    struct list all; /* struct decision, the oldest first */
+    size_t size;     /* of these, bytes */
+    uint64_t second_ms;
+    uint64_t rows; /* workers in the records since then */
+};
+
+/* Moves that even out the load (rebalancer.c). Leader only. */
+struct rebalancer {
+    struct planner planner;
+    struct placement_workers workers;
+    struct worker **rows; /* owned array; of the registry; NULL: removed */
+    size_t row_count;
+    struct list moves; /* struct balancing, under way */
+    uint64_t moved;    /* since the load was even */
+    uint64_t due_ms;
+    uint64_t calm_ms; /* when a change of workers is long enough ago */
+    bool has_changed; /* the set of workers, since they got their rows */
+    bool is_planning;
+    bool is_asked; /* by a call */
+};
+
+/* Moves that are only planned (dry_run.c). Leader only. */
+struct dry_run {
+    struct list requests; /* struct request; the first one has the rest */
+    uint64_t request;     /* its number; 0: not begun */
+    struct planner planner;
+    struct placement_workers workers; /* as they would be */
+    struct worker **rows;             /* owned array; of the registry */
+    uint64_t *loads;                  /* owned; of each one before */
+    size_t row_count;
+    struct buf moves; /* terms */
+    uint32_t move_count;
 };
 
 struct scheduling {
-    uint64_t resumed_epoch;     /* recovery whose end is proposed */
-    struct placement_view view; /* of the last selection */
-    size_t view_capacity;       /* size of its arrays */
+    uint64_t resumed_epoch; /* recovery whose end is proposed */
+    struct worker_table table;
+    struct selection selection; /* the last one */
     uint32_t places_in_flight;  /* proposed, not applied */
     uint64_t due_ms;            /* time of the next search */
+    bool is_placing; /* the last one has placed sandboxes, or goes on */
     /* By priority: the sandbox at which the next search begins, by its
      * worker_link; NULL: the first one. */
     struct list *from[REGISTRY_PRIORITY_MAX + 1];
     struct restart_limit restarts;
+    struct list drains;     /* struct request: calls that wait for the end */
+    uint64_t drains_due_ms; /* time of the next look at drained workers */
+    uint64_t hand_over_ms;  /* earliest time to offer the leadership again */
+    struct rebalancer rebalancer;
+    struct dry_run dry_run;
+    struct list plans; /* struct plan, being carried out (plans.c) */
+    uint64_t plans_due_ms;
+    struct decisions decisions;
 
     /* Counted while this member leads. */
     struct histogram starts[2]; /* new sandboxes; others */
     uint64_t start_failures;
+    uint64_t refusals;
+    uint64_t moves;
+    uint64_t moves_failed;
     uint64_t leases_ended;
 };
 
@@ -43,9 +97,14 @@ struct scheduling {
 struct selector_choice {
     uint64_t excluded_lease; /* lease of a worker to avoid; 0: none */
     const struct missing_code_leases *refused; /* leases to avoid; NULL: none */
-    uint64_t module; /* avoid workers that lacked it; 0: none */
+    uint64_t module;               /* avoid workers that lacked it; 0: none */
+    struct bytes options;          /* of the sandbox; empty: unknown */
+    struct bytes resources;        /* a raw map; empty: those of the options */
+    const struct sandbox *sandbox; /* if it exists: it doesn't count for its own
+                                      group */
     uint64_t origin; /* members_id_of() the calling node; 0: none */
     bool may_start;  /* also workers that are still starting */
+    bool is_move;    /* not those that get many already */
 };
 
 /* Chooses a worker. ERR_NO_CAPACITY: there is none. The view is valid until the
@@ -54,15 +113,80 @@ int selector_choose(struct node *node, const struct placement_request *request,
                     const struct selector_choice *choice,
                     struct placement_view *ret_view) MUST_USE;
 
+/* Chooses the next worker of a sandbox that moves. `excluded_lease`: the worker
+ * that it leaves; 0: none. */
+int selector_choose_move(struct node *node, const struct sandbox *sandbox,
+                         uint64_t excluded_lease,
+                         struct placement_view *ret_view) MUST_USE;
+
+/* Returns whether a worker may get a sandbox that moves, and makes it the
+ * choice of the last selection. */
+bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
+                         const struct worker *worker) MUST_USE;
+
+/* As before, but what only demands resources may have any worker. */
+bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
+                          const struct worker *worker) MUST_USE;
+
+/* Copies the figures of a worker, for a sandbox that any worker may run. */
+void selector_describe(struct node *node, struct worker *worker,
+                       struct placement_candidate *ret_candidate);
+
 extern const struct handler selector_handlers[];
 
 void scheduler_tick(struct node *node);
+/* Proposes to PLACE or RELOCATE a sandbox, and reserves room until that is
+ * applied. */
+int scheduler_propose(struct node *node, struct sandbox *sandbox,
+                      struct worker *worker, enum command_type type) MUST_USE;
+/* Returns whether that is under way. */
+bool scheduler_is_proposed(const struct node *node,
+                           const struct sandbox_note *note);
 /* Called when a sandbox may have been placed or removed. */
 void scheduler_left(struct node *node, const struct sandbox *sandbox);
 void scheduler_start_failed(const struct node *node,
                             const struct command_event *event);
 /* Called when the owner gave a sandbox back, or a user asks to try it again. */
 void scheduler_returned(struct node *node, const struct command_event *event);
+
+/* Notes that the last owner refused to start a sandbox. False: it gave it back
+ * for another reason. */
+bool full_workers_note(struct node *node, struct sandbox_note *note,
+                       struct worker *worker);
+
+void drains_turn(struct node *node); /* leader only */
+/* Called when a sandbox was to move, and its worker could not save it. */
+void drains_stayed(const struct node *node, struct sandbox *sandbox);
+
+void rebalancer_turn(struct node *node); /* leader only */
+void rebalancer_event(struct node *node, const struct command_event *event);
+/* Forgets everything: this member leads no more, or has another state. */
+void rebalancer_reset(struct node *node);
+extern const struct handler rebalancer_handlers[];
+/* Offers at most `max` sandboxes of a worker to a planner, and returns their
+ * number. `is_asked`: also those that don't move by themselves. */
+uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
+                          const struct worker *worker, bool is_asked,
+                          uint32_t max);
+
+void dry_run_turn(struct node *node); /* leader only */
+void dry_run_reset(struct node *node);
+extern const struct handler dry_run_handlers[];
+
+void plans_turn(struct node *node); /* leader only */
+/* Another member leads: it gets the calls. */
+void plans_leave(struct node *node);
+/* Returns for how long nothing is to move for an even load; 0: no pause. */
+uint64_t plans_paused_s(const struct node *node);
+extern const struct handler plans_handlers[];
+
+/* Keeps the last selection, by which this sandbox got its worker. */
+void decisions_add(struct node *node, struct bytes id);
+void decisions_close(struct node *node);
+extern const struct handler decisions_handlers[];
+
+extern const struct handler standing_handlers[];
+void standing_tick(struct node *node);
 
 void restart_limit_init(struct node *node);
 void restart_limit_event(struct node *node, const struct command_event *event);

@@ -2,9 +2,26 @@
 #include "node/scheduling/internal.h"
 #include "node/shared/metric_read.h"
 
+static uint64_t relocations(const struct node *node)
+{
+    uint64_t count = 0;
+
+    LIST_FOREACH (link, &node->machine.registry.relocations) {
+        count++;
+    }
+    return count;
+}
+
 METRIC_READ(leases_ended, node->scheduling->leases_ended)
 METRIC_READ(unplaced, node->machine.registry.unplaced_count)
 METRIC_READ(start_failures, node->scheduling->start_failures)
+METRIC_READ(refusals, node->scheduling->refusals)
+
+METRIC_READ(moves, node->scheduling->moves)
+METRIC_READ(moves_failed, node->scheduling->moves_failed)
+
+METRIC_READ(moving, relocations(node))
+METRIC_READ(paused_s, plans_paused_s(node))
 
 static void read_starts(const void *source, struct metric_values *values)
 {
@@ -33,5 +50,24 @@ const struct metric scheduling_metrics[] = {
     {"quorate_sandbox_start_failures_total", METRIC_COUNTER, METRIC_COUNT,
      "Failed starts of sandboxes, counted by the leader.",
      .read = read_start_failures},
+    {"quorate_sandbox_starts_refused_total", METRIC_COUNTER, METRIC_COUNT,
+     "Starts that a worker refused, since it had no memory, processor or slot "
+     "left, counted by the leader.",
+     .read = read_refusals},
+    {"quorate_sandbox_moves_total", METRIC_COUNTER, METRIC_COUNT,
+     "Sandboxes that moved to another worker, by hand, from a drained one, or "
+     "for an even load, counted by the leader.",
+     .read = read_moves},
+    {"quorate_sandbox_moves_failed_total", METRIC_COUNTER, METRIC_COUNT,
+     "Sandboxes that were to move, and stayed, since their last state could "
+     "not be saved, counted by the leader.",
+     .read = read_moves_failed},
+    {"quorate_sandboxes_moving", METRIC_GAUGE, METRIC_COUNT,
+     "Sandboxes that are about to move to another worker.", .read = read_moving,
+     .status = "moving"},
+    {"quorate_rebalancing_paused_seconds", METRIC_GAUGE, METRIC_COUNT,
+     "Time for which no sandbox moves for an even load, by "
+     "`load_rebalancer:pause/1`; 0: no pause.",
+     .read = read_paused_s, .status = "rebalancing_paused_s"},
     {0},
 };

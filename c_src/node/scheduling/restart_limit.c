@@ -3,9 +3,14 @@
  * log work in the order of arrival, so a new request waits for everything
  * before it. Ten thousand restarts at once would delay it for seconds.
  *
- * While clients create sandboxes, at most 5 restarts per worker are in
- * progress, or 5/8 of the creations in progress if that is more; otherwise 64
- * per worker. The total limit is IN_ALL_MAX.
+ * Restarts come in batches: the next one begins when most of the last one have
+ * started. One by one they would need several times as much processor time,
+ * since each would have its own log entries, flushes and messages.
+ *
+ * A batch has 128 sandboxes for each worker. While clients create sandboxes,
+ * its size follows the time that these need (placement/restart_window.h), but
+ * is at least 8 for each worker, or 5/8 of the creations in progress if that is
+ * more. The total limit is IN_ALL_MAX.
  *
  * Only recent starts count (YOUNG_MS). A start that takes longer waits for
  * something of its own, and delays nobody. Creations whose worker was lost are
@@ -17,9 +22,11 @@ enum {
     YOUNG_MS = 200,      /* how long a start counts */
     CREATING_MS = 1000,  /* after a creation, more are expected */
     SLOW_MS = 10000,     /* how long a creation counts */
-    BESIDE_CREATING = 5, /* restarts per worker during creations */
-    ALONE = 64,          /* restarts per worker otherwise */
-    IN_ALL_MAX = 512,
+    BESIDE_MS = 1000,    /* after a restart, creations may be slower */
+    BESIDE_CREATING = 8, /* restarts per worker during creations, at least */
+    ALONE = 128,         /* restarts per worker otherwise */
+    IN_ALL_MAX = 1024,
+    LEFT_PART = 4, /* of a batch, that may be under way when the next begins */
 };
 
 void restart_limit_init(struct node *node)
@@ -83,12 +90,40 @@ static void join(struct node *node, struct sandbox *sandbox)
     if (sandbox->birth != sandbox->epoch) {
         note->restart_ring = RESTART_MOVED;
         restarts->moved_count++;
+        restarts->moved_ms = node->now_ms;
         list_append(&restarts->moved, &note->pace_link);
     } else {
         note->restart_ring = RESTART_FRESH;
         restarts->fresh_count++;
         restarts->created_ms = node->now_ms;
         list_append(&restarts->fresh, &note->pace_link);
+    }
+}
+
+void restart_limit_await(struct node *node, struct sandbox_note *note)
+{
+    if (note->sandbox->status == SANDBOX_UNPLACED &&
+        list_is_empty(&note->pace_link) && !list_is_empty(&note->waiters)) {
+        note->restart_ring = RESTART_WAITED;
+        note->paced_ms = node->now_ms;
+        list_append(&node->scheduling->restarts.waited, &note->pace_link);
+    }
+}
+
+static uint64_t before(const struct node *node, uint64_t ms)
+{
+    return node->now_ms > ms ? node->now_ms - ms : 0;
+}
+
+/* Notes the time that a new sandbox has needed. */
+static void note_creation(struct node *node, const struct sandbox_note *note)
+{
+    struct restart_limit *restarts = &node->scheduling->restarts;
+
+    if (note->restart_ring == RESTART_FRESH &&
+        !list_is_empty(&note->pace_link)) {
+        restart_window_created(&restarts->window, node->now_ms - note->paced_ms,
+                               restarts->moved_ms > before(node, BESIDE_MS));
     }
 }
 
@@ -106,13 +141,11 @@ void restart_limit_event(struct node *node, const struct command_event *event)
     } else if (sandbox->user_data != NULL) {
         struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
 
-        leave(node, note);
-        if (sandbox->status == SANDBOX_UNPLACED &&
-            !list_is_empty(&note->waiters)) {
-            note->restart_ring = RESTART_WAITED;
-            note->paced_ms = node->now_ms;
-            list_append(&node->scheduling->restarts.waited, &note->pace_link);
+        if (event->type == EVENT_STARTED) {
+            note_creation(node, note);
         }
+        leave(node, note);
+        restart_limit_await(node, note);
     }
 }
 
@@ -129,29 +162,34 @@ static uint32_t ready_workers(const struct node *node)
     return count;
 }
 
-static uint64_t before(const struct node *node, uint64_t ms)
+static uint32_t at_most(uint32_t count, uint32_t limit)
 {
-    return node->now_ms > ms ? node->now_ms - ms : 0;
+    return count < limit ? count : limit;
 }
 
 uint32_t restart_limit_budget(struct node *node)
 {
     struct restart_limit *restarts = &node->scheduling->restarts;
+    uint32_t workers = ready_workers(node);
+    uint32_t most = at_most(workers * ALONE, IN_ALL_MAX);
+    uint32_t least = workers * BESIDE_CREATING;
     uint32_t under_way;
-    uint32_t limit;
-    bool is_alone;
 
     leave_until(node, &restarts->fresh, before(node, SLOW_MS));
     leave_until(node, &restarts->moved, before(node, YOUNG_MS));
-    is_alone = restarts->fresh_count == 0 &&
-               restarts->created_ms <= before(node, CREATING_MS);
-    limit = ready_workers(node) * (is_alone ? ALONE : BESIDE_CREATING);
-    if (limit < restarts->fresh_count * 5 / 8) {
-        limit = restarts->fresh_count * 5 / 8;
-    }
-    if (limit > IN_ALL_MAX) {
-        limit = IN_ALL_MAX;
-    }
     under_way = node->scheduling->places_in_flight + restarts->moved_count;
-    return limit > under_way ? limit - under_way : 0;
+    if (restarts->fresh_count == 0 &&
+        restarts->created_ms <= before(node, CREATING_MS)) {
+        return under_way <= most / LEFT_PART ? most - under_way : 0;
+    }
+    if (least < restarts->fresh_count * 5 / 8) {
+        least = restarts->fresh_count * 5 / 8;
+    }
+    least = at_most(least, IN_ALL_MAX);
+    most = most > least ? most : least;
+    if (under_way >
+        restart_window_size(&restarts->window, least, most) / LEFT_PART) {
+        return 0;
+    }
+    return restart_window_next(&restarts->window, least, most) - under_way;
 }

@@ -8,13 +8,17 @@
 #include "node/audit/audit.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
+#include "placement/explain.h"
 #include "placement/unschedulable.h"
+#include "registry/options.h"
 
 enum {
     BACKOFF_MS = 100, /* after the first failed start; doubles */
     BACKOFF_MAX_MS = 5 * 60 * 1000,
     LOOKED_AT_A_MS = 2000, /* a fifth of the possible speed */
     LOOKED_MAX = 50000,    /* per tick; the next one continues there */
+    DEMANDING = 50, /* a search for one that demands more than resources takes
+                       as long as so many looks */
 };
 
 /* The data needed when a proposed placement was applied. */
@@ -23,6 +27,7 @@ struct place {
     struct bytes id; /* after this structure, before `worker` */
     struct bytes worker;
     struct resources need;
+    bool is_move; /* it keeps its epoch until it has ended */
 };
 
 static void placed(struct node *node, void *arg,
@@ -33,10 +38,11 @@ static void placed(struct node *node, void *arg,
         registry_sandbox(&node->machine.registry, place->id);
 
     scheduler_unreserve(node, place->worker, place->need);
+    scheduler_settled(node, place->id);
     ensure(node->scheduling->places_in_flight > 0);
     node->scheduling->places_in_flight--;
     if (sandbox != NULL && sandbox->user_data != NULL &&
-        (result == NULL || result->rv != 0)) {
+        (result == NULL || result->rv != 0 || place->is_move)) {
         struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
 
         if (note->placing_epoch == place->epoch) {
@@ -49,31 +55,41 @@ static void placed(struct node *node, void *arg,
 void scheduler_placed(struct node *node, struct bytes id, uint64_t prior,
                       const struct worker *worker)
 {
-    const struct placement_view *view = &node->scheduling->view;
+    const struct placement_workers *figures = &node->scheduling->table.figures;
+    const struct selection *selection = &node->scheduling->selection;
 
-    audit_placed(node,
-                 &(struct audit_choice){
-                     .id = id,
-                     .prior = prior,
-                     .worker = worker,
-                     .score_milli = view->candidates[view->chosen].score_milli,
-                     .candidate_count = view->count});
+    audit_placed(node, &(struct audit_choice){
+                           .id = id,
+                           .prior = prior,
+                           .worker = worker,
+                           .score_milli = placement_score_of(
+                               figures, &selection->request, selection->chosen),
+                           .candidate_count = figures->count});
+    decisions_add(node, id);
+    group_claims_add(node, id);
 }
 
-static int propose_place(struct node *node, struct sandbox *sandbox,
-                         struct worker *worker)
+void scheduler_settled(struct node *node, struct bytes id)
 {
+    group_claims_remove(node, id);
+}
+
+int scheduler_propose(struct node *node, struct sandbox *sandbox,
+                      struct worker *worker, enum command_type type)
+{
+    struct sandbox_note *note = sandbox_note(sandbox);
     size_t size = sandbox->id.size + worker->name.size;
     struct place *place = mem_alloc(sizeof(*place) + size);
     uint8_t *text;
-    const struct command command = {.type = COMMAND_PLACE,
+    const struct command command = {.type = type,
                                     .worker = worker->name,
                                     .lease = worker->lease,
                                     .id = sandbox->id,
                                     .epoch = sandbox->epoch};
     int rv;
 
-    if (place == NULL) {
+    if (place == NULL || note == NULL) {
+        mem_free(place);
         return ERR_NOMEM;
     }
     text = (uint8_t *)(place + 1);
@@ -83,11 +99,14 @@ static int propose_place(struct node *node, struct sandbox *sandbox,
     place->worker = bytes_of(text + sandbox->id.size, worker->name.size);
     place->epoch = sandbox->epoch;
     place->need = sandbox->need;
+    place->is_move = type == COMMAND_RELOCATE;
     scheduler_reserve(node, worker, sandbox->need);
     node->scheduling->places_in_flight++;
     rv = consensus_propose(node, &command, placed, place);
     if (rv == 0) {
         scheduler_placed(node, sandbox->id, sandbox->epoch, worker);
+        note->placing_epoch = sandbox->epoch;
+        note->placing_term = consensus_term(node);
     } else {
         node->scheduling->places_in_flight--;
         scheduler_unreserve(node, place->worker, place->need);
@@ -153,7 +172,9 @@ static int place_one(struct node *node, struct sandbox *sandbox,
     struct selector_choice choice = {.excluded_lease = note->failed_lease,
                                      .refused = &note->refused,
                                      .module =
-                                         missing_code_module(sandbox->spec)};
+                                         missing_code_module(sandbox->spec),
+                                     .options = sandbox->options,
+                                     .sandbox = sandbox};
     struct placement_view view;
     int rv = selector_choose(node, &wanted, &choice, &view);
 
@@ -170,17 +191,15 @@ static int place_one(struct node *node, struct sandbox *sandbox,
     if (rv != 0) {
         return rv;
     }
-    if (propose_place(node, sandbox, view.workers[view.chosen]) == 0) {
-        note->placing_epoch = sandbox->epoch;
-        note->placing_term = consensus_term(node);
-    }
-    return 0;
+    rv = scheduler_propose(node, sandbox, view.workers[view.chosen],
+                           COMMAND_PLACE);
+    return rv == ERR_NOT_LEADER ? rv : 0; /* else the next search tries it */
 }
 
 /* Returns whether a placement is proposed. Proposals of earlier terms don't
  * count: the log settles them. */
-static bool is_being_placed(const struct node *node,
-                            const struct sandbox_note *note)
+bool scheduler_is_proposed(const struct node *node,
+                           const struct sandbox_note *note)
 {
     return note->placing_epoch == note->sandbox->epoch &&
            note->placing_term == consensus_term(node);
@@ -191,7 +210,7 @@ static bool is_due(const struct node *node, const struct sandbox *sandbox)
     const struct sandbox_note *note =
         (const struct sandbox_note *)sandbox->user_data;
 
-    return note == NULL || (!is_being_placed(node, note) &&
+    return note == NULL || (!scheduler_is_proposed(node, note) &&
                             note->place_after_ms <= node->now_ms);
 }
 
@@ -200,6 +219,17 @@ struct search {
     uint32_t looked; /* sandboxes looked at */
     struct unschedulable unschedulable;
 };
+
+/* Returns whether others may find one. */
+static bool found_no_place(const struct sandbox *sandbox, struct search *search)
+{
+    if (options_are_demanding(sandbox->options)) {
+        search->looked += DEMANDING; /* others of this size may still fit */
+        return true;
+    }
+    return unschedulable_add(&search->unschedulable, sandbox->need.cpu,
+                             sandbox->need.memory);
+}
 
 /* Places a sandbox if possible. False: no more can be placed now. */
 static bool look_at(struct node *node, struct sandbox *sandbox,
@@ -221,7 +251,7 @@ static bool look_at(struct node *node, struct sandbox *sandbox,
         search->budget--;
         return true;
     }
-    return unschedulable_add(&search->unschedulable, need.cpu, need.memory);
+    return found_no_place(sandbox, search);
 }
 
 /* Places sandboxes of one priority. False: no more can be placed now. After
@@ -253,8 +283,11 @@ static bool place_some(struct node *node, uint8_t priority,
 
 void scheduler_left(struct node *node, const struct sandbox *sandbox)
 {
-    if (node->scheduling->from[sandbox->priority] == &sandbox->worker_link) {
-        node->scheduling->from[sandbox->priority] = NULL;
+    /* Its priority may have just changed. */
+    for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
+        if (node->scheduling->from[i] == &sandbox->worker_link) {
+            node->scheduling->from[i] = NULL;
+        }
     }
 }
 
@@ -277,8 +310,7 @@ static void place_waited(struct node *node, struct search *search)
                    !unschedulable_has(&search->unschedulable, need.cpu,
                                       need.memory) &&
                    place_one(node, note->sandbox, note) != 0) {
-            (void)unschedulable_add(&search->unschedulable, need.cpu,
-                                    need.memory);
+            (void)found_no_place(note->sandbox, search);
         }
     }
 }
@@ -289,18 +321,25 @@ static void place_waited(struct node *node, struct search *search)
 void scheduler_tick(struct node *node)
 {
     struct search search = {.budget = 0};
+    uint32_t budget;
 
-    if (node->machine.registry.unplaced_count == 0 ||
-        node->now_ms < node->scheduling->due_ms) {
+    if (node->machine.registry.unplaced_count == 0) {
+        node->scheduling->is_placing = false;
+        return;
+    }
+    if (node->now_ms < node->scheduling->due_ms) {
         return;
     }
     place_waited(node, &search);
-    search.budget = restart_limit_budget(node);
+    budget = restart_limit_budget(node);
+    search.budget = budget;
     for (int i = REGISTRY_PRIORITY_MAX; i >= 0 && search.budget > 0; i--) {
         if (!place_some(node, (uint8_t)i, &search)) {
             break;
         }
     }
+    node->scheduling->is_placing =
+        search.budget < budget || budget == 0 || search.looked >= LOOKED_MAX;
     node->scheduling->due_ms = node->now_ms + search.looked / LOOKED_AT_A_MS;
 }
 
@@ -329,6 +368,8 @@ void scheduler_returned(struct node *node, const struct command_event *event)
     note->place_after_ms = 0;
     if (worker == NULL) {
         missing_code_forget(&note->refused); /* a user asks to try again */
+    } else if (full_workers_note(node, note, worker)) {
+        return; /* the next one gets it */
     } else if (missing_code_is(sandbox->reason) &&
                missing_code_refuse(&note->refused, worker->lease)) {
         owner = worker_note(node, worker);
@@ -352,5 +393,6 @@ void scheduler_started(const struct sandbox *sandbox)
     if (note != NULL) {
         missing_code_forget(&note->refused);
         note->return_count = 0;
+        note->refusal_count = 0;
     }
 }

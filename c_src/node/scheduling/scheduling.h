@@ -3,12 +3,20 @@
  *
  *   controller.c     compares the registry with the wanted state
  *   scheduler.c      places sandboxes without a worker
- *   selector.c       chooses a worker
+ *   selector.c       chooses a worker; worker_table.h: what it searches
+ *   full_workers.c   workers that refused a start
+ *   decisions.c      explains the last choices
+ *   drains.c         moves the sandboxes of drained workers away
+ *   rebalancer.c     evens out the load
+ *   dry_run.c        plans moves for that
+ *   plans.c          carries out such plans, and pauses moves
+ *   standing.c       calls about workers: cordon, drain, label
  *   restart_limit.c  limits simultaneous restarts */
 #ifndef QUORATE_NODE_SCHEDULING_SCHEDULING_H
 #define QUORATE_NODE_SCHEDULING_SCHEDULING_H
 
 #include "base/attr.h"
+#include "base/buf.h"
 #include "base/bytes.h"
 #include "node/shared/notes.h"
 #include "placement/placement.h"
@@ -24,35 +32,52 @@ extern const struct part scheduling_part;
 /* Once a turn. */
 void controller_turn(struct node *node);
 
-/* All workers as candidates of a selection. */
+/* All workers, and the choice among them. */
 struct placement_view {
-    struct placement_candidate *candidates;
-    struct bytes *names;     /* borrowed from the workers */
     struct worker **workers; /* borrowed from the registry */
     size_t count;
     size_t chosen;
 };
 
-/* Chooses a worker for a request. `spec`: the specification, empty if unknown.
- * `origin`: members_id_of() the calling node; 0: any. ERR_NO_CAPACITY: none;
- * the view has the reasons. The view is valid until the next call. */
+/* A sandbox that isn't there yet. */
+struct scheduler_sandbox {
+    struct bytes spec;      /* empty: unknown */
+    struct bytes options;   /* a raw map; or empty */
+    struct bytes resources; /* a raw map; empty: those of the options */
+    uint64_t origin;        /* members_id_of() the calling node; 0: any */
+};
+
+/* Chooses a worker for a request. ERR_NO_CAPACITY: there is none. The view is
+ * valid until the next call. */
 int scheduler_select(struct node *node, const struct placement_request *request,
-                     struct bytes spec, uint64_t origin,
+                     const struct scheduler_sandbox *sandbox,
                      struct placement_view *ret_view) MUST_USE;
+
+/* Appends {error, {no_capacity, Counts}} for the last choice. */
+void scheduler_put_refusals(struct node *node, struct buf *result);
 
 /* Records in the journal that `worker`, the last choice, was proposed for a
  * sandbox. `prior`: the epoch of its last ownership; 0: none. */
 void scheduler_placed(struct node *node, struct bytes id, uint64_t prior,
                       const struct worker *worker);
+/* Called when that proposal was applied, or is lost. */
+void scheduler_settled(struct node *node, struct bytes id);
 
 /* Counts the resources of a proposed sandbox until the command is applied. */
 void scheduler_reserve(struct node *node, struct worker *worker,
                        struct resources need);
-void scheduler_unreserve(struct node *node, struct bytes worker,
+void scheduler_unreserve(struct node *node, struct bytes name,
                          struct resources need);
+
+/* Returns whether a worker is drained, and none of its sandboxes is leaving. */
+bool scheduling_is_stuck(const struct node *node, const struct worker *worker);
 
 /* Forgets earlier refusals of a sandbox that runs now. */
 void scheduler_started(const struct sandbox *sandbox);
+
+/* Called when somebody waits for a sandbox: if it has no worker, it is placed
+ * before those that nobody waits for. */
+void restart_limit_await(struct node *node, struct sandbox_note *note);
 
 /* Removes a note from its list before the note is freed. */
 void restart_limit_leave(struct node *node, struct sandbox_note *note);

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Chooses a worker: prepares the candidates for placement/, including the
- * resources of proposed claims. */
+ * Chooses a worker, among all of the table, by the rules for the sandbox. What
+ * is proposed counts as if it was there. */
 #include "api/results.h"
-#include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
+#include "placement/explain.h"
+#include "registry/options.h"
 
 void scheduler_reserve(struct node *node, struct worker *worker,
                        struct resources need)
@@ -17,6 +18,7 @@ void scheduler_reserve(struct node *node, struct worker *worker,
         note->reserved.cpu += need.cpu;
         note->reserved.memory += need.memory;
         note->reserved_count++;
+        registry_worker_changed(&node->machine.registry, worker);
     }
 }
 
@@ -25,98 +27,19 @@ static uint32_t less(uint32_t from, uint32_t amount)
     return from > amount ? from - amount : 0;
 }
 
-void scheduler_unreserve(struct node *node, struct bytes worker,
+void scheduler_unreserve(struct node *node, struct bytes name,
                          struct resources need)
 {
-    struct worker_note *note = map_get(&node->worker_notes, worker);
+    struct worker_note *note = map_get(&node->worker_notes, name);
+    struct worker *worker = registry_worker(&node->machine.registry, name);
 
     if (note != NULL) {
         note->reserved.cpu = less(note->reserved.cpu, need.cpu);
         note->reserved.memory = less(note->reserved.memory, need.memory);
         note->reserved_count = less(note->reserved_count, 1);
     }
-}
-
-/* Allocates the arrays for all workers. They are kept for later selections. */
-static int view_room(struct node *node, size_t count)
-{
-    struct placement_view *view = &node->scheduling->view;
-    void *candidates;
-    void *names;
-    void *workers;
-
-    if (count <= node->scheduling->view_capacity) {
-        return 0;
-    }
-    count *= 2;
-    candidates =
-        mem_realloc(view->candidates, count * sizeof(*view->candidates));
-    view->candidates = candidates != NULL ? candidates : view->candidates;
-    names = mem_realloc(view->names, count * sizeof(*view->names));
-    view->names = names != NULL ? names : view->names;
-    workers = mem_realloc(view->workers, count * sizeof(struct worker *));
-    view->workers = workers != NULL ? workers : view->workers;
-    if (candidates == NULL || names == NULL || workers == NULL) {
-        return ERR_NOMEM;
-    }
-    node->scheduling->view_capacity = count;
-    return 0;
-}
-
-/* Returns whether a worker accepts this sandbox. While its system is starting,
- * it only gets sandboxes that its own node creates: the needed part of the
- * system is running then, while the code for others may be missing. */
-static bool is_ready(const struct worker *worker,
-                     const struct selector_choice *choice)
-{
-    switch (worker->serves) {
-    case SERVES_ALL:
-        return worker->lease != 0;
-    case SERVES_OWN:
-        return worker->lease != 0 &&
-               (choice->may_start ||
-                (choice->origin != 0 &&
-                 choice->origin == members_id_of(worker->name)));
-    case SERVES_NONE:
-        return false;
-    }
-    unreachable();
-}
-
-static bool is_excluded(const struct node *node, const struct worker *worker,
-                        const struct worker_note *note,
-                        const struct selector_choice *choice)
-{
-    return (choice->excluded_lease != 0 &&
-            worker->lease == choice->excluded_lease) ||
-           (choice->refused != NULL &&
-            missing_code_refused(choice->refused, worker->lease)) ||
-           (note != NULL &&
-            missing_code_has(&note->missing, choice->module, node->now_ms));
-}
-
-static void describe(struct node *node, struct worker *worker,
-                     const struct selector_choice *choice,
-                     struct placement_candidate *candidate)
-{
-    const struct worker_note *note = worker_note(node, worker);
-
-    *candidate = (struct placement_candidate){
-        .cpu_capacity = worker->capacity.cpu,
-        .memory_capacity = worker->capacity.memory,
-        .cpu_committed = worker->committed.cpu,
-        .memory_committed = worker->committed.memory,
-        .sandboxes = worker->sandbox_count,
-        .sandboxes_max = worker->sandboxes_max,
-        .is_ready = is_ready(worker, choice),
-        .is_excluded = is_excluded(node, worker, note, choice),
-    };
-    if (note != NULL) {
-        candidate->cpu_committed += note->reserved.cpu;
-        candidate->memory_committed += note->reserved.memory;
-        candidate->sandboxes += note->reserved_count;
-        candidate->cpu_load_permille = note->cpu_load_permille;
-        candidate->memory_load_permille = note->memory_load_permille;
+    if (worker != NULL) {
+        registry_worker_changed(&node->machine.registry, worker);
     }
 }
 
@@ -124,34 +47,82 @@ int selector_choose(struct node *node, const struct placement_request *request,
                     const struct selector_choice *choice,
                     struct placement_view *ret_view)
 {
-    const struct map *workers = &node->machine.registry.workers;
-    struct placement_view *view = &node->scheduling->view;
-    struct worker *worker;
-    size_t position = 0;
-    int rv = view_room(node, workers->count + 1);
+    struct selection *selection = &node->scheduling->selection;
+    struct worker_table *table = &node->scheduling->table;
+    int rv = selection_begin(node, request, choice);
 
-    if (rv != 0) {
-        return rv;
-    }
-    view->count = 0;
-    while ((worker = map_next(workers, &position)) != NULL) {
-        describe(node, worker, choice, &view->candidates[view->count]);
-        view->names[view->count] = worker->name;
-        view->workers[view->count] = worker;
-        view->count++;
-    }
-    rv = placement_select(view->candidates, view->count, request, &node->rng,
-                          &view->chosen);
-    *ret_view = *view;
+    selection->rng = node->rng;
+    rv = rv == 0 ? placement_choose(&table->figures, &selection->request,
+                                    &node->rng, &selection->chosen)
+                 : rv;
+    *ret_view = (struct placement_view){.workers = table->workers,
+                                        .count = table->figures.count,
+                                        .chosen = selection->chosen};
     return rv;
 }
 
+int selector_choose_move(struct node *node, const struct sandbox *sandbox,
+                         uint64_t excluded_lease,
+                         struct placement_view *ret_view)
+{
+    const struct placement_request wanted = {.cpu = sandbox->need.cpu,
+                                             .memory = sandbox->need.memory,
+                                             .profile = PLACEMENT_SPREAD};
+    const struct selector_choice choice = {
+        .excluded_lease = excluded_lease,
+        .module = missing_code_module(sandbox->spec),
+        .options = sandbox->options,
+        .sandbox = sandbox,
+        .is_move = true};
+
+    return selector_choose(node, &wanted, &choice, ret_view);
+}
+
+/* Sets the verdicts of the last selection. */
+static const struct placement_candidate *explain(struct node *node)
+{
+    struct worker_table *table = &node->scheduling->table;
+    const struct selection *selection = &node->scheduling->selection;
+
+    placement_explain(&table->figures, &selection->request, selection->chosen);
+    return table->figures.rows;
+}
+
+bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
+                         const struct worker *worker)
+{
+    size_t row;
+    struct placement_view view;
+    enum placement_verdict verdict;
+
+    if (selector_choose_move(node, sandbox, 0, &view) != 0) {
+        return false;
+    }
+    row = worker_table_row(&node->scheduling->table, worker);
+    if (row == SIZE_MAX) {
+        return false;
+    }
+    verdict = explain(node)[row].verdict;
+    node->scheduling->selection.chosen = row;
+    return verdict == PLACEMENT_FITS || verdict == PLACEMENT_CHOSEN;
+}
+
+bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
+                          const struct worker *worker)
+{
+    return !options_are_demanding(sandbox->options) ||
+           selector_takes_move(node, sandbox, worker);
+}
+
 int scheduler_select(struct node *node, const struct placement_request *request,
-                     struct bytes spec, uint64_t origin,
+                     const struct scheduler_sandbox *sandbox,
                      struct placement_view *ret_view)
 {
-    struct selector_choice choice = {.module = missing_code_module(spec),
-                                     .origin = origin};
+    struct selector_choice choice = {.module =
+                                         missing_code_module(sandbox->spec),
+                                     .options = sandbox->options,
+                                     .resources = sandbox->resources,
+                                     .origin = sandbox->origin};
     int rv = selector_choose(node, request, &choice, ret_view);
 
     if (rv == ERR_NO_CAPACITY && choice.module != 0) {
@@ -165,25 +136,51 @@ int scheduler_select(struct node *node, const struct placement_request *request,
     return rv;
 }
 
+void scheduler_put_refusals(struct node *node, struct buf *result)
+{
+    const struct placement_candidate *rows = explain(node);
+
+    results_put_no_capacity(result, rows,
+                            node->scheduling->table.figures.count);
+}
+
+static void put_selected(struct node *node, const struct placement_view *view,
+                         struct buf *result)
+{
+    struct bytes *names = mem_alloc_array(view->count, sizeof(*names));
+
+    if (names == NULL) {
+        results_put_error_code(result, ERR_NOMEM);
+        return;
+    }
+    for (size_t i = 0; i < view->count; i++) {
+        names[i] = view->workers[i]->name;
+    }
+    results_put_selected(result, explain(node), names, view->count,
+                         view->chosen);
+    mem_free(names);
+}
+
 static void put_selection(struct node *node, const struct api_request *api,
                           struct buf *result)
 {
     const struct placement_request wanted = {.cpu = api->resources.cpu,
                                              .memory = api->resources.memory,
                                              .profile = api->profile};
+    const struct scheduler_sandbox sandbox = {.options = api->options,
+                                              .resources = api->raw_resources};
     struct placement_view view;
-    int rv = scheduler_select(node, &wanted, bytes_of(NULL, 0), 0, &view);
+    int rv = scheduler_select(node, &wanted, &sandbox, &view);
 
     if (rv == ERR_NO_CAPACITY && api->type == API_SELECT) {
-        results_put_no_capacity(result, view.candidates, view.count);
+        scheduler_put_refusals(node, result);
     } else if (rv != 0) {
         results_put_error_code(result, rv);
     } else if (api->type == API_SELECT) {
-        results_put_selected(result, view.candidates, view.names, view.count,
-                             view.chosen);
+        put_selected(node, &view, result);
     } else {
         results_put_ok_tuple(result, 2);
-        results_put_node(result, view.names[view.chosen]);
+        results_put_node(result, view.workers[view.chosen]->name);
     }
 }
 

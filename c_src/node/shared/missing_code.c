@@ -123,6 +123,16 @@ bool missing_code_has(const struct missing_code *missing, uint64_t module,
     return false;
 }
 
+bool missing_code_is_known(const struct missing_code *missing)
+{
+    for (uint32_t i = 0; i < MISSING_CODE_MODULES; i++) {
+        if (missing->rows[i].module != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool missing_code_refused(const struct missing_code_leases *refused,
                           uint64_t lease)
 {

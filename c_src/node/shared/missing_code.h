@@ -49,6 +49,9 @@ void missing_code_note(struct missing_code *missing, struct bytes spec,
 bool missing_code_has(const struct missing_code *missing, uint64_t module,
                       uint64_t now_ms);
 
+/* Returns whether any module was recorded, however long ago. */
+bool missing_code_is_known(const struct missing_code *missing);
+
 bool missing_code_refused(const struct missing_code_leases *refused,
                           uint64_t lease);
 /* Adds a lease. False: no memory. */

@@ -33,6 +33,7 @@ struct consensus;
 struct lifecycle;
 struct links;
 struct membership_part;
+struct merging;
 struct monitoring;
 struct partitions;
 struct sandboxes;
@@ -49,6 +50,7 @@ struct node {
     bool is_ready;   /* caught up with the log since the start */
     bool is_leaving; /* shutting down: gives back leases and leadership first */
     bool is_stopping; /* the loop ends */
+    bool begins_anew; /* member_run() then opens it again */
     int exit_code;
 
     struct members members;
@@ -67,6 +69,7 @@ struct node {
         uint64_t refused_frames;
         uint64_t forbidden; /* calls and messages refused by role */
         uint64_t unknown_messages;
+        uint64_t moves_forbidden;  /* by modules of users */
         uint64_t dropped_commands; /* no room; the senders repeat them */
         uint64_t dropped_messages; /* to members; no room, repeated */
         uint64_t workers_hung;     /* kept their lease for too long */
@@ -79,12 +82,21 @@ struct node {
     struct lifecycle *lifecycle; /* member.c */
     struct links *links;
     struct membership_part *membership;
+    struct merging *merging;
     struct monitoring *monitoring;
     struct partitions *partitions;
     struct sandboxes *sandboxes;
     struct scheduling *scheduling;
     struct workers *workers;
 };
+
+/* Returns whether this is a new cluster that creates nothing before it has its
+ * first members. */
+static inline bool node_awaits_members(const struct node *node)
+{
+    return node->machine.awaited_members > 0 ||
+           (node->settings->cluster_size > 0 && command_is_new(&node->machine));
+}
 
 /* Logs an error, and ends the member with an exit code after this callback. */
 void node_fail(struct node *node, int exit_code, const char *event,

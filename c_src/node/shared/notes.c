@@ -60,6 +60,7 @@ struct worker_note *worker_note(struct node *node, struct worker *worker)
         memcpy(note + 1, worker->name.data, worker->name.size);
         note->name = bytes_of(note + 1, worker->name.size);
         note->renewed_ms = node->now_ms;
+        note->load_ms = node->now_ms;
         if (map_put(&node->worker_notes, note->name, note) != 0) {
             mem_free(note);
             return NULL;
@@ -67,6 +68,16 @@ struct worker_note *worker_note(struct node *node, struct worker *worker)
     }
     worker->user_data = note;
     return note;
+}
+
+uint64_t worker_load_age(const struct node *node, const struct worker *worker)
+{
+    const struct worker_note *note =
+        (const struct worker_note *)worker->user_data;
+
+    return note != NULL && node->now_ms > note->load_ms
+               ? node->now_ms - note->load_ms
+               : 0;
 }
 
 uint64_t worker_silence(const struct node *node, const struct worker *worker)

@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "base/list.h"
 #include "node/shared/missing_code.h"
+#include "placement/load.h"
 #include "registry/registry.h"
 
 #include <stdbool.h>
@@ -28,12 +29,15 @@ struct sandbox_note {
     uint64_t confirm_epoch;  /* epoch that the agent is asked about; 0: none */
     uint64_t prior_epoch; /* available sandboxes: epoch before the last claim;
                              0: none or unknown */
-    struct readoption *readoption;      /* NULL: none in progress */
-    uint64_t placing_epoch;             /* leader: epoch of a proposed PLACE */
-    uint64_t placing_term;              /* term of that proposal */
-    uint64_t place_after_ms;            /* leader: delay after a failed start */
-    uint64_t failed_lease;              /* lease of the failed start; 0: none */
-    uint32_t return_count;              /* leader: times it was given back */
+    struct readoption *readoption; /* NULL: none in progress */
+    uint64_t placing_epoch;        /* leader: epoch of a proposed PLACE */
+    uint64_t placing_term;         /* term of that proposal */
+    uint64_t place_after_ms;       /* leader: delay after a failed start */
+    uint64_t move_after_ms; /* leader: no move from a drained worker before */
+    uint64_t balanced_ms;   /* leader: end of its last move for an even load */
+    uint64_t failed_lease;  /* lease of the failed start; 0: none */
+    uint32_t return_count;  /* leader: times it was given back */
+    uint32_t refusal_count; /* leader: workers in a row that were full */
     struct missing_code_leases refused; /* leader: workers without its code */
     struct list pace_link;              /* in a list of the restart limit */
     uint64_t paced_ms;                  /* time when it entered that list */
@@ -52,13 +56,15 @@ struct worker_note {
     uint64_t expire_index;     /* a proposed EXPIRE for this renewal */
     struct resources reserved; /* by proposed claims, not yet applied */
     uint32_t reserved_count;
-    uint16_t cpu_load_permille; /* measured */
-    uint16_t memory_load_permille;
-    uint64_t load_ms;         /* time of that measurement; 0: never */
-    uint64_t refused_ms;      /* last warning that another node of this name was
-                                 refused; 0: none */
+    struct load load;
+    uint64_t load_ms;    /* time of its report, or since when one is expected */
+    uint64_t refused_ms; /* last warning that another node of this name was
+                            refused; 0: none */
     uint64_t refused_last_ms; /* last refusal */
     struct missing_code missing;
+    uint32_t row;           /* of the worker in the table of node/scheduling/ */
+    uint64_t full_until_ms; /* leader: it has refused a start, and gets no other
+                               one before */
 };
 
 void worker_notes_init(struct node *node);
@@ -66,6 +72,9 @@ void worker_notes_close(struct node *node);
 
 /* Returns the note, and creates it if needed. NULL: no memory. */
 struct worker_note *worker_note(struct node *node, struct worker *worker);
+
+/* Returns the age of a worker's measured load. */
+uint64_t worker_load_age(const struct node *node, const struct worker *worker);
 
 /* Returns the time since this member applied the worker's last renewal;
  * RESULTS_NEVER_HEARD: `worker` is NULL or has no lease. */

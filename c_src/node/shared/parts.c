@@ -192,6 +192,17 @@ enum majority parts_majority(const struct node *node)
     return majority;
 }
 
+bool parts_are_hearing(const struct node *node, uint64_t id)
+{
+    bool is_heard = false;
+
+    for (size_t i = 0; !is_heard && node->parts[i] != NULL; i++) {
+        is_heard = node->parts[i]->is_heard != NULL &&
+                   node->parts[i]->is_heard(node, id);
+    }
+    return is_heard;
+}
+
 bool parts_without_quorum(struct node *node, struct request *request)
 {
     bool is_begun = false;

@@ -20,7 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { PART_HANDLERS_MAX = 5, INBOX_EVENTS = INBOX_CANCEL + 1 };
+enum { PART_HANDLERS_MAX = 8, INBOX_EVENTS = INBOX_CANCEL + 1 };
 
 struct handler;
 struct link;
@@ -106,6 +106,8 @@ struct part {
     bool (*keeps_link)(const struct node *node, struct bytes name,
                        uint32_t creation);
     enum majority (*majority)(const struct node *node);
+    /* Returns whether one of the voters hears this member. */
+    bool (*is_heard)(const struct node *node, uint64_t id);
     /* Handles a call that has no majority. Returns whether the part can carry
      * it out without one, and so will answer it. */
     bool (*without_quorum)(struct node *node, struct request *request);
@@ -144,6 +146,7 @@ bool parts_may_be_member(const struct node *node, const struct link *link);
 bool parts_keep_link(const struct node *node, struct bytes name,
                      uint32_t creation);
 enum majority parts_majority(const struct node *node);
+bool parts_are_hearing(const struct node *node, uint64_t id);
 bool parts_without_quorum(struct node *node, struct request *request);
 bool parts_are_bound(struct node *node);
 

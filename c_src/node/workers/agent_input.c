@@ -9,34 +9,6 @@
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
 
-static uint16_t permille(double percent)
-{
-    if (!(percent > 0)) {
-        return 0;
-    }
-    return percent >= 100 ? 1000 : (uint16_t)(percent * 10);
-}
-
-static int read_load(struct etf_reader *reader, struct agent *agent)
-{
-    uint32_t pairs;
-    int rv = etf_read_map(reader, &pairs);
-
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        struct bytes key;
-        double value = 0;
-
-        rv = etf_read_atom(reader, &key);
-        rv = rv == 0 ? etf_read_double(reader, &value) : rv;
-        if (rv == 0 && bytes_is(key, "cpu")) {
-            agent->cpu_load_permille = permille(value);
-        } else if (rv == 0 && bytes_is(key, "memory")) {
-            agent->memory_load_permille = permille(value);
-        }
-    }
-    return rv;
-}
-
 /* What is too big, or has no memory, is missed until the next one. */
 static int read_heaviest(struct etf_reader *reader, struct agent *agent)
 {
@@ -74,9 +46,12 @@ static void receive_keepalive(struct node *node, struct link *link,
         } else if (rv == 0 && bytes_is(key, "clock")) {
             rv = etf_read_u64(&reader, &clock);
         } else if (rv == 0 && bytes_is(key, "load")) {
-            rv = read_load(&reader, agent);
+            rv = loads_read(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "heaviest")) {
             rv = read_heaviest(&reader, agent);
+        } else if (rv == 0 && bytes_is(key, "names")) {
+            rv = etf_read_u64(&reader, &agent->names_index);
+            agent->asks_names = rv == 0;
         } else if (rv == 0) {
             rv = etf_skip(&reader);
         }
@@ -287,6 +262,29 @@ static void receive_handed_over(struct node *node, struct link *link,
     receive_report(node, link, body, COMMAND_RETURN);
 }
 
+/* Handles {Id, Epoch, not_saved | forbidden}: a sandbox that was to move goes
+ * on there. */
+static void receive_stays(struct node *node, struct link *link,
+                          struct bytes body)
+{
+    const struct agent *agent = agents_find(node, link->inbox_peer.name);
+    struct etf_reader reader = etf_reader_of(body);
+    struct command command = {.type = COMMAND_RELOCATE};
+    int rv = etf_read_tuple_of(&reader, 3);
+
+    rv = rv == 0 ? etf_read_binary(&reader, &command.id) : rv;
+    rv = rv == 0 ? etf_read_u64(&reader, &command.epoch) : rv;
+    if (rv != 0 || command.id.size == 0 ||
+        command.id.size > REGISTRY_ID_SIZE_MAX) {
+        node->counters.unknown_messages++;
+    } else if (agent != NULL && agent->link == link && agent->lease != 0) {
+        command.worker = agent->worker;
+        command.lease = agent->lease;
+        consensus_submit(node, &command);
+        node->counters.moves_forbidden += etf_take_atom(&reader, "forbidden");
+    }
+}
+
 void agents_receive(struct node *node, struct link *link, struct bytes kind,
                     struct bytes body)
 {
@@ -299,6 +297,7 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
         {"failed", receive_failed},
         {"stopped", receive_stopped},
         {"handed_over", receive_handed_over},
+        {"stays", receive_stays},
         {"attach", attach_receive},
         {"running", receive_running},
         {"detach", receive_detach},
@@ -307,9 +306,10 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
         {"offer", provisional_offer},
         {"serves", receive_serves},
         {"left", receive_left},
+        {NULL, NULL},
     };
 
-    for (size_t i = 0; i < sizeof(messages) / sizeof(messages[0]); i++) {
+    for (size_t i = 0; messages[i].kind != NULL; i++) {
         if (bytes_is(kind, messages[i].kind)) {
             messages[i].receive(node, link, body);
             return;

@@ -4,9 +4,10 @@
 
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/descriptor.h"
 #include "etf/keys.h"
-#include "etf/reader.h"
 #include "etf/writer.h"
+#include "node/membership/membership.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -165,17 +166,26 @@ void agents_link_down(struct node *node, const struct link *link)
     }
 }
 
+/* Returns whether a worker can connect to a member by its name. */
+static bool has_name(const struct member *member)
+{
+    return member->is_expected && !directory_is_freed(member->name);
+}
+
 static void put_member_names(const struct node *node, struct buf *body)
 {
-    uint32_t count = members_expected(&node->members);
+    uint32_t count = 0;
 
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        count += has_name(members_at(&node->members, i));
+    }
     if (count > 0) {
         etf_put_list(body, count);
     }
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
 
-        if (member->is_expected) {
+        if (has_name(member)) {
             etf_put_atom_bytes(body, member->name);
         }
     }
@@ -184,7 +194,7 @@ static void put_member_names(const struct node *node, struct buf *body)
 
 static void send_attached(struct node *node, const struct agent *agent)
 {
-    struct buf *body = agent_body(node, agent, 6);
+    struct buf *body = agent_body(node, agent, 7);
 
     etf_put_atom(body, "lease");
     etf_put_u64(body, agent->lease);
@@ -195,6 +205,8 @@ static void send_attached(struct node *node, const struct agent *agent)
     etf_put_atom(body, "keepalive_interval");
     etf_put_u64(
         body, part_of_term(node, KEEPALIVES_A_TERM, KEEPALIVE_INTERVAL_MAX_MS));
+    etf_put_atom(body, "cluster");
+    etf_put_u64(body, membership_descriptor(node)->cluster);
     etf_put_atom(body, "members");
     put_member_names(node, body);
     agent_send(node, agent, "attached");
@@ -274,19 +286,6 @@ static void send_lease_lost(struct node *node, const struct agent *agent)
     agent_send(node, agent, "lease_lost");
 }
 
-void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock)
-{
-    struct buf *body = result_begin(node);
-
-    agent_renewed(agent, clock);
-    etf_put_map(body, 2);
-    etf_put_atom(body, "lease");
-    etf_put_u64(body, agent->lease);
-    etf_put_atom(body, "clock");
-    etf_put_u64(body, clock);
-    agent_send(node, agent, "renewed");
-}
-
 void agents_event(struct node *node, const struct command_event *event)
 {
     struct worker *worker = event->worker;
@@ -316,7 +315,7 @@ void agents_event(struct node *node, const struct command_event *event)
         }
     } else if (event->type == EVENT_LEASE_RENEWED &&
                agent->lease == worker->lease) {
-        agent_tell_renewed(node, agent, worker->renewed_clock);
+        agent_tell_renewed(node, agent, worker->renewed_clock, event->index);
     } else if (event->type == EVENT_LEASE_ENDED) {
         log_line(LOG_INFO, "lease_ended", "worker=%.*s", (int)worker->name.size,
                  worker->name.data);
@@ -359,6 +358,9 @@ void agents_command_refused(struct node *node, const struct command *command,
         }
         return;
     }
+    if (rv == ERR_BUSY) {
+        return; /* this cluster goes over into another one: leases run out */
+    }
     if (is_attach ? agent_is_incarnation(agent, command->incarnation)
                   : agent->lease == command->lease && agent->lease != 0) {
         send_lease_lost(node, agent);
@@ -394,70 +396,6 @@ static void send_renewals(struct node *node)
     }
 }
 
-/* Sends the measured load of the attached workers to the leader. */
-static void send_load(struct node *node)
-{
-    struct buf *body = result_begin(node);
-    struct link *leader = links_member(node, consensus_leader(node));
-    struct agent *agent;
-    size_t position = 0;
-
-    if (node->workers->agents.count == 0) {
-        return;
-    }
-    etf_put_list(body, (uint32_t)node->workers->agents.count);
-    while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
-        etf_put_tuple(body, 3);
-        etf_put_binary(body, agent->worker);
-        etf_put_u64(body, agent->cpu_load_permille);
-        etf_put_u64(body, agent->memory_load_permille);
-    }
-    etf_put_nil(body);
-    if (consensus_is_leader(node)) {
-        (void)agents_receive_load(node, buf_bytes(body));
-    } else if (leader != NULL && buf_error(body) == 0) {
-        /* If it is lost, the next round repeats it. */
-        if (links_send(node, leader, "load",
-                       &(struct chunks_message){.body = buf_bytes(body)}) !=
-            0) {
-            node->counters.dropped_messages++;
-        }
-    }
-}
-
-bool agents_receive_load(struct node *node, struct bytes body)
-{
-    struct etf_reader reader = etf_reader_of(body);
-    struct etf_list list;
-    bool more;
-    int rv = etf_list_begin(&reader, &list);
-
-    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
-        struct bytes name;
-        uint64_t cpu;
-        uint64_t memory;
-        struct worker *worker;
-        struct worker_note *note;
-
-        rv = etf_read_tuple_of(&list.element, 3);
-        rv = rv == 0 ? etf_read_binary(&list.element, &name) : rv;
-        rv = rv == 0 ? etf_read_u64(&list.element, &cpu) : rv;
-        rv = rv == 0 ? etf_read_u64(&list.element, &memory) : rv;
-        if (rv != 0) {
-            break;
-        }
-        worker = registry_worker(&node->machine.registry, name);
-        note = worker == NULL ? NULL : worker_note(node, worker);
-        if (note != NULL) {
-            note->cpu_load_permille = cpu > 1000 ? 1000 : (uint16_t)cpu;
-            note->memory_load_permille =
-                memory > 1000 ? 1000 : (uint16_t)memory;
-            note->load_ms = node->now_ms;
-        }
-    }
-    return rv == 0;
-}
-
 /* Returns whether a release has to be submitted before the next round. */
 static bool has_new_death(struct node *node)
 {
@@ -479,6 +417,5 @@ void agents_tick(struct node *node)
         node->workers->renew_due_ms =
             node->now_ms + part_of_term(node, RENEWALS_A_TERM, RENEW_MS);
         send_renewals(node);
-        send_load(node);
     }
 }

@@ -7,6 +7,7 @@
 #include "io/loop.h"
 #include "node/links/links.h"
 #include "node/workers/reconcile.h"
+#include "placement/load.h"
 
 enum {
     AGENT_RUNNING_MAX = 1000000,         /* sandboxes in one attach message */
@@ -38,12 +39,14 @@ struct agent {
     uint64_t probed_ms;     /* first unanswered probe; 0: none */
     uint64_t probe_sent_ms; /* last probe */
     struct silence_watch silence;
-    uint64_t sign_ms;  /* last sign of life, without pauses of this member */
-    uint64_t acked;    /* bytes acknowledged by its TCP */
-    uint64_t acked_ms; /* last growth of `acked` */
-    bool is_fenced;    /* its lease is over; available sandboxes may run */
-    bool is_hung;      /* reported as hung, until renewed */
-    bool is_renew_due; /* kept alive since the last renewal */
+    uint64_t sign_ms;     /* last sign of life, without pauses of this member */
+    uint64_t acked;       /* bytes acknowledged by its TCP */
+    uint64_t acked_ms;    /* last growth of `acked` */
+    bool is_fenced;       /* its lease is over; available sandboxes may run */
+    bool is_hung;         /* reported as hung, until renewed */
+    bool is_renew_due;    /* kept alive since the last renewal */
+    bool asks_names;      /* which were freed; see name_news.c */
+    uint64_t names_index; /* it knows those of entries until here */
     uint64_t renewed_ahead; /* last entry that renews it; see renewals.c */
     bool may_end_ahead;     /* an entry not yet applied may end its lease */
     bool is_proven_dead;    /* its run is over; RELEASE follows */
@@ -52,8 +55,10 @@ struct agent {
     struct resources capacity;
     uint32_t sandboxes_max;
     bool takes_none; /* its limit is 0 */
-    uint16_t cpu_load_permille;
-    uint16_t memory_load_permille;
+    struct load_filter load;
+    bool has_new_load;     /* since it was passed on */
+    struct load told_load; /* to the members */
+    uint64_t told_load_ms; /* 0: one of them may lack it */
     struct bytes heaviest; /* raw term of metrics/heaviest.h; owned; or empty */
     struct bytes running;  /* raw list of attach; owned; until reconciled */
     struct reconciliation reconciliation;

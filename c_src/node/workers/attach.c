@@ -359,6 +359,10 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         refuse(node, link, message.pid, "recovering");
         return;
     }
+    if (node_awaits_members(node) && node->machine.awaited_members == 0) {
+        refuse(node, link, message.pid, "busy"); /* AWAIT comes first */
+        return;
+    }
     if (worker != NULL && is_another(worker, &message)) {
         const struct agent *agent = agents_find(node, name);
 

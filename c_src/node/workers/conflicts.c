@@ -28,6 +28,7 @@ static void fill(struct state_request *state, const struct request *request,
     registry_copy_key(copy->number, key);
     state->id = bytes_of(key, REGISTRY_COPY_KEY_SIZE);
     state->birth = copy->number;
+    state->home = copy->home;
     state->replica_count = copy->replica_count;
     for (uint32_t i = 0; i < copy->replica_count; i++) {
         state->replicas[i] = copy->replicas[i];
@@ -237,7 +238,7 @@ void conflicts_event(struct node *node, const struct command_event *event)
     const struct copy *copy = event->copy;
     uint8_t key[REGISTRY_COPY_KEY_SIZE];
 
-    if (event->type == EVENT_COPY_KEPT) {
+    if (event->type == EVENT_COPY_KEPT && copy->kind != COPY_MOVES) {
         log_line(
             LOG_INFO, "conflict_copy_kept", "copy=%llu epoch=%llu size=%llu",
             (unsigned long long)copy->number, (unsigned long long)copy->epoch,
@@ -246,26 +247,42 @@ void conflicts_event(struct node *node, const struct command_event *event)
     if (event->type != EVENT_COPY_DROPPED) {
         return;
     }
-    log_line(LOG_INFO, "conflict_copy_dropped", "copy=%llu",
-             (unsigned long long)copy->number);
+    if (copy->kind != COPY_MOVES) {
+        log_line(LOG_INFO, "conflict_copy_dropped", "copy=%llu",
+                 (unsigned long long)copy->number);
+    }
     registry_copy_key(copy->number, key);
-    if (states_delete(node, bytes_of(key, sizeof(key)), copy->number) != 0) {
+    if (states_forget(node, bytes_of(key, sizeof(key)), copy->number,
+                      event->index) != 0) {
         log_line(LOG_WARN, "state_left_behind", "copy=%llu",
                  (unsigned long long)copy->number);
     }
 }
 
+static const struct copy *oldest_duplicate(const struct registry *registry)
+{
+    if (registry->duplicate_count == 0) {
+        return NULL;
+    }
+    LIST_FOREACH (link, &registry->copies) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+
+        if (copy->kind == COPY_OF_DUPLICATE) {
+            return copy;
+        }
+    }
+    unreachable();
+}
+
 void conflicts_tick(struct node *node)
 {
-    const struct registry *registry = &node->machine.registry;
-    const struct copy *oldest;
+    const struct copy *oldest = oldest_duplicate(&node->machine.registry);
     struct command command = {.type = COMMAND_DISCARD};
     uint64_t now_s;
 
-    if (list_is_empty(&registry->copies)) {
+    if (oldest == NULL) {
         return;
     }
-    oldest = LIST_ENTRY(registry->copies.next, struct copy, link);
     now_s = sys_wall_s();
     /* A clock that was set back must not delete copies. */
     if (oldest->restore_epoch == 0 && now_s > oldest->time_s &&

@@ -5,26 +5,36 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "etf/reader.h"
 #include "node/audit/audit.h"
 #include "node/calls/requests.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/shared/notes.h"
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"
+#include "registry/freed_names.h"
 
 struct workers {
     struct map agents; /* struct agent, by worker name */
     uint64_t renew_due_ms;
+    uint64_t loads_due_ms;
+    uint64_t loads_wrong;      /* reports with a figure that can't be true */
+    uint64_t loads_jumped;     /* with one that the next report took back */
+    uint64_t loads_old;        /* workers whose last one is too old */
     uint64_t turn_ms;          /* watchdog.c: time of the last turn */
     uint32_t smooth_turns;     /* turns on time, in a row */
     uint64_t ahead_index;      /* renewals.c: next entry to look at; 0: none */
     struct list orders;        /* struct sandbox_note; the oldest first */
-    struct list seals;         /* recoveries for start orders */
+    struct list seals;         /* seals.c: under way */
+    struct list seals_waiting; /* the oldest first */
+    uint64_t seal_count;       /* under way */
+    uint64_t seal_size;        /* of a state, bytes: a mean of the last ones */
     struct list reconciling;   /* struct agent */
     uint64_t reconcile_number; /* last number given out */
     struct list readoptions;
     struct list strays; /* struct stray (provisional.c) */
     size_t stray_count;
+    struct freed_names freed_names;
 };
 
 extern const struct handler conflicts_handlers[];
@@ -46,9 +56,6 @@ void agent_remove(struct node *node, struct agent *agent);
 /* Starts or extends the lease, by the arrival of the keep-alive with this clock
  * reading. */
 void agent_renewed(struct agent *agent, uint64_t clock);
-
-/* Does the same, and informs the agent. */
-void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock);
 
 /* Appends a raw term as a binary for the agent to decode. If its virtual
  * machine can't decode it, only the start fails, and the link stays. */
@@ -83,7 +90,17 @@ void agents_event(struct node *node, const struct command_event *event);
 /* Called when the state was replaced: agents must report again what they
  * run. */
 void agents_restored(struct node *node);
-bool agents_receive_load(struct node *node, struct bytes body);
+
+/* loads.c */
+/* Reads the load in a keep-alive. Wrong figures are no error: the lease must
+ * not depend on them. */
+int loads_read(struct node *node, struct agent *agent,
+               struct etf_reader *reader) MUST_USE;
+int loads_receive(struct node *node, struct link *link, struct bytes body,
+                  struct blob *shared) MUST_USE;
+void loads_tick(struct node *node);
+void loads_member_up(struct node *node, struct member *member);
+void loads_event(struct node *node, const struct command_event *event);
 
 /* attach.c */
 void attach_receive(struct node *node, struct link *link, struct bytes body);
@@ -95,8 +112,19 @@ void attach_describe_all(struct node *node);
 bool attach_keeps_link(const struct node *node, struct bytes name,
                        uint32_t creation);
 
-/* renewals.c: once a turn, after entries were applied */
-void renewals_look_ahead(struct node *node);
+/* name_news.c */
+void name_news_event(struct node *node, const struct command_event *event);
+/* Appends a pair: what was freed before the entry `index`, as far as the agent
+ * doesn't know it. */
+void name_news_put(struct node *node, const struct agent *agent,
+                   struct buf *body, uint64_t index);
+
+/* renewals.c */
+/* Does what agent_renewed() does, and informs the agent. `index`: the entry
+ * that renews it, if all entries before are applied; else 0. */
+void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
+                        uint64_t index);
+void renewals_look_ahead(struct node *node); /* once a turn, at its end */
 
 /* watchdog.c */
 void watchdog_turn(struct node *node); /* once a turn */
@@ -104,14 +132,20 @@ void watchdog_tick(struct node *node);
 
 /* orders.c */
 void orders_init(struct node *node);
-void orders_close(struct node *node);
 void orders_event(struct node *node, const struct command_event *event);
 /* Send orders to the owner, if its agent is attached here. They are repeated
  * until the log has the effect. */
 void orders_start(struct node *node, struct sandbox *sandbox);
 void orders_stop(struct node *node, struct sandbox *sandbox);
 void orders_yield(struct node *node, struct sandbox *sandbox);
+void orders_options(struct node *node, const struct sandbox *sandbox);
+/* Returns whether the owner has to end the sandbox, which then goes on. */
+bool orders_has_to_yield(const struct node *node,
+                         const struct sandbox *sandbox);
 void orders_confirm(struct node *node, struct sandbox *sandbox);
+/* Sends the start order with the recovered state, if it is still needed. */
+void orders_recovered(struct node *node, const struct sandbox *sandbox,
+                      const struct state_completion *recovered);
 struct agent *orders_agent_of(const struct node *node,
                               const struct sandbox *sandbox);
 void orders_tick(struct node *node);
@@ -120,6 +154,19 @@ void orders_leave(struct node *node); /* forgets unanswered orders */
 
 /* Called when the agent reports that the sandbox runs in this epoch. */
 void orders_confirmed(struct sandbox *sandbox, uint64_t epoch);
+
+/* seals.c */
+enum {
+    SEALS_BYTES = 128 * 1024 * 1024, /* states that are recovered at a time */
+    SEALS_MIN = 8,                   /* at a time, however big they are */
+};
+void seals_init(struct node *node);
+void seals_close(struct node *node);
+/* Recovers the state of a sandbox that has a note. orders_recovered() follows,
+ * or nothing after an error: the order is repeated. */
+void seals_add(struct node *node, const struct sandbox *sandbox);
+/* Begins those that there is room for; once a turn, at its end. */
+void seals_turn(struct node *node);
 
 /* readoption.c */
 void readoption_init(struct node *node);

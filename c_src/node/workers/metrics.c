@@ -20,9 +20,18 @@ METRIC_READ(workers, count_workers(node, false))
 METRIC_READ(workers_refused, count_workers(node, true))
 METRIC_READ(workers_hung, node->counters.workers_hung)
 METRIC_READ(workers_killed, node->counters.workers_killed)
+METRIC_READ(moves_forbidden, node->counters.moves_forbidden)
+METRIC_READ(loads_wrong, node->workers->loads_wrong)
+METRIC_READ(loads_jumped, node->workers->loads_jumped)
+METRIC_READ(loads_old, node->workers->loads_old)
 METRIC_READ(provisional, workers_count_provisional(node))
 
 const struct metric workers_metrics[] = {
+    {"quorate_sandbox_moves_forbidden_total", METRIC_COUNTER, METRIC_COUNT,
+     "Sandboxes of workers of this member that were to move, and stayed, since "
+     "the module in their option `allow_move` said no, crashed or was too "
+     "slow.",
+     .read = read_moves_forbidden, .status = "moves_forbidden"},
     {"quorate_workers", METRIC_GAUGE, METRIC_COUNT, "Workers with a lease.",
      .read = read_workers, .status = "workers", .is_main = true},
     {"quorate_workers_refused", METRIC_GAUGE, METRIC_COUNT,
@@ -35,6 +44,18 @@ const struct metric workers_metrics[] = {
     {"quorate_workers_killed_total", METRIC_COUNTER, METRIC_COUNT,
      "Hung workers killed by this member.", .read = read_workers_killed,
      .status = "workers_killed"},
+    {"quorate_load_reports_wrong_total", METRIC_COUNTER, METRIC_COUNT,
+     "Reports of workers of this member that were ignored, since a figure was "
+     "missing or not between 0 and 100.",
+     .read = read_loads_wrong},
+    {"quorate_load_reports_jumped_total", METRIC_COUNTER, METRIC_COUNT,
+     "Reports of workers of this member with a figure that was 50 points away "
+     "from those before and after it, and so had no effect.",
+     .read = read_loads_jumped},
+    {"quorate_workers_without_load", METRIC_GAUGE, METRIC_COUNT,
+     "Workers with a lease that have not reported their load for 15 s. They "
+     "only get sandboxes that fit nowhere else.",
+     .read = read_loads_old},
     {"quorate_sandboxes_provisional", METRIC_GAUGE, METRIC_COUNT,
      "Sandboxes started without a majority, on this side of a partition.",
      .read = read_provisional, .status = "provisional"},

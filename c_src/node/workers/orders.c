@@ -9,19 +9,11 @@
 #include "node/links/access.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
+#include "registry/relocations.h"
 
 enum {
-    SEAL_TIMEOUT_MS = 5000,
     RETRY_MS = 2000, /* until an unanswered order is repeated */
     CHECK_MS = 200,  /* the same, after a change of the leader */
-};
-
-/* A recovery in progress, needed for a start order. */
-struct seal {
-    struct states_seal states;
-    struct list link; /* in node->workers->seals */
-    uint64_t epoch;
-    struct bytes id; /* after this structure */
 };
 
 /* Returns the owner's agent, if it is attached here with the owner's lease. */
@@ -122,95 +114,102 @@ static void send_start(struct node *node, const struct agent *agent,
     result_end(node);
 }
 
+/* Appends where a sandbox is to move. */
+static void put_target(const struct node *node, struct buf *body,
+                       const struct sandbox *sandbox)
+{
+    const struct relocation *relocation =
+        registry_relocation(&node->machine.registry, sandbox);
+
+    put_key(body, "moves");
+    etf_put_bool(body, true);
+    put_key(body, "to");
+    if (relocation == NULL || relocation->target == NULL) {
+        etf_put_atom(body, "undefined");
+    } else {
+        etf_put_atom_bytes(body, relocation->target->name);
+    }
+}
+
+/* `moves`: it goes on elsewhere, or later. Older agents know only the reason,
+ * and do nearly the same. */
 static void send_stop(struct node *node, const struct agent *agent,
-                      struct bytes id, uint64_t epoch, const char *reason)
+                      const struct sandbox *sandbox, const char *reason,
+                      bool moves)
 {
     const struct audit_run run = agent_run(agent);
+    bool sleeps = moves && sandbox->falls_asleep;
     struct buf *body = result_begin(node);
 
-    etf_put_map(body, 3);
+    etf_put_map(body, moves ? 5U + sleeps : 3U);
     put_key(body, "id");
-    etf_put_binary(body, id);
+    etf_put_binary(body, sandbox->id);
     put_key(body, "epoch");
-    etf_put_u64(body, epoch);
+    etf_put_u64(body, sandbox->epoch);
     put_key(body, "reason");
     etf_put_atom(body, reason);
-    audit_ordered(node, JOURNAL_ORDERED_STOP, &run, id, epoch);
+    if (moves) {
+        put_target(node, body, sandbox);
+    }
+    if (sleeps) {
+        put_key(body, "sleeps");
+        etf_put_bool(body, true);
+    }
+    audit_ordered(node, JOURNAL_ORDERED_STOP, &run, sandbox->id,
+                  sandbox->epoch);
     agent_send(node, agent, "stop");
 }
 
-static void sealed(struct node *node, struct states_seal *states,
-                   const struct state_completion *done)
+/* Tells the agent the options, if they have changed since the claim. The start
+ * order may have had the earlier ones, and so may a sandbox that goes on under
+ * a new epoch. */
+void orders_options(struct node *node, const struct sandbox *sandbox)
 {
-    struct seal *seal = LIST_ENTRY(states, struct seal, states);
-    struct sandbox *sandbox =
-        registry_sandbox(&node->machine.registry, seal->id);
-    struct sandbox_note *note =
-        sandbox == NULL ? NULL : (struct sandbox_note *)sandbox->user_data;
-    struct agent *agent;
+    const struct agent *agent = orders_agent_of(node, sandbox);
+    struct buf *body;
 
-    if (done->rv == 0) {
-        audit_sealed(node, seal->id, seal->epoch, done->found);
+    if (agent == NULL || !sandbox->has_changed) {
+        return;
     }
-    if (note != NULL && note->sealing_epoch == seal->epoch) {
-        note->sealing_epoch = 0;
-        agent = orders_agent_of(node, sandbox);
-        if (done->rv != 0) {
-            log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s",
-                     (unsigned long long)seal->epoch, err_atom(done->rv));
-        } else if (agent != NULL && sandbox->epoch == seal->epoch &&
-                   sandbox->status == SANDBOX_STARTING) {
-            send_start(node, agent, sandbox, done);
-        }
-    }
-    list_remove(&seal->link);
-    mem_free(seal);
+    body = result_begin(node);
+    etf_put_map(body, 3);
+    put_key(body, "id");
+    etf_put_binary(body, sandbox->id);
+    put_key(body, "epoch");
+    etf_put_u64(body, sandbox->epoch);
+    put_key(body, "options");
+    agent_put_opaque(body, sandbox->options);
+    agent_send(node, agent, "options");
 }
 
-/* Recovers the newest acknowledged state, and has the replicas refuse older
- * epochs. sealed() continues. */
-static int begin_seal(struct node *node, const struct sandbox *sandbox)
+void orders_recovered(struct node *node, const struct sandbox *sandbox,
+                      const struct state_completion *recovered)
 {
-    struct state_request request = {.type = STATE_SEAL,
-                                    .id = sandbox->id,
-                                    .birth = sandbox->birth,
-                                    .epoch = sandbox->epoch,
-                                    .replica_count = sandbox->replica_count,
-                                    .deadline_ms =
-                                        node->now_ms + SEAL_TIMEOUT_MS};
-    struct seal *seal = mem_alloc(sizeof(*seal) + sandbox->id.size);
-    int rv;
+    const struct agent *agent = orders_agent_of(node, sandbox);
 
-    if (seal == NULL) {
-        return ERR_NOMEM;
+    if (agent != NULL && sandbox->status == SANDBOX_STARTING) {
+        send_start(node, agent, sandbox, recovered);
     }
-    memcpy(seal + 1, sandbox->id.data, sandbox->id.size);
-    seal->id = bytes_of(seal + 1, sandbox->id.size);
-    seal->epoch = sandbox->epoch;
-    list_append(&node->workers->seals, &seal->link);
-    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
-        request.replicas[i] = sandbox->replicas[i];
-    }
-    seal->states.done = sealed;
-    request.user = (uint64_t)(uintptr_t)&seal->states;
-    rv = states_start(node, &request);
-    if (rv != 0) {
-        list_remove(&seal->link);
-        mem_free(seal);
-    }
-    return rv;
+}
+
+bool orders_has_to_yield(const struct node *node, const struct sandbox *sandbox)
+{
+    return registry_must_yield(&node->machine.registry, sandbox) ||
+           (sandbox->is_moving && sandbox->status == SANDBOX_RUNNING);
 }
 
 /* Stops the sandbox after a last checkpoint, so that it can restart with a
- * conflict copy. */
+ * conflict copy, or elsewhere. One that moves while it is starting runs
+ * first. */
 void orders_yield(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
     struct sandbox_note *note = sandbox_note(sandbox);
 
-    if (agent != NULL && note != NULL) {
+    if (agent != NULL && note != NULL && orders_has_to_yield(node, sandbox)) {
         await_effect(node, note);
-        send_stop(node, agent, sandbox->id, sandbox->epoch, "restore");
+        send_stop(node, agent, sandbox, "restore",
+                  !registry_must_yield(&node->machine.registry, sandbox));
     }
 }
 
@@ -235,10 +234,7 @@ void orders_start(struct node *node, struct sandbox *sandbox)
         send_start(node, agent, sandbox, NULL);
         return;
     }
-    note->sealing_epoch = sandbox->epoch;
-    if (begin_seal(node, sandbox) != 0) {
-        note->sealing_epoch = 0;
-    }
+    seals_add(node, sandbox);
 }
 
 void orders_stop(struct node *node, struct sandbox *sandbox)
@@ -248,7 +244,7 @@ void orders_stop(struct node *node, struct sandbox *sandbox)
 
     if (agent != NULL && note != NULL) {
         await_effect(node, note);
-        send_stop(node, agent, sandbox->id, sandbox->epoch, "stopped");
+        send_stop(node, agent, sandbox, "stopped", false);
     }
 }
 
@@ -305,7 +301,12 @@ void orders_event(struct node *node, const struct command_event *event)
         ensure(sandbox != NULL);
         orders_yield(node, sandbox);
         break;
+    case EVENT_CHANGED:
+        ensure(sandbox != NULL);
+        orders_options(node, sandbox);
+        break;
     case EVENT_STARTED:
+    case EVENT_STAYING:
     case EVENT_START_FAILED:
     case EVENT_UNPLACED:
     case EVENT_REMOVED:
@@ -313,9 +314,9 @@ void orders_event(struct node *node, const struct command_event *event)
             list_remove(&note->order_link);
         }
         ensure(sandbox != NULL);
-        if (event->type == EVENT_STARTED &&
-            registry_must_yield(&node->machine.registry, sandbox)) {
-            orders_yield(node, sandbox);
+        if (event->type == EVENT_STARTED || event->type == EVENT_STAYING) {
+            orders_options(node, sandbox);
+            orders_yield(node, sandbox); /* if it has to */
         }
         break;
     case EVENT_COPY_KEPT:
@@ -326,8 +327,14 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_NAME_REGISTERED:
     case EVENT_NAME_REMOVED:
     case EVENT_WORKER_REMOVED:
+    case EVENT_WORKER_CHANGED:
     case EVENT_MEMBERS_CHANGED:
     case EVENT_VERSION_RAISED:
+    case EVENT_GUEST_ADMITTED:
+    case EVENT_GUEST_REFUSED:
+    case EVENT_GOING_CHANGED:
+    case EVENT_MOVING:
+    case EVENT_MOVED:
         break;
     }
 }
@@ -335,17 +342,7 @@ void orders_event(struct node *node, const struct command_event *event)
 void orders_init(struct node *node)
 {
     list_init(&node->workers->orders);
-    list_init(&node->workers->seals);
     list_init(&node->workers->reconciling);
-}
-
-void orders_close(struct node *node)
-{
-    struct list *first;
-
-    while ((first = list_take_first(&node->workers->seals)) != NULL) {
-        mem_free(LIST_ENTRY(first, struct seal, link));
-    }
 }
 
 /* Repeats orders soon, since the old leader may have dropped their reports. */
@@ -385,8 +382,7 @@ void orders_tick(struct node *node)
         list_remove(&note->order_link);
         if (note->sandbox->status == SANDBOX_STOPPING) {
             orders_stop(node, note->sandbox);
-        } else if (registry_must_yield(&node->machine.registry,
-                                       note->sandbox)) {
+        } else if (orders_has_to_yield(node, note->sandbox)) {
             orders_yield(node, note->sandbox);
         } else if (note->sandbox->status == SANDBOX_STARTING) {
             orders_start(node, note->sandbox);

@@ -28,6 +28,7 @@
 #include "etf/writer.h"
 #include "node/links/access.h"
 #include "node/workers/internal.h"
+#include "registry/options.h"
 
 enum {
     STRAYS_MAX = 4096,
@@ -191,7 +192,8 @@ static struct stray *choose(const struct node *node, struct bytes id)
 
 /* Returns whether a call may start a sandbox without a majority: neither this
  * log nor a leader may know of it, and the sandbox must not be known as
- * strong. */
+ * strong. Nobody knows then where the sandboxes of a group run, so it must not
+ * demand anything of its worker. */
 static bool may_start(const struct node *node, const struct request *request)
 {
     const struct sandbox *sandbox;
@@ -199,6 +201,7 @@ static bool may_start(const struct node *node, const struct request *request)
     if (request->api.type != API_CREATE_SANDBOX || request->call == NULL ||
         request->is_unknown || request->attempts > 0 ||
         request->passed_term != 0 ||
+        options_are_demanding(request->api.options) ||
         registry_mode_of(request->api.options) != SANDBOX_AVAILABLE) {
         return false;
     }

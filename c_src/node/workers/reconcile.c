@@ -100,10 +100,12 @@ static void look_at_wanted(struct node *node, const struct agent *agent,
     if (note != NULL) {
         note->seen_in = 0;
     }
+    if (is_seen) {
+        orders_options(node, sandbox);
+    }
     if (sandbox->status == SANDBOX_STOPPING) {
         orders_stop(node, sandbox);
-    } else if (is_seen &&
-               registry_must_yield(&node->machine.registry, sandbox)) {
+    } else if (is_seen && orders_has_to_yield(node, sandbox)) {
         orders_yield(node, sandbox);
     } else if (sandbox->status == SANDBOX_STARTING && !is_seen) {
         orders_start(node, sandbox);

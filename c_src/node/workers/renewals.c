@@ -1,17 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Renews leases while the log is busy. An entry that takes away everything of a
- * lost worker, such as a million sandboxes and names, takes long to apply.
- * Agents with a committed renewal after it are informed at once, or their
- * leases would expire on a slow or busy machine.
+ * Tells agents that their leases were renewed, also while the log is busy: an
+ * entry that takes away everything of a lost worker, such as a million
+ * sandboxes and names, takes long to apply. Agents with a committed renewal
+ * after it are informed at once, or their leases would expire on a slow or
+ * busy machine.
  *
  *   log   [ EXPIRE a, being applied | RENEW b | REGISTER | RENEW b | ... ]
  *                                     sent                 sent
  *
  * This is correct if no entry before the renewal can end the lease. */
 #include "base/err.h"
+#include "etf/writer.h"
 #include "node/workers/internal.h"
 
 enum { LOOKED_AT_A_TURN = 64 }; /* entries */
+
+void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
+                        uint64_t index)
+{
+    struct buf *body = result_begin(node);
+    bool has_names = agent->asks_names && index != 0;
+
+    agent_renewed(agent, clock);
+    etf_put_map(body, has_names ? 3 : 2);
+    if (has_names) {
+        name_news_put(node, agent, body, index);
+    }
+    etf_put_atom(body, "lease");
+    etf_put_u64(body, agent->lease);
+    etf_put_atom(body, "clock");
+    etf_put_u64(body, clock);
+    agent_send(node, agent, "renewed");
+}
 
 /* Returns whether an EXPIRE has no effect, since the leader that proposed it
  * had not seen the worker's last renewal. */
@@ -47,7 +67,7 @@ static void look_at(struct node *node, const struct command *command,
                agent->lease == command->lease &&
                worker->lease == command->lease) {
         agent->renewed_ahead = epoch;
-        agent_tell_renewed(node, agent, command->clock);
+        agent_tell_renewed(node, agent, command->clock, 0);
     }
 }
 

@@ -18,12 +18,14 @@ void workers_turn(struct node *node)
 void workers_end_turn(struct node *node)
 {
     renewals_look_ahead(node);
+    seals_turn(node);
 }
 
 static void open_workers(struct node *node)
 {
     agents_init(node);
     orders_init(node);
+    seals_init(node);
     readoption_init(node);
     provisional_init(node);
 }
@@ -32,12 +34,14 @@ static void close_workers(struct node *node)
 {
     readoption_leave(node);
     agents_close(node);
-    orders_close(node);
+    seals_close(node);
+    freed_names_close(&node->workers->freed_names);
 }
 
 static void tick(struct node *node)
 {
     agents_tick(node);
+    loads_tick(node);
     orders_tick(node);
     readoption_tick(node);
     if (consensus_is_leader(node) && consensus_is_caught_up(node)) {
@@ -65,6 +69,8 @@ static void on_event(struct node *node, const struct command_event *event)
     if (event->type == EVENT_VERSION_RAISED) {
         attach_describe_all(node);
     }
+    name_news_event(node, event);
+    loads_event(node, event);
     agents_event(node, event);
     reconcile_event(node, event);
     orders_event(node, event);
@@ -78,15 +84,13 @@ static void state_leaves(struct node *node)
     readoption_leave(node);
 }
 
-/* --- Messages and calls --------------------------------------------------- */
-
-static int receive_load(struct node *node, struct link *link, struct bytes body,
-                        struct blob *shared)
+static void state_restored(struct node *node)
 {
-    (void)link;
-    (void)shared;
-    return agents_receive_load(node, body) ? 0 : ERR_MALFORMED;
+    freed_names_clear(&node->workers->freed_names);
+    agents_restored(node);
 }
+
+/* --- Messages and calls --------------------------------------------------- */
 
 static int receive_running(struct node *node, struct link *link,
                            struct bytes id, struct blob *shared)
@@ -101,7 +105,7 @@ static int receive_running(struct node *node, struct link *link,
 }
 
 static const struct member_message messages[] = {
-    {.kind = "load", .receive = receive_load},
+    {.kind = "load", .receive = loads_receive},
     {.kind = "running", .is_binary = true, .receive = receive_running},
     {.kind = NULL},
 };
@@ -129,8 +133,8 @@ static void put_workers(struct node *node, const struct api_request *api,
         };
 
         if (note != NULL) {
-            view.cpu_load = (uint16_t)(note->cpu_load_permille / 10);
-            view.memory_load = (uint16_t)(note->memory_load_permille / 10);
+            view.load = note->load;
+            view.load_age_ms = worker_load_age(node, worker);
         }
         results_put_worker(result, &view);
     }
@@ -155,12 +159,13 @@ const struct part workers_part = {
     .tick = tick,
     .link_up = link_up,
     .link_down = link_down,
+    .member_up = loads_member_up,
     .before_event = readoption_before,
     .event = on_event,
     .refused = agents_command_refused,
     .leader_known = orders_leader_changed,
     .state_leaves = state_leaves,
-    .state_restored = agents_restored,
+    .state_restored = state_restored,
     .members_changed = agents_tell_members,
     .expelled = agents_leave,
     .keeps_link = attach_keeps_link,

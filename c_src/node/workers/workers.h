@@ -6,7 +6,9 @@
  *   agent_input.c   messages of agents
  *   watchdog.c      finds hung workers
  *   renewals.c      renews leases while the log is busy
+ *   name_news.c     names that nodes must not remember any more
  *   orders.c        start and stop orders
+ *   seals.c         the states for start orders
  *   reconcile.c     compares an agent's sandboxes with the log
  *   readoption.c    available sandboxes that outlived a lease
  *   provisional.c   sandboxes started without a majority

@@ -26,4 +26,13 @@ defmodule Quorate.NodeSelector do
   """
   @spec select(map(), Quorate.options()) :: {:ok, map()} | {:error, Quorate.reason()}
   def select(resources, options \\ %{}), do: :quorate.select(resources, Map.new(options))
+
+  @doc """
+  Returns why a sandbox got its worker.
+
+      iex> Quorate.NodeSelector.explain("nobody")
+      {:error, :not_found}
+  """
+  @spec explain(Quorate.any_id()) :: {:ok, map()} | {:error, Quorate.reason()}
+  defdelegate explain(id), to: :quorate
 end

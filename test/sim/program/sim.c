@@ -4,11 +4,16 @@
  * A seed that fails is named in one line that runs it again. Alone, it is told
  * what happened, and which of its faults are enough for that. With mutations
  * compiled in, MUTATION=number puts one of them in place. */
+#include "cluster/founding.h"
 #include "command/apply.h"
 #include "raft/internal.h"
 #include "sim/cluster.h"
+#include "sim/founding.h"
+#include "sim/homes.h"
+#include "sim/merging.h"
 #include "sim/owners.h"
 #include "sim/plan.h"
+#include "state/mutation.h"
 #include "store/wal_mutation.h"
 
 #include <inttypes.h>
@@ -93,6 +98,36 @@ static struct cluster *new_cluster(uint64_t seed)
     return cluster_new_with(nodes[seed % 8], voters[seed % 8], seed);
 }
 
+static void name_seed(uint64_t seed)
+{
+    abort_size = (size_t)snprintf(
+        abort_text, sizeof(abort_text),
+        "seed %" PRIu64 " aborts; replay with: make sim SEED=%" PRIu64 "\n",
+        seed, seed);
+}
+
+/* Runs what needs no whole cluster; whether a part fails, and how. */
+static bool parts_fail(uint64_t seed, char *text, size_t text_size)
+{
+    static const struct {
+        const char *name;
+        const char *(*run)(uint64_t seed);
+    } parts[] = {{"founding", founding_run},
+                 {"merging", merging_run},
+                 {"homes", homes_run}};
+
+    name_seed(seed);
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        const char *fault = parts[i].run(seed);
+
+        if (fault != NULL) {
+            (void)snprintf(text, text_size, "%s: %s", parts[i].name, fault);
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Runs it by the plan; whether it fails, and how. */
 static bool fails(uint64_t seed, const struct plan *plan, bool is_quiet,
                   char *text, size_t text_size)
@@ -100,10 +135,7 @@ static bool fails(uint64_t seed, const struct plan *plan, bool is_quiet,
     struct cluster *cluster = new_cluster(seed);
     bool is_good;
 
-    abort_size = (size_t)snprintf(
-        abort_text, sizeof(abort_text),
-        "seed %" PRIu64 " aborts; replay with: make sim SEED=%" PRIu64 "\n",
-        seed, seed);
+    name_seed(seed);
     cluster->is_quiet = is_quiet;
     is_good = cluster_swarm_by(cluster, plan, RUN_MS);
     (void)snprintf(text, text_size, "%s", cluster->failure);
@@ -150,6 +182,10 @@ static int run_alone(uint64_t seed)
     char text[256];
     char line[PLAN_TEXT_SIZE];
 
+    if (parts_fail(seed, text, sizeof(text))) {
+        printf("seed %" PRIu64 ": %s\n", seed, text);
+        return 1;
+    }
     draw_plan(&plan, seed);
     if (!fails(seed, &plan, false, text, sizeof(text))) {
         printf("seed %" PRIu64 ": ok, %llu steps, %llu entries committed\n",
@@ -178,7 +214,8 @@ static int run_job(uint64_t first, uint64_t end, uint64_t stride)
     for (uint64_t seed = first; seed < end && !totals->is_stopping;
          seed += stride) {
         draw_plan(&plan, seed);
-        if (fails(seed, &plan, true, text, sizeof(text))) {
+        if (parts_fail(seed, text, sizeof(text)) ||
+            fails(seed, &plan, true, text, sizeof(text))) {
             totals->is_stopping = true;
             printf("seed %" PRIu64 " fails: %s; replay with: make sim "
                    "SEED=%" PRIu64 "\n",
@@ -276,17 +313,20 @@ static uint64_t number_of(const char *text)
 }
 
 #ifdef RAFT_MUTATIONS
-/* Of the core, of the command machine from 100 on, of owners from 200 on. */
+/* Of the core, of the command machine and the replicas of states from 100 on,
+ * of owners from 200 on, of the log on disk from 300 on. */
 static void put_mutation(uint64_t number)
 {
     if (number < 100) {
         raft_mutation = (enum raft_mutation)number;
     } else if (number < 200) {
         command_mutation = (enum command_mutation)(number - 100);
+        state_mutation = (enum state_mutation)(number - 100);
     } else if (number < 300) {
         owners_mutation = (enum owners_mutation)(number - 200);
     } else {
-        wal_mutation = (enum wal_mutation)(number - 300);
+        wal_mutation = (enum wal_mutation)(number % 100);
+        founding_is_mutated = number == 400;
     }
 }
 #endif

@@ -41,11 +41,10 @@ static void sandboxes_are_maps(void **state)
     static const struct {
         enum sandbox_status status;
         const char *text;
-    } rows[] = {{SANDBOX_STARTING, "starting"},
-                {SANDBOX_RUNNING, "running"},
-                {SANDBOX_UNPLACED, "unplaced"},
-                {SANDBOX_STOPPING, "stopping"},
-                {SANDBOX_FAILED, "{failed,why}"}};
+    } rows[] = {
+        {SANDBOX_STARTING, "starting"},   {SANDBOX_RUNNING, "running"},
+        {SANDBOX_UNPLACED, "unplaced"},   {SANDBOX_STOPPING, "stopping"},
+        {SANDBOX_FAILED, "{failed,why}"}, {SANDBOX_SLEEPING, "sleeping"}};
     struct worker worker = {.name = bytes_of_string("w@h")};
     struct sandbox sandbox = {.id = bytes_of_string("box"),
                               .epoch = 12,
@@ -140,8 +139,8 @@ static void members_and_workers_are_maps(void **state)
     struct results_worker worker = {.worker = &record,
                                     .member = bytes_of_string("q@h"),
                                     .is_up = true,
-                                    .cpu_load = 12,
-                                    .memory_load = 34};
+                                    .load = {{120, 345, 20, 50, 0}},
+                                    .load_age_ms = 7};
     struct results_member member = {.name = bytes_of_string("q@h"),
                                     .role = "unknown",
                                     .standing = "voter",
@@ -166,18 +165,21 @@ static void members_and_workers_are_maps(void **state)
     results_put_member(&buf, &member);
     assert_term(&buf, "#{name=>q@h,up=>false,role=>unknown,standing=>voter,"
                       "outdated=>false,address=>\"h:1\",version=>2,"
-                      "silent_ms=>0}");
+                      "silent_ms=>0,lost=>false}");
     member.version = 0;
     results_put_member(&buf, &member);
     assert_term(&buf, "#{name=>q@h,up=>false,role=>unknown,standing=>voter,"
                       "outdated=>false,address=>\"h:1\",version=>undefined,"
-                      "silent_ms=>0}");
+                      "silent_ms=>0,lost=>false}");
     results_put_worker(&buf, &worker);
-    assert_term(&buf, "#{name=>w@h,lease=>3,member=>q@h,up=>true,serves=>all,"
-                      "sandboxes=>2,"
-                      "capacity=>#{cpu=>4000,memory=>8192,sandboxes=>10},"
-                      "committed=>#{cpu=>500,memory=>64},"
-                      "load=>#{cpu=>12,memory=>34},silent_ms=>0}");
+    assert_term(&buf,
+                "#{name=>w@h,lease=>3,member=>q@h,up=>true,serves=>all,"
+                "sandboxes=>2,"
+                "capacity=>#{cpu=>4000,memory=>8192,sandboxes=>10},"
+                "committed=>#{cpu=>500,memory=>64},"
+                "load=>#{cpu=>12,memory=>34,run_queue=>2,"
+                "cpu_pressure=>5,memory_pressure=>0,age_ms=>7},silent_ms=>0,"
+                "standing=>open,labels=>#{}}");
     results_put_status(&buf, &status);
     etf_put_map(&buf, 0);
     assert_term(&buf,

@@ -53,12 +53,12 @@ static void both_ways_agree_at_every_size_and_alignment(void **state)
     }
 }
 
-/* Long runs are computed in lanes of 8 KiB. */
+/* Long runs are computed in parts of 64 bytes. */
 static void both_ways_agree_on_long_runs(void **state)
 {
-    enum { LANES = 3 * 8192, SIZE = 3 * LANES };
-    static const size_t sizes[] = {LANES - 1,     LANES,     LANES + 1,
-                                   2 * LANES - 8, 2 * LANES, SIZE - 9};
+    enum { PARTS = 3 * 8192, SIZE = 3 * PARTS };
+    static const size_t sizes[] = {PARTS - 1,     PARTS,     PARTS + 1,
+                                   2 * PARTS - 8, 2 * PARTS, SIZE - 9};
     uint8_t *data = malloc(SIZE);
     struct rng rng;
 

@@ -448,9 +448,12 @@ static void who_waits_counts_in_seconds(void **state)
                      CLI_EXIT_USAGE);
     assert_error(fixture,
                  "--timeout: 3601 is too long; give 1 to 3600 seconds");
+    assert_int_equal(READ(fixture, "wait", "-tq@h", "--for", "replicas"),
+                     CLI_EXIT_OK);
+    assert_int_equal(options->wait, OPTIONS_WAIT_REPLICAS);
     assert_int_equal(READ(fixture, "wait", "--for", "godot"), CLI_EXIT_USAGE);
-    assert_error(fixture, "--for: 'godot' is nothing to wait for; give ready "
-                          "or quorum");
+    assert_error(fixture, "--for: 'godot' is nothing to wait for; give ready, "
+                          "quorum or replicas");
     with_variable(fixture, "QUORATE_TIMEOUT=1500");
     assert_int_equal(READ(fixture, "wait", "-t", "q@h"), CLI_EXIT_OK);
     assert_int_equal(options->timeout_ms, 1500);

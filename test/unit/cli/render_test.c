@@ -121,7 +121,9 @@ static void workers_show_what_is_committed_of_what_there_is(void **state)
     struct fixture *fixture = (struct fixture *)*state;
 
     etf_put_list(&fixture->term, 1);
-    etf_put_map(&fixture->term, 8);
+    etf_put_map(&fixture->term, 9);
+    etf_put_atom(&fixture->term, "standing");
+    etf_put_atom(&fixture->term, "open");
     etf_put_atom(&fixture->term, "name");
     etf_put_atom(&fixture->term, "w@host");
     etf_put_atom(&fixture->term, "up");
@@ -138,9 +140,9 @@ static void workers_show_what_is_committed_of_what_there_is(void **state)
     etf_put_nil(&fixture->term);
     assert_rendered(fixture, OPTIONS_WORKERS, OPTIONS_TABLE,
                     "NAME    UP   MEMBER   SANDBOXES  CPU       MEMORY    CPU% "
-                    " MEM%  SILENT\n"
+                    " MEM%  SILENT  STANDING\n"
                     "w@host  yes  m1@host  3          300/4000  512/8192  12   "
-                    " 34    12 s\n");
+                    " 34    12 s    open\n");
 }
 
 /* `status` NULL: {failed, noproc}; what is missing comes out as a dash. */

@@ -68,13 +68,15 @@ static int teardown(void **state)
     return 0;
 }
 
-/* As version 1 had it: the mode, which is the last byte, is not there. */
-static void make_old(struct buf *bytes, size_t begin)
+/* As an older version had it: without the last bytes, which are the mode, the
+ * cluster, and another one. */
+static void make_old(struct buf *bytes, size_t begin, uint8_t less)
 {
     enum { CRC_SIZE = 4, SIZE_AT = 5 };
 
-    bytes->size--;
-    bytes->data[begin + SIZE_AT]--;
+    bytes->size -= less;
+    bytes->data[begin + SIZE_AT] =
+        (uint8_t)(bytes->data[begin + SIZE_AT] - less);
     buf_patch_u32(bytes, begin,
                   crc32c(0, bytes_of(bytes->data + begin + CRC_SIZE,
                                      bytes->size - begin - CRC_SIZE)));
@@ -86,9 +88,8 @@ static void add(struct fixture *fixture, const struct journal_record *record)
 
     journal_record_encode(&fixture->bytes, record);
     assert_int_equal(buf_error(&fixture->bytes), 0);
-    if (fixture->is_old &&
-        (record->type == JOURNAL_CLAIMED || record->type == JOURNAL_STARTING)) {
-        make_old(&fixture->bytes, begin);
+    if (fixture->is_old && record->type != JOURNAL_ENDED) {
+        make_old(&fixture->bytes, begin, record->type == JOURNAL_OPEN ? 16 : 9);
     }
 }
 

@@ -98,9 +98,30 @@ static void what_cannot_be_an_entry_is_refused(void **state)
     assert_int_equal(strlen(entry.address), DIRECTORY_ADDRESS_SIZE_MAX);
 }
 
+/* A very long name keeps its end, with the host. */
+static void a_lost_member_gives_its_name_away(void **state)
+{
+    struct directory_entry entry = {.id = 0xabcdef0112345678U};
+    char name[DIRECTORY_NAME_SIZE_MAX + 1];
+
+    (void)state;
+    memcpy(entry.name, "q3@host", sizeof("q3@host"));
+    assert_false(directory_is_freed(bytes_of_string(entry.name)));
+    directory_free_name(&entry);
+    assert_string_equal(entry.name, "lost-12345678-q3@host");
+    assert_true(directory_is_freed(bytes_of_string(entry.name)));
+    memset(name, 'x', sizeof(name));
+    memcpy(name + sizeof(name) - sizeof("@host"), "@host", sizeof("@host"));
+    memcpy(entry.name, name, sizeof(name));
+    directory_free_name(&entry);
+    assert_int_equal(strlen(entry.name), DIRECTORY_NAME_SIZE_MAX);
+    assert_string_equal(entry.name + DIRECTORY_NAME_SIZE_MAX - 6, "x@host");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_lost_member_gives_its_name_away),
         cmocka_unit_test(entry_is_found_until_it_is_dropped),
         cmocka_unit_test(one_name_has_one_id),
         cmocka_unit_test(directory_is_bounded),

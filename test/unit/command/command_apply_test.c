@@ -81,6 +81,10 @@ static void machine_does_what_the_model_does(void **state)
         if (i == COMMAND_COUNT * 3 / 4) {
             command.type = COMMAND_RAISE;
         }
+        if (i == COMMAND_COUNT * 7 / 8) {
+            command.type = COMMAND_RAISE;
+            command.version = COMMAND_VERSION_3;
+        }
         index = next_index(&rng, index);
         assert_ok(command_apply(&machine, index, &command, &result));
         registry_check(&machine.registry);
@@ -92,7 +96,8 @@ static void machine_does_what_the_model_does(void **state)
     for (int type = COMMAND_ATTACH; type <= COMMAND_UNREGISTER; type++) {
         assert_true(done_counts[type] > COMMAND_COUNT / 500);
     }
-    assert_int_equal(done_counts[COMMAND_RAISE], 1);
+    assert_int_equal(done_counts[COMMAND_RAISE], 2);
+    assert_true(done_counts[COMMAND_MOVED] > COMMAND_COUNT / 2000);
     for (int type = COMMAND_ATTACH_PROCESS; type <= COMMAND_GIVE_UP; type++) {
         assert_true(done_counts[type] > COMMAND_COUNT / 2000);
     }
@@ -119,6 +124,7 @@ static void record(struct buf *batches, size_t *ret_ends, size_t entry_count)
 
             if (i == entry_count / 2) {
                 command.type = COMMAND_RAISE;
+                command.version = COMMAND_VERSION_3;
             }
             command_encode(batches, &command);
             assert_ok(command_apply(&machine, i + 1, &command, &result));

@@ -50,7 +50,14 @@ static struct command full_command(enum command_type type)
                             .how = 2,
                             .process = text("the process"),
                             .serves = SERVES_NONE,
-                            .version = 7};
+                            .version = 7,
+                            .cluster = 0x99aabbccddeeff00,
+                            .attempt = 0x1abbccddeeff0011,
+                            .count = 7000,
+                            .wards = text("the wards"),
+                            .has_run = 1,
+                            .standing = WORKER_DRAINING,
+                            .is_pinned = 1};
 }
 
 static void assert_same(struct bytes actual, struct bytes expected)
@@ -68,7 +75,11 @@ static bool is_one_of(enum command_type type, const char *types)
  * h failed, i stop, j stopped, k register, l unregister, m put member,
  * n drop member, o open session, p recover, q resume, r keep, s discard,
  * t restore, u restored, v raise, w attach process, x serve, y return,
- * z retry, { give up, | discard all */
+ * z retry, { give up, | discard all, } move, ~ moved; and, by their octal
+ * numbers, 177 receive, 200 bring, 201 admit, 202 dismiss, 203 suspend,
+ * 204 depart, 205 remain, 206 grow, 207 await, 210 found, 211 agree, 212 begin,
+ * 213 stay, 214 relocate, 215 cordon, 216 label, 217 pin, 220 change,
+ * 221 pause, 222 sleep, 223 wake */
 static void assert_decoded(const struct command *c, const struct command *want)
 {
     struct command none = {.type = want->type};
@@ -76,41 +87,51 @@ static void assert_decoded(const struct command *c, const struct command *want)
 
     assert_int_equal(c->type, t);
 #define PICK(types) (is_one_of(t, types) ? want : &none)
-    assert_same(c->worker, PICK("abcdefkwx")->worker);
+    assert_same(c->worker, PICK("abcdefkwx\214\215\216")->worker);
     assert_same(c->incarnation, PICK("aw")->incarnation);
-    assert_int_equal(c->lease, PICK("bcdefkwx")->lease);
-    assert_int_equal(c->clock, PICK("abrw")->clock);
+    assert_int_equal(c->lease, PICK("bcdefkwx\214")->lease);
+    assert_int_equal(c->clock, PICK("abrw\200\215\221")->clock);
     assert_int_equal(c->renewed_index, PICK("c")->renewed_index);
     assert_int_equal(c->member, PICK("amnopw")->member);
     assert_int_equal(c->capacity.cpu, PICK("aw")->capacity.cpu);
     assert_int_equal(c->capacity.memory, PICK("aw")->capacity.memory);
     assert_int_equal(c->sandboxes_max, PICK("aw")->sandboxes_max);
     assert_int_equal(c->term_ms, PICK("aw")->term_ms);
-    assert_same(c->id, PICK("efghijrstuyz{|")->id);
-    assert_int_equal(c->epoch, PICK("fghjlpqruy{")->epoch);
-    assert_same(c->spec, PICK("e")->spec);
-    assert_same(c->options, PICK("e")->options);
-    assert_int_equal(c->need.cpu, PICK("e")->need.cpu);
-    assert_int_equal(c->need.memory, PICK("e")->need.memory);
-    assert_int_equal(c->priority, PICK("e")->priority);
-    assert_int_equal(c->replica_count, PICK("epr")->replica_count);
-    assert_memory_equal(c->replicas, PICK("epr")->replicas,
+    assert_same(c->id, PICK("efghijrstuyz{|}~\200\214\217\220\222\223")->id);
+    assert_int_equal(c->epoch,
+                     PICK("fghjlpqruy{}~\200\201\212\214\215\222")->epoch);
+    assert_same(c->spec, PICK("e\200\220")->spec);
+    assert_same(c->options, PICK("e\200\220")->options);
+    assert_int_equal(c->need.cpu, PICK("e\200\220")->need.cpu);
+    assert_int_equal(c->need.memory, PICK("e\200\220")->need.memory);
+    assert_int_equal(c->priority, PICK("e\200\220")->priority);
+    assert_int_equal(c->replica_count, PICK("epr}\200")->replica_count);
+    assert_memory_equal(c->replicas, PICK("epr}\200")->replicas,
                         sizeof(c->replicas));
     assert_same(c->pid, PICK("gkl")->pid);
     assert_same(c->reason, PICK("hjuy")->reason);
     assert_same(c->name, PICK("kl")->name);
-    assert_same(c->meta, PICK("k")->meta);
+    assert_same(c->meta, PICK("k\216")->meta);
     assert_same(c->node, PICK("m")->node);
     assert_same(c->address, PICK("m")->address);
     assert_int_equal(c->instance, PICK("mp")->instance);
     assert_int_equal(c->nonce, PICK("o")->nonce);
-    assert_same(c->about, PICK("r")->about);
-    assert_int_equal(c->size, PICK("r")->size);
+    assert_same(c->about, PICK("r\200")->about);
+    assert_int_equal(c->size, PICK("r\200")->size);
     assert_int_equal(c->copy, PICK("stu")->copy);
     assert_int_equal(c->how, PICK("t")->how);
     assert_same(c->process, PICK("wx")->process);
     assert_int_equal(c->serves, PICK("wx")->serves);
     assert_int_equal(c->version, PICK("v")->version);
+    assert_int_equal(c->cluster,
+                     PICK("\177\200\201\202\203\204\205\211\213")->cluster);
+    assert_int_equal(c->attempt,
+                     PICK("\177\200\201\202\203\204\205\211\213")->attempt);
+    assert_int_equal(c->count, PICK("\201\207")->count);
+    assert_same(c->wards, PICK("\201\207")->wards);
+    assert_int_equal(c->has_run, PICK("\200")->has_run);
+    assert_int_equal(c->standing, PICK("\215")->standing);
+    assert_int_equal(c->is_pinned, PICK("\217")->is_pinned);
 #undef PICK
 }
 
@@ -246,7 +267,7 @@ static void unknown_types_are_malformed(void **state)
     (void)state;
     assert_err(decode_copy(bytes_of("\0\0\0\0", 4), 4), ERR_MALFORMED);
     assert_err(decode_copy(bytes_of("\0\0\0\1\0", 5), 5), ERR_MALFORMED);
-    assert_err(decode_copy(bytes_of("\0\0\0\1\20", 5), 5), ERR_MALFORMED);
+    assert_err(decode_copy(bytes_of("\0\0\0\1\70", 5), 5), ERR_MALFORMED);
     assert_err(decode_copy(bytes_of("\0\0\0\1\377", 5), 5), ERR_MALFORMED);
 }
 

@@ -125,7 +125,7 @@ static void put_worker(struct buf *out, const struct chunks *p)
     buf_put_u32(out, 0);
     buf_put_u32(out, 0);
     buf_put_u32(out, 0);
-    if (p->version == SNAPSHOT_STATE_VERSION_2) {
+    if (p->version >= SNAPSHOT_STATE_VERSION_2) {
         buf_put_block(out, text("process"));
         buf_put_u8(out, p->serves);
     }
@@ -154,7 +154,7 @@ static void put_sandbox(struct buf *out, const struct chunks *p)
         buf_put_u64(out, x->replicas[i]);
     }
     buf_put_u8(out, x->is_restoring ? 1 : 0);
-    if (p->version == SNAPSHOT_STATE_VERSION_2) {
+    if (p->version >= SNAPSHOT_STATE_VERSION_2) {
         buf_put_u8(out, (uint8_t)(x->has_run + 2 * x->never_ran));
     }
 }
@@ -312,7 +312,8 @@ static struct chunks right_parts_2(void)
 static void later_versions_have_more(void **state)
 {
     (void)state;
-    REFUSED_2(p.version++, ERR_UNSUPPORTED);
+    REFUSED_2(p.version = SNAPSHOT_STATE_VERSION_3 + 1, ERR_UNSUPPORTED);
+    REFUSED_2(p.version = SNAPSHOT_STATE_VERSION_3, ERR_MALFORMED);
     REFUSED_2(p.cluster_version = COMMAND_VERSION_MAX + 1, ERR_UNSUPPORTED);
     REFUSED_2(p.cluster_version = COMMAND_VERSION_FIRST, ERR_MALFORMED);
     REFUSED_2(p.cluster_version = 0; p.record_count = 6, ERR_MALFORMED);

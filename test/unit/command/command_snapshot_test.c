@@ -74,6 +74,7 @@ static struct command random_one(struct fixture *f)
     }
     if (rng_below(&f->rng, 2000) == 0) {
         command.type = COMMAND_RAISE;
+        command.version += (uint32_t)rng_below(&f->rng, 2);
     }
     if (rng_below(&f->rng, 40) == 0) {
         command = (struct command){.type = COMMAND_OPEN_SESSION,
@@ -248,7 +249,7 @@ static void a_machine_that_moved_goes_on(void **state)
     command_machine_close(&f.machine);
     command_machine_move(&f.machine, &moved, count_events, &event_count);
     command_machine_close(&moved);
-    for (int i = 0; i < 1000; i++) {
+    for (int i = 0; i < 2000; i++) {
         apply_random(&f, false);
     }
     assert_true(event_count > 100);

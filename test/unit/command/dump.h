@@ -9,6 +9,7 @@
 #include "lib/test.h"
 #include "registry/conflict_copies.h"
 #include "registry/registry.h"
+#include "registry/relocations.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -60,7 +61,10 @@ static inline void dump_worker(struct buf *out, const struct worker *worker)
         worker->capacity.memory, worker->sandboxes_max, worker->committed.cpu,
         worker->committed.memory, worker->sandbox_count);
     dump_bytes(out, "process", worker->process);
-    buf_printf(out, " serves=%d\n", (int)worker->serves);
+    dump_bytes(out, "labels", worker->labels);
+    buf_printf(out, " serves=%d standing=%d@%" PRIu64 "-%" PRIu64 "\n",
+               (int)worker->serves, (int)worker->standing,
+               worker->standing_since, worker->drain_until);
     LIST_FOREACH (node, &worker->sandboxes) {
         dump_bytes(out, "owns",
                    LIST_ENTRY(node, struct sandbox, worker_link)->id);
@@ -71,8 +75,19 @@ static inline void dump_worker(struct buf *out, const struct worker *worker)
     }
 }
 
+static inline void dump_home(struct buf *out, uint64_t home,
+                             const struct next_home *next)
+{
+    buf_printf(out, " home=%" PRIu64, home);
+    for (uint8_t i = 0; next != NULL && i < next->count; i++) {
+        buf_printf(out, " next=%" PRIu64 ":%" PRIu64, next->number,
+                   next->replicas[i]);
+    }
+}
+
 static inline void dump_sandbox(struct buf *out, const struct sandbox *sandbox)
 {
+    dump_home(out, sandbox->home, sandbox->next);
     dump_bytes(out, "id", sandbox->id);
     dump_bytes(out, "spec", sandbox->spec);
     dump_bytes(out, "options", sandbox->options);
@@ -90,9 +105,31 @@ static inline void dump_sandbox(struct buf *out, const struct sandbox *sandbox)
     for (size_t i = 0; i < sandbox->replica_count; i++) {
         buf_printf(out, ",%" PRIu64, sandbox->replicas[i]);
     }
-    buf_printf(out, " restoring=%d has_run=%d never_ran=%d\n",
-               (int)sandbox->is_restoring, (int)sandbox->has_run,
-               (int)sandbox->never_ran);
+    buf_printf(out,
+               " pinned=%d falls_asleep=%d changed=%d restoring=%d has_run=%d"
+               " never_ran=%d\n",
+               (int)sandbox->is_pinned, (int)sandbox->falls_asleep,
+               (int)sandbox->has_changed, (int)sandbox->is_restoring,
+               (int)sandbox->has_run, (int)sandbox->never_ran);
+}
+
+static inline void dump_relocations(struct buf *out,
+                                    const struct registry *registry)
+{
+    struct map_slot *slots = sorted_slots(&registry->sandboxes);
+
+    for (size_t i = 0; i < registry->sandboxes.count; i++) {
+        const struct relocation *relocation =
+            registry_relocation(registry, slots[i].value);
+
+        if (relocation != NULL) {
+            dump_bytes(out, "moves", relocation->sandbox->id);
+            dump_bytes(out, "to",
+                       relocation->target == NULL ? bytes_of(NULL, 0)
+                                                  : relocation->target->name);
+        }
+    }
+    free(slots);
 }
 
 static inline void dump_copy(struct buf *out, const struct copy *copy)
@@ -135,6 +172,7 @@ static inline void dump_registry(struct buf *out,
         dump_sandbox(out, slots[i].value);
     }
     free(slots);
+    dump_relocations(out, registry);
     slots = sorted_slots(&registry->names);
     for (size_t i = 0; i < registry->names.count; i++) {
         dump_name(out, slots[i].value);
@@ -185,10 +223,11 @@ static inline void dump_machine(struct buf *out,
 
     buf_printf(out,
                "applied=%" PRIu64 " burnt=%" PRIu64 " order=%" PRIu64
-               " directory=%" PRIu64 " version=%u raised=%" PRIu64 "\n",
+               " directory=%" PRIu64 " version=%u raised=%" PRIu64
+               " paused=%" PRIu64 "\n",
                machine->applied_index, machine->burnt_index,
                machine->registry.ring_order_last, directory->index,
-               machine->version, machine->raised_epoch);
+               machine->version, machine->raised_epoch, machine->paused_until);
     for (uint32_t i = 0; i < directory->count; i++) {
         buf_printf(out, "member %" PRIu64 " %" PRIu64 " %s %s\n",
                    directory->entries[i].id, directory->entries[i].instance,

@@ -36,11 +36,19 @@ static const char *const event_names[] = {
     [EVENT_NAME_REGISTERED] = "registered",
     [EVENT_NAME_REMOVED] = "name_removed",
     [EVENT_WORKER_REMOVED] = "worker_removed",
+    [EVENT_WORKER_CHANGED] = "worker_changed",
     [EVENT_MEMBERS_CHANGED] = "members_changed",
     [EVENT_YIELDING] = "yielding",
+    [EVENT_STAYING] = "staying",
+    [EVENT_CHANGED] = "changed",
     [EVENT_COPY_KEPT] = "copy_kept",
     [EVENT_COPY_DROPPED] = "copy_dropped",
     [EVENT_VERSION_RAISED] = "raised",
+    [EVENT_MOVING] = "moving",
+    [EVENT_MOVED] = "moved",
+    [EVENT_GUEST_ADMITTED] = "admitted",
+    [EVENT_GUEST_REFUSED] = "refused",
+    [EVENT_GOING_CHANGED] = "going",
 };
 
 /* "claimed s1 by a": the bytes that are named are read, so that a use after
@@ -57,6 +65,8 @@ static inline void trace_event(void *arg, const struct command_event *event)
         what = event->name->name;
     } else if (event->copy != NULL) {
         what = event->copy->id;
+    } else if (event->key.size > 0) {
+        what = event->key;
     }
     buf_printf(&f->trace, "%s", event_names[event->type]);
     if (what.size > 0) {
@@ -65,6 +75,9 @@ static inline void trace_event(void *arg, const struct command_event *event)
     if (event->worker != NULL) {
         buf_printf(&f->trace, " %.*s", (int)event->worker->name.size,
                    (const char *)event->worker->name.data);
+    }
+    for (size_t i = 0; i < event->left_count; i++) {
+        buf_printf(&f->trace, " -%llu", (unsigned long long)event->left[i]);
     }
     buf_printf(&f->trace, "\n");
 }
@@ -155,6 +168,15 @@ static inline struct command place_of(const char *id, uint64_t epoch,
                             .epoch = epoch,
                             .worker = text(worker),
                             .lease = lease};
+}
+
+static inline struct command relocate_of(const char *id, uint64_t epoch,
+                                         const char *worker, uint64_t lease)
+{
+    struct command command = place_of(id, epoch, worker, lease);
+
+    command.type = COMMAND_RELOCATE;
+    return command;
 }
 
 static inline struct command started_of(const char *id, uint64_t epoch,

@@ -14,6 +14,8 @@
 struct model_worker {
     bool is_known;
     enum worker_serves serves;
+    enum worker_standing standing;
+    uint64_t standing_since;
     char incarnation; /* last character */
     uint64_t lease;
     uint64_t renewed_index;
@@ -26,8 +28,14 @@ struct model_sandbox {
     bool exists;
     enum sandbox_status status;
     int worker; /* -1: none */
+    bool is_pinned;
+    bool is_moving;
+    bool falls_asleep;
+    int target; /* -1: none */
     uint64_t birth;
     uint64_t epoch;
+    uint64_t home;
+    uint64_t next; /* home; 0: none */
     unsigned failures;
     bool has_run; /* told since version 2 */
     bool never_ran;
@@ -46,7 +54,8 @@ struct model_name {
 struct model {
     uint64_t index;
     bool is_burnt; /* a grant of this entry has ended */
-    bool is_2;     /* version 2 */
+    bool is_2;     /* version 2, or 3 */
+    bool is_3;
     uint64_t raised_index;
     struct model_worker workers[RANDOM_WORKERS];
     struct model_sandbox sandboxes[RANDOM_IDS];
@@ -67,7 +76,7 @@ static inline int model_find(struct bytes key, const char *const *keys,
 
 static inline int model_forget(struct model *m, struct model_sandbox *s)
 {
-    m->is_burnt = m->is_burnt || s->epoch == m->index;
+    m->is_burnt = m->is_burnt || s->epoch == m->index || s->next == m->index;
     *s = (struct model_sandbox){.worker = -1};
     return 0;
 }
@@ -76,6 +85,8 @@ static inline void model_unplace(struct model_sandbox *s)
 {
     s->status = SANDBOX_UNPLACED;
     s->worker = -1;
+    s->is_moving = false;
+    s->falls_asleep = false;
     s->pid.size = 0;
 }
 
@@ -92,6 +103,9 @@ static inline void model_end_lease(struct model *m, int w)
             } else {
                 model_unplace(s);
             }
+        }
+        if (s->is_moving && s->target == w) {
+            s->target = -1;
         }
     }
     for (int i = 0; i < RANDOM_NAMES; i++) {
@@ -145,7 +159,9 @@ static inline bool model_fits(const struct model *m, int w,
     uint32_t count = 1;
 
     for (int i = 0; i < RANDOM_IDS; i++) {
-        if (m->sandboxes[i].exists && m->sandboxes[i].worker == w) {
+        if (m->sandboxes[i].exists &&
+            (m->sandboxes[i].worker == w ||
+             (m->sandboxes[i].is_moving && m->sandboxes[i].target == w))) {
             need.cpu += m->sandboxes[i].need.cpu;
             need.memory += m->sandboxes[i].need.memory;
             count++;
@@ -169,7 +185,8 @@ static inline int model_claim(struct model *m, const struct command *c, int w,
     if (m->is_burnt) {
         return ERR_BUSY;
     }
-    if (m->workers[w].serves == SERVES_NONE) {
+    if (m->workers[w].serves == SERVES_NONE ||
+        m->workers[w].standing != WORKER_OPEN) {
         return ERR_CLOSED;
     }
     if (!model_fits(m, w, c->need)) {
@@ -196,7 +213,8 @@ static inline int model_place(const struct model *m, const struct command *c,
         return ERR_BUSY;
     }
     if (c->lease == 0 || m->workers[w].lease != c->lease ||
-        m->workers[w].serves == SERVES_NONE) {
+        m->workers[w].serves == SERVES_NONE ||
+        m->workers[w].standing != WORKER_OPEN) {
         return ERR_CLOSED;
     }
     if (!model_fits(m, w, s->need)) {
@@ -205,6 +223,119 @@ static inline int model_place(const struct model *m, const struct command *c,
     s->status = SANDBOX_STARTING;
     s->worker = w;
     s->epoch = m->index;
+    return 0;
+}
+
+/* A move: whatever ends the ownership begins that of the target. */
+static inline int model_pass_on(const struct model *m, struct model_sandbox *s)
+{
+    int target = s->target;
+
+    model_unplace(s);
+    if (target >= 0 && m->workers[target].serves != SERVES_NONE &&
+        s->epoch < m->index) {
+        s->status = SANDBOX_STARTING;
+        s->worker = target;
+        s->epoch = m->index;
+    }
+    return 0;
+}
+
+static inline int model_relocate(const struct model *m, const struct command *c,
+                                 int w, struct model_sandbox *s)
+{
+    if (!s->exists || s->status == SANDBOX_STOPPING) {
+        return ERR_NOT_FOUND;
+    }
+    if (s->epoch != c->epoch || s->worker < 0) {
+        return ERR_STALE_EPOCH;
+    }
+    if (c->lease == 0 || m->workers[w].lease != c->lease) {
+        return ERR_CLOSED;
+    }
+    if (w == s->worker) {
+        s->is_moving = s->falls_asleep = false;
+        return 0;
+    }
+    if (s->is_moving) {
+        return s->target == w ? 0 : ERR_IN_USE;
+    }
+    if (m->workers[w].serves == SERVES_NONE ||
+        m->workers[w].standing == WORKER_DRAINING) {
+        return ERR_CLOSED;
+    }
+    if (!model_fits(m, w, s->need)) {
+        return ERR_NO_CAPACITY;
+    }
+    s->is_moving = true;
+    s->target = w;
+    return 0;
+}
+
+/* Whether a worker has room for what is there, or has to give less than
+ * before. */
+static inline bool model_holds(const struct model *m, int w,
+                               const struct resources *before,
+                               const struct resources *after)
+{
+    struct resources sum = {0};
+
+    for (int i = 0; i < RANDOM_IDS; i++) {
+        const struct model_sandbox *s = &m->sandboxes[i];
+
+        if (s->exists && (s->worker == w || (s->is_moving && s->target == w))) {
+            sum.cpu += s->need.cpu;
+            sum.memory += s->need.memory;
+        }
+    }
+    return (after->cpu <= before->cpu || m->workers[w].capacity.cpu == 0 ||
+            sum.cpu <= m->workers[w].capacity.cpu) &&
+           (after->memory <= before->memory ||
+            m->workers[w].capacity.memory == 0 ||
+            sum.memory <= m->workers[w].capacity.memory);
+}
+
+/* Only the room that it needs counts here. */
+static inline int model_change(const struct model *m, const struct command *c,
+                               struct model_sandbox *s)
+{
+    const struct resources before = s->need;
+
+    if (!s->exists || s->status == SANDBOX_STOPPING) {
+        return ERR_NOT_FOUND;
+    }
+    if (bytes_equal(c->options, random_options[4])) {
+        return ERR_BADARG;
+    }
+    if (bytes_equal(c->options, random_options[2])) {
+        s->need = c->need;
+    }
+    if ((s->worker >= 0 && !model_holds(m, s->worker, &before, &s->need)) ||
+        (s->is_moving && s->target >= 0 &&
+         !model_holds(m, s->target, &before, &s->need))) {
+        s->need = before;
+        return ERR_NO_CAPACITY;
+    }
+    return 0;
+}
+
+static inline int model_cordon(struct model *m, const struct command *c, int w)
+{
+    struct model_worker *worker = &m->workers[w];
+
+    if (!worker->is_known) {
+        return ERR_NOT_FOUND;
+    }
+    if (c->epoch != 0 && c->epoch != worker->standing_since) {
+        return ERR_STALE_EPOCH;
+    }
+    worker->standing = c->standing;
+    worker->standing_since = m->index;
+    for (int i = 0; i < RANDOM_IDS && c->standing == WORKER_DRAINING; i++) {
+        if (m->sandboxes[i].is_moving && m->sandboxes[i].target == w) {
+            m->sandboxes[i].target = -1;
+        }
+    }
     return 0;
 }
 
@@ -235,6 +366,15 @@ static inline int model_report(struct model *m, const struct command *c,
         (is_normal && c->type != COMMAND_RETURN)) {
         return model_forget(m, s);
     }
+    if (c->type == COMMAND_RETURN && s->falls_asleep && c->reason.size > 0 &&
+        c->reason.data[2] != 'k') {
+        model_unplace(s);
+        s->status = SANDBOX_SLEEPING;
+        return 0;
+    }
+    if (s->is_moving) {
+        return model_pass_on(m, s);
+    }
     s->never_ran |=
         m->is_2 && s->status == SANDBOX_STARTING && s->epoch == s->birth;
     model_unplace(s);
@@ -260,6 +400,7 @@ static inline int model_stop(struct model *m, struct model_sandbox *s)
         return model_forget(m, s);
     }
     s->status = SANDBOX_STOPPING;
+    s->is_moving = s->falls_asleep = false;
     s->pid.size = 0;
     return 0;
 }
@@ -324,12 +465,45 @@ static inline int model_retry(struct model_sandbox *s)
     if (!s->exists) {
         return ERR_NOT_FOUND;
     }
-    if (s->status == SANDBOX_FAILED ||
-        (s->status == SANDBOX_UNPLACED && s->failures > 0)) {
+    if (s->status == SANDBOX_SLEEPING) {
+        s->status = SANDBOX_UNPLACED;
+    } else if (s->status == SANDBOX_FAILED ||
+               (s->status == SANDBOX_UNPLACED && s->failures > 0)) {
         s->status = SANDBOX_UNPLACED;
         s->failures = 0;
         s->reason.size = 0;
     }
+    return 0;
+}
+
+static inline int model_sleep(const struct command *c, struct model_sandbox *s)
+{
+    if (!s->exists || s->status == SANDBOX_STOPPING) {
+        return ERR_NOT_FOUND;
+    }
+    if (s->epoch != c->epoch) {
+        return ERR_STALE_EPOCH;
+    }
+    if (s->status == SANDBOX_SLEEPING || s->falls_asleep) {
+        return 0;
+    }
+    if (s->status != SANDBOX_RUNNING || s->is_moving || s->is_pinned) {
+        return ERR_BUSY;
+    }
+    s->is_moving = s->falls_asleep = true;
+    s->target = -1;
+    return 0;
+}
+
+static inline int model_wake(struct model_sandbox *s)
+{
+    if (!s->exists || s->status == SANDBOX_STOPPING) {
+        return ERR_NOT_FOUND;
+    }
+    if (s->status == SANDBOX_SLEEPING) {
+        s->status = SANDBOX_UNPLACED;
+    }
+    s->falls_asleep = false;
     return 0;
 }
 
@@ -356,13 +530,36 @@ static inline int model_serve(struct model *m, const struct command *c, int w)
     return 0;
 }
 
-static inline int model_raise(struct model *m)
+static inline int model_raise(struct model *m, const struct command *c)
 {
-    if (m->is_2) {
+    if (c->version == COMMAND_VERSION_3 ? m->is_3 : m->is_2) {
         return ERR_STALE_VERSION;
     }
+    m->raised_index = m->is_2 ? m->raised_index : m->index;
     m->is_2 = true;
-    m->raised_index = m->index;
+    m->is_3 = c->version == COMMAND_VERSION_3;
+    return 0;
+}
+
+static inline int model_move(const struct model *m, const struct command *c,
+                             struct model_sandbox *s)
+{
+    if (!s->exists || (c->type == COMMAND_MOVE && s->birth != c->epoch)) {
+        return ERR_NOT_FOUND;
+    }
+    if (c->type == COMMAND_MOVE) {
+        if (m->index <= s->birth || m->index <= s->home ||
+            m->index <= s->next) {
+            return ERR_BUSY;
+        }
+        s->next = m->index;
+        return 0;
+    }
+    if (s->next == 0 || s->next != c->epoch) {
+        return ERR_STALE_EPOCH;
+    }
+    s->home = s->next;
+    s->next = 0;
     return 0;
 }
 
@@ -377,7 +574,8 @@ static inline int model_apply(struct model *m, uint64_t index,
 
     m->is_burnt = m->is_burnt && index == m->index;
     m->index = index;
-    if (!m->is_2 && c->type > COMMAND_RAISE) {
+    if ((!m->is_2 && c->type > COMMAND_RAISE) ||
+        (!m->is_3 && c->type > COMMAND_DISCARD_ALL)) {
         return ERR_UNSUPPORTED;
     }
     switch (c->type) {
@@ -404,7 +602,27 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_SERVE:
         return model_serve(m, c, w);
     case COMMAND_RAISE:
-        return model_raise(m);
+        return model_raise(m, c);
+    case COMMAND_MOVE:
+    case COMMAND_MOVED:
+        return model_move(m, c, s);
+    case COMMAND_CORDON:
+        return model_cordon(m, c, w);
+    case COMMAND_LABEL:
+        return m->workers[w].is_known ? 0 : ERR_NOT_FOUND;
+    case COMMAND_PIN:
+        s->is_pinned = s->exists && c->is_pinned != 0;
+        return s->exists ? 0 : ERR_NOT_FOUND;
+    case COMMAND_CHANGE:
+        return model_change(m, c, s);
+    case COMMAND_PAUSE:
+        return 0;
+    case COMMAND_RELOCATE:
+        return model_relocate(m, c, w, s);
+    case COMMAND_SLEEP:
+        return model_sleep(c, s);
+    case COMMAND_WAKE:
+        return model_wake(s);
     case COMMAND_STOP:
         return model_stop(m, s);
     case COMMAND_REGISTER:
@@ -421,6 +639,19 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_DISCARD_ALL:
     case COMMAND_RESTORE:
     case COMMAND_RESTORED:
+    case COMMAND_RECEIVE:
+    case COMMAND_BRING:
+    case COMMAND_ADMIT:
+    case COMMAND_DISMISS:
+    case COMMAND_SUSPEND:
+    case COMMAND_DEPART:
+    case COMMAND_REMAIN:
+    case COMMAND_GROW:
+    case COMMAND_AWAIT:
+    case COMMAND_FOUND:
+    case COMMAND_AGREE:
+    case COMMAND_BEGIN:
+    case COMMAND_STAY:
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }
@@ -436,6 +667,8 @@ static inline void model_compare_worker(const struct model_worker *want,
         assert_int_equal(worker->lease, want->lease);
         assert_int_equal(worker->renewed_index, want->renewed_index);
         assert_int_equal(worker->renewed_clock, want->renewed_clock);
+        assert_int_equal(worker->standing, want->standing);
+        assert_int_equal(worker->standing_since, want->standing_since);
     }
 }
 
@@ -450,6 +683,14 @@ static inline void model_compare_sandbox(const struct model_sandbox *want,
     assert_int_equal(sandbox->birth, want->birth);
     assert_int_equal(sandbox->epoch, want->epoch);
     assert_int_equal(sandbox->failures, want->failures);
+    assert_int_equal(sandbox->is_moving, want->is_moving);
+    assert_int_equal(sandbox->falls_asleep, want->falls_asleep);
+    assert_int_equal(sandbox->is_pinned, want->is_pinned);
+    assert_int_equal(sandbox->need.cpu, want->need.cpu);
+    assert_int_equal(sandbox->need.memory, want->need.memory);
+    assert_int_equal(sandbox->home, want->home);
+    assert_int_equal(sandbox->next == NULL ? 0 : sandbox->next->number,
+                     want->next);
     assert_int_equal(sandbox->worker == NULL, want->worker < 0);
     if (sandbox->worker != NULL) {
         assert_true(

@@ -27,6 +27,15 @@ static const struct bytes random_reasons[] = {
     {(const uint8_t *)"", 0},
 };
 
+/* Of CHANGE; the last one is none. */
+static const struct bytes random_options[] = {
+    {(const uint8_t *)"t\0\0\0\0", 5},
+    {(const uint8_t *)"t\0\0\0\1w\10prioritya\3", 17},
+    {(const uint8_t *)"t\0\0\0\1w\11resourcesa\1", 18},
+    {(const uint8_t *)"t\0\0\0\1w\2rfa\5", 11},
+    {(const uint8_t *)"a\1", 2},
+};
+
 static inline struct bytes random_text(struct rng *rng,
                                        const char *const *texts, size_t count)
 {
@@ -64,7 +73,13 @@ static inline enum command_type random_type(struct rng *rng, bool is_failing)
         COMMAND_STOPPED,    COMMAND_REGISTER,   COMMAND_REGISTER,
         COMMAND_UNREGISTER, COMMAND_UNREGISTER, COMMAND_ATTACH_PROCESS,
         COMMAND_SERVE,      COMMAND_RETURN,     COMMAND_RETRY,
-        COMMAND_GIVE_UP,
+        COMMAND_GIVE_UP,    COMMAND_MOVE,       COMMAND_MOVE,
+        COMMAND_MOVED,      COMMAND_MOVED,      COMMAND_RELOCATE,
+        COMMAND_RELOCATE,   COMMAND_RELOCATE,   COMMAND_RELOCATE,
+        COMMAND_CORDON,     COMMAND_LABEL,      COMMAND_PIN,
+        COMMAND_CHANGE,     COMMAND_RETURN,     COMMAND_RETURN,
+        COMMAND_PAUSE,      COMMAND_SLEEP,      COMMAND_SLEEP,
+        COMMAND_SLEEP,      COMMAND_WAKE,
     };
 
     if (is_failing) {
@@ -92,6 +107,9 @@ static inline struct command random_command(struct rng *rng,
     c.incarnation = random_text(rng, random_incarnations, 3);
     c.reason = random_reasons[rng_below(rng, 4)];
     c.spec = c.options = c.meta = c.pid;
+    if (c.type == COMMAND_CHANGE) {
+        c.options = random_options[rng_below(rng, 5)];
+    }
     c.member = 1 + rng_below(rng, 3);
     c.capacity.cpu = (uint32_t)rng_below(rng, 2) * 100;
     c.capacity.memory = (uint32_t)rng_below(rng, 2) * 100;
@@ -99,6 +117,8 @@ static inline struct command random_command(struct rng *rng,
     c.term_ms = c.sandboxes_max * 1000;
     c.serves = rng_below(rng, 4) == 0 ? SERVES_NONE : SERVES_ALL;
     c.process = c.pid;
+    c.standing = (uint8_t)(rng_below(rng, 2) * rng_below(rng, 3));
+    c.is_pinned = (uint8_t)rng_below(rng, 2);
     c.version = COMMAND_VERSION_2;
     c.need.cpu = (uint32_t)rng_below(rng, 40);
     c.need.memory = (uint32_t)rng_below(rng, 40);
@@ -107,6 +127,12 @@ static inline struct command random_command(struct rng *rng,
     c.replicas[0] = 3;
     c.replicas[1] = 2;
     c.replicas[2] = 1;
+    if (c.type == COMMAND_MOVE) {
+        c.replica_count = (uint8_t)(1 + rng_below(rng, 7));
+        for (uint8_t i = 0; i < c.replica_count; i++) {
+            c.replicas[i] = i + 1 + rng_below(rng, 2) * 7;
+        }
+    }
     worker = registry_worker(registry, c.worker);
     c.clock = rng_below(rng, 1000);
     if (worker != NULL) {
@@ -129,8 +155,18 @@ static inline struct command random_command(struct rng *rng,
         if (rng_below(rng, 3) == 0) {
             c.pid.size = 0;
         }
+    } else if (sandbox != NULL && c.type == COMMAND_MOVE) {
+        c.epoch = random_near(rng, sandbox->birth);
+    } else if (sandbox != NULL && c.type == COMMAND_MOVED) {
+        c.epoch =
+            random_near(rng, sandbox->next == NULL ? 0 : sandbox->next->number);
     } else if (sandbox != NULL) {
         c.epoch = random_near(rng, sandbox->epoch);
+    }
+    if (c.type == COMMAND_CORDON) {
+        c.epoch = worker != NULL && rng_below(rng, 2) == 0
+                      ? random_near(rng, worker->standing_since)
+                      : 0;
     }
     if (c.type == COMMAND_REGISTER && rng_below(rng, 2) == 0) {
         c.lease = 0;

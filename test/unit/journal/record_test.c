@@ -38,7 +38,9 @@ static struct journal_record full(enum journal_type type)
                                    .boot = bytes_of_string("boot"),
                                    .space = bytes_of_string("space"),
                                    .text = bytes_of_string("text"),
-                                   .mode = JOURNAL_AVAILABLE};
+                                   .mode = JOURNAL_AVAILABLE,
+                                   .cluster = 25,
+                                   .other = 26};
 }
 
 static bool is_type(unsigned type)
@@ -49,12 +51,14 @@ static bool is_type(unsigned type)
 static void bytes_are_as_documented(void **state)
 {
     const struct journal_record record = full(JOURNAL_ACCEPTED);
-    const uint8_t expected[] = {0xd7, 0xe4, 0xd6, 0xd4, /* CRC-32C */
-                                0,    20,   48,         /* size, type */
-                                1,    2,    3,    4,    5, 6, 7, 8,  /* clock */
-                                3,    'b',  'o',  'x',               /* id */
-                                0,    0,    0,    0,    0, 0, 0, 12, /* epoch */
-                                0,    0,    0,    0,    0, 0, 0, 14}; /* seq */
+    const uint8_t expected[] = {0x45, 0xc5, 0xe6, 0x8f,  /* CRC-32C */
+                                0, 28, 48,               /* size, type */
+                                1, 2, 3, 4, 5, 6, 7, 8,  /* clock */
+                                3, 'b', 'o', 'x',        /* id */
+                                0, 0, 0, 0, 0, 0, 0, 12, /* epoch */
+                                0, 0, 0, 0, 0, 0, 0, 14, /* seq */
+                                /* cluster */
+                                0, 0, 0, 0, 0, 0, 0, 25};
     struct buf buf;
 
     (void)state;
@@ -63,7 +67,7 @@ static void bytes_are_as_documented(void **state)
     assert_bytes(buf_bytes(&buf), expected, sizeof(expected));
     buf_clear(&buf);
     journal_file_head(&buf);
-    assert_bytes(buf_bytes(&buf), "QUORATEJ\0\2", JOURNAL_FILE_HEAD_SIZE);
+    assert_bytes(buf_bytes(&buf), "QUORATEJ\0\3", JOURNAL_FILE_HEAD_SIZE);
     buf_close(&buf);
 }
 
@@ -99,7 +103,7 @@ static void each_type_comes_back(void **state)
         buf_close(&once);
         buf_close(&again);
     }
-    assert_int_equal(count, 29);
+    assert_int_equal(count, 33);
 }
 
 static void cut_and_changed_records_are_refused(void **state)
@@ -175,15 +179,26 @@ static void foreign_files_are_refused(void **state)
     assert_int_equal(version, 1);
     assert_ok(check_file("QUORATEJ\0\2", 10, &version));
     assert_int_equal(version, 2);
-    assert_err(check_file("QUORATEJ\0\3", 10, &version), ERR_UNSUPPORTED);
+    assert_ok(check_file("QUORATEJ\0\3", 10, &version));
+    assert_int_equal(version, 3);
+    assert_err(check_file("QUORATEJ\0\4", 10, &version), ERR_UNSUPPORTED);
     assert_err(check_file("QUORATEJ\0\0", 10, &version), ERR_UNSUPPORTED);
     assert_err(check_file("QUORATEJ\0", 9, &version), ERR_TRUNCATED);
     assert_err(check_file("", 0, &version), ERR_TRUNCATED);
     assert_err(check_file("QUORATEK\0\1", 10, &version), ERR_MALFORMED);
 }
 
-/* In version 1 there was one mode, and no field for it. */
-static void records_of_version_1_have_no_mode(void **state)
+/* Takes the last fields away, as older versions have it. */
+static void shorten(struct buf *buf, uint8_t size)
+{
+    buf->size -= size;
+    buf->data[5] = (uint8_t)(buf->data[5] - size);
+    buf_patch_u32(buf, 0, crc32c(0, bytes_of(buf->data + 4, buf->size - 4)));
+}
+
+/* In version 1 there was one mode, and no field for it; in version 2 no
+ * cluster. */
+static void older_records_have_fewer_fields(void **state)
 {
     static const enum journal_type types[] = {JOURNAL_CLAIMED, JOURNAL_STARTING,
                                               JOURNAL_LIVE};
@@ -197,14 +212,17 @@ static void records_of_version_1_have_no_mode(void **state)
 
         buf_init(&buf, RECORD_MAX);
         journal_record_encode(&buf, &record);
+        assert_ok(journal_record_read(3, buf_bytes(&buf), &read, &size));
+        assert_int_equal(read.cluster, 25);
+        assert_err(journal_record_read(2, buf_bytes(&buf), &read, &size),
+                   ERR_MALFORMED);
+        shorten(&buf, 8);
         assert_ok(journal_record_read(2, buf_bytes(&buf), &read, &size));
         assert_int_equal(read.mode, JOURNAL_AVAILABLE);
+        assert_int_equal(read.cluster, 0);
         assert_err(journal_record_read(1, buf_bytes(&buf), &read, &size),
                    ERR_MALFORMED);
-        /* Without its last field it is one of then. */
-        buf.size--;
-        buf.data[5]--;
-        buf_patch_u32(&buf, 0, crc32c(0, bytes_of(buf.data + 4, buf.size - 4)));
+        shorten(&buf, 1);
         assert_ok(journal_record_read(1, buf_bytes(&buf), &read, &size));
         assert_int_equal(read.mode, JOURNAL_NO_MODE);
         assert_int_equal(read.epoch, record.epoch);
@@ -262,7 +280,7 @@ int main(void)
         cmocka_unit_test(cut_and_changed_records_are_refused),
         cmocka_unit_test(wrong_forms_are_refused),
         cmocka_unit_test(foreign_files_are_refused),
-        cmocka_unit_test(records_of_version_1_have_no_mode),
+        cmocka_unit_test(older_records_have_fewer_fields),
         cmocka_unit_test(what_is_too_long_is_cut),
         cmocka_unit_test(names_are_never_null),
     };

@@ -224,16 +224,31 @@ static void call(struct world *w, struct remote *caller)
         {"quorate", "create_sandbox", "[\"s%d\", {m,f,[]}, #{timeout=>900}]"},
         {"quorate", "create_sandbox",
          "[\"s%d\", {m,f,[]}, #{mode=>available, timeout=>900}]"},
+        {"quorate", "create_sandbox",
+         "[\"s%d\", {m,f,[]}, #{checkpoint=>#{}, timeout=>900}]"},
         {"quorate", "ensure_sandbox", "[\"s%d\", {m,f,[]}, #{timeout=>900}]"},
         {"quorate", "stop_sandbox", "[\"s%d\"]"},
         {"quorate", "sandbox", "[\"s%d\"]"},
         {"quorate", "retry_sandbox", "[\"s%d\"]"},
+        {"quorate", "sleep", "[\"s%d\"]"},
+        {"quorate", "wake", "[\"s%d\"]"},
+        {"quorate", "move_sandbox", "[\"s%d\", \"w1@127.0.0.1\"]"},
+        {"quorate", "pin", "[\"s%d\"]"},
+        {"quorate", "change_sandbox", "[\"s%d\", #{priority=>8, rf=>2}]"},
+        {"quorate", "change_sandbox", "[\"s%d\", #{priority=>1, rf=>5}]"},
+        {"quorate", "cordon", "['w%d@127.0.0.1']"},
+        {"quorate", "uncordon", "['w%d@127.0.0.1']"},
+        {"quorate", "drain", "['w%d@127.0.0.1', #{timeout=>2000}]"},
+        {"quorate", "label_worker", "['w%d@127.0.0.1', #{zone=>a}]"},
         {"state_replicator", "recover_state", "[\"s%d\"]"},
         {"state_replicator", "replicate_state", "[\"s%d\", 7, x]"},
         {"state_replicator", "get_state", "[\"s%d\"]"},
         {"conflict_resolver", "keep_copy", "[\"s%d\", 1, x, y]"},
         {"conflict_resolver", "resolve_duplicate_sandboxes", "[\"s%d\"]"},
         {"node_selector", "select_optimal_node", "[#{cpu => %d}]"},
+        {"node_selector", "explain", "[\"s%d\"]"},
+        {"load_rebalancer", "needs_rebalancing", "[]"},
+        {"load_rebalancer", "rebalance_cluster", "[]"},
         {"quorum_manager", "execute_with_quorum", "[{m, f, [%d]}]"},
         {"quorum_manager", "token", "[]"},
         {"quorum_manager", "transfer_leadership", "['q%d@127.0.0.1']"},
@@ -336,6 +351,20 @@ static bool are_all_answered(struct world *w)
     return true;
 }
 
+/* Some calls have taken workers out of use. */
+static void uncordon(const struct world *w)
+{
+    struct node *leader = fixture_leader(w->f);
+
+    for (size_t i = 0; i < WORKERS; i++) {
+        const struct command command = {.type = COMMAND_CORDON,
+                                        .worker = w->f->remotes[i].inbox.node,
+                                        .standing = WORKER_OPEN};
+
+        consensus_submit(leader, &command);
+    }
+}
+
 static bool are_all_equal(const struct fixture *f)
 {
     uint64_t index = f->node->machine.applied_index;
@@ -376,7 +405,7 @@ static bool is_as_wanted(struct world *w)
         (void)snprintf(name, sizeof(name), "s%zu", id);
         sandbox = registry_sandbox(registry, bytes_of_string(name));
         if (sandbox != NULL && sandbox->status != SANDBOX_RUNNING &&
-            sandbox->status != SANDBOX_FAILED) {
+            !registry_status_is_idle(sandbox->status)) {
             return false;
         }
         for (size_t i = 0; i < WORKERS; i++) {
@@ -432,6 +461,7 @@ static void run(uint64_t seed)
     }
     calm_down(w);
     await(w->f, are_all_answered(w));
+    uncordon(w);
     await(w->f, is_as_wanted(w));
     await(w->f, are_all_equal(w->f));
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Placement: who fits, what the score is, who is chosen; and replicas. */
 #include "lib/test.h"
-#include "placement/placement.h"
+#include "placement/workers.h"
+#include "unit/placement/select.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -138,6 +139,35 @@ static void pack_likes_the_fullest_but_not_the_hot(void **state)
     }
 }
 
+static void busy_workers_are_the_last_resort(void **state)
+{
+    static const enum placement_profile profiles[] = {
+        PLACEMENT_PACK, PLACEMENT_RANDOM, PLACEMENT_BALANCED};
+    struct rng rng;
+
+    (void)state;
+    rng_init(&rng, 1);
+    for (size_t i = 0; i < 3; i++) {
+        struct placement_candidate c[3] = {ready(), ready(), ready()};
+        struct placement_request request = {.cpu = 300, .profile = profiles[i]};
+        size_t index;
+
+        c[0].cpu_committed = 600; /* all of it in use, and more */
+        c[0].cpu_load_permille = 701;
+        c[1].cpu_load_permille = 700;
+        c[2].cpu_committed = 701;
+        for (int j = 0; j < 50; j++) {
+            assert_ok(placement_select(c, 3, &request, &rng, &index));
+            assert_int_equal(index, 1);
+            assert_int_equal(c[0].verdict, PLACEMENT_BUSY);
+        }
+        c[1].memory_committed = 1001;
+        assert_ok(placement_select(c, 3, &request, &rng, &index));
+        assert_int_equal(index, 0);
+        assert_int_equal(c[0].verdict, PLACEMENT_CHOSEN);
+    }
+}
+
 /* How often each of `count` is chosen in 3000 selections. */
 static void tally(struct placement_candidate *candidates, size_t count,
                   enum placement_profile profile, unsigned *ret_counts)
@@ -237,6 +267,155 @@ static void same_seed_same_choice(void **state)
             placement_select(candidates, COUNT_MAX, &request, &second, &b));
         assert_int_equal(a, b);
     }
+}
+
+/* --- The formula, one candidate after another -------------------------------
+ */
+
+static bool model_fits(uint64_t committed, uint64_t need, uint32_t capacity)
+{
+    return committed + need <= (capacity == 0 ? UINT32_MAX : capacity);
+}
+
+static uint64_t model_part(uint64_t used, uint32_t capacity, uint64_t load)
+{
+    uint64_t part = capacity == 0 ? 0 : used * 100000 / capacity;
+
+    part = part > load * 100 ? part : load * 100;
+    return part < 100000 ? part : 100000;
+}
+
+/* SIZE_MAX: none. */
+static size_t model_select(struct placement_candidate *candidates, size_t count,
+                           const struct placement_request *request,
+                           struct rng *rng)
+{
+    const bool is_pack = request->profile == PLACEMENT_PACK;
+    uint32_t window = request->profile == PLACEMENT_RANDOM ? 100000 : 2000;
+    uint32_t best = 0;
+    size_t near[COUNT_MAX];
+    size_t near_count = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        struct placement_candidate *c = &candidates[i];
+        uint64_t cpu =
+            model_part((uint64_t)c->cpu_committed + request->cpu,
+                       c->cpu_capacity, is_pack ? 0 : c->cpu_load_permille);
+        uint64_t memory = model_part(
+            (uint64_t)c->memory_committed + request->memory, c->memory_capacity,
+            is_pack ? 0 : c->memory_load_permille);
+        uint64_t sandboxes = c->sandboxes < 100 ? c->sandboxes * 1000 : 100000;
+        uint64_t used = 4 * cpu + 4 * memory + 2 * sandboxes;
+
+        c->verdict =
+            !c->is_ready     ? PLACEMENT_NOT_READY
+            : c->is_excluded ? PLACEMENT_EXCLUDED
+            : !model_fits(c->cpu_committed, request->cpu, c->cpu_capacity)
+                ? PLACEMENT_NO_CPU
+            : !model_fits(c->memory_committed, request->memory,
+                          c->memory_capacity)
+                ? PLACEMENT_NO_MEMORY
+            : !model_fits(c->sandboxes, 1, c->sandboxes_max) ? PLACEMENT_NO_SLOT
+                                                             : PLACEMENT_FITS;
+        c->score_milli = 0;
+        if (c->verdict == PLACEMENT_FITS) {
+            c->score_milli = (uint32_t)((is_pack ? used : 1000000 - used) / 10);
+        }
+        best = c->score_milli > best ? c->score_milli : best;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (candidates[i].verdict == PLACEMENT_FITS &&
+            best - candidates[i].score_milli <= window) {
+            near[near_count++] = i;
+        }
+    }
+    return near_count == 0 ? SIZE_MAX : near[rng_below(rng, near_count)];
+}
+
+/* Often an ordinary amount, and sometimes one at the edges. */
+static uint32_t any_amount(struct rng *rng, uint32_t usual)
+{
+    static const uint32_t edges[] = {0,          1,          100000,
+                                     INT32_MAX,  0x80000000, UINT32_MAX - 1,
+                                     UINT32_MAX, 99999,      3};
+
+    return rng_below(rng, 12) == 0 ? edges[rng_below(rng, 9)]
+                                   : (uint32_t)rng_below(rng, usual);
+}
+
+static size_t choose_in_table(struct placement_workers *workers,
+                              const struct placement_candidate *candidates,
+                              size_t count,
+                              const struct placement_request *request,
+                              struct rng *rng)
+{
+    size_t index;
+
+    assert_ok(placement_workers_resize(workers, count));
+    for (size_t i = 0; i < count; i++) {
+        placement_workers_set(workers, i, &candidates[i]);
+    }
+    return placement_choose(workers, request, rng, &index) == 0 ? index
+                                                                : SIZE_MAX;
+}
+
+static void scores_and_choices_are_those_of_the_formula(void **state)
+{
+    struct placement_workers workers = {0};
+    static struct placement_candidate candidates[200];
+    static struct placement_candidate expected[200];
+    struct rng rng;
+
+    (void)state;
+    rng_init(&rng, 5);
+    for (int round = 0; round < 3000; round++) {
+        size_t count = 1 + rng_below(&rng, 200);
+        struct placement_request request = {
+            .cpu = any_amount(&rng, 3000),
+            .memory = any_amount(&rng, 3000),
+            .profile = (enum placement_profile)rng_below(&rng, 3)};
+        /* With other profiles, the load decides who comes last. */
+        uint32_t load_max = request.profile == PLACEMENT_SPREAD ? 700 : 1;
+        struct rng first;
+        struct rng second;
+        size_t index = SIZE_MAX;
+        size_t model;
+
+        for (size_t i = 0; i < count; i++) {
+            candidates[i] = (struct placement_candidate){
+                .cpu_capacity = any_amount(&rng, 20000),
+                .memory_capacity = any_amount(&rng, 20000),
+                .cpu_committed = any_amount(&rng, 5000),
+                .memory_committed = any_amount(&rng, 5000),
+                .sandboxes = any_amount(&rng, 200),
+                .sandboxes_max = any_amount(&rng, 400),
+                .cpu_load_permille = (uint16_t)rng_below(&rng, load_max),
+                .memory_load_permille = (uint16_t)rng_below(&rng, load_max),
+                .is_ready = rng_below(&rng, 8) != 0,
+                .is_excluded = rng_below(&rng, 8) == 0};
+            expected[i] = candidates[i];
+        }
+        rng_init(&first, (uint64_t)round);
+        rng_init(&second, (uint64_t)round);
+        model = model_select(expected, count, &request, &first);
+        assert_int_equal(
+            placement_select(candidates, count, &request, &second, &index),
+            model == SIZE_MAX ? ERR_NO_CAPACITY : 0);
+        assert_int_equal(index, model);
+        assert_int_equal(rng_next(&first), rng_next(&second));
+        rng_init(&second, (uint64_t)round);
+        assert_int_equal(
+            choose_in_table(&workers, candidates, count, &request, &second),
+            model);
+        for (size_t i = 0; i < count; i++) {
+            assert_int_equal(candidates[i].score_milli,
+                             expected[i].score_milli);
+            assert_int_equal(candidates[i].verdict, i == model
+                                                        ? PLACEMENT_CHOSEN
+                                                        : expected[i].verdict);
+        }
+    }
+    placement_workers_close(&workers);
 }
 
 /* The herd: many selections on one old picture must not all hit one worker. */
@@ -393,10 +572,12 @@ int main(void)
         cmocka_unit_test(zero_capacity_is_unlimited),
         cmocka_unit_test(spread_is_the_formula_of_the_users),
         cmocka_unit_test(pack_likes_the_fullest_but_not_the_hot),
+        cmocka_unit_test(busy_workers_are_the_last_resort),
         cmocka_unit_test(near_ties_share_and_the_rest_get_nothing),
         cmocka_unit_test(random_takes_any_that_fits),
         cmocka_unit_test(nobody_is_no_capacity),
         cmocka_unit_test(same_seed_same_choice),
+        cmocka_unit_test(scores_and_choices_are_those_of_the_formula),
         cmocka_unit_test(alike_workers_are_used_alike),
         cmocka_unit_test(verdicts_have_names),
         cmocka_unit_test(replicas_are_different_members),

@@ -4,7 +4,8 @@
 #define QUORATE_TEST_UNIT_STATE_COORDINATOR_FIXTURE_H
 
 #include "base/mem.h"
-#include "unit/state/network.h"
+#include "lib/test.h"
+#include "sim/state_network.h"
 
 enum { COMPLETIONS_MAX = 8, DEADLINE_MS = 2000 };
 
@@ -60,6 +61,7 @@ static inline struct state_request make_request(const struct fixture *fixture,
                                   .id = bytes_of_string("sandbox"),
                                   .birth = 1,
                                   .epoch = epoch,
+                                  .is_brief = true,
                                   .replicas = {1, 2, 3},
                                   .replica_count = 3,
                                   .deadline_ms =

@@ -54,6 +54,9 @@ static void assert_same(const struct state_message *a,
     assert_int_equal(state_stamp_compare(a->stamp, b->stamp), 0);
     assert_int_equal(a->promised, b->promised);
     assert_int_equal(a->promised_ballot, b->promised_ballot);
+    assert_int_equal(a->home, b->home);
+    assert_int_equal(a->is_move, b->is_move);
+    assert_int_equal(a->is_brief, b->is_brief);
     assert_int_equal(a->crc, b->crc);
     assert_true(bytes_equal(a->id, b->id));
     assert_true(bytes_equal(a->value, b->value));
@@ -106,12 +109,47 @@ static void every_kind_survives_the_wire(void **state)
                                      .birth = STATE_NUMBER_MAX,
                                      .id = bytes_of_string("x")};
     assert_round_trip(&message);
+    message.is_brief = true;
+    assert_round_trip(&message);
     message = make_answer(STATE_KIND_WRITE_ACK);
     message.status = STATE_STATUS_STALE_VERSION;
     assert_round_trip(&message);
     message = make_answer(STATE_KIND_PROMISE_ACK);
     assert_round_trip(&message);
     message = make_answer(STATE_KIND_READ_ACK);
+    assert_round_trip(&message);
+}
+
+static void homes_take_a_longer_form(void **state)
+{
+    struct state_message message = make_write();
+    struct buf buf;
+
+    (void)state;
+    encode(&message, &buf);
+    assert_int_equal(buf.data[0], 1);
+    buf_close(&buf);
+    message.stamp.home = 70;
+    assert_round_trip(&message);
+    message.is_move = true;
+    assert_round_trip(&message);
+    encode(&message, &buf);
+    assert_int_equal(buf.data[0], 2);
+    assert_int_equal(state_message_head_size(buf_bytes(&buf)),
+                     buf.size - message.value.size);
+    assert_bytes(state_message_value(&buf), value_text, strlen(value_text));
+    buf_close(&buf);
+    message = (struct state_message){.kind = STATE_KIND_PROMISE,
+                                     .is_move = true,
+                                     .stamp.home = STATE_NUMBER_MAX,
+                                     .id = bytes_of_string("x")};
+    assert_round_trip(&message);
+    message = make_answer(STATE_KIND_PROMISE_ACK);
+    message.home = 9;
+    assert_round_trip(&message);
+    message.stamp.home = 9;
+    assert_round_trip(&message);
+    message.status = STATE_STATUS_STALE_HOME;
     assert_round_trip(&message);
 }
 
@@ -146,13 +184,14 @@ static void fields_out_of_bounds_are_malformed(void **state)
     struct state_message ack = make_answer(STATE_KIND_WRITE_ACK);
 
     (void)state;
-    assert_err(decode_with(&write, 0, 2), ERR_MALFORMED); /* format */
+    assert_err(decode_with(&write, 0, 3), ERR_MALFORMED); /* format */
     assert_err(decode_with(&write, 1, 0), ERR_MALFORMED); /* kind */
     assert_err(decode_with(&write, 1, 7), ERR_MALFORMED); /* kind */
     assert_err(decode_with(&write, 2, 1), ERR_MALFORMED); /* status */
     assert_err(decode_with(&ack, 2, STATE_STATUS_COUNT), ERR_MALFORMED);
     assert_err(decode_with(&write, 3, 4), ERR_MALFORMED);     /* flags */
     assert_err(decode_with(&write, 3, 1), ERR_MALFORMED);     /* no value */
+    assert_err(decode_with(&write, 3, 11), ERR_MALFORMED);    /* brief */
     assert_err(decode_with(&write, 3, 2), ERR_MALFORMED);     /* no version */
     assert_err(decode_with(&write, 12, 0x80), ERR_MALFORMED); /* birth */
     assert_err(decode_with(&write, 20, 0x80), ERR_MALFORMED); /* epoch */
@@ -178,6 +217,13 @@ static void answers_that_no_replica_gives_are_malformed(void **state)
     assert_err(decode_with(&ack, 27, 11), ERR_MALFORMED);
     ack = make_answer(STATE_KIND_WRITE_ACK);
     assert_err(decode_with(&ack, 3, 0), ERR_MALFORMED);
+    assert_err(decode_with(&ack, 2, STATE_STATUS_STALE_HOME), ERR_MALFORMED);
+    /* A version of a later home than the promised one, no home at all, a move
+     * in an answer. */
+    ack.home = 9;
+    assert_err(decode_with(&ack, 76, 10), ERR_MALFORMED);
+    assert_err(decode_with(&ack, 84, 0), ERR_MALFORMED);
+    assert_err(decode_with(&ack, 3, 5), ERR_MALFORMED);
 }
 
 static void a_flipped_bit_in_the_value_is_noticed(void **state)
@@ -298,6 +344,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_kind_survives_the_wire),
+        cmocka_unit_test(homes_take_a_longer_form),
         cmocka_unit_test(an_empty_value_is_a_value),
         cmocka_unit_test(fields_out_of_bounds_are_malformed),
         cmocka_unit_test(answers_that_no_replica_gives_are_malformed),

@@ -119,6 +119,11 @@ static void a_predecessors_state_does_not_count(void **state)
     decision = step(&replica, request);
     assert_true(decision.has_version);
     assert_true(decision.shows_value);
+    request.is_brief = true;
+    decision = step(&replica, request);
+    assert_true(decision.has_version);
+    assert_false(decision.shows_value);
+    request.is_brief = false;
     request.birth = 3;
     assert_true(step(&replica, request).has_version);
     request.birth = 4;
@@ -231,6 +236,83 @@ static void forgetting_spares_what_is_newer(void **state)
     assert_int_equal(replica.promised, 0);
 }
 
+static struct state_message sent_to(uint64_t home, struct state_message message)
+{
+    message.stamp.home = home;
+    message.birth = 2;
+    return message;
+}
+
+static void a_promised_home_shuts_out_earlier_ones(void **state)
+{
+    struct state_message promise = sent_to(7, make_promise(0, 0));
+    struct state_replica replica = {0};
+    struct state_decision decision;
+
+    (void)state;
+    assert_int_equal(write_status(&replica, 3, 5, "b"), STATE_STATUS_OK);
+    promise.is_move = true;
+    decision = step(&replica, promise);
+    assert_true(decision.is_changed);
+    assert_true(decision.shows_value);
+    assert_false(step(&replica, promise).is_changed);
+    assert_int_equal(
+        step(&replica, sent_to(6, make_write(3, 6, 0, "c"))).status,
+        STATE_STATUS_STALE_HOME);
+    assert_int_equal(step(&replica, sent_to(0, make_promise(9, 1))).status,
+                     STATE_STATUS_STALE_HOME);
+    promise.stamp.home = 6;
+    assert_int_equal(step(&replica, promise).status, STATE_STATUS_STALE_HOME);
+    /* A later sandbox with the same id knows nothing of it. */
+    promise = make_promise(9, 1);
+    promise.birth = 8;
+    assert_int_equal(step(&replica, promise).status, STATE_STATUS_OK);
+    assert_int_equal(replica.home, 0);
+}
+
+static void a_copy_is_taken_whatever_was_promised(void **state)
+{
+    struct state_message copy = sent_to(7, make_write(3, 4, 0, "a"));
+    struct state_replica replica = {0};
+
+    (void)state;
+    assert_int_equal(write_status(&replica, 3, 5, "b"), STATE_STATUS_OK);
+    assert_int_equal(step(&replica, make_promise(6, 1)).status,
+                     STATE_STATUS_OK);
+    assert_int_equal(step(&replica, copy).status, STATE_STATUS_STALE_EPOCH);
+    copy.is_move = true;
+    assert_true(step(&replica, copy).takes_value);
+    assert_int_equal(replica.stamp.version.seq, 4);
+    assert_int_equal(replica.home, 7);
+    assert_int_equal(replica.promised, 6);
+    assert_false(step(&replica, copy).is_changed);
+}
+
+static void a_former_replica_keeps_the_promise_only(void **state)
+{
+    struct state_replica replica = {0};
+
+    (void)state;
+    assert_false(state_replica_retire(&replica, 9));
+    assert_int_equal(write_status(&replica, 3, 5, "b"), STATE_STATUS_OK);
+    assert_false(state_replica_retire(&replica, 2)); /* of a predecessor */
+    assert_true(state_replica_retire(&replica, 9));
+    assert_false(replica.has_version);
+    assert_int_equal(replica.promised, 0);
+    assert_int_equal(replica.home, 9);
+    assert_false(state_replica_is_empty(&replica));
+    assert_int_equal(
+        step(&replica, sent_to(8, make_write(3, 6, 0, "c"))).status,
+        STATE_STATUS_STALE_HOME);
+    /* It becomes one again. */
+    assert_int_equal(
+        step(&replica, sent_to(10, make_write(3, 6, 0, "c"))).status,
+        STATE_STATUS_OK);
+    assert_false(state_replica_retire(&replica, 9));
+    assert_true(state_replica_forget(&replica, 10));
+    assert_true(state_replica_is_empty(&replica));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -243,6 +325,9 @@ int main(void)
         cmocka_unit_test(no_state_can_be_a_version),
         cmocka_unit_test(answers_carry_what_is_known),
         cmocka_unit_test(forgetting_spares_what_is_newer),
+        cmocka_unit_test(a_promised_home_shuts_out_earlier_ones),
+        cmocka_unit_test(a_copy_is_taken_whatever_was_promised),
+        cmocka_unit_test(a_former_replica_keeps_the_promise_only),
     };
 
     return cmocka_run_group_tests_name("state_replica", tests, NULL, NULL);

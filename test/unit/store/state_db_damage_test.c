@@ -92,6 +92,7 @@ static void a_damaged_record_is_refused_not_forgotten(void **state)
     struct fixture *fixture = *state;
     struct state_message write =
         make_write("the damaged id", 9, 2, bytes_of_string("mended"));
+    const struct state_db_log log = {.may_mend = true, .epoch = 9};
     struct buf mending;
 
     assert_int_equal(
@@ -113,7 +114,7 @@ static void a_damaged_record_is_refused_not_forgotten(void **state)
     buf_init(&mending, STATE_MESSAGE_SIZE_MAX);
     assert_ok(state_message_encode(&write, &mending));
     assert_ok(state_db_submit_shared(fixture->db, 7, buf_bytes(&mending),
-                                     bytes_of(NULL, 0), NULL, true));
+                                     bytes_of(NULL, 0), NULL, log));
     buf_close(&mending);
     take(fixture);
     assert_int_equal(fixture->answer.status, STATE_STATUS_OK);

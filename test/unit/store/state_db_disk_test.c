@@ -262,6 +262,11 @@ int main(void)
         TEST(a_failed_write_of_the_meta_page_is_no_end),
         TEST(a_journal_that_failed_is_tried_again),
         TEST(a_block_that_cannot_be_read_is_damage),
+        TEST_PLACED(a_full_disk_reads_promises_and_deletes),
+        TEST_PLACED(a_delete_makes_room_on_a_full_disk),
+        TEST_PLACED(starts_on_a_full_disk),
+        TEST_PLACED(a_failed_write_of_the_meta_page_is_no_end),
+        TEST_PLACED(a_journal_that_failed_is_tried_again),
     };
 
     return cmocka_run_group_tests_name("state_db_disk", tests, NULL, NULL);

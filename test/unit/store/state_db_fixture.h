@@ -25,6 +25,7 @@ enum { PATH_MAX_SIZE = 256, MAP_SIZE = 256 * 1024 * 1024 };
 struct fixture {
     char dir[PATH_MAX_SIZE];
     struct state_db *db;
+    bool may_place; /* since cluster version 3 */
     uint64_t ticket;
     pthread_mutex_t lock;
     pthread_cond_t ready;
@@ -121,12 +122,15 @@ static inline int tear_down(void **state)
 static inline int submit(struct fixture *fixture,
                          const struct state_message *request)
 {
+    const struct state_db_log log = {.epoch = UINT64_MAX,
+                                     .may_place = fixture->may_place};
     struct buf buf;
     int rv;
 
     buf_init(&buf, STATE_MESSAGE_SIZE_MAX);
     assert_ok(state_message_encode(request, &buf));
-    rv = state_db_submit(fixture->db, 7, buf_bytes(&buf));
+    rv = state_db_submit_shared(fixture->db, 7, buf_bytes(&buf),
+                                bytes_of(NULL, 0), NULL, log);
     buf_close(&buf);
     return rv;
 }
@@ -231,6 +235,19 @@ static inline void assert_nothing(struct fixture *fixture, const char *id)
     assert_false(fixture->answer.has_version);
 }
 
+/* With large values at places of their own, as since cluster version 3. */
+static inline int set_up_placed(void **state)
+{
+    int rv = set_up(state);
+
+    ((struct fixture *)*state)->may_place = true;
+    return rv;
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+#define TEST_PLACED(name)                                     \
+    {                                                         \
+#name "_placed", name, set_up_placed, tear_down, NULL \
+    }
 
 #endif

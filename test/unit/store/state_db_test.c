@@ -220,7 +220,8 @@ static void a_shared_value_is_stored_and_let_go(void **state)
         buf_clear(&head);
         assert_ok(state_message_encode_head(&write, &head));
         assert_ok(state_db_submit_shared(fixture->db, 7, buf_bytes(&head),
-                                         slice, blob, false));
+                                         slice, blob,
+                                         (struct state_db_log){.epoch = 9}));
         take(fixture);
         assert_int_equal(fixture->answer.status, STATE_STATUS_OK);
         assert_false(blob_is_shared(blob));
@@ -229,11 +230,13 @@ static void a_shared_value_is_stored_and_let_go(void **state)
         assert_stored(fixture, "a", 3, seq, slice);
     }
     assert_err(state_db_submit_shared(fixture->db, 7, buf_bytes(&head),
-                                      blob_bytes(blob), blob, false),
+                                      blob_bytes(blob), blob,
+                                      (struct state_db_log){.epoch = 9}),
                ERR_MALFORMED);
     mem_fail_after(0);
     assert_err(state_db_submit_shared(fixture->db, 7, buf_bytes(&head),
-                                      blob_bytes(blob), blob, false),
+                                      blob_bytes(blob), blob,
+                                      (struct state_db_log){.epoch = 9}),
                ERR_NOMEM);
     mem_fail_after(UINT64_MAX);
     assert_false(blob_is_shared(blob));

@@ -41,6 +41,7 @@ struct world {
     struct proof_counts counts;
     uint8_t key[SIZE]; /* of the record under way */
     uint8_t mode;      /* of claims and starts to come */
+    uint64_t cluster;  /* that the records to come name */
     int rv;            /* of the last record */
 };
 
@@ -100,6 +101,7 @@ static inline uint64_t try_add(struct world *world,
     if (record.run.data == NULL) {
         record.run = world_key(world, 0);
     }
+    record.cluster = world->cluster;
     world->rv = proof_add(world->proof, &record, ++world->offset);
     return world->offset;
 }

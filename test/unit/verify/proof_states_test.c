@@ -167,13 +167,13 @@ static void acknowledged_state_that_is_gone_before_the_next_owner(void **state_)
 
     file(world, M1, "m1", "host1");
     two_claims(world);
-    assert_false(
-        proof_acknowledged(world->proof, bytes_of_string("box"), 5, &version));
+    assert_false(proof_acknowledged(world->proof, 0, bytes_of_string("box"), 5,
+                                    &version));
     assert_ok(on_disk(world, 0, 0, 0));
     state(world, JOURNAL_ACKNOWLEDGED, 5, 4);
     acked = state(world, JOURNAL_ACKNOWLEDGED, 9, 2);
-    assert_true(
-        proof_acknowledged(world->proof, bytes_of_string("box"), 5, &version));
+    assert_true(proof_acknowledged(world->proof, 0, bytes_of_string("box"), 5,
+                                   &version));
     assert_int_equal(version.epoch, 9);
     assert_int_equal(version.seq, 2);
     /* Those that are not given may have it. */

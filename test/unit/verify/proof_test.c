@@ -123,6 +123,24 @@ static void report_in_the_log_orders(void **state)
     assert_int_equal(world->counts.bases[PROOF_BY_LOG], 1);
 }
 
+/* A sandbox that moves: its end at one worker begins it at the next. */
+static void one_entry_for_end_and_beginning_orders(void **state)
+{
+    struct world *world = *state;
+
+    file(world, M1, "m1", "host1");
+    claimed(world, 5, 0, "w1", A1, 3);
+    applied(world, JOURNAL_UNPLACED, JOURNAL_CAUSE_HANDED_OVER, 9, 5);
+    claimed(world, 9, 5, "w2", A2, 4);
+    file(world, W1, "w1", "host1");
+    starting(world, 5, A1, 3, 1000);
+    ended(world, 5, 3000, 3500);
+    file(world, W2, "w2", "host2");
+    starting(world, 9, A2, 4, 17);
+    expect_nothing(world);
+    assert_int_equal(world->counts.bases[PROOF_BY_LOG], 1);
+}
+
 static void released_lease_of_a_dead_run_orders(void **state)
 {
     struct world *world = *state;
@@ -588,6 +606,7 @@ int main(void)
         TEST(fence_that_was_overtaken_ends_nothing),
         TEST(death_that_was_seen_orders),
         TEST(report_in_the_log_orders),
+        TEST(one_entry_for_end_and_beginning_orders),
         TEST(released_lease_of_a_dead_run_orders),
         TEST(next_run_that_had_a_lease_before_orders),
         TEST(first_run_that_saw_it_gone_counts),

@@ -122,8 +122,9 @@ static void one_that_waits_is_added_and_removed(void **state)
     assert_int_equal(f->node->machine.directory.count, 1);
 }
 
-/* Of two replicas both are needed for a majority. */
-static void who_holds_states_does_not_leave(void **state)
+/* Of two replicas both are needed for a majority. So the other one first
+ * becomes the only one. */
+static void states_go_before_a_member_does(void **state)
 {
     struct fixture *f = *state;
     struct remote *worker;
@@ -139,8 +140,10 @@ static void who_holds_states_does_not_leave(void **state)
     (void)snprintf(text, sizeof(text), "%s",
                    ask(f, admin, "quorum_manager", "remove_member",
                        "['q2@127.0.0.1', #{timeout => 20000}]"));
-    assert_string_equal(text, "{error,{holds_states,1}}");
-    assert_int_equal(consensus_membership(f->node)->voter_count, 2);
+    assert_string_equal(text, "{ok,[q1@127.0.0.1]}");
+    assert_int_equal(
+        registry_states_at(&f->node->machine.registry, f->node->self->id), 1);
+    assert_int_equal(f->node->machine.registry.homes.count, 1);
 }
 
 int main(void)
@@ -153,7 +156,7 @@ int main(void)
         TEST(one_of_another_cluster_is_not_added),
         TEST(who_asked_may_be_gone),
         TEST(one_that_waits_is_added_and_removed),
-        TEST(who_holds_states_does_not_leave),
+        TEST(states_go_before_a_member_does),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -67,9 +67,9 @@ static uint32_t saved_version(const struct fixture *f)
 static struct version_message prepare(uint64_t term)
 {
     return (struct version_message){.word = VERSION_PREPARE,
-                                    .known = COMMAND_VERSION_2,
+                                    .known = COMMAND_VERSION_MAX,
                                     .cluster = COMMAND_VERSION_FIRST,
-                                    .target = COMMAND_VERSION_2,
+                                    .target = COMMAND_VERSION_MAX,
                                     .term = term};
 }
 
@@ -87,9 +87,9 @@ static void it_is_ready_when_its_directory_is(void **state)
     message = prepare(5);
     say(leader, &message);
     await(f, heard(leader, VERSION_READY, &message) == 1);
-    assert_int_equal(message.target, COMMAND_VERSION_2);
+    assert_int_equal(message.target, COMMAND_VERSION_MAX);
     assert_int_equal(message.term, 5);
-    assert_int_equal(saved_version(f), COMMAND_VERSION_2);
+    assert_int_equal(saved_version(f), COMMAND_VERSION_MAX);
     assert_int_equal(f->node->machine.version, COMMAND_VERSION_FIRST);
 }
 
@@ -105,12 +105,12 @@ static void a_leader_that_is_lost_raises_nothing(void **state)
     say(leader, &message);
     await(f, heard(leader, VERSION_READY, &message) == 1);
     message = (struct version_message){.word = VERSION_KNOWN,
-                                       .known = COMMAND_VERSION_2,
+                                       .known = COMMAND_VERSION_MAX,
                                        .cluster = COMMAND_VERSION_FIRST};
     say(leader, &message);
     puppet_lead(f, leader, 6);
     fixture_pass(f, SOON_MS);
-    assert_int_equal(saved_version(f), COMMAND_VERSION_2);
+    assert_int_equal(saved_version(f), COMMAND_VERSION_MAX);
     puppet_commit(f, leader, 6);
     await(f, saved_version(f) == COMMAND_VERSION_FIRST);
 }

@@ -68,7 +68,8 @@ static void an_epoch_of_tomorrow_is_waited_for(void **state)
     struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
     const struct command nothing = {.type = COMMAND_STOP,
                                     .id = bytes_of("b", 1)};
-    uint64_t next = consensus_settle(f->node) + 1;
+    uint64_t next =
+        command_epoch(&f->node->machine, consensus_settle(f->node)) + 1;
     uint32_t number = replicate(worker, next, "new");
 
     await(f, !list_is_empty(&f->node->sandboxes->waiting_applied));

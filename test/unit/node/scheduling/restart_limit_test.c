@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MANY = 1000, ALONE = 64, BESIDE = 5, IN_ALL = 512 };
+enum { MANY = 2000, ALONE = 128, BESIDE = 8, IN_ALL = 1024 };
 
 /* A leader with one worker, and sandboxes that only the limit knows. */
 struct stage {
@@ -65,17 +65,23 @@ static void many_start_while_nothing_is_created(void **state)
     struct stage *s = *state;
 
     assert_int_equal(restart_limit_budget(s->node), ALONE);
-    claim(s, 60, false);
-    assert_int_equal(restart_limit_budget(s->node), ALONE - 60);
-    claim(s, 70, false);
+    claim(s, 30, false);
+    assert_int_equal(restart_limit_budget(s->node), ALONE - 30);
+    claim(s, ALONE, false);
     assert_int_equal(restart_limit_budget(s->node), 0);
-    tell(s, 0, EVENT_STARTED);
-    claim(s, 1, false);
-    tell(s, 69, EVENT_START_FAILED);
-    for (size_t i = 0; i < 10; i++) {
-        tell(s, i, EVENT_STARTED);
+}
+
+static void the_next_batch_begins_when_most_have_started(void **state)
+{
+    struct stage *s = *state;
+
+    claim(s, ALONE, false);
+    for (size_t i = 0; i < ALONE * 3 / 4 - 1; i++) {
+        tell(s, i, i % 2 == 0 ? EVENT_STARTED : EVENT_START_FAILED);
     }
-    assert_int_equal(restart_limit_budget(s->node), ALONE - 59);
+    assert_int_equal(restart_limit_budget(s->node), 0);
+    tell(s, ALONE - 1, EVENT_STARTED);
+    assert_int_equal(restart_limit_budget(s->node), ALONE * 3 / 4);
 }
 
 static void a_slow_start_holds_up_nobody(void **state)
@@ -95,13 +101,70 @@ static void creations_come_first(void **state)
     claim(s, 1, true);
     assert_int_equal(restart_limit_budget(s->node), BESIDE);
     claim(s, 80, true);
-    assert_int_equal(restart_limit_budget(s->node), 50);
+    assert_int_equal(restart_limit_budget(s->node), 50); /* 5/8 */
     for (size_t i = 0; i < 80; i++) {
         tell(s, i, EVENT_STARTED);
     }
     assert_int_equal(restart_limit_budget(s->node), BESIDE);
     s->node->now_ms += 1000; /* others are expected for so long */
     assert_int_equal(restart_limit_budget(s->node), ALONE);
+}
+
+static void batches_grow_while_creations_are_as_fast_as_before(void **state)
+{
+    struct stage *s = *state;
+    uint32_t size = 0;
+
+    for (int i = 0; i < 100; i++) {
+        claim(s, 1, true);
+        s->node->now_ms += 2;
+        tell(s, 0, EVENT_STARTED);
+    }
+    for (int batch = 0; batch < 100; batch++) {
+        uint32_t before = size;
+
+        size = restart_limit_budget(s->node);
+        assert_in_range(size, before, ALONE);
+        claim(s, size, false);
+        for (size_t i = 0; i < 20; i++) { /* new ones */
+            s->sandboxes[ALONE + i].birth = 1;
+            s->sandboxes[ALONE + i].epoch = 1;
+            tell(s, ALONE + i, EVENT_CLAIMED);
+        }
+        s->node->now_ms += 2;
+        for (size_t i = 0; i < 20; i++) {
+            tell(s, ALONE + i, EVENT_STARTED);
+        }
+        for (size_t i = 0; i < size; i++) {
+            tell(s, i, EVENT_STARTED);
+        }
+    }
+    assert_int_equal(size, ALONE);
+}
+
+/* Between two batches nothing is under way, but much was. */
+static void what_is_usual_is_not_learned_between_batches(void **state)
+{
+    struct stage *s = *state;
+    const struct restart_window *window = &s->node->scheduling->restarts.window;
+    uint64_t usual;
+
+    claim(s, 1, true);
+    s->node->now_ms += 2;
+    tell(s, 0, EVENT_STARTED);
+    usual = window->usual;
+    assert_int_not_equal(usual, 0);
+    claim(s, 1, false);
+    tell(s, 0, EVENT_STARTED);
+    claim(s, 1, true);
+    s->node->now_ms += 500;
+    tell(s, 0, EVENT_STARTED);
+    assert_int_equal(window->usual, usual);
+    s->node->now_ms += 1000;
+    claim(s, 1, true);
+    s->node->now_ms += 500;
+    tell(s, 0, EVENT_STARTED);
+    assert_true(window->usual > usual);
 }
 
 static void there_is_a_limit_to_all(void **state)
@@ -130,8 +193,11 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(many_start_while_nothing_is_created),
+        TEST(the_next_batch_begins_when_most_have_started),
         TEST(a_slow_start_holds_up_nobody),
         TEST(creations_come_first),
+        TEST(batches_grow_while_creations_are_as_fast_as_before),
+        TEST(what_is_usual_is_not_learned_between_batches),
         TEST(there_is_a_limit_to_all),
         TEST(another_state_begins_with_none),
     };

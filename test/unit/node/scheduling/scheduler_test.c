@@ -21,15 +21,16 @@ static const char *choose(const struct fixture *f, uint32_t cpu,
     static char name[REGISTRY_NODE_SIZE_MAX + 1];
     const struct placement_request wanted = {.cpu = cpu};
     struct placement_view view;
-    int rv = scheduler_select(
-        f->node, &wanted, bytes_of("", 0),
-        origin == NULL ? 0 : members_id_of(bytes_of_string(origin)), &view);
+    const struct scheduler_sandbox sandbox = {
+        .origin = origin == NULL ? 0 : members_id_of(bytes_of_string(origin))};
+    int rv = scheduler_select(f->node, &wanted, &sandbox, &view);
 
     if (rv != 0) {
         return err_atom(rv);
     }
     memset(name, 0, sizeof(name));
-    memcpy(name, view.names[view.chosen].data, view.names[view.chosen].size);
+    memcpy(name, view.workers[view.chosen]->name.data,
+           view.workers[view.chosen]->name.size);
     return name;
 }
 

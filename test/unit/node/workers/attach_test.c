@@ -122,7 +122,7 @@ static void a_renewal_is_of_its_run(void **state)
     await(f, remote_heard(worker, "renewed") != NULL);
     assert_int_equal(number_of(remote_heard(worker, "renewed"), "clock"), 1500);
     assert_int_equal(worker_of(f)->renewed_clock, 1500);
-    assert_int_equal(agent_of(f)->cpu_load_permille, 500);
+    assert_int_equal(agent_of(f)->load.value.figures[LOAD_CPU], 500);
 }
 
 /* It has gone to another member; its lease goes on. */

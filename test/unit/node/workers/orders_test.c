@@ -11,7 +11,13 @@
 #define NAME      "w@127.0.0.1"
 #define OTHER_RUN "fedcba9876543210"
 
-enum { SOON_MS = 60, AGAIN_MS = 2000, MANY = 5000, ROW_SIZE = 24 };
+enum {
+    SOON_MS = 60,
+    AGAIN_MS = 2000,
+    MANY = 5000,
+    ROW_SIZE = 24,
+    STATES = 3 * SEALS_MIN
+};
 
 static struct sandbox *find(const struct fixture *f, const char *id)
 {
@@ -82,6 +88,43 @@ static void the_next_owner_begins_with_the_state(void **state)
     (void)snprintf(expected, sizeof(expected), "state=>{{%llu,0},\".w.saved\"}",
                    (unsigned long long)last_epoch(next));
     assert_has(remote_heard(next, "start"), expected);
+}
+
+/* Big states would need more memory than there is. */
+static void big_states_are_recovered_a_few_at_a_time(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *owner = fixture_worker(f, 0, NAME, "[]");
+    struct remote *next;
+    uint64_t most = 0;
+    uint64_t until;
+    char id[8];
+
+    for (uint32_t i = 0; i < STATES; i++) {
+        (void)snprintf(id, sizeof(id), "s%u", i);
+        (void)remote_ask(owner, "quorate", "create_sandbox",
+                         "[\"%s\", {m, f, []}]", id);
+        await(f, remote_count(owner, "start") == i + 1);
+        tell_started(owner, id, last_epoch(owner));
+        await(f, find(f, id)->status == SANDBOX_RUNNING);
+    }
+    next = fixture_worker(f, 1, "v@127.0.0.1", "[]");
+    f->node->workers->seal_size = SEALS_BYTES;
+    remote_tell(owner, "quorate", "detach", "#{incarnation => \"%s\"}",
+                WORKER_RUN);
+    until = fixture_patience();
+    while (remote_count(next, "start") < STATES) {
+        assert_true(loop_clock_us() < until);
+        fixture_turn(f);
+        assert_in_range(f->node->workers->seal_count, 0, SEALS_MIN);
+        most = most > f->node->workers->seal_count
+                   ? most
+                   : f->node->workers->seal_count;
+        /* Their real size is 0. */
+        f->node->workers->seal_size = SEALS_BYTES;
+    }
+    assert_int_equal(most, SEALS_MIN);
+    assert_int_equal(f->node->workers->seal_count, 0);
 }
 
 /* --- What it runs --------------------------------------------------------- */
@@ -225,6 +268,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(an_order_comes_again_until_it_is_done),
         TEST(the_next_owner_begins_with_the_state),
+        TEST(big_states_are_recovered_a_few_at_a_time),
         TEST(what_is_missing_in_the_list_is_asked_for),
         TEST(what_it_does_not_own_it_is_to_end),
         TEST(a_long_list_takes_more_than_a_turn),

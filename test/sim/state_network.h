@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A tiny network for the tests of the coordinator: replicas in memory that
- * follow state/replica.h, a pool of messages under way, and coordinators whose
- * sends go into it. The test decides what is delivered, and when. */
-#ifndef QUORATE_TEST_UNIT_STATE_NETWORK_H
-#define QUORATE_TEST_UNIT_STATE_NETWORK_H
+ * A small network of replicas and coordinators of states: replicas in memory
+ * that follow state/replica.h, a pool of messages under way, and coordinators
+ * whose sends go into it. The caller decides what is delivered, and when. */
+#ifndef QUORATE_TEST_SIM_STATE_NETWORK_H
+#define QUORATE_TEST_SIM_STATE_NETWORK_H
 
 #include "base/ensure.h"
 #include "base/rng.h"
-#include "lib/test.h"
 #include "state/coordinator.h"
 #include "state/message.h"
 #include "state/replica.h"
+
+#include <string.h>
 
 enum {
     NETWORK_REPLICAS_MAX = STATE_REPLICAS_MAX,
@@ -41,6 +42,8 @@ struct network {
     struct state_table *tables[NETWORK_COORDINATORS];
     struct network_message pool[NETWORK_POOL_MAX];
     size_t pool_count;
+    /* Breaks a rule on purpose: the newer version wins, whatever its home. */
+    bool is_version_first;
     uint64_t now_ms;
     /* Each completion; called before the next call to the coordinator. */
     void (*completed)(void *arg, const struct state_completion *completion);
@@ -99,8 +102,9 @@ static inline void network_tick(struct network *network)
 {
     for (size_t i = 0; i < NETWORK_COORDINATORS; i++) {
         struct state_effects effects;
+        int rv = state_tick(network->tables[i], network->now_ms, &effects);
 
-        assert_ok(state_tick(network->tables[i], network->now_ms, &effects));
+        ensure(rv == 0);
         network_carry_out(network, i, &effects);
     }
 }
@@ -113,16 +117,20 @@ static inline void network_serve(struct network *network,
     struct state_message answer;
     struct state_decision decision;
     struct buf buf;
+    int rv;
 
     if (replica->is_cut) {
         return;
     }
-    assert_ok(
-        state_message_decode(bytes_of(wire->bytes, wire->size), &request));
-    assert_true(state_message_is_intact(&request));
+    rv = state_message_decode(bytes_of(wire->bytes, wire->size), &request);
+    ensure(rv == 0);
+    ensure(state_message_is_intact(&request));
     if (replica->is_damaged && request.kind == STATE_KIND_WRITE) {
         replica->state = (struct state_replica){0};
         replica->is_damaged = false;
+    }
+    if (network->is_version_first) {
+        replica->state.stamp.home = request.stamp.home;
     }
     state_replica_decide(&replica->state, &request, &decision);
     if (replica->fault != STATE_STATUS_OK || replica->is_damaged) {
@@ -131,7 +139,9 @@ static inline void network_serve(struct network *network,
                                                  : replica->fault,
                              &answer);
     } else {
-        replica->state = decision.next;
+        if (decision.is_changed) {
+            replica->state = decision.next;
+        }
         /* What is there already may be damaged. */
         if (request.kind == STATE_KIND_WRITE &&
             decision.status == STATE_STATUS_OK && request.value.size > 0) {
@@ -141,8 +151,12 @@ static inline void network_serve(struct network *network,
                              bytes_of(replica->value, replica->state.size),
                              &answer);
     }
+    if (network->is_version_first) {
+        answer.stamp.home = 0;
+    }
     buf_init(&buf, NETWORK_MESSAGE_MAX);
-    assert_ok(state_message_encode(&answer, &buf));
+    rv = state_message_encode(&answer, &buf);
+    ensure(rv == 0);
     network_put(network, wire->to, wire->from, buf_bytes(&buf));
     buf_close(&buf);
 }
@@ -163,10 +177,11 @@ static inline void network_deliver(struct network *network, size_t position,
     } else {
         size_t coordinator = (size_t)(wire.to - NETWORK_FIRST_COORDINATOR);
         struct state_effects effects;
+        int rv = state_receive(network->tables[coordinator], wire.from,
+                               bytes_of(wire.bytes, wire.size), NULL,
+                               network->now_ms, &effects);
 
-        assert_ok(state_receive(network->tables[coordinator], wire.from,
-                                bytes_of(wire.bytes, wire.size), NULL,
-                                network->now_ms, &effects));
+        ensure(rv == 0);
         network_carry_out(network, coordinator, &effects);
     }
 }
@@ -182,8 +197,10 @@ static inline void network_run(struct network *network)
 static inline void network_open(struct network *network, uint64_t seed)
 {
     for (size_t i = 0; i < NETWORK_COORDINATORS; i++) {
-        assert_ok(state_table_new(NETWORK_FIRST_COORDINATOR + i, seed,
-                                  &network->tables[i]));
+        int rv = state_table_new(NETWORK_FIRST_COORDINATOR + i, seed,
+                                 &network->tables[i]);
+
+        ensure(rv == 0);
     }
 }
 

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/guest.h"
+
+#include "api/arguments.h"
+#include "base/ensure.h"
+#include "base/err.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "registry/guests.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { CLUSTER_DIGITS = 16 };
+
+static int digit_of(uint8_t c)
+{
+    if (c >= '0' && c <= '9') {
+        return c - '0';
+    }
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+/* Reads the number of a cluster. ERR_BADARG: it is none. */
+static int read_cluster(struct etf_reader *reader, uint64_t *ret_cluster)
+{
+    struct bytes text;
+    uint64_t cluster = 0;
+
+    if (etf_read_binary(reader, &text) != 0 || text.size != CLUSTER_DIGITS) {
+        return ERR_BADARG;
+    }
+    for (size_t i = 0; i < text.size; i++) {
+        int digit = digit_of(text.data[i]);
+
+        if (digit < 0) {
+            return ERR_BADARG;
+        }
+        cluster = cluster << 4 | (uint64_t)digit;
+    }
+    *ret_cluster = cluster;
+    return cluster == 0 ? ERR_BADARG : 0;
+}
+
+static int read_attempt(struct etf_reader *reader, uint64_t *ret_attempt)
+{
+    int rv = etf_read_u64(reader, ret_attempt);
+
+    return rv == 0 && *ret_attempt > 0 && *ret_attempt <= INT64_MAX
+               ? 0
+               : ERR_BADARG;
+}
+
+int guest_take(struct bytes raw, struct api_request *request,
+               struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    int rv = etf_read_tuple_of(&reader, 3);
+
+    rv = rv == 0 ? read_cluster(&reader, &request->guest.cluster) : rv;
+    rv = rv == 0 ? read_attempt(&reader, &request->guest.attempt) : rv;
+    rv = rv == 0 ? read_cluster(&reader, &request->guest.host) : rv;
+    return rv == 0 && request->guest.cluster != request->guest.host
+               ? 0
+               : arguments_fail(reason, "guest");
+}
+
+int guest_take_host(struct bytes raw, struct api_request *request,
+                    struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    return read_cluster(&reader, &request->guest.host) == 0
+               ? 0
+               : arguments_fail(reason, "cluster");
+}
+
+/* Reads an element as a raw term of limited size. */
+static int read_term(struct etf_reader *reader, size_t size_max,
+                     struct bytes *ret_raw)
+{
+    int rv = etf_read_raw(reader, ret_raw);
+
+    return rv == 0 && ret_raw->size <= size_max ? 0 : ERR_BADARG;
+}
+
+int guest_take_record(struct bytes raw, struct api_request *request,
+                      struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct bytes resources = {0};
+    uint64_t priority = 0;
+    int rv = etf_read_tuple_of(&reader, 6);
+
+    rv = rv == 0 ? etf_read_binary(&reader, &request->id) : rv;
+    rv = rv == 0 ? read_term(&reader, REGISTRY_SPEC_SIZE_MAX, &request->spec)
+                 : rv;
+    rv = rv == 0
+             ? read_term(&reader, REGISTRY_OPTIONS_SIZE_MAX, &request->options)
+             : rv;
+    rv = rv == 0 ? etf_read_raw(&reader, &resources) : rv;
+    rv = rv == 0 ? etf_read_u64(&reader, &priority) : rv;
+    if (rv != 0 || request->id.size == 0 ||
+        request->id.size > REGISTRY_ID_SIZE_MAX ||
+        registry_id_is_reserved(request->id) || priority > API_PRIORITY_MAX) {
+        return arguments_fail(reason, "record");
+    }
+    request->priority = (uint8_t)priority;
+    request->has_run = etf_take_atom(&reader, "true");
+    return arguments_resources(resources, &request->resources, reason);
+}
+
+int guest_take_count(struct bytes raw, struct api_request *request,
+                     struct buf *reason)
+{
+    uint64_t count;
+
+    if (arguments_number(raw, 0, GUESTS_SANDBOXES_MAX, &count) != 0) {
+        return arguments_fail(reason, "count");
+    }
+    request->count = (uint32_t)count;
+    return 0;
+}
+
+/* Reads the list, and appends what it has to `packed`, which may be NULL. */
+static int read_wards(struct bytes raw, struct buf *packed)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct etf_list list;
+    bool has_more = true;
+    size_t count = 0;
+    int rv = etf_list_begin(&reader, &list);
+
+    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
+        uint64_t cluster = 0;
+        uint64_t attempt = 0;
+
+        rv = list.is_string || ++count > GUESTS_ADMITTED_MAX
+                 ? ERR_BADARG
+                 : etf_read_tuple_of(&list.element, 2);
+        rv = rv == 0 ? read_cluster(&list.element, &cluster) : rv;
+        rv = rv == 0 ? read_attempt(&list.element, &attempt) : rv;
+        if (rv == 0 && packed != NULL) {
+            buf_put_u64(packed, cluster);
+            buf_put_u64(packed, attempt);
+        }
+    }
+    return rv;
+}
+
+int guest_take_wards(struct bytes raw, struct api_request *request,
+                     struct buf *reason)
+{
+    if (read_wards(raw, NULL) != 0) {
+        return arguments_fail(reason, "wards");
+    }
+    request->wards = raw;
+    return 0;
+}
+
+void guest_pack_wards(struct bytes raw, struct buf *ret_packed)
+{
+    int rv = read_wards(raw, ret_packed);
+
+    ensure(rv == 0);
+}
+
+void guest_put_cluster(struct buf *buf, uint64_t cluster)
+{
+    char text[CLUSTER_DIGITS + 1];
+
+    (void)snprintf(text, sizeof(text), "%016" PRIx64, cluster);
+    etf_put_binary(buf, bytes_of_string(text));
+}
+
+void guest_put_record(struct buf *buf, const struct sandbox *sandbox)
+{
+    etf_put_tuple(buf, 6);
+    etf_put_binary(buf, sandbox->id);
+    etf_put_raw(buf, sandbox->spec);
+    etf_put_raw(buf, sandbox->options);
+    etf_put_map(buf, 2);
+    etf_put_atom(buf, "cpu");
+    etf_put_u64(buf, sandbox->need.cpu);
+    etf_put_atom(buf, "memory");
+    etf_put_u64(buf, sandbox->need.memory);
+    etf_put_u64(buf, sandbox->priority);
+    etf_put_atom(buf, sandbox->has_run ? "true" : "false");
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Terms about a cluster that goes over into another one: arguments of the
+ * module `cluster_merger`, and parts of its answers.
+ *
+ *   cluster   the 16 hexadecimal digits of its number, a binary
+ *   record    {Id, Spec, Options, #{cpu, memory}, Priority, HasRun}: what a
+ *             sandbox was created with
+ *
+ * guest_take_...() return 0, or ERR_BADARG with a reason, as arguments.h. */
+#ifndef QUORATE_API_GUEST_H
+#define QUORATE_API_GUEST_H
+
+#include "api/request.h"
+#include "base/attr.h"
+#include "base/buf.h"
+#include "registry/registry.h"
+
+int guest_take(struct bytes raw, struct api_request *request,
+               struct buf *reason) MUST_USE;
+int guest_take_host(struct bytes raw, struct api_request *request,
+                    struct buf *reason) MUST_USE;
+int guest_take_record(struct bytes raw, struct api_request *request,
+                      struct buf *reason) MUST_USE;
+int guest_take_count(struct bytes raw, struct api_request *request,
+                     struct buf *reason) MUST_USE;
+int guest_take_wards(struct bytes raw, struct api_request *request,
+                     struct buf *reason) MUST_USE;
+
+/* Reads a list of wards that guest_take_wards() has accepted, as the bytes of
+ * the command ADMIT. */
+void guest_pack_wards(struct bytes raw, struct buf *ret_packed);
+
+void guest_put_cluster(struct buf *buf, uint64_t cluster);
+void guest_put_record(struct buf *buf, const struct sandbox *sandbox);
+
+#endif

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate sandbox sleep` and `wake`: a sandbox ends until it is called; or
+ * runs before it is. */
+#include "cli/commands.h"
+#include "cli/render.h"
+#include "etf/writer.h"
+
+static void put_call_of(struct buf *out, const char *function,
+                        const struct options *options)
+{
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, "quorate");
+    etf_put_atom(out, function);
+    etf_put_list(out, 1);
+    etf_put_string_binary(out, options->local.words[0]);
+    etf_put_nil(out);
+}
+
+static void put_sleep(struct buf *out, const struct options *options)
+{
+    put_call_of(out, "sleep", options);
+}
+
+static void put_wake(struct buf *out, const struct options *options)
+{
+    put_call_of(out, "wake", options);
+}
+
+const struct question sandbox_sleep_question = {
+    .put_call = put_sleep,
+    .render = render_nothing,
+};
+
+const struct question sandbox_wake_question = {
+    .put_call = put_wake,
+    .render = render_nothing,
+};

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate worker cordon`, `uncordon`, `drain` and `label`: what a person wants
+ * of a worker. They print nothing after a success. */
+#include "base/err.h"
+#include "cli/commands.h"
+#include "cli/render.h"
+#include "etf/writer.h"
+
+#include <string.h>
+
+/* Begins {quorate, Function, [Worker, ...]}. */
+static void begin_call(struct buf *out, const struct options *options,
+                       const char *function, uint32_t arity)
+{
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, "quorate");
+    etf_put_atom(out, function);
+    etf_put_list(out, arity);
+    etf_put_string_binary(out, options->local.words[0]);
+}
+
+static void put_cordon(struct buf *out, const struct options *options)
+{
+    begin_call(out, options, "cordon", 1);
+    etf_put_nil(out);
+}
+
+static void put_uncordon(struct buf *out, const struct options *options)
+{
+    begin_call(out, options, "uncordon", 1);
+    etf_put_nil(out);
+}
+
+static void put_drain(struct buf *out, const struct options *options)
+{
+    begin_call(out, options, "drain", 2);
+    etf_put_map(out, 1);
+    etf_put_atom(out, "timeout");
+    etf_put_u64(out, options->timeout_ms);
+    etf_put_nil(out);
+}
+
+/* Checks that all words after the first are KEY=VALUE. */
+static int read_labels(struct options *options, struct buf *error)
+{
+    for (size_t i = 1; i < options->local.word_count; i++) {
+        if (strchr(options->local.words[i], '=') == NULL) {
+            buf_printf(error, "%s is no label; give KEY=VALUE",
+                       options->local.words[i]);
+            return ERR_BADARG;
+        }
+    }
+    return 0;
+}
+
+static void put_label(struct buf *out, const struct options *options)
+{
+    begin_call(out, options, "label_worker", 2);
+    etf_put_map(out, (uint32_t)options->local.word_count - 1);
+    for (size_t i = 1; i < options->local.word_count; i++) {
+        const char *key = options->local.words[i];
+        const char *value = strchr(key, '=');
+
+        etf_put_binary(out, bytes_of(key, (size_t)(value - key)));
+        etf_put_string_binary(out, value + 1);
+    }
+    etf_put_nil(out);
+}
+
+const struct question worker_cordon_question = {.put_call = put_cordon,
+                                                .render = render_nothing};
+const struct question worker_uncordon_question = {.put_call = put_uncordon,
+                                                  .render = render_nothing};
+const struct question worker_drain_question = {
+    .put_call = put_drain, .is_slow = true, .render = render_nothing};
+const struct question worker_label_question = {
+    .put_call = put_label, .read_words = read_labels, .render = render_nothing};

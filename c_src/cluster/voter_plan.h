@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Decides how a cluster changes its voters by itself. The leader asks again and
+ * again, and carries out the next single change:
+ *
+ *   take in    a member that waits becomes a learner and gets the log
+ *   grow       1 voter becomes 3, 5 or 7 in one joint change, never 2
+ *   replace    a learner that has the log gets the vote of a lost voter
+ *   leave      the same for a voter that is about to end; if nobody can take
+ *              its vote and another voter is missing too, both lose theirs
+ *   drop       a lost learner leaves, once no state names it
+ *
+ * Nothing changes unless a majority of all voters is heard, lost ones included.
+ * A lost voter without a successor keeps its vote, so a loss alone never makes
+ * the number of voters smaller. Who loses its vote stays as a learner, since
+ * its disk may have replicas of states.
+ *
+ * Pure. */
+#ifndef QUORATE_CLUSTER_VOTER_PLAN_H
+#define QUORATE_CLUSTER_VOTER_PLAN_H
+
+#include "cluster/directory.h"
+#include "consensus/membership.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+    VOTER_PLAN_MEMBERS_MAX = 2 * DIRECTORY_MAX, /* and those that wait */
+    VOTER_PLAN_NEVER = 0 /* as `replace_after_ms`: nobody counts as lost */
+};
+
+/* What is known of a voter, a learner, or a member that waits. */
+struct voter_plan_member {
+    uint64_t id;
+    bool is_heard;     /* by one of the voters that decide */
+    uint32_t since_ms; /* how long it has been heard, or not */
+    bool has_log;      /* learner: it has what is committed */
+    bool is_named;     /* a state has a replica there */
+    bool is_leaving;   /* it is about to end, and wants to give its vote away */
+    bool is_unfit;     /* must not get a vote: its data directory is void */
+};
+
+struct voter_plan_settings {
+    uint32_t voters;           /* wanted: 1, 3, 5 or 7 */
+    uint32_t replace_after_ms; /* silence after which a member is lost */
+    uint32_t well_ms; /* how long a new voter must have been heard before */
+};
+
+struct voter_plan_input {
+    const struct membership *now;
+    const struct voter_plan_member *members;
+    uint32_t count;
+    struct voter_plan_settings settings;
+};
+
+enum voter_plan_type {
+    VOTER_PLAN_NONE,
+    VOTER_PLAN_TAKE_IN, /* `gains` becomes a learner */
+    VOTER_PLAN_GROW,    /* to `target`, as in the next two */
+    VOTER_PLAN_REPLACE, /* the vote of `loses` goes to `gains` */
+    VOTER_PLAN_LEAVE, /* the same, or `gains` is 0 and there are fewer votes */
+    VOTER_PLAN_DROP   /* `loses`, a learner, leaves */
+};
+
+struct voter_plan {
+    enum voter_plan_type type;
+    uint64_t gains;
+    uint64_t loses;
+    struct membership target; /* the membership afterwards */
+};
+
+/* Returns the next change. */
+struct voter_plan voter_plan_next(const struct voter_plan_input *input);
+
+/* Returns whether a member counts as lost. */
+bool voter_plan_is_lost(const struct voter_plan_settings *settings,
+                        const struct voter_plan_member *member);
+
+/* Returns whether a voter that is about to end may do so: it has no vote any
+ * more, or all other voters are heard. */
+bool voter_plan_may_end(const struct voter_plan_input *input, uint64_t id);
+
+#endif

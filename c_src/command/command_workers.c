@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What a person wants of a worker. It belongs to the name of the node, and
+ * stays when a run of it ends: a node that is taken out for an upgrade comes
+ * back as it was left. */
+#include "base/err.h"
+#include "command/apply.h"
+#include "registry/relocations.h"
+#include "registry/tables.h"
+
+static struct worker *find(struct apply *apply)
+{
+    struct worker *worker =
+        registry_worker(&apply->machine->registry, apply->command->worker);
+
+    apply->result->worker = worker;
+    return worker;
+}
+
+int apply_cordon(struct apply *apply)
+{
+    const struct command *command = apply->command;
+    struct worker *worker = find(apply);
+
+    if (worker == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    /* The end of a drain, for which a person has given more time since. */
+    if (command->epoch != 0 && command->epoch != worker->standing_since) {
+        return ERR_STALE_EPOCH;
+    }
+    worker->standing = (enum worker_standing)command->standing;
+    worker->standing_since = apply->index;
+    worker->drain_until = command->clock;
+    if (worker->standing == WORKER_DRAINING) {
+        registry_lose_target(&apply->machine->registry, worker);
+    }
+    registry_worker_changed(&apply->machine->registry, worker);
+    apply_emit_worker(apply, EVENT_WORKER_CHANGED, worker);
+    return 0;
+}
+
+int apply_label(struct apply *apply)
+{
+    struct worker *worker = find(apply);
+    int rv;
+
+    if (worker == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    rv = registry_put_labels(worker, apply->command->meta);
+    if (rv == 0) {
+        apply_emit_worker(apply, EVENT_WORKER_CHANGED, worker);
+    }
+    return rv;
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Opens calls of which a node has sent several in one message. */
+#include "base/err.h"
+#include "dist/delivery.h"
+#include "dist/message.h"
+#include "etf/reader.h"
+
+/* Reads {M, F, Args} in external form. */
+static int read_request(struct bytes external, struct control *control,
+                        struct call *call)
+{
+    const struct etf_limits limits = etf_limits_default(external.size);
+    struct etf_reader reader;
+    struct bytes raw;
+    int rv = etf_validate_external(external, &limits, &raw);
+
+    if (rv == ERR_LIMIT) {
+        control->excess = "depth"; /* the only limit that a short term has */
+    }
+    if (rv != 0) {
+        return rv;
+    }
+    reader = etf_reader_of(raw);
+    rv = etf_read_tuple_of(&reader, 3);
+    return rv != 0 ? rv : message_read_mfa(&reader, call);
+}
+
+bool inbox_open_batched(struct inbox *inbox, struct inbox_peer *peer,
+                        struct bytes item, struct buf *out,
+                        struct inbox_event *ret_event)
+{
+    struct control control = {.op = CONTROL_REG_SEND};
+    struct delivery delivery = {.inbox = inbox,
+                                .peer = peer,
+                                .control = &control,
+                                .out = out,
+                                .event = ret_event};
+    struct etf_reader reader = etf_reader_of(item);
+    struct call call = {.kind = CALL_GEN, .is_batched = true};
+    struct bytes request;
+
+    if (etf_read_tuple_of(&reader, 2) != 0 ||
+        message_read_from(&reader, &call) != 0 ||
+        etf_read_binary(&reader, &request) != 0) {
+        return false; /* nobody to answer */
+    }
+    if (read_request(request, &control, &call) != 0) {
+        mailbox_reply_bad(&delivery, &call);
+        return false;
+    }
+    *ret_event = (struct inbox_event){.type = INBOX_CALL, .call = call};
+    return true;
+}

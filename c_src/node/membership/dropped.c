@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Members that were dropped while they were away, or whose cluster has gone
+ * over into another one meanwhile. One that returns says hello with its old
+ * identity, and hears that:
+ *
+ *   returned ── hello ──────────────▶ any member   reads what the cluster has
+ *            ◀── refused(removed) ──               decided until now
+ *            ◀── refused(gone_over) ──
+ *
+ * If it may join by itself, it begins anew (rejoin.h): as a new member that
+ * knows the others. So it never founds a cluster again, whatever its settings
+ * say. */
+#include "base/err.h"
+#include "node/membership/internal.h"
+#include "node/membership/rejoin.h"
+
+#include <string.h>
+
+enum { AGAIN_MS = 1000, THERE_MS = 5000 };
+
+/* --- The cluster's side --------------------------------------------------- */
+
+static bool is_known(const struct node *node, uint64_t id)
+{
+    return directory_find(&node->machine.directory, id) != NULL ||
+           membership_roles(consensus_membership(node), id) != 0;
+}
+
+static void read_done(struct node *node, struct consensus_read *read, int rv)
+{
+    struct dropped *dropped = &node->membership->dropped;
+    struct link *link = links_find(node, bytes_of_string(dropped->name));
+
+    (void)read;
+    dropped->is_reading = false;
+    if (link == NULL || link->member != NULL) {
+        return;
+    }
+    hello_refuse(node, link,
+                 rv == 0 && !is_known(node, dropped->id) ? "removed"
+                                                         : "unknown_member");
+}
+
+bool dropped_ask(struct node *node, const struct descriptor *descriptor)
+{
+    struct dropped *dropped = &node->membership->dropped;
+
+    if (!voters_are_chosen(node) || dropped->is_reading ||
+        node->machine.version < COMMAND_VERSION_3 ||
+        descriptor->cluster != node->membership->descriptor.cluster ||
+        consensus_leader(node) == 0) {
+        return false;
+    }
+    dropped->is_reading = true;
+    dropped->id = descriptor->id;
+    memcpy(dropped->name, descriptor->name, sizeof(dropped->name));
+    dropped->read.done = read_done;
+    consensus_read(node, &dropped->read);
+    return true;
+}
+
+/* --- Who returned --------------------------------------------------------- */
+
+static bool begin_anew(struct node *node, const char *why)
+{
+    int rv = rejoin_begin(node, &node->membership->descriptor);
+
+    if (rv != 0) {
+        log_line(LOG_ERROR, "begin_anew_failed", "why=\"%s\"", err_text(rv));
+        return false;
+    }
+    log_line(
+        LOG_WARN, "begins_anew",
+        "why=\"%s; this member puts its files aside, and joins as a new one\"",
+        why);
+    node->begins_anew = true;
+    node->is_stopping = true;
+    loop_stop(node->loop);
+    return true;
+}
+
+/* Returns whether this member was removed by a person, who is about to stop it.
+ * A lost one may also return just when the cluster drops it. */
+static bool is_by_person(const struct node *node, const struct member *by)
+{
+    return by != NULL && node->now_ms - by->redial.linked_ms >= THERE_MS;
+}
+
+bool dropped_refused(struct node *node, bool is_removed,
+                     const struct member *by)
+{
+    struct dropped *dropped = &node->membership->dropped;
+
+    if (node->begins_anew) {
+        return true;
+    }
+    if (!voters_are_chosen(node)) {
+        return false;
+    }
+    if (membership_is_waiting(node)) {
+        /* The other one has not heard yet that this member waits. */
+        dropped->again_ms = node->now_ms + AGAIN_MS;
+        return by == NULL;
+    }
+    if (is_removed && is_by_person(node, by)) {
+        dropped->is_expelled = true;
+    }
+    if (is_removed && !dropped->is_expelled) {
+        return begin_anew(node, "it was replaced while it was away");
+    }
+    if (!dropped->is_expelled) {
+        /* The other one may not have been able to find out. */
+        dropped->again_ms = node->now_ms + AGAIN_MS;
+    }
+    return false;
+}
+
+bool dropped_gone_over(struct node *node)
+{
+    if (node->begins_anew || !voters_are_chosen(node)) {
+        return node->begins_anew;
+    }
+    if (rejoin_is_early(node)) {
+        node->membership->dropped.again_ms = node->now_ms + AGAIN_MS;
+        return true;
+    }
+    return begin_anew(node, "its cluster has gone over into another one");
+}
+
+void dropped_tick(struct node *node)
+{
+    struct dropped *dropped = &node->membership->dropped;
+
+    if (dropped->again_ms != 0 && node->now_ms >= dropped->again_ms) {
+        dropped->again_ms = 0;
+        hello_all(node);
+    }
+}

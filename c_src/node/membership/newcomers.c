@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Members that wait to be taken in. They say so to all members every second:
+ *
+ *   newcomer ── join(descriptor) ──▶ each member ── the same ──▶ the leader
+ *                                    it knows
+ *
+ * Each keeps it in a table, and the leader takes the newcomer in (voters.c). A
+ * newcomer whose cluster doesn't do that by itself only waits: its settings say
+ * so, and it sends nothing. */
+#include "base/ensure.h"
+#include "base/err.h"
+#include "node/membership/internal.h"
+
+#include <string.h>
+
+enum { SAY_MS = 1000, SILENT_MS = 3000 };
+
+static bool has_to_say(const struct node *node)
+{
+    return membership_is_waiting(node) && voters_are_chosen(node);
+}
+
+/* Older programs don't know the message. A member tells the version of its
+ * cluster, which all members know. */
+static bool is_understood(const struct node *node, const struct link *link)
+{
+    return link->version.known >= COMMAND_VERSION_3 ||
+           node->membership->descriptor.version >= COMMAND_VERSION_3;
+}
+
+void newcomers_say(struct node *node, struct link *link)
+{
+    struct descriptor descriptor = node->membership->descriptor;
+    struct buf text;
+
+    if (!has_to_say(node) || !is_understood(node, link)) {
+        return;
+    }
+    descriptor.version = COMMAND_VERSION_FIRST; /* as in a hello */
+    buf_init(&text, DESCRIPTOR_SIZE_MAX);
+    descriptor_print(&text, &descriptor);
+    if (buf_error(&text) == 0) {
+        links_send_binary(node, link, "join", buf_bytes(&text));
+    }
+    buf_close(&text);
+}
+
+void newcomers_tick(struct node *node)
+{
+    struct voters *voters = &node->membership->voters;
+
+    if (!has_to_say(node) || node->now_ms - voters->said_ms < SAY_MS) {
+        return;
+    }
+    voters->said_ms = node->now_ms;
+    for (struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        if (link->role == ROLE_MEMBER) {
+            newcomers_say(node, link);
+        }
+    }
+}
+
+static bool is_there(const struct node *node, const struct newcomer *newcomer)
+{
+    return newcomer->entry.id != 0 &&
+           node->now_ms - newcomer->heard_ms < SILENT_MS;
+}
+
+const struct newcomer *newcomers_at(const struct node *node, uint32_t position)
+{
+    const struct newcomer *newcomer =
+        &node->membership->voters.newcomers[position];
+
+    ensure(position < NEWCOMERS_MAX);
+    return is_there(node, newcomer) ? newcomer : NULL;
+}
+
+const struct newcomer *newcomers_find(const struct node *node, uint64_t id)
+{
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        const struct newcomer *newcomer = newcomers_at(node, i);
+
+        if (newcomer != NULL && newcomer->entry.id == id) {
+            return newcomer;
+        }
+    }
+    return NULL;
+}
+
+void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms)
+{
+    struct newcomer *newcomers = node->membership->voters.newcomers;
+
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        if (newcomers[i].entry.id == id) {
+            newcomers[i].due_ms = node->now_ms + ms;
+        }
+    }
+}
+
+/* Returns the place of a newcomer, or a free one; NULL: there is none. */
+static struct newcomer *place_of(struct node *node, uint64_t id)
+{
+    struct newcomer *newcomers = node->membership->voters.newcomers;
+    struct newcomer *place = NULL;
+
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        if (newcomers[i].entry.id == id) {
+            place = &newcomers[i];
+            break;
+        }
+        if (place == NULL && !is_there(node, &newcomers[i])) {
+            place = &newcomers[i];
+        }
+    }
+    if (place != NULL && (place->entry.id != id || !is_there(node, place))) {
+        *place = (struct newcomer){.since_ms = node->now_ms};
+    }
+    return place;
+}
+
+/* Passes it on to the leader: a newcomer may only know this member. */
+static void pass_on(struct node *node, const struct link *link,
+                    struct bytes content)
+{
+    uint64_t leader = consensus_leader(node);
+
+    if (link->member == NULL && leader != 0 && leader != node->self->id &&
+        node->machine.version >= COMMAND_VERSION_3) {
+        links_send_member(node, leader, "join", content);
+    }
+}
+
+int newcomers_receive(struct node *node, struct link *link,
+                      struct bytes content)
+{
+    struct descriptor descriptor;
+    struct newcomer *newcomer;
+    int rv = descriptor_parse(content, &descriptor);
+
+    if (rv == 0 &&
+        ((link->member == NULL &&
+          !bytes_is(link->inbox_peer.name, descriptor.name)) ||
+         descriptor.id != members_id_of_added(bytes_of_string(descriptor.name),
+                                              descriptor.instance))) {
+        rv = ERR_MALFORMED;
+    }
+    if (rv != 0 ||
+        (descriptor.cluster != 0 &&
+         descriptor.cluster != node->membership->descriptor.cluster)) {
+        return rv;
+    }
+    newcomer = place_of(node, descriptor.id);
+    if (newcomer == NULL) {
+        return 0;
+    }
+    if (link->member == NULL) {
+        versions_before_descriptor(node, link); /* it may have been raised */
+        pass_on(node, link, content);
+    }
+    newcomer->heard_ms = node->now_ms;
+    return directory_entry_init(
+        &newcomer->entry, descriptor.id, descriptor.instance,
+        bytes_of_string(descriptor.name), bytes_of_string(descriptor.address));
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A member whose data directory has no use any more puts it aside, and starts
+ * again as a new member that joins another cluster, or the same one:
+ *
+ *   file `joining`, with the new identity ──> end of the process ──> next
+ * start: the old files go to `before-CLUSTER`, `identity` last ──> a new
+ * directory with the new identity ──> `joining` is removed
+ *
+ * Each step can be repeated, so it doesn't matter where one is interrupted.
+ * Nothing is deleted. */
+#ifndef QUORATE_NODE_MEMBERSHIP_REJOIN_H
+#define QUORATE_NODE_MEMBERSHIP_REJOIN_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "cluster/descriptor.h"
+
+struct node;
+
+/* Returns whether this member has to wait before it leaves a cluster that has
+ * gone over: the leader goes first, and takes along what is left. */
+bool rejoin_is_early(const struct node *node) MUST_USE;
+
+/* Begins, for the cluster of the member with this descriptor. The caller then
+ * ends the member. ERR_BADARG: it is of no cluster; errors of the disk. */
+int rejoin_begin(struct node *node, const struct descriptor *of) MUST_USE;
+
+/* The same for a new cluster of this member alone, as on an empty disk. */
+int rejoin_begin_anew(struct node *node) MUST_USE;
+
+/* At the start, before the identity is read: puts the old files aside if that
+ * was begun. Returns whether there is a new identity, in `ret_descriptor`, or
+ * an error with a sentence. ERR_NOT_FOUND: there is none. */
+int rejoin_continue(const char *dir, struct descriptor *ret_descriptor,
+                    struct buf *error) MUST_USE;
+
+/* Once the new identity is saved. */
+void rejoin_end(const char *dir);
+
+#endif

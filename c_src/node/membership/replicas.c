@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Which members the states of sandboxes still need. */
+#include "node/membership/internal.h"
+
+enum { EMPTY_MS = 10000 }; /* longest time without a state that moves away */
+
+/* Returns whether these states would have too few replicas without this member.
+ * Without a majority of its replicas, an acknowledged state can't be found
+ * again. */
+static bool needs(const struct node *node, const struct home_set *set,
+                  uint64_t id)
+{
+    const struct membership *now = consensus_membership(node);
+    uint32_t left = 0;
+
+    for (uint32_t i = 0; i < set->count; i++) {
+        uint64_t replica = set->members[i];
+
+        left +=
+            replica != id && (membership_roles(now, replica) & ROLE_VOTER) != 0;
+    }
+    return home_set_has(set, id) && left < set->count / 2U + 1;
+}
+
+uint64_t replicas_count_needing(const struct node *node, uint64_t id)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+    uint64_t count = 0;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        if (needs(node, &homes->sets[i], id)) {
+            count += homes->sets[i].states;
+        }
+    }
+    return count;
+}
+
+bool replicas_may_leave(struct node *node, uint64_t count)
+{
+    struct member_change *change = &node->membership->change;
+
+    if (node->machine.version < COMMAND_VERSION_3) {
+        return false;
+    }
+    if (count < change->needing) {
+        change->needing = count;
+        change->due_ms = node->now_ms + EMPTY_MS;
+    }
+    return node->now_ms < change->due_ms;
+}

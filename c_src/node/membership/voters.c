@@ -1,0 +1,339 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Carries out what the rule in cluster/voter_plan.h decides: the leader takes
+ * in members that wait, gives the cluster the wanted number of voters, and
+ * replaces lost ones. member_change.c does each change, one at a time.
+ *
+ * What counts is whom the voters hear, not the leader alone. A new leader
+ * begins to count anew. */
+#include "base/ensure.h"
+#include "node/membership/internal.h"
+#include "node/shared/parts.h"
+#include "registry/homes.h"
+
+#include <string.h>
+
+enum {
+    LOOK_MS = 250,
+    RETRY_MS = 2000,          /* pause after a change that failed */
+    REFUSED_MS = 30000,       /* the same for a member that was not taken in */
+    REPLACE_AFTER_MS = 60000, /* default */
+};
+
+/* --- Settings ------------------------------------------------------------- */
+
+static bool is_given(const struct settings *settings, const char *name)
+{
+    size_t count;
+    const struct setting *schema = settings_schema(&count);
+
+    return settings->origins[settings_find(bytes_of_string(name)) - schema] !=
+           SETTINGS_DEFAULT;
+}
+
+bool voters_are_chosen(const struct node *node)
+{
+    return node->settings->voters > 0 || node->settings->replace_after_ms > 0;
+}
+
+/* Returns whether the cluster was founded by a list of members. Only then do
+ * several members have an id that comes from the name alone. */
+static bool has_founders(const struct node *node)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        count += member->id == members_id_of(member->name);
+    }
+    return count > 1 || node->membership->descriptor.voter_count > 1;
+}
+
+static struct voter_plan_settings settings_of(const struct node *node)
+{
+    const struct settings *settings = node->settings;
+    struct voter_plan_settings result = {.voters = settings->voters,
+                                         .replace_after_ms =
+                                             settings->replace_after_ms,
+                                         .well_ms = settings->replace_well_ms};
+
+    if (!is_given(settings, "replace_after_ms") && !has_founders(node)) {
+        result.replace_after_ms = REPLACE_AFTER_MS;
+    }
+    return result;
+}
+
+uint64_t membership_replaces_after_ms(const struct node *node)
+{
+    return voters_are_chosen(node) ? settings_of(node).replace_after_ms : 0;
+}
+
+uint32_t membership_missing_voters(const struct node *node)
+{
+    uint32_t count = consensus_membership(node)->voter_count;
+
+    return count < node->settings->voters ? node->settings->voters - count : 0;
+}
+
+/* --- Who is heard --------------------------------------------------------- */
+
+static struct sight *sight_of(struct voters *voters, uint64_t id)
+{
+    struct sight *free = NULL;
+
+    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
+        if (voters->sights[i].id == id) {
+            return &voters->sights[i];
+        }
+        if (voters->sights[i].id == 0) {
+            free = &voters->sights[i];
+        }
+    }
+    ensure(free != NULL); /* there are fewer voters and learners */
+    return free;
+}
+
+static void forget_others(struct voters *voters, const struct membership *now)
+{
+    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
+        if (membership_roles(now, voters->sights[i].id) == 0) {
+            voters->sights[i] = (struct sight){.id = 0};
+        }
+    }
+}
+
+/* Returns the wanted number of voters. A new cluster that waits for its first
+ * members has one until they are there: only then can it still go over into
+ * another one. */
+static uint32_t wanted_voters(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+
+    return now->voter_count + now->learner_count < node->machine.awaited_members
+               ? now->voter_count
+               : node->settings->voters;
+}
+
+static const char *name_of(const struct node *node, uint64_t id)
+{
+    const struct member *member = members_by_id(&node->members, id);
+
+    return member == NULL ? "-" : (const char *)member->name.data;
+}
+
+static void look_at(struct node *node, struct sight *sight, uint64_t id)
+{
+    bool is_heard = parts_are_hearing(node, id);
+
+    if (sight->id != id || sight->is_heard != is_heard) {
+        *sight = (struct sight){
+            .id = id, .since_ms = node->now_ms, .is_heard = is_heard};
+    }
+}
+
+static struct voter_plan_member
+describe(struct node *node, const struct voter_plan_settings *settings,
+         uint64_t id)
+{
+    struct voters *voters = &node->membership->voters;
+    const struct member *member = members_by_id(&node->members, id);
+    struct sight *sight = sight_of(voters, id);
+    struct voter_plan_member result = {.id = id};
+    bool is_voter =
+        (membership_roles(consensus_membership(node), id) & ROLE_VOTER) != 0;
+
+    look_at(node, sight, id);
+    result.is_heard = sight->is_heard;
+    result.since_ms = (uint32_t)(node->now_ms - sight->since_ms);
+    result.has_log = consensus_has_log(node, id, voters->committed);
+    result.is_leaving = id == node->self->id
+                            ? leaving_is_asked(node)
+                            : leaving_is_recent(node, sight->leaving_ms);
+    result.is_unfit = member == NULL || members_is_void(member->instance);
+    if (voter_plan_is_lost(settings, &result)) {
+        result.is_named = registry_states_at(&node->machine.registry, id) > 0;
+        if (is_voter && !sight->is_lost) {
+            log_line(LOG_WARN, "voter_lost", "member=%s silent_ms=%u",
+                     name_of(node, id), (unsigned)result.since_ms);
+        }
+        sight->is_lost = true;
+    }
+    return result;
+}
+
+void voters_note_leaving(struct node *node, uint64_t id)
+{
+    struct voters *voters = &node->membership->voters;
+
+    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
+        if (voters->sights[i].id == id) {
+            voters->sights[i].leaving_ms = node->now_ms;
+        }
+    }
+}
+
+/* --- The next change ------------------------------------------------------ */
+
+/* Returns whether another member has the name: then the directory has no room
+ * for this one. */
+static bool is_name_taken(const struct node *node,
+                          const struct directory_entry *entry)
+{
+    const struct member *member =
+        members_by_name(&node->members, bytes_of_string(entry->name));
+
+    return member != NULL && member->id != entry->id;
+}
+
+/* Frees the name of a lost member if a newcomer has it: whoever finds its disk
+ * empty is a new member. Returns whether the log gets a change. */
+static bool free_name(struct node *node)
+{
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        const struct newcomer *newcomer = newcomers_at(node, i);
+        const struct member *member;
+        struct directory_entry entry;
+
+        if (newcomer == NULL || !is_name_taken(node, &newcomer->entry)) {
+            continue;
+        }
+        member = members_by_name(&node->members,
+                                 bytes_of_string(newcomer->entry.name));
+        if (member != node->self &&
+            sight_of(&node->membership->voters, member->id)->is_lost) {
+            members_entry(member, &entry);
+            directory_free_name(&entry);
+            return directory_propose(node, &entry, false, NULL);
+        }
+    }
+    return false;
+}
+
+static struct voter_plan find_plan(struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX];
+    struct voter_plan_input input = {
+        .now = now, .members = members, .settings = settings_of(node)};
+
+    input.settings.voters = wanted_voters(node);
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        members[input.count++] =
+            describe(node, &input.settings, now->voters[i]);
+    }
+    for (uint32_t i = 0; i < now->learner_count; i++) {
+        members[input.count++] =
+            describe(node, &input.settings, now->learners[i]);
+    }
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        const struct newcomer *newcomer = newcomers_at(node, i);
+
+        if (newcomer != NULL &&
+            membership_roles(now, newcomer->entry.id) == 0) {
+            members[input.count++] = (struct voter_plan_member){
+                .id = newcomer->entry.id,
+                .is_heard = true,
+                .since_ms = (uint32_t)(node->now_ms - newcomer->since_ms),
+                .is_unfit = node->now_ms < newcomer->due_ms ||
+                            is_name_taken(node, &newcomer->entry)};
+        }
+    }
+    return voter_plan_next(&input);
+}
+
+static void carry_out(struct node *node, const struct voter_plan *plan)
+{
+    const struct member *member = members_by_id(
+        &node->members, plan->gains == 0 ? plan->loses : plan->gains);
+    struct directory_entry entry;
+
+    node->membership->voters.plan = *plan;
+    if (plan->type == VOTER_PLAN_TAKE_IN) {
+        member_change_learner(node, &newcomers_find(node, plan->gains)->entry,
+                              false);
+        return;
+    }
+    ensure(member != NULL); /* an unknown one is unfit */
+    members_entry(member, &entry);
+    if (plan->type == VOTER_PLAN_DROP) {
+        member_change_learner(node, &entry, true);
+    } else {
+        member_change_voters(node, &entry, &plan->target);
+    }
+}
+
+void voters_changed(struct node *node, bool is_done)
+{
+    struct voters *voters = &node->membership->voters;
+    const struct voter_plan *plan = &voters->plan;
+
+    if (!is_done && plan->type == VOTER_PLAN_TAKE_IN) {
+        /* The others don't wait for one that can't be reached. */
+        newcomers_put_off(node, plan->gains, REFUSED_MS);
+        return;
+    }
+    if (!is_done) {
+        voters->due_ms = node->now_ms + RETRY_MS;
+        return;
+    }
+    switch (plan->type) {
+    case VOTER_PLAN_GROW:
+        log_line(LOG_INFO, "voters_grown", "voters=%u",
+                 (unsigned)plan->target.voter_count);
+        break;
+    case VOTER_PLAN_REPLACE:
+        log_line(LOG_INFO, "voter_replaced", "member=%s successor=%s",
+                 name_of(node, plan->loses), name_of(node, plan->gains));
+        break;
+    case VOTER_PLAN_LEAVE:
+        log_line(LOG_INFO, "voter_left", "member=%s successor=%s voters=%u",
+                 name_of(node, plan->loses), name_of(node, plan->gains),
+                 (unsigned)plan->target.voter_count);
+        break;
+    case VOTER_PLAN_NONE:
+    case VOTER_PLAN_TAKE_IN:
+    case VOTER_PLAN_DROP:
+        break;
+    }
+}
+
+/* Returns whether this member decides. A new leader first applies what earlier
+ * ones have changed. */
+static bool may_decide(const struct node *node)
+{
+    return voters_are_chosen(node) && consensus_is_leader(node) &&
+           node->machine.going.phase == GOING_NOT &&
+           consensus_is_caught_up(node) &&
+           consensus_is_membership_committed(node) &&
+           node->machine.version >= COMMAND_VERSION_3;
+}
+
+void voters_tick(struct node *node)
+{
+    struct voters *voters = &node->membership->voters;
+    struct voter_plan plan;
+
+    if (!may_decide(node)) {
+        voters->term = 0;
+        return;
+    }
+    if (voters->term != consensus_term(node)) {
+        voters->term = consensus_term(node);
+        voters->committed = UINT64_MAX; /* nobody has the log yet */
+        memset(voters->sights, 0, sizeof(voters->sights));
+    } else if (node->now_ms - voters->looked_ms < LOOK_MS) {
+        return;
+    }
+    voters->looked_ms = node->now_ms;
+    forget_others(voters, consensus_membership(node));
+    plan = find_plan(node);
+    voters->committed = consensus_commit_index(node);
+    if (node->now_ms < voters->due_ms ||
+        node->membership->change.phase != MEMBER_CHANGE_IDLE ||
+        free_name(node)) {
+        return;
+    }
+    if (plan.type != VOTER_PLAN_NONE) {
+        carry_out(node, &plan);
+    }
+}

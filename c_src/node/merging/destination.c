@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The file `host`: the members of the cluster that this one goes over into.
+ * Once this cluster waits for its answer, only that one can free it. So the
+ * node has to find it again after a restart, whoever it is connected to. */
+#include "cluster/descriptor.h"
+#include "etf/writer.h"
+#include "io/sys.h"
+#include "node/merging/internal.h"
+
+#include <stdio.h>
+
+enum { PATH_SIZE_MAX = SETTINGS_PATH_SIZE_MAX + 16 };
+
+static void path_of(const struct node *node, char ret_path[PATH_SIZE_MAX])
+{
+    (void)snprintf(ret_path, PATH_SIZE_MAX, "%s/host",
+                   node->settings->data_dir);
+}
+
+int destination_save(const struct node *node, struct bytes identity)
+{
+    char path[PATH_SIZE_MAX];
+    struct descriptor host;
+    int rv = descriptor_parse(identity, &host);
+
+    path_of(node, path);
+    return rv == 0 ? sys_write_file(path, identity) : rv;
+}
+
+void destination_put(const struct node *node, struct buf *result)
+{
+    char path[PATH_SIZE_MAX];
+    struct descriptor host;
+    struct buf text;
+
+    path_of(node, path);
+    buf_init(&text, DESCRIPTOR_SIZE_MAX);
+    if (node->machine.going.phase == GOING_WAITS &&
+        sys_read_file(path, DESCRIPTOR_SIZE_MAX, &text) == 0 &&
+        descriptor_parse(buf_bytes(&text), &host) == 0) {
+        for (uint32_t i = 0; i < host.directory.count; i++) {
+            const struct directory_entry *entry = &host.directory.entries[i];
+
+            etf_put_list(result, 1);
+            etf_put_tuple(result, 2);
+            etf_put_atom(result, entry->name);
+            etf_put_binary(result, bytes_of_string(entry->address));
+        }
+    }
+    etf_put_nil(result);
+    buf_close(&text);
+}

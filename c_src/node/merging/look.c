@@ -1,0 +1,259 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What the nodes of two clusters tell each other, to decide which one goes over
+ * into the other one. */
+#include "api/guest.h"
+#include "api/results.h"
+#include "cluster/descriptor.h"
+#include "etf/writer.h"
+#include "node/membership/membership.h"
+#include "node/merging/internal.h"
+#include "node/partitions/partitions.h"
+#include "node/shared/metric_read.h"
+
+enum { LOOK_KEYS = 17 };
+
+/* A member is welcomed sooner by the cluster that takes it in. */
+enum { WELCOME_MS = 3000 };
+
+static const char *phase_name(enum going_phase phase)
+{
+    static const char *const names[] = {[GOING_NOT] = "works",
+                                        [GOING_STOPS] = "stops",
+                                        [GOING_WAITS] = "waits"};
+
+    return names[phase];
+}
+
+static void put_cluster_or_none(struct buf *result, uint64_t cluster)
+{
+    if (cluster == 0) {
+        etf_put_atom(result, "none");
+    } else {
+        guest_put_cluster(result, cluster);
+    }
+}
+
+/* Appends [{Cluster, Attempt}] of those that have gone over into this one. */
+static void put_wards(const struct guests *guests, struct buf *result)
+{
+    for (uint32_t i = 0; i < guests->count; i++) {
+        const struct guest *guest = guests->items[i];
+
+        if (guest->answer == GUEST_ADMITTED) {
+            etf_put_list(result, 1);
+            etf_put_tuple(result, 2);
+            guest_put_cluster(result, guest->cluster);
+            etf_put_u64(result, guest->attempt);
+        }
+    }
+    etf_put_nil(result);
+}
+
+static void put_identity(const struct node *node, struct buf *result)
+{
+    struct descriptor descriptor = *membership_descriptor(node);
+    struct buf text;
+
+    descriptor.version = COMMAND_VERSION_FIRST;
+    buf_init(&text, DESCRIPTOR_SIZE_MAX);
+    descriptor_print(&text, &descriptor);
+    etf_put_binary(result, buf_error(&text) == 0 ? buf_bytes(&text)
+                                                 : bytes_of(NULL, 0));
+    buf_close(&text);
+}
+
+/* Returns whether this member is of no cluster, and none is about to take it
+ * in: those it knows may have gone over into another one, and know it no more.
+ */
+static bool is_stray(const struct node *node)
+{
+    return membership_is_waiting(node) &&
+           membership_descriptor(node)->cluster == 0 &&
+           (node->members.count == 1 ||
+            node->now_ms - node->started_ms >= WELCOME_MS);
+}
+
+static uint64_t count_leases(const struct registry *registry)
+{
+    const struct worker *worker;
+    size_t position = 0;
+    uint64_t count = 0;
+
+    while ((worker = map_next(&registry->workers, &position)) != NULL) {
+        count += worker->lease != 0;
+    }
+    return count;
+}
+
+static void look(struct node *node, const struct api_request *api,
+                 struct buf *result)
+{
+    const struct descriptor *descriptor = membership_descriptor(node);
+    const struct going *going = &node->machine.going;
+    const struct membership *now = consensus_membership(node);
+
+    (void)api;
+    etf_put_map(result, LOOK_KEYS);
+    etf_put_atom(result, "cluster");
+    put_cluster_or_none(result, descriptor->cluster);
+    etf_put_atom(result, "version");
+    etf_put_u64(result, node->machine.version);
+    etf_put_atom(result, "phase");
+    etf_put_atom(result, phase_name(going->phase));
+    etf_put_atom(result, "host");
+    put_cluster_or_none(result, going->cluster);
+    etf_put_atom(result, "host_members");
+    destination_put(node, result);
+    etf_put_atom(result, "agreed");
+    put_cluster_or_none(result, going->agreed);
+    etf_put_atom(result, "attempt");
+    etf_put_u64(result, going->attempt);
+    etf_put_atom(result, "voters");
+    etf_put_u64(result, now->voter_count);
+    etf_put_atom(result, "has_grown");
+    etf_put_atom(result, merging_has_grown(node) ? "true" : "false");
+    etf_put_atom(result, "awaits");
+    etf_put_u64(result, node_awaits_members(node)
+                            ? (node->machine.awaited_members > 0
+                                   ? node->machine.awaited_members
+                                   : node->settings->cluster_size)
+                            : 0);
+    etf_put_atom(result, "stray");
+    etf_put_atom(result, is_stray(node) ? "true" : "false");
+    etf_put_atom(result, "leads");
+    etf_put_atom(result, consensus_is_leader(node) ? "true" : "false");
+    etf_put_atom(result, "leases");
+    etf_put_u64(result, count_leases(&node->machine.registry));
+    etf_put_atom(result, "quorum");
+    etf_put_atom(result, consensus_has_quorum(node) ? "true" : "false");
+    etf_put_atom(result, "epoch");
+    etf_put_u64(result,
+                command_epoch(&node->machine, node->machine.applied_index));
+    etf_put_atom(result, "wards");
+    put_wards(&node->machine.guests, result);
+    etf_put_atom(result, "identity");
+    put_identity(node, result);
+}
+
+/* --- Clusters that stay apart --------------------------------------------- */
+
+/* The node repeats it for as long as it lasts. */
+enum { APART_MS = 150 * 1000, APART_SIZE_MAX = 1024 };
+
+uint64_t merging_count_apart(const struct node *node)
+{
+    const struct merging *merging = node->merging;
+
+    return node->now_ms - merging->apart_ms < APART_MS ? merging->apart_count
+                                                       : 0;
+}
+
+/* Appends the list of these clusters. */
+static void put_apart(struct node *node, struct buf *result)
+{
+    uint64_t count = merging_count_apart(node);
+
+    for (uint64_t i = 0; i < count; i++) {
+        etf_put_list(result, 1);
+        guest_put_cluster(result, node->merging->apart[i]);
+    }
+    etf_put_nil(result);
+}
+
+/* Sends {quorate, clusters_apart, [Cluster]}. */
+static void tell_apart(struct node *node)
+{
+    struct buf message;
+
+    buf_init(&message, APART_SIZE_MAX);
+    etf_put_tuple(&message, 3);
+    etf_put_atom(&message, "quorate");
+    etf_put_atom(&message, "clusters_apart");
+    put_apart(node, &message);
+    if (buf_error(&message) == 0) {
+        partitions_tell(node, API_TOPIC_CLUSTERS, buf_bytes(&message));
+    }
+    buf_close(&message);
+}
+
+void look_tick(struct node *node)
+{
+    if (node->merging->apart_count > 0 && merging_count_apart(node) == 0) {
+        node->merging->apart_count = 0;
+        tell_apart(node);
+    }
+}
+
+static bool is_known_apart(const struct merging *merging, uint64_t cluster)
+{
+    for (size_t i = 0; i < merging->apart_count; i++) {
+        if (merging->apart[i] == cluster) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void apart(struct node *node, const struct api_request *api,
+                  struct buf *result)
+{
+    struct merging *merging = node->merging;
+    struct buf packed;
+    struct cursor cursor;
+    uint64_t cluster;
+    uint64_t attempt;
+
+    buf_init(&packed, GUESTS_WARDS_SIZE_MAX);
+    guest_pack_wards(api->wards, &packed);
+    cursor = cursor_of(buf_bytes(&packed));
+    merging->apart_ms = node->now_ms;
+    merging->apart_count = 0;
+    while (merging->apart_count < GUESTS_OPEN_MAX &&
+           cursor_u64(&cursor, &cluster) == 0 &&
+           cursor_u64(&cursor, &attempt) == 0) {
+        /* The node may know several members of one cluster. */
+        if (!is_known_apart(merging, cluster)) {
+            merging->apart[merging->apart_count++] = cluster;
+        }
+    }
+    buf_close(&packed);
+    tell_apart(node);
+    results_put_ok(result);
+}
+
+/* What a person should know before one of the clusters goes over. */
+static void plan(struct node *node, const struct api_request *api,
+                 struct buf *result)
+{
+    (void)api;
+    etf_put_map(result, 6);
+    etf_put_atom(result, "cluster");
+    put_cluster_or_none(result, membership_descriptor(node)->cluster);
+    etf_put_atom(result, "voters");
+    etf_put_u64(result, consensus_membership(node)->voter_count);
+    etf_put_atom(result, "sandboxes");
+    etf_put_u64(result, node->machine.registry.sandboxes.count);
+    etf_put_atom(result, "names");
+    etf_put_u64(result, node->machine.registry.names.count);
+    etf_put_atom(result, "goes_into");
+    put_cluster_or_none(result, node->machine.going.agreed);
+    etf_put_atom(result, "apart");
+    put_apart(node, result);
+}
+
+METRIC_READ(clusters_apart, merging_count_apart(node))
+
+const struct metric merging_metrics[] = {
+    {"quorate_clusters_apart", METRIC_GAUGE, METRIC_COUNT,
+     "Other clusters of connected nodes that can't become one with this one by "
+     "themselves.",
+     .read = read_clusters_apart, .status = "clusters_apart"},
+    {0},
+};
+
+const struct handler look_handlers[] = {
+    {.type = API_MERGE_APART, .answer = apart},
+    {.type = API_MERGE_PLAN, .answer = plan},
+    {.type = API_MERGE_LOOK, .answer = look},
+    {0},
+};

@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The part `merging`: what it does by itself. */
+#include "cluster/founding.h"
+#include "io/sys.h"
+#include "node/merging/internal.h"
+
+enum { AGAIN_MS = 1000, TELL_MS = 10000, BEGIN_MS = 1000 };
+
+bool merging_has_grown(const struct node *node)
+{
+    return node->machine.going.has_grown ||
+           (consensus_membership(node)->voter_count > 1 &&
+            !node_awaits_members(node));
+}
+
+/* Notes in the log that this cluster has several voters. */
+static void grow(struct node *node)
+{
+    const struct command command = {.type = COMMAND_GROW};
+
+    if (consensus_is_leader(node) && !node->merging->is_growing &&
+        !node->machine.going.has_grown && merging_has_grown(node) &&
+        node->machine.version >= COMMAND_VERSION_3) {
+        node->merging->is_growing =
+            consensus_propose(node, &command, NULL, NULL) == 0;
+    }
+}
+
+/* Epochs of a cluster that nobody has used begin at this time. */
+static void begin(struct node *node)
+{
+    const struct command command = {.type = COMMAND_BEGIN,
+                                    .epoch = sys_wall_s() << 20};
+
+    if (!node->merging->has_begun && consensus_is_leader(node) &&
+        node->machine.version >= COMMAND_VERSION_3 &&
+        command_may_begin(&node->machine)) {
+        node->merging->has_begun =
+            consensus_propose(node, &command, NULL, NULL) == 0;
+    }
+}
+
+bool merging_is_beginning(const struct node *node)
+{
+    return consensus_is_leader(node) && command_may_begin(&node->machine) &&
+           consensus_membership(node)->voter_count == 1 &&
+           node->now_ms - node->started_ms < BEGIN_MS;
+}
+
+static bool is_heard(void *arg, uint64_t id)
+{
+    const struct node *node = (const struct node *)arg;
+
+    return id == node->self->id || parts_are_hearing(node, id);
+}
+
+/* Begins to wait for the members of a new cluster, and ends that. */
+static void found(struct node *node)
+{
+    const struct command await = {.type = COMMAND_AWAIT,
+                                  .count = node->settings->cluster_size};
+    const struct founding founding = {.now = consensus_membership(node),
+                                      .awaited = node->machine.awaited_members,
+                                      .voters = node->settings->voters,
+                                      .is_heard = is_heard,
+                                      .arg = node};
+    const struct command found = {.type = COMMAND_FOUND};
+    const struct command *command = NULL;
+
+    if (!node_awaits_members(node) || !consensus_is_leader(node) ||
+        !consensus_is_caught_up(node) ||
+        node->machine.version < COMMAND_VERSION_3 ||
+        node->machine.going.phase != GOING_NOT) {
+        return;
+    }
+    if (node->machine.awaited_members == 0) {
+        command = &await;
+    } else if (founding_is_complete(&founding)) {
+        command = &found;
+    } else if (node->now_ms - node->merging->told_ms >= TELL_MS) {
+        node->merging->told_ms = node->now_ms;
+        log_line(LOG_WARN, "members_awaited", "members=%u cluster_size=%u",
+                 (unsigned)founding_count(&founding),
+                 (unsigned)node->machine.awaited_members);
+    }
+    if (command != NULL && node->now_ms >= node->merging->found_ms) {
+        /* If it can't be proposed now, it is tried again. */
+        node->merging->found_ms =
+            node->now_ms +
+            (consensus_propose(node, command, NULL, NULL) == 0 ? AGAIN_MS : 0);
+    }
+}
+
+static void tick(struct node *node)
+{
+    begin(node);
+    found(node);
+    grow(node);
+    host_tick(node);
+    guest_tick(node);
+    look_tick(node);
+}
+
+static void role_changed(struct node *node)
+{
+    node->merging->is_growing = false;
+    node->merging->has_begun = false;
+}
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    unsigned long long cluster = (unsigned long long)event->cluster;
+
+    if (event->type == EVENT_GUEST_ADMITTED) {
+        log_line(LOG_INFO, "cluster_taken_over", "cluster=%016llx", cluster);
+    } else if (event->type == EVENT_GUEST_REFUSED) {
+        log_line(LOG_INFO, "cluster_not_taken_over", "cluster=%016llx",
+                 cluster);
+    } else if (event->type == EVENT_GOING_CHANGED) {
+        log_line(LOG_INFO, "cluster_goes_over", "into=%016llx phase=%s",
+                 cluster,
+                 node->machine.going.phase == GOING_NOT     ? "remains"
+                 : node->machine.going.phase == GOING_STOPS ? "stops"
+                                                            : "waits");
+    }
+}
+
+const struct part merging_part = {
+    .name = "merging",
+    .size = sizeof(struct merging),
+    .place = offsetof(struct node, merging),
+    .handlers = {host_handlers, guest_handlers, look_handlers},
+    .metrics = merging_metrics,
+    .tick = tick,
+    .event = on_event,
+    .role_changed = role_changed};

@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Moves a sandbox to the worker that a caller chose, pins it to its own, or
+ * changes its options. The log does the rest (command/command_relocate.c), and
+ * the call waits until the sandbox runs again. If the target is lost meanwhile,
+ * that is on another worker. */
+#include "api/results.h"
+#include "base/err.h"
+#include "node/sandboxes/internal.h"
+#include "registry/options.h"
+
+static void fail_with_atom(struct node *node, struct request *request,
+                           const char *atom)
+{
+    results_put_error(result_begin(node), atom);
+    request_finish(node, request);
+}
+
+void moving_answer(struct node *node, struct request *request,
+                   struct sandbox *sandbox)
+{
+    if (sandbox->is_moving || sandbox->status == SANDBOX_STARTING ||
+        sandbox->status == SANDBOX_UNPLACED) {
+        sandboxes_wait(node, request, sandbox);
+    } else if (sandbox->status == SANDBOX_RUNNING) {
+        results_put_ok_sandbox(result_begin(node), sandbox);
+        request_finish(node, request);
+    } else if (sandbox->status == SANDBOX_FAILED) {
+        results_put_error_raw(result_begin(node), "start_failed",
+                              sandbox->reason);
+        request_finish(node, request);
+    } else if (sandbox->status == SANDBOX_SLEEPING) {
+        fail_with_atom(node, request, "sleeping");
+    } else {
+        request_fail(node, request, ERR_NOT_FOUND); /* about to be removed */
+    }
+}
+
+void moving_applied(struct node *node, struct request *request,
+                    const struct command_result *result)
+{
+    switch (result->rv) {
+    case 0:
+        if (result->sandbox != NULL) {
+            moving_answer(node, request, result->sandbox);
+        } else {
+            request_fail(node, request, ERR_NOT_FOUND);
+        }
+        return;
+    case ERR_IN_USE:
+        fail_with_atom(node, request, "moving");
+        return;
+    case ERR_CLOSED:
+        fail_with_atom(node, request, "worker_not_ready");
+        return;
+    case ERR_STALE_REQUEST:
+        request_fail(node, request, ERR_TIMEOUT);
+        return;
+    case ERR_STALE_EPOCH: /* it has just got another owner */
+    case ERR_LIMIT:
+        request_fail(node, request, ERR_BUSY);
+        return;
+    default:
+        request_fail(node, request, result->rv);
+    }
+}
+
+static void begin(struct node *node, struct request *request)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct sandbox *sandbox = registry_sandbox(registry, request->api.id);
+    const struct worker *target =
+        registry_worker(registry, request->api.worker);
+    struct command command = {.type = COMMAND_RELOCATE,
+                              .request = request->id,
+                              .id = request->api.id};
+
+    if (sandbox == NULL) {
+        request_fail(node, request, ERR_NOT_FOUND);
+    } else if (target == NULL) {
+        fail_with_atom(node, request, "unknown_worker");
+    } else if (target->lease == 0 || target->serves != SERVES_ALL) {
+        fail_with_atom(node, request, "worker_not_ready");
+    } else if (sandbox->status == SANDBOX_UNPLACED) {
+        request_fail(node, request, ERR_BUSY); /* no worker has room for it */
+    } else if (sandbox->worker == NULL ||
+               (sandbox->worker == target && !sandbox->is_moving)) {
+        moving_answer(node, request, sandbox);
+    } else {
+        command.worker = target->name;
+        command.lease = target->lease;
+        command.epoch = sandbox->epoch;
+        request_propose(node, request, &command, moving_applied);
+    }
+}
+
+static void moving_lead(struct node *node, struct request *request)
+{
+    if (consensus_is_caught_up(node)) {
+        begin(node, request);
+    } else {
+        request_read(node, request);
+    }
+}
+
+void moving_stays(struct node *node, const struct sandbox *sandbox)
+{
+    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct list *next;
+
+    if (note == NULL) {
+        return;
+    }
+    for (struct list *item = note->waiters.next; item != &note->waiters;
+         item = next) {
+        struct request *request = LIST_ENTRY(item, struct request, queue);
+
+        next = item->next;
+        if (request->api.type == API_MOVE_SANDBOX) {
+            fail_with_atom(node, request, "not_moved");
+        } else if (request->api.type == API_WAKE) {
+            results_put_ok_sandbox(result_begin(node), sandbox);
+            request_finish(node, request);
+        }
+    }
+}
+
+static void moving_pin(struct node *node, struct request *request)
+{
+    const struct command command = {.type = COMMAND_PIN,
+                                    .request = request->id,
+                                    .id = request->api.id,
+                                    .is_pinned = request->api.type == API_PIN};
+
+    request_propose(node, request, &command, sandboxes_changed);
+}
+
+static void moving_change(struct node *node, struct request *request)
+{
+    const struct command command = {.type = COMMAND_CHANGE,
+                                    .request = request->id,
+                                    .id = request->api.id,
+                                    .options = request->api.options,
+                                    .need = request->api.resources,
+                                    .priority = request->api.priority};
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    /* Without checkpoints it would lose what it has in memory. */
+    if (request->api.sleeps && sandbox != NULL &&
+        !options_have(sandbox->options, "checkpoint") &&
+        !options_have(request->api.options, "checkpoint")) {
+        results_put_badarg_atom(result_begin(node), "no_checkpoint");
+        request_finish(node, request);
+        return;
+    }
+    request_propose(node, request, &command, sandboxes_changed);
+}
+
+const struct handler moving_handlers[] = {
+    {.type = API_CHANGE_SANDBOX,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CHANGE,
+     .lead = moving_change,
+     .applied = sandboxes_changed},
+    {.type = API_PIN,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_PIN,
+     .lead = moving_pin,
+     .applied = sandboxes_changed},
+    {.type = API_UNPIN,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_PIN,
+     .lead = moving_pin,
+     .applied = sandboxes_changed},
+    {.type = API_MOVE_SANDBOX,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_RELOCATE,
+     .lead = moving_lead,
+     .at_read = begin,
+     .applied = moving_applied},
+    {0},
+};

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Puts sandboxes to sleep, wakes them, and starts failed ones again
+ * (command/command_sleep.c). Workers ask to put those to sleep that nobody
+ * uses, by the same function as people. */
+#include "api/results.h"
+#include "base/err.h"
+#include "node/sandboxes/internal.h"
+#include "node/scheduling/scheduling.h"
+#include "registry/options.h"
+
+/* --- Sleep ---------------------------------------------------------------- */
+
+static void begins_to_sleep(struct node *node, struct request *request,
+                            const struct command_result *result)
+{
+    int rv = result->rv;
+
+    if (rv == 0) {
+        results_put_ok(result_begin(node));
+        request_finish(node, request);
+    } else {
+        request_fail(node, request,
+                     rv == ERR_STALE_EPOCH || rv == ERR_LIMIT ? ERR_BUSY : rv);
+    }
+}
+
+static void sleep_at_read(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+    struct command command = {.type = COMMAND_SLEEP, .id = request->api.id};
+
+    if (sandbox == NULL) {
+        request_fail(node, request, ERR_NOT_FOUND);
+    } else if (!options_have(sandbox->options, "checkpoint")) {
+        results_put_badarg_atom(result_begin(node), "no_checkpoint");
+        request_finish(node, request);
+    } else if (sandbox->is_pinned) {
+        results_put_error(result_begin(node), "pinned");
+        request_finish(node, request);
+    } else {
+        command.epoch = sandbox->epoch;
+        request_propose(node, request, &command, begins_to_sleep);
+    }
+}
+
+static void sleep_lead(struct node *node, struct request *request)
+{
+    if (consensus_is_caught_up(node)) {
+        sleep_at_read(node, request);
+    } else {
+        request_read(node, request);
+    }
+}
+
+void sleeping_begins(const struct node *node, struct sandbox *sandbox)
+{
+    if (consensus_is_leader(node)) {
+        log_line(LOG_DEBUG, "sandbox_sleeps", "epoch=%llu",
+                 (unsigned long long)sandbox->epoch);
+    }
+    sandboxes_free_idle_note(sandbox); /* there may be very many */
+}
+
+/* --- Wake ----------------------------------------------------------------- */
+
+/* Returns whether a worker has room for it now; another one may be faster. */
+static int find_room(struct node *node, const struct request *request,
+                     const struct sandbox *sandbox)
+{
+    const struct placement_request wanted = {.cpu = sandbox->need.cpu,
+                                             .memory = sandbox->need.memory,
+                                             .profile = PLACEMENT_SPREAD};
+    const struct scheduler_sandbox sleeper = {.spec = sandbox->spec,
+                                              .options = sandbox->options,
+                                              .origin = request->origin};
+    struct placement_view view;
+
+    return scheduler_select(node, &wanted, &sleeper, &view);
+}
+
+void sleeping_wake(struct node *node, struct request *request,
+                   struct sandbox *sandbox)
+{
+    const struct command command = {.type = COMMAND_WAKE, .id = sandbox->id};
+    int rv = sandbox->status == SANDBOX_SLEEPING
+                 ? find_room(node, request, sandbox)
+                 : 0;
+
+    if (rv != 0) {
+        request_fail(node, request, rv);
+        return;
+    }
+    log_line(LOG_DEBUG, "sandbox_wakes", "epoch=%llu",
+             (unsigned long long)sandbox->epoch);
+    request_propose(node, request, &command, moving_applied);
+}
+
+static void wake_at_read(struct node *node, struct request *request)
+{
+    struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    if (sandbox == NULL) {
+        request_fail(node, request, ERR_NOT_FOUND);
+    } else if (sandbox->status == SANDBOX_SLEEPING || sandbox->falls_asleep) {
+        sleeping_wake(node, request, sandbox);
+    } else {
+        moving_answer(node, request, sandbox);
+    }
+}
+
+static void wake_lead(struct node *node, struct request *request)
+{
+    if (consensus_is_caught_up(node)) {
+        wake_at_read(node, request);
+    } else {
+        request_read(node, request);
+    }
+}
+
+/* --- Retry ---------------------------------------------------------------- */
+
+static void retry(struct node *node, struct request *request)
+{
+    const struct command command = {
+        .type = COMMAND_RETRY, .request = request->id, .id = request->api.id};
+
+    request_propose(node, request, &command, sandboxes_changed);
+}
+
+const struct handler sleeping_handlers[] = {
+    {.type = API_SLEEP,
+     .repeat = HANDLER_AGAIN,
+     .lead = sleep_lead,
+     .at_read = sleep_at_read},
+    {.type = API_WAKE,
+     .repeat = HANDLER_AGAIN,
+     .lead = wake_lead,
+     .at_read = wake_at_read},
+    {.type = API_RETRY_SANDBOX,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_RETRY,
+     .lead = retry,
+     .applied = sandboxes_changed},
+    {0},
+};

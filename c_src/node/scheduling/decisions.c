@@ -1,0 +1,232 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Why a sandbox got its worker. The leader keeps its last choices as records
+ * (placement/record.h), from which each one can be computed again. */
+#include "api/results.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "cluster/members.h"
+#include "etf/writer.h"
+#include "node/calls/requests.h"
+#include "node/scheduling/internal.h"
+#include "placement/explain.h"
+#include "placement/record.h"
+
+enum {
+    SIZE_MAX_ALL = 4 * 1024 * 1024, /* bytes of all records */
+    RECORD_SIZE_MAX = 1024 * 1024,
+    /* Workers in the records of a second: of many choices among very many
+     * workers only some are kept. */
+    ROWS_A_SECOND = 100000,
+    SECOND_MS = 1000,
+};
+
+struct decision {
+    struct list link; /* in decisions.all, the oldest first */
+    uint64_t at_ms;
+    size_t size; /* of this structure and what follows it */
+    size_t worker_count;
+    struct bytes id;
+    uint64_t *workers; /* members_id_of() their names */
+    struct bytes record;
+};
+
+/* --- Keeping them --------------------------------------------------------- */
+
+static void drop(struct decisions *decisions, struct decision *decision)
+{
+    decisions->size -= decision->size;
+    list_remove(&decision->link);
+    mem_free(decision);
+}
+
+static void keep(struct node *node, struct bytes id, struct bytes record)
+{
+    struct decisions *decisions = &node->scheduling->decisions;
+    const struct worker_table *table = &node->scheduling->table;
+    size_t count = table->figures.count;
+    size_t names_size = count * sizeof(uint64_t);
+    size_t size = sizeof(struct decision) + names_size + id.size + record.size;
+    struct decision *decision = mem_alloc(size);
+    uint8_t *text;
+
+    if (decision == NULL) {
+        return;
+    }
+    decision->at_ms = node->now_ms;
+    decision->size = size;
+    decision->worker_count = count;
+    decision->workers = (uint64_t *)(decision + 1);
+    for (size_t i = 0; i < count; i++) {
+        decision->workers[i] = table->rows[i].id;
+    }
+    text = (uint8_t *)(decision->workers + count);
+    memcpy(text, id.data, id.size);
+    decision->id = bytes_of(text, id.size);
+    memcpy(text + id.size, record.data, record.size);
+    decision->record = bytes_of(text + id.size, record.size);
+    list_append(&decisions->all, &decision->link);
+    decisions->size += size;
+    while (decisions->size > SIZE_MAX_ALL) {
+        drop(decisions, LIST_ENTRY(decisions->all.next, struct decision, link));
+    }
+}
+
+/* Returns whether there is time for a record of so many workers. */
+static bool may_record(struct node *node, size_t count)
+{
+    struct decisions *decisions = &node->scheduling->decisions;
+
+    if (node->now_ms - decisions->second_ms >= SECOND_MS) {
+        decisions->second_ms = node->now_ms;
+        decisions->rows = 0;
+    }
+    decisions->rows += count;
+    return decisions->rows <= ROWS_A_SECOND;
+}
+
+void decisions_add(struct node *node, struct bytes id)
+{
+    const struct worker_table *table = &node->scheduling->table;
+    const struct placement_workers *figures = &table->figures;
+    const struct selection *selection = &node->scheduling->selection;
+    struct buf record;
+
+    if (!may_record(node, figures->count)) {
+        return;
+    }
+    for (size_t i = 0; i < figures->count; i++) {
+        uint64_t age_ms = worker_load_age(node, table->workers[i]);
+
+        figures->rows[i].age_ms =
+            age_ms < UINT32_MAX ? (uint32_t)age_ms : UINT32_MAX;
+    }
+    buf_init(&record, RECORD_SIZE_MAX);
+    placement_record_put(&record, figures, &selection->request, &selection->rng,
+                         selection->chosen);
+    if (buf_error(&record) == 0) {
+        keep(node, id, buf_bytes(&record));
+    }
+    buf_close(&record);
+}
+
+void decisions_close(struct node *node)
+{
+    struct decisions *decisions = &node->scheduling->decisions;
+
+    while (!list_is_empty(&decisions->all)) {
+        drop(decisions, LIST_ENTRY(decisions->all.next, struct decision, link));
+    }
+}
+
+/* --- Explaining one ------------------------------------------------------- */
+
+static const struct decision *find(const struct node *node, struct bytes id)
+{
+    const struct list *all = &node->scheduling->decisions.all;
+
+    for (struct list *item = all->prev; item != all; item = item->prev) {
+        const struct decision *decision =
+            LIST_ENTRY(item, struct decision, link);
+
+        if (bytes_equal(decision->id, id)) {
+            return decision;
+        }
+    }
+    return NULL;
+}
+
+/* Returns its name; empty: it is not known any more. */
+static struct bytes name_of(const struct node *node, uint64_t id)
+{
+    const struct map *workers = &node->machine.registry.workers;
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(workers, &position)) != NULL) {
+        if (members_id_of(worker->name) == id) {
+            return worker->name;
+        }
+    }
+    return bytes_of(NULL, 0);
+}
+
+/* In points or percent, of thousandths. */
+static void put_points(struct buf *result, const char *key, int64_t milli)
+{
+    etf_put_atom(result, key);
+    etf_put_double(result, (double)milli / PLACEMENT_POINT);
+}
+
+static void put_row(struct buf *result, const struct node *node,
+                    const struct decision *decision,
+                    const struct placement_decision *opened, size_t i)
+{
+    const struct placement_candidate *row = &opened->workers.rows[i];
+    struct placement_terms terms =
+        placement_terms_of(&opened->workers, &opened->request, i);
+
+    etf_put_map(result, 9);
+    etf_put_atom(result, "node");
+    results_put_node(result, name_of(node, decision->workers[i]));
+    etf_put_atom(result, "verdict");
+    etf_put_atom(result, i == opened->chosen
+                             ? placement_verdict_name(PLACEMENT_CHOSEN)
+                             : placement_verdict_name(row->verdict));
+    put_points(result, "score", row->score_milli);
+    put_points(result, "cpu", terms.cpu);
+    put_points(result, "memory", terms.memory);
+    etf_put_atom(result, "sandboxes");
+    etf_put_u64(result, row->sandboxes);
+    put_points(result, "preference", terms.preference);
+    etf_put_atom(result, "load_age_ms");
+    etf_put_u64(result, row->age_ms);
+    etf_put_atom(result, "stale");
+    etf_put_bool(result, row->condition == PLACEMENT_IS_SUSPECT);
+}
+
+static void put_decision(struct buf *result, const struct node *node,
+                         const struct decision *decision,
+                         const struct placement_decision *opened)
+{
+    results_put_ok_tuple(result, 2);
+    etf_put_map(result, 6);
+    etf_put_atom(result, "id");
+    etf_put_binary(result, decision->id);
+    etf_put_atom(result, "node");
+    results_put_node(result, name_of(node, decision->workers[opened->chosen]));
+    etf_put_atom(result, "age_ms");
+    etf_put_u64(result, node->now_ms - decision->at_ms);
+    etf_put_atom(result, "cpu");
+    etf_put_u64(result, opened->request.cpu);
+    etf_put_atom(result, "memory");
+    etf_put_u64(result, opened->request.memory);
+    etf_put_atom(result, "candidates");
+    etf_put_list(result, (uint32_t)decision->worker_count);
+    for (size_t i = 0; i < decision->worker_count; i++) {
+        put_row(result, node, decision, opened, i);
+    }
+    etf_put_nil(result);
+}
+
+static void explain(struct node *node, struct request *request)
+{
+    const struct decision *decision = find(node, request->api.id);
+    struct placement_decision opened;
+    int rv = decision == NULL
+                 ? ERR_NOT_FOUND
+                 : placement_decision_open(&opened, decision->record);
+
+    if (rv != 0) {
+        request_fail(node, request, rv);
+        return;
+    }
+    placement_explain(&opened.workers, &opened.request, SIZE_MAX);
+    put_decision(result_begin(node), node, decision, &opened);
+    placement_decision_close(&opened);
+    request_finish(node, request);
+}
+
+const struct handler decisions_handlers[] = {
+    {.type = API_EXPLAIN, .repeat = HANDLER_AGAIN, .lead = explain},
+    {0},
+};

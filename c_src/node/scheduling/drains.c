@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Moves the sandboxes of drained workers to others, a few at a time: first by
+ * priority, then by age; pinned ones last. The log has the state of the drain,
+ * so that the next leader goes on with it. What has no place stays, and is
+ * tried again.
+ *
+ * A leader that was started by a drained node first hands the leadership over,
+ * since that node is about to end. */
+#include "base/err.h"
+#include "io/sys.h"
+#include "node/scheduling/internal.h"
+#include "registry/relocations.h"
+
+enum {
+    LOOK_MS = 10,
+    OUT_MAX = 4,         /* moves from a worker at a time */
+    TRIED_MAX = 16,      /* sandboxes of a worker in one look */
+    LOOKED_MAX = 100000, /* the same, that are only compared */
+    NO_PLACE_MS = 1000,  /* until another attempt */
+    STAYED_MS = 5000,    /* the same, after one that could not be saved */
+    HAND_OVER_MS = 5000, /* until the leadership is offered again */
+};
+
+#define OWN_MEMBER "quorate-" /* then the name of the node that starts it */
+
+static bool is_own(const struct node *node, const struct worker *worker)
+{
+    size_t size = sizeof(OWN_MEMBER) - 1;
+    struct bytes name = node->self->name;
+
+    return name.size > size && memcmp(name.data, OWN_MEMBER, size) == 0 &&
+           bytes_equal(bytes_of(name.data + size, name.size - size),
+                       worker->name);
+}
+
+/* Returns how many sandboxes are about to leave a worker. */
+static uint32_t leaving(const struct node *node, const struct worker *worker)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &node->machine.registry.relocations) {
+        count += LIST_ENTRY(link, struct relocation, link)->sandbox->worker ==
+                 worker;
+    }
+    return count;
+}
+
+static bool comes_before(const struct sandbox *a, const struct sandbox *b)
+{
+    if (a->is_pinned != b->is_pinned) {
+        return b->is_pinned;
+    }
+    return a->priority > b->priority; /* the list is in the order of age */
+}
+
+static bool may_leave(const struct node *node, const struct sandbox *sandbox)
+{
+    const struct sandbox_note *note =
+        (const struct sandbox_note *)sandbox->user_data;
+
+    return !sandbox->is_moving && sandbox->status != SANDBOX_STOPPING &&
+           (note == NULL || (note->move_after_ms <= node->now_ms &&
+                             !scheduler_is_proposed(node, note)));
+}
+
+static struct sandbox *next_to_leave(const struct node *node,
+                                     const struct worker *worker)
+{
+    struct sandbox *first = NULL;
+    uint32_t looked = 0;
+
+    LIST_FOREACH (link, &worker->sandboxes) {
+        struct sandbox *sandbox = LIST_ENTRY(link, struct sandbox, worker_link);
+
+        if (looked++ == LOOKED_MAX) {
+            break;
+        }
+        if (may_leave(node, sandbox) &&
+            (first == NULL || comes_before(sandbox, first))) {
+            first = sandbox;
+        }
+    }
+    return first;
+}
+
+/* Proposes the move of a sandbox, or puts it off. */
+static bool move_away(struct node *node, const struct worker *worker,
+                      struct sandbox *sandbox)
+{
+    struct sandbox_note *note = sandbox_note(sandbox);
+    struct placement_view view;
+
+    if (note == NULL) {
+        return false;
+    }
+    if (selector_choose_move(node, sandbox, worker->lease, &view) == 0 &&
+        scheduler_propose(node, sandbox, view.workers[view.chosen],
+                          COMMAND_RELOCATE) == 0) {
+        return true;
+    }
+    note->move_after_ms = node->now_ms + NO_PLACE_MS;
+    return false;
+}
+
+static void drain(struct node *node, const struct worker *worker)
+{
+    uint32_t under_way = leaving(node, worker);
+    struct sandbox *sandbox;
+
+    for (int i = 0; i < TRIED_MAX && under_way < OUT_MAX; i++) {
+        sandbox = next_to_leave(node, worker);
+        if (sandbox == NULL) {
+            return;
+        }
+        under_way += move_away(node, worker, sandbox);
+    }
+}
+
+static void end_drain(struct node *node, const struct worker *worker)
+{
+    const struct command command = {.type = COMMAND_CORDON,
+                                    .worker = worker->name,
+                                    .epoch = worker->standing_since,
+                                    .standing = WORKER_CORDONED};
+
+    if (consensus_propose(node, &command, NULL, NULL) == 0) {
+        log_line(LOG_INFO, "drain_ended", "worker=%.*s left=%u",
+                 (int)worker->name.size, worker->name.data,
+                 (unsigned)worker->sandbox_count);
+    }
+}
+
+void drains_turn(struct node *node)
+{
+    struct scheduling *scheduling = node->scheduling;
+    const struct worker *worker;
+    size_t position = 0;
+
+    if (node->now_ms < scheduling->drains_due_ms) {
+        return;
+    }
+    scheduling->drains_due_ms = node->now_ms + LOOK_MS;
+    while ((worker = map_next(&node->machine.registry.workers, &position)) !=
+           NULL) {
+        if (worker->standing != WORKER_DRAINING) {
+            continue;
+        }
+        if (is_own(node, worker) &&
+            consensus_membership(node)->voter_count > 1 &&
+            node->now_ms >= scheduling->hand_over_ms) {
+            scheduling->hand_over_ms = node->now_ms + HAND_OVER_MS;
+            consensus_step_down(node);
+            return;
+        }
+        if (sys_wall_s() >= worker->drain_until) {
+            scheduling->drains_due_ms = node->now_ms + NO_PLACE_MS;
+            end_drain(node, worker);
+        } else if (worker->sandbox_count > 0) {
+            drain(node, worker);
+        }
+    }
+}
+
+void drains_stayed(const struct node *node, struct sandbox *sandbox)
+{
+    struct sandbox_note *note = sandbox_note(sandbox);
+
+    if (note != NULL) {
+        note->move_after_ms = node->now_ms + STAYED_MS;
+    }
+}
+
+bool scheduling_is_stuck(const struct node *node, const struct worker *worker)
+{
+    return worker->standing == WORKER_DRAINING && worker->sandbox_count > 0 &&
+           leaving(node, worker) == 0;
+}

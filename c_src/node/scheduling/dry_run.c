@@ -1,0 +1,269 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Plans moves without carrying them out (plans.c does that):
+ *
+ *   call ──▶ begin: copy the workers ──▶ a worker's moves ... ──▶ answer
+ *
+ * The same planner chooses as for the moves of the rebalancer. After each
+ * choice the copies are as if the sandboxes had moved. Several turns of the
+ * loop share the work, and a change of the workers begins it anew. */
+#include "api/results.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/writer.h"
+#include "node/calls/requests.h"
+#include "node/scheduling/internal.h"
+#include "registry/options.h"
+
+enum {
+    MOVES_MAX = 1000,         /* in a plan */
+    OFFERS_MAX = 4096,        /* sandboxes of a worker that are considered */
+    LOOKS_MAX = 200000,       /* at sandboxes, in a turn */
+    ANSWER_MAX = 1024 * 1024, /* bytes of all moves */
+};
+
+static void clear(struct dry_run *run)
+{
+    planner_close(&run->planner);
+    placement_workers_close(&run->workers);
+    mem_free(run->rows);
+    mem_free(run->loads);
+    buf_close(&run->moves);
+    run->rows = NULL;
+    run->loads = NULL;
+    run->row_count = 0;
+    run->move_count = 0;
+    run->request = 0;
+}
+
+void dry_run_reset(struct node *node)
+{
+    clear(&node->scheduling->dry_run);
+}
+
+/* Copies all workers. */
+static int begin(struct node *node, struct dry_run *run)
+{
+    const struct map *workers = &node->machine.registry.workers;
+    struct placement_candidate row;
+    struct worker *worker;
+    size_t position = 0;
+    int rv;
+
+    buf_init(&run->moves, ANSWER_MAX);
+    run->rows = mem_alloc((workers->count + 1) * sizeof(struct worker *));
+    run->loads = mem_alloc((workers->count + 1) * sizeof(uint64_t));
+    rv = run->rows == NULL || run->loads == NULL
+             ? ERR_NOMEM
+             : placement_workers_resize(&run->workers, workers->count);
+    while (rv == 0 && (worker = map_next(workers, &position)) != NULL) {
+        row = (struct placement_candidate){0};
+        selector_describe(node, worker, &row);
+        placement_workers_set(&run->workers, run->row_count, &row);
+        run->rows[run->row_count++] = worker;
+    }
+    planner_joined(&run->planner); /* as rebalance_cluster() */
+    rv = rv == 0 ? planner_begin(&run->planner, &run->workers, node->now_ms)
+                 : rv;
+    for (size_t i = 0; rv == 0 && i < run->row_count; i++) {
+        run->loads[i] = planner_load(&run->planner, i);
+    }
+    return rv;
+}
+
+/* --- Moves ---------------------------------------------------------------- */
+
+static void add(struct placement_workers *workers, size_t index,
+                const struct planner_move *move, bool comes)
+{
+    struct placement_candidate row = workers->rows[index];
+
+    row.cpu_committed =
+        comes ? row.cpu_committed + move->cpu : row.cpu_committed - move->cpu;
+    row.memory_committed = comes ? row.memory_committed + move->memory
+                                 : row.memory_committed - move->memory;
+    row.sandboxes = comes ? row.sandboxes + 1 : row.sandboxes - 1;
+    placement_workers_set(workers, index, &row);
+}
+
+static void put_worker(struct buf *buf, const char *key,
+                       const struct worker *worker)
+{
+    etf_put_atom(buf, key);
+    results_put_node(buf, worker->name);
+}
+
+static void put_number(struct buf *buf, const char *key, uint64_t value)
+{
+    etf_put_atom(buf, key);
+    etf_put_u64(buf, value);
+}
+
+static void put_move(struct dry_run *run, const struct planner_move *move)
+{
+    const struct sandbox *sandbox =
+        (const struct sandbox *)(uintptr_t)move->sandbox;
+    struct buf *buf = &run->moves;
+
+    etf_put_map(buf, 7);
+    etf_put_atom(buf, "id");
+    etf_put_binary(buf, sandbox->id);
+    put_number(buf, "epoch", sandbox->epoch);
+    put_worker(buf, "from", run->rows[move->from]);
+    put_worker(buf, "to", run->rows[move->to]);
+    put_number(buf, "cpu", move->cpu);
+    put_number(buf, "memory", move->memory);
+    etf_put_atom(buf, "keeps_state");
+    etf_put_bool(buf, options_have(sandbox->options, "checkpoint"));
+    run->move_count++;
+}
+
+static bool allows(void *arg, uint64_t sandbox, size_t to)
+{
+    struct node *node = (struct node *)arg;
+
+    return selector_allows_move(node, (struct sandbox *)(uintptr_t)sandbox,
+                                node->scheduling->dry_run.rows[to]);
+}
+
+/* Chooses all moves from a worker, since its sandboxes may be gone in the next
+ * turn. Returns how often it has looked at one. */
+static uint32_t choose_from(struct node *node, struct dry_run *run,
+                            size_t source, uint32_t limit)
+{
+    struct planner_move moves[PLANNER_OUT_MAX];
+    uint32_t offers = rebalancer_offer(node, &run->planner, run->rows[source],
+                                       true, OFFERS_MAX);
+    uint32_t looks = offers;
+    size_t count;
+
+    do {
+        count =
+            planner_choose(&run->planner, &run->workers, allows, node, moves);
+        for (size_t i = 0; i < count; i++) {
+            add(&run->workers, moves[i].from, &moves[i], false);
+            add(&run->workers, moves[i].to, &moves[i], true);
+            planner_ended(&run->planner, &moves[i]);
+            if (run->move_count < limit) {
+                put_move(run, &moves[i]);
+            }
+        }
+        looks += offers * (uint32_t)(count + 1);
+    } while (count > 0 && run->move_count < limit);
+    return looks;
+}
+
+/* --- The answer ----------------------------------------------------------- */
+
+static double points(uint64_t load)
+{
+    return (double)load / PLACEMENT_POINT;
+}
+
+static void put_loads(struct buf *buf, const struct dry_run *run)
+{
+    if (run->row_count > 0) {
+        etf_put_list(buf, (uint32_t)run->row_count);
+    }
+    for (size_t i = 0; i < run->row_count; i++) {
+        etf_put_map(buf, 3);
+        put_worker(buf, "node", run->rows[i]);
+        etf_put_atom(buf, "load");
+        etf_put_double(buf, points(run->loads[i]));
+        etf_put_atom(buf, "load_after");
+        etf_put_double(buf, points(planner_load(&run->planner, i)));
+    }
+    etf_put_nil(buf);
+}
+
+static void put_left_out(struct buf *buf, const struct planner_skipped *skipped)
+{
+    etf_put_map(buf, 3);
+    put_number(buf, "pinned", skipped->pinned);
+    put_number(buf, "resting", skipped->resting);
+    put_number(buf, "moving", skipped->moving);
+}
+
+static void answer(struct node *node, struct request *request, bool is_whole)
+{
+    struct dry_run *run = &node->scheduling->dry_run;
+    struct buf *buf;
+
+    if (buf_error(&run->moves) != 0) {
+        request_fail(node, request, buf_error(&run->moves));
+        clear(run);
+        return;
+    }
+    buf = result_begin(node);
+    results_put_ok_tuple(buf, 2);
+    etf_put_map(buf, 7);
+    /* People may have several plans. */
+    put_number(buf, "plan", rng_next(&node->rng) >> 16);
+    etf_put_atom(buf, "moves");
+    if (run->move_count > 0) {
+        etf_put_list(buf, run->move_count);
+        buf_put_bytes(buf, buf_bytes(&run->moves));
+    }
+    etf_put_nil(buf);
+    etf_put_atom(buf, "whole");
+    etf_put_bool(buf, is_whole);
+    etf_put_atom(buf, "mean");
+    etf_put_double(buf, points(run->planner.mean));
+    etf_put_atom(buf, "most");
+    etf_put_double(buf, points(planner_join_limit(&run->planner)));
+    etf_put_atom(buf, "workers");
+    put_loads(buf, run);
+    etf_put_atom(buf, "left_out");
+    put_left_out(buf, &run->planner.skipped);
+    request_finish(node, request);
+    clear(run);
+}
+
+/* --- Calls ---------------------------------------------------------------- */
+
+static uint32_t limit_of(const struct request *request)
+{
+    return request->api.limit < MOVES_MAX ? request->api.limit : MOVES_MAX;
+}
+
+void dry_run_turn(struct node *node)
+{
+    struct dry_run *run = &node->scheduling->dry_run;
+    uint32_t looks = 0;
+    struct request *request;
+    uint32_t limit;
+    size_t source;
+
+    if (list_is_empty(&run->requests)) {
+        return;
+    }
+    request = LIST_ENTRY(run->requests.next, struct request, queue);
+    limit = limit_of(request);
+    if (run->request != request->number) {
+        clear(run); /* the caller of another one is gone */
+        run->request = request->number;
+        if (begin(node, run) != 0) {
+            clear(run);
+            request_fail(node, request, ERR_NOMEM);
+            return;
+        }
+    }
+    while (looks < LOOKS_MAX) {
+        if (run->move_count >= limit ||
+            !planner_source(&run->planner, &run->workers, &source)) {
+            answer(node, request, run->move_count < limit);
+            return;
+        }
+        looks += 1 + choose_from(node, run, source, limit);
+    }
+}
+
+static void plan(struct node *node, struct request *request)
+{
+    list_append(&node->scheduling->dry_run.requests, &request->queue);
+    dry_run_turn(node);
+}
+
+const struct handler dry_run_handlers[] = {
+    {.type = API_PLAN_MOVES, .repeat = HANDLER_AGAIN, .lead = plan},
+    {0},
+};

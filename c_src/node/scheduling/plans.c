@@ -1,0 +1,453 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Carries out plans of moves (dry_run.c), and pauses all moves that are made
+ * for an even load.
+ *
+ *   waiting ──RELOCATE──▶ moving ──▶ moved, or left where it is
+ *      └──▶ outdated: the sandbox has ended, or another owner, since the plan
+ *
+ * A plan says where each sandbox is to be, so after a change of the leader the
+ * same call is repeated, and the next leader goes on. */
+#include "api/results.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "io/sys.h"
+#include "node/calls/requests.h"
+#include "node/scheduling/internal.h"
+#include "registry/relocations.h"
+
+enum {
+    LOOK_MS = 10,
+    ANSWER_MS = 150,   /* before the deadline of a call */
+    REFUSED_MS = 5000, /* until a worker without room is given up */
+    AHEAD_MAX = 256,   /* waiting moves that are looked at, since others may not
+                          begin yet */
+};
+
+enum outcome { WAITING, MOVING, MOVED, OUTDATED, LEFT, OUTCOMES };
+
+/* Borrows from the arguments of its call. */
+struct planned_move {
+    struct bytes id;
+    struct bytes to;
+    uint64_t epoch;
+    uint64_t refused_ms; /* since when the worker has no room; 0: it has */
+    enum outcome outcome;
+};
+
+struct plan {
+    struct list link; /* in scheduling->plans */
+    struct request *request;
+    uint64_t number;
+    bool is_aborted;
+    uint32_t first; /* all before it are done */
+    uint32_t count;
+    struct planned_move moves[];
+};
+
+uint64_t plans_paused_s(const struct node *node)
+{
+    uint64_t now_s = sys_wall_s();
+
+    return node->machine.paused_until > now_s
+               ? node->machine.paused_until - now_s
+               : 0;
+}
+
+/* --- Reading -------------------------------------------------------------- */
+
+static int find(struct bytes map, const char *wanted, struct bytes *ret_value)
+{
+    struct etf_reader reader = etf_reader_of(map);
+    struct bytes key;
+    uint32_t pairs;
+    int rv = etf_read_map(&reader, &pairs);
+
+    while (rv == 0 && pairs-- > 0) {
+        rv = etf_read_raw(&reader, &key);
+        rv = rv == 0 ? etf_read_raw(&reader, ret_value) : rv;
+        if (rv == 0) {
+            struct etf_reader name = etf_reader_of(key);
+
+            if (etf_take_atom(&name, wanted)) {
+                return 0;
+            }
+        }
+    }
+    return ERR_BADARG;
+}
+
+static int find_number(struct bytes map, const char *wanted,
+                       uint64_t *ret_number)
+{
+    struct bytes raw = {0};
+    struct etf_reader reader;
+    int rv = find(map, wanted, &raw);
+
+    reader = etf_reader_of(raw);
+    return rv == 0 ? etf_read_u64(&reader, ret_number) : rv;
+}
+
+static int read_move(struct bytes map, struct planned_move *ret_move)
+{
+    struct bytes raw = {0};
+    struct etf_reader reader;
+    int rv = find(map, "id", &raw);
+
+    reader = etf_reader_of(raw);
+    rv = rv == 0 ? etf_read_binary(&reader, &ret_move->id) : rv;
+    rv = rv == 0 ? find(map, "to", &raw) : rv;
+    reader = etf_reader_of(raw);
+    rv = rv == 0 ? etf_read_atom(&reader, &ret_move->to) : rv;
+    return rv == 0 ? find_number(map, "epoch", &ret_move->epoch) : rv;
+}
+
+/* Reads the moves of a plan, or counts them if `moves` is NULL. */
+static int read_moves(struct bytes map, struct planned_move *moves,
+                      uint32_t *ret_count)
+{
+    struct bytes raw = {0};
+    struct etf_reader reader;
+    struct etf_list list;
+    bool has_more = false;
+    uint32_t count = 0;
+    int rv = find(map, "moves", &raw);
+
+    reader = etf_reader_of(raw);
+    rv = rv == 0 ? etf_list_begin(&reader, &list) : rv;
+    while (rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more) {
+        struct bytes move;
+
+        rv = list.is_string ? ERR_BADARG : etf_read_raw(&list.element, &move);
+        if (rv == 0 && moves != NULL) {
+            moves[count] = (struct planned_move){0};
+            rv = read_move(move, &moves[count]);
+        }
+        count++;
+        rv = rv == 0 && count > API_LIMIT_MAX ? ERR_BADARG : rv;
+    }
+    *ret_count = count;
+    return rv;
+}
+
+/* --- Moves ---------------------------------------------------------------- */
+
+/* Whether the limits for moves under way allow another one. */
+static bool may_begin(const struct registry *registry,
+                      const struct worker *from, const struct worker *to)
+{
+    uint32_t out = 0;
+    uint32_t in = 0;
+
+    LIST_FOREACH (link, &registry->relocations) {
+        const struct relocation *relocation =
+            LIST_ENTRY(link, struct relocation, link);
+
+        out += relocation->sandbox->worker == from;
+        in += relocation->target == to;
+    }
+    return out < PLANNER_OUT_MAX && in < PLANNER_IN_MAX;
+}
+
+static enum outcome begin(struct node *node, struct sandbox *sandbox,
+                          struct planned_move *move)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct worker *target = registry_worker(registry, move->to);
+
+    if (target == NULL || target->lease == 0 ||
+        target->standing != WORKER_OPEN || sandbox->is_pinned) {
+        return LEFT;
+    }
+    if (plans_paused_s(node) > 0 || node->scheduling->is_placing ||
+        !may_begin(registry, sandbox->worker, target)) {
+        return WAITING;
+    }
+    if (selector_takes_move(node, sandbox, target) &&
+        scheduler_propose(node, sandbox, target, COMMAND_RELOCATE) == 0) {
+        return MOVING;
+    }
+    if (move->refused_ms == 0) {
+        move->refused_ms = node->now_ms;
+    }
+    return node->now_ms - move->refused_ms < REFUSED_MS ? WAITING : LEFT;
+}
+
+static enum outcome look_at(struct node *node, const struct plan *plan,
+                            struct planned_move *move)
+{
+    struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, move->id);
+    const struct sandbox_note *note =
+        sandbox == NULL ? NULL
+                        : (const struct sandbox_note *)sandbox->user_data;
+
+    if (sandbox == NULL || sandbox->worker == NULL) {
+        return OUTDATED;
+    }
+    if (sandbox->is_moving ||
+        (note != NULL && scheduler_is_proposed(node, note))) {
+        return MOVING;
+    }
+    if (bytes_equal(sandbox->worker->name, move->to)) {
+        return MOVED;
+    }
+    if (sandbox->epoch != move->epoch) {
+        return OUTDATED;
+    }
+    if (move->outcome == MOVING || plan->is_aborted) {
+        return LEFT;
+    }
+    return sandbox->status == SANDBOX_RUNNING ? begin(node, sandbox, move)
+                                              : WAITING;
+}
+
+/* --- Plans ---------------------------------------------------------------- */
+
+static void put_ids(struct buf *buf, const struct plan *plan,
+                    enum outcome outcome, uint32_t count)
+{
+    if (count > 0) {
+        etf_put_list(buf, count);
+    }
+    for (uint32_t i = 0; i < plan->count; i++) {
+        if (plan->moves[i].outcome == outcome) {
+            etf_put_binary(buf, plan->moves[i].id);
+        }
+    }
+    etf_put_nil(buf);
+}
+
+/* `how`: done, aborted or timeout. */
+static void answer(struct node *node, struct plan *plan, const char *how)
+{
+    struct request *request = plan->request;
+    uint32_t counts[OUTCOMES] = {0};
+    struct buf *buf = result_begin(node);
+
+    for (uint32_t i = 0; i < plan->count; i++) {
+        if (plan->moves[i].outcome <= MOVING) {
+            plan->moves[i].outcome = LEFT;
+        }
+        counts[plan->moves[i].outcome]++;
+    }
+    log_line(LOG_INFO, "plan_ended",
+             "plan=%llu end=%s moved=%u outdated=%u left=%u",
+             (unsigned long long)plan->number, how, (unsigned)counts[MOVED],
+             (unsigned)counts[OUTDATED], (unsigned)counts[LEFT]);
+    results_put_ok_tuple(buf, 2);
+    etf_put_map(buf, 4);
+    etf_put_atom(buf, "end");
+    etf_put_atom(buf, how);
+    etf_put_atom(buf, "moved");
+    etf_put_u64(buf, counts[MOVED]);
+    etf_put_atom(buf, "outdated");
+    put_ids(buf, plan, OUTDATED, counts[OUTDATED]);
+    etf_put_atom(buf, "left");
+    put_ids(buf, plan, LEFT, counts[LEFT]);
+    request_finish(node, request); /* and forgets the plan */
+}
+
+/* Looks at a move that isn't done yet. */
+static void go_on(struct node *node, const struct plan *plan,
+                  struct planned_move *move)
+{
+    enum outcome before = move->outcome;
+    struct sandbox *sandbox;
+    struct sandbox_note *note;
+
+    move->outcome = look_at(node, plan, move);
+    if (before == MOVING && move->outcome == MOVED) {
+        sandbox = registry_sandbox(&node->machine.registry, move->id);
+        note = sandbox_note(sandbox);
+        if (note != NULL) {
+            note->balanced_ms = node->now_ms; /* it rests now */
+        }
+    }
+}
+
+static void carry_on(struct node *node, struct plan *plan)
+{
+    uint32_t waiting = 0;
+
+    for (uint32_t i = plan->first; i < plan->count && waiting < AHEAD_MAX;
+         i++) {
+        struct planned_move *move = &plan->moves[i];
+
+        if (move->outcome <= MOVING) {
+            go_on(node, plan, move);
+        }
+        waiting += move->outcome == WAITING;
+        if (move->outcome > MOVING && i == plan->first) {
+            plan->first++;
+        }
+    }
+    if (plan->first == plan->count) {
+        answer(node, plan, plan->is_aborted ? "aborted" : "done");
+    } else if (plan->request->deadline.key <= node->now_ms + ANSWER_MS) {
+        answer(node, plan, "timeout");
+    }
+}
+
+void plans_turn(struct node *node)
+{
+    struct scheduling *scheduling = node->scheduling;
+    struct list *next;
+
+    if (node->now_ms < scheduling->plans_due_ms) {
+        return;
+    }
+    scheduling->plans_due_ms = node->now_ms + LOOK_MS;
+    for (struct list *item = scheduling->plans.next; item != &scheduling->plans;
+         item = next) {
+        next = item->next;
+        carry_on(node, LIST_ENTRY(item, struct plan, link));
+    }
+}
+
+static struct plan *plan_of(const struct node *node,
+                            const struct request *request)
+{
+    LIST_FOREACH (link, &node->scheduling->plans) {
+        struct plan *plan = LIST_ENTRY(link, struct plan, link);
+
+        if (plan->request == request) {
+            return plan;
+        }
+    }
+    return NULL;
+}
+
+static void forget(struct node *node, struct request *request)
+{
+    struct plan *plan = plan_of(node, request);
+
+    if (plan != NULL) {
+        list_remove(&plan->link);
+        mem_free(plan);
+    }
+}
+
+void plans_leave(struct node *node)
+{
+    struct list *first;
+
+    while ((first = list_take_first(&node->scheduling->plans)) != NULL) {
+        struct plan *plan = LIST_ENTRY(first, struct plan, link);
+        struct request *request = plan->request;
+
+        request->forget = NULL;
+        mem_free(plan);
+        request_again(node, request);
+    }
+    while ((first = list_take_first(&node->scheduling->dry_run.requests)) !=
+           NULL) {
+        request_again(node, LIST_ENTRY(first, struct request, queue));
+    }
+}
+
+/* --- Calls ---------------------------------------------------------------- */
+
+static void refuse(struct node *node, struct request *request)
+{
+    results_put_badarg_atom(result_begin(node), "plan");
+    request_finish(node, request);
+}
+
+static void execute(struct node *node, struct request *request)
+{
+    struct plan *plan;
+    uint64_t number;
+    uint32_t count;
+
+    if (find_number(request->api.plan, "plan", &number) != 0 ||
+        read_moves(request->api.plan, NULL, &count) != 0) {
+        refuse(node, request);
+        return;
+    }
+    plan = mem_alloc(sizeof(*plan) + count * sizeof(struct planned_move));
+    if (plan == NULL) {
+        request_fail(node, request, ERR_NOMEM);
+        return;
+    }
+    *plan = (struct plan){.request = request, .number = number};
+    if (read_moves(request->api.plan, plan->moves, &plan->count) != 0) {
+        mem_free(plan);
+        refuse(node, request);
+        return;
+    }
+    list_append(&node->scheduling->plans, &plan->link);
+    request->forget = forget;
+    log_line(LOG_INFO, "plan_begins", "plan=%llu moves=%u",
+             (unsigned long long)number, (unsigned)count);
+    carry_on(node, plan);
+}
+
+static void abort_plan(struct node *node, struct request *request)
+{
+    uint64_t number;
+    bool is_known = false;
+
+    if (find_number(request->api.plan, "plan", &number) != 0) {
+        refuse(node, request);
+        return;
+    }
+    LIST_FOREACH (link, &node->scheduling->plans) {
+        struct plan *plan = LIST_ENTRY(link, struct plan, link);
+
+        if (plan->number == number) {
+            plan->is_aborted = true;
+            is_known = true;
+        }
+    }
+    if (is_known) {
+        results_put_ok(result_begin(node));
+        request_finish(node, request);
+    } else {
+        request_fail(node, request, ERR_NOT_FOUND);
+    }
+}
+
+static void paused(struct node *node, struct request *request,
+                   const struct command_result *result)
+{
+    if (result->rv != 0) {
+        request_fail(node, request,
+                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
+                                                     : result->rv);
+        return;
+    }
+    log_line(LOG_INFO,
+             request->api.type == API_PAUSE_MOVES ? "moves_paused"
+                                                  : "moves_resumed",
+             "ms=%u", (unsigned)request->api.period_ms);
+    results_put_ok(result_begin(node));
+    request_finish(node, request);
+}
+
+static void pause_moves(struct node *node, struct request *request)
+{
+    struct command command = {.type = COMMAND_PAUSE, .request = request->id};
+
+    if (request->api.type == API_PAUSE_MOVES) {
+        command.clock = sys_wall_s() + request->api.period_ms / 1000 + 1;
+    }
+    request_propose(node, request, &command, paused);
+}
+
+const struct handler plans_handlers[] = {
+    {.type = API_EXECUTE_PLAN, .repeat = HANDLER_AGAIN, .lead = execute},
+    {.type = API_ABORT_PLAN, .repeat = HANDLER_AGAIN, .lead = abort_plan},
+    {.type = API_PAUSE_MOVES,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_PAUSE,
+     .lead = pause_moves,
+     .applied = paused},
+    {.type = API_RESUME_MOVES,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_PAUSE,
+     .lead = pause_moves,
+     .applied = paused},
+    {0},
+};

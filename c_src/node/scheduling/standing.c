@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The calls about workers: cordon, uncordon, drain, label. A drain is answered
+ * once nothing runs there any more, or its time is over. */
+#include "api/results.h"
+#include "base/err.h"
+#include "etf/keys.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "io/sys.h"
+#include "node/calls/requests.h"
+#include "node/scheduling/internal.h"
+
+enum {
+    LEFT_MAX = 100,  /* ids in an answer */
+    ANSWER_MS = 150, /* before the deadline of a call */
+    LEFT_SIZE_MAX = LEFT_MAX * (REGISTRY_ID_SIZE_MAX + 8) + 16,
+};
+
+/* --- Drains --------------------------------------------------------------- */
+
+/* Answers with {error, {left, [Id]}}. */
+static void answer_left(struct node *node, struct request *request,
+                        const struct worker *worker)
+{
+    uint32_t count =
+        worker->sandbox_count < LEFT_MAX ? worker->sandbox_count : LEFT_MAX;
+    struct buf ids;
+
+    buf_init(&ids, LEFT_SIZE_MAX);
+    etf_put_list(&ids, count);
+    LIST_FOREACH (link, &worker->sandboxes) {
+        if (count-- == 0) {
+            break;
+        }
+        etf_put_binary(&ids, LIST_ENTRY(link, struct sandbox, worker_link)->id);
+    }
+    etf_put_nil(&ids);
+    if (buf_error(&ids) == 0) {
+        results_put_error_raw(result_begin(node), "left", buf_bytes(&ids));
+        request_finish(node, request);
+    } else {
+        request_fail(node, request, buf_error(&ids));
+    }
+    buf_close(&ids);
+}
+
+/* Answers a call for a drain that is over. */
+static void look_at(struct node *node, struct request *request)
+{
+    const struct worker *worker =
+        registry_worker(&node->machine.registry, request->api.worker);
+
+    if (worker == NULL || worker->sandbox_count == 0) {
+        log_line(LOG_INFO, "drain_ended", "worker=%.*s left=0",
+                 (int)request->api.worker.size, request->api.worker.data);
+        results_put_ok(result_begin(node));
+        request_finish(node, request);
+    } else if (worker->standing != WORKER_DRAINING ||
+               request->deadline.key <= node->now_ms + ANSWER_MS) {
+        answer_left(node, request, worker);
+    }
+}
+
+void standing_tick(struct node *node)
+{
+    struct list *next;
+
+    for (struct list *item = node->scheduling->drains.next;
+         item != &node->scheduling->drains; item = next) {
+        next = item->next;
+        look_at(node, LIST_ENTRY(item, struct request, queue));
+    }
+}
+
+/* --- Calls ---------------------------------------------------------------- */
+
+static void standing_applied(struct node *node, struct request *request,
+                             const struct command_result *result)
+{
+    const struct worker *worker = result->worker;
+
+    if (result->rv == ERR_NOT_FOUND || (result->rv == 0 && worker == NULL)) {
+        results_put_error(result_begin(node), "unknown_worker");
+    } else if (result->rv != 0) {
+        request_fail(node, request,
+                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
+                                                     : result->rv);
+        return;
+    } else if (request->api.type == API_DRAIN) {
+        log_line(LOG_INFO, "drain_begins", "worker=%.*s sandboxes=%u",
+                 (int)worker->name.size, worker->name.data,
+                 (unsigned)worker->sandbox_count);
+        list_append(&node->scheduling->drains, &request->queue);
+        return;
+    } else {
+        results_put_ok(result_begin(node));
+    }
+    request_finish(node, request);
+}
+
+static void standing_change(struct node *node, struct request *request)
+{
+    const struct api_request *api = &request->api;
+    struct command command = {.type = COMMAND_CORDON,
+                              .request = request->id,
+                              .worker = api->worker,
+                              .standing = WORKER_OPEN};
+
+    if (api->type == API_CORDON) {
+        command.standing = WORKER_CORDONED;
+    } else if (api->type == API_DRAIN) {
+        command.standing = WORKER_DRAINING;
+        command.clock = sys_wall_s() + api->timeout_ms / 1000 + 1;
+    }
+    request_propose(node, request, &command, standing_applied);
+}
+
+/* Reads an atom or a binary. */
+static int read_text(struct etf_reader *reader, struct bytes *ret_text)
+{
+    return etf_read_binary(reader, ret_text) == 0
+               ? 0
+               : etf_read_atom(reader, ret_text);
+}
+
+/* Makes binaries of all keys and values, so that a label is the same however it
+ * was given. */
+static int put_labels(struct buf *labels, struct bytes raw, struct rng *rng)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    uint32_t pairs;
+    int rv = etf_read_map(&reader, &pairs);
+
+    if (rv == 0) {
+        etf_put_map(labels, pairs);
+    }
+    for (uint32_t i = 0; rv == 0 && i < 2 * pairs; i++) {
+        struct bytes text;
+
+        rv = read_text(&reader, &text);
+        if (rv == 0) {
+            etf_put_binary(labels, text);
+        }
+    }
+    rv = rv == 0 ? buf_error(labels) : rv;
+    return rv == 0 ? etf_keys_differ(buf_bytes(labels), rng_next(rng)) : rv;
+}
+
+static void standing_label(struct node *node, struct request *request)
+{
+    struct command command = {.type = COMMAND_LABEL,
+                              .request = request->id,
+                              .worker = request->api.worker};
+    struct buf labels;
+
+    buf_init(&labels, REGISTRY_LABELS_SIZE_MAX);
+    if (put_labels(&labels, request->api.meta, &node->rng) == 0) {
+        command.meta = buf_bytes(&labels);
+        request_propose(node, request, &command, standing_applied);
+    } else {
+        results_put_badarg_atom(result_begin(node), "labels");
+        request_finish(node, request);
+    }
+    buf_close(&labels);
+}
+
+const struct handler standing_handlers[] = {
+    {.type = API_CORDON,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CORDON,
+     .lead = standing_change,
+     .applied = standing_applied},
+    {.type = API_UNCORDON,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CORDON,
+     .lead = standing_change,
+     .applied = standing_applied},
+    {.type = API_DRAIN,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CORDON,
+     .lead = standing_change,
+     .applied = standing_applied},
+    {.type = API_LABEL_WORKER,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_LABEL,
+     .lead = standing_label,
+     .applied = standing_applied},
+    {0},
+};

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to node/scheduling/: all workers as placement/ searches them. A row
+ * is written again when something of its worker has changed, so a choice costs
+ * no look at each worker.
+ *
+ *   worker_table.c  the rows
+ *   labels.c        which rows have a label
+ *   demands.c       what a sandbox demands, as rules for a choice
+ *   group_claims.c  groups whose sandboxes are about to get a worker
+ *   full_workers.c  workers that have refused a start */
+#ifndef QUORATE_NODE_SCHEDULING_WORKER_TABLE_H
+#define QUORATE_NODE_SCHEDULING_WORKER_TABLE_H
+
+#include "base/attr.h"
+#include "placement/demands.h"
+#include "placement/places.h"
+#include "placement/workers.h"
+#include "registry/custom.h"
+
+struct node;
+struct selector_choice;
+
+enum { LABEL_KEYS_MAX = 64 };
+
+/* Which workers have a label, for the keys that somebody has asked for. */
+struct label_index {
+    struct placement_places places;    /* by key and value */
+    struct bytes keys[LABEL_KEYS_MAX]; /* owned */
+    size_t key_count;
+    size_t domain; /* the rows have the domains of this key, from 1; 0: none */
+};
+
+/* What placement/ doesn't know of a worker. */
+struct worker_row {
+    uint64_t lease;
+    uint64_t id;      /* members_id_of() its name */
+    uint32_t tally;   /* of one group, while its sandboxes are counted */
+    bool is_starting; /* accepts only what its own node creates */
+    bool is_crowded;  /* many sandboxes are about to come */
+    bool lacks_code;  /* of some modules */
+    uint64_t full_until_ms;
+};
+
+/* Zeros: no rows yet. */
+struct worker_table {
+    struct placement_workers figures;
+    struct worker **workers; /* owned; of the registry */
+    struct worker_row *rows; /* owned */
+    size_t room;             /* rows allocated */
+    uint32_t starting_count; /* rows with these flags */
+    uint32_t lacking_count;
+    uint64_t full_until_ms; /* no worker is full for longer: full_workers.c */
+    struct label_index labels;
+    struct placement_places claims; /* by group; group_claims.c */
+    struct map claimed;             /* of struct group_claim, by sandbox */
+};
+
+void worker_table_init(struct node *node);
+void worker_table_close(struct node *node);
+
+/* Writes the rows of all workers that have changed. ERR_NOMEM: some are as they
+ * were; the next call goes on. */
+int worker_table_refresh(struct node *node) MUST_USE;
+
+/* Forgets all rows: the registry has other workers. */
+void worker_table_reset(struct node *node);
+
+/* Returns the row of a worker, or SIZE_MAX. */
+size_t worker_table_row(const struct worker_table *table,
+                        const struct worker *worker);
+
+/* Returns the words of a set of workers. */
+size_t worker_table_words(const struct worker_table *table);
+
+/* --- labels.c ------------------------------------------------------------- */
+
+void labels_init(struct label_index *index, uint64_t seed);
+void labels_close(struct label_index *index);
+
+/* Makes the sets of all labels that are demanded. They are valid until labels
+ * change, or the next call. ERR_NOMEM. */
+int labels_prepare(struct worker_table *table,
+                   const struct demands *demands) MUST_USE;
+
+/* Returns the set of workers with a label; NULL: none has it. */
+const uint64_t *labels_find(const struct worker_table *table,
+                            const struct demands_label *label);
+
+/* --- demands.c ------------------------------------------------------------ */
+
+enum selection_set {
+    SET_STARTING,
+    SET_FULL,
+    SET_AVOIDED,
+    SET_NEAR,
+    SET_APART,
+    SELECTION_SETS /* count */
+};
+
+/* A choice with all that it was made of, so that it can be explained. */
+struct selection {
+    struct placement_request request; /* points into this structure */
+    struct placement_rule rules[PLACEMENT_RULES_MAX];
+    struct placement_group group;
+    struct bytes group_name;   /* borrowed from the options; empty: none */
+    struct custom_needs needs; /* borrowed, too */
+    struct placement_member *members; /* owned */
+    uint64_t *sets;                   /* owned; SELECTION_SETS */
+    size_t room;                      /* rows that there is room for */
+    struct rng rng;                   /* before the choice */
+    size_t chosen;                    /* SIZE_MAX: none */
+};
+
+/* Sets the rules of a request, whose other fields are copied. ERR_NOMEM. */
+int selection_begin(struct node *node, const struct placement_request *request,
+                    const struct selector_choice *choice) MUST_USE;
+void selection_close(struct selection *selection);
+
+/* --- group_claims.c ------------------------------------------------------- */
+
+/* The last selection was proposed for this sandbox: it counts for its group,
+ * and with its custom resources, until the command is applied. */
+void group_claims_add(struct node *node, struct bytes id);
+void group_claims_remove(struct node *node, struct bytes id);
+void group_claims_clear(struct node *node);
+
+/* Takes what they need of a custom resource from its column. */
+void group_claims_use_custom(struct worker_table *table, size_t column,
+                             struct bytes name);
+
+#endif

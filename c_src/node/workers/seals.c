@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Recovers the states of sandboxes for their start orders. When a worker is
+ * lost, hundreds are needed at once, and their sizes are only known afterwards.
+ * So as many are recovered at a time as should fit into SEALS_BYTES, by the
+ * mean size of the last ones. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "node/workers/internal.h"
+
+enum {
+    TIMEOUT_MS = 5000,
+    SIZE_FIRST = 1024 * 1024, /* expected before any is known, bytes */
+    MEAN_OF = 8,              /* the last states, about */
+};
+
+/* A recovery that is under way or waits. */
+struct seal {
+    struct states_task states;
+    struct list link; /* in node->workers->seals or seals_waiting */
+    uint64_t epoch;
+    struct bytes id; /* after this structure */
+};
+
+void seals_init(struct node *node)
+{
+    list_init(&node->workers->seals);
+    list_init(&node->workers->seals_waiting);
+    node->workers->seal_size = SIZE_FIRST;
+}
+
+static void free_all(struct list *seals)
+{
+    struct list *first;
+
+    while ((first = list_take_first(seals)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct seal, link));
+    }
+}
+
+void seals_close(struct node *node)
+{
+    free_all(&node->workers->seals);
+    free_all(&node->workers->seals_waiting);
+}
+
+/* Returns the sandbox, if it still needs this recovery. */
+static struct sandbox *needs(const struct node *node, const struct seal *seal)
+{
+    struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, seal->id);
+    const struct sandbox_note *note =
+        sandbox == NULL ? NULL : (struct sandbox_note *)sandbox->user_data;
+
+    return note != NULL && note->sealing_epoch == seal->epoch ? sandbox : NULL;
+}
+
+static void forget(struct seal *seal, struct sandbox *sandbox)
+{
+    if (sandbox != NULL) {
+        ((struct sandbox_note *)sandbox->user_data)->sealing_epoch = 0;
+    }
+    list_remove(&seal->link);
+    mem_free(seal);
+}
+
+static void sealed(struct node *node, struct states_task *states,
+                   const struct state_completion *done)
+{
+    struct seal *seal = LIST_ENTRY(states, struct seal, states);
+    struct sandbox *sandbox = needs(node, seal);
+    struct workers *workers = node->workers;
+
+    workers->seal_count--;
+    if (done->rv == 0) {
+        workers->seal_size -= workers->seal_size / MEAN_OF;
+        workers->seal_size += done->value.size / MEAN_OF;
+        audit_sealed(node, seal->id, seal->epoch, done->found);
+    }
+    if (sandbox != NULL && done->rv != 0) {
+        log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s",
+                 (unsigned long long)seal->epoch, err_atom(done->rv));
+    } else if (sandbox != NULL && sandbox->epoch == seal->epoch) {
+        orders_recovered(node, sandbox, done);
+    }
+    forget(seal, sandbox);
+}
+
+/* Recovers the newest acknowledged state, and has the replicas refuse older
+ * epochs. sealed() continues. */
+static int start(struct node *node, struct seal *seal,
+                 const struct sandbox *sandbox)
+{
+    struct state_request request = {.type = STATE_SEAL,
+                                    .id = sandbox->id,
+                                    .birth = sandbox->birth,
+                                    .epoch = sandbox->epoch,
+                                    .home = sandbox->home,
+                                    .replica_count = sandbox->replica_count,
+                                    .deadline_ms = node->now_ms + TIMEOUT_MS,
+                                    .user = (uint64_t)(uintptr_t)&seal->states};
+    int rv;
+
+    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
+        request.replicas[i] = sandbox->replicas[i];
+    }
+    list_remove(&seal->link);
+    list_append(&node->workers->seals, &seal->link);
+    node->workers->seal_count++;
+    rv = states_start(node, &request);
+    if (rv != 0) {
+        node->workers->seal_count--;
+    }
+    return rv;
+}
+
+void seals_add(struct node *node, const struct sandbox *sandbox)
+{
+    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct seal *seal = mem_alloc(sizeof(*seal) + sandbox->id.size);
+
+    if (seal == NULL) {
+        return; /* the order is repeated */
+    }
+    memcpy(seal + 1, sandbox->id.data, sandbox->id.size);
+    seal->id = bytes_of(seal + 1, sandbox->id.size);
+    seal->epoch = sandbox->epoch;
+    seal->states.done = sealed;
+    note->sealing_epoch = sandbox->epoch;
+    list_append(&node->workers->seals_waiting, &seal->link);
+}
+
+static bool has_room(const struct workers *workers)
+{
+    return workers->seal_count < SEALS_MIN ||
+           workers->seal_count * workers->seal_size < SEALS_BYTES;
+}
+
+void seals_turn(struct node *node)
+{
+    struct list *waiting = &node->workers->seals_waiting;
+
+    while (!list_is_empty(waiting) && has_room(node->workers)) {
+        struct seal *seal = LIST_ENTRY(waiting->next, struct seal, link);
+        struct sandbox *sandbox = needs(node, seal);
+
+        if (sandbox == NULL || sandbox->epoch != seal->epoch ||
+            start(node, seal, sandbox) != 0) {
+            forget(seal, sandbox);
+        }
+    }
+}

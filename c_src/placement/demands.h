@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What a sandbox demands of its worker beside resources: its option
+ * `placement`, a raw map. Texts are binaries or atoms, as those of labels.
+ *
+ *   required, forbidden, preferred   labels of the worker, each a map
+ *   group                            the sandboxes that it belongs to
+ *   max_per_worker                   how many of its group a worker may have
+ *   domain, max_skew                 the label by whose values its group is
+ *                                    spread, and the greatest difference
+ *   max_unavailable                  how many of its group may be lost with one
+ *                                    value of that label
+ *   near, apart                      a group beside which it must run, or must
+ *                                    not */
+#ifndef QUORATE_PLACEMENT_DEMANDS_H
+#define QUORATE_PLACEMENT_DEMANDS_H
+
+#include "base/attr.h"
+#include "base/bytes.h"
+#include "placement/constraints.h"
+
+enum {
+    DEMANDS_LABELS_MAX = 16, /* in all three maps */
+    DEMANDS_TEXT_MAX = 255,  /* bytes */
+    DEMANDS_COUNT_MAX = 1000000,
+};
+
+struct demands_label {
+    struct bytes key;
+    struct bytes value;
+    enum placement_rule_kind kind;
+};
+
+/* All bytes are borrowed from the map; empty: not given. */
+struct demands {
+    struct demands_label labels[DEMANDS_LABELS_MAX];
+    size_t label_count;
+    struct bytes group;
+    uint32_t worker_max; /* 0: any */
+    struct bytes domain;
+    uint32_t skew_max;        /* 0: any */
+    uint32_t unavailable_max; /* 0: any */
+    struct bytes near_group;
+    struct bytes apart_group;
+};
+
+/* Reads the map. ERR_BADARG: `*ret_wrong` is the key, a raw term, whose value
+ * is not allowed or contradicts another one; empty: this is no map. An unknown
+ * key is ERR_NOT_FOUND. */
+int demands_read(struct bytes raw, struct demands *ret_demands,
+                 struct bytes *ret_wrong) MUST_USE;
+
+#endif

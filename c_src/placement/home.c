@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "placement/home.h"
+
+#include "base/ensure.h"
+#include "placement/placement.h"
+
+#include <stdbool.h>
+
+static bool is_among(uint64_t member, const uint64_t *members, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (members[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+size_t placement_choose_home(const struct placement_home *state,
+                             uint64_t *ret_chosen)
+{
+    uint64_t kept[PLACEMENT_HOME_MEMBERS_MAX] = {0};
+    uint64_t others[PLACEMENT_HOME_MEMBERS_MAX] = {0};
+    size_t kept_count = 0;
+    size_t other_count = 0;
+    size_t count = state->wanted < state->member_count ? state->wanted
+                                                       : state->member_count;
+    size_t first;
+
+    ensure(state->member_count <= PLACEMENT_HOME_MEMBERS_MAX);
+    for (size_t i = 0; i < state->member_count; i++) {
+        uint64_t member = state->members[i];
+
+        if (is_among(member, state->replicas, state->replica_count)) {
+            kept[kept_count++] = member;
+        } else {
+            others[other_count++] = member;
+        }
+    }
+    first = kept_count < count ? kept_count : count;
+    placement_replicas(state->id.data, state->id.size, kept, kept_count, first,
+                       ret_chosen);
+    placement_replicas(state->id.data, state->id.size, others, other_count,
+                       count - first, ret_chosen + first);
+    return count;
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * How many sandboxes of lost workers start together, while new ones are
+ * created.
+ *
+ * They start in batches, since the sandboxes of a batch share log entries,
+ * flushes and messages. But a new sandbox waits for what has begun before it.
+ * So the size of a batch follows the time that new sandboxes need: it grows by
+ * a quarter, and shrinks by a quarter when they need half as much again as
+ * usual. (Congestion control by delay, as in Brakmo, Peterson, "TCP Vegas",
+ * 1995.) */
+#ifndef QUORATE_PLACEMENT_RESTART_WINDOW_H
+#define QUORATE_PLACEMENT_RESTART_WINDOW_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Zeros: nothing is known yet. */
+struct restart_window {
+    uint64_t usual;  /* time of a start without restarts, 1/1024 ms: a mean of
+                        the last ones; 0: unknown */
+    uint64_t sum_ms; /* of new sandboxes that have started beside restarts */
+    uint32_t count;  /* of these */
+    uint32_t size;   /* of a batch */
+};
+
+/* Notes how long a new sandbox took to start. `is_beside`: restarts are under
+ * way. */
+void restart_window_created(struct restart_window *window, uint64_t took_ms,
+                            bool is_beside);
+
+/* Returns the size of a batch, within these limits. */
+uint32_t restart_window_size(const struct restart_window *window, uint32_t min,
+                             uint32_t max);
+
+/* Works like restart_window_size(), for the next batch: changes the size first,
+ * once enough new sandboxes have started beside the last ones. */
+uint32_t restart_window_next(struct restart_window *window, uint32_t min,
+                             uint32_t max);
+
+#endif

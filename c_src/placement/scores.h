@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The scores of all workers for requests of some sizes. Most applications have
+ * few kinds of sandboxes, so the scores of the last search for the same size
+ * are used again, and only those of workers that have changed since are
+ * computed. */
+#ifndef QUORATE_PLACEMENT_SCORES_H
+#define QUORATE_PLACEMENT_SCORES_H
+
+#include "placement/kernel.h"
+
+enum { PLACEMENT_SIZES_MAX = 32 }; /* remembered */
+
+/* Returns the current scores of all workers, PLACEMENT_BLOCK for each block; or
+ * NULL: no memory. They are valid until the next call. */
+int32_t *placement_scores_for(struct placement_workers *workers,
+                              const struct placement_size *size) MUST_USE;
+
+/* Makes the next call compute those of this size anew: the caller has changed
+ * them. */
+void placement_scores_forget(struct placement_workers *workers,
+                             const struct placement_size *size);
+
+void placement_scores_free(struct placement_scores *scores); /* NULL allowed */
+
+#endif

@@ -1,0 +1,263 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "placement/workers.h"
+
+#include "base/ensure.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "placement/load.h"
+#include "placement/scores.h"
+
+#include <string.h>
+
+enum { PERMILLE = PLACEMENT_SCORE_MAX / 1000 };
+
+void placement_workers_close(struct placement_workers *workers)
+{
+    if (workers != NULL) {
+        mem_free(workers->blocks);
+        mem_free(workers->sets);
+        mem_free(workers->rows);
+        placement_scores_free(workers->scores);
+        *workers = (struct placement_workers){0};
+    }
+}
+
+/* Returns a longer array, whose new elements are zeros, or NULL: then the old
+ * one is still valid. */
+static void *longer(void *array, size_t old, size_t count, size_t size)
+{
+    uint8_t *bytes = mem_realloc(array, count * size);
+
+    if (bytes != NULL) {
+        memset(bytes + old * size, 0, (count - old) * size);
+    }
+    return bytes;
+}
+
+static int grow(struct placement_workers *workers, size_t count)
+{
+    size_t old = workers->block_count;
+    void *array;
+
+    if (count <= old) {
+        return 0;
+    }
+    array = longer(workers->blocks, old, count, sizeof(*workers->blocks));
+    if (array == NULL) {
+        return ERR_NOMEM;
+    }
+    workers->blocks = array;
+    array = longer(workers->sets, old, count, sizeof(*workers->sets));
+    if (array == NULL) {
+        return ERR_NOMEM;
+    }
+    workers->sets = array;
+    array = longer(workers->rows, old, count,
+                   PLACEMENT_BLOCK * sizeof(*workers->rows));
+    if (array == NULL) {
+        return ERR_NOMEM;
+    }
+    workers->rows = array;
+    workers->block_count = count;
+    placement_scores_free(workers->scores); /* they are too short */
+    workers->scores = NULL;
+    return 0;
+}
+
+int placement_workers_resize(struct placement_workers *workers, size_t count)
+{
+    const struct placement_candidate none = {0};
+    size_t old = workers->count;
+    int rv = grow(workers, (count + PLACEMENT_BLOCK - 1) / PLACEMENT_BLOCK);
+
+    if (rv != 0) {
+        return rv;
+    }
+    workers->count = count > old ? count : old;
+    for (size_t i = count < old ? count : old; i < workers->count; i++) {
+        placement_workers_set(workers, i, &none);
+    }
+    workers->count = count;
+    return 0;
+}
+
+/* Returns what an amount is multiplied with to get its part of a capacity. It
+ * is a little too large, so that the integral part of the product is exact: the
+ * error is below 1e-10, and the next fraction is 1 / capacity away. */
+static double scale_of(uint32_t capacity)
+{
+    const double just_above_1 = 1.0 + 0x1p-51;
+
+    return capacity == 0
+               ? 0
+               : PLACEMENT_SCORE_MAX / (double)capacity * just_above_1;
+}
+
+static int32_t at_most_all(uint64_t part)
+{
+    return part < PLACEMENT_SCORE_MAX ? (int32_t)part : PLACEMENT_SCORE_MAX;
+}
+
+static void set_member(uint64_t *set, uint64_t bit, bool is_member)
+{
+    *set = is_member ? *set | bit : *set & ~bit;
+}
+
+void placement_workers_set(struct placement_workers *workers, size_t index,
+                           const struct placement_candidate *row)
+{
+    struct placement_block *block = &workers->blocks[index / PLACEMENT_BLOCK];
+    size_t i = index % PLACEMENT_BLOCK;
+    struct placement_lanes *lanes = &block->lanes[i / PLACEMENT_LANES];
+    size_t lane = i % PLACEMENT_LANES;
+    struct placement_sets *sets = &workers->sets[index / PLACEMENT_BLOCK];
+    uint64_t bit = (uint64_t)1 << i;
+    bool is_usable = row->is_ready && !row->is_excluded;
+
+    ensure(index < workers->count);
+    workers->rows[index] = *row;
+    workers->amounts |= row->cpu_committed | row->memory_committed;
+    workers->changed[workers->change_count % PLACEMENT_CHANGES_MAX] =
+        (uint32_t)index;
+    workers->change_count++;
+    lanes->cpu_committed[lane] = row->cpu_committed;
+    lanes->cpu_scale[lane] = scale_of(row->cpu_capacity);
+    lanes->memory_committed[lane] = row->memory_committed;
+    lanes->memory_scale[lane] = scale_of(row->memory_capacity);
+    lanes->cpu_load[lane] =
+        at_most_all((uint64_t)row->cpu_load_permille * PERMILLE);
+    lanes->memory_load[lane] =
+        at_most_all((uint64_t)row->memory_load_permille * PERMILLE);
+    lanes->sandboxes[lane] =
+        at_most_all((uint64_t)row->sandboxes * PLACEMENT_POINT);
+    block->domains[i] = row->domain;
+    for (size_t j = 0; j < PLACEMENT_CUSTOM_MAX; j++) {
+        block->custom_free[j][i] = row->custom_free[j];
+    }
+    set_member(&sets->normal, bit,
+               is_usable && row->condition == PLACEMENT_NORMAL);
+    set_member(&sets->suspect, bit,
+               is_usable && row->condition == PLACEMENT_IS_SUSPECT);
+    set_member(&sets->has_slot, bit,
+               row->sandboxes <
+                   (row->sandboxes_max == 0 ? UINT32_MAX : row->sandboxes_max));
+}
+
+void placement_workers_put_domain(struct placement_workers *workers,
+                                  size_t index, uint16_t domain)
+{
+    ensure(index < workers->count);
+    workers->rows[index].domain = domain;
+    workers->blocks[index / PLACEMENT_BLOCK].domains[index % PLACEMENT_BLOCK] =
+        domain;
+}
+
+void placement_workers_put_custom(struct placement_workers *workers,
+                                  size_t index, size_t column, uint32_t left)
+{
+    ensure(index < workers->count);
+    workers->rows[index].custom_free[column] = left;
+    workers->blocks[index / PLACEMENT_BLOCK]
+        .custom_free[column][index % PLACEMENT_BLOCK] = left;
+}
+
+void placement_workers_use_custom(struct placement_workers *workers,
+                                  size_t index, size_t column, uint64_t amount)
+{
+    uint32_t left;
+
+    ensure(index < workers->count);
+    left = workers->rows[index].custom_free[column];
+    placement_workers_put_custom(workers, index, column,
+                                 left > amount ? left - (uint32_t)amount : 0);
+}
+
+static uint32_t sum(uint32_t a, uint32_t b)
+{
+    return a <= UINT32_MAX - b ? a + b : UINT32_MAX;
+}
+
+static uint32_t difference(uint32_t a, uint32_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+void placement_workers_report(struct placement_workers *workers, size_t index,
+                              uint16_t cpu_permille, uint16_t memory_permille)
+{
+    struct placement_candidate row = workers->rows[index];
+
+    row.cpu_load_permille = cpu_permille;
+    row.memory_load_permille = memory_permille;
+    row.age_ms = 0;
+    if (row.condition == PLACEMENT_IS_SUSPECT) {
+        row.condition = PLACEMENT_NORMAL;
+    }
+    placement_workers_set(workers, index, &row);
+}
+
+void placement_workers_age(struct placement_workers *workers, uint32_t ms,
+                           uint32_t period_ms)
+{
+    for (size_t i = 0; i < workers->count; i++) {
+        struct placement_candidate row = workers->rows[i];
+        uint32_t age_ms = sum(row.age_ms, ms);
+
+        workers->rows[i].age_ms = age_ms;
+        if (age_ms / period_ms >= LOAD_SUSPECT_PERIODS && row.is_ready) {
+            load_put_age(&row, age_ms, period_ms);
+            placement_workers_set(workers, i, &row);
+        }
+    }
+}
+
+/* Returns the part of a capacity in thousandths. */
+static uint32_t permille_of(uint32_t need, uint32_t capacity)
+{
+    uint64_t permille = capacity == 0 ? 0 : (uint64_t)need * 1000 / capacity;
+
+    return permille < UINT16_MAX ? (uint32_t)permille : UINT16_MAX;
+}
+
+static uint16_t at_most_16_bits(uint32_t value)
+{
+    return value < UINT16_MAX ? (uint16_t)value : UINT16_MAX;
+}
+
+void placement_workers_reserve(struct placement_workers *workers, size_t index,
+                               const struct placement_request *request)
+{
+    struct placement_candidate row = workers->rows[index];
+
+    row.cpu_committed = sum(row.cpu_committed, request->cpu);
+    row.memory_committed = sum(row.memory_committed, request->memory);
+    row.sandboxes = sum(row.sandboxes, 1);
+    row.cpu_load_permille = at_most_16_bits(
+        row.cpu_load_permille + permille_of(request->cpu, row.cpu_capacity));
+    row.memory_load_permille =
+        at_most_16_bits(row.memory_load_permille +
+                        permille_of(request->memory, row.memory_capacity));
+    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
+        row.custom_free[i] = difference(row.custom_free[i], request->custom[i]);
+    }
+    placement_workers_set(workers, index, &row);
+}
+
+void placement_workers_release(struct placement_workers *workers, size_t index,
+                               const struct placement_request *request)
+{
+    struct placement_candidate row = workers->rows[index];
+
+    row.cpu_committed = difference(row.cpu_committed, request->cpu);
+    row.memory_committed = difference(row.memory_committed, request->memory);
+    row.sandboxes = difference(row.sandboxes, 1);
+    row.cpu_load_permille = (uint16_t)difference(
+        row.cpu_load_permille, permille_of(request->cpu, row.cpu_capacity));
+    row.memory_load_permille =
+        (uint16_t)difference(row.memory_load_permille,
+                             permille_of(request->memory, row.memory_capacity));
+    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
+        row.custom_free[i] = sum(row.custom_free[i], request->custom[i]);
+    }
+    placement_workers_set(workers, index, &row);
+}

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The table of workers that placement_choose() searches. It has a column for
+ * each figure, in blocks of 64 workers, so that several workers are scored at
+ * once. The caller keeps it: it sets a row when something of a worker changes.
+ *
+ * Sets of workers (constraints.h) have one bit for each row. */
+#ifndef QUORATE_PLACEMENT_WORKERS_H
+#define QUORATE_PLACEMENT_WORKERS_H
+
+#include "placement/placement.h"
+
+enum {
+    PLACEMENT_BLOCK = 64,
+    PLACEMENT_LANES = 4,
+    PLACEMENT_CHANGES_MAX = 256,
+    PLACEMENT_SCORE_MAX = 100000, /* 100 points */
+    PLACEMENT_POINT = 1000,
+    PLACEMENT_WEIGHTS = 10, /* sum of the weights of the terms of a score */
+    PLACEMENT_NO_SCORE = INT32_MIN, /* it can't be chosen */
+};
+
+/* Four workers, in three cache lines. A committed amount and its scale are
+ * numbers of 64 bits with 53 significant ones: enough for exact results with
+ * amounts of 32 bits. */
+struct placement_lanes {
+    double cpu_committed[PLACEMENT_LANES];
+    double cpu_scale[PLACEMENT_LANES]; /* SCORE_MAX / capacity */
+    double memory_committed[PLACEMENT_LANES];
+    double memory_scale[PLACEMENT_LANES];
+    int32_t cpu_load[PLACEMENT_LANES]; /* 0..SCORE_MAX, as all terms */
+    int32_t memory_load[PLACEMENT_LANES];
+    int32_t sandboxes[PLACEMENT_LANES];
+};
+
+/* 64 workers. */
+struct placement_block {
+    struct placement_lanes lanes[PLACEMENT_BLOCK / PLACEMENT_LANES];
+    uint32_t custom_free[PLACEMENT_CUSTOM_MAX][PLACEMENT_BLOCK];
+    uint16_t domains[PLACEMENT_BLOCK];
+};
+
+/* Sets of the workers of a block. Apart from the columns, since each search
+ * looks at all of them. */
+struct placement_sets {
+    uint64_t normal;  /* may be chosen */
+    uint64_t suspect; /* are a last resort */
+    uint64_t has_slot;
+    uint64_t eligible; /* what the current search has left */
+};
+
+/* Zeros: an empty table. */
+struct placement_workers {
+    struct placement_block *blocks;   /* owned */
+    struct placement_sets *sets;      /* owned; for each block */
+    struct placement_candidate *rows; /* owned; the rows as they were set */
+    size_t count;                     /* rows */
+    size_t block_count;               /* allocated */
+    uint32_t amounts; /* a bit for each one that an amount ever had */
+    /* The last changes, so that scores of earlier searches can be used again:
+     * rows, by the number of the change. */
+    uint32_t changed[PLACEMENT_CHANGES_MAX];
+    uint64_t change_count;
+    struct placement_scores *scores; /* owned; scores.h */
+};
+
+void placement_workers_close(struct placement_workers *workers);
+
+/* Changes the number of rows. New ones are not ready. ERR_NOMEM: nothing has
+ * changed. */
+int placement_workers_resize(struct placement_workers *workers,
+                             size_t count) MUST_USE;
+
+/* Copies the figures of a worker into a row. Results are ignored. */
+void placement_workers_set(struct placement_workers *workers, size_t index,
+                           const struct placement_candidate *row);
+
+/* Sets only the number of its failure domain. */
+void placement_workers_put_domain(struct placement_workers *workers,
+                                  size_t index, uint16_t domain);
+
+/* Set what it has left of one custom resource, and take an amount from that. */
+void placement_workers_put_custom(struct placement_workers *workers,
+                                  size_t index, size_t column, uint32_t left);
+void placement_workers_use_custom(struct placement_workers *workers,
+                                  size_t index, size_t column, uint64_t amount);
+
+/* Sets the measured load of a worker, as it reports it. */
+void placement_workers_report(struct placement_workers *workers, size_t index,
+                              uint16_t cpu_permille, uint16_t memory_permille);
+
+/* Lets all reports grow older, `period_ms` being the longest time between two
+ * of a worker. After three periods it is suspect, after ten its measured load
+ * isn't used any more. */
+void placement_workers_age(struct placement_workers *workers, uint32_t ms,
+                           uint32_t period_ms);
+
+/* Adds the needs of a sandbox that is about to start, or subtracts those of one
+ * that has ended, to what is committed and to the measured load. So both are
+ * right before the next report comes. */
+void placement_workers_reserve(struct placement_workers *workers, size_t index,
+                               const struct placement_request *request);
+void placement_workers_release(struct placement_workers *workers, size_t index,
+                               const struct placement_request *request);
+
+#endif

@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The options of a sandbox, a raw map of atoms, as they change while it
+ * exists. */
+#ifndef QUORATE_REGISTRY_OPTIONS_H
+#define QUORATE_REGISTRY_OPTIONS_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "registry/registry.h"
+
+bool options_have(struct bytes options, const char *key);
+
+/* Returns the value of a key in a raw map of atoms. */
+bool options_find(struct bytes options, const char *key,
+                  struct bytes *ret_value);
+
+/* Returns whether a sandbox demands more of its worker than processors and
+ * memory. */
+bool options_are_demanding(struct bytes options);
+
+/* Appends a map with all pairs of `changes`, and those of `present` whose keys
+ * it doesn't have. ERR_BADARG: `changes` is no such map; ERR_LIMIT,
+ * ERR_NOMEM. */
+int options_merge(struct bytes present, struct bytes changes,
+                  struct buf *merged) MUST_USE;
+
+/* Gives a sandbox other options (copied), and what follows from them. Its mode
+ * must stay the same. ERR_NOMEM. */
+int registry_change_options(struct registry *registry, struct sandbox *sandbox,
+                            struct bytes options, const struct resources *need,
+                            uint8_t priority) MUST_USE;
+
+void registry_free_options(struct sandbox *sandbox); /* for tables.c */
+
+#endif

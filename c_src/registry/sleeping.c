@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "registry/sleeping.h"
+
+#include "base/ensure.h"
+#include "base/err.h"
+#include "registry/iterator.h"
+#include "registry/relocations.h"
+#include "registry/tables.h"
+
+/* The rest is left for sandboxes that somebody wants to move. */
+enum { FALLING_ASLEEP_MAX = REGISTRY_RELOCATIONS_MAX / 2 };
+
+int registry_fall_asleep(struct registry *registry, struct sandbox *sandbox)
+{
+    int rv = registry->relocation_count < FALLING_ASLEEP_MAX
+                 ? registry_relocate(registry, sandbox, NULL)
+                 : ERR_LIMIT;
+
+    sandbox->falls_asleep = rv == 0;
+    return rv;
+}
+
+void registry_stay_awake(struct registry *registry, struct sandbox *sandbox)
+{
+    registry_iterator_before_change(registry, &sandbox->item);
+    sandbox->falls_asleep = false;
+}
+
+/* As a failed one, it is in no list. */
+void registry_sleep(struct registry *registry, struct sandbox *sandbox)
+{
+    ensure(sandbox->worker != NULL);
+    registry_fail_sandbox(registry, sandbox);
+    sandbox->status = SANDBOX_SLEEPING;
+    registry->sleeping_count++;
+}
+
+void registry_wake(struct registry *registry, struct sandbox *sandbox)
+{
+    ensure(sandbox->status == SANDBOX_SLEEPING);
+    registry_iterator_before_change(registry, &sandbox->item);
+    registry->sleeping_count--;
+    sandbox->status = SANDBOX_FAILED;
+    registry_revive_sandbox(registry, sandbox);
+}

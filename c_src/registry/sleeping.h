@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Sandboxes that sleep. Nobody uses them, so they have a state, and neither a
+ * worker nor room on one.
+ *
+ *   begin ──> its owner ends it ──> SLEEPING ──wake──> UNPLACED
+ *     └────────────────── stay awake ─────────────────────┘
+ *
+ * One that falls asleep leaves its owner as if it moved, without a target
+ * (relocations.h). Whatever else ends its ownership wakes it. */
+#ifndef QUORATE_REGISTRY_SLEEPING_H
+#define QUORATE_REGISTRY_SLEEPING_H
+
+#include "base/attr.h"
+#include "registry/registry.h"
+
+/* Begins to put a sandbox to sleep that has an owner, and doesn't move.
+ * ERR_LIMIT: too many leave their owners; ERR_NOMEM. */
+int registry_fall_asleep(struct registry *registry,
+                         struct sandbox *sandbox) MUST_USE;
+
+/* Lets a sandbox that falls asleep go on instead, on any worker: its owner may
+ * have begun to end it. */
+void registry_stay_awake(struct registry *registry, struct sandbox *sandbox);
+
+/* Takes a sandbox from its owner, and forgets the pid. It sleeps. */
+void registry_sleep(struct registry *registry, struct sandbox *sandbox);
+
+/* Moves a sleeping sandbox to the end of `unplaced`. */
+void registry_wake(struct registry *registry, struct sandbox *sandbox);
+
+#endif

@@ -1,0 +1,205 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Calls members, without a monitor for each call, and with one message for many of them.
+%%
+%% A monitor on a process of another node takes two messages, and much of the time of a short
+%% call. So one process for each member monitors it, and callers monitor that process, which is
+%% on their own node. It ends when the member can't be reached any more.
+%%
+%% ```
+%%   caller ---- monitor ----> connection ---- monitor ----> member
+%%     |                                                       |
+%%     +------------------- request, answer -------------------+
+%% '''
+%%
+%% A message to another node costs more than one within a node. So while many calls are under
+%% way, callers give their requests to the connection, which sends all that have come together.
+%% A single caller doesn't take that detour. Members of earlier releases don't know such
+%% messages: the connection asks with one first.
+-module(quorate_connection).
+-behaviour(gen_server).
+
+-export([start_link/0, open/1, call/3]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+-export([hold/1]).
+
+-export_type([pending/0]).
+
+%% Counts the calls under way; `none': this member gets each one alone.
+-type pending() :: atomics:atomics_ref() | none.
+-type from() :: {pid(), [alias | reference()]}.
+
+%% The tag of calls that are answered by way of an alias.
+-dialyzer({no_improper_lists, [call/4, ask_for_batches/1]}).
+
+%% So many calls at a time go alone.
+-define(ALONE_MAX, 4).
+%% Larger requests go alone, since they would be copied more often.
+-define(SMALL_BYTES, 8192).
+%% Calls in a message. The member takes 256.
+-define(BATCH_MAX, 64).
+%% After so many messages with one call the count is corrected: a caller that was killed has
+%% not counted its end.
+-define(LONE_MAX, 100).
+
+-record(hold, {member :: node(), monitor :: reference(), probe :: reference(),
+               pending = none :: pending(), lone = 0 :: non_neg_integer()}).
+
+-spec start_link() -> gen_server:start_ret().
+start_link() ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+
+%% @doc Starts the process for a member that has just answered.
+-spec open(node()) -> ok.
+open(Member) ->
+    gen_server:cast(?MODULE, {open, Member}).
+
+%% @doc Calls a member. `closed': there is no connection, and nothing was sent. `lost': it
+%% broke, and the request may have been carried out.
+-spec call(node(), term(), timeout()) -> {answer, term()} | closed | lost | late.
+call(Member, Request, Timeout) ->
+    case quorate_node_table:connection(Member) of
+        undefined -> closed;
+        {Connection, none} -> call({Connection, Member}, Request, Timeout, alone);
+        {Connection, Pending} ->
+            Way = way(atomics:add_get(Pending, 1, 1), Request),
+            Outcome = call({Connection, Member}, Request, Timeout, Way),
+            ok = atomics:sub(Pending, 1, 1),
+            Outcome
+    end.
+
+-spec init([]) -> {ok, undefined}.
+init([]) ->
+    %% A crash has ended those of the previous process.
+    ok = quorate_node_table:delete_connections(),
+    {ok, undefined}.
+
+-spec handle_call(term(), gen_server:from(), undefined) -> {reply, term(), undefined}.
+handle_call(_, _, State) ->
+    {reply, {error, unknown}, State}.
+
+-spec handle_cast(term(), undefined) -> {noreply, undefined}.
+handle_cast({open, Member}, State) ->
+    _ = quorate_node_table:connection(Member) =:= undefined andalso
+        quorate_node_table:put_connection(Member, spawn_link(?MODULE, hold, [Member]), none),
+    {noreply, State};
+handle_cast(_, State) ->
+    {noreply, State}.
+
+-spec handle_info(term(), undefined) -> {noreply, undefined}.
+handle_info(_, State) ->
+    {noreply, State}.
+
+%% @private
+-spec hold(node()) -> ok.
+hold(Member) ->
+    Monitor = erlang:monitor(process, {quorate, Member}),
+    hold_on(#hold{member = Member, monitor = Monitor, probe = ask_for_batches(Member)}).
+
+%% Internals: the caller
+
+way(Pending, Request) when Pending > ?ALONE_MAX ->
+    case erlang:external_size(Request) =< ?SMALL_BYTES of
+        true -> together;
+        false -> alone
+    end;
+way(_, _) ->
+    alone.
+
+call({Connection, Member}, Request, Timeout, Way) ->
+    Ref = erlang:monitor(process, Connection, [{alias, reply_demonitor}]),
+    case send(Way, Connection, Member, {self(), [alias | Ref]}, Request) of
+        ok ->
+            receive
+                {[alias | Ref], Answer} ->
+                    {answer, Answer};
+                {unsent, Ref} ->
+                    closed;
+                {'DOWN', Ref, process, _, _} ->
+                    ok = quorate_node_table:delete_connection(Member, Connection),
+                    lost
+            after Timeout ->
+                late(Ref)
+            end;
+        noconnect ->
+            true = erlang:demonitor(Ref, [flush]),
+            closed
+    end.
+
+%% Alone it is what gen_server:call/3 sends.
+send(alone, _, Member, From, Request) ->
+    erlang:send({quorate, Member}, {'$gen_call', From, Request}, [noconnect]);
+send(together, Connection, _, From, Request) ->
+    _ = erlang:send(Connection, {call, {From, encode(Request)}}),
+    ok.
+
+%% Members compare names by their bytes, so these must be those that the runtime sends.
+encode(Request) -> term_to_binary(Request, [{minor_version, 2}]).
+
+late(Ref) ->
+    true = erlang:demonitor(Ref, [flush]),
+    receive
+        {[alias | Ref], Answer} -> {answer, Answer};
+        {unsent, Ref} -> closed
+    after 0 ->
+        late
+    end.
+
+%% Internals: the connection
+
+ask_for_batches(Member) ->
+    Probe = erlang:alias([reply]),
+    Call = {{self(), [alias | Probe]}, encode({quorate, version, []})},
+    _ = send_together(Member, [Call]),
+    Probe.
+
+send_together(Member, Calls) ->
+    erlang:send({quorate, Member}, {quorate, 1, calls, Calls}, [noconnect]).
+
+hold_on(#hold{member = Member, monitor = Monitor, probe = Probe} = State) ->
+    receive
+        {call, Call} ->
+            %% Others that have a request ready come first.
+            true = erlang:yield(),
+            hold_on(pass_on(gather([Call], 1), State));
+        {'DOWN', Monitor, process, _, _} ->
+            quorate_node_table:delete_connection(Member, self());
+        {[alias | Probe], _} ->
+            Pending = atomics:new(1, [{signed, true}]),
+            ok = quorate_node_table:put_connection(Member, self(), Pending),
+            hold_on(State#hold{pending = Pending});
+        _ ->
+            hold_on(State)
+    end.
+
+-spec gather([{from(), binary()}], pos_integer()) -> [{from(), binary()}].
+gather(Calls, ?BATCH_MAX) ->
+    Calls;
+gather(Calls, Count) ->
+    receive
+        {call, Call} -> gather([Call | Calls], Count + 1)
+    after 0 ->
+        Calls
+    end.
+
+pass_on(Calls, #hold{member = Member} = State) ->
+    case send_together(Member, lists:reverse(Calls)) of
+        ok -> ok;
+        noconnect -> lists:foreach(fun({{_, [alias | Ref]}, _}) -> Ref ! {unsent, Ref} end, Calls)
+    end,
+    count_lone(Calls, State).
+
+count_lone([_], #hold{lone = ?LONE_MAX, pending = Pending} = State) ->
+    ok = correct(Pending),
+    State#hold{lone = 0};
+count_lone([_], #hold{lone = Lone} = State) ->
+    State#hold{lone = Lone + 1};
+count_lone(_, State) ->
+    State#hold{lone = 0}.
+
+%% Each caller monitors this process. Some begin or end a call just now.
+correct(Pending) ->
+    {monitored_by, Callers} = process_info(self(), monitored_by),
+    case atomics:get(Pending, 1) - length(Callers) of
+        Wrong when abs(Wrong) > ?ALONE_MAX -> atomics:sub(Pending, 1, Wrong);
+        _ -> ok
+    end.

@@ -1,0 +1,122 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Counts the requests that are on their way to the process of a sandbox, so that a move
+%% waits for them, however busy the machine is.
+%%
+%% A caller enters once it knows the process, and leaves when the request is in its mailbox.
+%% When a sandbox is about to move, the agent first hides the process, and then nobody enters
+%% any more. The handover waits until all have left. On another node than the caller's a
+%% porter stands for the caller:
+%%
+%% ```
+%%   caller --- admit ------> enter, start a porter
+%%     |    <-- porter ------   |
+%%     +------- request ----> porter --> process of the sandbox; leave
+%% '''
+-module(quorate_gate).
+
+-export([look/2, send/3, await_callers/1]).
+-export([admit/3, porter/3]).
+
+-export_type([way/0]).
+
+%% `direct': nobody counts it, since the node of the process is of an older release, or can't be
+%% asked.
+-type way() :: direct | {here, quorate_node_table:counters()} | {porter, pid()}.
+
+%% The longest time for which a move waits for callers. One may be frozen, or was killed.
+-define(CALLERS_MAX_MS, 1000).
+-define(LOOK_MS, 1).
+%% A caller that was too late for the answer of admit/3 never uses its porter.
+-define(PORTER_MS, 5000).
+
+%% @doc Enters for a call to this process, if it is the one of the sandbox and lives. Then
+%% {@link send/3} has to follow at once.
+-spec look(quorate:any_id(), pid()) -> {alive, way()} | ended | unknown.
+look(Id, Pid) when node(Pid) =:= node() ->
+    case enter(Id, Pid) of
+        {ok, Counters} -> {alive, {here, Counters}};
+        closed -> ended
+    end;
+look(Id, Pid) ->
+    case quorate_naming:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of
+        {ok, {ok, Porter}} -> {alive, {porter, Porter}};
+        {ok, closed} -> ended;
+        not_ours_to_connect -> {alive, direct};
+        undefined -> alive(quorate_naming:life(Pid));
+        unknown -> unknown
+    end.
+
+%% @doc Sends a message to the process, and leaves.
+-spec send(way(), pid(), term()) -> ok.
+send({here, Counters}, Pid, Message) ->
+    _ = Pid ! Message,
+    leave(Counters);
+send({porter, Porter}, _, Message) ->
+    _ = Porter ! {pass, Message},
+    ok;
+send(direct, Pid, Message) ->
+    _ = erlang:send(Pid, Message, [noconnect]),
+    ok.
+
+%% @doc Waits until all callers of a sandbox of this node have left.
+-spec await_callers(quorate:id()) -> ok.
+await_callers(Id) ->
+    case quorate_node_table:counters(Id) of
+        {ok, Counters} ->
+            await_callers(Counters, erlang:monotonic_time(millisecond) + ?CALLERS_MAX_MS);
+        error ->
+            ok
+    end.
+
+%% @private For a caller of another node.
+-spec admit(quorate:any_id(), pid(), pid()) -> {ok, pid()} | closed.
+admit(Id, Pid, Caller) ->
+    case enter(Id, Pid) of
+        {ok, Counters} -> {ok, spawn(?MODULE, porter, [Counters, Pid, Caller])};
+        closed -> closed
+    end.
+
+%% @private
+-spec porter(quorate_node_table:counters(), pid(), pid()) -> ok.
+porter(Counters, Pid, Caller) ->
+    Ref = erlang:monitor(process, Caller),
+    receive
+        {pass, Message} -> send({here, Counters}, Pid, Message);
+        {'DOWN', Ref, process, Caller, _} -> leave(Counters)
+    after ?PORTER_MS ->
+        leave(Counters)
+    end.
+
+%% Internals
+
+alive(alive) -> {alive, direct};
+alive(Other) -> Other.
+
+%% The order matters: whoever finds the process was counted before it was hidden.
+enter(Id, Pid) ->
+    case quorate_node_table:counters(Id) of
+        {ok, Counters} ->
+            ok = quorate_node_table:count_callers(Counters, 1),
+            case quorate_node_table:child(Id) of
+                {ok, Pid, _} -> enter_if(is_process_alive(Pid), Counters);
+                _ -> enter_if(false, Counters)
+            end;
+        error ->
+            closed
+    end.
+
+enter_if(true, Counters) ->
+    {ok, Counters};
+enter_if(false, Counters) ->
+    ok = leave(Counters),
+    closed.
+
+leave(Counters) ->
+    quorate_node_table:count_callers(Counters, -1).
+
+await_callers(Counters, Until) ->
+    case quorate_node_table:callers(Counters) > 0
+        andalso erlang:monotonic_time(millisecond) < Until of
+        true -> receive after ?LOOK_MS -> await_callers(Counters, Until) end;
+        false -> ok
+    end.

@@ -1,0 +1,136 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Finds the process for a call or a message: in the memory of this node if possible,
+%% else by asking the cluster.
+%%
+%% An answer from memory says where to send, never who owns something. A process of this node
+%% is found there while it lives and the lease lasts, because it ends with the lease. Only
+%% the child of an available sandbox goes on, and is found without one. Names of other nodes are
+%% remembered ({@link quorate_remembered}).
+%%
+%% Who asks decides how much is checked, because a check costs as much as a call:
+%%
+%% ```
+%%   for a call or a message   nothing: it fails if the process has just ended
+%%   to start a process        by the cluster. Whoever has seen the last one end, here or
+%%                             elsewhere, may start the next one at once
+%%   otherwise                 whether a process of this node lives
+%% '''
+-module(quorate_lookup).
+
+-export([set/1, name/1, receiver/1, sandbox/2, own_sandbox/1]).
+
+-export_type([where/0]).
+
+-type where() :: memory | cluster.
+-type found() :: {ok, pid(), quorate:epoch()} | {error, term()}.
+
+%% Each frame of a stack trace costs time.
+-compile({inline, [asker/0]}).
+
+%% A stack that is cut shorter doesn't show who asks.
+-define(STACK_MIN, 2).
+
+%% @doc Sets where to look: `cluster' means never in memory.
+-spec set(where()) -> ok.
+set(Where) ->
+    persistent_term:put(?MODULE, Where).
+
+%% @doc See {@link quorate:whereis_name/1}.
+-spec name(quorate:name()) -> pid() | undefined.
+name(Name) ->
+    case in_memory(Name) of
+        undefined -> ask(Name);
+        Pid -> check(asker(), Pid, Name)
+    end.
+
+%% @doc Returns the process that a message to this name is for.
+-spec receiver(quorate:name()) -> pid() | undefined.
+receiver(Name) ->
+    case in_memory(Name) of
+        undefined -> ask(Name);
+        Pid -> Pid
+    end.
+
+%% @doc Returns the process of a sandbox. `Ask' asks the cluster for it. Sandboxes of other
+%% nodes are not remembered: when one moves, callers have to stop at once.
+-spec sandbox(quorate:any_id(), fun(() -> found())) -> pid() | undefined.
+sandbox(Id, Ask) ->
+    case own_sandbox(Id) of
+        undefined ->
+            case Ask() of
+                {ok, Pid, _} -> Pid;
+                {error, _} -> undefined
+            end;
+        Pid ->
+            Pid
+    end.
+
+%% @doc Returns the process of a sandbox that this node owns, if it lives now. An available one
+%% counts without a lease, too.
+-spec own_sandbox(quorate:any_id()) -> pid() | undefined.
+own_sandbox(Id) ->
+    %% A call may come right after the end of the child, and is to wait for the next one.
+    case is_in_memory() andalso quorate_node_table:child(Id) of
+        {ok, Pid, Mode} ->
+            case is_process_alive(Pid)
+                andalso (Mode =:= available orelse quorate_lease_end:is_ahead()) of
+                true -> Pid;
+                false -> undefined
+            end;
+        _ ->
+            undefined
+    end.
+
+%% Internals
+
+is_in_memory() -> persistent_term:get(?MODULE, cluster) =:= memory.
+
+in_memory(Name) ->
+    case is_in_memory() andalso quorate_namekeeper:find(Name) of
+        false ->
+            undefined;
+        undefined ->
+            quorate_remembered:find(Name);
+        Pid ->
+            case quorate_lease_end:is_ahead() of
+                true -> Pid;
+                false -> undefined
+            end
+    end.
+
+ask(Name) ->
+    Round = quorate_remembered:round(),
+    case quorate:whereis(Name) of
+        {ok, Pid, Epoch} ->
+            ok = quorate_remembered:remember(Round, Name, Pid, Epoch),
+            quorate_naming:if_alive(Pid);
+        {error, _} ->
+            undefined
+    end.
+
+check(call, Pid, _) ->
+    Pid;
+check(start, _, Name) ->
+    ask(Name);
+check(other, Pid, Name) when node(Pid) =:= node() ->
+    case is_process_alive(Pid) of
+        true -> Pid;
+        false -> ask(Name)
+    end;
+check(other, Pid, _) ->
+    Pid.
+
+%% Returns what the caller of whereis_name/1 wants.
+asker() ->
+    {current_stacktrace, Stack} = process_info(self(), current_stacktrace),
+    case asker(Stack) of
+        other when length(Stack) < ?STACK_MIN -> start;
+        Asker -> Asker
+    end.
+
+%% OTP's `gen' looks for a process to call in this function only.
+asker([{gen, do_for_proc, _, _} | _]) -> call;
+asker([{gen, _, _, _} | _]) -> start;
+asker([{'Elixir.GenServer', call, _, _} | _]) -> call;
+asker([_ | Callers]) -> asker(Callers);
+asker([]) -> other.

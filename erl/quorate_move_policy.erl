@@ -1,0 +1,46 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Asks a module of the user's whether a sandbox may move to another worker now: the option
+%% `allow_move' of the sandbox.
+%%
+%% The sandbox stays unless the answer is `true'. The callback runs on the worker that has the
+%% sandbox, in a process of its own with a time limit and a memory limit, since callers wait
+%% meanwhile, and this node must go on whatever it does.
+-module(quorate_move_policy).
+
+-export([ask/3]).
+-export([call/4]).
+
+%% `To' is `undefined' if the worker that was to get the sandbox is lost, so that any will do.
+-callback allow_move(quorate:id(), From :: node(), To :: node() | undefined) -> boolean().
+
+-define(CALLBACK_MS, 1000).
+-define(CALLBACK_HEAP_WORDS, 33554432).
+
+%% @doc Returns whether a sandbox with these options may move.
+-spec ask(map(), quorate:id(), node() | undefined) -> ok | {error, term()}.
+ask(#{allow_move := Module}, Id, To) ->
+    {Pid, Ref} = spawn_opt(?MODULE, call, [Module, Id, node(), To],
+                           [monitor, {max_heap_size, #{size => ?CALLBACK_HEAP_WORDS, kill => true,
+                                                       error_logger => false}}]),
+    receive
+        {'DOWN', Ref, process, Pid, {answer, true}} -> ok;
+        {'DOWN', Ref, process, Pid, {answer, false}} -> {error, forbidden};
+        {'DOWN', Ref, process, Pid, {answer, Other}} -> {error, {bad_return, Module, Other}};
+        {'DOWN', Ref, process, Pid, Reason} -> {error, {Module, Reason}}
+    after ?CALLBACK_MS ->
+        true = erlang:demonitor(Ref, [flush]),
+        true = exit(Pid, kill),
+        {error, {Module, timeout}}
+    end;
+ask(_, _, _) ->
+    ok.
+
+%% @private
+-spec call(module(), quorate:id(), node(), node() | undefined) -> no_return().
+call(Module, Id, From, To) ->
+    try Module:allow_move(Id, From, To) of
+        Answer -> exit({answer, Answer})
+    catch
+        error:Reason -> exit({crashed, Reason});
+        throw:Reason -> exit({thrown, Reason})
+    end.

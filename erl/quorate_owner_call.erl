@@ -1,0 +1,109 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Calls the process of a sandbox or of a name, whoever owns it now.
+%%
+%% The request is sent once, to a process that was alive just before. If that process ends
+%% without an answer, nobody knows whether it has carried the request out, so the request
+%% does not go to its successor.
+-module(quorate_owner_call).
+
+-export([call/3]).
+
+-export_type([target/0]).
+
+%% The tag of a call.
+-dialyzer({no_improper_lists, [send/4]}).
+
+%% The first pause before a name is looked up again.
+-define(PAUSE_MIN_MS, 10).
+-define(PAUSE_MAX_MS, 200).
+
+-type target() :: quorate:any_id() | {via, module(), term()}.
+
+%% @doc See {@link quorate:call/3}.
+-spec call(target(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
+call(Target, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
+    Until = erlang:monotonic_time(millisecond) + Timeout,
+    case owner(Target, Until) of
+        {ok, Pid, Way} -> send(Pid, Way, Request, Until);
+        {error, Reason} -> {error, Reason}
+    end;
+call(_, _, _) ->
+    {error, {badarg, timeout}}.
+
+%% Internals
+
+left(Until) -> max(1, Until - erlang:monotonic_time(millisecond)).
+
+owner({via, Module, Name}, Until) ->
+    case subject(Module, Name) of
+        {sandbox, Id} -> owner_of(Id, Until);
+        {name, Own} -> holder(Own, Until, ?PAUSE_MIN_MS);
+        {error, Reason} -> {error, Reason}
+    end;
+owner(Id, Until) ->
+    owner_of(Id, Until).
+
+%% The modules that have names of this cluster.
+subject(Module, {quorate_sandbox, Id, _}) when Module =:= quorate; Module =:= 'Elixir.Quorate' ->
+    {sandbox, Id};
+subject(Module, Name) when Module =:= quorate; Module =:= 'Elixir.Quorate' ->
+    {name, Name};
+subject(Module, Key) when Module =:= quorate_registry; Module =:= 'Elixir.Quorate.Registry' ->
+    {name, quorate_registry:name_of(Key)};
+subject(Module, {Supervisor, Id})
+  when Module =:= quorate_supervisor; Module =:= 'Elixir.Quorate.Supervisor' ->
+    case quorate_supervisor:sandbox_id(Supervisor, Id) of
+        {ok, SandboxId} -> {sandbox, SandboxId};
+        {error, Reason} -> {error, Reason}
+    end;
+subject(_, _) ->
+    {error, {badarg, via}}.
+
+%% A process of this node owns its sandbox while the lease lasts.
+owner_of(Id, Until) ->
+    Look = fun(Pid) -> quorate_gate:look(Id, Pid) end,
+    Own = quorate_lookup:own_sandbox(Id),
+    case is_pid(Own) andalso Look(Own) of
+        {alive, Way} -> {ok, Own, Way};
+        _ -> quorate_whereabouts:await_way(Id, left(Until), Look)
+    end.
+
+%% The name of a process that has ended is about to be freed, or taken over.
+holder(Name, Until, Pause) ->
+    case quorate:whereis(Name, #{timeout => left(Until)}) of
+        {ok, Pid, _} ->
+            case {quorate_naming:life(Pid), left(Until) > Pause} of
+                {alive, _} ->
+                    {ok, Pid, direct};
+                {_, true} ->
+                    receive after Pause -> holder(Name, Until, min(2 * Pause, ?PAUSE_MAX_MS)) end;
+                {ended, false} ->
+                    {error, not_found};
+                {unknown, false} ->
+                    {error, unreachable}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% As gen_server:call/3.
+send(Pid, _, _, _) when Pid =:= self() ->
+    {error, {ended, calling_self}};
+send(Pid, Way, Request, Until) ->
+    Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
+    ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
+    receive
+        {[alias | Ref], Reply} ->
+            {ok, Reply};
+        {'DOWN', Ref, process, _, noconnection} ->
+            {error, {ended, {nodedown, node(Pid)}}};
+        {'DOWN', Ref, process, _, Reason} ->
+            {error, {ended, quorate_reason:short(Reason)}}
+    after left(Until) ->
+        true = erlang:demonitor(Ref, [flush]),
+        receive
+            {[alias | Ref], Reply} -> {ok, Reply}
+        after 0 ->
+            {error, timeout}
+        end
+    end.

@@ -1,0 +1,118 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Erlang nodes that run the application without settings, and become one cluster when they are
+%% connected.
+-module(ct_nodes).
+-include_lib("stdlib/include/assert.hrl").
+
+-export([start/2, start/3, boot/2, run_application/2, connect/1, await_one/1, await_one/2,
+         await_member/2, own_member/1]).
+-export([id/1, create/2, kept/2, owner/2]).
+
+-export_type([ct_node/0]).
+
+%% Of quorate_ct, and the name that it was started under.
+-type ct_node() :: #{node := node(), peer := pid(), os_pid := pos_integer(), name := string()}.
+
+-define(ONE_MS, 20000).
+-define(RUNS_MS, 15000).
+
+-spec start(quorate_ct:context(), string()) -> ct_node().
+start(Context, Name) ->
+    start(Context, Name, []).
+
+-spec start(quorate_ct:context(), string(), [{atom(), term()}]) -> ct_node().
+start(Context, Name, Settings) ->
+    run_application(boot(Context, Name), Settings).
+
+%% Without the application. Each has a home of its own, where its data will be, also when it
+%% is started again.
+-spec boot(quorate_ct:context(), string()) -> ct_node().
+boot(#{work := Work} = Context, Name) ->
+    Home = filename:join(Work, Name ++ "-home"),
+    ok = filelib:ensure_dir(filename:join(Home, "x")),
+    Node = quorate_ct:node(Context, Name, #{env => [{"HOME", Home}, {"XDG_DATA_HOME", ""}]}),
+    Node#{name => Name}.
+
+-spec run_application(ct_node(), [{atom(), term()}]) -> ct_node().
+run_application(Node, Settings) ->
+    _ = quorate_ct:call(Node, application, load, [quorate]),
+    [ok = quorate_ct:call(Node, application, set_env, [quorate, Key, Value])
+     || {Key, Value} <- Settings],
+    {ok, _} = quorate_ct:call(Node, application, ensure_all_started, [quorate]),
+    Node.
+
+-spec connect([ct_node()]) -> ok.
+connect([#{node := First} | _] = Nodes) ->
+    [pong = quorate_ct:call(Node, net_adm, ping, [First]) || Node <- Nodes],
+    ok.
+
+-spec await_one([ct_node()]) -> true.
+await_one(Nodes) ->
+    await_one(Nodes, ?ONE_MS).
+
+%% All nodes have the same members, and know the same workers.
+-spec await_one([ct_node()], pos_integer()) -> true.
+await_one(Nodes, TimeoutMs) ->
+    Names = lists:sort([Name || #{node := Name} <- Nodes]),
+    quorate_ct:await(one_cluster, fun() ->
+        Seen = [quorate_ct:call(Node, quorate, workers, []) || Node <- Nodes],
+        lists:all(fun(Rows) when is_list(Rows) ->
+                          lists:sort([Name || #{name := Name, up := true} <- Rows]) =:= Names;
+                     (_) -> false
+                  end, Seen)
+    end, TimeoutMs).
+
+%% The own member of a node belongs to the cluster.
+-spec await_member(ct_node(), [ct_node()]) -> ok.
+await_member(#{node := Node}, [Other | _]) ->
+    Member = own_member(Node),
+    true = quorate_ct:await({taken_in, Member}, fun() ->
+        Rows = quorate_ct:call(Other, quorate, members, []),
+        is_list(Rows) andalso
+            [ok || #{name := Name, standing := Standing} <- Rows,
+                   Name =:= Member, Standing =/= none] =/= []
+    end, ?ONE_MS),
+    ok.
+
+%% The name of the member that the application runs on a node.
+-spec own_member(node()) -> node().
+own_member(Node) ->
+    list_to_atom("quorate-" ++ atom_to_list(Node)).
+
+%% Sandboxes
+
+-spec id(term()) -> binary().
+id(Term) -> iolist_to_binary(io_lib:format("~0p", [Term])).
+
+%% A sandbox that has counted to 2.
+-spec create(ct_node(), term()) -> {binary(), quorate:epoch()}.
+create(Node, Term) ->
+    {Epoch, Pid} = quorate_ct:await({created, Term}, fun() ->
+        case quorate_ct:call(Node, quorate, create_sandbox, [id(Term), ct_counter:spec()]) of
+            {ok, #{epoch := E, pid := P}} -> {true, {E, P}};
+            {error, no_quorum} -> false % not founded yet
+        end
+    end),
+    [{ok, _} = quorate_ct:call(Node, ct_counter, add, [Pid]) || _ <- [1, 2]],
+    {id(Term), Epoch}.
+
+-spec kept(ct_node(), {binary(), quorate:epoch()}) -> ok.
+kept(Node, {Id, _}) ->
+    %% It may move while it is asked, and another member may begin to lead.
+    Count = quorate_ct:await({answers, Id}, fun() ->
+        case quorate_ct:call(Node, quorate, call, [Id, get, ?RUNS_MS]) of
+            {ok, Answer} -> {true, Answer};
+            {error, _} -> false
+        end
+    end),
+    ?assertEqual({Id, 2}, {Id, Count}).
+
+%% The process of a sandbox, once it runs.
+-spec owner(ct_node(), binary()) -> pid().
+owner(Node, Id) ->
+    quorate_ct:await({runs, Id}, fun() ->
+        case quorate_ct:call(Node, quorate, sandbox, [Id]) of
+            {ok, #{status := running, pid := Pid}} -> {true, Pid};
+            _ -> false
+        end
+    end, ?RUNS_MS).

@@ -1,0 +1,473 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Two coordinators, up to seven members that may be replicas, and one sandbox.
+ * Owners of several epochs write at once, the stale ones too; epochs are sealed
+ * by both coordinators, also again. Leaders begin moves, also over each other;
+ * each coordinator and each replica has its own part of the log. Each value
+ * names its write. homes_check.c has what is demanded. */
+#include "sim/homes.h"
+
+#include "base/err.h"
+#include "sim/homes_world.h"
+
+enum {
+    STEPS = 1200,
+    MEMBERS_MIN = 2, /* that may be replicas */
+    MEMBERS_MAX = NETWORK_REPLICAS_MAX,
+    DEADLINE_MS = 3000,
+    CALM_ROUNDS = 100,
+};
+
+static uint64_t draw(struct homes_world *world, uint64_t bound)
+{
+    return rng_below(&world->rng, bound);
+}
+
+static size_t some_coordinator(struct homes_world *world)
+{
+    return (size_t)draw(world, NETWORK_COORDINATORS);
+}
+
+static bool is_moving(const struct homes_world *world)
+{
+    return home_log_last(&world->log)->next.count > 0;
+}
+
+/* --- Homes ---------------------------------------------------------------- */
+
+static bool has_member(const struct home_replicas *replicas, uint64_t member)
+{
+    for (uint32_t i = 0; i < replicas->count; i++) {
+        if (replicas->members[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct home_replicas choose_replicas(struct homes_world *world)
+{
+    /* With few replicas, each of them counts. */
+    static const uint32_t counts[] = {1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 5, 7};
+    uint64_t wanted = counts[draw(world, 12)];
+    uint64_t count = wanted < world->members ? wanted : world->members;
+    struct home_replicas replicas = {0};
+
+    while (replicas.count < count) {
+        uint64_t member = 1 + draw(world, world->members);
+
+        if (!has_member(&replicas, member)) {
+            replicas.members[replicas.count++] = member;
+        }
+    }
+    return replicas;
+}
+
+/* The next replicas have the state. The log decides whether that counts. */
+static void end_move(struct homes_world *world, uint64_t number)
+{
+    if (!home_log_is_full(&world->log) &&
+        home_log_moved(&world->log, ++world->index, number) == 0) {
+        world->seen->moves++;
+    }
+}
+
+/* A member applies the next entry of the log. If it isn't a replica any
+ * more, it forgets the state. */
+static void apply_entry(struct homes_world *world, uint64_t member)
+{
+    size_t *applied = &world->applied[member - 1];
+    const struct home_entry *entry = &world->log.entries[*applied];
+
+    if (*applied == world->log.count) {
+        return;
+    }
+    for (size_t i = 0; i < entry->left_count; i++) {
+        if (entry->left[i] == member) {
+            (void)state_replica_retire(
+                &network_replica(&world->network, member)->state, entry->index);
+        }
+    }
+    ++*applied;
+}
+
+static bool find_home(void *arg, struct state_request *request)
+{
+    const struct follower *follower = (const struct follower *)arg;
+    const struct homes_world *world = follower->world;
+    const struct home_replicas *home =
+        &world->log.entries[world->known[follower->coordinator] - 1].in_force;
+
+    request->home = home->number;
+    request->replica_count = home->count;
+    memcpy(request->replicas, home->members, sizeof(request->replicas));
+    return true;
+}
+
+/* --- Operations ----------------------------------------------------------- */
+
+static void write_is_over(struct homes_world *world,
+                          const struct operation_seen *operation,
+                          const struct state_completion *completion)
+{
+    struct epoch_seen *epoch = &world->epochs[operation->version.epoch];
+
+    epoch->write_user = 0;
+    if (completion->rv == 0) {
+        homes_check_write(world, operation->version);
+    } else if (completion->rv == ERR_STALE_EPOCH) {
+        demand(world, completion->version.epoch > operation->version.epoch,
+               "an epoch is refused as stale that is not");
+    }
+    /* A failed write is sometimes repeated, sometimes left. */
+    if (completion->rv == 0 || draw(world, 2) == 0) {
+        epoch->next_seq++;
+    }
+}
+
+static void on_completed(void *arg, const struct state_completion *completion)
+{
+    struct homes_world *world = (struct homes_world *)arg;
+    struct operation_seen *operation = &world->operations[completion->user];
+
+    demand(world, !operation->is_over, "an operation was completed twice");
+    operation->is_over = true;
+    operation->is_good = completion->rv == 0;
+    if (operation->type == STATE_WRITE) {
+        write_is_over(world, operation, completion);
+    } else if (completion->rv == 0 && operation->type == STATE_MOVE) {
+        end_move(world, operation->version.epoch);
+    } else if (completion->rv == 0) {
+        homes_check_result(world, operation, completion);
+    }
+}
+
+/* `version`: what WRITE and SEAL ask for; of MOVE, the epoch is the number of
+ * the next home. */
+static void start(struct homes_world *world, size_t coordinator,
+                  enum state_operation_type type, struct state_version version)
+{
+    uint8_t value[64] = {0};
+    struct origin origin = {.epoch = (uint32_t)version.epoch,
+                            .seq = (uint32_t)version.seq};
+    struct state_request request = {
+        .type = type,
+        .id = bytes_of_string(HOME_LOG_ID),
+        .birth = HOME_LOG_BIRTH,
+        .epoch = type == STATE_MOVE ? 0 : version.epoch,
+        .seq = version.seq,
+        .deadline_ms = world->network.now_ms + DEADLINE_MS,
+        .user = world->operation_count};
+    int rv;
+
+    if (world->operation_count == OPERATIONS_MAX) {
+        return;
+    }
+    world->operations[world->operation_count++] =
+        (struct operation_seen){.type = type,
+                                .version = version,
+                                .floor = world->newest,
+                                .floor_origin = world->newest_origin};
+    (void)find_home(&world->followers[coordinator], &request);
+    if (type == STATE_MOVE) {
+        const struct home_replicas *next = &home_log_last(&world->log)->next;
+
+        request.home = next->number;
+        request.next_count = next->count;
+        memcpy(request.next, next->members, sizeof(request.next));
+    } else if (type == STATE_WRITE) {
+        memcpy(value, &origin, sizeof(origin));
+        request.value = bytes_of(value, sizeof(origin) + version.seq % 50);
+        world->epochs[version.epoch].write_user = request.user + 1;
+    }
+    rv = network_start(&world->network, coordinator, &request);
+    ensure(rv == 0);
+}
+
+/* By a leader, who knows the whole log. An earlier one may still be at it.
+ * Returns whether there is room in the log. */
+static bool start_move(struct homes_world *world)
+{
+    size_t leader = some_coordinator(world);
+    struct home_replicas next = choose_replicas(world);
+    int rv;
+
+    if (world->log.count + 2 > HOME_LOG_MAX) {
+        return false;
+    }
+    rv = home_log_move(&world->log, ++world->index, &next);
+    ensure(rv == 0);
+    world->known[leader] = world->log.count;
+    start(world, leader, STATE_MOVE,
+          (struct state_version){.epoch = next.number});
+    return true;
+}
+
+/* Somebody learns more of the log. */
+static void follow(struct homes_world *world)
+{
+    uint64_t member = 1 + draw(world, world->members);
+    size_t coordinator = some_coordinator(world);
+
+    if (draw(world, 2) == 0) {
+        apply_entry(world, member);
+    } else if (world->known[coordinator] < world->log.count) {
+        world->known[coordinator]++;
+    }
+}
+
+/* The owner of now, or one of its last predecessors. */
+static uint32_t some_epoch(struct homes_world *world)
+{
+    uint64_t back = draw(world, 3);
+    uint32_t number = world->epoch;
+
+    for (uint32_t i = number; i > 0 && back > 0; i--) {
+        if (world->epochs[i - 1].next_seq > 0) {
+            number = i - 1;
+            back--;
+        }
+    }
+    return number;
+}
+
+static void start_write(struct homes_world *world)
+{
+    uint32_t number = some_epoch(world);
+    struct epoch_seen *epoch = &world->epochs[number];
+
+    if (epoch->write_user == 0 && epoch->next_seq < SEQS_MAX &&
+        (epoch->is_sealed || number == HOME_LOG_BIRTH)) {
+        start(world, epoch->coordinator, STATE_WRITE,
+              (struct state_version){.epoch = number, .seq = epoch->next_seq});
+    }
+}
+
+/* Returns whether there may be another epoch, whatever the log still gets. */
+static bool has_room(const struct homes_world *world)
+{
+    return world->index + HOME_LOG_MAX + 2 < EPOCHS_MAX;
+}
+
+static void next_epoch(struct homes_world *world)
+{
+    world->epoch = (uint32_t)++world->index;
+    world->epochs[world->epoch].coordinator = some_coordinator(world);
+    world->epochs[world->epoch].next_seq = 1;
+}
+
+static void start_seal(struct homes_world *world)
+{
+    /* An epoch that is sealed may be sealed again; only then comes the next. */
+    if (draw(world, 3) == 0 && has_room(world)) {
+        next_epoch(world);
+    }
+    if (world->epoch > HOME_LOG_BIRTH) {
+        start(world, some_coordinator(world), STATE_SEAL,
+              (struct state_version){.epoch = world->epoch});
+    }
+}
+
+/* --- Faults --------------------------------------------------------------- */
+
+static void open_coordinator(struct homes_world *world, size_t coordinator)
+{
+    struct state_table **table = &world->network.tables[coordinator];
+    int rv = state_table_new(NETWORK_FIRST_COORDINATOR + coordinator,
+                             rng_next(&world->rng), table);
+
+    ensure(rv == 0);
+    world->followers[coordinator] =
+        (struct follower){.world = world, .coordinator = coordinator};
+    state_follow(*table, find_home, &world->followers[coordinator]);
+}
+
+/* A member starts anew: its operations are gone. */
+static void restart_coordinator(struct homes_world *world)
+{
+    size_t coordinator = some_coordinator(world);
+
+    state_table_free(world->network.tables[coordinator]);
+    open_coordinator(world, coordinator);
+    for (size_t i = 1; i < EPOCHS_MAX; i++) {
+        struct epoch_seen *epoch = &world->epochs[i];
+
+        if (epoch->coordinator == coordinator && epoch->write_user != 0) {
+            /* Nobody knows what became of the write. */
+            epoch->write_user = 0;
+            epoch->next_seq++;
+        }
+    }
+}
+
+static void change_replica(struct homes_world *world)
+{
+    struct network_replica *replica =
+        network_replica(&world->network, 1 + draw(world, world->members));
+
+    replica->fault = draw(world, world->health) == 0 ? STATE_STATUS_NO_SPACE
+                                                     : STATE_STATUS_OK;
+    replica->is_cut = draw(world, world->health) == 0;
+}
+
+static void deliver(struct homes_world *world)
+{
+    struct network *network = &world->network;
+    struct network_message chosen;
+    size_t position;
+
+    if (network->pool_count == 0) {
+        return;
+    }
+    /* The last one costs the least to take out. */
+    position = (size_t)draw(world, network->pool_count);
+    chosen = network->pool[position];
+    network->pool[position] = network->pool[network->pool_count - 1];
+    network->pool[network->pool_count - 1] = chosen;
+    if (draw(world, 100) < world->loss_percent) {
+        network->pool_count--;
+        return;
+    }
+    network_deliver(network, network->pool_count - 1,
+                    draw(world, 100) < world->double_percent);
+}
+
+/* Delivers all, the last one first, until nothing is under way. */
+static void deliver_all(struct network *network)
+{
+    while (network->pool_count > 0) {
+        network_deliver(network, network->pool_count - 1, false);
+    }
+}
+
+/* --- Runs ----------------------------------------------------------------- */
+
+static void step(struct homes_world *world)
+{
+    uint64_t choice = draw(world, 100);
+
+    if (choice < 81) {
+        for (uint64_t i = 0; i < world->pace; i++) {
+            deliver(world);
+        }
+    } else if (choice < 85) {
+        world->network.now_ms += draw(world, 200);
+        network_tick(&world->network);
+    } else if (choice < 88) {
+        /* Another leader begins anew. */
+        if (is_moving(world) && draw(world, world->patience) == 0) {
+            (void)start_move(world);
+        }
+    } else if (choice < 92) {
+        start_write(world);
+    } else if (choice < 94) {
+        start(world, some_coordinator(world), STATE_READ,
+              (struct state_version){0});
+    } else if (choice < 96) {
+        start_seal(world);
+    } else if (choice == 96) {
+        change_replica(world);
+    } else if (choice == 97 && draw(world, 2) == 0) {
+        restart_coordinator(world);
+    } else if (choice == 98) {
+        for (uint64_t i = 0; i < world->haste; i++) {
+            follow(world);
+        }
+    } else if (choice == 99 && !is_moving(world) &&
+               draw(world, world->rest) == 0) {
+        /* What takes a replica often takes the owner, too. */
+        (void)start_move(world);
+        start_seal(world);
+    }
+}
+
+/* Returns whether an operation succeeds at once. */
+static bool succeeds(struct homes_world *world, size_t coordinator,
+                     enum state_operation_type type,
+                     struct state_version version)
+{
+    size_t number = world->operation_count;
+
+    start(world, coordinator, type, version);
+    deliver_all(&world->network);
+    return world->operations[number].is_good;
+}
+
+/* The network heals: what is under way ends, and all can be read. */
+static void finish(struct homes_world *world)
+{
+    for (uint64_t i = 1; i <= MEMBERS_MAX; i++) {
+        network_replica(&world->network, i)->fault = STATE_STATUS_OK;
+        network_replica(&world->network, i)->is_cut = false;
+    }
+    if (is_moving(world) && !start_move(world)) {
+        return;
+    }
+    for (size_t i = 0; i < CALM_ROUNDS; i++) {
+        deliver_all(&world->network);
+        for (size_t j = 0; j < NETWORK_COORDINATORS; j++) {
+            world->known[j] = world->log.count;
+        }
+        world->network.now_ms += STATE_RETRY_MS;
+        network_tick(&world->network);
+    }
+    for (size_t i = 0; i < NETWORK_COORDINATORS; i++) {
+        demand(world, state_deadline_ms(world->network.tables[i]) == UINT64_MAX,
+               "an operation never ends");
+    }
+    demand(world, !is_moving(world), "a move never ends");
+    next_epoch(world);
+    demand(world,
+           succeeds(world, 0, STATE_SEAL,
+                    (struct state_version){.epoch = world->epoch}) &&
+               succeeds(world, 1, STATE_READ, (struct state_version){0}),
+           "all goes well, and an operation fails");
+}
+
+const char *homes_run_with(uint64_t seed, bool is_version_first,
+                           struct homes_seen *ret_seen)
+{
+    static struct homes_world the_world;
+    struct homes_world *world = &the_world;
+    struct home_replicas first;
+
+    *ret_seen = (struct homes_seen){0};
+    memset(world, 0, sizeof(*world));
+    world->seen = ret_seen;
+    rng_init(&world->rng, seed);
+    world->members = MEMBERS_MIN + draw(world, MEMBERS_MAX - MEMBERS_MIN + 1);
+    first = choose_replicas(world);
+    home_log_open(&world->log, &first);
+    world->index = HOME_LOG_BIRTH;
+    world->epoch = HOME_LOG_BIRTH;
+    world->epochs[world->epoch].next_seq = 1;
+    world->loss_percent = (uint32_t)draw(world, 25);
+    world->double_percent = (uint32_t)draw(world, 20);
+    world->health = 3 + draw(world, 20);
+    world->pace = 1 + draw(world, 4);
+    world->haste = 1 + draw(world, 20);
+    world->rest = draw(world, 4) == 0 ? 50 : 2;
+    world->patience = 1 + draw(world, 6);
+    world->network.is_version_first = is_version_first;
+    world->network.completed = on_completed;
+    world->network.completed_arg = world;
+    for (size_t i = 0; i < NETWORK_COORDINATORS; i++) {
+        world->known[i] = world->log.count;
+        open_coordinator(world, i);
+    }
+    for (size_t i = 0; i < STEPS && world->fault == NULL; i++) {
+        step(world);
+    }
+    if (world->fault == NULL) {
+        finish(world);
+    }
+    network_close(&world->network);
+    home_log_close(&world->log);
+    return world->fault;
+}
+
+const char *homes_run(uint64_t seed)
+{
+    struct homes_seen seen;
+
+    return homes_run_with(seed, false, &seen);
+}

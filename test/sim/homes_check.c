@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0
+ *   - a version never shows two values
+ *   - an operation never returns less than what was complete when it began
+ *   - a seal gives the value of the newest that was complete, or a newer one
+ *   - a write completes only if each seal above its epoch has found it */
+#include "base/ensure.h"
+#include "sim/homes.h"
+#include "sim/homes_world.h"
+
+#include <string.h>
+
+static int origin_compare(struct origin a, struct origin b)
+{
+    struct state_version x = {.epoch = a.epoch, .seq = a.seq};
+    struct state_version y = {.epoch = b.epoch, .seq = b.seq};
+
+    return state_version_compare(x, y);
+}
+
+/* A version was returned to somebody, as this value. */
+static void show(struct homes_world *world, struct state_version version,
+                 struct origin origin)
+{
+    struct epoch_seen *epoch;
+
+    ensure(version.epoch < EPOCHS_MAX);
+    ensure(version.seq < SEQS_MAX);
+    epoch = &world->epochs[version.epoch];
+    if (epoch->shown[version.seq]) {
+        demand(world, origin_compare(epoch->origins[version.seq], origin) == 0,
+               "a version has two values");
+    }
+    epoch->shown[version.seq] = true;
+    epoch->origins[version.seq] = origin;
+    if (state_version_compare(version, world->newest) > 0) {
+        world->newest = version;
+        world->newest_origin = origin;
+    }
+}
+
+void homes_check_write(struct homes_world *world, struct state_version version)
+{
+    struct origin origin = {.epoch = (uint32_t)version.epoch,
+                            .seq = (uint32_t)version.seq};
+
+    for (size_t i = (size_t)version.epoch + 1; i <= world->epoch; i++) {
+        demand(world,
+               !world->epochs[i].is_sealed ||
+                   origin_compare(world->epochs[i].sealed, origin) >= 0,
+               "a write was acknowledged that a seal did not find");
+    }
+    show(world, version, origin);
+}
+
+void homes_check_result(struct homes_world *world,
+                        const struct operation_seen *operation,
+                        const struct state_completion *completion)
+{
+    struct epoch_seen *epoch = &world->epochs[operation->version.epoch];
+    struct origin origin = {0};
+
+    if (completion->has_value) {
+        ensure(completion->value.size >= sizeof(origin));
+        memcpy(&origin, completion->value.data, sizeof(origin));
+    }
+    demand(world, origin_compare(origin, operation->floor_origin) >= 0,
+           "an acknowledged write is lost");
+    if (operation->type == STATE_SEAL && !epoch->is_sealed) {
+        epoch->is_sealed = true;
+        epoch->sealed = origin;
+        world->seen->seals++;
+    }
+    if (completion->version.epoch == 0) {
+        demand(world, !completion->has_value, "a value without a version");
+        return;
+    }
+    demand(world,
+           state_version_compare(completion->version, operation->floor) >= 0,
+           "an older version was returned");
+    show(world, completion->version, origin);
+}

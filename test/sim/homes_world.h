@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * One state, its owners and its homes; and what must hold whenever an operation
+ * is completed. Private to homes.c and homes_check.c. */
+#ifndef QUORATE_TEST_SIM_HOMES_WORLD_H
+#define QUORATE_TEST_SIM_HOMES_WORLD_H
+
+#include "base/rng.h"
+#include "sim/home_log.h"
+#include "sim/state_network.h"
+
+enum {
+    EPOCHS_MAX = 160,
+    SEQS_MAX = 256,
+    OPERATIONS_MAX = 2048,
+};
+
+/* Which write a value is: epoch and seq of the owner's write. */
+struct origin {
+    uint32_t epoch;
+    uint32_t seq;
+};
+
+struct homes_world;
+
+struct follower {
+    struct homes_world *world;
+    size_t coordinator;
+};
+
+struct operation_seen {
+    enum state_operation_type type;
+    struct state_version version; /* WRITE, SEAL: what it asks for */
+    struct state_version floor;   /* newest complete when it began */
+    struct origin floor_origin;   /* and which write that was */
+    bool is_over;
+    bool is_good;
+};
+
+struct epoch_seen {
+    bool is_sealed;       /* a seal was complete: the owner may write */
+    struct origin sealed; /* what it found; epoch 0: nothing */
+    size_t coordinator;   /* where the owner writes */
+    uint32_t next_seq;    /* of the owner; 0: there was no such owner */
+    uint64_t write_user;  /* its write under way + 1, or 0 */
+    bool shown[SEQS_MAX]; /* this version was returned ... */
+    struct origin origins[SEQS_MAX]; /* ... as this value */
+};
+
+struct homes_world {
+    struct network network;
+    struct home_log log;
+    struct rng rng;
+    const char *fault; /* the first one, or NULL */
+    struct follower followers[NETWORK_COORDINATORS];
+    size_t known[NETWORK_COORDINATORS];   /* entries of the log */
+    size_t applied[NETWORK_REPLICAS_MAX]; /* by each replica's member */
+    uint64_t index; /* of the log; epochs and homes are such */
+    uint32_t epoch; /* newest */
+    struct epoch_seen epochs[EPOCHS_MAX];
+    struct operation_seen operations[OPERATIONS_MAX];
+    size_t operation_count;
+    struct state_version newest; /* greatest that was complete */
+    struct origin newest_origin;
+    uint64_t members; /* that may be replicas */
+    uint32_t loss_percent;
+    uint32_t double_percent;
+    uint64_t health;   /* how rarely a replica has a fault */
+    uint64_t pace;     /* messages delivered at once */
+    uint64_t haste;    /* entries of the log that are applied at once */
+    uint64_t rest;     /* how rarely a move begins */
+    uint64_t patience; /* how rarely a move overtakes another one */
+    struct homes_seen *seen;
+};
+
+static inline void demand(struct homes_world *world, bool condition,
+                          const char *fault)
+{
+    if (!condition && world->fault == NULL) {
+        world->fault = fault;
+    }
+}
+
+/* A write was acknowledged. */
+void homes_check_write(struct homes_world *world, struct state_version version);
+
+/* A seal, read or move was complete. */
+void homes_check_result(struct homes_world *world,
+                        const struct operation_seen *operation,
+                        const struct state_completion *completion);
+
+#endif

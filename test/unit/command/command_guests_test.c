@@ -1,0 +1,387 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A cluster goes over into another one: what the host answers, what the guest
+ * still does, and which epochs follow. going_over_test.c tries all of it in
+ * random order. */
+#include "command/command_restore.h"
+#include "command/command_snapshot.h"
+#include "dump.h"
+#include "machine.h"
+
+enum { GUEST = 77, BYTES_MAX = 1 << 20 };
+
+static void given_version_3(struct fixture *f)
+{
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .version = COMMAND_VERSION_3}));
+    buf_clear(&f->trace);
+}
+
+static struct command of(enum command_type type, uint64_t attempt)
+{
+    return (struct command){.type = type, .cluster = GUEST, .attempt = attempt};
+}
+
+static struct command bring_of(const char *id, uint64_t epoch)
+{
+    struct command command = of(COMMAND_BRING, 1);
+
+    command.id = text(id);
+    command.epoch = epoch;
+    command.clock = 1000;
+    command.spec = text("its spec");
+    command.options = text("its options");
+    command.about = text("about");
+    command.size = 10;
+    command.has_run = 1;
+    command.replica_count = 1;
+    command.replicas[0] = 9;
+    return command;
+}
+
+static struct command admit_of(uint32_t count, uint64_t epoch)
+{
+    struct command command = of(COMMAND_ADMIT, 1);
+
+    command.count = count;
+    command.epoch = epoch;
+    return command;
+}
+
+/* What was brought is there at once, in the way of nothing before the yes. */
+static void its_sandboxes_are_taken_over(void **state)
+{
+    struct fixture *f = *state;
+    const struct sandbox *sandbox;
+    const struct copy *copy;
+    uint64_t lease;
+    uint64_t number;
+
+    assert_err(apply(f, of(COMMAND_RECEIVE, 1)), ERR_UNSUPPORTED);
+    given_version_3(f);
+    lease = given_worker(f, "a");
+    assert_err(apply(f, bring_of("x", 500)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 500)));
+    number = f->result.epoch;
+    assert_null(sandbox_of(f, "x"));
+    assert_events(f, "");
+    f->machine.event_cb = NULL; /* it expects epochs without a gap */
+    f->index++;
+    assert_ok(command_apply(&f->machine, f->index,
+                            &(struct command){.type = COMMAND_ADMIT,
+                                              .cluster = GUEST,
+                                              .attempt = 1,
+                                              .count = 1,
+                                              .epoch = 9000},
+                            &f->result));
+    assert_ok(f->result.rv);
+    sandbox = sandbox_of(f, "x");
+    assert_non_null(sandbox);
+    assert_int_equal(sandbox->status, SANDBOX_UNPLACED);
+    assert_true(sandbox->has_run);
+    assert_true(bytes_is(sandbox->spec, "its spec"));
+    assert_true(sandbox->epoch > 9000);
+    copy = registry_restoring(&f->machine.registry, sandbox);
+    assert_non_null(copy);
+    assert_int_equal(copy->number, number);
+    assert_int_equal(copy->how, COPY_TAKE);
+    registry_check(&f->machine.registry);
+    guests_check(&f->machine.guests);
+    /* Every later grant is above all of the guest. */
+    f->index++;
+    assert_ok(command_apply(&f->machine, f->index,
+                            &(struct command){.type = COMMAND_PLACE,
+                                              .id = text("x"),
+                                              .epoch = sandbox->epoch,
+                                              .worker = text("a"),
+                                              .lease = lease},
+                            &f->result));
+    assert_ok(f->result.rv);
+    assert_true(sandbox->epoch > 9000);
+    /* Once the sandbox has the state, nobody needs the copy. */
+    f->index++;
+    assert_ok(command_apply(&f->machine, f->index,
+                            &(struct command){.type = COMMAND_RESTORED,
+                                              .id = text("x"),
+                                              .epoch = sandbox->epoch,
+                                              .copy = number,
+                                              .reason = text("outcome")},
+                            &f->result));
+    assert_ok(f->result.rv);
+    assert_int_equal(f->machine.registry.copy_count, 0);
+}
+
+/* The one of the host goes on, under a new epoch, and no state is lost. */
+static void of_two_with_one_id_the_host_s_goes_on(void **state)
+{
+    struct fixture *f = *state;
+    const struct copy *copy;
+    uint64_t lease;
+    uint64_t epoch;
+
+    given_version_3(f);
+    lease = given_worker(f, "a");
+    epoch = given_running(f, "x", "a", lease);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 3)));
+    assert_events(f, "");
+    assert_ok(apply(f, admit_of(1, 3)));
+    assert_events(f, "copy_kept x\nyielding x a\nadmitted\n");
+    assert_int_equal(sandbox_of(f, "x")->epoch, epoch);
+    copy = registry_restoring(&f->machine.registry, sandbox_of(f, "x"));
+    assert_int_equal(copy->how, COPY_RESOLVE);
+    assert_int_equal(copy->kind, COPY_LASTS);
+    assert_true(registry_must_yield(&f->machine.registry, sandbox_of(f, "x")));
+}
+
+static void a_copy_that_lasts_gives_way_to_nobody(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t lease;
+    uint64_t epoch;
+
+    given_version_3(f);
+    lease = given_worker(f, "a");
+    epoch = given_running(f, "x", "a", lease);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 3)));
+    assert_ok(apply(f, admit_of(1, 3)));
+    for (int i = 0; i < 3 * REGISTRY_COPIES_OF_ONE_MAX; i++) {
+        assert_ok(apply(f, keep_of("x", epoch)));
+    }
+    assert_int_equal(f->machine.registry.copy_count,
+                     REGISTRY_COPIES_OF_ONE_MAX + 1);
+    assert_int_equal(
+        LIST_ENTRY(f->machine.registry.copies.next, struct copy, link)->kind,
+        COPY_LASTS);
+}
+
+static void each_attempt_has_one_answer(void **state)
+{
+    struct fixture *f = *state;
+
+    given_version_3(f);
+    assert_err(apply(f, admit_of(0, 1)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 5)));
+    /* A sandbox is missing. */
+    assert_err(apply(f, admit_of(2, 5)), ERR_CLOSED);
+    assert_events(f, "copy_dropped x\nrefused\n");
+    assert_err(apply(f, admit_of(1, 5)), ERR_CLOSED);
+    assert_err(apply(f, admit_of(0, 5)), ERR_CLOSED);
+    assert_err(apply(f, of(COMMAND_RECEIVE, 1)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 2)));
+    assert_err(apply(f, of(COMMAND_RECEIVE, 1)), ERR_CLOSED);
+    assert_err(apply(f, admit_of(0, 5)), ERR_CLOSED); /* of attempt 1, late */
+    assert_ok(apply(f, of(COMMAND_DISMISS, 2)));
+    assert_err(apply(f, of(COMMAND_DISMISS, 2)), ERR_NOT_FOUND);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 3)));
+    assert_ok(apply(f, (struct command){.type = COMMAND_ADMIT,
+                                        .cluster = GUEST,
+                                        .attempt = 3}));
+    assert_ok(apply(f, (struct command){.type = COMMAND_ADMIT,
+                                        .cluster = GUEST,
+                                        .attempt = 3}));
+    assert_events(f, "refused\nadmitted\n");
+    /* It doesn't exist any more. */
+    assert_err(apply(f, of(COMMAND_RECEIVE, 4)), ERR_CLOSED);
+}
+
+/* A cluster that the guest had taken in gets its answer here. */
+static void the_guest_s_guests_belong_to_the_host(void **state)
+{
+    static const uint8_t ward[GUESTS_WARD_SIZE] = {0, 0, 0, 0, 0, 0, 0, 5,
+                                                   0, 0, 0, 0, 0, 0, 0, 6};
+    struct fixture *f = *state;
+    struct command admit = admit_of(0, 1);
+    const struct guest *guest;
+
+    given_version_3(f);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    admit.wards = bytes_of(ward, sizeof(ward));
+    assert_ok(apply(f, admit));
+    guest = guests_find(&f->machine.guests, 5);
+    assert_non_null(guest);
+    assert_int_equal(guest->attempt, 6);
+    assert_int_equal(guest->answer, GUEST_ADMITTED);
+}
+
+/* It lets its workers end what they have, and begins nothing. */
+static void the_guest_stops_first(void **state)
+{
+    struct fixture *f = *state;
+    struct command serve;
+    uint64_t lease;
+    uint64_t epoch;
+
+    given_version_3(f);
+    lease = given_worker(f, "a");
+    epoch = given_running(f, "x", "a", lease);
+    assert_err(apply(f, of(COMMAND_DEPART, 1)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
+    assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
+    assert_err(apply(f, of(COMMAND_SUSPEND, 2)), ERR_BUSY);
+    assert_err(apply(f, claim_of("y", "a", lease)), ERR_BUSY);
+    assert_err(apply(f, lease_of(COMMAND_RENEW, "a", lease)), ERR_BUSY);
+    serve = lease_of(COMMAND_SERVE, "a", lease);
+    serve.serves = SERVES_NONE;
+    assert_ok(apply(f, serve));
+    assert_ok(apply(f, lease_of(COMMAND_RENEW, "a", lease)));
+    assert_err(apply(f, attach_of("a", INCARNATION_1)), ERR_BUSY);
+    assert_err(apply(f, attach_of("b", INCARNATION_1)), ERR_BUSY);
+    assert_err(apply(f, register_of("n", "a", "pid")), ERR_BUSY);
+    assert_err(apply(f, stop_of("x")), ERR_BUSY);
+    assert_err(apply(f, of(COMMAND_RECEIVE, 9)), ERR_BUSY);
+    assert_err(apply(f, of(COMMAND_DEPART, 1)), ERR_IN_USE);
+    assert_ok(apply(f, (struct command){.type = COMMAND_RETURN,
+                                        .id = text("x"),
+                                        .epoch = epoch,
+                                        .reason = text("r")}));
+    assert_err(apply(f, place_of("x", epoch, "a", lease)), ERR_BUSY);
+    assert_err(apply(f, of(COMMAND_DEPART, 1)), ERR_IN_USE);
+    assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", lease)));
+    assert_err(apply(f, of(COMMAND_DEPART, 2)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_DEPART, 1)));
+    assert_int_equal(f->machine.going.phase, GOING_WAITS);
+    assert_err(apply(f, lease_of(COMMAND_RENEW, "a", lease)), ERR_BUSY);
+    assert_err(apply(f, of(COMMAND_STAY, 1)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_REMAIN, 1)));
+    assert_err(apply(f, of(COMMAND_REMAIN, 1)), ERR_CLOSED);
+    assert_ok(apply(f, of(COMMAND_SUSPEND, 2)));
+    assert_ok(apply(f, of(COMMAND_STAY, 2)));
+    assert_int_equal(f->machine.going.phase, GOING_NOT);
+    (void)given_worker(f, "b");
+}
+
+/* Otherwise clusters could go over in a circle. */
+static void who_had_several_voters_stays(void **state)
+{
+    struct fixture *f = *state;
+
+    given_version_3(f);
+    assert_ok(apply(f, (struct command){.type = COMMAND_GROW}));
+    assert_err(apply(f, of(COMMAND_SUSPEND, 1)), ERR_FORBIDDEN);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    /* Unless a person wants it. */
+    assert_ok(apply(f, (struct command){.type = COMMAND_AGREE,
+                                        .cluster = GUEST + 1,
+                                        .attempt = 1}));
+    assert_err(apply(f, of(COMMAND_SUSPEND, 1)), ERR_FORBIDDEN);
+    assert_ok(apply(f, of(COMMAND_AGREE, 1)));
+    assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
+}
+
+/* Nobody gets anything that a later founder could have, too. */
+static void a_new_cluster_waits_for_its_members(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t lease;
+
+    given_version_3(f);
+    assert_ok(apply(f, (struct command){.type = COMMAND_AWAIT, .count = 3}));
+    lease = given_worker(f, "a");
+    assert_err(apply(f, claim_of("x", "a", lease)), ERR_BUSY);
+    assert_err(apply(f, register_of("n", "a", "pid")), ERR_BUSY);
+    assert_ok(apply(f, (struct command){.type = COMMAND_FOUND}));
+    assert_ok(apply(f, claim_of("x", "a", lease)));
+    assert_err(apply(f, (struct command){.type = COMMAND_AWAIT, .count = 3}),
+               ERR_EXISTS);
+    assert_ok(apply(f, claim_of("y", "a", lease)));
+}
+
+/* The epochs are other numbers than the indexes here. */
+static int apply_far(struct fixture *f, struct command command)
+{
+    f->machine.event_cb = NULL;
+    f->index++;
+    assert_ok(command_apply(&f->machine, f->index, &command, &f->result));
+    return f->result.rv;
+}
+
+/* A database may know the epochs of a cluster whose disks are lost. */
+static void epochs_begin_at_the_time_of_birth(void **state)
+{
+    struct fixture *f = *state;
+    const struct command begin = {.type = COMMAND_BEGIN,
+                                  .epoch = UINT64_C(1800000000) << 20};
+    uint64_t lease;
+
+    given_version_3(f);
+    lease = given_worker(f, "a");
+    assert_ok(apply_far(f, begin));
+    assert_err(apply_far(f, begin), ERR_EXISTS);
+    assert_ok(apply_far(f, claim_of("x", "a", lease)));
+    assert_true(
+        registry_sandbox(&f->machine.registry, bytes_of_string("x"))->epoch >
+        begin.epoch);
+}
+
+static void restore(struct command_machine *machine, struct bytes bytes)
+{
+    struct command_restore restore;
+
+    command_restore_begin(&restore, machine, 5);
+    assert_ok(command_restore_feed(&restore, bytes));
+    assert_ok(command_restore_finish(&restore));
+    command_restore_close(&restore);
+}
+
+static void a_snapshot_has_all_of_it(void **state)
+{
+    struct fixture *f = *state;
+    struct command_machine restored;
+    struct command_snapshot snapshot;
+    const struct guest_sandbox *sandbox;
+    const struct guest *guest;
+
+    given_version_3(f);
+    assert_ok(apply(
+        f,
+        (struct command){.type = COMMAND_RECEIVE, .cluster = 5, .attempt = 8}));
+    assert_ok(apply(
+        f,
+        (struct command){.type = COMMAND_DISMISS, .cluster = 5, .attempt = 8}));
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 5)));
+    assert_ok(apply(f, bring_of("y", 6)));
+    assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
+    command_snapshot_init(&snapshot);
+    assert_ok(command_snapshot_begin(&snapshot, &f->machine, BYTES_MAX));
+    assert_ok(command_snapshot_make(&snapshot, BYTES_MAX));
+    assert_true(snapshot.is_whole);
+    restore(&restored, buf_bytes(&snapshot.bytes));
+    assert_int_equal(restored.going.phase, GOING_STOPS);
+    assert_int_equal(restored.going.cluster, GUEST);
+    assert_int_equal(guests_find(&restored.guests, 5)->answer, GUEST_REFUSED);
+    guest = guests_find(&restored.guests, GUEST);
+    assert_int_equal(guest->answer, GUEST_OPEN);
+    assert_int_equal(guest->by_id.count, 2);
+    sandbox = guest_sandbox(guest, text("y"));
+    assert_int_equal(sandbox->copy.epoch, 6);
+    assert_int_equal(sandbox->copy.replicas[0], 9);
+    assert_true(bytes_is(sandbox->options, "its options"));
+    guests_check(&restored.guests);
+    command_machine_close(&restored);
+    command_snapshot_close(&snapshot);
+}
+
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, set_up_machine, tear_down_machine)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(its_sandboxes_are_taken_over),
+        TEST(of_two_with_one_id_the_host_s_goes_on),
+        TEST(a_copy_that_lasts_gives_way_to_nobody),
+        TEST(each_attempt_has_one_answer),
+        TEST(the_guest_s_guests_belong_to_the_host),
+        TEST(the_guest_stops_first),
+        TEST(who_had_several_voters_stays),
+        TEST(a_new_cluster_waits_for_its_members),
+        TEST(epochs_begin_at_the_time_of_birth),
+        TEST(a_snapshot_has_all_of_it),
+    };
+
+    return cmocka_run_group_tests_name("command_guests", tests, NULL, NULL);
+}

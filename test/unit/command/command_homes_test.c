@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * How the state of a sandbox gets other replicas, by the log. The sandbox x has
+ * 7 and 8. */
+#include "machine.h"
+#include "registry/conflict_copies.h"
+
+static struct command move_of(const char *id, uint64_t birth, uint64_t first)
+{
+    return (struct command){.type = COMMAND_MOVE,
+                            .id = text(id),
+                            .epoch = birth,
+                            .replica_count = 3,
+                            .replicas = {first, first + 1, first + 2}};
+}
+
+static struct command moved_of(const char *id, uint64_t home)
+{
+    return (struct command){
+        .type = COMMAND_MOVED, .id = text(id), .epoch = home};
+}
+
+/* Gives the birth of x. */
+static uint64_t given_x(struct fixture *f)
+{
+    uint64_t lease = given_worker(f, "w");
+
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .version = COMMAND_VERSION_3}));
+    assert_ok(apply(f, claim_of("x", "w", lease)));
+    buf_clear(&f->trace);
+    return f->index;
+}
+
+static const struct sandbox *x_of(const struct fixture *f)
+{
+    return registry_sandbox(&f->machine.registry, text("x"));
+}
+
+static void old_replicas_are_in_force_until_the_next_have_it(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t birth = given_x(f);
+    uint64_t home;
+
+    assert_ok(apply(f, move_of("x", birth, 8)));
+    home = f->index;
+    assert_events(f, "moving x\n");
+    assert_int_equal(x_of(f)->home, 0);
+    assert_int_equal(x_of(f)->replicas[0], 7);
+    assert_int_equal(x_of(f)->next->number, home);
+    assert_err(apply(f, moved_of("x", home + 1)), ERR_STALE_EPOCH);
+    assert_ok(apply(f, moved_of("x", home)));
+    assert_events(f, "moved x -7\n");
+    assert_int_equal(x_of(f)->home, home);
+    assert_int_equal(x_of(f)->replica_count, 3);
+    assert_int_equal(x_of(f)->replicas[2], 10);
+    assert_null(x_of(f)->next);
+    assert_err(apply(f, moved_of("x", home)), ERR_STALE_EPOCH);
+}
+
+static void the_newest_move_counts(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t birth = given_x(f);
+    uint64_t home;
+
+    assert_ok(apply(f, move_of("x", birth, 11)));
+    home = f->index;
+    /* Who was to get it and isn't any more deletes what has come. */
+    assert_ok(apply(f, move_of("x", birth, 13)));
+    assert_events(f, "moving x\nmoving x -11 -12\n");
+    /* One number for one home. */
+    assert_err(apply_same_entry(f, move_of("x", birth, 14)), ERR_BUSY);
+    assert_err(apply(f, moved_of("x", home)), ERR_STALE_EPOCH);
+    assert_ok(apply(f, moved_of("x", home + 1)));
+    assert_events(f, "moved x -7 -8\n");
+}
+
+/* A successor must not begin below the number of a home of before. */
+static void a_move_is_of_one_sandbox(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t birth = given_x(f);
+    uint64_t lease = registry_worker(&f->machine.registry, text("w"))->lease;
+    uint64_t home;
+
+    assert_err(apply_same_entry(f, move_of("x", birth, 11)), ERR_BUSY);
+    assert_err(apply(f, move_of("y", birth, 11)), ERR_NOT_FOUND);
+    assert_err(apply(f, moved_of("y", birth)), ERR_NOT_FOUND);
+    assert_ok(apply(f, stop_of("x")));
+    assert_ok(apply(f, move_of("x", birth, 11)));
+    home = f->index;
+    assert_ok(apply_same_entry(f, stopped_of("x", birth, text(""))));
+    assert_err(apply_same_entry(f, claim_of("x", "w", lease)), ERR_BUSY);
+    assert_ok(apply(f, claim_of("x", "w", lease)));
+    assert_err(apply(f, moved_of("x", home)), ERR_STALE_EPOCH);
+    assert_err(apply(f, move_of("x", birth, 11)), ERR_NOT_FOUND);
+    assert_int_equal(x_of(f)->home, 0);
+}
+
+static void conflict_copies_move_too(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t birth = given_x(f);
+    uint8_t key[REGISTRY_COPY_KEY_SIZE];
+    struct command move;
+    struct home home;
+    uint64_t number;
+
+    assert_ok(apply(f, keep_of("x", birth)));
+    number = f->result.epoch;
+    registry_copy_key(number, key);
+    move = move_of("x", number, 11);
+    move.id = bytes_of(key, sizeof(key));
+    assert_ok(apply(f, move));
+    move = moved_of("x", f->index);
+    move.id = bytes_of(key, sizeof(key));
+    assert_ok(apply(f, move));
+    assert_true(registry_find_home(&f->machine.registry,
+                                   bytes_of(key, sizeof(key)), &home));
+    assert_int_equal(home.replicas[0], 11);
+    assert_int_equal(x_of(f)->home, 0);
+    assert_ok(apply(f, copy_of(COMMAND_DISCARD, "x", number)));
+    assert_int_equal(registry_states_at(&f->machine.registry, 11), 0);
+}
+
+/* The remaining member was only about to get the state, and has it perhaps. All
+ * homes that the lost ones may have begun are over. */
+static void a_recovery_ends_a_move(void **state)
+{
+    enum { JUMP = 1000 };
+    struct fixture *f = *state;
+    uint64_t birth = given_x(f);
+    const struct command recover = {.type = COMMAND_RECOVER,
+                                    .member = 13,
+                                    .epoch = JUMP,
+                                    .instance = 5,
+                                    .replica_count = 1,
+                                    .replicas = {13}};
+
+    assert_ok(apply(f, move_of("x", birth, 11)));
+    assert_ok(apply(f, recover));
+    assert_int_equal(x_of(f)->status, SANDBOX_UNPLACED);
+    assert_int_equal(x_of(f)->home, f->index + JUMP);
+    assert_int_equal(x_of(f)->replica_count, 1);
+    assert_int_equal(x_of(f)->replicas[0], 13);
+    assert_null(x_of(f)->next);
+}
+
+static void older_clusters_know_no_moves(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_err(apply(f, move_of("x", 1, 11)), ERR_UNSUPPORTED);
+    assert_err(apply(f, moved_of("x", 1)), ERR_UNSUPPORTED);
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, set_up_machine, tear_down_machine)
+    const struct CMUnitTest tests[] = {
+        TEST(old_replicas_are_in_force_until_the_next_have_it),
+        TEST(the_newest_move_counts),
+        TEST(a_move_is_of_one_sandbox),
+        TEST(conflict_copies_move_too),
+        TEST(a_recovery_ends_a_move),
+        TEST(older_clusters_know_no_moves),
+    };
+
+    return cmocka_run_group_tests_name("command_homes", tests, NULL, NULL);
+}

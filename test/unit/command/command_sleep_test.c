@@ -1,0 +1,278 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/err.h"
+#include "command/command_restore.h"
+#include "command/command_snapshot.h"
+#include "dump.h"
+#include "machine.h"
+#include "registry/relocations.h"
+
+static const uint8_t handed_over[] = "w\10shutdown";
+static const uint8_t killed[] = "w\6killed";
+
+static int set_up(void **state)
+{
+    int rv = set_up_machine(state);
+    struct fixture *f = *state;
+
+    for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
+         version++) {
+        assert_ok(apply(
+            f, (struct command){.type = COMMAND_RAISE, .version = version}));
+    }
+    buf_clear(&f->trace);
+    return rv;
+}
+
+static struct command sleep_of(const char *id, uint64_t epoch)
+{
+    return (struct command){
+        .type = COMMAND_SLEEP, .id = text(id), .epoch = epoch};
+}
+
+static struct command wake_of(const char *id)
+{
+    return (struct command){.type = COMMAND_WAKE, .id = text(id)};
+}
+
+static struct command returned_of(const char *id, uint64_t epoch,
+                                  const uint8_t *reason)
+{
+    return (struct command){.type = COMMAND_RETURN,
+                            .id = text(id),
+                            .epoch = epoch,
+                            .reason = bytes_of_string((const char *)reason)};
+}
+
+/* "s" runs at a, and is to sleep; gives its epoch. */
+static uint64_t given_falling_asleep(struct fixture *f, uint64_t *ret_a)
+{
+    uint64_t epoch;
+
+    *ret_a = given_worker(f, "a");
+    epoch = given_running(f, "s", "a", *ret_a);
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_events(f, "yielding s a\n");
+    return epoch;
+}
+
+static uint64_t given_sleeping(struct fixture *f, uint64_t *ret_a)
+{
+    uint64_t epoch = given_falling_asleep(f, ret_a);
+
+    assert_ok(apply(f, returned_of("s", epoch, handed_over)));
+    assert_events(f, "unplaced s a\n");
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_SLEEPING);
+    return epoch;
+}
+
+static void it_has_no_room_and_wakes_anywhere(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a;
+    uint64_t epoch = given_sleeping(f, &a);
+    uint64_t b = given_worker(f, "b");
+
+    assert_int_equal(worker_of(f, "a")->sandbox_count, 0);
+    assert_int_equal(f->machine.registry.sleeping_count, 1);
+    assert_int_equal(f->machine.registry.unplaced_count, 0);
+    /* Nobody places it, and its owner has said everything. */
+    assert_err(apply(f, place_of("s", epoch, "b", b)), ERR_STALE_EPOCH);
+    assert_err(apply(f, started_of("s", epoch, "pid")), ERR_STALE_EPOCH);
+    assert_err(apply(f, claim_of("s", "b", b)), ERR_EXISTS);
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_events(f, "");
+    assert_ok(apply(f, wake_of("s")));
+    assert_events(f, "unplaced s\n");
+    assert_ok(apply(f, wake_of("s")));
+    assert_events(f, "");
+    assert_int_equal(f->machine.registry.sleeping_count, 0);
+    assert_ok(apply(f, place_of("s", epoch, "b", b)));
+    assert_true(sandbox_of(f, "s")->epoch > epoch);
+}
+
+static void woken_before_it_sleeps_it_runs_on(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a;
+    uint64_t epoch = given_falling_asleep(f, &a);
+
+    assert_ok(apply(f, wake_of("s")));
+    assert_events(f, "");
+    assert_true(sandbox_of(f, "s")->is_moving);
+    assert_ok(apply(f, returned_of("s", epoch, handed_over)));
+    assert_events(f, "unplaced s a\n");
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+}
+
+/* Its state may lack something, so it goes on instead. */
+static void only_an_orderly_end_lets_it_sleep(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a;
+    uint64_t epoch = given_falling_asleep(f, &a);
+
+    assert_ok(apply(f, returned_of("s", epoch, killed)));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+    epoch = given_running(f, "t", "a", a);
+    assert_ok(apply(f, sleep_of("t", epoch)));
+    assert_ok(apply(f, failed_of("t", epoch, "reason")));
+    assert_int_equal(sandbox_of(f, "t")->status, SANDBOX_UNPLACED);
+    assert_int_equal(sandbox_of(f, "t")->failures, 0);
+    epoch = given_running(f, "u", "a", a);
+    assert_ok(apply(f, sleep_of("u", epoch)));
+    assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", a)));
+    assert_int_equal(sandbox_of(f, "u")->status, SANDBOX_UNPLACED);
+    assert_false(sandbox_of(f, "u")->falls_asleep);
+    assert_int_equal(f->machine.registry.sleeping_count, 0);
+}
+
+/* As when its state can't be saved. */
+static void it_can_stay(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a;
+    uint64_t epoch = given_falling_asleep(f, &a);
+
+    assert_ok(apply(f, relocate_of("s", epoch, "a", a)));
+    assert_events(f, "staying s a\n");
+    assert_false(sandbox_of(f, "s")->falls_asleep);
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_RUNNING);
+    assert_ok(apply(f, returned_of("s", epoch, handed_over)));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+}
+
+static void refusals(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a = given_worker(f, "a");
+    uint64_t b = given_worker(f, "b");
+    uint64_t epoch = given_starting(f, "s", "a", a);
+    const struct command pin = {
+        .type = COMMAND_PIN, .id = text("s"), .is_pinned = 1};
+    const struct command unpin = {.type = COMMAND_PIN, .id = text("s")};
+
+    assert_err(apply(f, sleep_of("x", epoch)), ERR_NOT_FOUND);
+    assert_err(apply(f, wake_of("x")), ERR_NOT_FOUND);
+    assert_err(apply(f, sleep_of("s", epoch)), ERR_BUSY);
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    assert_err(apply(f, sleep_of("s", epoch + 1)), ERR_STALE_EPOCH);
+    assert_ok(apply(f, pin));
+    assert_err(apply(f, sleep_of("s", epoch)), ERR_BUSY);
+    assert_ok(apply(f, unpin));
+    assert_ok(apply(f, relocate_of("s", epoch, "b", b)));
+    assert_err(apply(f, sleep_of("s", epoch)), ERR_BUSY);
+    assert_ok(apply(f, relocate_of("s", epoch, "a", a)));
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_err(apply(f, relocate_of("s", epoch, "b", b)), ERR_IN_USE);
+    assert_ok(apply(f, stop_of("s")));
+    assert_err(apply(f, sleep_of("s", epoch)), ERR_NOT_FOUND);
+    assert_err(apply(f, wake_of("s")), ERR_NOT_FOUND);
+    assert_ok(apply(f, returned_of("s", epoch, handed_over)));
+    assert_null(sandbox_of(f, "s"));
+}
+
+static void it_can_be_stopped_retried_and_restored(void **state)
+{
+    struct fixture *f = *state;
+    const struct command retry = {.type = COMMAND_RETRY, .id = text("s")};
+    uint64_t a;
+    uint64_t epoch = given_sleeping(f, &a);
+
+    assert_ok(apply(f, retry));
+    assert_events(f, "unplaced s\n");
+    assert_ok(apply(f, place_of("s", epoch, "a", a)));
+    epoch = f->index;
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_ok(apply(f, returned_of("s", epoch, handed_over)));
+    assert_ok(apply(f, keep_of("s", epoch)));
+    assert_ok(apply(f, restore_of("s", f->machine.registry.copy_number_last)));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+    buf_clear(&f->trace);
+    assert_ok(apply(f, stop_of("s")));
+    assert_events(f, "removed s\n");
+    epoch = given_running(f, "t", "a", a);
+    assert_ok(apply(f, sleep_of("t", epoch)));
+    assert_ok(apply(f, returned_of("t", epoch, handed_over)));
+    assert_int_equal(f->machine.registry.sleeping_count, 1);
+    assert_ok(apply(f, stop_of("t")));
+    assert_int_equal(f->machine.registry.sleeping_count, 0);
+}
+
+/* Its only replica was on a lost member. */
+static void without_its_state_it_has_failed(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a;
+
+    (void)given_sleeping(f, &a);
+    assert_ok(apply(f, (struct command){.type = COMMAND_RECOVER,
+                                        .member = 9,
+                                        .epoch = COMMAND_EPOCH_JUMP,
+                                        .instance = 5,
+                                        .replica_count = 1,
+                                        .replicas = {9}}));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_FAILED);
+}
+
+static void assert_survives_a_snapshot(struct fixture *f)
+{
+    struct command_snapshot snapshot;
+    struct command_restore restored;
+    struct command_machine copy;
+    struct buf before;
+    struct buf after;
+
+    command_snapshot_init(&snapshot);
+    assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
+    buf_init(&before, 1 << 20);
+    buf_init(&after, 1 << 20);
+    dump_machine(&before, &f->machine);
+    /* What comes after its begin is not in it. */
+    assert_ok(apply(f, wake_of("s")));
+    assert_ok(command_snapshot_make(&snapshot, SIZE_MAX));
+    command_restore_begin(&restored, &copy, 1);
+    assert_ok(command_restore_feed(&restored, buf_bytes(&snapshot.bytes)));
+    assert_ok(command_restore_finish(&restored));
+    command_restore_close(&restored);
+    registry_check(&copy.registry);
+    dump_machine(&after, &copy);
+    assert_true(bytes_equal(buf_bytes(&before), buf_bytes(&after)));
+    buf_close(&before);
+    buf_close(&after);
+    command_snapshot_close(&snapshot);
+    command_machine_close(&copy);
+}
+
+static void snapshots_have_it(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t a;
+    uint64_t epoch = given_falling_asleep(f, &a);
+
+    assert_survives_a_snapshot(f);
+    assert_ok(apply(f, relocate_of("s", epoch, "a", a)));
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_ok(apply(f, returned_of("s", epoch, handed_over)));
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_SLEEPING);
+    assert_survives_a_snapshot(f);
+}
+
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(it_has_no_room_and_wakes_anywhere),
+        TEST(woken_before_it_sleeps_it_runs_on),
+        TEST(only_an_orderly_end_lets_it_sleep),
+        TEST(it_can_stay),
+        TEST(refusals),
+        TEST(it_can_be_stopped_retried_and_restored),
+        TEST(without_its_state_it_has_failed),
+        TEST(snapshots_have_it),
+    };
+
+    return cmocka_run_group_tests_name("command_sleep", tests, NULL, NULL);
+}

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Sandboxes leave their worker: by hand, or since it is drained. */
+#include "base/err.h"
+#include "node/scheduling/internal.h"
+#include "unit/node/fixture.h"
+
+#include <string.h>
+
+enum { SOON_MS = 60, SOME = 7, OUT_MAX = 4 };
+
+static struct worker *worker_of(const struct fixture *f, const char *name)
+{
+    return registry_worker(&f->node->machine.registry, bytes_of_string(name));
+}
+
+static struct sandbox *sandbox_of(const struct fixture *f, const char *id)
+{
+    return registry_sandbox(&f->node->machine.registry, bytes_of_string(id));
+}
+
+/* Two workers, and what is new in version 3. The first one has the sandbox. */
+static void given_two(struct fixture *f, const char *id, struct remote **ret_a,
+                      struct remote **ret_b)
+{
+    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    *ret_a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
+    (void)worker_create(f, *ret_a, id, "#{}");
+    *ret_b = fixture_worker(f, 1, "b@127.0.0.1", "[]");
+    remote_forget(*ret_a);
+}
+
+static void say(struct remote *worker, const char *kind, const char *id,
+                uint64_t epoch, const char *term)
+{
+    remote_tell(worker, "quorate", kind, "{\"%s\", %llu, %s}", id,
+                (unsigned long long)epoch, term);
+}
+
+static void a_move_is_one_entry(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *a;
+    struct remote *b;
+    uint64_t epoch;
+    uint32_t number;
+
+    given_two(f, "s", &a, &b);
+    epoch = sandbox_of(f, "s")->epoch;
+    number = remote_ask(b, "quorate", "move_sandbox", "[\"s\", 'b@127.0.0.1']");
+    await(f, remote_heard(a, "stop") != NULL);
+    assert_has(remote_heard(a, "stop"), "reason=>restore,moves=>true");
+    assert_has(ask(f, b, "quorate", "sandbox", "[\"s\"]"), "moving=>true");
+    assert_null(remote_heard(b, "start"));
+    say(a, "handed_over", "s", epoch, "shutdown");
+    await(f, remote_heard(b, "start") != NULL);
+    assert_null(remote_answer(b, number));
+    say(b, "started", "s", number_of(remote_heard(b, "start"), "epoch"), "@");
+    assert_has(fixture_await_answer(f, b, number), "worker=>b@127.0.0.1");
+    assert_int_equal(f->node->scheduling->moves, 1);
+}
+
+static void one_that_is_not_saved_stays(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *a;
+    struct remote *b;
+    uint64_t epoch;
+    uint32_t number;
+
+    given_two(f, "s", &a, &b);
+    epoch = sandbox_of(f, "s")->epoch;
+    number = remote_ask(b, "quorate", "move_sandbox", "[\"s\", 'b@127.0.0.1']");
+    await(f, remote_heard(a, "stop") != NULL);
+    /* Only its owner can say so. */
+    say(b, "stays", "s", epoch, "not_saved");
+    fixture_pass(f, SOON_MS);
+    assert_true(sandbox_of(f, "s")->is_moving);
+    say(a, "stays", "s", epoch, "not_saved");
+    assert_string_equal(fixture_await_answer(f, b, number),
+                        "{error,not_moved}");
+    assert_false(sandbox_of(f, "s")->is_moving);
+    assert_int_equal(sandbox_of(f, "s")->epoch, epoch);
+    assert_int_equal(f->node->scheduling->moves_failed, 1);
+}
+
+/* The agent does what it is told, at once. */
+static void obey(struct fixture *f, struct remote *from, struct remote *to,
+                 const char *id)
+{
+    const struct sandbox *sandbox = sandbox_of(f, id);
+    uint64_t epoch = sandbox->epoch;
+
+    if (sandbox->is_moving) {
+        say(from, "handed_over", id, epoch, "shutdown");
+        await(f, sandbox->epoch != epoch);
+        say(to, "started", id, sandbox->epoch, "@");
+        await(f, sandbox->status == SANDBOX_RUNNING);
+    }
+}
+
+static void a_drain_moves_a_few_at_a_time(void **state)
+{
+    static const char *const ids[SOME] = {"s0", "s1", "s2", "s3",
+                                          "s4", "s5", "s6"};
+    struct fixture *f = *state;
+    struct remote *a;
+    struct remote *b;
+    uint32_t number;
+
+    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
+    for (size_t i = 0; i < SOME; i++) {
+        (void)worker_create(f, a, ids[i],
+                            i == SOME - 1 ? "#{priority => 9}" : "#{}");
+    }
+    b = fixture_worker(f, 1, "b@127.0.0.1", "[]");
+    assert_string_equal(ask(f, b, "quorate", "pin", "[\"s0\"]"), "ok");
+    number = remote_ask(b, "quorate", "drain", "['a@127.0.0.1']");
+    await(f, f->node->machine.registry.relocation_count == OUT_MAX);
+    fixture_pass(f, SOON_MS);
+    assert_int_equal(f->node->machine.registry.relocation_count, OUT_MAX);
+    assert_true(sandbox_of(f, "s6")->is_moving); /* by its priority */
+    assert_false(sandbox_of(f, "s0")->is_moving);
+    while (worker_of(f, "a@127.0.0.1")->sandbox_count > 0) {
+        assert_null(remote_answer(b, number));
+        for (size_t i = 0; i < SOME; i++) {
+            obey(f, a, b, ids[i]);
+        }
+        fixture_turn(f);
+    }
+    assert_string_equal(fixture_await_answer(f, b, number), "ok");
+    assert_has(ask(f, b, "quorate", "workers", "[]"), "standing=>drained");
+}
+
+static void what_is_left_is_named(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *a;
+    struct remote *b;
+    uint32_t number;
+
+    given_two(f, "s", &a, &b);
+    assert_string_equal(ask(f, b, "quorate", "cordon", "['b@127.0.0.1']"),
+                        "ok");
+    number =
+        remote_ask(b, "quorate", "drain", "['a@127.0.0.1', #{timeout => 400}]");
+    await(f, scheduling_is_stuck(f->node, worker_of(f, "a@127.0.0.1")));
+    assert_string_equal(fixture_await_answer(f, b, number),
+                        "{error,{left,[\"s\"]}}");
+    await(f, worker_of(f, "a@127.0.0.1")->standing == WORKER_CORDONED);
+    assert_false(scheduling_is_stuck(f->node, worker_of(f, "a@127.0.0.1")));
+    assert_string_equal(ask(f, b, "node_selector", "select", "[#{}, #{}]"),
+                        "{error,{no_capacity,#{cordoned=>2}}}");
+    assert_string_equal(ask(f, b, "quorate", "uncordon", "['x@127.0.0.1']"),
+                        "{error,unknown_worker}");
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, fixture_alone, fixture_close)
+    const struct CMUnitTest tests[] = {
+        TEST(a_move_is_one_entry),
+        TEST(one_that_is_not_saved_stays),
+        TEST(a_drain_moves_a_few_at_a_time),
+        TEST(what_is_left_is_named),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

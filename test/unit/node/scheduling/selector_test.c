@@ -1,0 +1,356 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What a sandbox demands of its worker: labels, its group, other groups. */
+#include "base/err.h"
+#include "node/scheduling/internal.h"
+#include "unit/node/fixture.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { WORKERS = 3 };
+
+/* Three workers, in the zones x, x and y; the last one has an ssd. */
+static void given_workers(struct fixture *f, struct remote *workers[WORKERS])
+{
+    static const char *const names[] = {"a@127.0.0.1", "b@127.0.0.1",
+                                        "c@127.0.0.1"};
+    static const char *const labels[] = {"#{zone => x}", "#{\"zone\" => \"x\"}",
+                                         "#{zone => y, disk => ssd}"};
+
+    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    for (size_t i = 0; i < WORKERS; i++) {
+        workers[i] = fixture_worker(f, i, names[i], "[]");
+        assert_string_equal(ask(f, workers[i], "quorate", "label_worker",
+                                "['%s', %s]", names[i], labels[i]),
+                            "ok");
+    }
+}
+
+/* The workers that such a sandbox could get, as letters; or the error. */
+static const char *select_all(struct fixture *f, struct remote *remote,
+                              const char *placement)
+{
+    static char chosen[8];
+    const char *answer = ask(f, remote, "node_selector", "select",
+                             "[#{}, #{placement => %s}]", placement);
+    char *next = chosen;
+
+    if (strncmp(answer, "{error", 6) == 0) {
+        return answer;
+    }
+    for (char name = 'a'; name < 'a' + WORKERS; name++) {
+        char row[32];
+        const char *found;
+
+        (void)snprintf(row, sizeof(row), "node=>%c@127.0.0.1,", name);
+        found = strstr(strstr(answer, "candidates=>"), row);
+        assert_non_null(found);
+        found = strstr(found, "verdict=>");
+        assert_non_null(found);
+        if (strncmp(found, "verdict=>fits", 13) == 0 ||
+            strncmp(found, "verdict=>chosen", 15) == 0) {
+            *next++ = name;
+        }
+    }
+    *next = '\0';
+    return chosen;
+}
+
+static void labels_restrict_the_choice(void **state)
+{
+    static const struct {
+        const char *placement;
+        const char *chosen;
+    } rows[] = {
+        {"#{}", "abc"},
+        {"#{required => #{zone => x}}", "ab"},
+        {"#{required => #{\"zone\" => \"y\", disk => ssd}}", "c"},
+        {"#{forbidden => #{zone => x}}", "c"},
+        {"#{forbidden => #{zone => z}}", "abc"},
+        {"#{preferred => #{zone => y}}", "abc"},
+        {"#{required => #{zone => x}, forbidden => #{disk => ssd}}", "ab"},
+        {"#{required => #{zone => z}}", "{error,{no_capacity,#{label=>3}}}"},
+        {"#{near => nobody}", "{error,{no_capacity,#{affinity=>3}}}"},
+        {"#{near => me, group => me}", "abc"}, /* the first one */
+        {"#{apart => nobody}", "abc"},
+    };
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+
+    given_workers(f, workers);
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        assert_string_equal(select_all(f, workers[0], rows[i].placement),
+                            rows[i].chosen);
+    }
+    /* What is preferred is chosen each time. */
+    for (int i = 0; i < 20; i++) {
+        assert_has(ask(f, workers[0], "node_selector", "select",
+                       "[#{}, #{placement => #{preferred => #{zone => y}}}]"),
+                   "{ok,#{node=>c@127.0.0.1");
+    }
+    /* Another label of a worker counts at once. */
+    (void)ask(f, workers[0], "quorate", "label_worker",
+              "['a@127.0.0.1', #{zone => z}]");
+    assert_string_equal(
+        select_all(f, workers[0], "#{required => #{zone => z}}"), "a");
+    assert_string_equal(
+        select_all(f, workers[0], "#{required => #{zone => x}}"), "b");
+}
+
+static void what_makes_no_sense_is_refused(void **state)
+{
+    static const struct {
+        const char *placement;
+        const char *what;
+    } rows[] = {
+        {"[]", "placement"},
+        {"#{wishes => 1}", "{unknown_option,wishes}"},
+        {"#{\"group\" => a}", "{unknown_option,\"group\"}"},
+        {"#{required => zone}", "{placement,required}"},
+        {"#{required => #{zone => 1}}", "{placement,required}"},
+        {"#{required => #{zone => x, \"zone\" => y}}", "{placement,required}"},
+        {"#{required => #{zone => x}, forbidden => #{zone => x}}",
+         "{placement,forbidden}"},
+        {"#{preferred => #{a => a, b => a, c => a, d => a, e => a, f => a, "
+         "g => a, h => a, i => a, j => a, k => a, l => a, m => a, n => a, "
+         "o => a, p => a, q => a}}",
+         "{placement,preferred}"},
+        {"#{group => \"\"}", "{placement,group}"},
+        {"#{group => g, max_per_worker => 0}", "{placement,max_per_worker}"},
+        {"#{group => g, max_per_worker => 1000001}",
+         "{placement,max_per_worker}"},
+        {"#{max_per_worker => 1}", "{placement,max_per_worker}"},
+        {"#{domain => zone}", "{placement,domain}"},
+        {"#{group => g, max_skew => 1}", "{placement,max_skew}"},
+        {"#{group => g, max_unavailable => 1}", "{placement,max_unavailable}"},
+        {"#{near => g, apart => \"g\"}", "{placement,apart}"},
+        {"#{group => g, near => g, max_per_worker => 1}", "{placement,near}"},
+    };
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    char answer[128];
+
+    given_workers(f, workers);
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        (void)snprintf(answer, sizeof(answer), "{error,{badarg,%s}}",
+                       rows[i].what);
+        assert_string_equal(ask(f, workers[0], "quorate", "create_sandbox",
+                                "[\"s\", {m, f, []}, #{placement => %s}]",
+                                rows[i].placement),
+                            answer);
+    }
+}
+
+/* Creates sandboxes at the same time. Returns how many the workers have to
+ * start. */
+static void create_at_once(struct fixture *f, struct remote *workers[WORKERS],
+                           int count, const char *placement,
+                           uint32_t started[WORKERS])
+{
+    uint32_t all = 0;
+
+    for (size_t i = 0; i < WORKERS; i++) {
+        remote_forget(workers[i]);
+    }
+    for (int i = 0; i < count; i++) {
+        (void)remote_ask(workers[0], "quorate", "create_sandbox",
+                         "[\"%s-%d\", {m, f, []}, #{placement => %s}]",
+                         placement, i, placement);
+    }
+    while (all < (uint32_t)count) {
+        fixture_turn(f);
+        all = 0;
+        for (size_t i = 0; i < WORKERS; i++) {
+            started[i] = remote_count(workers[i], "start");
+            all += started[i];
+        }
+    }
+}
+
+static void a_group_is_spread(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    uint32_t started[WORKERS];
+
+    given_workers(f, workers);
+    create_at_once(f, workers, 3, "#{group => one, max_per_worker => 1}",
+                   started);
+    for (size_t i = 0; i < WORKERS; i++) {
+        assert_int_equal(started[i], 1);
+    }
+    assert_string_equal(
+        ask(f, workers[0], "quorate", "create_sandbox",
+            "[\"more\", {m, f, []}, "
+            "#{placement => #{group => one, max_per_worker => 1}}]"),
+        "{error,{no_capacity,#{group_full=>3}}}");
+    /* As many in each zone, though one of them has more workers. */
+    create_at_once(f, workers, 6, "#{group => even, domain => zone}", started);
+    assert_int_equal(started[0] + started[1], 3);
+    assert_int_equal(started[2], 3);
+    registry_check(&f->node->machine.registry);
+    assert_int_equal(f->node->scheduling->table.claimed.count, 0);
+}
+
+static void a_zone_has_no_more_than_may_be_lost(void **state)
+{
+    static const char placement[] =
+        "#{group => g, domain => zone, max_unavailable => 2}";
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    uint32_t started[WORKERS];
+
+    given_workers(f, workers);
+    create_at_once(f, workers, 4, placement, started);
+    assert_int_equal(started[2], 2);
+    assert_string_equal(select_all(f, workers[0], placement),
+                        "{error,{no_capacity,#{unavailable=>3}}}");
+}
+
+static void custom_resources_are_counted(void **state)
+{
+    static const char *const wrong[] = {
+        "1", "#{gpu => many}", "#{\"gpu\" => 1}", "#{gpu => 1000000001}",
+        "#{a => 1, b => 1, c => 1, d => 1, e => 1}"};
+    static const char none[] = "{error,{no_capacity,#{no_resource=>3}}}";
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    uint32_t last = 0;
+
+    given_workers(f, workers);
+    (void)ask(f, workers[0], "quorate", "label_worker",
+              "['a@127.0.0.1', #{gpu => \"5\"}]");
+    (void)ask(f, workers[0], "quorate", "label_worker",
+              "['b@127.0.0.1', #{gpu => yes}]");
+    /* At once: those that are only proposed count, too. */
+    for (int i = 0; i < 3; i++) {
+        last = remote_ask(workers[0], "quorate", "create_sandbox",
+                          "[\"s%d\", {m, f, []}, #{profile => balanced, "
+                          "resources => #{custom => #{gpu => 2}}}]",
+                          i);
+    }
+    assert_string_equal(fixture_await_answer(f, workers[0], last), none);
+    await(f, remote_count(workers[0], "start") >= 2);
+    registry_check(&f->node->machine.registry);
+    assert_string_equal(ask(f, workers[0], "node_selector",
+                            "select_optimal_node",
+                            "[#{custom => #{gpu => 1, tpu => 0}}]"),
+                        "{ok,a@127.0.0.1}");
+    assert_string_equal(ask(f, workers[0], "node_selector", "select",
+                            "[#{custom => #{gpu => 1, tpu => 1}}, #{}]"),
+                        none);
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
+        assert_string_equal(ask(f, workers[0], "node_selector", "select",
+                                "[#{custom => %s}, #{}]", wrong[i]),
+                            "{error,{badarg,custom}}");
+    }
+}
+
+static void groups_attract_and_repel(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    uint32_t started[WORKERS];
+
+    given_workers(f, workers);
+    create_at_once(f, workers, 1, "#{group => cache, required => #{zone => y}}",
+                   started);
+    assert_int_equal(started[2], 1);
+    assert_string_equal(select_all(f, workers[0], "#{near => cache}"), "c");
+    assert_string_equal(select_all(f, workers[0], "#{apart => cache}"), "ab");
+    assert_string_equal(
+        select_all(f, workers[0], "#{near => cache, required => #{zone => x}}"),
+        "{error,{no_capacity,#{label=>1,affinity=>2}}}");
+}
+
+/* Those that nobody needs to look at cost nothing: the rows follow. */
+static void the_table_follows_the_registry(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    const struct worker_table *table = &f->node->scheduling->table;
+    uint32_t started[WORKERS];
+
+    given_workers(f, workers);
+    create_at_once(f, workers, 9, "#{}", started);
+    fixture_pass(f, 20);
+    assert_ok(worker_table_refresh(f->node));
+    assert_int_equal(table->figures.count, WORKERS);
+    for (size_t i = 0; i < WORKERS; i++) {
+        struct placement_candidate now;
+
+        selector_describe(f->node, table->workers[i], &now);
+        assert_int_equal(table->figures.rows[i].sandboxes, now.sandboxes);
+        assert_int_equal(now.sandboxes, table->workers[i]->sandbox_count);
+    }
+    worker_table_reset(f->node);
+    assert_int_equal(table->figures.count, 0);
+    assert_string_equal(
+        select_all(f, workers[0], "#{required => #{zone => x}}"), "ab");
+}
+
+/* Has the worker that is to start the sandbox refuse it. Returns its place. */
+static size_t refuse(struct fixture *f, struct remote *workers[WORKERS],
+                     const char *id)
+{
+    size_t asked = WORKERS;
+
+    while (asked == WORKERS) {
+        fixture_turn(f);
+        for (size_t i = 0; i < WORKERS; i++) {
+            asked = remote_count(workers[i], "start") > 0 ? i : asked;
+        }
+    }
+    remote_tell(workers[asked], "quorate", "handed_over",
+                "{\"%s\", %llu, {refused, memory}}", id,
+                (unsigned long long)number_of(
+                    remote_heard(workers[asked], "start"), "epoch"));
+    remote_forget(workers[asked]);
+    return asked;
+}
+
+static void who_refuses_is_passed_over_for_a_moment(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+    const struct sandbox *sandbox;
+    uint32_t refused = 0;
+
+    given_workers(f, workers);
+    (void)remote_ask(workers[0], "quorate", "create_sandbox",
+                     "[\"s\", {m, f, []}, "
+                     "#{placement => #{preferred => #{zone => y}}}]");
+    assert_int_equal(refuse(f, workers, "s"), 2);
+    refused |= 1U << refuse(f, workers, "s");
+    assert_has(ask(f, workers[0], "node_selector", "select", "[#{}, #{}]"),
+               "node=>c@127.0.0.1,score=>?,verdict=>refused");
+    refused |= 1U << refuse(f, workers, "s");
+    assert_int_equal(refused, 3); /* each of the others */
+    await(f, f->node->scheduling->refusals == WORKERS);
+    assert_string_equal(
+        ask(f, workers[0], "node_selector", "select", "[#{}, #{}]"),
+        "{error,{no_capacity,#{refused=>3}}}");
+    /* A second later they are asked again, and it has not failed. */
+    (void)refuse(f, workers, "s");
+    sandbox = registry_sandbox(&f->node->machine.registry, bytes_of("s", 1));
+    assert_int_equal(sandbox->failures, 0);
+    assert_int_equal(sandbox->status == SANDBOX_FAILED, false);
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, fixture_alone, fixture_close)
+    const struct CMUnitTest tests[] = {
+        TEST(labels_restrict_the_choice),
+        TEST(what_makes_no_sense_is_refused),
+        TEST(a_group_is_spread),
+        TEST(a_zone_has_no_more_than_may_be_lost),
+        TEST(custom_resources_are_counted),
+        TEST(groups_attract_and_repel),
+        TEST(the_table_follows_the_registry),
+        TEST(who_refuses_is_passed_over_for_a_moment),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
