@@ -21,7 +21,7 @@ init(Member, Parent) ->
         pid => self(),
         incarnation => Incarnation,
         clock => now_ms(),
-        capacity => #{cpu => 0, memory => 0, sandboxes => 0},
+        capacity => #{cpu => 0, memory => 0},
         os => #{},
         running => [],
         names => []

@@ -1,30 +1,27 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A sandbox that tells who measures when it runs and with which count, and, if it is to
-%% save, when the next count is acknowledged.
+%% A sandbox that tells who measures when it runs and with which count, and when the next
+%% count is acknowledged.
 -module(bench_owner).
 
 -behaviour(gen_server).
 
--export([start_link/3]).
+-export([start_link/2]).
 -export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2]).
 
 -define(AGAIN_MS, 100).
 
--spec start_link(pid(), boolean(), map()) -> {ok, pid()} | {error, term()}.
-start_link(Teller, Saves, Context) ->
-    gen_server:start_link(?MODULE, {Teller, Saves, Context}, []).
+-spec start_link(pid(), map()) -> {ok, pid()} | {error, term()}.
+start_link(Teller, Context) ->
+    gen_server:start_link(?MODULE, {Teller, Context}, []).
 
-init({Teller, Saves, #{id := Id, epoch := Epoch, state := State}}) ->
+init({Teller, #{id := Id, epoch := Epoch, state := State}}) ->
     Count =
         case State of
             undefined -> 0;
             {ok, Saved} -> Saved
         end,
     Teller ! {runs, Id, Epoch, Count, node()},
-    case Saves of
-        true -> {ok, {Teller, Id, Epoch, Count + 1}, {continue, save}};
-        false -> {ok, none}
-    end.
+    {ok, {Teller, Id, Epoch, Count + 1}, {continue, save}}.
 
 handle_continue(save, State) ->
     handle_info(save, State).

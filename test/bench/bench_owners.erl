@@ -7,18 +7,14 @@
 %% acknowledged last, as they say themselves. Then it is there again, and the other
 %% one is the next to be lost.
 %%
-%% Apart from that: how long a member without a majority needs to say so, and 10,000
-%% sandboxes of a lost worker beside others that are created at full speed.
+%% Apart from that: how long a member without a majority needs to say so.
 -module(bench_owners).
 
--export([measure/1, mass/1]).
--export([create_until_told/2]).
+-export([measure/1]).
+-export([start/2, start_worker/3, stop/1]).
 
 -define(NAMES, ["q1", "q2", "q3"]).
 -define(SANDBOXES, 100).
--define(MASS, 10000).
--define(CREATORS, 16).
--define(RATE_MS, 5000).
 -define(WAIT_MS, 60000).
 -define(CALLS, 50).
 
@@ -35,12 +31,7 @@ measure(State) ->
         ok = stop(Lost)
     end, ["default", "fast"]),
     ok = minority(start(State, "default")),
-    mass(State).
-
-%% 10,000 sandboxes of a worker that is killed, beside others that are created.
--spec mass(map()) -> ok.
-mass(State) ->
-    mass_of(start(State, "default")).
+    bench_takeover:measure(State).
 
 count() ->
     case os:getenv("QUORATE_BENCH_FAILOVERS") of
@@ -51,6 +42,7 @@ count() ->
 %% The cluster
 
 %% Members and workers have names of their own each time: none is taken for an old one.
+-spec start(map(), string()) -> map().
 start(State, Profile) ->
     Unique = integer_to_list(erlang:unique_integer([positive])),
     Addresses = test_cluster:place(State, [N ++ "x" ++ Unique || N <- ?NAMES]),
@@ -68,6 +60,7 @@ start_member(#{state := State, addresses := Addresses}, Name) ->
 node_of(State, Name) ->
     list_to_atom(Name ++ "@" ++ test_cluster:host(State)).
 
+-spec stop(map()) -> ok.
 stop(#{members := Members, workers := Workers}) ->
     lists:foreach(fun({_, Pid}) -> test_cluster:kill(Pid) end, maps:values(Members)),
     lists:foreach(fun(#{pid := Pid}) -> test_cluster:kill(Pid) end, maps:values(Workers)).
@@ -91,6 +84,7 @@ ask(Node, M, F, A) ->
     end.
 
 %% A worker that knows first the member whose host it is on, then the others.
+-spec start_worker(map(), string(), node()) -> {node(), map()}.
 start_worker(#{state := State, unique := Unique, members := Members, workers := Workers} = Cluster,
              Name, Home) ->
     Others = lists:delete(Home, maps:keys(Members)),
@@ -109,8 +103,8 @@ attached(#{members := Members}, Worker, Home) ->
     end, ?WAIT_MS),
     ok.
 
-create(Worker, Id, Saves) ->
-    Spec = #{id => cart, start => {bench_owner, start_link, [self(), Saves]}},
+create(Worker, Id) ->
+    Spec = #{id => cart, start => {bench_owner, start_link, [self()]}},
     {ok, _} = erpc:call(Worker, quorate, create_sandbox, [Id, Spec, #{timeout => 10000}]),
     ok.
 
@@ -121,7 +115,7 @@ rounds(Profile, Label, Cluster0, Lose) ->
     Cluster = stop_workers(Cluster0),
     [Home, Second | _] = maps:keys(maps:get(members, Cluster)),
     {Owner, One} = start_worker(Cluster, "a", Home),
-    lists:foreach(fun(N) -> ok = create(Owner, id(N), true) end, lists:seq(1, ?SANDBOXES)),
+    lists:foreach(fun(N) -> ok = create(Owner, id(N)) end, lists:seq(1, ?SANDBOXES)),
     {_, Two} = start_worker(One, "b", Second),
     Counts = saved(#{}, 1),
     {Last, _, Times} = lists:foldl(fun(_, {Now, Before, Times}) ->
@@ -298,83 +292,3 @@ refused(Member, F, A) ->
     end),
     {error, no_quorum} = Answer,
     Us / 1000.
-
-%% Many at once
-
-%% 16 callers create all the time, on a worker that stays.
-mass_of(#{members := Members} = Cluster) ->
-    [A, B, C] = maps:keys(Members),
-    {Owner, One} = start_worker(Cluster, "a", A),
-    _ = create_all(Owner),
-    {Other, Two} = start_worker(One, "b", B),
-    {_, #{workers := #{Owner := #{pid := Pid}}} = Three} = start_worker(Two, "c", C),
-    flush(),
-    Before = creating(Other, "before", fun() -> receive after ?RATE_MS -> ok end end),
-    {Beside, Took} = creating(Other, "beside", fun() ->
-        Since = erlang:monotonic_time(millisecond),
-        ok = test_cluster:kill(Pid),
-        ok = await_mass(Owner, #{}),
-        erlang:monotonic_time(millisecond) - Since
-    end),
-    io:format("~n~-46s~n", ["10,000 sandboxes of a worker that is killed"]),
-    io:format("~-46s ~8b~n", ["all run elsewhere after, ms", Took]),
-    io:format("~-46s ~8b~n", ["creations a second, before", element(1, Before)]),
-    io:format("~-46s ~8b~n", ["creations a second, meanwhile", Beside]),
-    stop(Three).
-
-create_all(Owner) ->
-    Teller = self(),
-    erpc:call(Owner, fun() ->
-        Next = atomics:new(1, []),
-        together(fun() ->
-            numbers(Next, fun(N) ->
-                Spec = #{id => cart, start => {bench_owner, start_link, [Teller, false]}},
-                {ok, _} = quorate:create_sandbox(id(N), Spec, #{timeout => 20000})
-            end)
-        end)
-    end, 600000).
-
-numbers(Next, Create) ->
-    case atomics:add_get(Next, 1, 1) of
-        N when N > ?MASS -> ok;
-        N -> _ = Create(N), numbers(Next, Create)
-    end.
-
-together(Fun) ->
-    Refs = [element(2, spawn_monitor(Fun)) || _ <- lists:seq(1, ?CREATORS)],
-    [receive {'DOWN', Ref, process, _, normal} -> ok end || Ref <- Refs].
-
-%% Creations a second while a function is carried out, and its result.
-creating(Worker, Prefix, Fun) ->
-    Teller = self(),
-    Creators = spawn(Worker, ?MODULE, create_until_told, [Teller, Prefix]),
-    Result = Fun(),
-    Creators ! stop,
-    receive {created, Rate} -> {Rate, Result} end.
-
--spec create_until_told(pid(), string()) -> ok.
-create_until_told(Teller, Prefix) ->
-    Count = counters:new(1, []),
-    Since = erlang:monotonic_time(millisecond),
-    Creators = [spawn_link(fun() -> create_on(Prefix ++ integer_to_list(I), 1, Count) end)
-                || I <- lists:seq(1, ?CREATORS)],
-    receive stop -> ok end,
-    Ms = erlang:monotonic_time(millisecond) - Since,
-    Teller ! {created, counters:get(Count, 1) * 1000 div Ms},
-    lists:foreach(fun(Pid) -> unlink(Pid), exit(Pid, kill) end, Creators).
-
-create_on(Prefix, N, Count) ->
-    Id = Prefix ++ "." ++ integer_to_list(N),
-    Spec = #{id => cart, start => {bench_sandbox, start_link, []}},
-    {ok, _} = quorate:create_sandbox(Id, Spec, #{timeout => 20000}),
-    ok = counters:add(Count, 1, 1),
-    create_on(Prefix, N + 1, Count).
-
-await_mass(_, Ran) when map_size(Ran) =:= ?MASS ->
-    ok;
-await_mass(Owner, Ran) ->
-    receive
-        {runs, Id, _, _, Node} when Node =/= Owner -> await_mass(Owner, Ran#{Id => true})
-    after ?WAIT_MS ->
-        throw({failed, io_lib:format("~b of ~b run elsewhere", [map_size(Ran), ?MASS])})
-    end.

@@ -5,7 +5,8 @@
 
 -behaviour(gen_server).
 
--export([start/0, version/0, mnesia_start/2, load/3, load_to_file/4]).
+-export([start/0, version/0, mnesia_start/2, load/3, load_to_file/4, take/1]).
+-export([next_value/1]).
 -export([init/1, handle_call/3, handle_cast/2]).
 
 -spec start() -> {ok, pid()}.
@@ -88,6 +89,8 @@ prepare({rpc, Node, M, F, A}) ->
     fun() -> {ok, _} = check(rpc:call(Node, M, F, A, 20000)) end;
 prepare({erpc, Node, M, F, A}) ->
     fun() -> {ok, _} = check(erpc:call(Node, M, F, A, 20000)) end;
+prepare({apply, Module, Function, Argument}) ->
+    Module:Function(Argument);
 prepare({quorate_register, Member}) ->
     fun() ->
         Args = [unique(), self(), []],
@@ -107,8 +110,8 @@ prepare(mnesia_register) ->
         end)
     end;
 prepare({quorate_state, Member, Id, Epoch, Size, Counter}) ->
-    Value = crypto_free_value(Size),
     fun() ->
+        Value = next_value(Size),
         Opts = #{seq => counters_next(Counter, Id), timeout => 20000},
         {ok, _} = gen_server:call(
             {quorate, Member},
@@ -121,9 +124,9 @@ prepare({quorate_states, Member, Sandboxes, Size}) ->
     {Id, Epoch} = take(Sandboxes),
     prepare({quorate_state, Member, Id, Epoch, Size, none});
 prepare({mnesia_state, Size}) ->
-    Value = crypto_free_value(Size),
     Key = unique(),
     fun() ->
+        Value = next_value(Size),
         {atomic, ok} = mnesia:sync_transaction(fun() -> mnesia:write({states, Key, Value}) end)
     end.
 
@@ -134,8 +137,17 @@ check(Value) -> {ok, Value}.
 unique() ->
     {node(), erlang:unique_integer([positive]), erlang:system_time()}.
 
-crypto_free_value(Size) ->
-    rand:bytes(Size).
+%% Another value than that of the last call, since a store may know that it has one already.
+-spec next_value(pos_integer()) -> binary().
+next_value(Size) ->
+    case get({values, Size}) of
+        undefined ->
+            _ = put({values, Size}, [rand:bytes(Size) || _ <- lists:seq(1, 4)]),
+            next_value(Size);
+        [Value | Others] ->
+            _ = put({values, Size}, Others ++ [Value]),
+            Value
+    end.
 
 %% The owner numbers its writes; a fresh start goes on where any clock is.
 counters_next(none, Id) ->
@@ -147,6 +159,8 @@ counters_next(none, Id) ->
     put({seq, Id}, Next),
     Next.
 
+%% Another one for each caller of this node.
+-spec take([Sandbox]) -> Sandbox.
 take(Sandboxes) ->
     case ets:whereis(bench_taken) of
         undefined ->

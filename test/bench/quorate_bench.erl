@@ -6,7 +6,7 @@
 -module(quorate_bench).
 
 -export([main/1]).
--export([measure/4, row/3, ratios/2, spread/2, rounds/0, plural/1]).
+-export([measure/4, measure_all/3, row/3, ratios/2, spread/2, median/1, rounds/0, plural/1]).
 
 main([Program, Ebin, Work, Cookie]) ->
     State = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
@@ -24,8 +24,11 @@ only("failover", State) ->
 only("owners", State) ->
     progress("starting three members, again and again"),
     bench_owners:measure(State);
+only("peers", State) ->
+    progress("starting Quorate, ra, etcd and Mnesia"),
+    bench_peers:measure(State);
 only("mass", State) ->
-    bench_owners:mass(State);
+    bench_takeover:measure(State);
 only(_, State) ->
     run(State).
 
@@ -215,6 +218,7 @@ summary(Times) ->
     #{
         p50 => element(max(1, N div 2), Sorted),
         p99 => element(max(1, N * 99 div 100), Sorted),
+        calls => N,
         rate => N * 1000 / ms(),
         cpu => 0.0
     }.

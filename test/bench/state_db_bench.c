@@ -2,7 +2,9 @@
  * How many durable writes the state store does: a fixed number in flight, each
  * to one of many ids, as the replicas of busy sandboxes see them.
  *   state_db_bench DIR [SECONDS]      DIR is on the disk to be measured
- * Prints one line for each of five runs, then the medians. */
+ * Prints one line for each of five runs, then the medians. Large values are
+ * measured in both forms, in turn: with a place of their own, as since cluster
+ * version 3, and in the table. */
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
@@ -21,6 +23,7 @@
 enum {
     IN_FLIGHT = 24,
     IDS = 10000,
+    IDS_LARGE = 1000, /* for values of VALUE_SIZE_MAX */
     RUNS = 5,
     VALUE_SIZE_MAX = 64 * 1024,
     MESSAGE_SIZE_MAX = 128 * 1024,
@@ -31,6 +34,7 @@ struct bench {
     struct rng rng;
     struct buf message;
     uint64_t seqs[IDS];
+    bool may_place;
     uint64_t started;
     uint64_t done;
     uint8_t value[VALUE_SIZE_MAX];
@@ -43,7 +47,34 @@ struct figures {
     double writes;
     double commits;
     double per_commit;
+    double processor_us; /* for a write */
+    double written;      /* bytes on disk for each of a value */
 };
+
+/* Bytes that this process has sent to the disk. */
+static double disk_bytes(void)
+{
+    FILE *file = fopen("/proc/self/io", "re");
+    unsigned long long bytes = 0;
+    char line[128];
+
+    ensure(file != NULL);
+    while (fgets(line, sizeof(line), file) != NULL) {
+        if (strncmp(line, "write_bytes: ", 13) == 0) {
+            bytes = strtoull(line + 13, NULL, 10);
+        }
+    }
+    (void)fclose(file);
+    return (double)bytes;
+}
+
+static double processor_s(void)
+{
+    struct timespec used;
+
+    ensure(clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used) == 0);
+    return (double)used.tv_sec + (double)used.tv_nsec / 1e9;
+}
 
 static double now_s(void)
 {
@@ -75,7 +106,10 @@ static void wait_ready(struct bench *bench)
 
 static void submit(struct bench *bench, size_t size)
 {
-    uint64_t number = rng_below(&bench->rng, IDS);
+    const struct state_db_log log = {.epoch = UINT64_MAX,
+                                     .may_place = bench->may_place};
+    uint64_t number = rng_below(
+        &bench->rng, size == VALUE_SIZE_MAX ? (uint64_t)IDS_LARGE : IDS);
     char id[32];
     int id_size = snprintf(id, sizeof(id), "sandbox-%06u", (unsigned)number);
     struct state_message write = {
@@ -93,7 +127,8 @@ static void submit(struct bench *bench, size_t size)
     write.crc = crc32c(0, write.value);
     buf_clear(&bench->message);
     ensure(state_message_encode(&write, &bench->message) == 0);
-    ensure(state_db_submit(bench->db, 1, buf_bytes(&bench->message)) == 0);
+    ensure(state_db_submit_shared(bench->db, 1, buf_bytes(&bench->message),
+                                  bytes_of(NULL, 0), NULL, log) == 0);
     bench->started++;
 }
 
@@ -118,6 +153,8 @@ static void run(struct bench *bench, size_t size, double seconds,
     const struct state_db_figures *figures = state_db_figures(bench->db);
     uint64_t commits = histogram_total(&figures->flushes);
     uint64_t requests = figures->requests;
+    double bytes = disk_bytes();
+    double used = processor_s();
     double begin = now_s();
     double end;
 
@@ -137,10 +174,12 @@ static void run(struct bench *bench, size_t size, double seconds,
     end = now_s();
     commits = histogram_total(&figures->flushes) - commits;
     requests = figures->requests - requests;
-    *ret_figures =
-        (struct figures){.writes = (double)bench->done / (end - begin),
-                         .commits = (double)commits / (end - begin),
-                         .per_commit = (double)requests / (double)commits};
+    *ret_figures = (struct figures){
+        .writes = (double)bench->done / (end - begin),
+        .commits = (double)commits / (end - begin),
+        .per_commit = (double)requests / (double)commits,
+        .processor_us = (processor_s() - used) * 1e6 / (double)bench->done,
+        .written = (disk_bytes() - bytes) / (double)bench->done / (double)size};
 }
 
 static int compare(const void *a, const void *b)
@@ -151,22 +190,38 @@ static int compare(const void *a, const void *b)
     return (x->writes > y->writes) - (x->writes < y->writes);
 }
 
+static void print_median(struct figures figures[RUNS], size_t size,
+                         const char *form)
+{
+    qsort(figures, RUNS, sizeof(figures[0]), compare);
+    printf("state_db %zu B%s, %d in flight, median: %.0f writes/s "
+           "(%.0f..%.0f), %.0f commits/s\n",
+           size, form, IN_FLIGHT, figures[RUNS / 2].writes, figures[0].writes,
+           figures[RUNS - 1].writes, figures[RUNS / 2].commits);
+}
+
 static void run_all(struct bench *bench, size_t size, double seconds)
 {
-    struct figures figures[RUNS];
+    static const char *const forms[] = {"", " at a place"};
+    struct figures figures[2][RUNS];
+    int count = size == VALUE_SIZE_MAX ? 2 : 1;
 
     for (size_t i = 0; i < RUNS; i++) {
-        run(bench, size, seconds, &figures[i]);
-        printf("state_db %zu B, %d in flight: %.0f writes/s, %.0f commits/s, "
-               "%.1f requests/commit\n",
-               size, IN_FLIGHT, figures[i].writes, figures[i].commits,
-               figures[i].per_commit);
+        for (int k = 0; k < count; k++) {
+            struct figures *found = &figures[k][i];
+
+            bench->may_place = k == 1;
+            run(bench, size, seconds, found);
+            printf("state_db %zu B%s, %d in flight: %.0f writes/s, %.0f "
+                   "commits/s, %.1f requests/commit, %.0f us processor, %.2f "
+                   "bytes written for each\n",
+                   size, forms[k], IN_FLIGHT, found->writes, found->commits,
+                   found->per_commit, found->processor_us, found->written);
+        }
     }
-    qsort(figures, RUNS, sizeof(figures[0]), compare);
-    printf("state_db %zu B, %d in flight, median: %.0f writes/s "
-           "(%.0f..%.0f), %.0f commits/s\n",
-           size, IN_FLIGHT, figures[RUNS / 2].writes, figures[0].writes,
-           figures[RUNS - 1].writes, figures[RUNS / 2].commits);
+    for (int k = 0; k < count; k++) {
+        print_median(figures[k], size, forms[k]);
+    }
 }
 
 int main(int argc, char **argv)
