@@ -164,15 +164,22 @@ void peer_fail_handshake(struct peer *peer, const char *reason)
     peer_close(peer);
 }
 
-/* Returns whether the peer has closed this connection because it has another
- * one. */
+/* Returns whether the peer has closed this connection because it doesn't need
+ * it: it has another one, or never began a handshake. Nodes do that when they
+ * stop, or get the link the other way round, and so do probes of the port. */
 static bool is_needless(const struct peer *peer)
 {
     struct peers *peers = peer->peers;
     struct simultaneous_connect crossing;
     struct bytes name;
 
-    if (peer->stage != PEER_ACCEPTED || peer->handshake == NULL) {
+    if (peer->stage != PEER_ACCEPTED) {
+        return false;
+    }
+    if (!peer->has_spoken) {
+        return true;
+    }
+    if (peer->handshake == NULL) {
         return false;
     }
     name = bytes_of_string(peer->handshake->peer_name);

@@ -259,6 +259,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
                                         : uv_strerror((int)size));
         return;
     }
+    peer->has_spoken = true;
     peer->received_ms = loop_now_ms(peer->peers->loop);
     if (!peer->is_paced) {
         loop_had_input(peer->peers->loop, (size_t)size);

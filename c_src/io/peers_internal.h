@@ -78,6 +78,7 @@ struct peer {
     bool is_writing;     /* `write` is under way */
     bool is_paced;       /* peer_set_paced() */
     bool is_named;       /* PEER_ACCEPTED: in origin->named */
+    bool has_spoken;     /* a byte has arrived */
     const char *refusal; /* reason for not_allowed */
     /* PEER_ACCEPTED: refused by nok, our own attempt goes on. */
     bool is_crossed;

@@ -209,7 +209,14 @@ trouble(Members, Config) ->
     [Line || Member <- Members,
              Line <- binary:split(quorate_ct:log_of(Context, Member), <<"\n">>, [global]),
              Event <- ?TROUBLE,
-             binary:match(Line, list_to_binary(["event=", Event, " "])) =/= nomatch].
+             binary:match(Line, list_to_binary(["event=", Event, " "])) =/= nomatch,
+             not is_hang_up(Line)].
+
+%% A node that is stopped while it dials leaves a handshake unfinished. One that doesn't
+%% understand the other side never gets a link, which the calls show.
+is_hang_up(Line) ->
+    re:run(Line, "event=handshake_failed .* reason=\"(the peer closed the connection|"
+                 "connection reset by peer|broken pipe)\"") =/= nomatch.
 
 %% Load
 

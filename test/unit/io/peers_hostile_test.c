@@ -121,6 +121,37 @@ static void a_silent_connection_is_closed_in_time(void **state)
     assert_int_equal(fixture->sides[0].peers->accepted_count, 0);
 }
 
+/* Twice: without a word, and after the first byte of a handshake. */
+static void *hang_up(void *arg)
+{
+    struct fixture *fixture = (struct fixture *)arg;
+
+    for (size_t size = 0; size < 2; size++) {
+        int fd = puppet_connect(fixture->port);
+
+        if (fd < 0) {
+            return end_puppet(fixture, 1);
+        }
+        (void)send(fd, "", size, MSG_NOSIGNAL);
+        (void)shutdown(fd, SHUT_WR);
+        (void)await_close(fd);
+        (void)close(fd);
+    }
+    return end_puppet(fixture, 0);
+}
+
+static void who_leaves_without_a_word_has_not_failed(void **state)
+{
+    struct fixture *fixture = (struct fixture *)*state;
+
+    (void)start_side(fixture, 0, "a@127.0.0.1");
+    start_puppet(fixture, hang_up);
+    join_puppet(fixture);
+    assert_int_equal(peers_counters(fixture->sides[0].peers)->handshakes_failed,
+                     1);
+    assert_int_equal(fixture->sides[0].peers->accepted_count, 0);
+}
+
 static bool second_is_up(struct fixture *fixture)
 {
     return fixture->sides[1].peer != NULL;
@@ -463,6 +494,7 @@ int main(void)
         TEST(cookies_are_found_by_name),
         TEST(garbage_is_answered_by_closing),
         TEST(a_silent_connection_is_closed_in_time),
+        TEST(who_leaves_without_a_word_has_not_failed),
         TEST(who_has_said_its_name_goes_last),
         TEST(silent_connections_do_not_lock_out_a_peer),
         TEST(too_long_a_frame_cuts_the_link),
