@@ -7,6 +7,9 @@
 #include "base/err.h"
 #include "raft/internal.h"
 
+/* An acknowledgement is recent for this part of the time between heartbeats. */
+enum { RECENT_PART = 10 };
+
 /* The comparison of an append with the own log, before any change. */
 struct append_plan {
     bool is_matched;     /* the log has the entry before the first one */
@@ -134,10 +137,22 @@ static uint64_t ack_index(const struct raft *raft)
     return raft->verified < persisted ? raft->verified : persisted;
 }
 
+/* Returns whether an append only commits what was acknowledged a moment ago.
+ * An answer would tell the leader nothing, and be one of four messages for an
+ * entry. If that acknowledgement was lost, the next heartbeat gets one. */
+static bool only_commits(const struct raft *raft, const struct message *message)
+{
+    return message->entry_count == 0 && message->commit > raft->commit &&
+           raft->acked != 0 && message->index == raft->acked &&
+           raft->now_ms - raft->acked_ms <
+               raft->config.heartbeat_interval_ms / RECENT_PART;
+}
+
 static void accept_append(struct raft *raft, const struct message *message,
                           const struct append_plan *plan)
 {
     uint64_t end = message->index + message->entry_count;
+    bool is_answered = !only_commits(raft, message);
     uint64_t commit;
 
     take_entries(raft, message, plan);
@@ -154,7 +169,8 @@ static void accept_append(struct raft *raft, const struct message *message,
     }
     /* New entries are acknowledged once they are on disk, everything else
      * now. */
-    if (message->entry_count == 0 || ack_index(raft) >= end ||
+    if ((is_answered &&
+         (message->entry_count == 0 || ack_index(raft) >= end)) ||
         raft->read_seq_seen > raft->read_seq_acked) {
         raft->is_ack_due = true;
     }
@@ -220,6 +236,7 @@ void follower_send_ack(struct raft *raft)
     raft->is_ack_due = false;
     if (raft->leader != 0 && outbox_put(raft, raft->leader, &message)) {
         raft->acked = message.index;
+        raft->acked_ms = raft->now_ms;
         raft->read_seq_acked = message.read_seq;
     }
 }

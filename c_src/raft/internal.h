@@ -114,9 +114,11 @@ struct reads {
     size_t round_count; /* the first ones, which wait for the current round */
     uint64_t round;     /* leader: the last round that began in this term */
     bool is_round_open; /* leader: that round is not confirmed yet */
-    uint64_t asked_id;  /* follower: id of its request to the leader; 0: none */
-    uint64_t asked_ms;  /* follower: time of that request */
-    bool is_ask_due;    /* follower: send it once the term is on disk */
+    uint64_t few_until_ms; /* leader: rounds ask the quickest peers only */
+    uint64_t all_due_ms;   /* leader: this one asks the others; 0: it has */
+    uint64_t asked_id; /* follower: id of its request to the leader; 0: none */
+    uint64_t asked_ms; /* follower: time of that request */
+    bool is_ask_due;   /* follower: send it once the term is on disk */
 };
 
 /* An answer that waits for the write of the term and the vote. */
@@ -197,6 +199,7 @@ struct raft {
     /* Follower: the log equals the leader's up to `verified`. */
     uint64_t verified;
     uint64_t acked;         /* the last acknowledged match */
+    uint64_t acked_ms;      /* time of that acknowledgement */
     uint64_t read_seq_seen; /* the last round of this leader */
     uint64_t read_seq_acked;
     bool is_ack_due;
@@ -360,7 +363,8 @@ void snapshot_lost(struct raft *raft, uint64_t to, uint64_t index);
 
 /* read.c */
 int read_add(struct raft *raft, uint64_t read_id) MUST_USE;
-void read_advance(struct raft *raft); /* leader: answers confirmed reads */
+void read_advance(struct raft *raft);
+void read_tick(struct raft *raft); /* leader: answers confirmed reads */
 void read_fail_all(struct raft *raft);
 void read_send_ask(struct raft *raft);
 /* Follower: repeats the request to a new leader. */

@@ -61,6 +61,7 @@ struct peer {
     uint64_t progress_ms; /* time of its last progress, or of its addition */
     uint64_t leaving_ms;  /* time of its removal; only without roles */
     bool is_heard;        /* heard_ms is set */
+    bool is_quick;        /* was in the majority of the last round of reads */
     bool has_granted; /* voted for this member in the current (pre-)election */
     /* Has lost acknowledged entries: its answers don't count. */
     bool has_lapsed;

@@ -137,6 +137,7 @@ static void begin_step(struct raft *raft, const struct raft_event *event)
 static void handle_tick(struct raft *raft)
 {
     if (raft->role == RAFT_LEADER) {
+        read_tick(raft);
         replication_tick(raft);
     } else {
         election_tick(raft);
@@ -384,6 +385,7 @@ int raft_step(struct raft *raft, const struct raft_event *event,
 
 uint64_t raft_deadline_ms(const struct raft *raft)
 {
+    uint64_t due_ms = raft->heartbeat_deadline_ms;
     uint64_t quorum_ms;
 
     if (raft->role != RAFT_LEADER) {
@@ -394,9 +396,10 @@ uint64_t raft_deadline_ms(const struct raft *raft)
         return UINT64_MAX;
     }
     quorum_ms = replication_quorum_heard_ms(raft) + raft_timeout_ms(raft);
-    return quorum_ms < raft->heartbeat_deadline_ms
-               ? quorum_ms
-               : raft->heartbeat_deadline_ms;
+    if (raft->reads.all_due_ms != 0 && raft->reads.all_due_ms < due_ms) {
+        due_ms = raft->reads.all_due_ms;
+    }
+    return quorum_ms < due_ms ? quorum_ms : due_ms;
 }
 
 enum raft_role raft_role(const struct raft *raft)

@@ -7,6 +7,10 @@
  *   items  [ answered | of the current round  | of the next round ]
  *                      ^head                   ^head + round_count
  *
+ * While rounds follow each other closely, they only ask the peers that made the
+ * last majority, which halves the messages. The others are asked if these are
+ * late, and every FEW_MS, since they may be quicker by then.
+ *
  * A follower asks its leader for the index, once for all of its reads. Reads
  * that arrive before the answer wait for the next request together. The leader
  * handles a request like its own read. The request also proves that the
@@ -21,6 +25,8 @@
 #include "raft/internal.h"
 
 #include <string.h>
+
+enum { FEW_MS = 20, LATE_MS = 5 };
 
 static int reserve_item(struct reads *reads)
 {
@@ -96,15 +102,37 @@ static void end_round(struct raft *raft)
     struct reads *reads = &raft->reads;
 
     reads->is_round_open = false;
+    reads->all_due_ms = 0;
     if (reads->round_count > 0) {
         take(raft, reads->round_count);
     }
     for (uint32_t i = 0; i < raft->peer_count; i++) {
         struct peer *peer = &raft->peers[i];
 
+        peer->is_quick = peer->read_seq >= reads->round;
         if (peer->read.id != 0 && peer->read.round == reads->round) {
             answer_peer(raft, peer);
         }
+    }
+}
+
+static void ask_peers(struct raft *raft, bool are_quick)
+{
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        if (raft->peers[i].is_quick == are_quick) {
+            outbox_put_empty(raft, &raft->peers[i]);
+        }
+    }
+}
+
+void read_tick(struct raft *raft)
+{
+    struct reads *reads = &raft->reads;
+
+    if (reads->all_due_ms != 0 && raft->now_ms >= reads->all_due_ms) {
+        reads->all_due_ms = 0;
+        reads->few_until_ms = 0;
+        ask_peers(raft, false);
     }
 }
 
@@ -128,7 +156,13 @@ static bool begin_round(struct raft *raft)
     reads->round++;
     reads->round_count = reads->count;
     reads->is_round_open = true;
-    replication_send_heartbeats(raft);
+    if (raft->now_ms < reads->few_until_ms) {
+        reads->all_due_ms = raft->now_ms + LATE_MS;
+        ask_peers(raft, true);
+    } else {
+        reads->few_until_ms = raft->now_ms + FEW_MS;
+        replication_send_heartbeats(raft);
+    }
     return true;
 }
 
@@ -279,6 +313,8 @@ void read_fail_all(struct raft *raft)
     }
     reads->round_count = 0;
     reads->is_round_open = false;
+    reads->all_due_ms = 0;
+    reads->few_until_ms = 0;
     reads->asked_id = 0;
     reads->is_ask_due = false;
 }

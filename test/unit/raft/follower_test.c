@@ -122,9 +122,35 @@ static void an_answer_to_an_old_term_names_no_place_in_the_log(void **state)
     assert_int_equal(fixture->sent[0].index, 0);
 }
 
+static void a_commit_right_after_the_acknowledgement_gets_none(void **state)
+{
+    struct fixture *fixture = *state;
+    struct message empty = {.term = 1, .index = 3, .index_term = 1};
+
+    start(fixture, 3);
+    assert_ok(receive_append(fixture, (struct message){.term = 1}, 3, 1));
+    assert_ok(persisted(fixture));
+    empty.commit = 1;
+    assert_ok(receive_append(fixture, empty, 0, 1));
+    assert_int_equal(raft_commit_index(fixture->raft), 1);
+    assert_int_equal(fixture->effects.send_count, 0);
+    /* A heartbeat gets one, and so do a round of reads and a late commit. */
+    assert_ok(receive_append(fixture, empty, 0, 1));
+    assert_int_equal(fixture->effects.send_count, 1);
+    empty.commit = 2;
+    empty.read_seq = 1;
+    assert_ok(receive_append(fixture, empty, 0, 1));
+    assert_int_equal(fixture->effects.send_count, 1);
+    empty.commit = 3;
+    fixture->now_ms += 10;
+    assert_ok(receive_append(fixture, empty, 0, 1));
+    assert_int_equal(fixture->effects.send_count, 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(a_commit_right_after_the_acknowledgement_gets_none),
         TEST(an_ack_leaves_only_when_the_entries_are_on_disk),
         TEST(s2_only_what_the_leader_matched_is_acknowledged),
         TEST(s2_an_old_leaders_entries_are_not_acked_to_a_new_one),

@@ -36,7 +36,7 @@ static void many_reads_share_a_round(void **state)
     assert_ok(receive_ack(fixture, 3, 1, round));
     assert_int_equal(fixture->effects.read_count, 1);
     assert_int_equal(fixture->effects.reads[0].read_id, 0);
-    assert_int_equal(fixture->effects.send_count, 2);
+    assert_int_equal(fixture->effects.send_count, 1);
     assert_ok(receive_ack(fixture, 2, 1, round));
     assert_int_equal(fixture->effects.read_count, 0);
     assert_ok(receive_ack(fixture, 2, 1, round + 1));
@@ -46,6 +46,59 @@ static void many_reads_share_a_round(void **state)
         assert_int_equal(fixture->effects.reads[i].index, 1);
         assert_false(fixture->effects.reads[i].is_failed);
     }
+}
+
+/* Leads three, and has answered a read that member 3 confirmed first. Returns
+ * its round. */
+static uint64_t read_once(struct fixture *fixture)
+{
+    uint64_t round;
+
+    start(fixture, 3);
+    lead(fixture, 3);
+    assert_ok(persisted(fixture));
+    assert_ok(receive_ack(fixture, 2, 1, 0));
+    assert_ok(read_at(fixture, 0));
+    round = fixture->sent[0].read_seq;
+    assert_ok(receive_ack(fixture, 3, 1, round));
+    assert_ok(receive_ack(fixture, 2, 1, round));
+    return round;
+}
+
+static void close_rounds_ask_the_quickest_only(void **state)
+{
+    struct fixture *fixture = *state;
+    uint64_t round = read_once(fixture);
+    uint64_t heartbeat_ms = raft_deadline_ms(fixture->raft);
+
+    assert_ok(read_at(fixture, 1));
+    assert_int_equal(fixture->effects.read_count, 0);
+    assert_int_equal(fixture->effects.send_count, 1);
+    assert_int_equal(fixture->effects.sends[0].to, 3);
+    assert_ok(receive_ack(fixture, 3, 1, round + 1));
+    assert_int_equal(fixture->effects.read_count, 1);
+    assert_int_equal(raft_deadline_ms(fixture->raft), heartbeat_ms);
+    fixture->now_ms += 20;
+    assert_ok(read_at(fixture, 2));
+    assert_int_equal(fixture->effects.send_count, 2);
+}
+
+static void the_others_are_asked_when_the_quickest_is_late(void **state)
+{
+    struct fixture *fixture = *state;
+    uint64_t round = read_once(fixture);
+
+    assert_ok(read_at(fixture, 1));
+    assert_int_equal(raft_deadline_ms(fixture->raft), fixture->now_ms + 5);
+    assert_ok(tick(fixture));
+    assert_int_equal(fixture->effects.read_count, 0);
+    assert_int_equal(fixture->effects.send_count, 1);
+    assert_int_equal(fixture->effects.sends[0].to, 2);
+    assert_int_equal(fixture->sent[0].read_seq, round + 1);
+    assert_ok(receive_ack(fixture, 2, 1, round + 1));
+    assert_int_equal(fixture->effects.read_count, 1);
+    assert_ok(read_at(fixture, 2));
+    assert_int_equal(fixture->effects.send_count, 2);
 }
 
 static void a_read_round_is_confirmed_before_the_disk_is_done(void **state)
@@ -254,7 +307,7 @@ static void among_five_askers_share_a_round(void **state)
     assert_ok(receive_ack(fixture, 5, 1, round));
     assert_told(fixture, 0, 2, 77, 1);
     /* And the next round begins. */
-    assert_int_equal(fixture->effects.send_count, 5);
+    assert_int_equal(fixture->effects.send_count, 1 + 2); /* the quick ones */
     assert_int_equal(fixture->effects.read_count, 0);
     assert_ok(receive_ack(fixture, 4, 1, round + 1));
     assert_ok(receive_ack(fixture, 5, 1, round + 1));
@@ -295,6 +348,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(reads_wait_for_the_first_commit_of_the_term),
         TEST(many_reads_share_a_round),
+        TEST(close_rounds_ask_the_quickest_only),
+        TEST(the_others_are_asked_when_the_quickest_is_late),
         TEST(a_read_round_is_confirmed_before_the_disk_is_done),
         TEST(a_follower_asks_once_for_all_its_reads),
         TEST(only_the_leader_of_the_term_tells_the_index),
