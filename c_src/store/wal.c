@@ -255,14 +255,15 @@ int wal_submit(struct wal *wal, const struct raft_persist *persist)
     if (rv == 0) {
         wal->sequence_next++;
         wal->queue_seq = persist->seq;
-        if (size == 0) {
-            (void)pthread_cond_signal(&wal->wake); /* cannot fail */
-        }
     } else {
         wal->queue.size = size;
         wal->queue.error = 0;
     }
     pthread_mutex_unlock(&wal->mutex);
+    if (size == 0) {
+        /* Without the mutex, or the thread would wake only to wait for it. */
+        (void)pthread_cond_signal(&wal->wake); /* cannot fail */
+    }
     return rv;
 }
 
