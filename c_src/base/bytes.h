@@ -49,6 +49,18 @@ static inline size_t size_min(size_t a, size_t b)
     return a < b ? a : b;
 }
 
+/* Copies bytes to `*room`, moves that past them, and returns the copy. */
+static inline struct bytes bytes_copy_to(uint8_t **room, struct bytes bytes)
+{
+    struct bytes copy = bytes_of(*room, bytes.size);
+
+    if (bytes.size > 0) {
+        memcpy(*room, bytes.data, bytes.size);
+        *room += bytes.size;
+    }
+    return copy;
+}
+
 struct cursor {
     const uint8_t *next; /* the next byte to read */
     const uint8_t *end;  /* one past the last byte */

@@ -261,15 +261,16 @@ p99s(Client, Calls, Fun) ->
         [spawn(fun() -> call_often(Call, []) end) || Call <- Calls]
     end),
     ok = Fun(),
-    quorate_ct:on(Client, fun() ->
+    All = quorate_ct:on(Client, fun() ->
         [begin Pid ! {stop, self()}, receive {Pid, Us} -> Us end end || Pid <- Callers]
-    end).
+    end),
+    [test_sink:percentile(Times, 99) || Times <- All].
 
 call_often(Call, Before) ->
     {Us, {ok, _}} = timer:tc(rpc, call, Call),
     Times = [Us | Before],
     receive
-        {stop, From} -> From ! {self(), lists:nth(ceil(0.99 * length(Times)), lists:sort(Times))}
+        {stop, From} -> From ! {self(), Times}
     after 1 ->
         call_often(Call, Times)
     end.

@@ -145,10 +145,8 @@ static int propose_claim(struct node *node, struct request *request,
         return ERR_NOMEM;
     }
     text = (uint8_t *)(claim + 1);
-    memcpy(text, api->id.data, api->id.size);
-    memcpy(text + api->id.size, worker->name.data, worker->name.size);
-    claim->id = bytes_of(text, api->id.size);
-    claim->worker = bytes_of(text + api->id.size, worker->name.size);
+    claim->id = bytes_copy_to(&text, api->id);
+    claim->worker = bytes_copy_to(&text, worker->name);
     claim->request_number = request->number;
     claim->need = api->resources;
     command.request = request->id;

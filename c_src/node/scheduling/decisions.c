@@ -60,10 +60,8 @@ static void keep(struct node *node, struct bytes id, struct bytes record)
         decision->workers[i] = table->rows[i].id;
     }
     text = (uint8_t *)(decision->workers + count);
-    memcpy(text, id.data, id.size);
-    decision->id = bytes_of(text, id.size);
-    memcpy(text + id.size, record.data, record.size);
-    decision->record = bytes_of(text + id.size, record.size);
+    decision->id = bytes_copy_to(&text, id);
+    decision->record = bytes_copy_to(&text, record);
     list_append(&decisions->all, &decision->link);
     decisions->size += size;
     while (decisions->size > SIZE_MAX_ALL) {

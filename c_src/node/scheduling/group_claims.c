@@ -12,17 +12,6 @@ struct group_claim {
     uint32_t row;
 };
 
-static struct bytes copy_to(uint8_t **text, struct bytes bytes)
-{
-    struct bytes copy = bytes_of(*text, bytes.size);
-
-    if (bytes.size > 0) {
-        memcpy(*text, bytes.data, bytes.size);
-        *text += bytes.size;
-    }
-    return copy;
-}
-
 static struct group_claim *claim_of(const struct selection *selection,
                                     struct bytes id)
 {
@@ -38,11 +27,11 @@ static struct group_claim *claim_of(const struct selection *selection,
         return NULL;
     }
     text = (uint8_t *)(claim + 1);
-    claim->id = copy_to(&text, id);
-    claim->group = copy_to(&text, selection->group_name);
+    claim->id = bytes_copy_to(&text, id);
+    claim->group = bytes_copy_to(&text, selection->group_name);
     claim->needs = selection->needs;
     for (size_t i = 0; i < claim->needs.count; i++) {
-        claim->needs.names[i] = copy_to(&text, claim->needs.names[i]);
+        claim->needs.names[i] = bytes_copy_to(&text, claim->needs.names[i]);
     }
     claim->row = (uint32_t)selection->chosen;
     return claim;

@@ -93,10 +93,8 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
         return ERR_NOMEM;
     }
     text = (uint8_t *)(place + 1);
-    memcpy(text, sandbox->id.data, sandbox->id.size);
-    memcpy(text + sandbox->id.size, worker->name.data, worker->name.size);
-    place->id = bytes_of(text, sandbox->id.size);
-    place->worker = bytes_of(text + sandbox->id.size, worker->name.size);
+    place->id = bytes_copy_to(&text, sandbox->id);
+    place->worker = bytes_copy_to(&text, worker->name);
     place->epoch = sandbox->epoch;
     place->need = sandbox->need;
     place->is_move = type == COMMAND_RELOCATE;
