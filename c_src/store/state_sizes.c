@@ -46,16 +46,17 @@ static void look(const struct step *step, struct bytes key,
         return;
     }
     if (state_record_decode(state_bytes_of_val(value), id, &record) != 0) {
+        step->sizes->faults++;
         step->visit(step->arg, id, STATE_SIZES_DAMAGED);
     } else if (record.replica.has_value) {
         bool is_scrub = step->sizes->is_scrub;
+        bool is_lost =
+            is_scrub && state_txn_is_lost(step->env, step->txn, id, &record);
 
+        step->sizes->faults += is_lost ? 1 : 0;
         step->sizes->scrubbed += is_scrub ? record.replica.size : 0;
         step->visit(step->arg, id,
-                    is_scrub &&
-                            state_txn_is_lost(step->env, step->txn, id, &record)
-                        ? STATE_SIZES_LOST
-                        : record.replica.size);
+                    is_lost ? STATE_SIZES_LOST : record.replica.size);
     }
 }
 
@@ -67,7 +68,9 @@ static int walk(const struct step *step, MDB_cursor *cursor, uint32_t count)
     int status = find_next(cursor, sizes, &key, &value);
 
     sizes->scrubbed = 0;
-    for (; status == 0 && count > 0 && sizes->scrubbed < STATE_SIZES_STEP;
+    sizes->faults = 0;
+    for (; status == 0 && count > 0 && sizes->scrubbed < STATE_SIZES_STEP &&
+           sizes->faults < STATE_SIZES_FAULTS;
          count--) {
         ensure(key.mv_size > 0 && key.mv_size <= sizeof(sizes->last));
         look(step, state_bytes_of_val(&key), &value);

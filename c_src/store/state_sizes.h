@@ -18,6 +18,7 @@ struct state_env;
 enum {
     STATE_SIZES_KEY_MAX = 256,
     STATE_SIZES_STEP = 1024 * 1024, /* bytes of values that end a step */
+    STATE_SIZES_FAULTS = 16,        /* damaged states that end a step */
 };
 
 /* Position of the iteration. Zeroed memory begins with the first state. */
@@ -27,6 +28,7 @@ struct state_sizes {
     bool is_over; /* the iteration is complete */
     bool is_scrub;
     uint64_t scrubbed; /* bytes of values, in the last step */
+    uint32_t faults;   /* damaged records and values, in the last step */
 };
 
 /* In place of the size: the record is damaged; only its value is. */

@@ -226,7 +226,7 @@ other_calls_go_on(Config) ->
            "meanwhile, ~w afterwards", [count(), Took, Meanwhile, Usual]),
     ?assert(lists:max(Meanwhile) < ?GAP_MS * 1000).
 
-%% A small one in the table, and a large one beside it. Nobody reads them from the others.
+%% Many small ones in the table, and a large one beside it. Nobody reads them from the others.
 the_scrub_repairs_values(Config) ->
     Context = ?config(context, Config),
     Ask = fun(Member, Function, Args) ->
@@ -235,8 +235,8 @@ the_scrub_repairs_values(Config) ->
     [First, _, #{dir := Dir} = Third] = founders(Config, ["1", "2", "3"]),
     Worker = quorate_ct:worker(Context, "scrub_w", [First], #{}),
     _ = quorate_ct:await_worker(?config(client, Config), First, Worker),
-    States = [{<<"small">>, <<"as it was saved">>},
-              {<<"large">>, <<"as it was saved", 0:20000/unit:8>>}],
+    States = [{<<"large">>, <<"as it was saved", 0:20000/unit:8>>}
+              | [{integer_to_binary(I), <<"as it was saved">>} || I <- lists:seq(1, 99)]],
     [{ok, _} = Ask(First, replicate_state, [Id, create(Config, First, Id), Value])
      || {Id, Value} <- States],
     AreWhole = fun() ->
@@ -250,7 +250,7 @@ the_scrub_repairs_values(Config) ->
          ok = file:write_file(File, binary:replace(Bytes, <<"saved">>, <<"sAved">>, [global]))
      end || Name <- ["state.mdb", "state.journal"], File <- [filename:join(Dir, Name)]],
     _ = quorate_ct:start_member(Context, Third),
-    true = logs(Config, Third, <<"values=2">>),
+    true = logs(Config, Third, <<"values=100">>),
     true = quorate_ct:await(repaired, AreWhole).
 
 %% Internals

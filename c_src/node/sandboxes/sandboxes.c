@@ -450,8 +450,8 @@ static void close_sandboxes(struct node *node)
 
 static void tick(struct node *node)
 {
+    damaged_tick(node); /* makes room for what the next step finds */
     sizes_tick(node);
-    damaged_tick(node);
     full_tick(node);
     rehoming_tick(node);
 }

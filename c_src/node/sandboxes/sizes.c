@@ -19,6 +19,9 @@ enum {
     RESCRUB_REST = 10,  /* ... and so many times what it took */
 };
 
+_Static_assert((int)STATE_SIZES_FAULTS <= (int)DAMAGED_MAX,
+               "all that a step finds is repaired");
+
 /* Shared with the thread, which holds the mutex while it reads. `db` is
  * cleared under the mutex before the store is closed. */
 struct sizes_look {
@@ -144,6 +147,9 @@ void sizes_tick(struct node *node)
         sandboxes->sizes->db = sandboxes->db;
         sandboxes->sizes->damaged = &sandboxes->damaged;
         sandboxes->sizes->node = node;
+    }
+    if (sandboxes->sizes->position.faults > 0 && !node->is_ready) {
+        return; /* those of the last step still wait for their repair */
     }
     if (sandboxes->sizes->position.last_size == 0) {
         sandboxes->sizes->position.is_scrub = is_scrub_due;
