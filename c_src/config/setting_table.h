@@ -184,6 +184,12 @@
     VALUE(NUMBER, requests_max, START, "65536", 1, 1000000,                    \
           "the most calls that wait for an answer",                            \
           "the most calls that wait for an answer; further ones get `busy`")   \
+    VALUE(NUMBER, busy_poll_us, START, "100", 0, 1000,                         \
+          "how long to poll before sleeping",                                  \
+          "how long the member polls for the next message before it "          \
+          "sleeps, while messages follow each other that closely; reads "      \
+          "of few callers then take half the time, and the member up to "      \
+          "one processor; 0: never")                                           \
     VALUE(BOOL, supervised, START, "false", 0, 0,                              \
           "run as a port program, controlled by its input",                    \
           "run as a port program: standard input begins with a line `cookie "  \

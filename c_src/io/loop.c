@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "io/coalesce.h"
 #include "io/loop_internal.h"
+#include "io/polling.h"
 
 #include <poll.h>
 #include <sched.h>
@@ -18,8 +19,7 @@ static const int signal_numbers[] = {SIGTERM, SIGINT, SIGHUP};
 
 enum {
     SIGNAL_COUNT = sizeof(signal_numbers) / sizeof(signal_numbers[0]),
-    LINGER_NS = 25 * 1000,  /* busy-polls this long before it blocks */
-    LINGER_SIZE_MAX = 1024, /* bytes of input: one or two calls */
+    POLL_SIZE_MAX = 1024, /* bytes of input: one or two calls */
 };
 
 /* The time of the turn. It is read when first needed, by functions with a const
@@ -42,11 +42,13 @@ struct loop {
     struct turn_clock *clock; /* owned */
     uint64_t deadline_ms;     /* the requested deadline */
     uint64_t deadline_set_ms; /* the deadline of the timer */
-    size_t input_size;        /* bytes from peers in this turn */
-    size_t input_frames;      /* complete frames in this turn */
-    bool has_output;          /* there was output to peers in this turn */
-    uint64_t await_count;
+    size_t input_size;        /* bytes from callers in this turn */
+    size_t input_frames;      /* their complete frames */
+    bool has_traffic;         /* with any peer, in this turn */
+    uint32_t busy_poll_us;
+    uint64_t poll_count;
     struct coalesce coalesce;
+    struct polling polling;
 };
 
 /* --- Time ----------------------------------------------------------------- */
@@ -140,19 +142,22 @@ static uint64_t monotonic_ns(void)
     return (uint64_t)now.tv_sec * 1000000000U + (uint64_t)now.tv_nsec;
 }
 
-/* Busy-polls for a short time. A caller that waits for an answer sends its next
- * call some microseconds later, and polling until then is cheaper for both
- * sides than blocking and waking. Virtual machines do the same. The time is
- * limited, and it is done only after an answer, or after little input: with
- * many callers the next input arrives during the turn. */
-static void linger(struct loop *loop)
+/* Polls for input, and returns whether some came in time. Others that have work
+ * go first. After them it may be too late: a loop that blocks would have been
+ * woken sooner. */
+static bool poll_for_input(struct loop *loop)
 {
     struct pollfd events = {.fd = uv_backend_fd(&loop->uv), .events = POLLIN};
-    uint64_t until_ns = monotonic_ns() + LINGER_NS;
+    uint64_t until_ns = monotonic_ns() + (uint64_t)loop->busy_poll_us * 1000;
 
-    while (poll(&events, 1, 0) == 0 && monotonic_ns() < until_ns) {
+    loop->poll_count++;
+    while (poll(&events, 1, 0) == 0) {
         sched_yield();
+        if (monotonic_ns() >= until_ns) {
+            return false;
+        }
     }
+    return true;
 }
 
 static void wait_ns(long ns)
@@ -163,18 +168,19 @@ static void wait_ns(long ns)
 }
 
 /* Waits for more input before the loop blocks, unless another turn was
- * requested. */
+ * requested. With many callers the next input arrives during the turn, so only
+ * little input is a reason to poll. */
 static void await_input(struct loop *loop)
 {
     if (uv_is_active((uv_handle_t *)(void *)&loop->again)) {
         return;
     }
-    loop->await_count++;
     if (loop->input_size > 0 &&
         coalesce_turn(&loop->coalesce, loop->input_frames, monotonic_ns())) {
         wait_ns(COALESCE_WAIT_NS);
-    } else if (loop->input_size <= LINGER_SIZE_MAX) {
-        linger(loop);
+    } else if (loop->busy_poll_us > 0 && loop->input_size <= POLL_SIZE_MAX &&
+               polling_turn(&loop->polling)) {
+        polling_note(&loop->polling, poll_for_input(loop));
     }
 }
 
@@ -193,12 +199,12 @@ static void on_prepare(uv_prepare_t *prepare)
     }
     set_timer(loop);
     loop->clock->is_stale = true;
-    if (loop->input_size > 0 || loop->has_output) {
+    if (loop->has_traffic) {
         await_input(loop);
     }
     loop->input_size = 0;
     loop->input_frames = 0;
-    loop->has_output = false;
+    loop->has_traffic = false;
 }
 
 void loop_had_input(struct loop *loop, size_t size)
@@ -211,14 +217,19 @@ void loop_had_frames(struct loop *loop, size_t count)
     loop->input_frames += count;
 }
 
-void loop_had_output(struct loop *loop)
+void loop_had_traffic(struct loop *loop)
 {
-    loop->has_output = true;
+    loop->has_traffic = true;
 }
 
-uint64_t loop_await_count(const struct loop *loop)
+void loop_set_busy_poll(struct loop *loop, uint32_t time_us)
 {
-    return loop->await_count;
+    loop->busy_poll_us = time_us;
+}
+
+uint64_t loop_poll_count(const struct loop *loop)
+{
+    return loop->poll_count;
 }
 
 static void on_again(uv_idle_t *idle)

@@ -44,6 +44,10 @@ uint64_t loop_clock_us(void);
 /* Sets the one timer, by the clock of loop_now_ms(); UINT64_MAX: none. */
 void loop_set_deadline(struct loop *loop, uint64_t deadline_ms);
 
+/* Sets how long the loop may poll for input before it blocks (io/polling.h);
+ * at first 0, which is never. */
+void loop_set_busy_poll(struct loop *loop, uint32_t time_us);
+
 /* Wakes the loop from any thread: `turn` runs soon. */
 void loop_wake(struct loop *loop);
 

@@ -24,16 +24,16 @@ void loop_remove_hook(struct loop_hook *hook);
 /* Requests another turn without blocking before it. Loop thread only. */
 void loop_again(struct loop *loop);
 
-/* Notes input of `size` bytes: more may follow within microseconds. */
+/* Notes input of callers in this turn (io/coalesce.h). */
 void loop_had_input(struct loop *loop, size_t size);
-void loop_had_frames(struct loop *loop, size_t count); /* in this turn */
+void loop_had_frames(struct loop *loop, size_t count);
 
-/* Notes output to a peer: if it was an answer, the next call may follow at
- * once. */
-void loop_had_output(struct loop *loop);
+/* Notes input or output of any peer: an answer, or the next call, may follow
+ * within microseconds (io/polling.h). */
+void loop_had_traffic(struct loop *loop);
 
-/* Returns how often the loop has polled or waited before it blocked. */
-uint64_t loop_await_count(const struct loop *loop);
+/* Returns how often the loop has polled before it blocked. */
+uint64_t loop_poll_count(const struct loop *loop);
 
 uv_loop_t *loop_uv(struct loop *loop);
 

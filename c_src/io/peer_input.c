@@ -261,6 +261,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
     }
     peer->has_spoken = true;
     peer->received_ms = loop_now_ms(peer->peers->loop);
+    loop_had_traffic(peer->peers->loop);
     if (!peer->is_paced) {
         loop_had_input(peer->peers->loop, (size_t)size);
     }

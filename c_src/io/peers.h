@@ -150,8 +150,8 @@ struct sys_tcp_traffic;
 bool peer_traffic(const struct peer *peer,
                   struct sys_tcp_traffic *ret_traffic) MUST_USE;
 /* Marks a link whose traffic follows the latency of disks and networks, as that
- * of other members does. The loop neither busy-polls nor delays to batch its
- * input. Off by default. */
+ * of other members does. The loop doesn't delay to batch its input. Off by
+ * default. */
 void peer_set_paced(struct peer *peer, bool is_paced);
 /* The caller's own record of the peer. */
 void peer_set_data(struct peer *peer, void *data);

@@ -258,6 +258,7 @@ static int open_node(struct node *node, loop_cb *turn, struct buf *error)
         buf_printf(error, "the event loop cannot be made: %s", err_text(rv));
         return rv;
     }
+    loop_set_busy_poll(node->loop, node->settings->busy_poll_us);
     node->now_ms = loop_now_ms(node->loop);
     node->started_ms = node->now_ms;
     rv = open_stores(node, error);

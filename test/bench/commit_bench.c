@@ -440,6 +440,7 @@ static int run_member(struct bench *bench, const char *dir)
     bench->samples = mem_alloc_array(SAMPLES_MAX, sizeof(double));
     ensure(bench->samples != NULL);
     ensure(loop_new(&config, &bench->loop) == 0);
+    loop_set_busy_poll(bench->loop, 100); /* the default of members */
     open_log(bench, path);
     open_links(bench);
     loop_wake(bench->loop);
