@@ -7,7 +7,8 @@
 %% the child of an available sandbox goes on, and is found without one. Names of other nodes are
 %% remembered ({@link quorate_remembered}).
 %%
-%% Who asks decides how much is checked, because a check costs as much as a call:
+%% Who asks ({@link quorate_asker}) decides how much is checked, because a check costs as much
+%% as a call:
 %%
 %% ```
 %%   for a call or a message   nothing: it fails if the process has just ended
@@ -24,12 +25,6 @@
 -type where() :: memory | cluster.
 -type found() :: {ok, pid(), quorate:epoch()} | {error, term()}.
 
-%% Each frame of a stack trace costs time.
--compile({inline, [asker/0]}).
-
-%% A stack that is cut shorter doesn't show who asks.
--define(STACK_MIN, 2).
-
 %% @doc Sets where to look: `cluster' means never in memory.
 -spec set(where()) -> ok.
 set(Where) ->
@@ -40,7 +35,7 @@ set(Where) ->
 name(Name) ->
     case in_memory(Name) of
         undefined -> ask(Name);
-        Pid -> check(asker(), Pid, Name)
+        Pid -> check(quorate_asker:of_lookup(), Pid, Name)
     end.
 
 %% @doc Returns the process that a message to this name is for.
@@ -119,18 +114,3 @@ check(other, Pid, Name) when node(Pid) =:= node() ->
     end;
 check(other, Pid, _) ->
     Pid.
-
-%% Returns what the caller of whereis_name/1 wants.
-asker() ->
-    {current_stacktrace, Stack} = process_info(self(), current_stacktrace),
-    case asker(Stack) of
-        other when length(Stack) < ?STACK_MIN -> start;
-        Asker -> Asker
-    end.
-
-%% OTP's `gen' looks for a process to call in this function only.
-asker([{gen, do_for_proc, _, _} | _]) -> call;
-asker([{gen, _, _, _} | _]) -> start;
-asker([{'Elixir.GenServer', call, _, _} | _]) -> call;
-asker([_ | Callers]) -> asker(Callers);
-asker([]) -> other.

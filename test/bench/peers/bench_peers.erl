@@ -8,7 +8,7 @@
 -export([start_here/1, call_name/1, echo/0, quorate_register/1, quorate_read/1, quorate_store/1]).
 -export([remember/1]).
 
--define(CALLS, 20000).
+-define(CALLS, 12000).
 -define(SAVERS, 24).
 -define(REMEMBERED, 1000000).
 -define(CALL_MS, 20000).
@@ -76,28 +76,29 @@ lead_from(Node, Member) ->
 
 %% --- Calls through a name -----------------------------------------------------------------
 
-%% What the name costs, above the same call by pid.
+%% What the name costs, above the same call by pid. `global' has just one table to look into.
 names([First, Second | _]) ->
     io:format("~n~-44s us~n", ["a call through a name, above one by pid"]),
     [
         begin
-            {ok, Pid} = erpc:call(Node, gen_server, start,
-                                  [{via, quorate, {?MODULE, Node}}, bench_server, [], []]),
+            Via = {via, Module, {?MODULE, Node}},
+            {ok, Pid} = erpc:call(Node, gen_server, start, [Via, bench_server, [], []]),
             Above = [
-                erpc:call(First, ?MODULE, call_name, [{Pid, {?MODULE, Node}}], infinity)
+                erpc:call(First, ?MODULE, call_name, [{Pid, Via}], infinity)
              || _ <- lists:seq(1, quorate_bench:rounds())
             ],
-            io:format("  ~-42s ~s~n", [Where, quorate_bench:spread("", Above)])
+            io:format("  ~-42s ~s~n", [lists:concat([Module, ", process on ", Where]),
+                                       quorate_bench:spread("", Above)])
         end
-     || {Where, Node} <- [{"process on the own node", First}, {"process on another node", Second}]
+     || {Where, Node} <- [{"the own node", First}, {"another node", Second}],
+        Module <- [quorate, global]
     ],
     ok.
 
 %% In turn, in small parts, so that a change of the machine's speed affects both.
--spec call_name({pid(), term()}) -> float().
-call_name({Pid, Name}) ->
-    Via = {via, quorate, Name},
-    Parts = 20,
+-spec call_name({pid(), {via, module(), term()}}) -> float().
+call_name({Pid, Via}) ->
+    Parts = 400,
     Times = [
         {each(Via, ?CALLS div Parts), each(Pid, ?CALLS div Parts)}
      || _ <- lists:seq(1, Parts)
