@@ -30,6 +30,7 @@ make replay     places the sandboxes of recorded traces in virtual time, beside
                 other ways to choose workers; PLOT=file: and draws it as SVG
 make sim-mutations  whether the simulator finds known faults of the log
 make erl-mutations  whether the suites find known faults of names in memory
+make unit-mutations  the same of unit tests, for the state store and reads
 make fuzz       every fuzz target for SECS seconds (T=name: one of them)
 make chaos      SECS seconds of everything that goes wrong with five hosts,
                 from SEED; takes root; SHORT=1: some seconds
@@ -293,13 +294,15 @@ $B/sim/sim: $(SIM_OBJECTS) $(SIM_CALLS) $B/libquorate_shell.a \
 	@mkdir -p $(@D)
 	$(call link)
 
-.PHONY: sim sim-mutations erl-mutations
+.PHONY: sim sim-mutations erl-mutations unit-mutations
 sim: deps-test $B/sim/sim
 	$(Q)$B/sim/sim '$(or $(SEED),0)' '$(SEEDS)'
 sim-mutations: deps-test
 	$(Q)test/sim/mutations.sh '$B/sim'
 erl-mutations: deps-test all
 	$(Q)test/erl/mutations.sh
+unit-mutations: deps-test
+	$(Q)test/unit/mutations.sh
 
 # --- Replay ------------------------------------------------------------------
 

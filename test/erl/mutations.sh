@@ -1,52 +1,46 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Puts known faults into a copy of the application, one at a time, and requires
-# that a test fails which passes without it. They are about what a node answers
-# from memory.
+# Known faults of the short ways on a worker: what it answers from memory, and
+# how it calls members. See test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+. test/lib/mutations.sh
 
 export QUORATE_PROGRAM=$PWD/priv/quorate
-top=$PWD
-copy=$(mktemp -d)
-trap 'rm -rf "$copy"' EXIT
 cp -r erl test packaging priv rebar.config "$copy"
 cd "$copy"
-failed=0
 
-passes() {
-    ONLY=erlang SUITE=$1_SUITE CASE=$2 test/check/suites.sh >log 2>&1
+run_test() {
+    ONLY=erlang SUITE=$1 CASE=$2 test/check/suites.sh
 }
 
-# name, module, what sed changes in it, suite, case
-try() {
-    local file=erl/$2.erl verdict="ok, found by $4_SUITE:$5"
-
-    if ! passes "$4" "$5"; then
-        verdict="FAILED: $5 fails without it"
-    elif sed -i "$3" "$file" && cmp -s "$file" "$top/$file"; then
-        verdict="FAILED: it changes nothing"
-    elif passes "$4" "$5" || ! grep -q "==> $5: FAILED" log; then
-        verdict="FAILED: not found"
-    fi
-    cp "$top/$file" "$file"
-    case $verdict in FAILED*) failed=1 ;; esac
-    echo "mutation $1: $verdict"
+has_failed() {
+    grep -q "==> $2: FAILED" log
 }
 
-try remembered_for_ever quorate_remembered \
+try remembered_for_ever erl/quorate_remembered.erl \
     's/false when is_pid(Value) -> undefined/false when is_pid(Value) -> Value/' \
-    quorate_remembered it_is_good_for_a_term
-try late_answer_counts quorate_remembered \
+    quorate_remembered_SUITE it_is_good_for_a_term
+try late_answer_counts erl/quorate_remembered.erl \
     's/atomics:add(Ref, ?ROUND, 1)/atomics:add(Ref, ?ROUND, 0)/' \
-    quorate_remembered what_was_asked_before_news_is_not_remembered
-try gap_ignored quorate_remembered 's/^    forget_all();/    ok;/' \
-    quorate_remembered unknown_news_forget_all
-try freed_stays quorate_remembered 's/Before =< Epoch/Before > Epoch/' \
-    lookups a_moved_name_is_seen
-try start_from_memory quorate_lookup \
+    quorate_remembered_SUITE what_was_asked_before_news_is_not_remembered
+try gap_ignored erl/quorate_remembered.erl 's/^    forget_all();/    ok;/' \
+    quorate_remembered_SUITE unknown_news_forget_all
+try freed_stays erl/quorate_remembered.erl 's/Before =< Epoch/Before > Epoch/' \
+    lookups_SUITE a_moved_name_is_seen
+try start_from_memory erl/quorate_asker.erl \
     's/^\(asker(.{gen, _, _, _} | _.) ->\) start/\1 call/' \
-    lookups a_start_does_not_go_by_memory
-try suspension_unseen quorate_os 's/^-define(APART_US, .*/-define(APART_US, infinity)./' \
-    quorate_os held_clock_notices_a_suspension
-exit "$failed"
+    lookups_SUITE a_start_does_not_go_by_memory
+try first_look_decides erl/quorate_asker.erl 's/^by_all(Callers) -> .*/by_all(_) -> other./' \
+    quorate_asker_SUITE also_through_other_modules
+try suspension_unseen erl/quorate_os.erl \
+    's/^-define(APART_US, .*/-define(APART_US, infinity)./' \
+    quorate_os_SUITE held_clock_notices_a_suspension
+try lost_is_unsent erl/quorate_connection.erl 's/^\( *\)lost$/\1closed/' \
+    quorate_call_SUITE a_lost_request_is_not_sent_again
+try batches_for_all erl/quorate_connection.erl \
+    's/hold, \[Member\]), none)/hold, [Member]), atomics:new(1, []))/' \
+    quorate_call_SUITE an_older_member_gets_each_call_alone
+try any_lease_grants erl/quorate_lease_end.erl 's/andalso Epoch > /andalso Epoch + 10 > /' \
+    quorate_call_SUITE a_name_of_an_earlier_lease_is_refused
+conclude

@@ -1,0 +1,91 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The short ways of calls to members, against doubles: many calls in one message, and a
+%% registration that doesn't ask the agent.
+-module(quorate_call_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(WAIT_MS, 10000).
+%% More than go alone.
+-define(CALLERS, 20).
+
+all() ->
+    [a_lost_request_is_not_sent_again, an_older_member_gets_each_call_alone,
+     a_name_of_an_earlier_lease_is_refused].
+
+init_per_suite(Config) ->
+    Config.
+
+end_per_suite(_) ->
+    ok.
+
+init_per_testcase(Case, Config) ->
+    Doubles = [quorate_member_double:start(peer:random_name(Case)) || _ <- [first, second]],
+    Nodes = [Node || #{node := Node} <- Doubles],
+    {ok, Sup} = quorate_sup:start_link([{member, {existing, Nodes}}]),
+    true = unlink(Sup),
+    _ = quorate_member_double:attached(hd(Doubles)),
+    [{doubles, Doubles}, {sup, Sup} | Config].
+
+end_per_testcase(_, Config) ->
+    ok = gen_server:stop(?config(sup, Config), shutdown, ?WAIT_MS),
+    [catch quorate_member_double:stop(Double) || Double <- ?config(doubles, Config)].
+
+%% The member may have carried it out, whether it came alone or with others.
+a_lost_request_is_not_sent_again(Config) ->
+    [#{node := Node, pid := Pid} = First, Second] = ?config(doubles, Config),
+    ok = quorate_member_double:set(Second, #{answer => fun(_, _, _) -> again end}),
+    [{Probe, _}] = probe(First),
+    ok = gen_server:reply(Probe, <<"version">>),
+    true = quorate_ct:await(shared, fun() ->
+        element(2, quorate_node_table:connection(Node)) =/= none
+    end),
+    ok = quorate_member_double:set(First, #{answer => fun(_, _, _) -> timer:sleep(infinity) end}),
+    Callers = callers(),
+    true = quorate_ct:await(sent, fun() -> lists:sum(waiting(Pid)) =:= ?CALLERS - 1 end),
+    ?assert(length(waiting(Pid)) < ?CALLERS - 1),
+    ok = quorate_member_double:stop(First),
+    ?assertEqual([{error, timeout}], answers(Callers)).
+
+%% It would never answer those that come together.
+an_older_member_gets_each_call_alone(Config) ->
+    [First, _] = ?config(doubles, Config),
+    [_] = probe(First),
+    ok = quorate_member_double:set(First, #{answer => fun(_, _, _) -> timer:sleep(5) end}),
+    ?assertEqual([ok], answers(callers())).
+
+%% The cluster has freed it with that lease.
+a_name_of_an_earlier_lease_is_refused(Config) ->
+    [First, _] = ?config(doubles, Config),
+    Grant = fun(Epoch) ->
+        Answer = fun(_, register, _) -> {ok, Epoch}; (_, _, _) -> ok end,
+        ok = quorate_member_double:set(First, #{answer => Answer}),
+        quorate:register(Epoch, self(), #{})
+    end,
+    true = quorate_ct:await(lease, fun quorate_lease_end:is_ahead/0),
+    ?assertEqual({error, {badarg, not_a_worker}}, Grant(9)),
+    ?assertEqual(undefined, quorate_namekeeper:find(9)),
+    ?assertEqual({ok, 11}, Grant(11)),
+    ?assertEqual(ok, quorate:unregister(11, self())).
+
+%% Internals
+
+%% The first answer opens the connection, which asks whether calls may come together.
+probe(#{node := Node}) ->
+    {error, not_found} = quorate:sandbox(<<"any">>),
+    receive {double, Node, {calls, Calls}} -> Calls after ?WAIT_MS -> ct:fail(no_probe) end.
+
+callers() ->
+    [spawn_monitor(fun() -> exit({answer, quorate:stop_sandbox(<<"any">>)}) end)
+     || _ <- lists:seq(1, ?CALLERS)].
+
+answers(Callers) ->
+    lists:usort([receive {'DOWN', Ref, process, Pid, {answer, Answer}} -> Answer end
+                 || {Pid, Ref} <- Callers]).
+
+%% The calls in each message that the double hasn't read.
+waiting(Pid) ->
+    {messages, Messages} = erpc:call(node(Pid), erlang, process_info, [Pid, messages]),
+    [1 || {'$gen_call', _, _} <- Messages]
+        ++ [length(Calls) || {quorate, 1, calls, Calls} <- Messages].
