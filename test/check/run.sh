@@ -3,6 +3,8 @@
 # `make check`: runs every check and prints one line for each; what a failed
 # one has to say follows its line. Exit code 1 if one failed.
 #   ONLY="format ranks"   runs only these
+#   PART=analyzers        only those that take minutes, and share no folder with
+#                         the tests; PART=main: all others
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -31,8 +33,17 @@ declare -A command=(
     [dialyzer]="$here/erlang.sh dialyzer"
     [unit-san]="$MAKE --no-print-directory SAN=1 unit"
 )
-order='selftest build format ranks banned length version docs rules shell purity cppcheck tidy analyzer
-    xref dialyzer unit-san'
+main='selftest build format ranks banned length version docs rules shell purity xref unit-san'
+analyzers='cppcheck tidy analyzer dialyzer'
+case ${PART:-all} in
+all) order="$main $analyzers" ;;
+main) order=$main ;;
+analyzers) order=$analyzers ;;
+*)
+    echo "check: there is no part '$PART'; there are: main analyzers" >&2
+    exit 64
+    ;;
+esac
 
 passed=0
 failed=0
