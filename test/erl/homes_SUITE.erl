@@ -16,7 +16,7 @@ suite() ->
 all() ->
     [one_member_becomes_three, a_removed_member_is_replaced, a_new_leader_goes_on,
      a_damaged_replica_is_renewed, full_members_are_no_home, a_full_member_is_relieved,
-     other_calls_go_on, the_scrub_repairs_values].
+     other_calls_go_on, the_scrub_repairs_values, the_biggest_are_known_during_a_scrub].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(homes)} | Config].
@@ -245,15 +245,40 @@ the_scrub_repairs_values(Config) ->
     end,
     true = quorate_ct:await(stored, AreWhole),
     0 = quorate_ct:stop_member(Context, Third, "TERM"),
-    [begin
-         {ok, Bytes} = file:read_file(File),
-         ok = file:write_file(File, binary:replace(Bytes, <<"saved">>, <<"sAved">>, [global]))
-     end || Name <- ["state.mdb", "state.journal"], File <- [filename:join(Dir, Name)]],
+    [ok = damage(filename:join(Dir, Name)) || Name <- ["state.mdb", "state.journal"]],
     _ = quorate_ct:start_member(Context, Third),
     true = logs(Config, Third, <<"values=100">>),
     true = quorate_ct:await(repaired, AreWhole).
 
+%% The scrub pauses for 6 s after the large one, and says at its end that the other is damaged.
+the_biggest_are_known_during_a_scrub(Config) ->
+    Context = ?config(context, Config),
+    Client = ?config(client, Config),
+    [#{dir := Dir, node := Node} = Member] = founders(Config, ["1"]),
+    _ = quorate_ct:await_worker(Client, Member, quorate_ct:worker(Context, "big_w", [Member], #{})),
+    [begin
+         Epoch = create(Config, Member, Id),
+         {ok, _} = quorate_ct:on(Client, fun() ->
+             rpc:call(Node, state_replicator, replicate_state,
+                      [Id, Epoch, binary:copy(Text, Count), #{timeout => 30000}])
+         end)
+     end || {Id, Text, Count} <- [{<<"a">>, <<"large">>, 12000000}, {<<"b">>, <<"saved">>, 1}]],
+    0 = quorate_ct:stop_member(Context, Member, "TERM"),
+    ok = damage(filename:join(Dir, "state.mdb")),
+    _ = quorate_ct:start_member(Context, Member),
+    true = quorate_ct:await(biggest, fun() ->
+        case quorate_ct:ask(Client, Member, {quorate, heaviest}, []) of
+            #{state := [#{id := <<"a">>} | _]} -> true;
+            _ -> false
+        end
+    end),
+    ?assertNot(has_logged(Config, Member, <<"scrub_found_damage">>)).
+
 %% Internals
+
+damage(File) ->
+    {ok, Bytes} = file:read_file(File),
+    file:write_file(File, binary:replace(Bytes, <<"saved">>, <<"sAved">>, [global])).
 
 %% Of each call, which is made again and again while the function runs.
 p99s(Client, Calls, Fun) ->
@@ -275,13 +300,14 @@ call_often(Call, Before) ->
         call_often(Call, Times)
     end.
 
-logs(Config, #{node := Node}, Text) ->
+logs(Config, Member, Text) ->
+    quorate_ct:await(Text, fun() -> has_logged(Config, Member, Text) end).
+
+has_logged(Config, #{node := Node}, Text) ->
     [Name, _] = string:split(atom_to_list(Node), "@"),
     #{work := Work} = ?config(context, Config),
-    quorate_ct:await(Text, fun() ->
-        {ok, Log} = file:read_file(filename:join(Work, Name ++ ".log")),
-        binary:match(Log, Text) =/= nomatch
-    end).
+    {ok, Log} = file:read_file(filename:join(Work, Name ++ ".log")),
+    binary:match(Log, Text) =/= nomatch.
 
 is_stored(Config, Member, Id) ->
     case quorate_ct:ask(?config(client, Config), Member, {state_replicator, get_state}, [Id]) of

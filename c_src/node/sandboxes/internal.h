@@ -61,10 +61,7 @@ struct sandboxes {
     struct list waiting_applied; /* of struct request: for an index */
     struct map executions;       /* execute.c: by the reference of the call */
     struct sizes_look *sizes;    /* sizes.c; NULL: not yet */
-    bool is_sizing;              /* its thread has it */
-    uint64_t sizes_due_ms;
-    uint64_t scrub_due_ms;
-    uint32_t values_lost;    /* found by the last scrub */
+    uint32_t values_lost;        /* found by the last scrub */
     uint64_t sizes_written;  /* requests to the store before the walk; plus 1 */
     struct heaviest biggest; /* states on this disk, by their size */
 };

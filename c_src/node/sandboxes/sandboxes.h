@@ -14,7 +14,7 @@
  *   homes.c      which states have all of their replicas
  *   rehoming.c   the leader gives them other replicas
  *   damaged.c    damaged replicas on this member
- *   sizes.c      the biggest states on this member
+ *   sizes.c      the biggest states on this member, and the scrub
  *   execute.c    runs functions while there is a quorum */
 #ifndef QUORATE_NODE_SANDBOXES_SANDBOXES_H
 #define QUORATE_NODE_SANDBOXES_SANDBOXES_H

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Finds the biggest states on the disk of this member, and damaged ones.
- * Another thread reads the store in short steps with pauses, so that even a
- * million states never load the disk for long. After the start, and then once a
- * day, it is a scrub: a value that nobody reads would rot unnoticed. */
+ * Two walks through the states on the disk of this member, which take turns.
+ * One reads the records after writes, and finds the biggest states and damaged
+ * records. The scrub reads the values, after the start and then once a day: one
+ * that nobody reads would rot unnoticed. It can take hours.
+ *
+ * Another thread does them in short steps with pauses, so that even a million
+ * states never load the disk for long. */
 #include "base/mem.h"
 #include "node/sandboxes/internal.h"
 #include "registry/conflict_copies.h"
@@ -22,6 +25,11 @@ enum {
 _Static_assert((int)STATE_SIZES_FAULTS <= (int)DAMAGED_MAX,
                "all that a step finds is repaired");
 
+struct walk {
+    struct state_sizes position;
+    uint64_t due_ms; /* of the next step */
+};
+
 /* Shared with the thread, which holds the mutex while it reads. `db` is
  * cleared under the mutex before the store is closed. */
 struct sizes_look {
@@ -29,10 +37,12 @@ struct sizes_look {
     struct state_db *db;     /* NULL: closed */
     struct node *node;       /* NULL: closed; only used in the loop */
     struct damaged *damaged; /* of the sandboxes; valid while `db` is */
-    struct state_sizes position;
-    struct heaviest found;
-    uint32_t lost; /* values, in this iteration */
-    uint64_t began_ms;
+    struct walk records;
+    struct walk scrub;
+    struct walk *current;  /* the thread has it; NULL: none */
+    struct heaviest found; /* among the records so far */
+    uint32_t lost;         /* values, in this scrub */
+    uint64_t began_ms;     /* of this scrub */
     int rv;
 };
 
@@ -40,22 +50,33 @@ static void weigh(void *arg, struct bytes id, uint32_t size)
 {
     struct sizes_look *look = (struct sizes_look *)arg;
 
-    if (size == STATE_SIZES_DAMAGED || size == STATE_SIZES_LOST) {
-        damaged_note(look->damaged, id, size == STATE_SIZES_LOST);
-        look->lost += size == STATE_SIZES_LOST;
+    if (size == STATE_SIZES_DAMAGED) {
+        damaged_note(look->damaged, id, false);
     } else if (!registry_id_is_reserved(id)) {
         heaviest_add(&look->found, id, size);
+    }
+}
+
+static void note_if_lost(void *arg, struct bytes id, uint32_t size)
+{
+    struct sizes_look *look = (struct sizes_look *)arg;
+
+    if (size == STATE_SIZES_LOST) {
+        damaged_note(look->damaged, id, true);
+        look->lost++;
     }
 }
 
 static void read_some(void *arg)
 {
     struct sizes_look *look = (struct sizes_look *)arg;
+    struct state_sizes *position = &look->current->position;
 
     (void)pthread_mutex_lock(&look->mutex);
     if (look->db != NULL) {
-        look->rv = state_sizes_next(look->db, &look->position, RECORDS_MAX,
-                                    weigh, look);
+        look->rv =
+            state_sizes_next(look->db, position, RECORDS_MAX,
+                             position->is_scrub ? note_if_lost : weigh, look);
     }
     (void)pthread_mutex_unlock(&look->mutex);
 }
@@ -75,88 +96,110 @@ static void end_scrub(struct node *node, struct sizes_look *look)
                  node->settings->data_dir, (unsigned)look->lost);
     }
     node->sandboxes->values_lost = look->lost;
-    node->sandboxes->scrub_due_ms =
-        node->now_ms + (look->rv == 0 && look->lost == 0
-                            ? SCRUB_MS
-                            : RESCRUB_MS + RESCRUB_REST * took_ms);
+    node->sandboxes->sizes_written = 0; /* records rot, too */
+    look->scrub = (struct walk){
+        .position.is_scrub = true,
+        .due_ms = node->now_ms + (look->rv == 0 && look->lost == 0
+                                      ? SCRUB_MS
+                                      : RESCRUB_MS + RESCRUB_REST * took_ms)};
     look->lost = 0;
 }
 
-/* Runs in the loop. After an error the iteration is repeated later. */
+static void end_records(struct node *node, struct sizes_look *look)
+{
+    if (look->rv == 0) {
+        node->sandboxes->biggest = look->found;
+    } else {
+        node->sandboxes->sizes_written = 0;
+    }
+    look->records = (struct walk){.due_ms = node->now_ms + AGAIN_MS};
+    look->found = (struct heaviest){0};
+}
+
+/* Runs in the loop. After an error the walk is repeated later. */
 static void on_read(void *arg)
 {
     struct sizes_look *look = (struct sizes_look *)arg;
-    struct sandboxes *sandboxes;
+    struct walk *walk = look->current;
+    struct node *node = look->node;
 
-    if (look->node == NULL) {
+    if (node == NULL) {
         free_look(look);
         return;
     }
-    sandboxes = look->node->sandboxes;
-    sandboxes->is_sizing = false;
-    sandboxes->sizes_due_ms =
-        loop_now_ms(look->node->loop) + PAUSE_MS +
-        PAUSE_MS * look->position.scrubbed / STATE_SIZES_STEP;
-    if (look->rv == 0 && !look->position.is_over) {
-        return;
-    }
-    if (look->rv == 0) {
-        sandboxes->biggest = look->found;
+    look->current = NULL;
+    node->now_ms = loop_now_ms(node->loop);
+    if (look->rv == 0 && !walk->position.is_over) {
+        walk->due_ms = node->now_ms + PAUSE_MS +
+                       PAUSE_MS * walk->position.scrubbed / STATE_SIZES_STEP;
+    } else if (walk == &look->scrub) {
+        end_scrub(node, look);
     } else {
-        sandboxes->sizes_written = 0;
+        end_records(node, look);
     }
-    if (look->position.is_scrub) {
-        end_scrub(look->node, look);
-    }
-    look->position = (struct state_sizes){0};
-    look->found = (struct heaviest){0};
-    sandboxes->sizes_due_ms += AGAIN_MS;
 }
 
-/* Returns whether an iteration is under way, or states were written since
- * the last one. */
-static bool is_wanted(struct sandboxes *sandboxes)
+static bool has_begun(const struct walk *walk)
 {
+    return walk->position.last_size > 0;
+}
+
+/* Returns the walk that takes a step now, or NULL. */
+static struct walk *next_walk(struct node *node, struct sizes_look *look)
+{
+    struct sandboxes *sandboxes = node->sandboxes;
     uint64_t written = state_db_figures(sandboxes->db)->requests + 1;
 
-    if (sandboxes->sizes != NULL && sandboxes->sizes->position.last_size > 0) {
-        return true;
+    if (look->records.due_ms <= node->now_ms &&
+        (has_begun(&look->records) || sandboxes->sizes_written != written)) {
+        if (!has_begun(&look->records)) {
+            sandboxes->sizes_written = written;
+        }
+        return &look->records;
     }
-    if (sandboxes->sizes_written == written) {
-        return false;
+    if (look->scrub.due_ms > node->now_ms) {
+        return NULL;
     }
-    sandboxes->sizes_written = written;
-    return true;
+    if (!has_begun(&look->scrub)) {
+        look->began_ms = node->now_ms;
+    }
+    return &look->scrub;
+}
+
+static struct sizes_look *new_look(struct node *node)
+{
+    struct sizes_look *look = mem_alloc(sizeof(*look));
+
+    if (look != NULL) {
+        (void)pthread_mutex_init(&look->mutex, NULL);
+        look->db = node->sandboxes->db;
+        look->damaged = &node->sandboxes->damaged;
+        look->node = node;
+        look->scrub.position.is_scrub = true;
+    }
+    return look;
 }
 
 void sizes_tick(struct node *node)
 {
-    struct sandboxes *sandboxes = node->sandboxes;
-    bool is_scrub_due = node->now_ms >= sandboxes->scrub_due_ms;
+    struct sizes_look *look = node->sandboxes->sizes;
 
-    if (sandboxes->is_sizing || node->now_ms < sandboxes->sizes_due_ms ||
-        sandboxes->db == NULL || (!is_wanted(sandboxes) && !is_scrub_due)) {
+    if (look == NULL && node->sandboxes->db != NULL) {
+        look = new_look(node);
+        node->sandboxes->sizes = look;
+    }
+    if (look == NULL || look->current != NULL) {
         return;
     }
-    if (sandboxes->sizes == NULL) {
-        sandboxes->sizes = mem_alloc(sizeof(*sandboxes->sizes));
-        if (sandboxes->sizes == NULL) {
-            return;
-        }
-        (void)pthread_mutex_init(&sandboxes->sizes->mutex, NULL);
-        sandboxes->sizes->db = sandboxes->db;
-        sandboxes->sizes->damaged = &sandboxes->damaged;
-        sandboxes->sizes->node = node;
-    }
-    if (sandboxes->sizes->position.faults > 0 && !node->is_ready) {
+    if (!node->is_ready && (look->records.position.faults > 0 ||
+                            look->scrub.position.faults > 0)) {
         return; /* those of the last step still wait for their repair */
     }
-    if (sandboxes->sizes->position.last_size == 0) {
-        sandboxes->sizes->position.is_scrub = is_scrub_due;
-        sandboxes->sizes->began_ms = node->now_ms;
+    look->current = next_walk(node, look);
+    if (look->current != NULL &&
+        loop_work(node->loop, read_some, on_read, look) != 0) {
+        look->current = NULL;
     }
-    sandboxes->is_sizing =
-        loop_work(node->loop, read_some, on_read, sandboxes->sizes) == 0;
 }
 
 void sizes_close(struct node *node)
@@ -171,7 +214,7 @@ void sizes_close(struct node *node)
     look->db = NULL;
     (void)pthread_mutex_unlock(&look->mutex);
     look->node = NULL;
-    if (!node->sandboxes->is_sizing) {
+    if (look->current == NULL) {
         free_look(look);
     }
 }
