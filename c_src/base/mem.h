@@ -23,6 +23,12 @@ void *mem_realloc(void *old, size_t size) MUST_USE;
 /* A copy of `size` bytes, or NULL. The caller frees. */
 void *mem_copy(const void *data, size_t size) MUST_USE;
 
+/* Returns the first address in `data` that is a multiple of `alignment`. */
+static inline uint8_t *mem_align(uint8_t *data, size_t alignment)
+{
+    return data + (alignment - (uintptr_t)data % alignment) % alignment;
+}
+
 /* Frees; NULL is allowed. */
 void mem_free(void *data);
 

@@ -295,8 +295,7 @@ int state_wal_flush(struct state_wal *journal)
 static int write_direct(const struct state_wal *journal)
 {
     const struct buf *record = &journal->record;
-    uintptr_t address = (uintptr_t)journal->memory;
-    uint8_t *aligned = journal->memory + (pages(address) - address);
+    uint8_t *aligned = mem_align(journal->memory, STATE_WAL_PAGE);
     int rv = 0;
 
     for (size_t at = 0; rv == 0 && at < record->size; at += DIRECT_SIZE_MAX) {

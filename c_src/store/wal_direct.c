@@ -38,8 +38,6 @@ void wal_direct_close(struct wal_direct *direct)
 
 static int make_memory(struct wal_direct *direct)
 {
-    size_t excess;
-
     if (direct->memory != NULL) {
         return 0;
     }
@@ -47,8 +45,7 @@ static int make_memory(struct wal_direct *direct)
     if (direct->memory == NULL) {
         return ERR_NOMEM;
     }
-    excess = (uintptr_t)direct->memory % BLOCK;
-    direct->blocks = direct->memory + (excess == 0 ? 0 : BLOCK - excess);
+    direct->blocks = mem_align(direct->memory, BLOCK);
     return 0;
 }
 
