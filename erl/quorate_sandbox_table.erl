@@ -9,7 +9,7 @@
 
 -export([new/0, size/1, start/4, confirm/4, stop/4, add/5, started/3, take_over/3, stopping/2,
          staying/2, lingering/2, ended/5, refused/5, find/2, current/3, take_all/1, take_others/2,
-         running/1, forget/2]).
+         running/1, forget/2, mode_of/1]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
 -export_type([table/0, box/0, report/0, ending/0, mode/0, terms/0, asked/0]).
@@ -51,6 +51,11 @@ new() ->
 -spec size(table()) -> non_neg_integer().
 size(#table{boxes = Boxes}) ->
     map_size(Boxes).
+
+%% @doc Returns the mode that an order names. Those of older members name none.
+-spec mode_of(map()) -> mode().
+mode_of(#{mode := available}) -> available;
+mode_of(_) -> strong.
 
 %% @doc Decides about an order to start. `replace' means that an older epoch still runs here
 %% and must end first. `surrender' means the same for an available sandbox that outlived its

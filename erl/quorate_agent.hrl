@@ -1,0 +1,34 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Private to quorate_agent and its parts, which all run in its process.
+
+%% Of the messages between agents and members.
+-define(VERSION, 1).
+%% Time for all sandboxes to move when this node leaves.
+-define(HANDOVER_MS, 12000).
+
+-record(state,
+        {lease :: quorate_lease:lease(),
+         table = quorate_sandbox_table:new() :: quorate_sandbox_table:table(),
+         namekeeper :: pid(),
+         capacity :: map(),
+         os :: quorate_os:identity(),
+         admission :: quorate_admission:admission(),
+         sender :: pid(),
+         fence :: pid(),
+         fenced_until :: term(),                       % the last lease that it was told
+         watched :: {reference(), node()} | undefined, % monitor of the member
+         connecting = #{} :: #{node() => pid()},       % a process that sets up the link
+         timer :: reference() | undefined,
+         due :: integer() | undefined,                 % when the timer fires
+         outlived = [] :: [quorate_lease:incarnation()], % that available sandboxes outlived
+         waiting = [] :: [gen_server:from()],          % callers of await_attached
+         offers = quorate_provisional:new() :: quorate_provisional:offers(),
+         serves :: quorate_boot:serves(),
+         is_serves_due = false :: boolean(),           % to be sent to the member
+         boot :: pid() | undefined,                    % ends when this node has started
+         held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot'
+         leave_until :: integer() | undefined,         % undefined: this node doesn't leave
+         leave_timer :: reference() | undefined,
+         leavers = [] :: [gen_server:from()],          % callers of leave
+         returns = [] :: [gen_server:from()],          % callers of hand_back
+         refusal :: {term(), integer()} | undefined}). % the last one logged, and when

@@ -1,0 +1,150 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The part of the agent that deals with the ends of sandboxes. A sandbox counts as ended,
+%% for the member and in the journal, only when its last process has ended.
+-module(quorate_agent_ends).
+
+-include("quorate_agent.hrl").
+
+-export([ended/3, kill/3, kill_late/1, gone/4, end_leased/2, end_rest/0, end_all/1]).
+
+-define(KILL_MS, 100).
+
+%% @doc Handles the end of a sandbox's process. Other monitors are ignored.
+-spec ended(pid(), term(), #state{}) -> #state{}.
+ended(Sandbox, Reason, #state{table = Table} = State) ->
+    case quorate_sandbox_table:find(Sandbox, Table) of
+        {ok, #{lingers := false} = Box} -> ended_box(Box, Reason, State);
+        _ -> State
+    end.
+
+%% @doc Kills a sandbox, which is reported as stopped for this reason.
+-spec kill(quorate_sandbox_table:box(), term(), #state{}) -> #state{}.
+kill(Box, Reason, State) ->
+    kill_box(Box, killed, {stopped, Reason}, State).
+
+%% @doc Kills the sandboxes that did not end within the time that a host has to stop.
+-spec kill_late(#state{}) -> #state{}.
+kill_late(#state{table = Table} = State) ->
+    {Boxes, _} = quorate_sandbox_table:take_all(Table),
+    Late = [Box || #{lingers := false} = Box <- Boxes],
+    End = case quorate_process_tree:reap([target(Box) || Box <- Late], [], ?KILL_MS) of
+              ok -> fun gone/4;
+              left -> fun await_end/4
+          end,
+    lists:foldl(fun(Box, S) -> End(Box, killed, {handed_over, killed}, S) end, State, Late).
+
+%% @doc Reports a sandbox whose last process has ended.
+-spec gone(quorate_sandbox_table:box(), atom(), {quorate_sandbox_table:ending(), term()},
+           #state{}) -> #state{}.
+gone(#{leader := Leader} = Box, Cause, End, State) ->
+    {Kind, Reason} = told(ending(End, Box, State), Box),
+    ok = record_end(Box, Cause, State),
+    ok = tell_end(Kind, Reason, Box),
+    ok = quorate_fence:release(State#state.fence, Leader),
+    ok = delete([Box]),
+    {Report, Table} = quorate_sandbox_table:ended(Box, Kind, Reason, quorate_os:clock(),
+                                                  State#state.table),
+    State1 = State#state{table = Table},
+    case {Kind, Box} of
+        {handed_over, #{terms := _}} -> State1;
+        {_, #{terms := _}} -> quorate_agent_reports:tell_asked(failed, Reason, Box, State1);
+        _ -> quorate_agent_reports:report(Report, State1)
+    end.
+
+%% @doc Ends the sandboxes that depend on the lease, which is over.
+-spec end_leased(term(), #state{}) -> #state{}.
+end_leased(Why, #state{table = Table, fence = Fence} = State) ->
+    {Boxes, Table1} = quorate_sandbox_table:take_others(quorate_fence:end_leased(Fence), Table),
+    lists:foreach(fun(Box) ->
+                          ok = record_available_end(Box),
+                          ok = tell_end(killed, lease_over, Box)
+                  end, Boxes),
+    State1 = lists:foldl(fun(Box, S) ->
+                                 quorate_agent_reports:tell_asked(failed, killed, Box, S)
+                         end, State, Boxes),
+    ok = delete(Boxes),
+    logger:warning("quorate: lease over (~0tp), ~b sandboxes killed, ~b go on",
+                   [Why, length(Boxes), quorate_sandbox_table:size(Table1)]),
+    State1#state{table = Table1}.
+
+%% @doc Ends the sandboxes that a previous agent left in the table.
+-spec end_rest() -> ok.
+end_rest() ->
+    Rows = quorate_node_table:list(),
+    ok = quorate_process_tree:reap([{[Sandbox], Leader}
+                                    || #{sandbox := Sandbox, leader := Leader} <- Rows], []),
+    delete(Rows).
+
+%% @doc Ends everything that runs here. The fence does it, and waits for the ends.
+-spec end_all(#state{}) -> ok.
+end_all(#state{table = Table, fence = Fence}) ->
+    {Boxes, _} = quorate_sandbox_table:take_all(Table),
+    _ = quorate_fence:end_all(Fence),
+    delete(Boxes).
+
+%% Internals
+
+ended_box(Box, {shutdown, {left, End}}, State) ->
+    await_end(Box, cause(End), End, State);
+ended_box(Box, {shutdown, {Kind, _} = End}, State) when Kind =:= failed; Kind =:= stopped ->
+    gone(Box, cause(End), End, State);
+ended_box(Box, Crash, State) ->
+    kill_box(Box, failed, {failed, Crash}, State).
+
+cause({stopped, handed_over}) -> handed_over;
+cause({stopped, asleep}) -> handed_over;
+cause({Kind, _}) -> Kind.
+
+%% Kills a sandbox. Doesn't wait long for processes in native code, because the lease needs
+%% the agent.
+kill_box(Box, Cause, End, State) ->
+    case quorate_process_tree:reap([target(Box)], [], ?KILL_MS) of
+        ok -> gone(Box, Cause, End, State);
+        left -> await_end(Box, Cause, End, State)
+    end.
+
+tell_end(Kind, Reason, #{id := Id, epoch := Epoch}) ->
+    quorate_telemetry:ended(Id, Epoch, Kind, Reason).
+
+told({failed, Reason}, #{id := Id, epoch := Epoch}) ->
+    ok = quorate_reason:report(Id, Epoch, Reason),
+    {failed, quorate_reason:short(Reason)};
+told(End, _) ->
+    End.
+
+%% A sandbox that fails while this node leaves is handed over, to be started elsewhere.
+ending({stopped, handed_over}, _, _) -> {handed_over, shutdown};
+ending({stopped, asleep}, _, _) -> {handed_over, {shutdown, sleep}};
+ending({failed, _}, #{child := Child}, #state{serves = none}) when is_pid(Child) ->
+    {handed_over, crashed};
+ending(End, _, _) -> End.
+
+%% Waits for the last process of a sandbox in the background. Until then the sandbox belongs
+%% to this node, nothing replaces it, and the fence does not report that everything has
+%% ended.
+await_end(#{id := Id, epoch := Epoch, sandbox := Sandbox} = Box, Cause, End, State) ->
+    ok = quorate_fence:bind(State#state.fence, maps:get(leader, Box)),
+    logger:warning("quorate: sandbox ~ts, epoch ~b: killed, and a process of it runs on in "
+                   "native code", [Id, Epoch]),
+    _ = quorate_process_tree:await_end(target(Box), {processes_ended, Sandbox, Cause, End}),
+    State#state{table = quorate_sandbox_table:lingering(Box, State#state.table)}.
+
+target(#{sandbox := Sandbox, child := Child, leader := Leader}) ->
+    {[Pid || Pid <- [Sandbox, Child], is_pid(Pid)], Leader}.
+
+delete(Boxes) ->
+    lists:foreach(fun(#{id := Id, leader := Leader}) ->
+                          true = exit(Leader, kill),
+                          ok = quorate_node_table:delete(Id, Leader)
+                  end, Boxes).
+
+%% Records the end of an available sandbox. If others go on, the fence's record covers the
+%% strong ones only.
+record_available_end(#{mode := available, id := Id, epoch := Epoch}) ->
+    quorate_journal:record(ended, #{id => Id, epoch => Epoch, code => expired});
+record_available_end(_) ->
+    ok.
+
+record_end(#{id := Id, epoch := Epoch}, Cause, #state{lease = Lease}) ->
+    quorate_journal:record(ended, #{id => Id, epoch => Epoch, code => Cause,
+                                    until => quorate_lease:until(Lease)}).

@@ -1,0 +1,194 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The part of the agent that keeps the lease: it gives quorate_lease the time and the
+%% events, carries out its effects, and tells the fence when the lease ends.
+-module(quorate_agent_lease).
+
+-include("quorate_agent.hrl").
+
+-export([step/2, arm/1, on_time/1]).
+
+-define(COMPLAIN_AGAIN_MS, 60000).
+%% The number of remembered incarnations that available sandboxes have outlived.
+-define(OUTLIVED_MAX, 16).
+
+%% @doc Passes an event to the lease.
+-spec step(term(), #state{}) -> #state{}.
+step(Event, #state{lease = Lease} = State) ->
+    {Effects, Lease1} = quorate_lease:step(Event, quorate_os:clock(), Lease),
+    arm(fence(lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects))).
+
+%% @doc Sets the one timer to the lease's next deadline.
+-spec arm(#state{}) -> #state{}.
+arm(#state{lease = Lease, timer = Timer, due = Due} = State) ->
+    case quorate_lease:deadline(Lease) of
+        Due ->
+            State;
+        At ->
+            _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+            State#state{timer = start_timer(left(At)), due = At}
+    end.
+
+%% @doc Renews the lease first if that is due: thousands of orders may be in the mailbox.
+-spec on_time(#state{}) -> #state{}.
+on_time(#state{due = Due} = State) when is_integer(Due) ->
+    case quorate_os:clock() >= Due of
+        true -> step(tick, renewals(State));
+        false -> State
+    end;
+on_time(State) ->
+    State.
+
+%% Internals
+
+%% Tells the fence and everybody else when the lease ends, if that has changed.
+fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
+    Told = {quorate_lease:incarnation(Lease), quorate_lease:home(Lease)},
+    Until = quorate_lease:ends(Lease),
+    case {Told, Until} of
+        Before ->
+            State;
+        Now ->
+            ok = quorate_fence:lease(Fence, Told, left(Until)),
+            ok = publish_end(quorate_lease:until(Lease), left(Until), Lease),
+            State#state{fenced_until = Now}
+    end.
+
+publish_end(infinity, _, _) -> quorate_lease_end:clear();
+publish_end(_, Left, Lease) -> quorate_lease_end:put(Left, quorate_lease:granted_after(Lease)).
+
+left(infinity) -> infinity;
+left(Until) -> max(0, Until - quorate_os:clock()).
+
+effect({monitor, Member}, State) ->
+    ok = unwatch(State),
+    State1 = connect(Member, State),
+    State1#state{watched = {erlang:monitor(process, {quorate, Member}), Member}};
+effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
+    Body = #{pid => self(), incarnation => Incarnation, clock => Clock,
+             capacity => State#state.capacity, os => State#state.os,
+             running => quorate_sandbox_table:running(Table),
+             provisional => quorate_sandbox_table:provisional(Table),
+             serves => State#state.serves},
+    quorate_agent_reports:say(Member, attach, Body, State);
+effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) ->
+    {Measured, State1} = take_load(State),
+    Load = Measured#{sandboxes => quorate_sandbox_table:size(Table)},
+    Heaviest = case quorate_node_table:take_heaviest() of
+                   {ok, Lists} -> #{heaviest => Lists};
+                   none -> #{}
+               end,
+    Names = case quorate_remembered:index() of
+                none -> #{};
+                Index -> #{names => Index}
+            end,
+    Body = (maps:merge(Heaviest, Names))#{incarnation => Incarnation, clock => Clock, load => Load},
+    quorate_agent_reports:say(Member, keepalive, Body, State1);
+effect({names, News, Until}, State) ->
+    ok = quorate_remembered:news(News, left(Until)),
+    State;
+effect({left, Member, Incarnation}, State) ->
+    quorate_agent_reports:say(Member, left, #{incarnation => Incarnation}, State);
+effect({detach, Member, Incarnation}, #state{outlived = Outlived} = State) ->
+    Kind = case lists:member(Incarnation, Outlived) of
+               true -> fenced;
+               false -> detach
+           end,
+    quorate_agent_reports:say(Member, Kind, #{incarnation => Incarnation}, State);
+effect({kill_all, Why}, State) ->
+    ok = quorate_lease_end:clear(),
+    ok = quorate_remembered:clear(),
+    #state{table = Table} = State1 = quorate_agent_ends:end_leased(Why, State),
+    outlived(quorate_sandbox_table:size(Table), State1);
+effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
+    ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
+    lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
+    ok = record_lease(Member, State#state.lease),
+    ok = quorate_remembered:attached(quorate_lease:id(State#state.lease)),
+    logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
+    quorate_agent_reports:offer(quorate_agent_reports:tell_serves(State#state{waiting = []}));
+effect({members, Member, Members}, State) ->
+    ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
+    State;
+effect({moving, From, Why}, State) ->
+    logger:warning("quorate: member ~ts is ~ts; asking another one", [From, Why]),
+    State;
+effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
+  when is_binary(Holder), is_binary(Refused) ->
+    refused(Reason, erlang:monotonic_time(millisecond), State);
+effect({refused, Reason}, State) ->
+    logger:debug("quorate: attach refused: ~0tp", [Reason]),
+    State.
+
+take_load(#state{admission = Admission} = State) ->
+    case quorate_node_table:take_load() of
+        {ok, #{cpu := Cpu} = Load} ->
+            {Load, State#state{admission = quorate_admission:put_cpu(Cpu, Admission)}};
+        none ->
+            {#{}, State}
+    end.
+
+%% The first attachment is a progress report of the application's start. Elixir does not show
+%% those, which keeps this line out of its first prompt.
+progress([]) -> #{};
+progress([_ | _]) -> #{domain => [otp, sasl]}.
+
+refused(Reason, Now, #state{refusal = {Reason, At}} = State) when Now - At < ?COMPLAIN_AGAIN_MS ->
+    State;
+refused({name_in_use, Holder, Refused} = Reason, Now, State) ->
+    logger:warning("quorate: another running node is named ~ts as well, and has the lease: it is "
+                   "on the host ~0tp, this one on ~0tp; this one gets no work before that one has "
+                   "ended", [node(), text(Holder), text(Refused)]),
+    State#state{refusal = {Reason, Now}}.
+
+text(Binary) ->
+    case unicode:characters_to_list(Binary) of
+        Text when is_list(Text) -> Text;
+        _ -> Binary
+    end.
+
+%% Remembers an incarnation that available sandboxes have outlived. It is the one that the
+%% fence was told last, since the lease has a new one by now.
+outlived(Left, #state{fenced_until = {{Run, _}, _}, outlived = Outlived} = State) when Left > 0 ->
+    State#state{outlived = lists:sublist([Run | Outlived], ?OUTLIVED_MAX)};
+outlived(_, State) ->
+    State.
+
+start_timer(infinity) -> undefined;
+start_timer(Delay) -> erlang:start_timer(Delay, self(), tick).
+
+%% With `dist_auto_connect' set, the kernel may not connect nodes by itself, so the agent
+%% does it. Connecting may take long. Messages sent meanwhile are lost, and sent again.
+connect(Member, #state{connecting = Connecting} = State) ->
+    case application:get_env(kernel, dist_auto_connect) =:= undefined
+        orelse lists:member(Member, nodes(connected))
+        orelse is_under_way(maps:get(Member, Connecting, undefined)) of
+        true ->
+            State;
+        false ->
+            Pid = spawn(net_kernel, connect_node, [Member]),
+            State#state{connecting = Connecting#{Member => Pid}}
+    end.
+
+is_under_way(undefined) -> false;
+is_under_way(Pid) -> is_process_alive(Pid).
+
+unwatch(#state{watched = undefined}) ->
+    ok;
+unwatch(#state{watched = {Ref, _}}) ->
+    true = erlang:demonitor(Ref, [flush]),
+    ok.
+
+renewals(State) ->
+    receive
+        {quorate, ?VERSION, renewed, Body} -> renewals(step({renewed, Body}, State))
+    after 0 ->
+        State
+    end.
+
+record_lease(Member, Lease) ->
+    quorate_journal:record(lease, #{worker => atom_to_binary(Member),
+                                    run => quorate_lease:incarnation(Lease),
+                                    lease => quorate_lease:id(Lease),
+                                    cluster => quorate_lease:cluster(Lease),
+                                    worker_clock => quorate_os:clock(),
+                                    until => quorate_lease:until(Lease)}).

@@ -1,0 +1,88 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The part of the agent that hands over all sandboxes and gives the lease back: when the
+%% node stops, and when its cluster goes over into another one.
+-module(quorate_agent_leaving).
+
+-include("quorate_agent.hrl").
+
+-export([hand_over/1, check/1, overdue/1, release/1]).
+
+%% Time for the release of the lease to reach the log.
+-define(RELEASE_MS, 1000).
+-define(RELEASE_LOOK_MS, 5).
+
+%% @doc Accepts no more sandboxes, and has all of them move, unless that has begun.
+-spec hand_over(#state{}) -> #state{}.
+hand_over(#state{leave_until = undefined, table = Table} = State) ->
+    {Boxes, _} = quorate_sandbox_table:take_all(Table),
+    State1 = quorate_agent_reports:serve(none, State),
+    lists:foreach(fun(#{sandbox := Sandbox}) -> ok = quorate_sandbox:hand_over(Sandbox) end, Boxes),
+    State1#state{held = #{}, leave_until = erlang:monotonic_time(millisecond) + ?HANDOVER_MS,
+                 leave_timer = erlang:send_after(?HANDOVER_MS, self(), leave_overdue)};
+hand_over(State) ->
+    State.
+
+%% @doc Lets the callers of `leave' go on once no sandbox runs here. Processes with names belong
+%% to the user's applications and end with them, so they keep the lease.
+-spec check(#state{}) -> #state{}.
+check(#state{returns = [_ | _], leavers = [], table = Table} = State) ->
+    case quorate_sandbox_table:size(Table) of
+        0 -> begin_again(State);
+        _ -> State
+    end;
+check(#state{leavers = [_ | _], table = Table, fence = Fence} = State) ->
+    case quorate_sandbox_table:size(Table) of
+        0 ->
+            State1 = let_go(State),
+            case quorate_fence:has_names(Fence) of
+                true -> State1;
+                false -> check(quorate_agent_lease:step(leave, State1))
+            end;
+        _ ->
+            State
+    end;
+check(State) ->
+    State.
+
+%% @doc Ends the wait for sandboxes that are still there when the time is up.
+-spec overdue(#state{}) -> #state{}.
+overdue(State) ->
+    let_go(check(quorate_agent_ends:kill_late(State))).
+
+%% @doc Gives the lease back for good, after everything has ended.
+-spec release(#state{}) -> ok.
+release(State) ->
+    ok = detach(State),
+    await_release(erlang:monotonic_time(millisecond) + ?RELEASE_MS).
+
+%% Internals
+
+%% Gives the lease back, and looks for another one.
+begin_again(#state{returns = Returns, leave_timer = Timer, lease = Lease} = State) ->
+    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+    State1 = quorate_agent_lease:step(
+               {lease_lost, #{incarnation => quorate_lease:incarnation(Lease)}},
+               State#state{returns = [], leave_until = undefined, leave_timer = undefined}),
+    lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Returns),
+    quorate_agent_reports:serve(quorate_boot:serves(), State1).
+
+let_go(#state{leavers = Leavers} = State) ->
+    lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Leavers),
+    State#state{leavers = []}.
+
+detach(#state{lease = Lease, sender = Sender} = State) ->
+    _ = quorate_agent_reports:report({detach, #{incarnation => quorate_lease:incarnation(Lease)}},
+                                     State),
+    quorate_sender:flush(Sender).
+
+%% Waits until the log has released the lease, so that another node can get this node's names
+%% as soon as this one is gone. Names end with the lease, so a list of them shows it.
+await_release(Until) ->
+    case erlang:monotonic_time(millisecond) < Until andalso
+        quorate_call:repeatable(consistency_manager, names, [#{worker => node(), limit => 1}],
+                                ?RELEASE_MS) of
+        [_ | _] ->
+            receive after ?RELEASE_LOOK_MS -> await_release(Until) end;
+        _ ->
+            ok
+    end.

@@ -1,0 +1,97 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The part of the agent that tells members what runs here, and what this node serves.
+-module(quorate_agent_reports).
+
+-include("quorate_agent.hrl").
+
+-export([say/4, report/2, confirm/3, stale/2, tell_running/3, serve/2, tell_serves/1,
+         tell_asked/4, answer/2, offer/1, put_child/1]).
+
+%% @doc Sends a message to a member. Never blocks.
+-spec say(node(), atom(), term(), #state{}) -> #state{}.
+say(Member, Kind, Body, #state{sender = Sender} = State) ->
+    ok = quorate_sender:say(Sender, {quorate, Member}, {quorate, ?VERSION, Kind, Body}),
+    State.
+
+%% @doc Reports to the member, if there is one. Otherwise the next attach lists what runs, and
+%% repeated orders get their answers again.
+-spec report({atom(), term()}, #state{}) -> #state{}.
+report({Kind, Body}, #state{lease = Lease} = State) ->
+    case quorate_lease:member(Lease) of
+        undefined -> State;
+        Member -> say(Member, Kind, Body, State)
+    end.
+
+%% @doc Answers whether a sandbox runs, as the log says.
+-spec confirm(quorate:id(), quorate:epoch(), #state{}) -> #state{}.
+confirm(Id, Epoch, #state{table = Table} = State) ->
+    case quorate_sandbox_table:confirm(Id, Epoch, quorate_os:clock(), Table) of
+        {Report, Table1} -> report(Report, State#state{table = Table1});
+        nothing -> State
+    end.
+
+%% @doc A replica refused the epoch of this sandbox. Asks the member who owns the sandbox now.
+-spec stale(pid(), #state{}) -> #state{}.
+stale(Sandbox, #state{lease = Lease, table = Table} = State) ->
+    case quorate_sandbox_table:find(Sandbox, Table) of
+        {ok, #{id := Id, stopping := false}} ->
+            tell_running(quorate_lease:incarnation(Lease), Id, State);
+        _ ->
+            State
+    end.
+
+%% @doc Tells under which epoch a sandbox runs, if the agent has this incarnation.
+-spec tell_running(term(), quorate:id(), #state{}) -> #state{}.
+tell_running(I, Id, #state{lease = Lease, table = Table} = State) ->
+    Running = [Row || {Present, _, _} = Row <- quorate_sandbox_table:running(Table),
+                      Present =:= Id],
+    case {quorate_lease:member(Lease), quorate_lease:incarnation(Lease)} of
+        {Member, I} when Member =/= undefined -> say(Member, running, {I, Running}, State);
+        _ -> State
+    end.
+
+%% @doc Changes what this node serves.
+-spec serve(quorate_boot:serves(), #state{}) -> #state{}.
+serve(Serves, State) ->
+    tell_serves(State#state{serves = Serves, is_serves_due = true}).
+
+%% @doc Tells the member what this node serves now, if that changed after the attach was sent.
+-spec tell_serves(#state{}) -> #state{}.
+tell_serves(#state{is_serves_due = true, lease = Lease, serves = Serves} = State) ->
+    case quorate_lease:member(Lease) of
+        undefined ->
+            State;
+        Member ->
+            say(Member, serves, #{incarnation => quorate_lease:incarnation(Lease),
+                                  serves => Serves}, State#state{is_serves_due = false})
+    end;
+tell_serves(State) ->
+    State.
+
+%% @doc Answers the members that wait for a provisional start.
+-spec tell_asked(started | failed, term(), quorate_sandbox_table:box(), #state{}) -> #state{}.
+tell_asked(Outcome, Term, #{id := Id} = Box, State) ->
+    State1 = lists:foldl(fun answer/2, State, quorate_provisional:answers(Outcome, Term, Box)),
+    State1#state{table = quorate_sandbox_table:told(Id, State1#state.table)}.
+
+%% @doc Answers one of them.
+-spec answer(quorate_provisional:answer(), #state{}) -> #state{}.
+answer({Member, Body}, State) ->
+    say(Member, provisional, Body, State).
+
+%% @doc Offers provisional sandboxes to the member, if that is due.
+-spec offer(#state{}) -> #state{}.
+offer(#state{lease = Lease, table = Table} = State) ->
+    Member = quorate_lease:member(Lease),
+    {Bodies, Offers} = quorate_provisional:offer(Member, quorate_lease:incarnation(Lease), Table,
+                                                 State#state.offers),
+    lists:foldl(fun(Body, S) -> say(Member, offer, Body, S) end, State#state{offers = Offers},
+                Bodies).
+
+%% @doc Tells the callers of this node which process to call, unless the sandbox is stopping.
+-spec put_child(quorate_sandbox_table:box()) -> ok.
+put_child(#{stopping := false, id := Id, leader := Leader, child := Child, mode := Mode})
+  when is_pid(Child) ->
+    quorate_node_table:put_child(Id, Leader, Child, Mode);
+put_child(_) ->
+    ok.

@@ -1,0 +1,176 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The part of the agent that starts sandboxes: by orders of the member, or provisionally,
+%% without a lease.
+-module(quorate_agent_starts).
+
+-include("quorate_agent.hrl").
+
+-export([ordered/2, provisional/2, has_booted/1, started/3]).
+
+%% @doc Carries out an order to start a sandbox, or reports what has become of it.
+-spec ordered(map(), #state{}) -> #state{}.
+ordered(_, #state{serves = none} = State) ->
+    State;
+ordered(#{id := Id, epoch := Epoch} = Order, State) ->
+    #state{lease = Lease, table = Table} = State,
+    case quorate_lease:may_act(Epoch, quorate_os:clock(), Lease)
+        andalso quorate_sandbox_table:start(Id, Epoch, prior(Order, Table), Table) of
+        false -> State;
+        nothing -> State;
+        {report, Report} -> quorate_agent_reports:report(Report, State);
+        {take_over, Box} -> take_over(Epoch, Box, State);
+        {surrender, #{epoch := Before}} ->
+            Mode = quorate_sandbox_table:mode_of(Order),
+            quorate_agent_stops:surrender(Id, Before, {Epoch, Mode}, State);
+        {replace, Box} -> replace(Order, quorate_agent_ends:kill(Box, superseded, State));
+        start -> admit(Order, State)
+    end.
+
+%% @doc Carries out an order to start a sandbox without a lease.
+-spec provisional(map(), #state{}) -> #state{}.
+provisional(Order, #state{serves = Serves, lease = Lease, table = Table} = State) ->
+    case quorate_provisional:order(Order, Serves, Lease, Table) of
+        ignore -> State;
+        {answer, Answer} -> quorate_agent_reports:answer(Answer, State);
+        {wait, Table1} -> State#state{table = Table1};
+        {start, Asked, Start} -> start_provisional(Start, Asked, State)
+    end.
+
+%% @doc Carries out the orders that have waited for the start of this node.
+-spec has_booted(#state{}) -> #state{}.
+has_booted(#state{serves = own, held = Held} = State) ->
+    ok = quorate_node_table:put_booting(false),
+    logger:info("quorate: the system has started, ~b sandboxes have waited", [map_size(Held)]),
+    lists:foldl(fun(Order, S) -> ordered(Order, quorate_agent_lease:on_time(S)) end,
+                quorate_agent_reports:serve(all, State#state{held = #{}}), maps:values(Held));
+has_booted(State) ->
+    State.
+
+%% @doc Notes and reports that the child of a sandbox runs.
+-spec started(pid(), pid(), #state{}) -> #state{}.
+started(Sandbox, Child, #state{table = Table} = State) ->
+    case quorate_sandbox_table:started(Sandbox, Child, Table) of
+        {{_, {Id, Epoch, _}} = Report, Table1} ->
+            ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
+            {ok, #{leader := Leader} = Box} = quorate_sandbox_table:find(Sandbox, Table1),
+            ok = quorate_fence:child(State#state.fence, Leader, Child),
+            ok = quorate_agent_reports:put_child(Box),
+            started_box(Box, Report, State#state{table = Table1});
+        nothing ->
+            State
+    end.
+
+%% Internals
+
+%% Starts a sandbox, or has it start elsewhere if this node has no room for it now.
+admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
+    {Answer, Admission} = quorate_admission:check(quorate_sandbox_table:size(Table),
+                                                  State#state.admission),
+    case Answer of
+        ok ->
+            start_or_hold(Order, State#state{admission = Admission});
+        {lacks, What} ->
+            {Report, Table1} = quorate_sandbox_table:refused(Id, Epoch, {refused, What},
+                                                             quorate_os:clock(), Table),
+            quorate_agent_reports:report(Report, State#state{admission = Admission, table = Table1})
+    end.
+
+%% Older members ignore `serves' and send all orders at once. An order for a sandbox of
+%% another node waits here until this node has started.
+start_or_hold(#{id := Id, epoch := Epoch} = Order, #state{serves = own, held = Held} = State) ->
+    case {quorate_node_table:is_created_here(Id), Held} of
+        {true, _} -> start(Order, State#state{held = maps:remove(Id, Held)});
+        {false, #{Id := #{epoch := Later}}} when Later > Epoch -> State;
+        {false, _} -> State#state{held = Held#{Id => Order}}
+    end;
+start_or_hold(Order, State) ->
+    start(Order, State).
+
+%% A provisional sandbox goes on as the new one if both have the same specification and
+%% options.
+prior(#{prior := 0, id := Id, spec := Spec, options := Options}, Table) ->
+    case quorate_sandbox_table:is_provisional(Id, {Spec, Options}, Table) of
+        true -> 0;
+        false -> none
+    end;
+prior(Order, _) ->
+    maps:get(prior, Order, none).
+
+%% Ends the old sandbox first. If some of its processes linger, the order is dropped; the
+%% member repeats it.
+replace(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
+    case quorate_sandbox_table:start(Id, Epoch, none, Table) of
+        start -> start_or_hold(Order, State);
+        nothing -> State
+    end.
+
+start(#{id := Id, epoch := Epoch} = Order, State) ->
+    case guarded(Order, State) of
+        {ok, Leader} ->
+            Sandbox = start(Order, Leader, State),
+            Table = quorate_sandbox_table:add(Id, Epoch, quorate_sandbox_table:mode_of(Order),
+                                              {Sandbox, Leader}, State#state.table),
+            State#state{table = Table};
+        over ->
+            State
+    end.
+
+start(#{id := Id, epoch := Epoch} = Order, Leader, State) ->
+    Mode = quorate_sandbox_table:mode_of(Order),
+    ok = record_start(Id, Epoch, Mode, State),
+    {ok, Sandbox} = quorate_sandbox_sup:start_sandbox(
+                      #{id => Id, epoch => Epoch, mode => Mode, agent => self(),
+                        leader => Leader}),
+    _ = erlang:monitor(process, Sandbox),
+    ok = quorate_fence:sandbox(State#state.fence, Leader, Sandbox),
+    ok = quorate_sandbox:start(Sandbox, maps:with([spec, options, state, restore], Order)),
+    Sandbox.
+
+%% Starts a group leader and tells the fence of it.
+guarded(Order, #state{fence = Fence}) ->
+    Leader = quorate_group_leader:start(),
+    case quorate_fence:guard(Fence, Leader, quorate_sandbox_table:mode_of(Order)) of
+        ok ->
+            {ok, Leader};
+        over ->
+            true = exit(Leader, kill),
+            over
+    end.
+
+%% Continues a sandbox that outlived its lease, and that no other worker has owned since: the
+%% same processes go on under the new epoch, and number their writes from 1.
+take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
+    #{sandbox := Sandbox, leader := Leader} = Box,
+    ok = quorate_journal:record(ended, #{id => Id, epoch => Before, code => taken_over}),
+    ok = record_start(Id, Epoch, Mode, State),
+    ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
+    ok = quorate_sandbox:take_over(Sandbox, Epoch),
+    {Report, Table} = quorate_sandbox_table:take_over(Box, Epoch, State#state.table),
+    ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
+    logger:notice("quorate: sandbox ~ts goes on under epoch ~b, after ~b", [Id, Epoch, Before]),
+    quorate_agent_reports:report(Report, State#state{table = Table}).
+
+%% Reports a provisional start to the members that asked for it, and offers the sandbox if
+%% this node has a lease by now.
+started_box(#{terms := _, child := Child} = Box, _, State) ->
+    quorate_agent_reports:offer(quorate_agent_reports:tell_asked(started, Child, Box, State));
+started_box(_, Report, State) ->
+    quorate_agent_reports:report(Report, State).
+
+start_provisional(#{id := Id, spec := Spec, options := Options} = Order, Asked, State) ->
+    case guarded(Order, State) of
+        {ok, Leader} ->
+            Sandbox = start(Order, Leader, State),
+            Table = quorate_sandbox_table:add_provisional(Id, {Spec, Options}, Asked,
+                                                          {Sandbox, Leader}, State#state.table),
+            State#state{table = Table};
+        over ->
+            quorate_agent_reports:answer(quorate_provisional:answer(Asked, refused, 0, busy), State)
+    end.
+
+record_start(Id, Epoch, Mode, #state{lease = Lease}) ->
+    quorate_journal:record(starting, #{id => Id, epoch => Epoch, mode => Mode,
+                                       run => quorate_lease:incarnation(Lease),
+                                       lease => quorate_lease:id(Lease),
+                                       cluster => quorate_lease:cluster(Lease),
+                                       until => quorate_lease:until(Lease)}).

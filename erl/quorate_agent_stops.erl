@@ -1,0 +1,72 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc The part of the agent that has sandboxes stop, move, or give way to another owner.
+%% quorate_agent_ends takes over when their processes end.
+-module(quorate_agent_stops).
+
+-include("quorate_agent.hrl").
+
+-export([stop/4, move/4, surrender/4, stays/3]).
+
+%% Longer than the orderly stop of any sandbox.
+-define(STOP_MAX_MS, 40000).
+
+%% @doc Stops a sandbox of this epoch or a lower one.
+-spec stop(quorate:id(), quorate:epoch(), term(), #state{}) -> #state{}.
+stop(Id, Epoch, Reason, #state{table = Table} = State) ->
+    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+        nothing ->
+            State;
+        {report, Report, Table1} ->
+            quorate_agent_reports:report(Report, State#state{table = Table1});
+        {kill, Box} ->
+            quorate_agent_ends:kill(Box, Reason, State);
+        {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
+            ok = quorate_fence:bind(State#state.fence, Leader),
+            ok = quorate_sandbox:stop(Sandbox, Reason),
+            _ = erlang:send_after(?STOP_MAX_MS, self(), {stop_overdue, Sandbox}),
+            State#state{table = quorate_sandbox_table:stopping(Box, Table)}
+    end.
+
+%% @doc Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). One that is
+%% still starting has to run first, and the order is repeated then.
+-spec move(quorate:id(), quorate:epoch(), node() | undefined | nowhere, #state{}) -> #state{}.
+move(Id, Epoch, To, #state{table = Table} = State) ->
+    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+        {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
+            %% From now on callers of this node wait for the next owner, too.
+            ok = quorate_node_table:delete_child(Id, Leader),
+            ok = quorate_sandbox:move(Sandbox, To),
+            State#state{table = quorate_sandbox_table:stopping(Box, Table)};
+        {report, Report, Table1} ->
+            quorate_agent_reports:report(Report, State#state{table = Table1});
+        _ ->
+            State
+    end.
+
+%% @doc Ends a sandbox that another worker owns, and keeps its last state.
+-spec surrender(quorate:id(), quorate:epoch(), {quorate:epoch(), quorate_sandbox_table:mode()},
+                #state{}) -> #state{}.
+surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
+    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+        {stop, #{sandbox := Sandbox} = Box} ->
+            ok = quorate_sandbox:surrender(Sandbox, Owner, Mode),
+            _ = erlang:send_after(?STOP_MAX_MS, self(), {stop_overdue, Sandbox}),
+            State#state{table = quorate_sandbox_table:stopping(Box, Table)};
+        {kill, Box} ->
+            quorate_agent_ends:kill(Box, not_owner, State);
+        _ ->
+            State
+    end.
+
+%% @doc A sandbox goes on here: its last state could not be saved, or it must not move. If this
+%% message is lost, the order is repeated, and the sandbox tries again.
+-spec stays(pid(), not_saved | forbidden, #state{}) -> #state{}.
+stays(Sandbox, Why, #state{table = Table} = State) ->
+    case quorate_sandbox_table:find(Sandbox, Table) of
+        {ok, #{id := Id, epoch := Epoch} = Box} ->
+            ok = quorate_agent_reports:put_child(Box#{stopping := false}),
+            State1 = State#state{table = quorate_sandbox_table:staying(Box, Table)},
+            quorate_agent_reports:report({stays, {Id, Epoch, Why}}, State1);
+        error ->
+            State
+    end.
