@@ -172,6 +172,20 @@ void placement_constrain(struct placement_workers *workers,
     }
 }
 
+int32_t placement_rule_points(const struct placement_rule *rule)
+{
+    int32_t points = rule->preference;
+
+    if (rule->kind != PLACEMENT_PREFERRED || rule->workers == NULL) {
+        return 0;
+    }
+    points =
+        points < PLACEMENT_PREFERENCE_MAX ? points : PLACEMENT_PREFERENCE_MAX;
+    points =
+        points > -PLACEMENT_PREFERENCE_MAX ? points : -PLACEMENT_PREFERENCE_MAX;
+    return points * PLACEMENT_WEIGHTS;
+}
+
 int32_t placement_preference(const struct placement_request *request,
                              size_t index)
 {
@@ -180,18 +194,13 @@ int32_t placement_preference(const struct placement_request *request,
     for (size_t i = 0; i < request->rule_count && i < PLACEMENT_RULES_MAX;
          i++) {
         const struct placement_rule *rule = &request->rules[i];
-        int32_t points = rule->preference;
+        int32_t points = placement_rule_points(rule);
 
-        if (rule->kind != PLACEMENT_PREFERRED || rule->workers == NULL ||
+        if (points != 0 &&
             (rule->workers[index / PLACEMENT_BLOCK] >> index % PLACEMENT_BLOCK &
-             1) == 0) {
-            continue;
+             1) != 0) {
+            sum += points;
         }
-        points = points < PLACEMENT_PREFERENCE_MAX ? points
-                                                   : PLACEMENT_PREFERENCE_MAX;
-        points = points > -PLACEMENT_PREFERENCE_MAX ? points
-                                                    : -PLACEMENT_PREFERENCE_MAX;
-        sum += points * PLACEMENT_WEIGHTS;
     }
     return sum;
 }

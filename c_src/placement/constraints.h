@@ -52,6 +52,9 @@ void placement_constrain(struct placement_workers *workers,
                          const struct placement_request *request,
                          bool takes_suspects, bool is_explained);
 
+/* Returns what a rule gives each worker of its set, x PLACEMENT_WEIGHTS. */
+int32_t placement_rule_points(const struct placement_rule *rule);
+
 /* Returns the points of all preferences for a worker, x PLACEMENT_WEIGHTS. */
 int32_t placement_preference(const struct placement_request *request,
                              size_t index);

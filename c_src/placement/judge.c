@@ -99,6 +99,15 @@ struct placement_terms judge_terms(const struct placement_candidate *row,
     return terms;
 }
 
+uint32_t judge_surplus(const struct placement_candidate *row)
+{
+    uint32_t surplus = row->sandboxes > PLACEMENT_COUNTED_MAX
+                           ? row->sandboxes - PLACEMENT_COUNTED_MAX
+                           : 0;
+
+    return surplus < PLACEMENT_SURPLUS_MAX ? surplus : PLACEMENT_SURPLUS_MAX;
+}
+
 /* With `spread` the score says it already. */
 static bool is_busy(const struct placement_candidate *row,
                     const struct placement_request *request)

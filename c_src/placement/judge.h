@@ -21,4 +21,7 @@ struct placement_terms judge_terms(const struct placement_candidate *row,
 uint32_t judge_score(const struct placement_terms *terms,
                      enum placement_profile profile);
 
+/* Returns how many of its sandboxes the score doesn't count. */
+uint32_t judge_surplus(const struct placement_candidate *row);
+
 #endif

@@ -1,150 +1,173 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Four or eight workers at once, by the vector types of gcc and clang, or by
- * loops that they vectorize. With AVX2 if the processor has it, with the same
- * results. A comparison of vectors gives a mask: all bits of a lane, or none.
- */
+ * Loops without branches, which gcc and clang turn into operations on four or
+ * eight workers at once. Each is compiled twice: with AVX2 for processors that
+ * have it, and without, with the same results. */
 #include "placement/kernel.h"
 
 #define ALWAYS_INLINE static inline __attribute__((always_inline))
 
-enum { HALF = PLACEMENT_BLOCK / 2 };
-
-/* Aligned as the columns are, which have elements of the same type. */
-#define VECTOR(type)                                                 \
-    type __attribute__((vector_size(PLACEMENT_LANES * sizeof(type)), \
-                        aligned(__alignof__(type)), may_alias))
-typedef VECTOR(double) doubles;
-typedef VECTOR(int64_t) masks;
-typedef VECTOR(int32_t) ints;
+enum {
+    HALF = PLACEMENT_BLOCK / 2,
+    SANDBOX_WEIGHT = 2, /* of PLACEMENT_WEIGHTS */
+};
 
 #define FOUR_BITS(n)  1U << (n), 2U << (n), 4U << (n), 8U << (n)
 #define EIGHT_BITS(n) FOUR_BITS(n), FOUR_BITS((n) + 4)
 static const uint32_t bits[HALF] = {EIGHT_BITS(0), EIGHT_BITS(8),
                                     EIGHT_BITS(16), EIGHT_BITS(24)};
 
-ALWAYS_INLINE ints choose(ints mask, ints yes, ints no)
+ALWAYS_INLINE int32_t choose(bool is_first, int32_t first, int32_t second)
 {
-    return (yes & mask) | (no & ~mask);
+    int32_t mask = -(int32_t)is_first;
+
+    return (first & mask) | (second & ~mask);
 }
 
-ALWAYS_INLINE ints greater(ints a, ints b)
+ALWAYS_INLINE int32_t greater(int32_t a, int32_t b)
 {
-    return choose(a > b, a, b);
+    return a > b ? a : b;
 }
 
-ALWAYS_INLINE ints weigh(enum placement_profile profile, ints cpu, ints memory,
-                         const struct placement_lanes *lanes)
+/* --- Scores --------------------------------------------------------------- */
+
+ALWAYS_INLINE bool fits(const struct placement_amounts *amounts, size_t i,
+                        uint32_t need)
+{
+    return (amounts->committed[i] <= UINT32_MAX - need) &
+           (amounts->committed[i] + need <= amounts->limit[i]);
+}
+
+/* Returns the part of a capacity, 0..SCORE_MAX. Vectors only convert signed
+ * numbers, hence the offset. */
+ALWAYS_INLINE int32_t part_of(const struct placement_amounts *amounts, size_t i,
+                              uint32_t amount)
+{
+    uint32_t limited = amount < amounts->limit[i] ? amount : amounts->limit[i];
+    double exact = (double)(int32_t)(limited ^ 0x80000000U) + 0x1p31;
+
+    return (int32_t)(exact * amounts->scale[i]);
+}
+
+/* Returns whether the measured load leaves no room. */
+ALWAYS_INLINE bool is_busy(const struct placement_amounts *amounts, size_t i,
+                           uint32_t need)
+{
+    return part_of(amounts, i, need) + amounts->load[i] > PLACEMENT_SCORE_MAX;
+}
+
+ALWAYS_INLINE int32_t weigh(const struct placement_block *block, size_t i,
+                            struct placement_size size)
 {
     const int32_t all = PLACEMENT_WEIGHTS * PLACEMENT_SCORE_MAX;
-    const ints sandboxes = *(const ints *)lanes->sandboxes;
+    int32_t sandboxes = SANDBOX_WEIGHT * block->sandboxes[i];
+    int32_t cpu = part_of(&block->cpu, i, block->cpu.committed[i] + size.cpu);
+    int32_t memory =
+        part_of(&block->memory, i, block->memory.committed[i] + size.memory);
 
-    if (profile == PLACEMENT_PACK) {
+    if (size.profile == PLACEMENT_PACK) {
         /* Only committed resources attract a sandbox, not the measured load. */
-        return 4 * (cpu + memory) + 2 * sandboxes;
+        return 4 * (cpu + memory) + sandboxes;
     }
-    cpu = greater(cpu, *(const ints *)lanes->cpu_load);
-    memory = greater(memory, *(const ints *)lanes->memory_load);
-    if (profile == PLACEMENT_BALANCED) {
-        return all - 8 * greater(cpu, memory) - 2 * sandboxes;
+    cpu = greater(cpu, block->cpu.load[i]);
+    memory = greater(memory, block->memory.load[i]);
+    if (size.profile == PLACEMENT_BALANCED) {
+        return all - 8 * greater(cpu, memory) - sandboxes;
     }
-    return all - 4 * (cpu + memory) - 2 * sandboxes;
+    return all - 4 * (cpu + memory) - sandboxes;
 }
 
-/* Returns the workers whose measured load leaves no room. */
-ALWAYS_INLINE ints busy(const struct placement_lanes *lanes,
-                        const struct placement_size *size, masks fits)
+ALWAYS_INLINE int32_t score_one(const struct placement_block *block, size_t i,
+                                struct placement_size size)
 {
-    doubles cpu = (double)size->cpu * *(const doubles *)lanes->cpu_scale;
-    doubles memory =
-        (double)size->memory * *(const doubles *)lanes->memory_scale;
+    int32_t score = weigh(block, i, size);
+    bool has_cpu = fits(&block->cpu, i, size.cpu);
+    bool has_memory = fits(&block->memory, i, size.memory);
 
-    cpu = (doubles)((masks)cpu & fits);
-    memory = (doubles)((masks)memory & fits);
-    return (__builtin_convertvector(cpu, ints) +
-                *(const ints *)lanes->cpu_load >
-            PLACEMENT_SCORE_MAX) |
-           (__builtin_convertvector(memory, ints) +
-                *(const ints *)lanes->memory_load >
-            PLACEMENT_SCORE_MAX);
-}
+    if (size.profile != PLACEMENT_SPREAD) {
+        bool is_cpu_busy = is_busy(&block->cpu, i, size.cpu);
+        bool is_memory_busy = is_busy(&block->memory, i, size.memory);
 
-ALWAYS_INLINE void score_lanes(const struct placement_lanes *lanes,
-                               const struct placement_size *size,
-                               enum placement_profile profile,
-                               int32_t *ret_scores)
-{
-    /* A full worker has SCORE_MAX; the next possible part is 2e-5 above it. */
-    const double full = PLACEMENT_SCORE_MAX + 1e-5;
-    const ints none = {PLACEMENT_NO_SCORE, PLACEMENT_NO_SCORE,
-                       PLACEMENT_NO_SCORE, PLACEMENT_NO_SCORE};
-    doubles cpu = (*(const doubles *)lanes->cpu_committed + (double)size->cpu) *
-                  *(const doubles *)lanes->cpu_scale;
-    doubles memory =
-        (*(const doubles *)lanes->memory_committed + (double)size->memory) *
-        *(const doubles *)lanes->memory_scale;
-    masks fits = (cpu < full) & (memory < full);
-    ints scores;
-
-    /* What doesn't fit may be too large for an integer. */
-    cpu = (doubles)((masks)cpu & fits);
-    memory = (doubles)((masks)memory & fits);
-    scores = weigh(profile, __builtin_convertvector(cpu, ints),
-                   __builtin_convertvector(memory, ints), lanes);
-    if (profile != PLACEMENT_SPREAD) {
-        scores -= KERNEL_BUSY & busy(lanes, size, fits);
+        score -= choose(is_cpu_busy | is_memory_busy, KERNEL_BUSY, 0);
     }
-    *(ints *)ret_scores =
-        choose(__builtin_convertvector(fits, ints), scores, none);
+    return choose(has_cpu & has_memory, score, PLACEMENT_NO_SCORE);
 }
 
-/* Scores the workers of `count` structures. */
-ALWAYS_INLINE void score_all(const struct placement_lanes *lanes, size_t count,
-                             const struct placement_size *size,
-                             int32_t *ret_scores)
+ALWAYS_INLINE void score_by(enum placement_profile profile,
+                            const struct placement_block *block,
+                            struct placement_size size,
+                            int32_t *restrict ret_scores)
 {
-    /* Each loop knows its profile, so it has no branches. */
-    if (size->profile == PLACEMENT_PACK) {
-        for (size_t i = 0; i < count; i++) {
-            score_lanes(&lanes[i], size, PLACEMENT_PACK,
-                        &ret_scores[i * PLACEMENT_LANES]);
-        }
-    } else if (size->profile == PLACEMENT_BALANCED) {
-        for (size_t i = 0; i < count; i++) {
-            score_lanes(&lanes[i], size, PLACEMENT_BALANCED,
-                        &ret_scores[i * PLACEMENT_LANES]);
-        }
-    } else if (size->profile == PLACEMENT_RANDOM) {
-        for (size_t i = 0; i < count; i++) {
-            score_lanes(&lanes[i], size, PLACEMENT_RANDOM,
-                        &ret_scores[i * PLACEMENT_LANES]);
-        }
+    size.profile = profile;
+    for (size_t i = 0; i < PLACEMENT_BLOCK; i++) {
+        ret_scores[i] = score_one(block, i, size);
+    }
+}
+
+/* Each loop knows its profile, so it has no branches. */
+ALWAYS_INLINE void score(const struct placement_block *block,
+                         struct placement_size size, int32_t *ret_scores)
+{
+    if (size.profile == PLACEMENT_PACK) {
+        score_by(PLACEMENT_PACK, block, size, ret_scores);
+    } else if (size.profile == PLACEMENT_BALANCED) {
+        score_by(PLACEMENT_BALANCED, block, size, ret_scores);
+    } else if (size.profile == PLACEMENT_RANDOM) {
+        score_by(PLACEMENT_RANDOM, block, size, ret_scores);
     } else {
-        for (size_t i = 0; i < count; i++) {
-            score_lanes(&lanes[i], size, PLACEMENT_SPREAD,
-                        &ret_scores[i * PLACEMENT_LANES]);
-        }
+        score_by(PLACEMENT_SPREAD, block, size, ret_scores);
     }
 }
+
+ALWAYS_INLINE void add_half(uint32_t set, int32_t points, int32_t *sums)
+{
+    for (size_t i = 0; i < HALF; i++) {
+        sums[i] += choose((set & bits[i]) != 0, points, 0);
+    }
+}
+
+ALWAYS_INLINE void add(uint64_t set, int32_t points, int32_t *sums)
+{
+    add_half((uint32_t)set, points, sums);
+    add_half((uint32_t)(set >> HALF), points, sums + HALF);
+}
+
+ALWAYS_INLINE void prefer(const int32_t *scores, int32_t *restrict sums)
+{
+    for (size_t i = 0; i < PLACEMENT_BLOCK; i++) {
+        int32_t least = choose(scores[i] < 0, -KERNEL_BUSY, 0);
+        int32_t sum = greater(greater(scores[i], least) + sums[i], least);
+
+        sums[i] = choose(scores[i] == PLACEMENT_NO_SCORE, scores[i], sum);
+    }
+}
+
+ALWAYS_INLINE void count_surplus(const struct placement_block *block,
+                                 const int32_t *scores, int32_t *ret_scores)
+{
+    for (size_t i = 0; i < PLACEMENT_BLOCK; i++) {
+        ret_scores[i] =
+            scores[i] + SANDBOX_WEIGHT * PLACEMENT_POINT *
+                            (PLACEMENT_SURPLUS_MAX - block->surplus[i]);
+    }
+}
+
+/* --- Sets ----------------------------------------------------------------- */
 
 ALWAYS_INLINE int32_t best_half(const int32_t *scores, uint32_t set)
 {
     int32_t best = PLACEMENT_NO_SCORE;
 
     for (size_t i = 0; i < HALF; i++) {
-        int32_t mask = -(int32_t)((set & bits[i]) != 0);
-        int32_t score = (scores[i] & mask) | (PLACEMENT_NO_SCORE & ~mask);
-
-        best = score > best ? score : best;
+        best = greater(
+            best, choose((set & bits[i]) != 0, scores[i], PLACEMENT_NO_SCORE));
     }
     return best;
 }
 
-ALWAYS_INLINE int32_t best_of(const int32_t *scores, uint64_t set)
+ALWAYS_INLINE int32_t best(const int32_t *scores, uint64_t set)
 {
-    int32_t first = best_half(scores, (uint32_t)set);
-    int32_t second = best_half(scores + HALF, (uint32_t)(set >> HALF));
-
-    return first > second ? first : second;
+    return greater(best_half(scores, (uint32_t)set),
+                   best_half(scores + HALF, (uint32_t)(set >> HALF)));
 }
 
 ALWAYS_INLINE uint32_t half_at_least(const int32_t *scores, int32_t least)
@@ -163,19 +186,63 @@ ALWAYS_INLINE uint64_t at_least(const int32_t *scores, int32_t least)
            (uint64_t)half_at_least(scores + HALF, least) << HALF;
 }
 
-#if defined(__x86_64__)
-#define AVX2 __attribute__((target("avx2")))
+ALWAYS_INLINE uint32_t half_with_amount(const uint32_t *amounts, uint32_t least)
+{
+    uint32_t set = 0;
 
-AVX2 static void score_avx2(const struct placement_lanes *lanes, size_t count,
+    for (size_t i = 0; i < HALF; i++) {
+        set |= amounts[i] >= least ? bits[i] : 0;
+    }
+    return set;
+}
+
+ALWAYS_INLINE uint64_t with_amount(const uint32_t *amounts, uint32_t least)
+{
+    return half_with_amount(amounts, least) |
+           (uint64_t)half_with_amount(amounts + HALF, least) << HALF;
+}
+
+/* --- For each processor --------------------------------------------------- */
+
+#if defined(__x86_64__)
+#define AVX2       __attribute__((target("avx2")))
+#define HAS_AVX2() __builtin_cpu_supports("avx2")
+#else
+#define AVX2
+#define HAS_AVX2() false
+#endif
+
+AVX2 static void score_avx2(const struct placement_block *block,
                             const struct placement_size *size,
                             int32_t *ret_scores)
 {
-    score_all(lanes, count, size, ret_scores);
+    score(block, *size, ret_scores);
+}
+
+AVX2 static void add_avx2(uint64_t set, int32_t points, int32_t *sums)
+{
+    add(set, points, sums);
+}
+
+AVX2 static void prefer_avx2(const int32_t *scores, int32_t *sums)
+{
+    prefer(scores, sums);
+}
+
+AVX2 static void count_surplus_avx2(const struct placement_block *block,
+                                    const int32_t *scores, int32_t *ret_scores)
+{
+    count_surplus(block, scores, ret_scores);
+}
+
+AVX2 static uint64_t with_amount_avx2(const uint32_t *amounts, uint32_t least)
+{
+    return with_amount(amounts, least);
 }
 
 AVX2 static int32_t best_avx2(const int32_t *scores, uint64_t set)
 {
-    return best_of(scores, set);
+    return best(scores, set);
 }
 
 AVX2 static uint64_t at_least_avx2(const int32_t *scores, int32_t least)
@@ -183,30 +250,13 @@ AVX2 static uint64_t at_least_avx2(const int32_t *scores, int32_t least)
     return at_least(scores, least);
 }
 
-static bool has_avx2(void)
-{
-    return __builtin_cpu_supports("avx2");
-}
-#else
-#define score_avx2    score_all
-#define best_avx2     best_of
-#define at_least_avx2 at_least
-
-static bool has_avx2(void)
-{
-    return false;
-}
-#endif
-
 void kernel_score(const struct placement_block *block,
                   const struct placement_size *size, int32_t *ret_scores)
 {
-    const size_t count = PLACEMENT_BLOCK / PLACEMENT_LANES;
-
-    if (has_avx2()) {
-        score_avx2(block->lanes, count, size, ret_scores);
+    if (HAS_AVX2()) {
+        score_avx2(block, size, ret_scores);
     } else {
-        score_all(block->lanes, count, size, ret_scores);
+        score(block, *size, ret_scores);
     }
 }
 
@@ -214,21 +264,49 @@ void kernel_score_one(const struct placement_block *block,
                       const struct placement_size *size, size_t index,
                       int32_t *ret_scores)
 {
-    size_t i = index / PLACEMENT_LANES;
+    ret_scores[index] = score_one(block, index, *size);
+}
 
-    if (has_avx2()) {
-        score_avx2(&block->lanes[i], 1, size, &ret_scores[i * PLACEMENT_LANES]);
+void kernel_add(uint64_t set, int32_t points, int32_t *sums)
+{
+    if (HAS_AVX2()) {
+        add_avx2(set, points, sums);
     } else {
-        score_all(&block->lanes[i], 1, size, &ret_scores[i * PLACEMENT_LANES]);
+        add(set, points, sums);
     }
+}
+
+void kernel_prefer(const int32_t *scores, int32_t *sums)
+{
+    if (HAS_AVX2()) {
+        prefer_avx2(scores, sums);
+    } else {
+        prefer(scores, sums);
+    }
+}
+
+void kernel_count_surplus(const struct placement_block *block,
+                          const int32_t *scores, int32_t *ret_scores)
+{
+    if (HAS_AVX2()) {
+        count_surplus_avx2(block, scores, ret_scores);
+    } else {
+        count_surplus(block, scores, ret_scores);
+    }
+}
+
+uint64_t kernel_with_amount(const uint32_t *amounts, uint32_t least)
+{
+    return HAS_AVX2() ? with_amount_avx2(amounts, least)
+                      : with_amount(amounts, least);
 }
 
 int32_t kernel_best(const int32_t *scores, uint64_t set)
 {
-    return has_avx2() ? best_avx2(scores, set) : best_of(scores, set);
+    return HAS_AVX2() ? best_avx2(scores, set) : best(scores, set);
 }
 
 uint64_t kernel_at_least(const int32_t *scores, int32_t least)
 {
-    return has_avx2() ? at_least_avx2(scores, least) : at_least(scores, least);
+    return HAS_AVX2() ? at_least_avx2(scores, least) : at_least(scores, least);
 }

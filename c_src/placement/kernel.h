@@ -18,12 +18,27 @@ struct placement_size {
     enum placement_profile profile;
 };
 
-/* Scores a block, or only the row `index` of it and its neighbours. */
+/* Scores a block, or only the row `index` of it. */
 void kernel_score(const struct placement_block *block,
                   const struct placement_size *size, int32_t *ret_scores);
 void kernel_score_one(const struct placement_block *block,
                       const struct placement_size *size, size_t index,
                       int32_t *ret_scores);
+
+/* Adds points to the sum of each worker in a set. */
+void kernel_add(uint64_t set, int32_t points, int32_t *sums);
+
+/* Turns the sums of preferences into scores that include them. These stay
+ * above 0, or those of busy workers above -KERNEL_BUSY. */
+void kernel_prefer(const int32_t *scores, int32_t *sums);
+
+/* Lets the surplus of each worker count like its other sandboxes. All results
+ * are raised by the same amount, so that none is lower than its score. */
+void kernel_count_surplus(const struct placement_block *block,
+                          const int32_t *scores, int32_t *ret_scores);
+
+/* Returns the workers that have at least this amount of something. */
+uint64_t kernel_with_amount(const uint32_t *amounts, uint32_t least);
 
 /* Returns the highest score of the workers in a set. */
 int32_t kernel_best(const int32_t *scores, uint64_t set);

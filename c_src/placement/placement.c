@@ -11,8 +11,12 @@
 #include "placement/kernel.h"
 #include "placement/scores.h"
 
+#include <string.h>
+
 enum {
     NEAR_TIE = 2 * PLACEMENT_POINT, /* the step of the load reports */
+    /* What the number of sandboxes can take from a score. */
+    COUNT_POINTS = 20 * PLACEMENT_POINT,
 };
 
 static size_t blocks_of(const struct placement_workers *workers)
@@ -22,35 +26,6 @@ static size_t blocks_of(const struct placement_workers *workers)
 
 /* --- Resources that few requests ask for ---------------------------------- */
 
-static uint64_t with_amount(const uint32_t *free, uint32_t need)
-{
-    uint64_t set = 0;
-
-    for (size_t i = 0; i < PLACEMENT_BLOCK; i++) {
-        set |= (uint64_t)(free[i] >= need) << i;
-    }
-    return set;
-}
-
-/* Amounts are numbers of 32 bits. What can't be counted can't be claimed, also
- * if the capacity is unlimited. */
-static void keep_countable(struct placement_workers *workers,
-                           const struct placement_request *request)
-{
-    if ((workers->amounts | request->cpu | request->memory) <= INT32_MAX) {
-        return; /* no sum is too large */
-    }
-    for (size_t i = 0; i < workers->count; i++) {
-        const struct placement_candidate *row = &workers->rows[i];
-
-        if (row->cpu_committed > UINT32_MAX - request->cpu ||
-            row->memory_committed > UINT32_MAX - request->memory) {
-            workers->sets[i / PLACEMENT_BLOCK].eligible &=
-                ~((uint64_t)1 << i % PLACEMENT_BLOCK);
-        }
-    }
-}
-
 static void keep_with_custom(struct placement_workers *workers,
                              const struct placement_request *request)
 {
@@ -59,7 +34,7 @@ static void keep_with_custom(struct placement_workers *workers,
             continue;
         }
         for (size_t j = 0; j < blocks_of(workers); j++) {
-            workers->sets[j].eligible &= with_amount(
+            workers->sets[j].eligible &= kernel_with_amount(
                 workers->blocks[j].custom_free[i], request->custom[i]);
         }
     }
@@ -77,18 +52,27 @@ static bool has_preferences(const struct placement_request *request)
     return false;
 }
 
-static void add_preferences(const struct placement_workers *workers,
-                            const struct placement_request *request,
-                            int32_t *scores)
+/* Returns the scores with the points of all preferences. */
+static const int32_t *with_preferences(const struct placement_workers *workers,
+                                       const struct placement_request *request,
+                                       const int32_t *scores)
 {
-    for (size_t i = 0; i < workers->count; i++) {
-        int32_t least = scores[i] < 0 ? -KERNEL_BUSY : 0;
+    int32_t *sums = placement_scores_spare(workers);
 
-        if (scores[i] != PLACEMENT_NO_SCORE) {
-            scores[i] += placement_preference(request, i);
-            scores[i] = scores[i] > least ? scores[i] : least;
+    memset(sums, 0, blocks_of(workers) * PLACEMENT_BLOCK * sizeof(*sums));
+    for (size_t i = 0; i < request->rule_count && i < PLACEMENT_RULES_MAX;
+         i++) {
+        int32_t points = placement_rule_points(&request->rules[i]);
+
+        for (size_t j = 0; points != 0 && j < blocks_of(workers); j++) {
+            kernel_add(request->rules[i].workers[j], points,
+                       sums + j * PLACEMENT_BLOCK);
         }
     }
+    for (size_t i = 0; i < blocks_of(workers); i++) {
+        kernel_prefer(scores + i * PLACEMENT_BLOCK, sums + i * PLACEMENT_BLOCK);
+    }
+    return sums;
 }
 
 /* Returns the highest score of the eligible workers, or PLACEMENT_NO_SCORE. */
@@ -98,7 +82,6 @@ static int32_t best_of(struct placement_workers *workers,
 {
     int32_t best = PLACEMENT_NO_SCORE;
 
-    keep_countable(workers, request);
     keep_with_custom(workers, request);
     for (size_t i = 0; i < blocks_of(workers); i++) {
         struct placement_sets *sets = &workers->sets[i];
@@ -113,16 +96,72 @@ static int32_t best_of(struct placement_workers *workers,
 
 /* --- The choice ----------------------------------------------------------- */
 
-/* Returns the least score that is a near tie with the best one. Scores are
- * compared in whole thousandths of a point. */
-static int32_t near_tie(int32_t best, enum placement_profile profile)
+/* Returns the least score that is at most `distance` below the best one. Scores
+ * are compared in whole thousandths of a point. */
+static int32_t within(int32_t best, int32_t distance)
 {
     int32_t zero = best < 0 ? -KERNEL_BUSY : 0; /* there are only busy ones */
-    int32_t least = (best - zero) / PLACEMENT_WEIGHTS - NEAR_TIE;
+    int32_t least = (best - zero) / PLACEMENT_WEIGHTS - distance;
 
-    return profile == PLACEMENT_RANDOM || least < 0
-               ? zero
-               : zero + least * PLACEMENT_WEIGHTS;
+    return least < 0 ? zero : zero + least * PLACEMENT_WEIGHTS;
+}
+
+/* Keeps the workers with at least this score, and returns their number. */
+static uint64_t keep_at_least(struct placement_workers *workers,
+                              const int32_t *scores, int32_t least)
+{
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < blocks_of(workers); i++) {
+        struct placement_sets *sets = &workers->sets[i];
+
+        sets->eligible &= kernel_at_least(scores + i * PLACEMENT_BLOCK, least);
+        count += (uint64_t)__builtin_popcountll(sets->eligible);
+    }
+    return count;
+}
+
+/* Nothing but their number shows where sandboxes without resources have gone,
+ * until their load is measured. */
+static bool surplus_matters(const struct placement_workers *workers,
+                            const struct placement_request *request)
+{
+    uint64_t with_surplus = 0;
+
+    if (request->cpu != 0 || request->memory != 0 ||
+        (request->profile != PLACEMENT_SPREAD &&
+         request->profile != PLACEMENT_BALANCED)) {
+        return false;
+    }
+    for (size_t i = 0; i < blocks_of(workers); i++) {
+        with_surplus |=
+            workers->sets[i].eligible & workers->sets[i].has_surplus;
+    }
+    return with_surplus != 0;
+}
+
+/* Works like keep_at_least() for the near ties, if all sandboxes count. They
+ * outweigh no more of the load than the first hundred can. */
+static uint64_t keep_emptiest(struct placement_workers *workers,
+                              const int32_t *scores, int32_t best)
+{
+    int32_t *counted = placement_scores_spare(workers);
+    int32_t least = within(best, COUNT_POINTS);
+    int32_t best_counted = PLACEMENT_NO_SCORE;
+
+    for (size_t i = 0; i < blocks_of(workers); i++) {
+        struct placement_sets *sets = &workers->sets[i];
+        size_t first = i * PLACEMENT_BLOCK;
+        int32_t score;
+
+        sets->eligible &= kernel_at_least(scores + first, least);
+        kernel_count_surplus(&workers->blocks[i], scores + first,
+                             counted + first);
+        score = kernel_best(counted + first, sets->eligible);
+        best_counted = score > best_counted ? score : best_counted;
+    }
+    return keep_at_least(workers, counted,
+                         best_counted - NEAR_TIE * PLACEMENT_WEIGHTS);
 }
 
 /* Returns the worker at this place in the sets of all blocks. */
@@ -143,17 +182,17 @@ static size_t worker_at(const struct placement_workers *workers, uint64_t place)
     return i * PLACEMENT_BLOCK + (size_t)__builtin_ctzll(set);
 }
 
-static size_t pick(struct placement_workers *workers, const int32_t *scores,
-                   int32_t least, struct rng *rng)
+static size_t pick(struct placement_workers *workers,
+                   const struct placement_request *request,
+                   const int32_t *scores, int32_t best, struct rng *rng)
 {
-    uint64_t count = 0;
+    int32_t distance =
+        request->profile == PLACEMENT_RANDOM ? INT32_MAX : NEAR_TIE;
+    uint64_t count =
+        surplus_matters(workers, request)
+            ? keep_emptiest(workers, scores, best)
+            : keep_at_least(workers, scores, within(best, distance));
 
-    for (size_t i = 0; i < blocks_of(workers); i++) {
-        struct placement_sets *sets = &workers->sets[i];
-
-        sets->eligible &= kernel_at_least(scores + i * PLACEMENT_BLOCK, least);
-        count += (uint64_t)__builtin_popcountll(sets->eligible);
-    }
     return worker_at(workers, rng_below(rng, count));
 }
 
@@ -164,15 +203,14 @@ int placement_choose(struct placement_workers *workers,
     const struct placement_size size = {.cpu = request->cpu,
                                         .memory = request->memory,
                                         .profile = request->profile};
-    int32_t *scores = placement_scores_for(workers, &size);
+    const int32_t *scores = placement_scores_for(workers, &size);
     int32_t best;
 
     if (scores == NULL) {
         return ERR_NOMEM;
     }
     if (has_preferences(request)) {
-        add_preferences(workers, request, scores);
-        placement_scores_forget(workers, &size);
+        scores = with_preferences(workers, request, scores);
     }
     placement_constrain(workers, request, false, false);
     best = best_of(workers, request, scores);
@@ -183,7 +221,7 @@ int placement_choose(struct placement_workers *workers,
     if (best == PLACEMENT_NO_SCORE) {
         return ERR_NO_CAPACITY;
     }
-    *ret_index = pick(workers, scores, near_tie(best, request->profile), rng);
+    *ret_index = pick(workers, request, scores, best, rng);
     return 0;
 }
 

@@ -13,7 +13,9 @@
  *   planner.h      which sandboxes to move
  *
  * The default profile is `spread`. Its score is what is free, in percent:
- * 0.4 processors + 0.4 memory + 0.2 (100 - sandboxes). */
+ * 0.4 processors + 0.4 memory + 0.2 (100 - sandboxes), none of them below 0.
+ * For a sandbox without resources, those beyond 100 count as well, among the
+ * workers within 20 points of the best. */
 #ifndef QUORATE_PLACEMENT_PLACEMENT_H
 #define QUORATE_PLACEMENT_PLACEMENT_H
 

@@ -8,11 +8,13 @@ struct sized {
     uint64_t change_count; /* changes of the table that are in the scores */
     uint64_t used;         /* number of its last search; 0: never */
     int32_t *scores;       /* owned; NULL: none yet */
+    bool is_kept; /* `scores` are of this size: it was asked for twice */
 };
 
 struct placement_scores {
     struct sized sizes[PLACEMENT_SIZES_MAX];
     uint64_t search_count;
+    int32_t rooms[]; /* for a size that is new, then the spare one */
 };
 
 void placement_scores_free(struct placement_scores *scores)
@@ -45,6 +47,7 @@ static struct sized *find(struct placement_scores *scores,
         oldest = sized->used < oldest->used ? sized : oldest;
     }
     oldest->used = 0;
+    oldest->is_kept = false;
     return oldest;
 }
 
@@ -71,46 +74,66 @@ static void score_changed(const struct placement_workers *workers,
 }
 
 static void score_all(const struct placement_workers *workers,
-                      struct sized *sized)
+                      const struct placement_size *size, int32_t *ret_scores)
 {
     for (size_t i = 0; i * PLACEMENT_BLOCK < workers->count; i++) {
-        kernel_score(&workers->blocks[i], &sized->size,
-                     sized->scores + i * PLACEMENT_BLOCK);
+        kernel_score(&workers->blocks[i], size,
+                     ret_scores + i * PLACEMENT_BLOCK);
     }
 }
 
-int32_t *placement_scores_for(struct placement_workers *workers,
-                              const struct placement_size *size)
+static size_t room_of(const struct placement_workers *workers)
+{
+    return workers->block_count * PLACEMENT_BLOCK;
+}
+
+static const int32_t *keep(const struct placement_workers *workers,
+                           struct sized *sized)
+{
+    if (sized->scores == NULL) {
+        sized->scores =
+            mem_alloc_array(room_of(workers), sizeof(*sized->scores));
+    }
+    if (sized->scores == NULL) {
+        return NULL;
+    }
+    if (sized->is_kept && has_few_changes(workers, sized)) {
+        score_changed(workers, sized);
+    } else {
+        score_all(workers, &sized->size, sized->scores);
+    }
+    sized->change_count = workers->change_count;
+    sized->is_kept = true;
+    return sized->scores;
+}
+
+const int32_t *placement_scores_for(struct placement_workers *workers,
+                                    const struct placement_size *size)
 {
     struct sized *sized;
+    bool is_new;
 
     if (workers->scores == NULL) {
-        workers->scores = mem_alloc(sizeof(*workers->scores));
+        workers->scores = mem_alloc(sizeof(*workers->scores) +
+                                    2 * room_of(workers) * sizeof(int32_t));
     }
     if (workers->scores == NULL) {
         return NULL;
     }
     sized = find(workers->scores, size);
-    if (sized->scores == NULL) {
-        sized->scores = mem_alloc_array(workers->block_count * PLACEMENT_BLOCK,
-                                        sizeof(*sized->scores));
-    }
-    if (sized->scores == NULL) {
-        return NULL;
-    }
-    if (sized->used != 0 && has_few_changes(workers, sized)) {
-        score_changed(workers, sized);
-    } else {
-        sized->size = *size;
-        score_all(workers, sized);
-    }
-    sized->change_count = workers->change_count;
+    is_new = sized->used == 0;
+    sized->size = *size;
     sized->used = ++workers->scores->search_count;
-    return sized->scores;
+    if (!is_new) {
+        return keep(workers, sized);
+    }
+    /* Sizes that never come again would drive the table out of the caches of
+     * the processor, if each had a room of its own. */
+    score_all(workers, size, workers->scores->rooms);
+    return workers->scores->rooms;
 }
 
-void placement_scores_forget(struct placement_workers *workers,
-                             const struct placement_size *size)
+int32_t *placement_scores_spare(const struct placement_workers *workers)
 {
-    find(workers->scores, size)->used = 0;
+    return workers->scores->rooms + room_of(workers);
 }

@@ -12,13 +12,12 @@ enum { PLACEMENT_SIZES_MAX = 32 }; /* remembered */
 
 /* Returns the current scores of all workers, PLACEMENT_BLOCK for each block; or
  * NULL: no memory. They are valid until the next call. */
-int32_t *placement_scores_for(struct placement_workers *workers,
-                              const struct placement_size *size) MUST_USE;
+const int32_t *placement_scores_for(struct placement_workers *workers,
+                                    const struct placement_size *size) MUST_USE;
 
-/* Makes the next call compute those of this size anew: the caller has changed
- * them. */
-void placement_scores_forget(struct placement_workers *workers,
-                             const struct placement_size *size);
+/* Returns room for as many scores, which a search may change. Valid after
+ * placement_scores_for() has returned some. */
+int32_t *placement_scores_spare(const struct placement_workers *workers);
 
 void placement_scores_free(struct placement_scores *scores); /* NULL allowed */
 

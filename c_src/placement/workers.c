@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "placement/judge.h"
 #include "placement/load.h"
 #include "placement/scores.h"
 
@@ -103,33 +104,37 @@ static void set_member(uint64_t *set, uint64_t bit, bool is_member)
     *set = is_member ? *set | bit : *set & ~bit;
 }
 
+static void put_amount(struct placement_amounts *amounts, size_t i,
+                       uint32_t committed, uint32_t capacity,
+                       uint16_t load_permille)
+{
+    amounts->scale[i] = scale_of(capacity);
+    amounts->committed[i] = committed;
+    amounts->limit[i] = capacity == 0 ? UINT32_MAX : capacity;
+    amounts->load[i] = at_most_all((uint64_t)load_permille * PERMILLE);
+}
+
 void placement_workers_set(struct placement_workers *workers, size_t index,
                            const struct placement_candidate *row)
 {
     struct placement_block *block = &workers->blocks[index / PLACEMENT_BLOCK];
     size_t i = index % PLACEMENT_BLOCK;
-    struct placement_lanes *lanes = &block->lanes[i / PLACEMENT_LANES];
-    size_t lane = i % PLACEMENT_LANES;
     struct placement_sets *sets = &workers->sets[index / PLACEMENT_BLOCK];
     uint64_t bit = (uint64_t)1 << i;
     bool is_usable = row->is_ready && !row->is_excluded;
 
     ensure(index < workers->count);
     workers->rows[index] = *row;
-    workers->amounts |= row->cpu_committed | row->memory_committed;
     workers->changed[workers->change_count % PLACEMENT_CHANGES_MAX] =
         (uint32_t)index;
     workers->change_count++;
-    lanes->cpu_committed[lane] = row->cpu_committed;
-    lanes->cpu_scale[lane] = scale_of(row->cpu_capacity);
-    lanes->memory_committed[lane] = row->memory_committed;
-    lanes->memory_scale[lane] = scale_of(row->memory_capacity);
-    lanes->cpu_load[lane] =
-        at_most_all((uint64_t)row->cpu_load_permille * PERMILLE);
-    lanes->memory_load[lane] =
-        at_most_all((uint64_t)row->memory_load_permille * PERMILLE);
-    lanes->sandboxes[lane] =
+    put_amount(&block->cpu, i, row->cpu_committed, row->cpu_capacity,
+               row->cpu_load_permille);
+    put_amount(&block->memory, i, row->memory_committed, row->memory_capacity,
+               row->memory_load_permille);
+    block->sandboxes[i] =
         at_most_all((uint64_t)row->sandboxes * PLACEMENT_POINT);
+    block->surplus[i] = (int32_t)judge_surplus(row);
     block->domains[i] = row->domain;
     for (size_t j = 0; j < PLACEMENT_CUSTOM_MAX; j++) {
         block->custom_free[j][i] = row->custom_free[j];
@@ -138,6 +143,7 @@ void placement_workers_set(struct placement_workers *workers, size_t index,
                is_usable && row->condition == PLACEMENT_NORMAL);
     set_member(&sets->suspect, bit,
                is_usable && row->condition == PLACEMENT_IS_SUSPECT);
+    set_member(&sets->has_surplus, bit, block->surplus[i] > 0);
     set_member(&sets->has_slot, bit,
                row->sandboxes <
                    (row->sandboxes_max == 0 ? UINT32_MAX : row->sandboxes_max));
@@ -159,17 +165,6 @@ void placement_workers_put_custom(struct placement_workers *workers,
     workers->rows[index].custom_free[column] = left;
     workers->blocks[index / PLACEMENT_BLOCK]
         .custom_free[column][index % PLACEMENT_BLOCK] = left;
-}
-
-void placement_workers_use_custom(struct placement_workers *workers,
-                                  size_t index, size_t column, uint64_t amount)
-{
-    uint32_t left;
-
-    ensure(index < workers->count);
-    left = workers->rows[index].custom_free[column];
-    placement_workers_put_custom(workers, index, column,
-                                 left > amount ? left - (uint32_t)amount : 0);
 }
 
 static uint32_t sum(uint32_t a, uint32_t b)

@@ -11,30 +11,30 @@
 
 enum {
     PLACEMENT_BLOCK = 64,
-    PLACEMENT_LANES = 4,
     PLACEMENT_CHANGES_MAX = 256,
     PLACEMENT_SCORE_MAX = 100000, /* 100 points */
     PLACEMENT_POINT = 1000,
     PLACEMENT_WEIGHTS = 10, /* sum of the weights of the terms of a score */
+    PLACEMENT_COUNTED_MAX = 100,    /* sandboxes that lower a score */
+    PLACEMENT_SURPLUS_MAX = 500000, /* further ones that tell workers apart */
     PLACEMENT_NO_SCORE = INT32_MIN, /* it can't be chosen */
 };
 
-/* Four workers, in three cache lines. A committed amount and its scale are
- * numbers of 64 bits with 53 significant ones: enough for exact results with
- * amounts of 32 bits. */
-struct placement_lanes {
-    double cpu_committed[PLACEMENT_LANES];
-    double cpu_scale[PLACEMENT_LANES]; /* SCORE_MAX / capacity */
-    double memory_committed[PLACEMENT_LANES];
-    double memory_scale[PLACEMENT_LANES];
-    int32_t cpu_load[PLACEMENT_LANES]; /* 0..SCORE_MAX, as all terms */
-    int32_t memory_load[PLACEMENT_LANES];
-    int32_t sandboxes[PLACEMENT_LANES];
+/* The processors or the memory of 64 workers. A scale has 53 significant bits:
+ * enough for exact results with amounts of 32 bits. */
+struct placement_amounts {
+    double scale[PLACEMENT_BLOCK]; /* SCORE_MAX / capacity; 0: unlimited */
+    uint32_t committed[PLACEMENT_BLOCK];
+    uint32_t limit[PLACEMENT_BLOCK]; /* the capacity, or what can be counted */
+    int32_t load[PLACEMENT_BLOCK];   /* 0..SCORE_MAX, as all terms */
 };
 
 /* 64 workers. */
 struct placement_block {
-    struct placement_lanes lanes[PLACEMENT_BLOCK / PLACEMENT_LANES];
+    struct placement_amounts cpu;
+    struct placement_amounts memory;
+    int32_t sandboxes[PLACEMENT_BLOCK]; /* the term of the score */
+    int32_t surplus[PLACEMENT_BLOCK];   /* sandboxes that the term leaves out */
     uint32_t custom_free[PLACEMENT_CUSTOM_MAX][PLACEMENT_BLOCK];
     uint16_t domains[PLACEMENT_BLOCK];
 };
@@ -45,6 +45,7 @@ struct placement_sets {
     uint64_t normal;  /* may be chosen */
     uint64_t suspect; /* are a last resort */
     uint64_t has_slot;
+    uint64_t has_surplus;
     uint64_t eligible; /* what the current search has left */
 };
 
@@ -55,7 +56,6 @@ struct placement_workers {
     struct placement_candidate *rows; /* owned; the rows as they were set */
     size_t count;                     /* rows */
     size_t block_count;               /* allocated */
-    uint32_t amounts; /* a bit for each one that an amount ever had */
     /* The last changes, so that scores of earlier searches can be used again:
      * rows, by the number of the change. */
     uint32_t changed[PLACEMENT_CHANGES_MAX];
@@ -78,11 +78,9 @@ void placement_workers_set(struct placement_workers *workers, size_t index,
 void placement_workers_put_domain(struct placement_workers *workers,
                                   size_t index, uint16_t domain);
 
-/* Set what it has left of one custom resource, and take an amount from that. */
+/* Sets only what it has left of one custom resource. */
 void placement_workers_put_custom(struct placement_workers *workers,
                                   size_t index, size_t column, uint32_t left);
-void placement_workers_use_custom(struct placement_workers *workers,
-                                  size_t index, size_t column, uint64_t amount);
 
 /* Sets the measured load of a worker, as it reports it. */
 void placement_workers_report(struct placement_workers *workers, size_t index,

@@ -1,19 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0
  * How long the choice of a worker takes, by the number of workers: for requests
- * of 16 sizes, as applications have, and if each one has another size. Then a
- * plan of 100 moves for a million sandboxes on 1,000 workers.
+ * of 16 sizes, as applications have, and if each one has another size. Then
+ * the whole choice of a leader, which first writes the rows of the workers that
+ * have changed, by what the sandboxes demand. At last a plan of 100 moves for a
+ * million sandboxes on 1,000 workers.
  *
  * All rounds make the same decisions, and the least time of each one counts. So
  * other programs hardly matter, and what takes longer by itself still shows.
  *   placement_bench [DECISIONS] */
 #include "base/mem.h"
 #include "bench/measure.h"
+#include "etf/writer.h"
+#include "node/scheduling/internal.h"
 #include "placement/planner.h"
+#include "registry/tables.h"
 
 enum {
     SIZES = 16,
     ROUNDS = 10,
     MEMORY = 65536,
+    LEADER_WORKERS = 4096,
+    LEADER_SANDBOXES = 2 * LEADER_WORKERS, /* that come and go */
     PLANS = 100,
     PLAN_MOVES = 100,
     PLAN_WORKERS = 1000,
@@ -82,6 +89,201 @@ static void measure(size_t worker_count, uint32_t sizes, size_t decisions,
     (void)printf("%5zu workers, %s  p50 %6.2f us  p99 %6.2f us\n", worker_count,
                  sizes == SIZES ? "16 sizes      " : "any size      ", p50,
                  quantile(samples, decisions, 0.99));
+}
+
+/* --- The choice of a leader ----------------------------------------------- */
+
+struct work {
+    const char *name;
+    void (*put_options)(struct buf *options);
+    bool has_size;
+    uint32_t others; /* sandboxes that each worker has besides */
+};
+
+static void put_nothing(struct buf *options)
+{
+    etf_put_map(options, 0);
+}
+
+/* Begins #{Option => #{Key => #{... */
+static void put_path(struct buf *options, const char *option, const char *key,
+                     uint32_t pairs)
+{
+    etf_put_map(options, 1);
+    etf_put_atom(options, option);
+    etf_put_map(options, 1);
+    etf_put_atom(options, key);
+    etf_put_map(options, pairs);
+}
+
+static void put_gpu(struct buf *options)
+{
+    put_path(options, "resources", "custom", 1);
+    etf_put_atom(options, "gpu");
+    etf_put_u64(options, 1);
+}
+
+static void put_ssd(struct buf *options, const char *key)
+{
+    put_path(options, "placement", key, 1);
+    etf_put_atom(options, "disk");
+    etf_put_atom(options, "ssd");
+}
+
+static void put_required(struct buf *options)
+{
+    put_ssd(options, "required");
+}
+
+static void put_preferred(struct buf *options)
+{
+    put_ssd(options, "preferred");
+}
+
+static void put_label(struct buf *labels, const char *key, const char *value)
+{
+    etf_put_binary(labels, bytes_of(key, strlen(key)));
+    etf_put_binary(labels, bytes_of(value, strlen(value)));
+}
+
+static void add_worker(struct node *node, size_t number, uint32_t others)
+{
+    const struct placement_candidate figures = any_worker(&node->rng);
+    struct worker *worker;
+    struct buf labels;
+
+    ensure(registry_add_worker(&node->machine.registry,
+                               bytes_of(&number, sizeof(number)),
+                               &worker) == 0);
+    worker->lease = 1 + number;
+    worker->serves = SERVES_ALL;
+    worker->capacity.cpu = figures.cpu_capacity;
+    worker->capacity.memory = figures.memory_capacity;
+    worker->committed.cpu = figures.cpu_committed;
+    worker->committed.memory = figures.memory_committed;
+    worker->sandbox_count = figures.sandboxes + others;
+    buf_init(&labels, REGISTRY_LABELS_SIZE_MAX);
+    etf_put_map(&labels, 3);
+    put_label(&labels, "disk", number % 2 == 0 ? "ssd" : "hdd");
+    put_label(&labels, "gpu", "8");
+    put_label(&labels, "zone", number % 3 == 0 ? "a" : "b");
+    ensure(registry_put_labels(worker, buf_bytes(&labels)) == 0);
+    buf_close(&labels);
+}
+
+/* Only the parts of a member that a choice needs. */
+static struct node *new_leader(uint32_t others)
+{
+    struct node *node = mem_alloc(sizeof(*node));
+
+    ensure(node != NULL);
+    node->scheduling = mem_alloc(sizeof(*node->scheduling));
+    ensure(node->scheduling != NULL);
+    rng_init(&node->rng, 1);
+    registry_init(&node->machine.registry, 1);
+    worker_notes_init(node);
+    worker_table_init(node);
+    for (size_t i = 0; i < LEADER_WORKERS; i++) {
+        add_worker(node, i, others);
+    }
+    return node;
+}
+
+static void free_leader(struct node *node)
+{
+    selection_close(&node->scheduling->selection);
+    worker_table_close(node);
+    worker_notes_close(node);
+    registry_close(&node->machine.registry);
+    mem_free(node->scheduling);
+    mem_free(node);
+}
+
+/* One sandbox comes, and an earlier one ends. */
+static void replace(struct registry *registry, size_t number,
+                    struct sandbox values, struct worker *worker)
+{
+    size_t id = number % LEADER_SANDBOXES;
+    struct sandbox *sandbox;
+
+    values.id = bytes_of(&id, sizeof(id));
+    sandbox = registry_sandbox(registry, values.id);
+    if (sandbox != NULL) {
+        registry_take_sandbox(registry, sandbox);
+        registry_free_sandbox(sandbox);
+    }
+    ensure(registry_add_sandbox(registry, &values, worker, &sandbox) == 0);
+}
+
+static void lead(const struct work *work, struct bytes options,
+                 size_t decisions, double *samples)
+{
+    static const uint64_t replica = 1;
+    struct node *node = new_leader(work->others);
+    const struct selector_choice choice = {.options = options};
+    struct sandbox values = {.spec = options,
+                             .options = options,
+                             .replicas = &replica,
+                             .replica_count = 1,
+                             .birth = 1,
+                             .epoch = 1};
+
+    for (size_t i = 0; i < decisions; i++) {
+        struct placement_request request = {0};
+        struct placement_view view;
+        double begin;
+        double took;
+
+        if (work->has_size) {
+            request.cpu = 1 + (uint32_t)rng_below(&node->rng, 1000);
+            request.memory = 1 + (uint32_t)rng_below(&node->rng, 1000);
+        }
+        begin = now_s();
+        ensure(selector_choose(node, &request, &choice, &view) == 0);
+        took = now_s() - begin;
+        samples[i] = took < samples[i] ? took : samples[i];
+        values.need.cpu = request.cpu;
+        values.need.memory = request.memory;
+        replace(&node->machine.registry, i, values, view.workers[view.chosen]);
+    }
+    free_leader(node);
+}
+
+static void measure_leader(const struct work *work, size_t decisions,
+                           double *samples)
+{
+    struct buf options;
+    double p50;
+
+    buf_init(&options, REGISTRY_LABELS_SIZE_MAX);
+    work->put_options(&options);
+    for (size_t i = 0; i < decisions; i++) {
+        samples[i] = 1;
+    }
+    for (int round = 0; round < ROUNDS; round++) {
+        lead(work, buf_bytes(&options), decisions, samples);
+    }
+    buf_close(&options);
+    p50 = quantile(samples, decisions, 0.5);
+    (void)printf("leader of %d workers, %-34s  p50 %6.2f us  p99 %6.2f us\n",
+                 LEADER_WORKERS, work->name, p50,
+                 quantile(samples, decisions, 0.99));
+}
+
+static void measure_leaders(size_t decisions, double *samples)
+{
+    static const struct work works[] = {
+        {"any size", put_nothing, true, 0},
+        {"no resources, 1,000 on each", put_nothing, false, 1000},
+        {"a custom resource", put_gpu, false, 0},
+        {"any size and a custom resource", put_gpu, true, 0},
+        {"any size and a required label", put_required, true, 0},
+        {"any size and a preferred label", put_preferred, true, 0},
+    };
+
+    for (size_t i = 0; i < sizeof(works) / sizeof(works[0]); i++) {
+        measure_leader(&works[i], decisions, samples);
+    }
 }
 
 /* --- Plans ---------------------------------------------------------------- */
@@ -176,6 +378,7 @@ int main(int argc, char *argv[])
         measure(counts[i], SIZES, decisions, samples);
         measure(counts[i], 1000000, decisions, samples);
     }
+    measure_leaders(decisions, samples);
     measure_plans(samples);
     return 0;
 }

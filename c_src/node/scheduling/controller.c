@@ -193,6 +193,7 @@ static void on_event(struct node *node, const struct command_event *event)
         worker_table_reset(node);
     } else if (event->type == EVENT_WORKER_CHANGED) {
         labels_close(&node->scheduling->table.labels);
+        resources_close(&node->scheduling->table.resources);
     } else if (event->type == EVENT_START_FAILED) {
         scheduler_start_failed(node, event);
     } else if (event->type == EVENT_UNPLACED &&

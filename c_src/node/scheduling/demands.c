@@ -7,8 +7,6 @@
 #include "registry/groups.h"
 #include "registry/options.h"
 
-#include <assert.h>
-
 /* For each preferred label that a worker has. It outweighs half of the load. */
 enum { PREFERRED_POINTS = 50 * PLACEMENT_POINT };
 
@@ -226,42 +224,6 @@ static void put_beside(struct node *node, struct selection *selection,
              is_near ? PLACEMENT_AFFINITY : PLACEMENT_ANTI_AFFINITY);
 }
 
-/* --- Custom resources ----------------------------------------------------- */
-
-static_assert((int)CUSTOM_KINDS_MAX <= PLACEMENT_CUSTOM_MAX,
-              "each one has a column");
-
-/* Fills a column of the table with what the workers have left of a resource. */
-static void put_custom(struct node *node, size_t column, struct bytes name)
-{
-    struct worker_table *table = &node->scheduling->table;
-    const struct group *users =
-        registry_resource(&node->machine.registry, name);
-
-    for (size_t i = 0; i < table->figures.count; i++) {
-        placement_workers_put_custom(&table->figures, i, column,
-                                     custom_capacity(table->workers[i], name));
-    }
-    for (uint32_t i = 0; users != NULL && i < users->worker_count; i++) {
-        placement_workers_use_custom(
-            &table->figures, worker_table_row(table, users->workers[i].worker),
-            column, users->workers[i].count);
-    }
-    group_claims_use_custom(table, column, name);
-}
-
-static void put_needs(struct node *node, struct selection *selection,
-                      const struct selector_choice *choice)
-{
-    selection->needs = choice->resources.size > 0
-                           ? custom_of_resources(choice->resources)
-                           : custom_of_options(choice->options);
-    for (size_t i = 0; i < selection->needs.count; i++) {
-        selection->request.custom[i] = selection->needs.amounts[i];
-        put_custom(node, i, selection->needs.names[i]);
-    }
-}
-
 /* --- All ------------------------------------------------------------------ */
 
 static int put_demands(struct node *node, struct selection *selection,
@@ -314,8 +276,11 @@ int selection_begin(struct node *node, const struct placement_request *request,
         return rv;
     }
     avoid(node, selection, choice);
-    put_needs(node, selection, choice);
-    return options_find(choice->options, "placement", &raw)
+    selection->needs = choice->resources.size > 0
+                           ? custom_of_resources(choice->resources)
+                           : custom_of_options(choice->options);
+    rv = resources_prepare(node, &selection->needs, selection->request.custom);
+    return rv == 0 && options_find(choice->options, "placement", &raw)
                ? put_demands(node, selection, raw, choice->sandbox)
-               : 0;
+               : rv;
 }

@@ -4,14 +4,6 @@
 #include "base/mem.h"
 #include "node/scheduling/internal.h"
 
-/* Its texts follow it. */
-struct group_claim {
-    struct bytes id;
-    struct bytes group; /* empty: none */
-    struct custom_needs needs;
-    uint32_t row;
-};
-
 static struct group_claim *claim_of(const struct selection *selection,
                                     struct bytes id)
 {
@@ -57,6 +49,8 @@ void group_claims_add(struct node *node, struct bytes id)
                placement_places_add(&table->claims, claim->group, claim->row) !=
                    0) {
         mem_free(map_remove(&table->claimed, id));
+    } else {
+        resources_count_claim(table, claim, true);
     }
 }
 
@@ -65,22 +59,14 @@ void group_claims_remove(struct node *node, struct bytes id)
     struct worker_table *table = &node->scheduling->table;
     struct group_claim *claim = map_remove(&table->claimed, id);
 
-    if (claim != NULL && claim->group.size > 0) {
+    if (claim == NULL) {
+        return;
+    }
+    if (claim->group.size > 0) {
         placement_places_remove(&table->claims, claim->group, claim->row);
     }
+    resources_count_claim(table, claim, false);
     mem_free(claim);
-}
-
-void group_claims_use_custom(struct worker_table *table, size_t column,
-                             struct bytes name)
-{
-    const struct group_claim *claim;
-    size_t position = 0;
-
-    while ((claim = map_next(&table->claimed, &position)) != NULL) {
-        placement_workers_use_custom(&table->figures, claim->row, column,
-                                     custom_amount(&claim->needs, name));
-    }
 }
 
 void group_claims_clear(struct node *node)
@@ -94,4 +80,5 @@ void group_claims_clear(struct node *node)
     }
     map_close(&table->claimed);
     placement_places_close(&table->claims);
+    resources_close(&table->resources); /* they have counted the claims */
 }

@@ -98,6 +98,7 @@ static int add_row(struct worker_table *table, struct worker *worker,
     size_t row = table->figures.count;
     int rv = row < table->room ? 0 : grow(table);
 
+    resources_close(&table->resources);
     rv = rv == 0 ? placement_workers_resize(&table->figures, row + 1) : rv;
     if (rv != 0) {
         return rv;
@@ -173,6 +174,8 @@ static void write_row(struct node *node, struct worker *worker,
     /* Whether a starting one is ready depends on the sandbox: demands.c. */
     figures.is_ready |= row->is_starting;
     figures.domain = table->figures.rows[note->row].domain;
+    memcpy(figures.custom_free, table->figures.rows[note->row].custom_free,
+           sizeof(figures.custom_free));
     placement_workers_set(&table->figures, note->row, &figures);
 }
 

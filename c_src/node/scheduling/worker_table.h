@@ -5,6 +5,7 @@
  *
  *   worker_table.c  the rows
  *   labels.c        which rows have a label
+ *   resources.c     what they have left of custom resources
  *   demands.c       what a sandbox demands, as rules for a choice
  *   group_claims.c  groups whose sandboxes are about to get a worker
  *   full_workers.c  workers that have refused a start */
@@ -20,7 +21,10 @@
 struct node;
 struct selector_choice;
 
-enum { LABEL_KEYS_MAX = 64 };
+enum {
+    LABEL_KEYS_MAX = 64,
+    RESOURCES_MAX = 64,
+};
 
 /* Which workers have a label, for the keys that somebody has asked for. */
 struct label_index {
@@ -28,6 +32,22 @@ struct label_index {
     struct bytes keys[LABEL_KEYS_MAX]; /* owned */
     size_t key_count;
     size_t domain; /* the rows have the domains of this key, from 1; 0: none */
+};
+
+/* The custom resources that somebody has asked for. Zeros: none. */
+struct resource_index {
+    struct resource *all[RESOURCES_MAX]; /* owned */
+    size_t count;
+    struct resource *columns[PLACEMENT_CUSTOM_MAX]; /* of the figures */
+    uint64_t choice_count;
+};
+
+/* A sandbox that is proposed for a worker. Its texts follow it. */
+struct group_claim {
+    struct bytes id;
+    struct bytes group; /* empty: none */
+    struct custom_needs needs;
+    uint32_t row;
 };
 
 /* What placement/ doesn't know of a worker. */
@@ -51,6 +71,7 @@ struct worker_table {
     uint32_t lacking_count;
     uint64_t full_until_ms; /* no worker is full for longer: full_workers.c */
     struct label_index labels;
+    struct resource_index resources;
     struct placement_places claims; /* by group; group_claims.c */
     struct map claimed;             /* of struct group_claim, by sandbox */
 };
@@ -85,6 +106,20 @@ int labels_prepare(struct worker_table *table,
 /* Returns the set of workers with a label; NULL: none has it. */
 const uint64_t *labels_find(const struct worker_table *table,
                             const struct demands_label *label);
+
+/* --- resources.c ---------------------------------------------------------- */
+
+/* Forgets all of them: there are other rows, or other labels. */
+void resources_close(struct resource_index *index);
+
+/* Gives each of these resources a column of the refreshed table, and sets the
+ * amounts of a request for them. ERR_NOMEM. */
+int resources_prepare(struct node *node, const struct custom_needs *needs,
+                      uint32_t ret_amounts[PLACEMENT_CUSTOM_MAX]) MUST_USE;
+
+/* Counts a claim that was added to the table, or removed from it. */
+void resources_count_claim(struct worker_table *table,
+                           const struct group_claim *claim, bool is_added);
 
 /* --- demands.c ------------------------------------------------------------ */
 
@@ -123,9 +158,5 @@ void selection_close(struct selection *selection);
 void group_claims_add(struct node *node, struct bytes id);
 void group_claims_remove(struct node *node, struct bytes id);
 void group_claims_clear(struct node *node);
-
-/* Takes what they need of a custom resource from its column. */
-void group_claims_use_custom(struct worker_table *table, size_t column,
-                             struct bytes name);
 
 #endif

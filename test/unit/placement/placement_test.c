@@ -381,6 +381,9 @@ static void scores_and_choices_are_those_of_the_formula(void **state)
         size_t index = SIZE_MAX;
         size_t model;
 
+        if (request.cpu == 0 && request.memory == 0) {
+            request.cpu = 1; /* the formula alone doesn't decide about these */
+        }
         for (size_t i = 0; i < count; i++) {
             candidates[i] = (struct placement_candidate){
                 .cpu_capacity = any_amount(&rng, 20000),
@@ -414,6 +417,104 @@ static void scores_and_choices_are_those_of_the_formula(void **state)
                                                         ? PLACEMENT_CHOSEN
                                                         : expected[i].verdict);
         }
+    }
+    placement_workers_close(&workers);
+}
+
+/* --- Many sandboxes without resources ------------------------------------- */
+
+/* Creates them one after another, and changes the measured load of all workers
+ * by up to `noise_permille` now and then. */
+static void create_many(struct placement_candidate *rows, size_t count,
+                        struct placement_request request,
+                        uint32_t noise_permille)
+{
+    struct placement_workers workers = {0};
+    struct rng rng;
+
+    rng_init(&rng, 9);
+    for (int i = 0; i < 10000; i++) {
+        for (size_t j = 0; noise_permille > 0 && i % 1500 == 0 && j < count;
+             j++) {
+            rows[j].cpu_load_permille =
+                (uint16_t)rng_below(&rng, noise_permille);
+        }
+        rows[choose_in_table(&workers, rows, count, &request, &rng)]
+            .sandboxes++;
+    }
+    placement_workers_close(&workers);
+}
+
+static void thousands_are_spread_evenly(void **state)
+{
+    static const enum placement_profile profiles[] = {PLACEMENT_SPREAD,
+                                                      PLACEMENT_BALANCED};
+
+    (void)state;
+    for (size_t i = 0; i < 2; i++) {
+        struct placement_candidate c[3] = {ready(), ready(), ready()};
+
+        create_many(c, 3, (struct placement_request){.profile = profiles[i]},
+                    250);
+        for (size_t j = 0; j < 3; j++) {
+            assert_in_range(c[j].sandboxes, 3333 - 100, 3333 + 100);
+        }
+    }
+}
+
+static void their_number_outweighs_only_some_load(void **state)
+{
+    struct placement_candidate c[3] = {ready(), ready(), ready()};
+
+    (void)state;
+    for (size_t i = 0; i < 3; i++) {
+        c[i].sandboxes = 100;
+    }
+    c[1].cpu_load_permille = 500; /* 20 points */
+    c[2].cpu_load_permille = 501;
+    create_many(c, 3, request_of(0, 0), 0);
+    assert_in_range(c[0].sandboxes - c[1].sandboxes, 88, 112);
+    assert_int_equal(c[2].sandboxes, 100);
+}
+
+static void their_number_outweighs_no_resources(void **state)
+{
+    struct placement_candidate c[2] = {ready(), ready()};
+
+    (void)state;
+    c[0].sandboxes = 100;
+    c[0].cpu_committed = 100;
+    c[1].sandboxes = 5000;
+    create_many(c, 2, request_of(1, 0), 0);
+    assert_int_equal(c[0].sandboxes, 100);
+}
+
+static void the_table_counts_them_like_a_plain_search(void **state)
+{
+    static struct placement_candidate rows[200];
+    struct placement_workers workers = {0};
+    struct rng rng;
+
+    (void)state;
+    rng_init(&rng, 6);
+    for (int round = 0; round < 2000; round++) {
+        const struct placement_request request = {
+            .profile = (enum placement_profile)(round % PLACEMENT_PROFILES)};
+        size_t count = 1 + rng_below(&rng, round % 3 == 0 ? 200 : 5);
+        uint32_t least = (uint32_t)rng_below(&rng, 3) * 70;
+        size_t index = SIZE_MAX;
+        struct rng same;
+
+        for (size_t i = 0; i < count; i++) {
+            rows[i] = ready();
+            rows[i].cpu_committed = any_amount(&rng, 1100);
+            rows[i].memory_load_permille = (uint16_t)rng_below(&rng, 1100);
+            rows[i].sandboxes = least + any_amount(&rng, 100);
+        }
+        same = rng;
+        (void)!placement_select(rows, count, &request, &same, &index);
+        assert_int_equal(choose_in_table(&workers, rows, count, &request, &rng),
+                         index);
     }
     placement_workers_close(&workers);
 }
@@ -578,6 +679,10 @@ int main(void)
         cmocka_unit_test(nobody_is_no_capacity),
         cmocka_unit_test(same_seed_same_choice),
         cmocka_unit_test(scores_and_choices_are_those_of_the_formula),
+        cmocka_unit_test(thousands_are_spread_evenly),
+        cmocka_unit_test(their_number_outweighs_only_some_load),
+        cmocka_unit_test(their_number_outweighs_no_resources),
+        cmocka_unit_test(the_table_counts_them_like_a_plain_search),
         cmocka_unit_test(alike_workers_are_used_alike),
         cmocka_unit_test(verdicts_have_names),
         cmocka_unit_test(replicas_are_different_members),

@@ -6,7 +6,11 @@
 #include "placement/judge.h"
 #include "placement/kernel.h"
 
-enum { NEAR_TIE = 2 * PLACEMENT_POINT };
+enum {
+    NEAR_TIE = 2 * PLACEMENT_POINT,
+    COUNT_POINTS = 20 * PLACEMENT_POINT,
+    SANDBOX_POINTS = PLACEMENT_POINT / 5,
+};
 
 static void judge(struct placement_candidate *candidate,
                   const struct placement_request *request)
@@ -39,12 +43,38 @@ static int64_t merit_of(const struct placement_candidate *candidate)
     return merit;
 }
 
+/* Returns the least merit of the same kind within a distance of the best. */
+static int64_t least_within(int64_t best, int64_t distance)
+{
+    int64_t kind = best - best % KERNEL_BUSY;
+
+    return best - distance > kind ? best - distance : kind;
+}
+
+/* Returns the merit by which near ties are found; INT64_MIN: it is none. */
+static int64_t rank_of(const struct placement_candidate *candidate,
+                       const struct placement_request *request, int64_t best)
+{
+    int64_t merit = merit_of(candidate);
+
+    if (request->profile == PLACEMENT_RANDOM) {
+        return merit >= least_within(best, KERNEL_BUSY) ? 0 : INT64_MIN;
+    }
+    if (merit < least_within(best, COUNT_POINTS)) {
+        return INT64_MIN;
+    }
+    return request->profile == PLACEMENT_PACK || request->cpu != 0 ||
+                   request->memory != 0
+               ? merit
+               : merit - (int64_t)judge_surplus(candidate) * SANDBOX_POINTS;
+}
+
 int placement_select(struct placement_candidate *candidates, size_t count,
                      const struct placement_request *request, struct rng *rng,
                      size_t *ret_index)
 {
     int64_t best = -1;
-    int64_t least;
+    int64_t least = INT64_MIN;
     uint64_t ties = 0;
     uint64_t skip;
     size_t i;
@@ -59,15 +89,18 @@ int placement_select(struct placement_candidate *candidates, size_t count,
     if (best < 0) {
         return ERR_NO_CAPACITY;
     }
-    least = best - best % KERNEL_BUSY; /* of its kind */
-    if (request->profile != PLACEMENT_RANDOM && best - NEAR_TIE > least) {
-        least = best - NEAR_TIE;
-    }
     for (i = 0; i < count; i++) {
-        ties += merit_of(&candidates[i]) >= least;
+        int64_t rank = rank_of(&candidates[i], request, best);
+
+        least = rank > least ? rank : least;
+    }
+    least -= NEAR_TIE;
+    for (i = 0; i < count; i++) {
+        ties += rank_of(&candidates[i], request, best) >= least;
     }
     skip = rng_below(rng, ties);
-    for (i = 0; merit_of(&candidates[i]) < least || skip-- > 0; i++) {
+    for (i = 0; rank_of(&candidates[i], request, best) < least || skip-- > 0;
+         i++) {
         ensure(i + 1 < count);
     }
     candidates[i].verdict = PLACEMENT_CHOSEN;

@@ -222,15 +222,17 @@ static void without_memory_nothing_changes(void **state)
         assert_err(placement_workers_resize(&workers, 100), ERR_NOMEM);
         assert_int_equal(workers.count, 10);
     }
+    /* The first choice needs memory, and the second one of a size. */
     for (uint64_t i = 0; i < 2; i++) {
-        mem_fail_after(i);
+        mem_fail_after(0);
+        index = 5;
         assert_err(placement_choose(&workers, &request, &rng, &index),
                    ERR_NOMEM);
         assert_int_equal(index, 5);
+        mem_fail_after(UINT64_MAX);
+        assert_ok(placement_choose(&workers, &request, &rng, &index));
+        assert_int_equal(index, 3);
     }
-    mem_fail_after(UINT64_MAX);
-    assert_ok(placement_choose(&workers, &request, &rng, &index));
-    assert_int_equal(index, 3);
     placement_workers_close(&workers);
 }
 
