@@ -140,6 +140,7 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
                               _ -> undefined
                           end,
                    admission = Admission,
+                   restarts = quorate_restarts:new(erlang:system_info(schedulers_online)),
                    fence = Fence,
                    namekeeper = quorate_namekeeper:start_link(Fence),
                    sender = quorate_sender:start_link()},
@@ -243,6 +244,8 @@ unknown(Version, Kind, State) ->
 
 from_node({timeout, Timer, tick}, #state{timer = Timer} = State) ->
     quorate_agent_lease:step(tick, State#state{timer = undefined, due = undefined});
+from_node({timeout, Timer, turn}, #state{turn_timer = Timer} = State) ->
+    quorate_agent_starts:next_turn(quorate_agent_reports:flush(State));
 from_node({sandbox, Sandbox, {started, Child}}, State) ->
     quorate_agent_starts:started(Sandbox, Child, State);
 from_node({sandbox, Sandbox, stale}, State) ->

@@ -27,6 +27,9 @@
          is_serves_due = false :: boolean(),           % to be sent to the member
          boot :: pid() | undefined,                    % ends when this node has started
          held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot'
+         restarts :: quorate_restarts:restarts(),
+         turn_timer :: reference() | undefined,        % runs unless `restarts' is idle
+         unsent :: {node(), [term(), ...]} | undefined, % reports of restarts, newest first
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
          leave_timer :: reference() | undefined,
          leavers = [] :: [gen_server:from()],          % callers of leave

@@ -4,14 +4,18 @@
 
 -include("quorate_agent.hrl").
 
--export([say/4, report/2, confirm/3, stale/2, tell_running/3, serve/2, tell_serves/1,
-         tell_asked/4, answer/2, offer/1, put_child/1]).
+-export([say/4, report/2, restarted/2, flush/1, confirm/3, stale/2, tell_running/3, serve/2,
+         tell_serves/1, tell_asked/4, answer/2, offer/1, put_child/1]).
 
-%% @doc Sends a message to a member. Never blocks.
+%% @doc Sends a message to a member, after all earlier reports. Never blocks.
 -spec say(node(), atom(), term(), #state{}) -> #state{}.
-say(Member, Kind, Body, #state{sender = Sender} = State) ->
+say(Member, Kind, Body, #state{unsent = undefined, sender = Sender} = State) ->
     ok = quorate_sender:say(Sender, {quorate, Member}, {quorate, ?VERSION, Kind, Body}),
-    State.
+    State;
+say(Member, started, Body, #state{unsent = {Member, Bodies}} = State) ->
+    flush(State#state{unsent = {Member, [Body | Bodies]}});
+say(Member, Kind, Body, State) ->
+    say(Member, Kind, Body, flush(State)).
 
 %% @doc Reports to the member, if there is one. Otherwise the next attach lists what runs, and
 %% repeated orders get their answers again.
@@ -21,6 +25,24 @@ report({Kind, Body}, #state{lease = Lease} = State) ->
         undefined -> State;
         Member -> say(Member, Kind, Body, State)
     end.
+
+%% @doc Keeps the report of a start with `bulk' for the next message. A message costs both nodes
+%% about as much as the start.
+-spec restarted(term(), #state{}) -> #state{}.
+restarted(Body, #state{lease = Lease, unsent = Unsent} = State) ->
+    case {quorate_lease:member(Lease), Unsent} of
+        {undefined, _} -> State;
+        {Member, {Member, Bodies}} -> State#state{unsent = {Member, [Body | Bodies]}};
+        {Member, _} -> (flush(State))#state{unsent = {Member, [Body]}}
+    end.
+
+%% @doc Sends those reports. If the agent has gone to an older member meanwhile, that one ignores
+%% them, and repeats the orders.
+-spec flush(#state{}) -> #state{}.
+flush(#state{unsent = undefined} = State) ->
+    State;
+flush(#state{unsent = {Member, Bodies}} = State) ->
+    say(Member, all_started, lists:reverse(Bodies), State#state{unsent = undefined}).
 
 %% @doc Answers whether a sandbox runs, as the log says.
 -spec confirm(quorate:id(), quorate:epoch(), #state{}) -> #state{}.

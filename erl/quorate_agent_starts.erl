@@ -5,26 +5,19 @@
 
 -include("quorate_agent.hrl").
 
--export([ordered/2, provisional/2, has_booted/1, started/3]).
+-export([ordered/2, provisional/2, has_booted/1, started/3, next_turn/1]).
 
-%% @doc Carries out an order to start a sandbox, or reports what has become of it.
+%% The longest turn of restarts (quorate_restarts).
+-define(TURN_MS, 3).
+
+%% @doc Carries out an order to start a sandbox, or reports what has become of it. With `bulk'
+%% it is one of many that nobody waits for, and may have to wait for its turn.
 -spec ordered(map(), #state{}) -> #state{}.
-ordered(_, #state{serves = none} = State) ->
-    State;
-ordered(#{id := Id, epoch := Epoch} = Order, State) ->
-    #state{lease = Lease, table = Table} = State,
-    case quorate_lease:may_act(Epoch, quorate_os:clock(), Lease)
-        andalso quorate_sandbox_table:start(Id, Epoch, prior(Order, Table), Table) of
-        false -> State;
-        nothing -> State;
-        {report, Report} -> quorate_agent_reports:report(Report, State);
-        {take_over, Box} -> take_over(Epoch, Box, State);
-        {surrender, #{epoch := Before}} ->
-            Mode = quorate_sandbox_table:mode_of(Order),
-            quorate_agent_stops:surrender(Id, Before, {Epoch, Mode}, State);
-        {replace, Box} -> replace(Order, quorate_agent_ends:kill(Box, superseded, State));
-        start -> admit(Order, State)
-    end.
+ordered(#{bulk := true} = Order, #state{restarts = Restarts} = State) ->
+    restart(State#state{restarts = quorate_restarts:add(Order, Restarts)});
+ordered(#{id := Id} = Order, #state{restarts = Restarts} = State) ->
+    Now = erlang:monotonic_time(millisecond),
+    carry_out(Order, State#state{restarts = quorate_restarts:created(Id, Now, Restarts)}).
 
 %% @doc Carries out an order to start a sandbox without a lease.
 -spec provisional(map(), #state{}) -> #state{}.
@@ -41,7 +34,7 @@ provisional(Order, #state{serves = Serves, lease = Lease, table = Table} = State
 has_booted(#state{serves = own, held = Held} = State) ->
     ok = quorate_node_table:put_booting(false),
     logger:info("quorate: the system has started, ~b sandboxes have waited", [map_size(Held)]),
-    lists:foldl(fun(Order, S) -> ordered(Order, quorate_agent_lease:on_time(S)) end,
+    lists:foldl(fun(Order, S) -> carry_out(Order, quorate_agent_lease:on_time(S)) end,
                 quorate_agent_reports:serve(all, State#state{held = #{}}), maps:values(Held));
 has_booted(State) ->
     State.
@@ -60,7 +53,47 @@ started(Sandbox, Child, #state{table = Table} = State) ->
             State
     end.
 
+%% @doc Begins the next turn of restarts.
+-spec next_turn(#state{}) -> #state{}.
+next_turn(#state{restarts = Restarts} = State) ->
+    restart(State#state{restarts = quorate_restarts:turn(Restarts), turn_timer = undefined}).
+
 %% Internals
+
+%% An order that has waited is like one that was longer on its way.
+restart(#state{restarts = Restarts} = State) ->
+    case quorate_restarts:next(erlang:monotonic_time(millisecond), Restarts) of
+        {Order, Rest} ->
+            restart(carry_out(Order, quorate_agent_lease:on_time(State#state{restarts = Rest})));
+        none ->
+            await_turn(quorate_restarts:is_idle(Restarts), State)
+    end.
+
+await_turn(false, #state{turn_timer = undefined} = State) ->
+    State#state{turn_timer = erlang:start_timer(?TURN_MS, self(), turn)};
+await_turn(false, State) ->
+    State;
+await_turn(true, #state{restarts = Restarts, turn_timer = Timer} = State) ->
+    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+    quorate_agent_reports:flush(State#state{restarts = quorate_restarts:turn(Restarts),
+                                            turn_timer = undefined}).
+
+carry_out(_, #state{serves = none} = State) ->
+    State;
+carry_out(#{id := Id, epoch := Epoch} = Order, State) ->
+    #state{lease = Lease, table = Table} = State,
+    case quorate_lease:may_act(Epoch, quorate_os:clock(), Lease)
+        andalso quorate_sandbox_table:start(Id, Epoch, prior(Order, Table), Table) of
+        false -> State;
+        nothing -> State;
+        {report, Report} -> quorate_agent_reports:report(Report, State);
+        {take_over, Box} -> take_over(Epoch, Box, State);
+        {surrender, #{epoch := Before}} ->
+            Mode = quorate_sandbox_table:mode_of(Order),
+            quorate_agent_stops:surrender(Id, Before, {Epoch, Mode}, State);
+        {replace, Box} -> replace(Order, quorate_agent_ends:kill(Box, superseded, State));
+        start -> admit(Order, State)
+    end.
 
 %% Starts a sandbox, or has it start elsewhere if this node has no room for it now.
 admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
@@ -117,11 +150,12 @@ start(#{id := Id, epoch := Epoch} = Order, State) ->
 
 start(#{id := Id, epoch := Epoch} = Order, Leader, State) ->
     Mode = quorate_sandbox_table:mode_of(Order),
-    ok = record_start(Id, Epoch, Mode, State),
+    ok = record_start(maps:with([id, epoch, bulk], Order), Mode, State),
     {ok, Sandbox} = quorate_sandbox_sup:start_sandbox(
                       #{id => Id, epoch => Epoch, mode => Mode, agent => self(),
                         leader => Leader}),
     _ = erlang:monitor(process, Sandbox),
+    ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
     ok = quorate_fence:sandbox(State#state.fence, Leader, Sandbox),
     ok = quorate_sandbox:start(Sandbox, maps:with([spec, options, state, restore], Order)),
     Sandbox.
@@ -142,7 +176,7 @@ guarded(Order, #state{fence = Fence}) ->
 take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
     #{sandbox := Sandbox, leader := Leader} = Box,
     ok = quorate_journal:record(ended, #{id => Id, epoch => Before, code => taken_over}),
-    ok = record_start(Id, Epoch, Mode, State),
+    ok = record_start(#{id => Id, epoch => Epoch}, Mode, State),
     ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
     ok = quorate_sandbox:take_over(Sandbox, Epoch),
     {Report, Table} = quorate_sandbox_table:take_over(Box, Epoch, State#state.table),
@@ -154,8 +188,15 @@ take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
 %% this node has a lease by now.
 started_box(#{terms := _, child := Child} = Box, _, State) ->
     quorate_agent_reports:offer(quorate_agent_reports:tell_asked(started, Child, Box, State));
-started_box(_, Report, State) ->
-    quorate_agent_reports:report(Report, State).
+started_box(#{id := Id}, {started, Body} = Report, #state{restarts = Restarts} = State) ->
+    case quorate_restarts:done(Id, Restarts) of
+        {restarted, Rest} ->
+            restart(quorate_agent_reports:restarted(Body, State#state{restarts = Rest}));
+        {created, Rest} ->
+            restart(quorate_agent_reports:report(Report, State#state{restarts = Rest}));
+        {other, _} ->
+            quorate_agent_reports:report(Report, State)
+    end.
 
 start_provisional(#{id := Id, spec := Spec, options := Options} = Order, Asked, State) ->
     case guarded(Order, State) of
@@ -168,9 +209,9 @@ start_provisional(#{id := Id, spec := Spec, options := Options} = Order, Asked, 
             quorate_agent_reports:answer(quorate_provisional:answer(Asked, refused, 0, busy), State)
     end.
 
-record_start(Id, Epoch, Mode, #state{lease = Lease}) ->
-    quorate_journal:record(starting, #{id => Id, epoch => Epoch, mode => Mode,
-                                       run => quorate_lease:incarnation(Lease),
-                                       lease => quorate_lease:id(Lease),
-                                       cluster => quorate_lease:cluster(Lease),
-                                       until => quorate_lease:until(Lease)}).
+record_start(Fields, Mode, #state{lease = Lease}) ->
+    quorate_journal:record(starting, Fields#{mode => Mode,
+                                             run => quorate_lease:incarnation(Lease),
+                                             lease => quorate_lease:id(Lease),
+                                             cluster => quorate_lease:cluster(Lease),
+                                             until => quorate_lease:until(Lease)}).

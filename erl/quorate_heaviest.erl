@@ -3,7 +3,7 @@
 %% message queue length. The agent reports them to its member.
 %%
 %% The weight of a sandbox is the sum over all processes with its group leader, without
-%% shared binaries. All processes are examined every 5 s at low priority, 1,000 at a time
+%% shared binaries. All processes are examined every 5 s at low priority, 100 at a time
 %% with pauses, which takes at most 5 % of one scheduler. Reading the memory of a process
 %% wakes it, so 100,000 processes take 20 s.
 %%
@@ -24,8 +24,8 @@
                           Reductions :: non_neg_integer(), Messages :: non_neg_integer()}}.
 
 -define(EVERY_MS, 5000).
--define(AT_ONCE, 1000).
--define(PAUSE_MS, 50).
+-define(AT_ONCE, 100).
+-define(PAUSE_MS, 5).
 %% Length of a pause, as a multiple of the work before it.
 -define(REST, 19).
 -define(STUCK_MS, 250).
@@ -72,7 +72,7 @@ handle_info(_, State) ->
 clock() -> erlang:monotonic_time(millisecond).
 
 look_at_some(#state{left = Left, weights = Weights, stuck = Stuck, began = Began} = State) ->
-    {Pids, Rest} = lists:split(min(?AT_ONCE, length(Left)), Left),
+    {Pids, Rest} = take(?AT_ONCE, Left, []),
     {Us, {Weights1, Stuck1}} = timer:tc(fun() -> weigh(Pids, {Weights, Stuck}) end),
     Pause = max(?PAUSE_MS, ?REST * Us div 1000),
     State1 = State#state{left = Rest, weights = Weights1, stuck = Stuck1},
@@ -85,6 +85,9 @@ look_at_some(#state{left = Left, weights = Weights, stuck = Stuck, began = Began
             again(Pause),
             State1
     end.
+
+take(Count, [Pid | Rest], Taken) when Count > 0 -> take(Count - 1, Rest, [Pid | Taken]);
+take(_, Rest, Taken) -> {Taken, Rest}.
 
 again(Ms) ->
     erlang:send_after(Ms, self(), look).

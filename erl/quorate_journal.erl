@@ -27,6 +27,7 @@
 -define(QUEUE_MAX, 50000).   % records on their way
 -define(BATCH_MAX, 1000).
 -define(STARTS_MS, 10).      % between two writes that only have starts
+-define(BULK_MS, 50).        % the same, while the sandboxes of a lost worker start
 -define(HEAD_SIZE, 2048).    % more than a file begins with
 -define(CLOSE_SIZE, 15).
 -define(COMPLAIN_MS, 60000).
@@ -45,7 +46,7 @@
          at = 0 :: non_neg_integer(),        % where the next record goes
          number = 0 :: non_neg_integer(),    % of the file
          written = 0 :: non_neg_integer(),   % records of this run
-         wrote_at :: integer() | undefined,  % monotonic, ms
+         starts_due :: integer() | undefined, % when they may be written, monotonic
          counters :: atomics:atomics_ref(),
          gap :: {non_neg_integer(), integer(), atom()} | undefined,
          complained :: integer() | undefined,
@@ -111,8 +112,9 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{} | off) -> {noreply, #state{} | off}.
 handle_info({?MODULE, Type, Clock, Fields}, #state{} = State) ->
-    State1 = write(gather({Type, Clock, Fields}, ?BATCH_MAX, State#state.wrote_at), State),
-    {noreply, State1#state{wrote_at = erlang:monotonic_time(millisecond)}};
+    Records = gather({Type, Clock, Fields}, ?BATCH_MAX, State#state.starts_due),
+    State1 = write(Records, State),
+    {noreply, State1#state{starts_due = erlang:monotonic_time(millisecond) + pause(Records)}};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -199,18 +201,24 @@ entry(Crc, Bits) -> entry(Crc bsr 1, Bits - 1).
 
 %% Internals: writing
 
-%% A write costs about as much as the start of a sandbox, so starts in a row share one. All other
+%% A write costs as much as several starts of sandboxes, so starts in a row share one. All other
 %% records may be the last ones of this node, and don't wait.
-gather({Type, _, _} = Record, Count, WroteAt)
-  when (Type =:= starting orelse Type =:= running), Count > 0, is_integer(WroteAt) ->
+gather({Type, _, _} = Record, Count, Due)
+  when (Type =:= starting orelse Type =:= running), Count > 0, is_integer(Due) ->
     receive
         {?MODULE, Next, Clock, Fields} ->
-            [Record | gather({Next, Clock, Fields}, Count - 1, WroteAt)]
-    after max(0, WroteAt + ?STARTS_MS - erlang:monotonic_time(millisecond)) ->
+            [Record | gather({Next, Clock, Fields}, Count - 1, Due)]
+    after max(0, Due - erlang:monotonic_time(millisecond)) ->
         [Record]
     end;
 gather(Record, Count, _) ->
     [Record | more(Count)].
+
+pause(Records) ->
+    case lists:any(fun({_, _, Fields}) -> is_map_key(bulk, Fields) end, Records) of
+        true -> ?BULK_MS;
+        false -> ?STARTS_MS
+    end.
 
 more(0) ->
     [];

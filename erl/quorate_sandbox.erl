@@ -60,9 +60,11 @@
          idleness = none :: quorate_idleness:watch(),
          complaint :: term()}).                 % the last logged error
 
--spec start_link(arguments()) -> gen_server:start_ret().
+%% @doc Doesn't wait for the new process: it runs after all others of this node that have work,
+%% and the agent waits for this call.
+-spec start_link(arguments()) -> {ok, pid()}.
 start_link(Arguments) ->
-    gen_server:start_link(?MODULE, Arguments, []).
+    {ok, proc_lib:spawn_link(?MODULE, init, [Arguments])}.
 
 %% @doc Starts the child. This is separate from the start of the process, so that the agent
 %% monitors the process before it can end.
@@ -104,12 +106,12 @@ take_over(Sandbox, Epoch) ->
 change(Sandbox, Options) ->
     gen_server:cast(Sandbox, {change, Options}).
 
--spec init(arguments()) -> {ok, #state{}}.
+-spec init(arguments()) -> no_return().
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
     _ = process_flag(trap_exit, true),
     true = group_leader(Leader, self()),
-    ok = quorate_node_table:add(Id, Epoch, Leader, self()),
-    {ok, #state{id = Id, epoch = Epoch, mode = Mode, agent = Agent, leader = Leader}}.
+    gen_server:enter_loop(?MODULE, [], #state{id = Id, epoch = Epoch, mode = Mode, agent = Agent,
+                                              leader = Leader}).
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
 handle_call(_, _, State) ->

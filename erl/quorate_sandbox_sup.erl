@@ -22,6 +22,8 @@ start_sandbox(Arguments) ->
 
 -spec init([]) -> {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init([]) ->
+    %% The agent waits for it, and runs at this priority.
+    _ = process_flag(priority, high),
     {ok, {#{strategy => simple_one_for_one},
           [#{id => quorate_sandbox, start => {quorate_sandbox, start_link, []},
              restart => temporary, shutdown => brutal_kill}]}}.

@@ -174,9 +174,11 @@ void member_turn(struct node *node)
     workers_end_turn(node);
     announce_serving(node);
     shutdown_turn(node);
-    loop_set_deadline(node->loop, earlier(node->lifecycle->tick_due_ms,
-                                          earlier(consensus_deadline_ms(node),
-                                                  states_deadline_ms(node))));
+    loop_set_deadline(node->loop,
+                      earlier(earlier(node->lifecycle->tick_due_ms,
+                                      restart_limit_deadline_ms(node)),
+                              earlier(consensus_deadline_ms(node),
+                                      states_deadline_ms(node))));
 }
 
 static void flushed(void *arg)

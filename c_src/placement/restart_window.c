@@ -5,8 +5,8 @@
 
 enum {
     UNIT = 1024,    /* of a millisecond: most starts take only a few */
-    MEMORY = 64,    /* starts that the usual time is a mean of, about */
-    JUDGED_MIN = 16 /* starts beside restarts, before the size changes */
+    MEMORY = 256,   /* starts that the usual time is a mean of, about */
+    JUDGED_MIN = 32 /* starts beside restarts, before the size changes */
 };
 
 void restart_window_created(struct restart_window *window, uint64_t took_ms,
@@ -45,10 +45,10 @@ uint32_t restart_window_next(struct restart_window *window, uint32_t min,
     mean = window->sum_ms * UNIT / window->count;
     if (window->usual == 0) {
         window->usual = mean + 1; /* beside the smallest batches */
-    } else if (mean > window->usual + window->usual / 2 + UNIT) {
+    } else if (mean > window->usual + window->usual / 4 + UNIT / 16) {
         window->size -= window->size / 4;
-    } else {
-        window->size += window->size / 4 + 1;
+    } else if (mean <= window->usual + window->usual / 16 + UNIT / 16) {
+        window->size += window->size / 8 + 1;
     }
     window->sum_ms = 0;
     window->count = 0;

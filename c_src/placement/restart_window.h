@@ -5,9 +5,9 @@
  * They start in batches, since the sandboxes of a batch share log entries,
  * flushes and messages. But a new sandbox waits for what has begun before it.
  * So the size of a batch follows the time that new sandboxes need: it grows by
- * a quarter, and shrinks by a quarter when they need half as much again as
- * usual. (Congestion control by delay, as in Brakmo, Peterson, "TCP Vegas",
- * 1995.) */
+ * an eighth while they need no more than usual, and shrinks by a quarter when
+ * they need a quarter more; the slowest ones need much more by then.
+ * (Congestion control by delay, as in Brakmo, Peterson, "TCP Vegas", 1995.) */
 #ifndef QUORATE_PLACEMENT_RESTART_WINDOW_H
 #define QUORATE_PLACEMENT_RESTART_WINDOW_H
 

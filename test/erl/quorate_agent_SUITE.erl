@@ -39,6 +39,8 @@
          provisional_one_goes_on_as_the_owner/1, provisional_one_of_other_terms_ends/1,
          provisional_one_says_nothing_of_a_strong_one/1, provisional_child_starts_again/1,
          orders_do_not_hold_up_the_lease/1,
+         new_ones_pass_restarts/1, restart_that_waits_can_be_stopped/1,
+         agent_waits_for_no_busy_process/1,
          work_waits_for_the_system/1, what_is_created_here_does_not_wait/1,
          a_system_that_needs_it_is_waited_for/1, provisional_work_waits_too/1,
          leaving_hands_over_each_sandbox/1, leaving_ends_what_takes_too_long/1,
@@ -1018,6 +1020,66 @@ orders_do_not_hold_up_the_lease(Config) ->
     ok = sys:resume(quorate_agent),
     #{load := #{sandboxes := Running}} = report(Config, keepalive),
     ?assert(Running < Count).
+
+%% The agent finds all of these orders in its mailbox.
+at_once(Config, Orders) ->
+    _ = start(Config),
+    _ = quorate_member_double:attached(double(Config)),
+    _ = running(Config, order(11)), % the code is loaded then
+    ok = sys:suspend(quorate_agent),
+    _ = [quorate_agent ! {quorate, 1, Kind, Order} || {Kind, Order} <- Orders],
+    sys:resume(quorate_agent).
+
+new(Id) -> {start, (order(12))#{id => Id}}.
+
+bulk(Count) ->
+    [{start, (order(12))#{id => integer_to_binary(N), bulk => true}} || N <- lists:seq(1, Count)].
+
+%% The ids in the reports of starts, a list for each message.
+starts(_, Count) when Count =< 0 ->
+    [];
+starts(Config, Count) ->
+    #{node := Node} = double(Config),
+    Ids = receive
+              {double, Node, {started, {Id, 12, _}}} -> [Id];
+              {double, Node, {all_started, All}} -> [Id || {Id, 12, _} <- All]
+          after ?WAIT_MS ->
+              ct:fail({not_started, Count})
+          end,
+    [Ids | starts(Config, Count - length(Ids))].
+
+new_ones_pass_restarts(Config) ->
+    ok = at_once(Config, [new(<<"first">>)] ++ bulk(200) ++ [new(<<"last">>)]),
+    Messages = starts(Config, 202),
+    Ids = lists:append(Messages),
+    ?assertEqual(202, length(lists:usort(Ids))),
+    ?assert(length(lists:takewhile(fun(Id) -> Id =/= <<"last">> end, Ids)) < 150),
+    ?assert(length(Messages) < 150).
+
+restart_that_waits_can_be_stopped(Config) ->
+    ok = at_once(Config, [new(<<"first">>)] ++ bulk(200)
+                 ++ [{stop, #{id => <<"200">>, epoch => 12}}]),
+    ?assertMatch({<<"200">>, 12, _}, report(Config, stopped)),
+    _ = starts(Config, 200),
+    ?assertEqual(error, quorate_node_table:child(<<"200">>)).
+
+%% While processes at high priority keep all schedulers busy, no new sandbox gets to run.
+agent_waits_for_no_busy_process(Config) ->
+    _ = start(Config),
+    _ = quorate_member_double:attached(double(Config)),
+    _ = running(Config, order(11)),
+    {start, Order} = new(<<"new">>),
+    Before = process_flag(priority, max),
+    Busy = [spawn_opt(fun Loop() -> Loop() end, [{priority, high}, {scheduler, N}])
+            || N <- lists:seq(1, erlang:system_info(schedulers_online))],
+    try
+        quorate_agent ! {quorate, 1, start, Order},
+        ?assertNotEqual(undefined, quorate_agent:run())
+    after
+        _ = [exit(Pid, kill) || Pid <- Busy],
+        process_flag(priority, Before)
+    end,
+    ?assertMatch({<<"new">>, 12, _}, report(Config, started)).
 
 %% From the start of the system to its end
 

@@ -25,6 +25,7 @@ struct restart_limit {
     uint32_t moved_count;
     uint64_t created_ms; /* time of the last creation */
     uint64_t moved_ms;   /* time of the last restart */
+    uint64_t batch_ms;   /* of the next batch, if they are paced */
     struct restart_window window;
 };
 

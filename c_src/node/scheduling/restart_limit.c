@@ -12,6 +12,11 @@
  * is at least 8 for each worker, or 5/8 of the creations in progress if that is
  * more. The total limit is IN_ALL_MAX.
  *
+ * While creations follow each other closely, even small batches without a pause
+ * take all processor time that is left, and each step of a creation waits for a
+ * processor. Then a batch begins every PERIOD_MS, and has at least PACED for
+ * each worker. The agents spread it over that time (quorate_restarts.erl).
+ *
  * Only recent starts count (YOUNG_MS). A start that takes longer waits for
  * something of its own, and delays nobody. Creations whose worker was lost are
  * not limited, because their callers wait. */
@@ -24,7 +29,11 @@ enum {
     SLOW_MS = 10000,     /* how long a creation counts */
     BESIDE_MS = 1000,    /* after a restart, creations may be slower */
     BESIDE_CREATING = 8, /* restarts per worker during creations, at least */
-    ALONE = 128,         /* restarts per worker otherwise */
+    CLOSELY_MS = 50,     /* between creations */
+    PERIOD_MS = 15,
+    PACED = 14,        /* restarts per worker and period, at least */
+    PACED_BATCHES = 4, /* under way at a time */
+    ALONE = 128,       /* restarts per worker otherwise */
     IN_ALL_MAX = 1024,
     LEFT_PART = 4, /* of a batch, that may be under way when the next begins */
 };
@@ -167,12 +176,38 @@ static uint32_t at_most(uint32_t count, uint32_t limit)
     return count < limit ? count : limit;
 }
 
+static uint32_t at_least(uint32_t count, uint32_t limit)
+{
+    return count > limit ? count : limit;
+}
+
+/* Returns the size of the batch that is due. The periods keep their rhythm if
+ * it is a little late. */
+static uint32_t paced_batch(struct node *node, uint32_t under_way,
+                            uint32_t least, uint32_t most)
+{
+    struct restart_limit *restarts = &node->scheduling->restarts;
+    uint32_t size = restart_window_size(&restarts->window, least, most);
+
+    if (node->now_ms < restarts->batch_ms ||
+        under_way + size > at_most(PACED_BATCHES * size, IN_ALL_MAX)) {
+        return 0;
+    }
+    if (restarts->batch_ms < before(node, PERIOD_MS / 2)) {
+        restarts->batch_ms = node->now_ms;
+    }
+    restarts->batch_ms += PERIOD_MS;
+    return at_most(restart_window_next(&restarts->window, least, most),
+                   IN_ALL_MAX - under_way);
+}
+
 uint32_t restart_limit_budget(struct node *node)
 {
     struct restart_limit *restarts = &node->scheduling->restarts;
+    bool is_paced = restarts->created_ms > before(node, CLOSELY_MS);
     uint32_t workers = ready_workers(node);
     uint32_t most = at_most(workers * ALONE, IN_ALL_MAX);
-    uint32_t least = workers * BESIDE_CREATING;
+    uint32_t least = workers * (is_paced ? PACED : BESIDE_CREATING);
     uint32_t under_way;
 
     leave_until(node, &restarts->fresh, before(node, SLOW_MS));
@@ -182,14 +217,23 @@ uint32_t restart_limit_budget(struct node *node)
         restarts->created_ms <= before(node, CREATING_MS)) {
         return under_way <= most / LEFT_PART ? most - under_way : 0;
     }
-    if (least < restarts->fresh_count * 5 / 8) {
-        least = restarts->fresh_count * 5 / 8;
+    least = at_most(at_least(least, restarts->fresh_count * 5 / 8), IN_ALL_MAX);
+    most = at_least(most, least);
+    if (is_paced) {
+        return paced_batch(node, under_way, least, most);
     }
-    least = at_most(least, IN_ALL_MAX);
-    most = most > least ? most : least;
     if (under_way >
         restart_window_size(&restarts->window, least, most) / LEFT_PART) {
         return 0;
     }
     return restart_window_next(&restarts->window, least, most) - under_way;
+}
+
+uint64_t restart_limit_deadline_ms(const struct node *node)
+{
+    uint64_t batch_ms = node->scheduling->restarts.batch_ms;
+
+    return node->machine.registry.unplaced_count > 0 && batch_ms > node->now_ms
+               ? batch_ms
+               : UINT64_MAX;
 }

@@ -82,4 +82,8 @@ void restart_limit_await(struct node *node, struct sandbox_note *note);
 /* Removes a note from its list before the note is freed. */
 void restart_limit_leave(struct node *node, struct sandbox_note *note);
 
+/* Returns when the next batch of restarts is due; UINT64_MAX: none waits for a
+ * time. */
+uint64_t restart_limit_deadline_ms(const struct node *node);
+
 #endif

@@ -244,6 +244,25 @@ static void receive_started(struct node *node, struct link *link,
     receive_report(node, link, body, COMMAND_STARTED);
 }
 
+/* Handles [{Id, Epoch, Pid}]. */
+static void receive_all_started(struct node *node, struct link *link,
+                                struct bytes body)
+{
+    struct etf_reader reader = etf_reader_of(body);
+    struct etf_list list;
+    struct bytes report;
+    bool more;
+    int rv = etf_list_begin(&reader, &list);
+
+    while (rv == 0 && (rv = etf_list_next(&list, &more)) == 0 && more) {
+        rv = etf_read_raw(&list.element, &report);
+        if (rv == 0) {
+            receive_started(node, link, report);
+        }
+    }
+    node->counters.unknown_messages += rv != 0;
+}
+
 static void receive_failed(struct node *node, struct link *link,
                            struct bytes body)
 {
@@ -294,6 +313,7 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
     } messages[] = {
         {"keepalive", receive_keepalive},
         {"started", receive_started},
+        {"all_started", receive_all_started},
         {"failed", receive_failed},
         {"stopped", receive_stopped},
         {"handed_over", receive_handed_over},

@@ -14,6 +14,7 @@
 enum {
     RETRY_MS = 2000, /* until an unanswered order is repeated */
     CHECK_MS = 200,  /* the same, after a change of the leader */
+    BULK_MIN = 16,   /* sandboxes without a worker */
 };
 
 /* Returns the owner's agent, if it is attached here with the owner's lease. */
@@ -78,14 +79,31 @@ static void put_restore(struct buf *body, const struct copy *copy)
     etf_put_atom(body, copy->how == COPY_RESOLVE ? "resolve" : "take");
 }
 
+/* Returns whether a sandbox is one of many that start again, and nobody is
+ * known to wait for it. */
+static bool is_bulk(const struct node *node, const struct sandbox *sandbox)
+{
+    const struct sandbox_note *note =
+        (const struct sandbox_note *)sandbox->user_data;
+
+    return sandbox->birth != sandbox->epoch &&
+           node->machine.registry.unplaced_count >= BULK_MIN &&
+           list_is_empty(&note->waiters);
+}
+
 static void send_start(struct node *node, const struct agent *agent,
                        const struct sandbox *sandbox,
                        const struct state_completion *recovered)
 {
     const struct audit_run run = agent_run(agent);
+    bool has_bulk = is_bulk(node, sandbox);
     struct buf *body = result_begin(node);
 
-    etf_put_map(body, 8);
+    etf_put_map(body, 8U + has_bulk);
+    if (has_bulk) {
+        put_key(body, "bulk");
+        etf_put_bool(body, true);
+    }
     put_key(body, "id");
     etf_put_binary(body, sandbox->id);
     put_key(body, "epoch");

@@ -4,7 +4,7 @@
 #include "lib/test.h"
 #include "placement/restart_window.h"
 
-enum { MIN = 10, MAX = 256, USUAL_MS = 4, BATCHES = 200, CREATED = 20 };
+enum { MIN = 10, MAX = 256, USUAL_MS = 4, BATCHES = 200, CREATED = 40 };
 
 /* New sandboxes start without restarts. */
 static void begin(struct restart_window *window)
@@ -42,14 +42,16 @@ static void grows_while_new_sandboxes_start_as_usual(void **state)
     assert_int_equal(settle(&window, 0), MAX);
 }
 
-static void settles_where_they_take_half_as_long_again(void **state)
+static void settles_where_they_begin_to_take_longer(void **state)
 {
     struct restart_window window;
 
     (void)state;
     begin(&window);
-    /* 4 ms + 0.1 ms for each: 7 ms, half as much again and one, at 30. */
-    assert_in_range(settle(&window, 100), 25, 50);
+    /* 4 ms + 0.025 ms for each, in whole ms: 5 ms from 40 on, 6 from 80. */
+    assert_in_range(settle(&window, 25), 40, 46);
+    assert_int_equal(settle(&window, 0), MAX);
+    assert_in_range(settle(&window, 25), 60, 79);
 }
 
 static void shrinks_to_the_least_size_where_workers_bear_no_more(void **state)
@@ -79,13 +81,13 @@ static void stays_while_too_few_have_started(void **state)
 
     (void)state;
     begin(&window);
-    for (int i = 0; i < 15; i++) {
+    for (int i = 0; i < 31; i++) {
         restart_window_created(&window, 1000, true);
         assert_int_equal(restart_window_next(&window, MIN, MAX), MIN);
     }
     restart_window_created(&window, USUAL_MS, true);
     assert_int_equal(restart_window_next(&window, MIN, MAX), MIN);
-    for (int i = 0; i < 16; i++) {
+    for (int i = 0; i < 32; i++) {
         restart_window_created(&window, USUAL_MS, true);
     }
     assert_in_range(restart_window_next(&window, MIN, MAX), MIN + 1, MAX);
@@ -97,18 +99,18 @@ static void follows_a_machine_that_gets_slower(void **state)
 
     (void)state;
     begin(&window);
-    for (int i = 0; i < 1000; i++) {
+    for (int i = 0; i < 4000; i++) {
         restart_window_created(&window, 40, false);
     }
-    /* 40 ms and 0.1 ms for each are within its bounds. */
-    assert_int_equal(settle(&window, 100), MAX);
+    /* 40 ms and 0.005 ms for each are within its bounds. */
+    assert_int_equal(settle(&window, 5), MAX);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(grows_while_new_sandboxes_start_as_usual),
-        cmocka_unit_test(settles_where_they_take_half_as_long_again),
+        cmocka_unit_test(settles_where_they_begin_to_take_longer),
         cmocka_unit_test(shrinks_to_the_least_size_where_workers_bear_no_more),
         cmocka_unit_test(learns_the_usual_time_beside_small_batches),
         cmocka_unit_test(stays_while_too_few_have_started),

@@ -7,7 +7,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MANY = 2000, ALONE = 128, BESIDE = 8, IN_ALL = 1024 };
+enum {
+    MANY = 2000,
+    ALONE = 128,
+    BESIDE = 8,
+    IN_ALL = 1024,
+    CLOSELY_MS = 50,
+    PACED = 14,
+    PERIOD_MS = 15
+};
 
 /* A leader with one worker, and sandboxes that only the limit knows. */
 struct stage {
@@ -99,8 +107,10 @@ static void creations_come_first(void **state)
     struct stage *s = *state;
 
     claim(s, 1, true);
+    s->node->now_ms += CLOSELY_MS;
     assert_int_equal(restart_limit_budget(s->node), BESIDE);
     claim(s, 80, true);
+    s->node->now_ms += CLOSELY_MS;
     assert_int_equal(restart_limit_budget(s->node), 50); /* 5/8 */
     for (size_t i = 0; i < 80; i++) {
         tell(s, i, EVENT_STARTED);
@@ -108,6 +118,48 @@ static void creations_come_first(void **state)
     assert_int_equal(restart_limit_budget(s->node), BESIDE);
     s->node->now_ms += 1000; /* others are expected for so long */
     assert_int_equal(restart_limit_budget(s->node), ALONE);
+}
+
+static void create_last(struct stage *s)
+{
+    s->sandboxes[MANY - 1].birth = 1;
+    s->sandboxes[MANY - 1].epoch = 1;
+    tell(s, MANY - 1, EVENT_CLAIMED);
+}
+
+static void beside_many_creations_batches_keep_a_pace(void **state)
+{
+    struct stage *s = *state;
+    uint32_t sum = 0;
+
+    /* The loop comes round every 4 ms, so most batches are late. */
+    for (int ms = 0; ms < 20 * PERIOD_MS; ms += 4) {
+        create_last(s);
+        sum += restart_limit_budget(s->node);
+        s->node->now_ms += 4;
+    }
+    assert_int_equal(sum, 20 * PACED);
+    /* What was missed is not made up for. */
+    s->node->now_ms += (uint64_t)10 * PERIOD_MS;
+    create_last(s);
+    assert_int_equal(restart_limit_budget(s->node), PACED);
+    assert_int_equal(restart_limit_budget(s->node), 0);
+    assert_int_equal(restart_limit_deadline_ms(s->node), UINT64_MAX);
+    s->node->machine.registry.unplaced_count++;
+    assert_int_equal(restart_limit_deadline_ms(s->node),
+                     s->node->now_ms + PERIOD_MS);
+    s->node->machine.registry.unplaced_count--;
+}
+
+static void paced_batches_wait_for_workers_that_lag(void **state)
+{
+    struct stage *s = *state;
+
+    create_last(s);
+    claim(s, 3 * PACED + 1, false);
+    assert_int_equal(restart_limit_budget(s->node), 0);
+    tell(s, 0, EVENT_STARTED);
+    assert_int_equal(restart_limit_budget(s->node), PACED);
 }
 
 static void batches_grow_while_creations_are_as_fast_as_before(void **state)
@@ -138,6 +190,7 @@ static void batches_grow_while_creations_are_as_fast_as_before(void **state)
         for (size_t i = 0; i < size; i++) {
             tell(s, i, EVENT_STARTED);
         }
+        s->node->now_ms += PERIOD_MS;
     }
     assert_int_equal(size, ALONE);
 }
@@ -196,6 +249,8 @@ int main(void)
         TEST(the_next_batch_begins_when_most_have_started),
         TEST(a_slow_start_holds_up_nobody),
         TEST(creations_come_first),
+        TEST(beside_many_creations_batches_keep_a_pace),
+        TEST(paced_batches_wait_for_workers_that_lag),
         TEST(batches_grow_while_creations_are_as_fast_as_before),
         TEST(what_is_usual_is_not_learned_between_batches),
         TEST(there_is_a_limit_to_all),

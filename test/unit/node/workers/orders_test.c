@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Orders come again until the log has their effect; what an agent runs is set
  * against what the log gives to it. */
+#include "node/scheduling/internal.h"
 #include "node/scheduling/scheduling.h"
 #include "node/workers/internal.h"
 #include "unit/node/fixture.h"
@@ -148,6 +149,49 @@ static void what_is_missing_in_the_list_is_asked_for(void **state)
     assert_int_equal(remote_count(worker, "start"), 1);
 }
 
+static void many_restarts_are_ordered_and_reported_in_bulk(void **state)
+{
+    enum { LOST = 150 }; /* more than a batch */
+    struct fixture *f = *state;
+    struct remote *owner = fixture_worker(f, 0, NAME, "[]");
+    struct remote *next;
+    uint64_t unknown;
+
+    for (uint32_t i = 0; i < LOST; i++) {
+        char id[8];
+
+        (void)snprintf(id, sizeof(id), "s%u", i);
+        (void)remote_ask(owner, "quorate", "create_sandbox",
+                         "[\"%s\", {m, f, []}]", id);
+        await(f, remote_count(owner, "start") > i);
+        tell_started(owner, id, last_epoch(owner));
+        await(f, find(f, id)->status == SANDBOX_RUNNING);
+    }
+    assert_null(strstr(remote_heard(owner, "start"), "bulk"));
+    remote_tell(owner, "quorate", "detach", "#{incarnation => \"%s\"}",
+                WORKER_RUN);
+    await(f, f->node->machine.registry.unplaced_count == LOST);
+    /* One batch, and then the leader searches no more. */
+    f->node->scheduling->due_ms = UINT64_MAX;
+    next = fixture_worker(f, 1, "v@127.0.0.1", "[]");
+    f->node->scheduling->due_ms = 0;
+    await(f, f->node->scheduling->due_ms != 0);
+    f->node->scheduling->due_ms = UINT64_MAX;
+    await(f, remote_heard(next, "start") != NULL);
+    assert_has(remote_heard(next, "start"), "bulk=>true");
+
+    unknown = f->node->counters.unknown_messages;
+    remote_tell(next, "quorate", "all_started", "ok");
+    remote_tell(next, "quorate", "all_started", "\"ab\"");
+    remote_tell(next, "quorate", "all_started",
+                "[{\"s0\", %llu, @}, wrong, {\"s1\", %llu, @}]",
+                (unsigned long long)find(f, "s0")->epoch,
+                (unsigned long long)find(f, "s1")->epoch);
+    await(f, find(f, "s1")->status == SANDBOX_RUNNING);
+    assert_int_equal(find(f, "s0")->status, SANDBOX_RUNNING);
+    assert_int_equal(f->node->counters.unknown_messages, unknown + 3);
+}
+
 static void what_it_does_not_own_it_is_to_end(void **state)
 {
     struct fixture *f = *state;
@@ -270,6 +314,7 @@ int main(void)
         TEST(the_next_owner_begins_with_the_state),
         TEST(big_states_are_recovered_a_few_at_a_time),
         TEST(what_is_missing_in_the_list_is_asked_for),
+        TEST(many_restarts_are_ordered_and_reported_in_bulk),
         TEST(what_it_does_not_own_it_is_to_end),
         TEST(a_long_list_takes_more_than_a_turn),
         TEST(what_went_on_goes_on),
