@@ -763,7 +763,8 @@ select_optimal_node(Resources) -> read(node_selector, select_optimal_node, [Reso
 select(Resources, Options) -> read(node_selector, select, [Resources, Options], Options).
 
 %% @doc Returns why a sandbox got its worker: all workers as they were known then, with their
-%% scores and verdicts. `not_found': that was too long ago, or another member led then.
+%% scores and verdicts; or why none can take it now. `not_found': that was too long ago, or
+%% another member led then.
 -spec explain(any_id()) -> result(map()).
 explain(Id) -> read(node_selector, explain, [Id]).
 

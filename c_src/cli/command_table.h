@@ -83,6 +83,14 @@
         1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                         \
         "start a sandbox that sleeps",                                         \
         "quorate sandbox wake user-42 -t q1@10.0.0.1")                         \
+    ASK(SANDBOX_PIN, "sandbox pin", client_run, sandbox_pin_question, "ID", 1, \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
+        "keep a sandbox on its worker",                                        \
+        "quorate sandbox pin user-42 -t q1@10.0.0.1")                          \
+    ASK(SANDBOX_UNPIN, "sandbox unpin", client_run, sandbox_unpin_question,    \
+        "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
+        "let it move for an even load again",                                  \
+        "quorate sandbox unpin user-42 -t q1@10.0.0.1")                        \
     ASK(EXPLAIN, "explain", client_run, explain_question, "ID", 1, ASKS,       \
         "why a sandbox got its worker",                                        \
         "quorate explain user-42 -t q1@10.0.0.1")                              \

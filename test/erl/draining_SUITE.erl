@@ -113,6 +113,11 @@ cordoned_worker_gets_nothing(Config) ->
     %% By hand it can get one.
     {0, Text, <<>>} = Cli(["sandbox", "move", binary_to_list(Moved), atom_to_list(Node)]),
     ?assertNotEqual(nomatch, binary:match(Text, atom_to_binary(Node))),
+    lists:foreach(fun({Word, IsPinned}) ->
+        ?assertMatch({0, <<>>, <<>>}, Cli(["sandbox", Word, binary_to_list(Moved)])),
+        {ok, Sandbox} = quorate_ct:call(W, quorate, sandbox, [Moved]),
+        ?assertEqual(IsPinned, maps:get(pinned, Sandbox, false))
+    end, [{"pin", true}, {"unpin", false}]),
     ok = quorate_ct:call(W, quorate, label_worker, [Node, #{zone => b}]),
     ?assertEqual({error, {badarg, labels}},
                  quorate_ct:call(W, quorate, label_worker, [Node, #{zone => 1}])),

@@ -4,6 +4,7 @@
 
 METRIC_READ(calls, node->counters.calls)
 METRIC_READ(in_progress, node->calls->requests.count)
+METRIC_READ(bad_calls, node->counters.bad_calls)
 METRIC_READ(forwarded, node->counters.forwarded)
 METRIC_READ_HISTOGRAM(durations, &node->calls->durations)
 
@@ -18,5 +19,9 @@ const struct metric calls_metrics[] = {
      .read = read_durations, .is_main = true},
     {"quorate_calls_forwarded_total", METRIC_COUNTER, METRIC_COUNT,
      "Calls forwarded to the leader.", .read = read_forwarded},
+    {"quorate_calls_badarg_total", METRIC_COUNTER, METRIC_COUNT,
+     "Calls refused for a wrong argument or option, such as an unknown "
+     "resource, or demands that contradict each other.",
+     .read = read_bad_calls},
     {0},
 };

@@ -196,6 +196,7 @@ static void reply_as_told(struct node *node, struct link *link,
                           const struct buf *why)
 {
     if (rv == ERR_BADARG) {
+        node->counters.bad_calls++;
         results_put_badarg(result_begin(node), buf_bytes(why));
     } else if (rv != 0) {
         results_put_error_code(result_begin(node), rv);

@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "io/sys.h"
 #include "node/scheduling/internal.h"
 
 /* Returns the term of a lease: the longer one of the settings of its member and
@@ -96,6 +97,28 @@ void controller_turn(struct node *node)
         dry_run_turn(node);
         plans_turn(node);
     }
+}
+
+uint64_t controller_wall_s(const struct node *node)
+{
+    return calendar_now_s(&node->scheduling->calendar, loop_clock_us() / 1000);
+}
+
+static void read_calendar(struct node *node, bool is_needed)
+{
+    int64_t jump_ms = calendar_read(&node->scheduling->calendar, sys_wall_ms(),
+                                    loop_clock_us() / 1000, is_needed);
+
+    if (jump_ms != 0) {
+        node->scheduling->clock_jumps++;
+        log_line(LOG_WARN, "clock_jumped", "ms=%lld", (long long)jump_ms);
+    }
+}
+
+static void tick(struct node *node)
+{
+    read_calendar(node, plans_paused_s(node) > 0 || drains_are_under_way(node));
+    standing_tick(node);
 }
 
 static void role_changed(struct node *node)
@@ -213,7 +236,9 @@ static void state_leaves(struct node *node)
 
 static void open_scheduling(struct node *node)
 {
+    read_calendar(node, false);
     restart_limit_init(node);
+    list_init(&node->scheduling->proposed_moves);
     list_init(&node->scheduling->drains);
     list_init(&node->scheduling->rebalancer.moves);
     list_init(&node->scheduling->dry_run.requests);
@@ -239,7 +264,7 @@ const struct part scheduling_part = {
                  decisions_handlers, dry_run_handlers, plans_handlers},
     .open = open_scheduling,
     .close = close_scheduling,
-    .tick = standing_tick,
+    .tick = tick,
     .event = on_event,
     .role_changed = role_changed,
     .state_leaves = state_leaves,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Why a sandbox got its worker. The leader keeps its last choices as records
- * (placement/record.h), from which each one can be computed again. */
+ * (placement/record.h), from which each one can be computed again. For a
+ * sandbox that finds no worker, the last choice is the one that fails now. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -39,9 +40,9 @@ static void drop(struct decisions *decisions, struct decision *decision)
     mem_free(decision);
 }
 
-static void keep(struct node *node, struct bytes id, struct bytes record)
+static struct decision *new_decision(const struct node *node, struct bytes id,
+                                     struct bytes record)
 {
-    struct decisions *decisions = &node->scheduling->decisions;
     const struct worker_table *table = &node->scheduling->table;
     size_t count = table->figures.count;
     size_t names_size = count * sizeof(uint64_t);
@@ -50,7 +51,7 @@ static void keep(struct node *node, struct bytes id, struct bytes record)
     uint8_t *text;
 
     if (decision == NULL) {
-        return;
+        return NULL;
     }
     decision->at_ms = node->now_ms;
     decision->size = size;
@@ -62,11 +63,32 @@ static void keep(struct node *node, struct bytes id, struct bytes record)
     text = (uint8_t *)(decision->workers + count);
     decision->id = bytes_copy_to(&text, id);
     decision->record = bytes_copy_to(&text, record);
-    list_append(&decisions->all, &decision->link);
-    decisions->size += size;
-    while (decisions->size > SIZE_MAX_ALL) {
-        drop(decisions, LIST_ENTRY(decisions->all.next, struct decision, link));
+    return decision;
+}
+
+/* Returns the record of the last selection, which the caller frees; or NULL. */
+static struct decision *record_selection(struct node *node, struct bytes id)
+{
+    const struct worker_table *table = &node->scheduling->table;
+    const struct placement_workers *figures = &table->figures;
+    const struct selection *selection = &node->scheduling->selection;
+    struct decision *decision;
+    struct buf record;
+
+    for (size_t i = 0; i < figures->count; i++) {
+        uint64_t age_ms = worker_load_age(node, table->workers[i]);
+
+        figures->rows[i].age_ms =
+            age_ms < UINT32_MAX ? (uint32_t)age_ms : UINT32_MAX;
     }
+    buf_init(&record, RECORD_SIZE_MAX);
+    placement_record_put(&record, figures, &selection->request, &selection->rng,
+                         selection->chosen);
+    decision = buf_error(&record) == 0
+                   ? new_decision(node, id, buf_bytes(&record))
+                   : NULL;
+    buf_close(&record);
+    return decision;
 }
 
 /* Returns whether there is time for a record of so many workers. */
@@ -84,27 +106,20 @@ static bool may_record(struct node *node, size_t count)
 
 void decisions_add(struct node *node, struct bytes id)
 {
-    const struct worker_table *table = &node->scheduling->table;
-    const struct placement_workers *figures = &table->figures;
-    const struct selection *selection = &node->scheduling->selection;
-    struct buf record;
+    struct decisions *decisions = &node->scheduling->decisions;
+    struct decision *decision =
+        may_record(node, node->scheduling->table.figures.count)
+            ? record_selection(node, id)
+            : NULL;
 
-    if (!may_record(node, figures->count)) {
+    if (decision == NULL) {
         return;
     }
-    for (size_t i = 0; i < figures->count; i++) {
-        uint64_t age_ms = worker_load_age(node, table->workers[i]);
-
-        figures->rows[i].age_ms =
-            age_ms < UINT32_MAX ? (uint32_t)age_ms : UINT32_MAX;
+    list_append(&decisions->all, &decision->link);
+    decisions->size += decision->size;
+    while (decisions->size > SIZE_MAX_ALL) {
+        drop(decisions, LIST_ENTRY(decisions->all.next, struct decision, link));
     }
-    buf_init(&record, RECORD_SIZE_MAX);
-    placement_record_put(&record, figures, &selection->request, &selection->rng,
-                         selection->chosen);
-    if (buf_error(&record) == 0) {
-        keep(node, id, buf_bytes(&record));
-    }
-    buf_close(&record);
 }
 
 void decisions_close(struct node *node)
@@ -191,7 +206,10 @@ static void put_decision(struct buf *result, const struct node *node,
     etf_put_atom(result, "id");
     etf_put_binary(result, decision->id);
     etf_put_atom(result, "node");
-    results_put_node(result, name_of(node, decision->workers[opened->chosen]));
+    results_put_node(result,
+                     opened->chosen == SIZE_MAX
+                         ? bytes_of(NULL, 0)
+                         : name_of(node, decision->workers[opened->chosen]));
     etf_put_atom(result, "age_ms");
     etf_put_u64(result, node->now_ms - decision->at_ms);
     etf_put_atom(result, "cpu");
@@ -199,29 +217,52 @@ static void put_decision(struct buf *result, const struct node *node,
     etf_put_atom(result, "memory");
     etf_put_u64(result, opened->request.memory);
     etf_put_atom(result, "candidates");
-    etf_put_list(result, (uint32_t)decision->worker_count);
+    if (decision->worker_count > 0) {
+        etf_put_list(result, (uint32_t)decision->worker_count);
+    }
     for (size_t i = 0; i < decision->worker_count; i++) {
         put_row(result, node, decision, opened, i);
     }
     etf_put_nil(result);
 }
 
+/* Returns the failed choice for a sandbox that waits for a worker, which the
+ * caller frees. NULL: it doesn't wait, or is about to get one. */
+static struct decision *why_it_waits(struct node *node, struct bytes id)
+{
+    struct sandbox *sandbox = registry_sandbox(&node->machine.registry, id);
+    const struct sandbox_note *note =
+        sandbox != NULL && sandbox->status == SANDBOX_UNPLACED
+            ? sandbox_note(sandbox)
+            : NULL;
+    struct placement_view view;
+
+    return note != NULL && !scheduler_is_proposed(node, note) &&
+                   scheduler_choose(node, sandbox, note, &view) ==
+                       ERR_NO_CAPACITY
+               ? record_selection(node, id)
+               : NULL;
+}
+
 static void explain(struct node *node, struct request *request)
 {
-    const struct decision *decision = find(node, request->api.id);
+    struct decision *failed = why_it_waits(node, request->api.id);
+    const struct decision *decision =
+        failed != NULL ? failed : find(node, request->api.id);
     struct placement_decision opened;
     int rv = decision == NULL
                  ? ERR_NOT_FOUND
                  : placement_decision_open(&opened, decision->record);
 
-    if (rv != 0) {
+    if (rv == 0) {
+        placement_explain(&opened.workers, &opened.request, SIZE_MAX);
+        put_decision(result_begin(node), node, decision, &opened);
+        placement_decision_close(&opened);
+        request_finish(node, request);
+    } else {
         request_fail(node, request, rv);
-        return;
     }
-    placement_explain(&opened.workers, &opened.request, SIZE_MAX);
-    put_decision(result_begin(node), node, decision, &opened);
-    placement_decision_close(&opened);
-    request_finish(node, request);
+    mem_free(failed);
 }
 
 const struct handler decisions_handlers[] = {

@@ -7,9 +7,7 @@
  * A leader that was started by a drained node first hands the leadership over,
  * since that node is about to end. */
 #include "base/err.h"
-#include "io/sys.h"
 #include "node/scheduling/internal.h"
-#include "registry/relocations.h"
 
 enum {
     LOOK_MS = 10,
@@ -31,18 +29,6 @@ static bool is_own(const struct node *node, const struct worker *worker)
     return name.size > size && memcmp(name.data, OWN_MEMBER, size) == 0 &&
            bytes_equal(bytes_of(name.data + size, name.size - size),
                        worker->name);
-}
-
-/* Returns how many sandboxes are about to leave a worker. */
-static uint32_t leaving(const struct node *node, const struct worker *worker)
-{
-    uint32_t count = 0;
-
-    LIST_FOREACH (link, &node->machine.registry.relocations) {
-        count += LIST_ENTRY(link, struct relocation, link)->sandbox->worker ==
-                 worker;
-    }
-    return count;
 }
 
 static bool comes_before(const struct sandbox *a, const struct sandbox *b)
@@ -104,7 +90,7 @@ static bool move_away(struct node *node, const struct worker *worker,
 
 static void drain(struct node *node, const struct worker *worker)
 {
-    uint32_t under_way = leaving(node, worker);
+    uint32_t under_way = scheduler_leaving(node, worker);
     struct sandbox *sandbox;
 
     for (int i = 0; i < TRIED_MAX && under_way < OUT_MAX; i++) {
@@ -130,6 +116,20 @@ static void end_drain(struct node *node, const struct worker *worker)
     }
 }
 
+bool drains_are_under_way(const struct node *node)
+{
+    const struct worker *worker;
+    size_t position = 0;
+
+    while ((worker = map_next(&node->machine.registry.workers, &position)) !=
+           NULL) {
+        if (worker->standing == WORKER_DRAINING) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void drains_turn(struct node *node)
 {
     struct scheduling *scheduling = node->scheduling;
@@ -152,7 +152,7 @@ void drains_turn(struct node *node)
             consensus_step_down(node);
             return;
         }
-        if (sys_wall_s() >= worker->drain_until) {
+        if (controller_wall_s(node) >= worker->drain_until) {
             scheduling->drains_due_ms = node->now_ms + NO_PLACE_MS;
             end_drain(node, worker);
         } else if (worker->sandbox_count > 0) {
@@ -173,5 +173,5 @@ void drains_stayed(const struct node *node, struct sandbox *sandbox)
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker)
 {
     return worker->standing == WORKER_DRAINING && worker->sandbox_count > 0 &&
-           leaving(node, worker) == 0;
+           scheduler_leaving(node, worker) == 0;
 }

@@ -11,6 +11,7 @@
 #include "node/scheduling/worker_table.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
+#include "placement/calendar.h"
 #include "placement/planner.h"
 #include "placement/restart_window.h"
 #include "placement/workers.h"
@@ -70,6 +71,7 @@ struct scheduling {
     struct worker_table table;
     struct selection selection; /* the last one */
     uint32_t places_in_flight;  /* proposed, not applied */
+    struct list proposed_moves; /* struct place: those of them that move */
     uint64_t due_ms;            /* time of the next search */
     bool is_placing; /* the last one has placed sandboxes, or goes on */
     /* By priority: the sandbox at which the next search begins, by its
@@ -84,11 +86,14 @@ struct scheduling {
     struct list plans; /* struct plan, being carried out (plans.c) */
     uint64_t plans_due_ms;
     struct decisions decisions;
+    struct calendar calendar;
+    uint64_t clock_jumps;
 
     /* Counted while this member leads. */
     struct histogram starts[2]; /* new sandboxes; others */
     uint64_t start_failures;
     uint64_t refusals;
+    uint64_t no_capacity;
     uint64_t moves;
     uint64_t moves_failed;
     uint64_t leases_ended;
@@ -143,6 +148,13 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
 /* Returns whether that is under way. */
 bool scheduler_is_proposed(const struct node *node,
                            const struct sandbox_note *note);
+/* Returns how many sandboxes are about to leave a worker, or proposed to. */
+uint32_t scheduler_leaving(const struct node *node,
+                           const struct worker *worker);
+/* Chooses the next worker of a sandbox that has none. */
+int scheduler_choose(struct node *node, const struct sandbox *sandbox,
+                     const struct sandbox_note *note,
+                     struct placement_view *ret_view) MUST_USE;
 /* Called when a sandbox may have been placed or removed. */
 void scheduler_left(struct node *node, const struct sandbox *sandbox);
 void scheduler_start_failed(const struct node *node,
@@ -155,6 +167,11 @@ void scheduler_returned(struct node *node, const struct command_event *event);
 bool full_workers_note(struct node *node, struct sandbox_note *note,
                        struct worker *worker);
 
+/* Returns the Unix time by which drains and pauses end. */
+uint64_t controller_wall_s(const struct node *node);
+
+/* Returns whether any worker is being drained. */
+bool drains_are_under_way(const struct node *node);
 void drains_turn(struct node *node); /* leader only */
 /* Called when a sandbox was to move, and its worker could not save it. */
 void drains_stayed(const struct node *node, struct sandbox *sandbox);

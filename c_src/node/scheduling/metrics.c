@@ -16,6 +16,8 @@ METRIC_READ(leases_ended, node->scheduling->leases_ended)
 METRIC_READ(unplaced, node->machine.registry.unplaced_count)
 METRIC_READ(start_failures, node->scheduling->start_failures)
 METRIC_READ(refusals, node->scheduling->refusals)
+METRIC_READ(no_capacity, node->scheduling->no_capacity)
+METRIC_READ(clock_jumps, node->scheduling->clock_jumps)
 
 METRIC_READ(moves, node->scheduling->moves)
 METRIC_READ(moves_failed, node->scheduling->moves_failed)
@@ -54,6 +56,13 @@ const struct metric scheduling_metrics[] = {
      "Starts that a worker refused, since it had no memory, processor or slot "
      "left, counted by the leader.",
      .read = read_refusals},
+    {"quorate_calls_no_capacity_total", METRIC_COUNTER, METRIC_COUNT,
+     "Calls for which no worker had room, or what the sandbox demands, "
+     "counted by the leader.",
+     .read = read_no_capacity},
+    {"quorate_clock_jumps_total", METRIC_COUNTER, METRIC_COUNT,
+     "Times that the clock of this host was set by more than a second.",
+     .read = read_clock_jumps},
     {"quorate_sandbox_moves_total", METRIC_COUNTER, METRIC_COUNT,
      "Sandboxes that moved to another worker, by hand, from a drained one, or "
      "for an even load, counted by the leader.",

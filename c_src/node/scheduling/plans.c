@@ -12,10 +12,8 @@
 #include "base/mem.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
-#include "io/sys.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
-#include "registry/relocations.h"
 
 enum {
     LOOK_MS = 10,
@@ -48,7 +46,7 @@ struct plan {
 
 uint64_t plans_paused_s(const struct node *node)
 {
-    uint64_t now_s = sys_wall_s();
+    uint64_t now_s = controller_wall_s(node);
 
     return node->machine.paused_until > now_s
                ? node->machine.paused_until - now_s
@@ -134,20 +132,13 @@ static int read_moves(struct bytes map, struct planned_move *moves,
 /* --- Moves ---------------------------------------------------------------- */
 
 /* Whether the limits for moves under way allow another one. */
-static bool may_begin(const struct registry *registry,
-                      const struct worker *from, const struct worker *to)
+static bool may_begin(struct node *node, const struct worker *from,
+                      struct worker *to)
 {
-    uint32_t out = 0;
-    uint32_t in = 0;
+    const struct worker_note *note = worker_note(node, to);
 
-    LIST_FOREACH (link, &registry->relocations) {
-        const struct relocation *relocation =
-            LIST_ENTRY(link, struct relocation, link);
-
-        out += relocation->sandbox->worker == from;
-        in += relocation->target == to;
-    }
-    return out < PLANNER_OUT_MAX && in < PLANNER_IN_MAX;
+    return note != NULL && scheduler_leaving(node, from) < PLANNER_OUT_MAX &&
+           to->awaited_count + note->reserved_count < PLANNER_IN_MAX;
 }
 
 static enum outcome begin(struct node *node, struct sandbox *sandbox,
@@ -161,7 +152,7 @@ static enum outcome begin(struct node *node, struct sandbox *sandbox,
         return LEFT;
     }
     if (plans_paused_s(node) > 0 || node->scheduling->is_placing ||
-        !may_begin(registry, sandbox->worker, target)) {
+        !may_begin(node, sandbox->worker, target)) {
         return WAITING;
     }
     if (selector_takes_move(node, sandbox, target) &&
@@ -431,7 +422,8 @@ static void pause_moves(struct node *node, struct request *request)
     struct command command = {.type = COMMAND_PAUSE, .request = request->id};
 
     if (request->api.type == API_PAUSE_MOVES) {
-        command.clock = sys_wall_s() + request->api.period_ms / 1000 + 1;
+        command.clock =
+            controller_wall_s(node) + request->api.period_ms / 1000 + 1;
     }
     request_propose(node, request, &command, paused);
 }

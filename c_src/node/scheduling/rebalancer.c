@@ -255,23 +255,13 @@ static bool is_partitioned(const struct node *node)
 
 static bool is_calm(const struct node *node)
 {
-    const struct registry *registry = &node->machine.registry;
-    const struct worker *worker;
-    size_t position = 0;
-
-    if (node->now_ms < node->scheduling->rebalancer.calm_ms ||
-        node->scheduling->is_placing || node->machine.held_epoch != 0 ||
-        node->machine.version < COMMAND_VERSION_3 || plans_paused_s(node) > 0 ||
-        !list_is_empty(&node->scheduling->plans) ||
-        (!node->scheduling->rebalancer.is_asked && is_partitioned(node))) {
-        return false;
-    }
-    while ((worker = map_next(&registry->workers, &position)) != NULL) {
-        if (worker->standing == WORKER_DRAINING) {
-            return false;
-        }
-    }
-    return true;
+    return node->now_ms >= node->scheduling->rebalancer.calm_ms &&
+           !node->scheduling->is_placing && node->machine.held_epoch == 0 &&
+           node->machine.version >= COMMAND_VERSION_3 &&
+           plans_paused_s(node) == 0 &&
+           list_is_empty(&node->scheduling->plans) &&
+           (node->scheduling->rebalancer.is_asked || !is_partitioned(node)) &&
+           !drains_are_under_way(node);
 }
 
 static void end_plan(struct node *node)

@@ -11,6 +11,7 @@
 #include "placement/explain.h"
 #include "placement/unschedulable.h"
 #include "registry/options.h"
+#include "registry/relocations.h"
 
 enum {
     BACKOFF_MS = 100, /* after the first failed start; doubles */
@@ -27,7 +28,9 @@ struct place {
     struct bytes id; /* after this structure, before `worker` */
     struct bytes worker;
     struct resources need;
-    bool is_move; /* it keeps its epoch until it has ended */
+    bool is_move;        /* it keeps its epoch until it has ended */
+    struct list link;    /* then in proposed_moves */
+    uint64_t from_lease; /* of the worker that it leaves */
 };
 
 static void placed(struct node *node, void *arg,
@@ -37,6 +40,7 @@ static void placed(struct node *node, void *arg,
     struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, place->id);
 
+    list_remove(&place->link);
     scheduler_unreserve(node, place->worker, place->need);
     scheduler_settled(node, place->id);
     ensure(node->scheduling->places_in_flight > 0);
@@ -98,6 +102,11 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
     place->epoch = sandbox->epoch;
     place->need = sandbox->need;
     place->is_move = type == COMMAND_RELOCATE;
+    list_init(&place->link);
+    if (place->is_move) {
+        place->from_lease = sandbox->worker->lease;
+        list_append(&node->scheduling->proposed_moves, &place->link);
+    }
     scheduler_reserve(node, worker, sandbox->need);
     node->scheduling->places_in_flight++;
     rv = consensus_propose(node, &command, placed, place);
@@ -106,11 +115,27 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
         note->placing_epoch = sandbox->epoch;
         note->placing_term = consensus_term(node);
     } else {
+        list_remove(&place->link);
         node->scheduling->places_in_flight--;
         scheduler_unreserve(node, place->worker, place->need);
         mem_free(place);
     }
     return rv;
+}
+
+uint32_t scheduler_leaving(const struct node *node, const struct worker *worker)
+{
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &node->machine.registry.relocations) {
+        count += LIST_ENTRY(link, struct relocation, link)->sandbox->worker ==
+                 worker;
+    }
+    LIST_FOREACH (link, &node->scheduling->proposed_moves) {
+        count +=
+            LIST_ENTRY(link, struct place, link)->from_lease == worker->lease;
+    }
+    return count;
 }
 
 static uint64_t backoff_ms(uint32_t attempts)
@@ -159,10 +184,11 @@ static void wait_for_code(struct node *node, const struct sandbox *sandbox,
     }
 }
 
-/* Places a sandbox. Avoids the worker of the last failed start, unless no other
- * one can take it. */
-static int place_one(struct node *node, struct sandbox *sandbox,
-                     struct sandbox_note *note)
+/* Avoids the worker of the last failed start, unless no other one can take
+ * it. */
+int scheduler_choose(struct node *node, const struct sandbox *sandbox,
+                     const struct sandbox_note *note,
+                     struct placement_view *ret_view)
 {
     struct placement_request wanted = {.cpu = sandbox->need.cpu,
                                        .memory = sandbox->need.memory,
@@ -173,14 +199,22 @@ static int place_one(struct node *node, struct sandbox *sandbox,
                                          missing_code_module(sandbox->spec),
                                      .options = sandbox->options,
                                      .sandbox = sandbox};
-    struct placement_view view;
-    int rv = selector_choose(node, &wanted, &choice, &view);
+    int rv = selector_choose(node, &wanted, &choice, ret_view);
 
     if (rv != 0 && (choice.excluded_lease != 0 || choice.module != 0)) {
         choice.excluded_lease = 0;
         choice.module = 0;
-        rv = selector_choose(node, &wanted, &choice, &view);
+        rv = selector_choose(node, &wanted, &choice, ret_view);
     }
+    return rv;
+}
+
+static int place_one(struct node *node, struct sandbox *sandbox,
+                     struct sandbox_note *note)
+{
+    struct placement_view view;
+    int rv = scheduler_choose(node, sandbox, note, &view);
+
     if (rv != 0 && note->refused.count != 0) {
         /* Returns 0, since other sandboxes of this size may still fit. */
         wait_for_code(node, sandbox, note);
@@ -330,6 +364,11 @@ void scheduler_tick(struct node *node)
     }
     place_waited(node, &search);
     budget = restart_limit_budget(node);
+    if (budget == 0) {
+        node->scheduling->due_ms =
+            node->now_ms + search.looked / LOOKED_AT_A_MS;
+        return; /* between two batches, which tells nothing of the next one */
+    }
     search.budget = budget;
     for (int i = REGISTRY_PRIORITY_MAX; i >= 0 && search.budget > 0; i--) {
         if (!place_some(node, (uint8_t)i, &search)) {
@@ -337,7 +376,7 @@ void scheduler_tick(struct node *node)
         }
     }
     node->scheduling->is_placing =
-        search.budget < budget || budget == 0 || search.looked >= LOOKED_MAX;
+        search.budget < budget || search.looked >= LOOKED_MAX;
     node->scheduling->due_ms = node->now_ms + search.looked / LOOKED_AT_A_MS;
 }
 

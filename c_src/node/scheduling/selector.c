@@ -133,6 +133,7 @@ int scheduler_select(struct node *node, const struct placement_request *request,
         choice.may_start = true; /* there is no other worker */
         rv = selector_choose(node, request, &choice, ret_view);
     }
+    node->scheduling->no_capacity += rv == ERR_NO_CAPACITY;
     return rv;
 }
 

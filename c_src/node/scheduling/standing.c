@@ -6,7 +6,6 @@
 #include "etf/keys.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
-#include "io/sys.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 
@@ -110,7 +109,7 @@ static void standing_change(struct node *node, struct request *request)
         command.standing = WORKER_CORDONED;
     } else if (api->type == API_DRAIN) {
         command.standing = WORKER_DRAINING;
-        command.clock = sys_wall_s() + api->timeout_ms / 1000 + 1;
+        command.clock = controller_wall_s(node) + api->timeout_ms / 1000 + 1;
     }
     request_propose(node, request, &command, standing_applied);
 }

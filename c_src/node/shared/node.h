@@ -72,6 +72,7 @@ struct node {
         uint64_t moves_forbidden;  /* by modules of users */
         uint64_t dropped_commands; /* no room; the senders repeat them */
         uint64_t dropped_messages; /* to members; no room, repeated */
+        uint64_t bad_calls;        /* with a wrong argument or option */
         uint64_t workers_hung;     /* kept their lease for too long */
         uint64_t workers_killed;   /* hung ones that were killed */
     } counters;

@@ -4,9 +4,12 @@
 #include "node/scheduling/internal.h"
 #include "unit/node/fixture.h"
 
+#include <stdio.h>
 #include <string.h>
 
 enum { SOON_MS = 60, SOME = 7, OUT_MAX = 4 };
+
+static const char *const ids[SOME] = {"s0", "s1", "s2", "s3", "s4", "s5", "s6"};
 
 static struct worker *worker_of(const struct fixture *f, const char *name)
 {
@@ -100,8 +103,6 @@ static void obey(struct fixture *f, struct remote *from, struct remote *to,
 
 static void a_drain_moves_a_few_at_a_time(void **state)
 {
-    static const char *const ids[SOME] = {"s0", "s1", "s2", "s3",
-                                          "s4", "s5", "s6"};
     struct fixture *f = *state;
     struct remote *a;
     struct remote *b;
@@ -130,6 +131,83 @@ static void a_drain_moves_a_few_at_a_time(void **state)
     }
     assert_string_equal(fixture_await_answer(f, b, number), "ok");
     assert_has(ask(f, b, "quorate", "workers", "[]"), "standing=>drained");
+}
+
+/* The first worker has all sandboxes. Returns the second one. */
+static struct remote *given_some(struct fixture *f)
+{
+    struct remote *a;
+
+    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
+    for (size_t i = 0; i < SOME; i++) {
+        (void)worker_create(f, a, ids[i], "#{}");
+    }
+    return fixture_worker(f, 1, "b@127.0.0.1", "[]");
+}
+
+static void a_slow_log_lets_no_more_leave(void **state)
+{
+    struct fixture *f = *state;
+    struct worker *drained;
+
+    (void)given_some(f);
+    drained = worker_of(f, "a@127.0.0.1");
+    drained->standing = WORKER_DRAINING;
+    drained->drain_until = controller_wall_s(f->node) + 60;
+    for (int look = 0; look < 3; look++) {
+        f->node->scheduling->drains_due_ms = 0;
+        drains_turn(f->node);
+    }
+    assert_int_equal(f->node->scheduling->places_in_flight, OUT_MAX);
+    await(f, f->node->scheduling->places_in_flight == 0);
+    assert_int_equal(scheduler_leaving(f->node, drained), OUT_MAX);
+}
+
+static void a_plan_moves_a_few_at_a_time(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *b = given_some(f);
+    char moves[SOME * 64];
+    size_t size = 0;
+
+    for (size_t i = 0; i < SOME; i++) {
+        size += (size_t)snprintf(
+            moves + size, sizeof(moves) - size,
+            "%s#{id => \"%s\", epoch => %llu, to => 'b@127.0.0.1'}",
+            i == 0 ? "" : ", ", ids[i],
+            (unsigned long long)sandbox_of(f, ids[i])->epoch);
+    }
+    (void)remote_ask(b, "load_rebalancer", "execute",
+                     "[#{plan => 1, moves => [%s]}]", moves);
+    await(f, f->node->machine.registry.relocation_count > 0);
+    fixture_pass(f, SOON_MS);
+    assert_int_equal(f->node->machine.registry.relocation_count, OUT_MAX);
+}
+
+/* A test can't set the clock. So all that the member has from earlier readings
+ * goes back by an hour, which is the same to it. */
+static void a_clock_that_jumps_ends_no_drain_and_no_pause(void **state)
+{
+    enum { HOUR_S = 3600 };
+    struct fixture *f = *state;
+    struct calendar *calendar = &f->node->scheduling->calendar;
+    struct remote *b = given_some(f);
+    struct worker *drained = worker_of(f, "a@127.0.0.1");
+    uint64_t jumps = f->node->scheduling->clock_jumps;
+
+    assert_string_equal(ask(f, b, "load_rebalancer", "pause", "[600000]"),
+                        "ok");
+    (void)remote_ask(b, "quorate", "drain", "['a@127.0.0.1']");
+    await(f, drained->standing == WORKER_DRAINING);
+    drained->drain_until -= HOUR_S;
+    f->node->machine.paused_until -= HOUR_S;
+    calendar->seen_ms -= (int64_t)HOUR_S * 1000;
+    calendar->used_ms -= (int64_t)HOUR_S * 1000;
+    await(f, f->node->scheduling->clock_jumps > jumps);
+    fixture_pass(f, SOON_MS);
+    assert_int_equal(drained->standing, WORKER_DRAINING);
+    assert_in_range(plans_paused_s(f->node), 540, 602);
 }
 
 static void what_is_left_is_named(void **state)
@@ -163,6 +241,9 @@ int main(void)
         TEST(a_move_is_one_entry),
         TEST(one_that_is_not_saved_stays),
         TEST(a_drain_moves_a_few_at_a_time),
+        TEST(a_slow_log_lets_no_more_leave),
+        TEST(a_plan_moves_a_few_at_a_time),
+        TEST(a_clock_that_jumps_ends_no_drain_and_no_pause),
         TEST(what_is_left_is_named),
     };
 

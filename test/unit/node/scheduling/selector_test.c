@@ -246,6 +246,51 @@ static void custom_resources_are_counted(void **state)
     }
 }
 
+/* Returns whether the first worker has so much left of a resource r<number>. */
+static bool has_left(struct fixture *f, struct remote *remote, int number,
+                     int amount)
+{
+    return strcmp(ask(f, remote, "node_selector", "select_optimal_node",
+                      "[#{custom => #{r%d => %d}}]", number, amount),
+                  "{ok,a@127.0.0.1}") == 0;
+}
+
+/* There are more of them than the table has columns, and than it keeps. */
+static void what_is_left_of_resources_follows_all_changes(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+
+    given_workers(f, workers);
+    assert_false(has_left(f, workers[0], 1, 1));
+    (void)ask(f, workers[0], "quorate", "label_worker",
+              "['a@127.0.0.1', #{r1 => \"1\", r2 => \"2\", r3 => \"3\", "
+              "r4 => \"4\", r5 => \"5\", r6 => \"6\"}]");
+    for (int i = 1; i <= RESOURCES_MAX + 6; i++) {
+        assert_int_equal(has_left(f, workers[0], i, i), i <= 6);
+        assert_true(has_left(f, workers[0], 1 + i % 6, 1 + i % 6));
+        assert_false(has_left(f, workers[0], 1 + i % 6, 2 + i % 6));
+    }
+    for (int used = 1; used <= 3; used++) {
+        (void)remote_ask(workers[0], "quorate", "create_sandbox",
+                         "[\"s%d\", {m, f, []}, #{resources => #{custom => "
+                         "#{r6 => 1, r5 => 1, r4 => 1, r3 => 1}}}]",
+                         used);
+        await(f, remote_count(workers[0], "start") >= (size_t)used);
+        for (int i = 6; i >= 1; i--) {
+            int left = i < 3 ? i : i - used;
+
+            assert_true(left == 0 || has_left(f, workers[0], i, left));
+            assert_false(has_left(f, workers[0], i, left + 1));
+        }
+    }
+    assert_has(ask(f, workers[0], "quorate", "change_sandbox",
+                   "[\"s1\", #{resources => #{custom => #{r1 => 1}}}]"),
+               "ok");
+    assert_true(has_left(f, workers[0], 3, 1));
+    assert_false(has_left(f, workers[0], 1, 1));
+}
+
 static void groups_attract_and_repel(void **state)
 {
     struct fixture *f = *state;
@@ -337,6 +382,28 @@ static void who_refuses_is_passed_over_for_a_moment(void **state)
     assert_int_equal(sandbox->status == SANDBOX_FAILED, false);
 }
 
+static void what_finds_no_worker_is_counted(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *workers[WORKERS];
+
+    given_workers(f, workers);
+    assert_has(
+        ask(f, workers[0], "quorate", "create_sandbox",
+            "[\"s\", {m, f, []}, #{resources => #{custom => #{tpu => 1}}}]"),
+        "no_capacity");
+    assert_int_equal(f->node->scheduling->no_capacity, 1);
+    assert_int_equal(f->node->counters.bad_calls, 0);
+    assert_has(ask(f, workers[0], "quorate", "create_sandbox",
+                   "[\"s\", {m, f, []}, #{resources => #{cpu => much}}]"),
+               "badarg");
+    assert_has(ask(f, workers[0], "node_selector", "select",
+                   "[#{}, #{placement => #{near => a, apart => a}}]"),
+               "badarg");
+    assert_int_equal(f->node->counters.bad_calls, 2);
+    assert_int_equal(f->node->scheduling->no_capacity, 1);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -347,9 +414,11 @@ int main(void)
         TEST(a_group_is_spread),
         TEST(a_zone_has_no_more_than_may_be_lost),
         TEST(custom_resources_are_counted),
+        TEST(what_is_left_of_resources_follows_all_changes),
         TEST(groups_attract_and_repel),
         TEST(the_table_follows_the_registry),
         TEST(who_refuses_is_passed_over_for_a_moment),
+        TEST(what_finds_no_worker_is_counted),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

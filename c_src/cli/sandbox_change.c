@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate sandbox sleep` and `wake`: a sandbox ends until it is called; or
- * runs before it is. */
+ * runs before it is. `pin` and `unpin`: it stays where it is; or may move. */
 #include "cli/commands.h"
 #include "cli/render.h"
 #include "etf/writer.h"
@@ -26,6 +26,16 @@ static void put_wake(struct buf *out, const struct options *options)
     put_call_of(out, "wake", options);
 }
 
+static void put_pin(struct buf *out, const struct options *options)
+{
+    put_call_of(out, "pin", options);
+}
+
+static void put_unpin(struct buf *out, const struct options *options)
+{
+    put_call_of(out, "unpin", options);
+}
+
 const struct question sandbox_sleep_question = {
     .put_call = put_sleep,
     .render = render_nothing,
@@ -33,5 +43,15 @@ const struct question sandbox_sleep_question = {
 
 const struct question sandbox_wake_question = {
     .put_call = put_wake,
+    .render = render_nothing,
+};
+
+const struct question sandbox_pin_question = {
+    .put_call = put_pin,
+    .render = render_nothing,
+};
+
+const struct question sandbox_unpin_question = {
+    .put_call = put_unpin,
     .render = render_nothing,
 };
