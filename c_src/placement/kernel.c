@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Loops without branches, which gcc and clang turn into operations on four or
- * eight workers at once. Each is compiled twice: with AVX2 for processors that
- * have it, and without, with the same results. */
+ * Loops without branches, which gcc and clang turn into operations on up to 16
+ * workers at once. Each is compiled with AVX2 for processors that have it, and
+ * without; the longest one also with AVX-512. All have the same results. */
 #include "placement/kernel.h"
 
 #define ALWAYS_INLINE static inline __attribute__((always_inline))
@@ -205,16 +205,28 @@ ALWAYS_INLINE uint64_t with_amount(const uint32_t *amounts, uint32_t least)
 /* --- For each processor --------------------------------------------------- */
 
 #if defined(__x86_64__)
-#define AVX2       __attribute__((target("avx2")))
-#define HAS_AVX2() __builtin_cpu_supports("avx2")
+#define AVX2         __attribute__((target("avx2")))
+#define HAS_AVX2()   __builtin_cpu_supports("avx2")
+#define AVX512       __attribute__((target("avx512f")))
+/* Not the processors before those with VBMI2, which get slower by it. */
+#define HAS_AVX512() __builtin_cpu_supports("avx512vbmi2")
 #else
 #define AVX2
 #define HAS_AVX2() false
+#define AVX512
+#define HAS_AVX512() false
 #endif
 
 AVX2 static void score_avx2(const struct placement_block *block,
                             const struct placement_size *size,
                             int32_t *ret_scores)
+{
+    score(block, *size, ret_scores);
+}
+
+AVX512 static void score_avx512(const struct placement_block *block,
+                                const struct placement_size *size,
+                                int32_t *ret_scores)
 {
     score(block, *size, ret_scores);
 }
@@ -253,7 +265,9 @@ AVX2 static uint64_t at_least_avx2(const int32_t *scores, int32_t least)
 void kernel_score(const struct placement_block *block,
                   const struct placement_size *size, int32_t *ret_scores)
 {
-    if (HAS_AVX2()) {
+    if (HAS_AVX512()) {
+        score_avx512(block, size, ret_scores);
+    } else if (HAS_AVX2()) {
         score_avx2(block, size, ret_scores);
     } else {
         score(block, *size, ret_scores);
