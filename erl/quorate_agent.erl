@@ -245,7 +245,7 @@ unknown(Version, Kind, State) ->
 from_node({timeout, Timer, tick}, #state{timer = Timer} = State) ->
     quorate_agent_lease:step(tick, State#state{timer = undefined, due = undefined});
 from_node({timeout, Timer, turn}, #state{turn_timer = Timer} = State) ->
-    quorate_agent_starts:next_turn(quorate_agent_reports:flush(State));
+    quorate_agent_starts:next_turn(State);
 from_node({sandbox, Sandbox, {started, Child}}, State) ->
     quorate_agent_starts:started(Sandbox, Child, State);
 from_node({sandbox, Sandbox, stale}, State) ->

@@ -8,7 +8,7 @@
 -export([ordered/2, provisional/2, has_booted/1, started/3, next_turn/1]).
 
 %% The longest turn of restarts (quorate_restarts).
--define(TURN_MS, 3).
+-define(TURN_MS, 5).
 
 %% @doc Carries out an order to start a sandbox, or reports what has become of it. With `bulk'
 %% it is one of many that nobody waits for, and may have to wait for its turn.
@@ -73,10 +73,13 @@ await_turn(false, #state{turn_timer = undefined} = State) ->
     State#state{turn_timer = erlang:start_timer(?TURN_MS, self(), turn)};
 await_turn(false, State) ->
     State;
-await_turn(true, #state{restarts = Restarts, turn_timer = Timer} = State) ->
+await_turn(true, #state{restarts = Restarts} = State) ->
+    State1 = without_timer(State#state{restarts = quorate_restarts:turn(Restarts)}),
+    quorate_agent_reports:flush(State1).
+
+without_timer(#state{turn_timer = Timer} = State) ->
     _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
-    quorate_agent_reports:flush(State#state{restarts = quorate_restarts:turn(Restarts),
-                                            turn_timer = undefined}).
+    State#state{turn_timer = undefined}.
 
 carry_out(_, #state{serves = none} = State) ->
     State;
@@ -193,7 +196,8 @@ started_box(#{id := Id}, {started, Body} = Report, #state{restarts = Restarts} =
         {restarted, Rest} ->
             restart(quorate_agent_reports:restarted(Body, State#state{restarts = Rest}));
         {created, Rest} ->
-            restart(quorate_agent_reports:report(Report, State#state{restarts = Rest}));
+            State1 = without_timer(State#state{restarts = Rest}),
+            restart(quorate_agent_reports:report(Report, State1));
         {other, _} ->
             quorate_agent_reports:report(Report, State)
     end.

@@ -7,8 +7,8 @@
 %%
 %% ```
 %%   new       |=|          |=|
-%%   restarts     |=|=|        |=|=|         |=|=|
-%%                ^ when a new one runs      ^ and every few milliseconds
+%%   restarts     |=|=|=|      |=|=|=|       |=|=|=|
+%%                ^ when a new one runs      ^ or after some milliseconds
 %% '''
 %%
 %% The longer the queue, the longer the turns, so the leader sets the pace by the size of its
@@ -22,7 +22,7 @@
 %% After a creation, more are expected.
 -define(CREATING_MS, 50).
 %% Restarts of a turn: for each one that may run at a time, or this part of the queue.
--define(TURN_MIN, 2).
+-define(TURN_MIN, 3).
 -define(TURN_PART, 8).
 %% Orders that wait. Further ones push the first ones out.
 -define(QUEUE_MAX, 1024).
@@ -71,15 +71,16 @@ next(Now, #restarts{queue = Queue, length = Length, begun = Begun, left = Left} 
 done(Id, #restarts{begun = Begun} = Restarts) when is_map_key(Id, Begun) ->
     {restarted, Restarts#restarts{begun = maps:remove(Id, Begun), is_slow = false}};
 done(Id, #restarts{created = Id} = Restarts) ->
-    {created, refill(Restarts#restarts{created = undefined})};
+    {created, turn(Restarts#restarts{created = undefined})};
 done(_, Restarts) ->
     {other, Restarts}.
 
 %% @doc Begins the next turn, since the time of one is over, or there is nothing to do.
 -spec turn(restarts()) -> restarts().
-turn(#restarts{begun = Begun} = Restarts) ->
+turn(#restarts{width = Width, length = Length, begun = Begun} = Restarts) ->
     Recent = maps:from_list([{Id, false} || {Id, true} <- maps:to_list(Begun)]),
-    refill(Restarts#restarts{begun = Recent, is_slow = map_size(Recent) < map_size(Begun)}).
+    Restarts#restarts{begun = Recent, left = max(?TURN_MIN * Width, Length div ?TURN_PART),
+                      is_slow = map_size(Recent) < map_size(Begun)}.
 
 %% @doc Returns whether no restart waits, or has begun lately.
 -spec is_idle(restarts()) -> boolean().
@@ -87,9 +88,6 @@ is_idle(#restarts{length = Length, begun = Begun}) ->
     Length =:= 0 andalso map_size(Begun) =:= 0.
 
 %% Internals
-
-refill(#restarts{width = Width, length = Length} = Restarts) ->
-    Restarts#restarts{left = max(?TURN_MIN * Width, Length div ?TURN_PART)}.
 
 may_begin(Now, #restarts{created_at = At, length = Length})
   when At =:= undefined; Now - At >= ?CREATING_MS; Length > ?QUEUE_MAX ->

@@ -49,17 +49,17 @@ all_begin_while_nothing_is_created(_) ->
     ?assert(quorate_restarts:is_idle(lists:foldl(fun done/2, Restarts, All))).
 
 beside_creations_they_take_turns(_) ->
-    {[[1], [2]], First} = quick(given(2, 5)),
+    {[[1], [2], [3]], First} = quick(given(2, 7)),
     {other, First} = quorate_restarts:done(<<"another">>, First),
     {created, Created} = quorate_restarts:done(<<"new">>, First),
-    {[[3], [4]], Second} = quick(Created),
+    {[[4], [5], [6]], Second} = quick(Created),
     ?assertNot(quorate_restarts:is_idle(Second)),
-    {[[5]], Third} = quick(quorate_restarts:turn(Second)),
+    {[[7]], Third} = quick(quorate_restarts:turn(Second)),
     ?assert(quorate_restarts:is_idle(Third)).
 
 more_schedulers_run_more(_) ->
-    ?assertMatch({[[1], [2]], _}, quick(given(1, 20))),
-    ?assertMatch({[[1, 2], [3, 4]], _}, quick(given(4, 20))).
+    ?assertMatch({[[1], [2], [3]], _}, quick(given(1, 20))),
+    ?assertMatch({[[1, 2], [3, 4], [5, 6]], _}, quick(given(4, 20))).
 
 a_long_queue_has_long_turns(_) ->
     {Turn, _} = quick(quorate_restarts:turn(given(2, 800))),
@@ -68,10 +68,10 @@ a_long_queue_has_long_turns(_) ->
 slow_ones_hold_up_no_others(_) ->
     {[1], First} = begun(0, given(2, 20)),
     {[], Second} = begun(0, quorate_restarts:turn(First)),
-    {[2, 3], Third} = begun(0, quorate_restarts:turn(Second)),
+    {[2, 3, 4], Third} = begun(0, quorate_restarts:turn(Second)),
     ?assertMatch({other, _}, quorate_restarts:done(<<1:16>>, Third)),
-    Quick = lists:foldl(fun done/2, Third, [2, 3]),
-    ?assertMatch({[4], _}, begun(0, quorate_restarts:turn(Quick))).
+    Quick = lists:foldl(fun done/2, Third, [2, 3, 4]),
+    ?assertMatch({[5], _}, begun(0, quorate_restarts:turn(Quick))).
 
 the_queue_has_a_limit(_) ->
     ?assertMatch({[1, 2, 3, 4, 5, 6], _}, begun(0, given(2, 1030))).

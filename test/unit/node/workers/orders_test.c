@@ -175,7 +175,7 @@ static void many_restarts_are_ordered_and_reported_in_bulk(void **state)
     f->node->scheduling->due_ms = UINT64_MAX;
     next = fixture_worker(f, 1, "v@127.0.0.1", "[]");
     f->node->scheduling->due_ms = 0;
-    await(f, f->node->scheduling->due_ms != 0);
+    await(f, f->node->scheduling->places_in_flight > 0);
     f->node->scheduling->due_ms = UINT64_MAX;
     await(f, remote_heard(next, "start") != NULL);
     assert_has(remote_heard(next, "start"), "bulk=>true");
