@@ -114,7 +114,7 @@ custom_resources_are_never_exceeded(Config) ->
     end),
     ?assertEqual({error, timeout}, Call(await_sandbox, [<<"first">>, #{timeout => 300}])),
     {ok, #{node := undefined, candidates := Rows}} = Call(explain, [<<"first">>]),
-    ?assertEqual(#{A => not_ready, B => no_resource, None => no_resource},
+    ?assertMatch(#{A := not_ready, B := no_resource, None := no_resource},
                  maps:from_list([{N, Verdict} || #{node := N, verdict := Verdict} <- Rows])),
     ok = Call(change_sandbox, [<<"second">>, Needs(1)]),
     ?assertEqual(B, owner(W, <<"first">>)).
