@@ -214,11 +214,13 @@ gather({Type, _, _} = Record, Count, Due)
 gather(Record, Count, _) ->
     [Record | more(Count)].
 
+%% Returns how long the starts after these records wait for others. The first one waits for none.
 pause(Records) ->
-    case lists:any(fun({_, _, Fields}) -> is_map_key(bulk, Fields) end, Records) of
-        true -> ?BULK_MS;
-        false -> ?STARTS_MS
-    end.
+    lists:max([0 | [case Fields of
+                        #{bulk := true} -> ?BULK_MS;
+                        #{} -> ?STARTS_MS
+                    end || {Type, _, Fields} <- Records,
+                           Type =:= starting orelse Type =:= running]]).
 
 more(0) ->
     [];
