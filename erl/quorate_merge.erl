@@ -3,23 +3,28 @@
 %% them, the guest, goes over into the other one, the host. The guest's node does it:
 %%
 %% ```
+%%   bring     each sandbox with its state goes to the host, which keeps it apart; the guest
+%%             works on meanwhile
 %%   suspend   the guest grants nothing more; its nodes end their sandboxes, after a
 %%             last checkpoint, and give their leases back
-%%   bring     each sandbox with its state goes to the host, which keeps it apart
+%%   bring     the rest: what was created or has changed since
 %%   depart    from here on only the host's answer frees the guest
 %%   admit     yes: the sandboxes are the host's, and start there
 %%             no: the guest works on
 %%   join      the guest's member puts its directory aside, and joins the host
 %% '''
 %%
-%% The logs of the two clusters have the rules (c_src/registry/guests.h), so a step that is
-%% repeated, lost or late can't do harm. This module only finds the next one.
+%% The logs of the two clusters have the rules (c_src/registry/guests.h). This module finds the
+%% next step, and quorate_merge_cargo what is to be brought.
+%%
+%% A host can't give a single sandbox back, only all that an attempt has brought. So if one was
+%% removed since it was brought, another attempt begins, if possible before any sandbox has
+%% ended. The last attempt brings nothing ahead, and can't fail in this way.
 -module(quorate_merge).
 
 -export([decide/2, look/1, is_look/1, reach/1, go/1, stay/2, seek/2]).
--export([bring_share/3]).
 
--export_type([look/0, plan/0]).
+-export_type([look/0, plan/0, guest/0]).
 
 %% What a member tells of its cluster.
 -type look() :: #{cluster := binary() | none, version := pos_integer(),
@@ -29,20 +34,20 @@
                   awaits := non_neg_integer(), stray := boolean(),
                   quorum := boolean(), leases := non_neg_integer(), epoch := non_neg_integer(),
                   wards := [{binary(), pos_integer()}], identity := binary(),
+                  attempts => [{binary(), pos_integer()}],
                   %% Of the host, while this cluster waits.
                   host_members => [{node(), Address :: binary()}],
                   %% Told by the node: it was set up by a list of members.
                   is_listed => boolean(), atom() => term()}.
 -type plan() :: #{own := node(), host := node(), mine := look(), theirs := look()}.
+-type guest() :: {Cluster :: binary(), Attempt :: pos_integer(), Host :: binary()}.
 
 -define(CALL_MS, 5000).
 -define(LOOK_MS, 1000).
--define(BRING_MS, 30000).
 %% Longer than a handover of sandboxes, and than a lease.
 -define(STOP_MS, 20000).
--define(AGAIN_MS, 50).
--define(WORKERS, 32).
--define(PAGE, 10000).
+%% Attempts that bring sandboxes ahead.
+-define(AHEAD_MAX, 3).
 %% The first version that has the rules.
 -define(VERSION, 3).
 
@@ -157,15 +162,7 @@ follow(Plan) ->
     join(Plan).
 
 go_on(#{mine := #{phase := works}} = Plan) ->
-    Guest = guest(erlang:system_time(millisecond), Plan),
-    try
-        ok = ask_host(receive_guest, [Guest], Plan),
-        ok = leave(Guest, Plan)
-    of
-        ok -> ask(Guest, Plan)
-    catch
-        throw:Reason -> remain(Guest, Reason, Plan)
-    end;
+    attempt(last_attempt(Plan), all, ?AHEAD_MAX, Plan);
 go_on(#{mine := #{phase := stops, attempt := Attempt, host := Host}} = Plan) ->
     {Cluster, _, _} = guest(Attempt, Plan),
     remain({Cluster, Attempt, Host}, interrupted, Plan);
@@ -219,11 +216,49 @@ guest(Attempt, #{mine := #{cluster := Guest}, theirs := #{cluster := Host}}) ->
 
 %% Internals: until the guest waits
 
-leave(Guest, #{own := Own} = Plan) ->
+%% The host refuses numbers below those that it knows, and the clock may have been set back.
+last_attempt(#{host := Host, mine := #{cluster := Ours}}) ->
+    case look(Host) of
+        {ok, #{attempts := Attempts}} -> proplists:get_value(Ours, Attempts, 0);
+        _ -> 0
+    end.
+
+attempt(Last, Ahead, Left, Plan) ->
+    Attempt = max(Last + 1, erlang:system_time(millisecond)),
+    Guest = guest(Attempt, Plan),
+    try leave(Guest, Ahead, Plan) of
+        departed -> ask(Guest, Plan);
+        %% Not those that were created meanwhile: they are the likeliest to be removed next.
+        {removed, Lasting} when Left > 1 -> attempt(Attempt, Lasting, Left - 1, Plan);
+        {removed, _} -> attempt(Attempt, [], 0, Plan);
+        removed_late -> attempt(Attempt, [], 0, Plan)
+    catch
+        throw:Reason -> remain(Guest, Reason, Plan)
+    end.
+
+leave(Guest, Ahead, Plan) ->
+    ok = ask_host(receive_guest, [Guest], Plan),
+    Brought = quorate_merge_cargo:bring_ahead(Ahead, Guest, Plan),
     ok = ask_own(suspend, [Guest], Plan),
+    %% The sandboxes still run, and from here on nobody can stop one.
+    case quorate_merge_cargo:lasting(Brought, Plan) of
+        all ->
+            stop(Guest, Brought, Plan);
+        Lasting ->
+            ok = ask_own(remain, [Guest], Plan),
+            {removed, Lasting}
+    end.
+
+stop(Guest, Brought, Plan) ->
     ok = end_workers(Plan),
-    ok = bring_all(ids(Own), Guest, Plan),
-    depart(Guest, Plan).
+    case quorate_merge_cargo:bring_rest(Brought, Guest, Plan) of
+        ok ->
+            ok = depart(Guest, Plan),
+            departed;
+        removed -> % it has ended by itself
+            ok = ask_own(remain, [Guest], Plan),
+            removed_late
+    end.
 
 %% The member keeps where the host is: after a restart this node may not be connected to it.
 depart(Guest, #{theirs := #{identity := Identity}} = Plan) ->
@@ -231,68 +266,16 @@ depart(Guest, #{theirs := #{identity := Identity}} = Plan) ->
 
 %% A worker that can't be asked loses its lease after some seconds.
 end_workers(#{own := Own}) ->
-    Workers = [Name || #{name := Name, up := true} <- rows(quorate, workers, [], Own)],
+    Workers = [Name || #{name := Name, up := true}
+                           <- quorate_merge_call:rows(Own, quorate, workers, [])],
     _ = gen_server:multi_call(Workers, quorate_agent, hand_back, ?STOP_MS),
-    await_free(Own, until(?STOP_MS)).
+    await_free(Own, quorate_merge_call:until(?STOP_MS)).
 
 await_free(Own, Until) ->
     case look(Own) of
         {ok, #{leases := 0}} -> ok;
-        _ -> again(Until, fun() -> await_free(Own, Until) end)
+        _ -> quorate_merge_call:again(Until, fun() -> await_free(Own, Until) end)
     end.
-
-ids(Own) ->
-    ids(Own, #{limit => ?PAGE}).
-
-ids(Own, Page) ->
-    case [Id || #{id := Id} <- rows(quorate, sandboxes, [Page], Own)] of
-        Ids when length(Ids) < ?PAGE -> Ids;
-        Ids -> Ids ++ ids(Own, Page#{'after' => lists:last(Ids)})
-    end.
-
-rows(Module, Function, Args, Member) ->
-    case quorate_call:at(Member, Module, Function, Args, ?CALL_MS) of
-        Rows when is_list(Rows) -> Rows;
-        {error, Reason} -> throw(Reason)
-    end.
-
-%% Several at a time, since each one waits for the disks of the host.
-bring_all(Ids, Guest, Plan) ->
-    Shares = shares(Ids, ?WORKERS),
-    Bringers = [spawn_monitor(?MODULE, bring_share, [Share, Guest, Plan])
-                || Share <- Shares],
-    Results = [receive {'DOWN', Ref, process, Pid, Result} -> Result end
-               || {Pid, Ref} <- Bringers],
-    case [Result || Result <- Results, Result =/= brought] of
-        [] -> ok;
-        [{failed, Reason} | _] -> throw(Reason);
-        [Reason | _] -> throw(Reason)
-    end.
-
-shares(Ids, Count) ->
-    Numbered = lists:zip(lists:seq(1, length(Ids)), Ids),
-    [[Id || {N, Id} <- Numbered, N rem Count =:= Rest] || Rest <- lists:seq(0, Count - 1)].
-
-%% Its reason to end is the result.
--spec bring_share([binary()], term(), plan()) -> no_return().
-bring_share(Ids, Guest, Plan) ->
-    exit(try lists:foreach(fun(Id) -> ok = bring(Id, Guest, Plan) end, Ids) of
-             ok -> brought
-         catch
-             throw:Reason -> {failed, Reason}
-         end).
-
-bring(Id, Guest, #{own := Own, host := Host}) ->
-    Until = until(?BRING_MS),
-    {ok, Record, Epoch, Stored} =
-        settled(fun() -> quorate_call:at(Own, cluster_merger, take, [Id], ?CALL_MS) end, Until),
-    State = case Stored of
-                [Value] -> Value;
-                [] -> undefined
-            end,
-    _ = settled(fun() -> quorate_call:at(Host, cluster_merger, bring,
-                                         [Guest, Record, Epoch, State], ?BRING_MS) end, Until),
-    ok.
 
 %% Internals: the answer
 
@@ -300,8 +283,8 @@ ask(Guest, #{own := Own, host := Host} = Plan) ->
     try
         %% Not those of the plan: until it stopped, our cluster may have taken others in.
         {ok, #{epoch := Epoch, wards := Wards}} = look(Own),
-        quorate_call:at(Host, cluster_merger, admit, [Guest, Epoch, length(ids(Own)), Wards],
-                        ?CALL_MS)
+        Count = quorate_merge_cargo:count(Plan),
+        quorate_call:at(Host, cluster_merger, admit, [Guest, Epoch, Count, Wards], ?CALL_MS)
     of
         ok -> join(Plan);
         {error, refused} -> remain(Guest, refused, Plan);
@@ -314,7 +297,7 @@ ask(Guest, #{own := Own, host := Host} = Plan) ->
 %% From here on the sandboxes are the host's. The conflict copies of our cluster follow before
 %% its data are put aside; a call that fails is made again with the next attempt to join.
 join(#{mine := #{leads := true}} = Plan) ->
-    try bring_copies(Plan) of
+    try quorate_merge_cargo:bring_copies(Plan) of
         ok -> join_host(Plan)
     catch
         throw:Reason -> {waits, Reason}
@@ -333,32 +316,6 @@ join_host(#{own := Own, host := Host}) ->
             {waits, Reason}
     end.
 
-%% The host has with each copy where it is from, so none comes twice.
-bring_copies(#{own := Own, host := Host, mine := #{cluster := Guest}}) ->
-    lists:foreach(fun({Id, Copy, Epoch}) ->
-        About = #{guest => Guest, copy => Copy},
-        Theirs = rows(conflict_resolver, copies, [Id], Host),
-        [Same || #{about := Same} <- Theirs, Same =:= About] =/= []
-            orelse bring_copy({Id, Copy, Epoch}, About, Own, Host)
-    end, rows(cluster_merger, copies, [], Own)).
-
-bring_copy({Id, Copy, Epoch}, About, Own, Host) ->
-    Until = until(?BRING_MS),
-    case settled(fun() -> quorate_call:at(Own, cluster_merger, take_copy, [Id, Copy], ?CALL_MS) end,
-                 Until) of
-        {ok, [State]} -> keep_copy([Id, Epoch, State, About], Host, Until);
-        {ok, []} -> ok % its state has not been stored
-    end.
-
-%% A sandbox that was stopped in the host needs no copies any more.
-keep_copy(Copy, Host, Until) ->
-    try settled(fun() -> quorate_call:at(Host, conflict_resolver, keep_copy, Copy, ?BRING_MS) end,
-                Until) of
-        {ok, _} -> ok
-    catch
-        throw:not_found -> ok
-    end.
-
 %% The host may drop what it got: this attempt is over.
 remain(Guest, Reason, #{own := Own, host := Host}) ->
     _ = quorate_call:at(Host, cluster_merger, dismiss, [Guest], ?CALL_MS),
@@ -368,32 +325,10 @@ remain(Guest, Reason, #{own := Own, host := Host}) ->
 %% Internals: calls
 
 ask_own(Function, Args, #{own := Own}) ->
-    settled(fun() -> quorate_call:at(Own, cluster_merger, Function, Args, ?CALL_MS) end,
-            until(?CALL_MS)).
+    settled(Own, Function, Args).
 
 ask_host(Function, Args, #{host := Host}) ->
-    settled(fun() -> quorate_call:at(Host, cluster_merger, Function, Args, ?CALL_MS) end,
-            until(?CALL_MS)).
+    settled(Host, Function, Args).
 
-%% Repeats a call after errors that may pass; throws all others.
-settled(Call, Until) ->
-    case Call() of
-        {error, Reason} when Reason =:= busy; Reason =:= timeout; Reason =:= no_quorum;
-                             Reason =:= in_use ->
-            again(Until, fun() -> settled(Call, Until) end);
-        {error, Reason} ->
-            throw(Reason);
-        Answer ->
-            Answer
-    end.
-
-again(Until, Continue) ->
-    case erlang:monotonic_time(millisecond) < Until of
-        true ->
-            ok = timer:sleep(?AGAIN_MS),
-            Continue();
-        false ->
-            throw(timeout)
-    end.
-
-until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
+settled(Member, Function, Args) ->
+    quorate_merge_call:settled(Member, {cluster_merger, Function, Args}, ?CALL_MS, ?CALL_MS).

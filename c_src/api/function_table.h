@@ -165,6 +165,11 @@
     ONE(MERGE_REMAIN, 3, MERGER, "remain", 1, STATE, MANAGE, A(GUEST), 0)      \
     ONE(MERGE_STAY, 3, MERGER, "stay", 1, STATE, MANAGE, A(GUEST), 0)          \
     ONE(MERGE_TAKE, 3, MERGER, "take", 1, STATE, MANAGE, A(ID), 0)             \
+    /* TAKE, without the state if it still has this version. */                \
+    ONE(MERGE_TAKE_CHANGED, 3, MERGER, "take_changed", 2, STATE, MANAGE,       \
+        A(ID, SEEN), 0)                                                        \
+    /* As TAKE, while the sandbox works on. */                                 \
+    ONE(MERGE_PEEK, 3, MERGER, "peek", 1, STATE, MANAGE, A(ID), 0)             \
     ONE(MERGE_COPIES, 3, MERGER, "copies", 0, LOCAL, READ, A(0), 0)            \
     ONE(MERGE_TAKE_COPY, 3, MERGER, "take_copy", 2, STATE, MANAGE,             \
         A(ID, COPY), 0)                                                        \

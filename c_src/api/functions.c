@@ -63,6 +63,7 @@
 #define RECORD    API_ARG_RECORD
 #define COUNT     API_ARG_COUNT
 #define WARDS     API_ARG_WARDS
+#define SEEN      API_ARG_SEEN
 #define IDENTITY  API_ARG_IDENTITY
 
 #define A(...)      \

@@ -58,6 +58,7 @@ enum api_argument {
     API_ARG_RECORD,
     API_ARG_COUNT,
     API_ARG_WARDS,
+    API_ARG_SEEN,     /* a version of a state: {Epoch, Seq} */
     API_ARG_IDENTITY, /* of a member, as in its file */
 };
 

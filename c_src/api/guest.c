@@ -122,6 +122,17 @@ int guest_take_count(struct bytes raw, struct api_request *request,
     return 0;
 }
 
+int guest_take_seen(struct bytes raw, struct api_request *request,
+                    struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    int rv = etf_read_tuple_of(&reader, 2);
+
+    rv = rv == 0 ? etf_read_u64(&reader, &request->epoch) : rv;
+    rv = rv == 0 ? etf_read_u64(&reader, &request->seq) : rv;
+    return rv == 0 ? 0 : arguments_fail(reason, "version");
+}
+
 /* Reads the list, and appends what it has to `packed`, which may be NULL. */
 static int read_wards(struct bytes raw, struct buf *packed)
 {

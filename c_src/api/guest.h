@@ -25,6 +25,9 @@ int guest_take_count(struct bytes raw, struct api_request *request,
                      struct buf *reason) MUST_USE;
 int guest_take_wards(struct bytes raw, struct api_request *request,
                      struct buf *reason) MUST_USE;
+/* Reads a version, into `epoch` and `seq`; {0, 0}: nothing was stored. */
+int guest_take_seen(struct bytes raw, struct api_request *request,
+                    struct buf *reason) MUST_USE;
 
 /* Reads a list of wards that guest_take_wards() has accepted, as the bytes of
  * the command ADMIT. */

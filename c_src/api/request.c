@@ -159,6 +159,9 @@ static int take_of_guest(struct bytes raw, enum api_argument argument,
     if (argument == API_ARG_RECORD) {
         return guest_take_record(raw, request, reason);
     }
+    if (argument == API_ARG_SEEN) {
+        return guest_take_seen(raw, request, reason);
+    }
     return argument == API_ARG_COUNT ? guest_take_count(raw, request, reason)
                                      : guest_take_wards(raw, request, reason);
 }
@@ -227,6 +230,7 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_RECORD:
     case API_ARG_COUNT:
     case API_ARG_WARDS:
+    case API_ARG_SEEN:
         return take_of_guest(raw, argument, request, reason);
     case API_ARG_IDENTITY:
         return take_binary(raw, "identity", &request->identity, reason);

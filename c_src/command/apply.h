@@ -31,8 +31,9 @@ enum command_mutation {
     COMMAND_MUTATION_MOVED_LATE = 14, /* though a newer move has begun */
     COMMAND_MUTATION_ADMIT_EARLY,     /* before the states are there */
     /* 16: state/mutation.h */
-    COMMAND_MUTATION_PASS_EARLY = 17, /* a sandbox moves before its end */
-    COMMAND_MUTATION_SLEEP_EARLY = 18 /* it sleeps before its end */
+    COMMAND_MUTATION_PASS_EARLY = 17,   /* a sandbox moves before its end */
+    COMMAND_MUTATION_SLEEP_EARLY = 18,  /* it sleeps before its end */
+    COMMAND_MUTATION_ADMIT_REMOVED = 30 /* with more than the guest has */
 };
 
 #ifdef RAFT_MUTATIONS

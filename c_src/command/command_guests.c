@@ -242,6 +242,15 @@ static int room_for(const struct apply *apply, const struct guest *guest)
                : ERR_LIMIT;
 }
 
+/* Returns whether the guest has brought as many sandboxes as it has. With more,
+ * one was removed there after it was brought. */
+static bool is_complete(const struct guest *guest, size_t count)
+{
+    return guest->by_id.count == count ||
+           (guest->by_id.count < count && COMMAND_IS_MUTATED(ADMIT_EARLY)) ||
+           (guest->by_id.count > count && COMMAND_IS_MUTATED(ADMIT_REMOVED));
+}
+
 int apply_admit(struct apply *apply)
 {
     const struct command *command = apply->command;
@@ -257,9 +266,8 @@ int apply_admit(struct apply *apply)
     if (guest->answer == GUEST_ADMITTED) {
         return 0;
     }
-    rv = guest->by_id.count == command->count || COMMAND_IS_MUTATED(ADMIT_EARLY)
-             ? room_for(apply, guest)
-             : ERR_CLOSED;
+    rv = is_complete(guest, command->count) ? room_for(apply, guest)
+                                            : ERR_CLOSED;
     rv = rv == 0 ? raise_epochs(apply, command->epoch) : rv;
     if (rv != 0) {
         refuse(apply, guest);

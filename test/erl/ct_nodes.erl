@@ -5,7 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 
 -export([start/2, start/3, boot/2, run_application/2, connect/1, await_one/1, await_one/2,
-         await_member/2, own_member/1]).
+         await_member/2, own_member/1, look/1, in_order/1]).
 -export([id/1, create/2, kept/2, owner/2]).
 
 -export_type([ct_node/0]).
@@ -78,6 +78,17 @@ await_member(#{node := Node}, [Other | _]) ->
 -spec own_member(node()) -> node().
 own_member(Node) ->
     list_to_atom("quorate-" ++ atom_to_list(Node)).
+
+%% What its member tells of its cluster.
+-spec look(ct_node()) -> quorate_merge:look().
+look(#{node := Node} = Peer) ->
+    {ok, Look} = quorate_ct:call(Peer, quorate_merge, look, [own_member(Node)]),
+    Look.
+
+%% Each one goes over into those before it.
+-spec in_order([ct_node()]) -> [ct_node()].
+in_order(Nodes) ->
+    [Node || {_, Node} <- lists:sort([{maps:get(cluster, look(Node)), Node} || Node <- Nodes])].
 
 %% Sandboxes
 

@@ -4,7 +4,8 @@
 -module(meeting_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
--import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2]).
+-import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1,
+                   in_order/1]).
 -compile([export_all, nowarn_export_all]).
 
 -define(SANDBOXES, 20).
@@ -69,14 +70,17 @@ sleeps(Node, Id) ->
         Status =:= sleeping
     end).
 
-%% How long sandboxes with 4 KiB of state have no owner. QUORATE_MEET_SANDBOXES: their number.
+%% How long sandboxes have no owner. QUORATE_MEET_SANDBOXES: their number; QUORATE_MEET_BYTES: the
+%% size of each state.
 many_go_over(Config) ->
     File = filename:join(?config(priv_dir, Config), "owners"),
     Count = list_to_integer(os:getenv("QUORATE_MEET_SANDBOXES", "50")),
     [_, Guest] = Nodes = in_order([start(Config, Name) || Name <- ["tom", "uwe"]]),
     Ids = [id({many, N}) || N <- lists:seq(1, Count)],
-    [{ok, _} = quorate_ct:call(Guest, quorate, create_sandbox, [Id, ct_tenant:spec(File, 4096)])
-     || Id <- Ids],
+    Spec = ct_tenant:spec(File, list_to_integer(os:getenv("QUORATE_MEET_BYTES", "4096"))),
+    _ = quorate_ct:on(Guest, fun() ->
+        [{{ok, _}, {ok, 1}} = {quorate:create_sandbox(Id, Spec), ct_tenant:add(Id)} || Id <- Ids]
+    end),
     ok = connect(Nodes),
     _ = await_one(Nodes),
     Gaps = quorate_ct:await(moved, fun() ->
@@ -86,6 +90,9 @@ many_go_over(Config) ->
     [Median, Longest] = [lists:nth(N, Gaps) div 1000 || N <- [Count div 2, Count]],
     ct:pal("~b sandboxes had no owner for ~b ms, at most ~b ms", [Count, Median, Longest]),
     ?assert(hd(Gaps) >= 0),
+    ?assertEqual([{ok, {ok, 1}}], quorate_ct:on(Guest, fun() ->
+        lists:usort([quorate:call(Id, count, 15000) || Id <- Ids])
+    end)),
     ?assert(Longest < ?ONE_MS).
 
 %% Connected in any order, at once. Then three members vote, and any one of them may be lost.
@@ -338,15 +345,6 @@ a_state_goes_over_twice(Config) ->
     kept(Last, Box).
 
 %% Internals
-
-look(#{node := Node} = Peer) ->
-    Member = own_member(Node),
-    {ok, Look} = quorate_ct:call(Peer, quorate_merge, look, [Member]),
-    Look.
-
-%% Each one goes over into those before it.
-in_order(Nodes) ->
-    [Node || {_, Node} <- lists:sort([{maps:get(cluster, look(Node)), Node} || Node <- Nodes])].
 
 counted(Count, Node) ->
     {ok, #{pid := Pid}} =

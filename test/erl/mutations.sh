@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Puts known faults into a copy of the application, one at a time, and requires
 # that a test fails which passes without it. They are about what a node answers
-# from memory.
+# from memory, and what it brings to another cluster.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -49,4 +49,10 @@ try start_from_memory quorate_lookup \
     lookups a_start_does_not_go_by_memory
 try suspension_unseen quorate_os 's/^-define(APART_US, .*/-define(APART_US, infinity)./' \
     quorate_os held_clock_notices_a_suspension
+try change_missed quorate_merge_cargo 's/^        Changed -> Changed/        _ -> unchanged/' \
+    going_over only_the_rest_is_brought_after_the_stop
+try removal_missed quorate_merge_cargo 's/Lasting -> maps:keys(Lasting)/_ -> all/' \
+    going_over removed_ones_stay_away
+try doubt_ignored quorate_merge_call 's/repeat(.busy., /repeat([busy, timeout], /' \
+    going_over a_late_copy_replaces_nothing
 exit "$failed"

@@ -31,6 +31,7 @@ struct merging {
 
 extern const struct handler host_handlers[];
 extern const struct handler guest_handlers[];
+extern const struct handler showing_handlers[];
 extern const struct handler look_handlers[];
 extern const struct metric merging_metrics[];
 

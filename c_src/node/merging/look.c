@@ -10,7 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { LOOK_KEYS = 17 };
+enum { LOOK_KEYS = 18 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -33,13 +33,15 @@ static void put_cluster_or_none(struct buf *result, uint64_t cluster)
     }
 }
 
-/* Appends [{Cluster, Attempt}] of those that have gone over into this one. */
-static void put_wards(const struct guests *guests, struct buf *result)
+/* Appends [{Cluster, Attempt}] of those that have gone over into this one, or
+ * of those that have only tried. */
+static void put_guests(const struct guests *guests, bool are_admitted,
+                       struct buf *result)
 {
     for (uint32_t i = 0; i < guests->count; i++) {
         const struct guest *guest = guests->items[i];
 
-        if (guest->answer == GUEST_ADMITTED) {
+        if ((guest->answer == GUEST_ADMITTED) == are_admitted) {
             etf_put_list(result, 1);
             etf_put_tuple(result, 2);
             guest_put_cluster(result, guest->cluster);
@@ -130,7 +132,9 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_u64(result,
                 command_epoch(&node->machine, node->machine.applied_index));
     etf_put_atom(result, "wards");
-    put_wards(&node->machine.guests, result);
+    put_guests(&node->machine.guests, true, result);
+    etf_put_atom(result, "attempts");
+    put_guests(&node->machine.guests, false, result);
     etf_put_atom(result, "identity");
     put_identity(node, result);
 }

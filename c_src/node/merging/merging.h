@@ -3,9 +3,10 @@
  * out the steps (erl/quorate_merge.erl), and the members answer their calls.
  * The rules are in the log (registry/guests.h).
  *
- *   host.c   receives the sandboxes of the other cluster, and answers it
- *   guest.c  stops, shows its sandboxes, and ends as a cluster
- *   look.c   what the nodes must know of this cluster */
+ *   host.c     receives the sandboxes of the other cluster, and answers it
+ *   guest.c    stops, and ends as a cluster
+ *   showing.c  shows its sandboxes
+ *   look.c     what the nodes must know of this cluster */
 #ifndef QUORATE_NODE_MERGING_MERGING_H
 #define QUORATE_NODE_MERGING_MERGING_H
 

@@ -314,7 +314,8 @@ static uint64_t number_of(const char *text)
 
 #ifdef RAFT_MUTATIONS
 /* Of the core, of the command machine and the replicas of states from 100 on,
- * of owners from 200 on, of the log on disk from 300 on. */
+ * of owners from 200 on, of the log on disk from 300 on, of clusters that
+ * meet from 400 on. */
 static void put_mutation(uint64_t number)
 {
     if (number < 100) {
@@ -324,9 +325,11 @@ static void put_mutation(uint64_t number)
         state_mutation = (enum state_mutation)(number - 100);
     } else if (number < 300) {
         owners_mutation = (enum owners_mutation)(number - 200);
+    } else if (number < 400) {
+        wal_mutation = (enum wal_mutation)(number - 300);
     } else {
-        wal_mutation = (enum wal_mutation)(number % 100);
         founding_is_mutated = number == 400;
+        merging_mutation = (enum merging_mutation)(number - 400);
     }
 }
 #endif

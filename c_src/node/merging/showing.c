@@ -1,0 +1,270 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Shows the sandboxes and conflict copies of a cluster that goes over to the
+ * node that brings them to the host. A sandbox is shown twice: by `peek` while
+ * it works on, and by `take` or `take_changed` once it has no owner. */
+#include "api/guest.h"
+#include "api/results.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/writer.h"
+#include "node/merging/internal.h"
+
+/* --- Showing a sandbox ---------------------------------------------------- */
+
+/* Reads the state for a request, and has the replicas refuse all earlier
+ * epochs: nothing is acknowledged here after it was shown. */
+struct taking {
+    struct states_task states;
+    uint64_t request; /* its number */
+    bool is_of_copy;  /* whose versions are not those of the sandbox */
+};
+
+/* Appends `{ok, Record, Epoch`, of a tuple with so many further elements. */
+static void put_sandbox(struct buf *result, const struct sandbox *sandbox,
+                        uint32_t further)
+{
+    results_put_ok_tuple(result, 3 + further);
+    guest_put_record(result, sandbox);
+    etf_put_u64(result, sandbox->epoch);
+}
+
+/* Appends [State], or []. */
+static void put_state(struct node *node, struct buf *result,
+                      const struct state_completion *done)
+{
+    if (!done->has_value || done->value.size == 0) {
+        etf_put_nil(result);
+        return;
+    }
+    etf_put_list(result, 1);
+    if (done->blob != NULL) {
+        result_splice(node, done->value, done->blob);
+    } else {
+        etf_put_raw(result, done->value);
+    }
+    etf_put_nil(result);
+}
+
+/* Returns whether the seal has found the version that the caller has seen. That
+ * was on a majority, so no other value ever has its number. */
+static bool is_unchanged(const struct api_request *api,
+                         const struct state_completion *done)
+{
+    const struct state_version seen = {.epoch = api->epoch, .seq = api->seq};
+
+    return api->type == API_MERGE_TAKE_CHANGED &&
+           state_version_compare(done->found, seen) == 0;
+}
+
+/* Answers {ok, Record, Epoch, [State] or unchanged}; of a conflict copy
+ * {ok, [State]}. */
+static void taken(struct node *node, struct states_task *states,
+                  const struct state_completion *done)
+{
+    struct taking *taking = LIST_ENTRY(states, struct taking, states);
+    struct request *request = requests_find(node, taking->request);
+    bool is_of_copy = taking->is_of_copy;
+    const struct sandbox *sandbox;
+    struct buf *result;
+    bool has_record;
+
+    mem_free(taking);
+    if (request == NULL) {
+        return;
+    }
+    has_record = request->api.type != API_MERGE_TAKE_COPY;
+    sandbox = registry_sandbox(&node->machine.registry, request->api.id);
+    if (done->rv != 0 || (has_record && sandbox == NULL)) {
+        request_fail(node, request, done->rv != 0 ? done->rv : ERR_NOT_FOUND);
+        return;
+    }
+    result = result_begin(node);
+    if (has_record) {
+        put_sandbox(result, sandbox, 1);
+    } else {
+        results_put_ok_tuple(result, 2);
+    }
+    if (!is_of_copy && is_unchanged(&request->api, done)) {
+        etf_put_atom(result, "unchanged");
+    } else {
+        put_state(node, result, done);
+    }
+    request_finish(node, request);
+}
+
+static void start_taking(struct node *node, struct request *request,
+                         struct state_request *seal)
+{
+    struct taking *taking = mem_alloc(sizeof(*taking));
+    int rv;
+
+    if (taking == NULL) {
+        request_fail(node, request, ERR_NOMEM);
+        return;
+    }
+    taking->states.done = taken;
+    taking->request = request->number;
+    taking->is_of_copy = registry_id_is_reserved(seal->id);
+    seal->type = STATE_SEAL;
+    seal->deadline_ms = request->deadline.key;
+    seal->user = (uint64_t)(uintptr_t)&taking->states;
+    rv = states_start(node, seal);
+    if (rv != 0) {
+        mem_free(taking);
+        request_fail(node, request, rv);
+    }
+}
+
+/* Returns the copy with the state of a sandbox that came from another cluster,
+ * and has not started since; else NULL. */
+static const struct copy *copy_with_state(const struct node *node,
+                                          const struct sandbox *sandbox)
+{
+    const struct copy *copy =
+        registry_restoring(&node->machine.registry, sandbox);
+
+    return copy != NULL && copy->kind == COPY_MOVES ? copy : NULL;
+}
+
+static void fill_home(const struct sandbox *sandbox,
+                      struct state_request *operation)
+{
+    operation->id = sandbox->id;
+    operation->birth = sandbox->birth;
+    operation->home = sandbox->home;
+    operation->replica_count = sandbox->replica_count;
+    memcpy(operation->replicas, sandbox->replicas,
+           sandbox->replica_count * sizeof(operation->replicas[0]));
+}
+
+/* It was written once, under its number. */
+static void fill_seal_of_copy(const struct copy *copy,
+                              struct state_request *seal)
+{
+    seal->id = bytes_of(copy->key, sizeof(copy->key));
+    seal->birth = copy->number;
+    seal->home = copy->home;
+    seal->epoch = copy->number + 1;
+    seal->replica_count = copy->replica_count;
+    memcpy(seal->replicas, copy->replicas,
+           copy->replica_count * sizeof(seal->replicas[0]));
+}
+
+static void take(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+    struct state_request seal = {0};
+    const struct copy *copy;
+
+    if (node->machine.going.phase == GOING_NOT || sandbox == NULL ||
+        sandbox->worker != NULL) {
+        request_fail(node, request, sandbox == NULL ? ERR_NOT_FOUND : ERR_BUSY);
+        return;
+    }
+    copy = copy_with_state(node, sandbox);
+    if (copy == NULL) {
+        fill_home(sandbox, &seal);
+        seal.epoch = command_epoch(&node->machine, node->machine.applied_index);
+    } else {
+        fill_seal_of_copy(copy, &seal);
+    }
+    start_taking(node, request, &seal);
+}
+
+/* --- Showing a sandbox that works on -------------------------------------- */
+
+/* Answers {ok, Record, Epoch, [State], Version}. */
+static void peeked(struct node *node, struct request *request,
+                   const struct state_completion *done)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+    struct buf *result;
+
+    if (done->rv != 0 || sandbox == NULL) {
+        request_fail(node, request, done->rv != 0 ? done->rv : ERR_NOT_FOUND);
+        return;
+    }
+    result = result_begin(node);
+    put_sandbox(result, sandbox, 2);
+    put_state(node, result, done);
+    etf_put_tuple(result, 2);
+    etf_put_u64(result, done->version.epoch);
+    etf_put_u64(result, done->version.seq);
+    request_finish(node, request);
+}
+
+/* One that is about to start with a copy gets another state in any case. */
+static void peek(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+    struct state_request read = {.type = STATE_READ,
+                                 .deadline_ms = request->deadline.key,
+                                 .user = request->number};
+    int rv;
+
+    if (sandbox == NULL || sandbox->is_restoring) {
+        request_fail(node, request,
+                     sandbox == NULL ? ERR_NOT_FOUND : ERR_IN_USE);
+        return;
+    }
+    fill_home(sandbox, &read);
+    rv = states_start(node, &read);
+    if (rv != 0) {
+        request_fail(node, request, rv);
+    }
+}
+
+/* --- Showing conflict copies ---------------------------------------------- */
+
+/* Appends [{Id, Copy, Epoch}]. Those that sandboxes are to start with go over
+ * with the sandboxes. */
+static void put_copies(struct node *node, const struct api_request *api,
+                       struct buf *result)
+{
+    (void)api;
+    LIST_FOREACH (link, &node->machine.registry.copies) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+
+        if (copy->kind != COPY_MOVES) {
+            etf_put_list(result, 1);
+            etf_put_tuple(result, 3);
+            etf_put_binary(result, copy->id);
+            etf_put_u64(result, copy->number);
+            etf_put_u64(result, copy->epoch);
+        }
+    }
+    etf_put_nil(result);
+}
+
+static void take_copy(struct node *node, struct request *request)
+{
+    const struct copy *copy =
+        registry_copy(&node->machine.registry, request->api.copy);
+    struct state_request seal = {0};
+
+    if (copy == NULL || !bytes_equal(copy->id, request->api.id)) {
+        request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    if (node->machine.going.phase == GOING_NOT) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
+    fill_seal_of_copy(copy, &seal);
+    start_taking(node, request, &seal);
+}
+
+const struct handler showing_handlers[] = {
+    {.type = API_MERGE_PEEK,
+     .repeat = HANDLER_AGAIN,
+     .start = peek,
+     .stored = peeked},
+    {.type = API_MERGE_TAKE, .repeat = HANDLER_AGAIN, .start = take},
+    {.type = API_MERGE_TAKE_CHANGED, .repeat = HANDLER_AGAIN, .start = take},
+    {.type = API_MERGE_COPIES, .answer = put_copies},
+    {.type = API_MERGE_TAKE_COPY, .repeat = HANDLER_AGAIN, .start = take_copy},
+    {0},
+};

@@ -1,0 +1,161 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Brings the sandboxes and conflict copies of a cluster that goes over to the host
+%% (quorate_merge). Sandboxes are brought while they work on, and this node remembers the version
+%% of each state. Once they have ended, only those are brought that are new or have changed; the
+%% host replaces what it has of an id.
+%%
+%% Errors are thrown.
+-module(quorate_merge_cargo).
+
+-export([bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
+-export([carry/2]).
+
+-export_type([brought/0]).
+
+%% What the host has, by id.
+-opaque brought() :: #{binary() => {Record :: tuple(), quorate:epoch(), Version :: tuple()}}.
+
+-define(CALL_MS, 5000).
+-define(BRING_MS, 30000).
+-define(CARRIERS, 32).
+-define(PAGE, 10000).
+
+%% @doc Brings these sandboxes as they are now. One that can't be read now is left for later.
+-spec bring_ahead(all | [binary()], quorate_merge:guest(), quorate_merge:plan()) -> brought().
+bring_ahead(all, Guest, Plan) ->
+    bring_ahead(staying(Plan), Guest, Plan);
+bring_ahead(Ids, Guest, Plan) ->
+    maps:from_list(in_parallel(fun(Id) -> ahead(Id, Guest, Plan) end, Ids)).
+
+%% @doc Returns those of the brought sandboxes that are neither removed nor about to be.
+-spec lasting(brought(), quorate_merge:plan()) -> all | [binary()].
+lasting(Brought, _) when map_size(Brought) =:= 0 ->
+    all;
+lasting(Brought, Plan) ->
+    case maps:with(staying(Plan), Brought) of
+        Lasting when map_size(Lasting) =:= map_size(Brought) -> all;
+        Lasting -> maps:keys(Lasting)
+    end.
+
+%% @doc Brings what the host lacks, once no sandbox has an owner. `removed': it has one too many.
+-spec bring_rest(brought(), quorate_merge:guest(), quorate_merge:plan()) -> ok | removed.
+bring_rest(Brought, Guest, Plan) ->
+    Sandboxes = [{Id, maps:get(Id, Brought, new)} || {Id, _} <- sandboxes(Plan)],
+    case length([Id || {Id, Seen} <- Sandboxes, Seen =/= new]) =:= map_size(Brought) of
+        true ->
+            [] = in_parallel(fun({Id, Seen}) -> rest(Id, Seen, Guest, Plan) end, Sandboxes),
+            ok;
+        false ->
+            removed
+    end.
+
+%% @doc Returns the number of sandboxes.
+-spec count(quorate_merge:plan()) -> non_neg_integer().
+count(Plan) ->
+    length(sandboxes(Plan)).
+
+%% @doc Brings the conflict copies. The host has with each one where it is from, so none comes
+%% twice.
+-spec bring_copies(quorate_merge:plan()) -> ok.
+bring_copies(#{own := Own, host := Host, mine := #{cluster := Guest}}) ->
+    lists:foreach(fun({Id, Copy, Epoch}) ->
+        About = #{guest => Guest, copy => Copy},
+        Theirs = quorate_merge_call:rows(Host, conflict_resolver, copies, [Id]),
+        [Same || #{about := Same} <- Theirs, Same =:= About] =/= []
+            orelse bring_copy({Id, Copy, Epoch}, About, Own, Host)
+    end, quorate_merge_call:rows(Own, cluster_merger, copies, [])).
+
+%% @private Its reason to end is the result.
+-spec carry(fun((Item) -> list()), [Item]) -> no_return().
+carry(Bring, Items) ->
+    exit(try
+             {carried, lists:flatmap(Bring, Items)}
+         catch
+             throw:Reason -> {failed, Reason}
+         end).
+
+%% Internals: sandboxes
+
+staying(Plan) ->
+    [Id || {Id, Status} <- sandboxes(Plan), Status =/= stopping].
+
+sandboxes(#{own := Own}) ->
+    sandboxes(Own, #{limit => ?PAGE}).
+
+sandboxes(Own, Page) ->
+    case [{Id, Status} || #{id := Id, status := Status}
+                              <- quorate_merge_call:rows(Own, quorate, sandboxes, [Page])] of
+        Rows when length(Rows) < ?PAGE -> Rows;
+        Rows -> Rows ++ sandboxes(Own, Page#{'after' => element(1, lists:last(Rows))})
+    end.
+
+%% A call in doubt ends the attempt: it could arrive after the one with the last state, and
+%% replace that.
+ahead(Id, Guest, #{own := Own, host := Host}) ->
+    case quorate_call:at(Own, cluster_merger, peek, [Id], ?CALL_MS) of
+        {ok, Record, Epoch, Stored, Version} ->
+            ok = quorate_merge_call:certain(Host, bring(Guest, Record, Epoch, Stored), ?BRING_MS,
+                                            ?BRING_MS),
+            [{Id, {Record, Epoch, Version}}];
+        {error, Reason} when Reason =:= timeout; Reason =:= no_member ->
+            throw(Reason); % it would be the same after the stop
+        {error, _} ->
+            []
+    end.
+
+rest(Id, Seen, Guest, #{own := Own, host := Host}) ->
+    case take(Id, Seen, Own) of
+        unchanged ->
+            [];
+        {ok, Record, Epoch, Stored} ->
+            ok = ask_host(Host, bring(Guest, Record, Epoch, Stored)),
+            []
+    end.
+
+take(Id, new, Own) ->
+    ask_own(Own, take, [Id]);
+take(Id, {Record, Epoch, Version}, Own) ->
+    case ask_own(Own, take_changed, [Id, Version]) of
+        {ok, Record, Epoch, unchanged} -> unchanged;
+        {ok, _, _, unchanged} -> take(Id, new, Own); % other options, or another owner
+        Changed -> Changed
+    end.
+
+bring(Guest, Record, Epoch, [State]) -> {cluster_merger, bring, [Guest, Record, Epoch, State]};
+bring(Guest, Record, Epoch, []) -> bring(Guest, Record, Epoch, [undefined]).
+
+%% Several at a time, since each one waits for disks.
+in_parallel(Bring, Items) ->
+    Shares = maps:groups_from_list(fun({N, _}) -> N rem ?CARRIERS end, fun({_, Item}) -> Item end,
+                                   lists:enumerate(Items)),
+    Carriers = [spawn_monitor(?MODULE, carry, [Bring, Share]) || Share <- maps:values(Shares)],
+    Results = [receive {'DOWN', Ref, process, Pid, Result} -> Result end
+               || {Pid, Ref} <- Carriers],
+    lists:flatmap(fun({carried, Carried}) -> Carried;
+                     ({failed, Reason}) -> throw(Reason);
+                     (Reason) -> throw(Reason)
+                  end, Results).
+
+%% Internals: conflict copies
+
+bring_copy({Id, Copy, Epoch}, About, Own, Host) ->
+    case ask_own(Own, take_copy, [Id, Copy]) of
+        {ok, [State]} -> keep_copy([Id, Epoch, State, About], Host);
+        {ok, []} -> ok % its state has not been stored
+    end.
+
+%% A sandbox that was stopped in the host needs no copies any more.
+keep_copy(Copy, Host) ->
+    try ask_host(Host, {conflict_resolver, keep_copy, Copy}) of
+        {ok, _} -> ok
+    catch
+        throw:not_found -> ok
+    end.
+
+%% Internals: calls
+
+ask_own(Own, Function, Args) ->
+    quorate_merge_call:settled(Own, {cluster_merger, Function, Args}, ?CALL_MS, ?BRING_MS).
+
+ask_host(Host, Request) ->
+    quorate_merge_call:settled(Host, Request, ?BRING_MS, ?BRING_MS).
