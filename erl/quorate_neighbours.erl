@@ -74,7 +74,8 @@ handle_info({nodedown, Node}, #state{others = Others} = State) ->
 handle_info({timeout, Timer, tell}, #state{timer = Timer} = State) ->
     {noreply, tell(State#state{timer = undefined})};
 handle_info(choose, State) ->
-    {noreply, choose(State#state{is_choosing = false})};
+    %% The own member may have begun anew since the last look.
+    {noreply, choose(look(State#state{is_choosing = false}))};
 handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Hosts}} = State) ->
     ok = report(Result),
     %% The own member may have to wait until the others take it in.
@@ -95,19 +96,24 @@ arm(Delay, #state{timer = Timer} = State) ->
 
 tell(#state{settings = #{own := undefined}} = State) ->
     State; % the members run by themselves, and are what they were set up to be
-tell(#state{settings = #{own := Own, name := Name, is_listed := IsListed}} = State) ->
-    State1 = case quorate_merge:look(Own) of
-                 {ok, Look} ->
-                     Info = #{member => Own, name => Name,
-                              look => Look#{is_listed => IsListed}},
+tell(#state{settings = #{own := Own, name := Name}} = State) ->
+    State1 = case look(State) of
+                 #state{look = undefined} = Blind ->
+                     Blind;
+                 #state{look = Look} = Seeing ->
+                     Info = #{member => Own, name => Name, look => Look},
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
-                     _ = State#state.has_looked orelse tell_if_alone(maps:get(look, Info)),
-                     consider(State#state{look = maps:get(look, Info), has_looked = true});
-                 {error, _} ->
-                     State#state{look = undefined}
+                     _ = State#state.has_looked orelse tell_if_alone(Look),
+                     consider(Seeing#state{has_looked = true})
              end,
     arm(delay(State1), State1).
+
+look(#state{settings = #{own := Own, is_listed := IsListed}} = State) ->
+    case quorate_merge:look(Own) of
+        {ok, Look} -> State#state{look = Look#{is_listed => IsListed}};
+        {error, _} -> State#state{look = undefined}
+    end.
 
 tell_if_alone(#{leads := true, has_grown := false, is_listed := false, awaits := 0}) ->
     logger:notice("quorate: until this node is connected to the others, they may run sandboxes "

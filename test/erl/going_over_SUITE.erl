@@ -11,7 +11,7 @@ suite() ->
 
 all() ->
     [only_the_rest_is_brought_after_the_stop, removed_ones_stay_away,
-     a_late_copy_replaces_nothing].
+     a_late_copy_replaces_nothing, who_has_joined_stays].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(going_over)} | Config].

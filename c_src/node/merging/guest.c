@@ -154,12 +154,29 @@ static bool may_join(const struct node *node)
              ROLES_VOTING) == 0);
 }
 
+/* Returns whether this member belongs to that cluster, or has begun anew for
+ * it and is about to be welcomed. A node may ask late, by what it saw earlier.
+ */
+static bool has_joined(const struct node *node, const struct descriptor *of)
+{
+    const struct descriptor *own = membership_descriptor(node);
+
+    return own->cluster != 0
+               ? own->cluster == of->cluster
+               : !merging_is_stray(node) &&
+                     directory_find(&own->directory, of->id) != NULL;
+}
+
 /* Ends this member, which starts again as a new one of the host. */
 static void join(struct node *node, struct request *request)
 {
     struct descriptor of;
     int rv = descriptor_parse(request->api.identity, &of);
 
+    if (rv == 0 && has_joined(node, &of)) {
+        merging_answer(node, request, 0);
+        return;
+    }
     if (rv == 0 && !may_join(node)) {
         rv = ERR_BUSY;
     }

@@ -43,6 +43,11 @@ void merging_answer(struct node *node, struct request *request, int rv);
  * waits for members has nothing yet that could be in two of them. */
 bool merging_has_grown(const struct node *node);
 
+/* Returns whether this member is of no cluster, and none is about to take it
+ * in: those it knows may have gone over into another one, and know it no more.
+ */
+bool merging_is_stray(const struct node *node);
+
 /* destination.c: keeps the identity of the cluster that this one is to wait
  * for. ERR_MALFORMED; errors of the disk. */
 int destination_save(const struct node *node, struct bytes identity) MUST_USE;

@@ -64,10 +64,7 @@ static void put_identity(const struct node *node, struct buf *result)
     buf_close(&text);
 }
 
-/* Returns whether this member is of no cluster, and none is about to take it
- * in: those it knows may have gone over into another one, and know it no more.
- */
-static bool is_stray(const struct node *node)
+bool merging_is_stray(const struct node *node)
 {
     return membership_is_waiting(node) &&
            membership_descriptor(node)->cluster == 0 &&
@@ -121,7 +118,7 @@ static void look(struct node *node, const struct api_request *api,
                                    : node->settings->cluster_size)
                             : 0);
     etf_put_atom(result, "stray");
-    etf_put_atom(result, is_stray(node) ? "true" : "false");
+    etf_put_atom(result, merging_is_stray(node) ? "true" : "false");
     etf_put_atom(result, "leads");
     etf_put_atom(result, consensus_is_leader(node) ? "true" : "false");
     etf_put_atom(result, "leases");
