@@ -35,6 +35,8 @@
                   quorum := boolean(), leases := non_neg_integer(), epoch := non_neg_integer(),
                   wards := [{binary(), pos_integer()}], identity := binary(),
                   attempts => [{binary(), pos_integer()}],
+                  cluster_size => non_neg_integer(),
+                  founders => none | #{there | silent | needed => [node()]},
                   %% Of the host, while this cluster waits.
                   host_members => [{node(), Address :: binary()}],
                   %% Told by the node: it was set up by a list of members.

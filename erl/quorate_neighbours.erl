@@ -41,6 +41,7 @@
          is_choosing = false :: boolean(),
          has_looked = false :: boolean(),
          pause = 0 :: non_neg_integer(),            % before the next try
+         told = quorate_awaiting:new() :: quorate_awaiting:told(),
          warned = #{} :: #{binary() => integer()}}). % clusters, and when
 
 -spec start_link(settings()) -> gen_server:start_ret().
@@ -105,7 +106,7 @@ tell(#state{settings = #{own := Own, name := Name}} = State) ->
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
                      _ = State#state.has_looked orelse tell_if_alone(Look),
-                     consider(Seeing#state{has_looked = true})
+                     consider(tell_awaited(Seeing#state{has_looked = true}))
              end,
     arm(delay(State1), State1).
 
@@ -121,10 +122,17 @@ tell_if_alone(#{leads := true, has_grown := false, is_listed := false, awaits :=
 tell_if_alone(_) ->
     ok.
 
-delay(#state{active_until = Until} = State) ->
+tell_awaited(#state{look = Look, told = Told} = State) ->
+    Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- met(State)],
+    {Lines, Told1} = quorate_awaiting:next(Look, Neighbours, erlang:monotonic_time(millisecond),
+                                           Told),
+    _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
+    State#state{told = Told1}.
+
+delay(#state{active_until = Until, look = Look} = State) ->
     Undecided = [ok || {Decision, _, _} <- met(State), Decision =/= same, Decision =/= apart],
     case erlang:monotonic_time(millisecond) < Until orelse Undecided =/= []
-        orelse has_to_seek(State) of
+        orelse has_to_seek(State) orelse quorate_awaiting:is_waiting(Look) of
         true -> ?TELL_MS;
         false -> ?TELL_IDLE_MS
     end.

@@ -129,7 +129,8 @@ static void put_has_quorum(struct node *node, const struct api_request *api,
                            struct buf *result)
 {
     (void)api;
-    etf_put_bool(result, consensus_can_write(node));
+    etf_put_bool(result,
+                 consensus_can_write(node) && !node_awaits_members(node));
 }
 
 const struct handler status_handlers[] = {

@@ -75,7 +75,11 @@ static void was_read(struct node *node, struct consensus_read *read, int rv)
     struct request *request =
         LIST_ENTRY(&read->link, struct request, read.link);
 
-    if (rv == 0) {
+    if (rv == 0 && request->api.route == API_READ &&
+        request->api.type != API_STATUS && node_awaits_members(node)) {
+        /* Other nodes may be another new cluster, with a majority as well. */
+        request_fail(node, request, ERR_NO_QUORUM);
+    } else if (rv == 0) {
         request_at_read(node, request);
     } else if (rv == ERR_TIMEOUT) {
         /* The entry was committed, but doesn't arrive here. */

@@ -22,6 +22,7 @@ struct merging {
     uint64_t suspended_ms; /* since when this cluster stops; 0: it doesn't */
     uint64_t found_ms;     /* earliest time for the next AWAIT or FOUND */
     uint64_t told_ms;      /* last line about missing members */
+    uint64_t stuck_ms; /* since when a new cluster lacks its voters; 0: no */
     /* Clusters that stay apart, as the node has told ... */
     uint64_t apart[GUESTS_OPEN_MAX];
     size_t apart_count;
@@ -54,6 +55,13 @@ int destination_save(const struct node *node, struct bytes identity) MUST_USE;
 
 /* Appends [{Member, Address}], its members; [] unless this cluster waits. */
 void destination_put(const struct node *node, struct buf *result);
+
+/* founders.c: founds a new cluster, or says why not. */
+void founders_tick(struct node *node);
+
+/* Appends #{there, silent, needed}, lists of its members; `none` unless the
+ * cluster waits for its first ones. */
+void founders_put(const struct node *node, struct buf *result);
 
 /* look.c: says when no other cluster is there any more. */
 void look_tick(struct node *node);

@@ -10,7 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { LOOK_KEYS = 18 };
+enum { LOOK_KEYS = 20 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -117,6 +117,10 @@ static void look(struct node *node, const struct api_request *api,
                                    ? node->machine.awaited_members
                                    : node->settings->cluster_size)
                             : 0);
+    etf_put_atom(result, "cluster_size");
+    etf_put_u64(result, node->settings->cluster_size);
+    etf_put_atom(result, "founders");
+    founders_put(node, result);
     etf_put_atom(result, "stray");
     etf_put_atom(result, merging_is_stray(node) ? "true" : "false");
     etf_put_atom(result, "leads");

@@ -6,6 +6,7 @@
  *   host.c     receives the sandboxes of the other cluster, and answers it
  *   guest.c    stops, and ends as a cluster
  *   showing.c  shows its sandboxes
+ *   founders.c a new cluster waits for its first members
  *   look.c     what the nodes must know of this cluster */
 #ifndef QUORATE_NODE_MERGING_MERGING_H
 #define QUORATE_NODE_MERGING_MERGING_H

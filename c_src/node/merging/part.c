@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The part `merging`: what it does by itself. */
-#include "cluster/founding.h"
 #include "io/sys.h"
 #include "node/merging/internal.h"
 
-enum { AGAIN_MS = 1000, TELL_MS = 10000, BEGIN_MS = 1000 };
+enum { BEGIN_MS = 1000 };
 
 bool merging_has_grown(const struct node *node)
 {
@@ -47,54 +46,10 @@ bool merging_is_beginning(const struct node *node)
            node->now_ms - node->started_ms < BEGIN_MS;
 }
 
-static bool is_heard(void *arg, uint64_t id)
-{
-    const struct node *node = (const struct node *)arg;
-
-    return id == node->self->id || parts_are_hearing(node, id);
-}
-
-/* Begins to wait for the members of a new cluster, and ends that. */
-static void found(struct node *node)
-{
-    const struct command await = {.type = COMMAND_AWAIT,
-                                  .count = node->settings->cluster_size};
-    const struct founding founding = {.now = consensus_membership(node),
-                                      .awaited = node->machine.awaited_members,
-                                      .voters = node->settings->voters,
-                                      .is_heard = is_heard,
-                                      .arg = node};
-    const struct command found = {.type = COMMAND_FOUND};
-    const struct command *command = NULL;
-
-    if (!node_awaits_members(node) || !consensus_is_leader(node) ||
-        !consensus_is_caught_up(node) ||
-        node->machine.version < COMMAND_VERSION_3 ||
-        node->machine.going.phase != GOING_NOT) {
-        return;
-    }
-    if (node->machine.awaited_members == 0) {
-        command = &await;
-    } else if (founding_is_complete(&founding)) {
-        command = &found;
-    } else if (node->now_ms - node->merging->told_ms >= TELL_MS) {
-        node->merging->told_ms = node->now_ms;
-        log_line(LOG_WARN, "members_awaited", "members=%u cluster_size=%u",
-                 (unsigned)founding_count(&founding),
-                 (unsigned)node->machine.awaited_members);
-    }
-    if (command != NULL && node->now_ms >= node->merging->found_ms) {
-        /* If it can't be proposed now, it is tried again. */
-        node->merging->found_ms =
-            node->now_ms +
-            (consensus_propose(node, command, NULL, NULL) == 0 ? AGAIN_MS : 0);
-    }
-}
-
 static void tick(struct node *node)
 {
     begin(node);
-    found(node);
+    founders_tick(node);
     grow(node);
     host_tick(node);
     guest_tick(node);

@@ -95,7 +95,7 @@ struct node {
 static inline bool node_awaits_members(const struct node *node)
 {
     return node->machine.awaited_members > 0 ||
-           (node->settings->cluster_size > 0 && command_is_new(&node->machine));
+           (node->settings->cluster_size > 1 && command_is_new(&node->machine));
 }
 
 /* Logs an error, and ends the member with an exit code after this callback. */

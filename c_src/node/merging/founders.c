@@ -1,0 +1,223 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A new cluster that waits for `cluster_size` members: the leader founds it
+ * once they are there (cluster/founding.h), and until then says who is. If the
+ * voters are gone nobody can found it, and the other members say that. */
+#include "cluster/descriptor.h"
+#include "cluster/founding.h"
+#include "etf/writer.h"
+#include "node/membership/membership.h"
+#include "node/merging/internal.h"
+
+enum {
+    AGAIN_MS = 1000,
+    TELL_MS = 10000,
+    STUCK_MS = 3000, /* longer than a member takes to start again */
+    NAMES_SIZE_MAX = MEMBERS_MAX * (DIRECTORY_NAME_SIZE_MAX + 1) + 1,
+};
+
+/* --- Who is there --------------------------------------------------------- */
+
+static bool is_heard(void *arg, uint64_t id)
+{
+    const struct node *node = (const struct node *)arg;
+
+    return id == node->self->id || parts_are_hearing(node, id);
+}
+
+/* Only the leader surely knows whom the voters hear. */
+static bool is_there(const struct node *node, const struct member *member)
+{
+    if (!consensus_is_leader(node)) {
+        return member->is_up;
+    }
+    return member == node->self || parts_are_hearing(node, member->id);
+}
+
+static bool is_silent(const struct node *node, const struct member *member)
+{
+    return !is_there(node, member);
+}
+
+/* A member without a log doesn't know who votes. */
+static bool is_needed(const struct node *node, const struct member *member)
+{
+    return !member->is_up &&
+           (membership_is_waiting(node) ||
+            (membership_roles(consensus_membership(node), member->id) &
+             ROLES_VOTING) != 0);
+}
+
+typedef bool filter_fn(const struct node *node, const struct member *member);
+
+static uint32_t count_of(const struct node *node, filter_fn *filter)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        count += filter(node, members_at(&node->members, i));
+    }
+    return count;
+}
+
+/* Returns whether this member knows that its cluster is not founded. After a
+ * restart nothing is applied before there is a leader, so that every cluster
+ * looks new; then the number of its members tells. */
+static bool is_unfounded(const struct node *node)
+{
+    uint32_t joined = node->members.count - membership_is_waiting(node);
+
+    return node->machine.awaited_members > 0 ||
+           (node_awaits_members(node) && joined > 0 &&
+            joined < node->settings->cluster_size);
+}
+
+static bool lacks_voters(const struct node *node)
+{
+    uint32_t missing = count_of(node, is_needed);
+
+    return membership_is_waiting(node)
+               ? missing == node->members.count - 1
+               : 2 * missing >= consensus_membership(node)->voter_count;
+}
+
+static bool is_stuck(const struct node *node)
+{
+    uint64_t since_ms = node->merging->stuck_ms;
+
+    return since_ms != 0 && node->now_ms - since_ms >= STUCK_MS;
+}
+
+static void put_list(const struct node *node, filter_fn *filter,
+                     struct buf *result)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (filter != NULL && filter(node, member)) {
+            etf_put_list(result, 1);
+            etf_put_atom_bytes(result, member->name);
+        }
+    }
+    etf_put_nil(result);
+}
+
+void founders_put(const struct node *node, struct buf *result)
+{
+    if (!is_unfounded(node)) {
+        etf_put_atom(result, "none");
+        return;
+    }
+    etf_put_map(result, 3);
+    etf_put_atom(result, "there");
+    put_list(node, is_there, result);
+    etf_put_atom(result, "silent");
+    put_list(node, is_silent, result);
+    etf_put_atom(result, "needed");
+    put_list(node, is_stuck(node) ? is_needed : NULL, result);
+}
+
+/* --- The log of the member ------------------------------------------------ */
+
+/* Returns the names with commas between them, or "-". */
+static const char *names_of(const struct node *node, filter_fn *filter,
+                            char ret_text[NAMES_SIZE_MAX])
+{
+    size_t size = 0;
+
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (filter(node, member)) {
+            memcpy(ret_text + size, member->name.data, member->name.size);
+            size += member->name.size;
+            ret_text[size++] = ',';
+        }
+    }
+    if (size == 0) {
+        return "-";
+    }
+    ret_text[size - 1] = '\0';
+    return ret_text;
+}
+
+static bool is_time_to_tell(struct node *node)
+{
+    struct merging *merging = node->merging;
+
+    if (merging->told_ms != 0 && node->now_ms - merging->told_ms < TELL_MS) {
+        return false;
+    }
+    merging->told_ms = node->now_ms;
+    return true;
+}
+
+static void tell_awaited(const struct node *node, uint32_t count)
+{
+    char there[NAMES_SIZE_MAX];
+    char silent[NAMES_SIZE_MAX];
+
+    log_line(LOG_WARN, "members_awaited",
+             "members=%u cluster_size=%u there=%s silent=%s", (unsigned)count,
+             (unsigned)node->machine.awaited_members,
+             names_of(node, is_there, there),
+             names_of(node, is_silent, silent));
+}
+
+static void watch_voters(struct node *node)
+{
+    char needed[NAMES_SIZE_MAX];
+
+    if (!is_unfounded(node) || !lacks_voters(node)) {
+        node->merging->stuck_ms = 0;
+    } else if (node->merging->stuck_ms == 0) {
+        node->merging->stuck_ms = node->now_ms;
+    } else if (is_stuck(node) && is_time_to_tell(node)) {
+        log_line(LOG_ERROR, "founding_stuck",
+                 "needs=%s why=\"this new cluster can't be founded without "
+                 "them; start them again, or if their disks are lost, move the "
+                 "data directory of this member away and start it again\"",
+                 names_of(node, is_needed, needed));
+    }
+}
+
+/* --- Founding ------------------------------------------------------------- */
+
+/* Begins to wait for the members of a new cluster, and ends that. */
+static void found(struct node *node)
+{
+    const struct command await = {.type = COMMAND_AWAIT,
+                                  .count = node->settings->cluster_size};
+    const struct founding founding = {.now = consensus_membership(node),
+                                      .awaited = node->machine.awaited_members,
+                                      .voters = node->settings->voters,
+                                      .is_heard = is_heard,
+                                      .arg = node};
+    const struct command found = {.type = COMMAND_FOUND};
+    const struct command *command = NULL;
+
+    if (!node_awaits_members(node) || !consensus_is_leader(node) ||
+        !consensus_is_caught_up(node) ||
+        node->machine.version < COMMAND_VERSION_3 ||
+        node->machine.going.phase != GOING_NOT) {
+        return;
+    }
+    if (node->machine.awaited_members == 0) {
+        command = &await;
+    } else if (founding_is_complete(&founding)) {
+        command = &found;
+    } else if (is_time_to_tell(node)) {
+        tell_awaited(node, founding_count(&founding));
+    }
+    if (command != NULL && node->now_ms >= node->merging->found_ms) {
+        /* If it can't be proposed now, it is tried again. */
+        node->merging->found_ms =
+            node->now_ms +
+            (consensus_propose(node, command, NULL, NULL) == 0 ? AGAIN_MS : 0);
+    }
+}
+
+void founders_tick(struct node *node)
+{
+    found(node);
+    watch_voters(node);
+}

@@ -1,0 +1,90 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc Says why a node has no cluster yet that creates anything: who is there and who is
+%% missing, and what a person has to do. The member knows the other members; only the node knows
+%% the connected nodes that have not joined. Pure.
+-module(quorate_awaiting).
+
+-export([new/0, next/4, is_waiting/1]).
+
+-export_type([told/0, neighbours/0]).
+
+%% Connected nodes that take part: their members, and what these tell.
+-type neighbours() :: [{node(), quorate_merge:look()}].
+-type line() :: {warning | error, binary()}.
+%% The lines that are true now: since when, or when they were logged.
+-opaque told() :: #{line() => {since | logged, integer()}}.
+
+%% Most of what is true for a shorter time is a step of forming the cluster.
+-define(STEADY_MS, 1000).
+-define(AGAIN_MS, 60000).
+
+-spec new() -> told().
+new() -> #{}.
+
+%% @doc Returns the lines to log now.
+-spec next(quorate_merge:look(), neighbours(), Now :: integer(), told()) -> {[line()], told()}.
+next(Mine, Neighbours, Now, Told) ->
+    Lines = waiting(Mine, Neighbours) ++ sizes(Mine, Neighbours),
+    Times = [{Line, maps:get(Line, Told, {since, Now})} || Line <- Lines],
+    Due = [Line || {Line, Time} <- Times, is_due(Time, Now)],
+    {Due, maps:from_list(Times ++ [{Line, {logged, Now}} || Line <- Due])}.
+
+%% @doc Returns whether the node waits for others.
+-spec is_waiting(quorate_merge:look() | undefined) -> boolean().
+is_waiting(#{founders := #{}}) -> true;
+is_waiting(#{stray := IsStray}) -> IsStray;
+is_waiting(undefined) -> false.
+
+%% Internals
+
+is_due({since, At}, Now) -> Now - At >= ?STEADY_MS;
+is_due({logged, At}, Now) -> Now - At >= ?AGAIN_MS.
+
+waiting(#{founders := #{needed := [_ | _] = Needed}} = Mine, Neighbours) ->
+    %% Unless our cluster has gone over into the one that the member has now: then we follow.
+    Anew = [Member || {Member, Theirs} <- Neighbours, lists:member(Member, Needed),
+                      not lists:member(quorate_merge:decide(Mine, Theirs), [same, goes])],
+    [{error, stuck(Needed, Anew)}];
+waiting(#{founders := #{there := There, silent := Silent}, awaits := Size}, Neighbours) ->
+    Outside = [Member || {Member, _} <- Neighbours] -- There,
+    Unseen = max(0, Size - length(lists:usort(There ++ Silent ++ Outside))),
+    [{warning,
+      format("nothing is created before ~b nodes are one cluster (cluster_size); there: ~ts; "
+             "connected, but not joined: ~ts; joined, but not heard: ~ts; not seen yet: ~b",
+             [Size, names(There), names(Outside), names(Silent -- Outside), Unseen])}];
+waiting(#{stray := true, is_listed := false}, Neighbours) ->
+    [{warning,
+      format("this node only joins a cluster (found is false, or it has belonged to one), and no "
+             "connected node has one with a majority; connected: ~ts",
+             [names([Member || {Member, _} <- Neighbours])])}];
+waiting(#{}, _) ->
+    [].
+
+stuck(Needed, []) ->
+    format("the new cluster of this node can't be founded without ~ts, not heard now; start that "
+           "again, or if its disk is lost, ~ts", [names(Needed), remedy()]);
+stuck(_, Anew) ->
+    format("the new cluster of this node can't be founded: ~ts has lost the disk that it depends "
+           "on, and has begun anew; give that disk back, or ~ts", [names(Anew), remedy()]).
+
+remedy() ->
+    "stop this node, move its data directory away, and start it again".
+
+%% Nodes of earlier releases don't tell theirs.
+sizes(#{cluster_size := Ours} = Mine, Neighbours) ->
+    [{warning, format("cluster_size is ~b here and ~b at ~ts; give all nodes the same one. ~ts",
+                      [Ours, Theirs, Member, in_force(Mine)])}
+     || {Member, #{cluster_size := Theirs}} <- Neighbours, is_integer(Theirs), Theirs =/= Ours];
+sizes(#{}, _) ->
+    [].
+
+in_force(#{founders := #{}, awaits := Size}) ->
+    io_lib:format("The cluster of this node waits for ~b", [Size]);
+in_force(#{}) ->
+    "It counts only for a new cluster, and the number of the one that stays decides".
+
+names([]) -> "none";
+names(Members) -> lists:join(", ", [atom_to_binary(Member) || Member <- lists:sort(Members)]).
+
+format(Format, Args) ->
+    unicode:characters_to_binary(io_lib:format("quorate: " ++ Format, Args)).

@@ -1,0 +1,104 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Nodes with `cluster_size' before all are there: what they answer, and what they say.
+-module(awaiting_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-import(ct_nodes, [connect/1, await_one/1, create/2, kept/2]).
+-compile([export_all, nowarn_export_all]).
+
+suite() ->
+    [{timetrap, {seconds, 90}}].
+
+all() ->
+    [each_kind_of_missing_node_is_named, lines_are_steady_and_repeated, who_only_joins_says_so,
+     the_first_disk_is_lost, one_is_no_size].
+
+init_per_suite(Config) ->
+    [{context, quorate_ct:start(awaiting)} | Config].
+
+end_per_suite(Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+end_per_testcase(_, Config) ->
+    quorate_ct:end_all(?config(context, Config)).
+
+each_kind_of_missing_node_is_named(_) ->
+    Mine = #{awaits => 6, founders => #{there => [b, a], silent => [c, d], needed => []}},
+    ?assertEqual([{warning, <<"quorate: nothing is created before 6 nodes are one cluster "
+                              "(cluster_size); there: a, b; connected, but not joined: d, e; "
+                              "joined, but not heard: c; not seen yet: 1">>}],
+                 lines(Mine, [{Member, #{}} || Member <- [b, d, e]])).
+
+lines_are_steady_and_repeated(_) ->
+    Mine = #{cluster_size => 3},
+    Differs = [{b, #{cluster_size => 5}}, {c, #{cluster_size => 3}}, {older, #{}}],
+    {Counts, _} = lists:mapfoldl(fun({Now, Neighbours}, Told) ->
+        {Lines, Told1} = quorate_awaiting:next(Mine, Neighbours, Now, Told),
+        {length(Lines), Told1}
+    end, quorate_awaiting:new(), [{0, Differs}, {500, []}, {1000, Differs}, {2000, Differs},
+                                  {61000, Differs}, {62000, Differs}]),
+    ?assertEqual([0, 0, 0, 1, 0, 1], Counts).
+
+who_only_joins_says_so(_) ->
+    ?assertMatch([{warning, <<"quorate: this node only joins", _/binary>>}],
+                 lines(#{stray => true, is_listed => false}, [])).
+
+%% The member that the other one has joined begins anew. What the line says helps.
+the_first_disk_is_lost(Config) ->
+    Context = ?config(context, Config),
+    [First, Second] = Nodes = ct_nodes:in_order([start(Config, Name, 3) || Name <- ["wa", "wb"]]),
+    [?assertEqual({Call, {error, no_quorum}}, {Call, quorate_ct:call(First, quorate, Call, Args)})
+     || {Call, Args} <- [{token, []}, {execute_with_quorum, [{erlang, node, []}]},
+                         {sandbox, [box]}, {recover_state, [box]}]],
+    ?assertNot(quorate_ct:call(First, quorate, has_quorum, [])),
+    ok = connect(Nodes),
+    says(Config, Second, "there: quorate-wa@127.0.0.1, quorate-wb@127.0.0.1; connected, but not "
+                         "joined: none; joined, but not heard: none; not seen yet: 1"),
+    ok = quorate_ct:kill_node(Context, First),
+    Anew = start_empty(Config, First, 2),
+    ok = connect([Anew, Second]),
+    says(Config, Anew, ["connected, but not joined: ", member(Second)]),
+    says(Config, Anew, ["cluster_size is 2 here and 3 at ", member(Second)]),
+    says(Config, Second, [member(First), " has lost the disk"]),
+    says(Config, Second, ["event=founding_stuck needs=", member(First)]),
+    ok = quorate_ct:kill_node(Context, Second),
+    Again = start_empty(Config, Second, 2),
+    ok = connect([Anew, Again]),
+    kept(Anew, create(Again, box)).
+
+%% Such clusters never had several voters, so they become one.
+one_is_no_size(Config) ->
+    Nodes = [start(Config, Name, 1) || Name <- ["oa", "ob"]],
+    Boxes = [create(Node, Name) || #{name := Name} = Node <- Nodes],
+    ok = connect(Nodes),
+    _ = await_one(Nodes),
+    [kept(hd(Nodes), Box) || Box <- Boxes].
+
+%% Internals
+
+lines(Mine, Neighbours) ->
+    {[], Told} = quorate_awaiting:next(Mine, Neighbours, 0, quorate_awaiting:new()),
+    element(1, quorate_awaiting:next(Mine, Neighbours, 1000, Told)).
+
+%% The node logs into the file that its member writes to.
+start(Config, Name, Size) ->
+    Node = ct_nodes:boot(?config(context, Config), Name),
+    ok = quorate_ct:on(Node, fun() ->
+        ok = logger:remove_handler(default),
+        ok = logger:set_primary_config(level, warning),
+        logger:add_handler(default, logger_std_h, #{config => #{type => standard_error}})
+    end),
+    ct_nodes:run_application(Node, [{cluster_size, Size}]).
+
+start_empty(Config, #{name := Name}, Size) ->
+    #{work := Work} = ?config(context, Config),
+    Home = filename:join(Work, Name ++ "-home"),
+    ok = file:rename(Home, Home ++ "-away"),
+    start(Config, Name, Size).
+
+member(#{node := Node}) -> atom_to_list(ct_nodes:own_member(Node)).
+
+says(Config, Node, Text) ->
+    true = quorate_ct:await({says, lists:flatten(Text)}, fun() ->
+        string:find(quorate_ct:log_of(?config(context, Config), Node), Text) =/= nomatch
+    end).
