@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Says why a node has no cluster yet that creates anything: who is there and who is
-%% missing, and what a person has to do. The member knows the other members; only the node knows
-%% the connected nodes that have not joined. Pure.
+%% @doc Says why a node has no cluster yet that creates anything, or another one than a node
+%% that it is connected to: who is there and who is missing, and what a person has to do. The
+%% member knows the other members; only the node knows the connected nodes that have not joined.
+%% Pure.
 -module(quorate_awaiting).
 
 -export([new/0, next/4, is_waiting/1]).
@@ -11,11 +12,13 @@
 %% Connected nodes that take part: their members, and what these tell.
 -type neighbours() :: [{node(), quorate_merge:look()}].
 -type line() :: {warning | error, binary()}.
-%% The lines that are true now: since when, or when they were logged.
--opaque told() :: #{line() => {since | logged, integer()}}.
+%% The lines that are true now, and when each is to be logged.
+-opaque told() :: #{line() => integer()}.
 
 %% Most of what is true for a shorter time is a step of forming the cluster.
 -define(STEADY_MS, 1000).
+%% The same for a cluster without a majority: an election, or a member that starts again.
+-define(PATIENCE_MS, 10000).
 -define(AGAIN_MS, 60000).
 
 -spec new() -> told().
@@ -24,10 +27,11 @@ new() -> #{}.
 %% @doc Returns the lines to log now.
 -spec next(quorate_merge:look(), neighbours(), Now :: integer(), told()) -> {[line()], told()}.
 next(Mine, Neighbours, Now, Told) ->
-    Lines = waiting(Mine, Neighbours) ++ sizes(Mine, Neighbours),
-    Times = [{Line, maps:get(Line, Told, {since, Now})} || Line <- Lines],
-    Due = [Line || {Line, Time} <- Times, is_due(Time, Now)],
-    {Due, maps:from_list(Times ++ [{Line, {logged, Now}} || Line <- Due])}.
+    New = [{Line, Now + ?STEADY_MS} || Line <- waiting(Mine, Neighbours) ++ sizes(Mine, Neighbours)]
+        ++ [{Line, Now + ?PATIENCE_MS} || Line <- hindered(Mine, Neighbours)],
+    Times = [{Line, maps:get(Line, Told, At)} || {Line, At} <- lists:usort(New)],
+    Due = [Line || {Line, At} <- Times, At =< Now],
+    {Due, maps:from_list(Times ++ [{Line, Now + ?AGAIN_MS} || Line <- Due])}.
 
 %% @doc Returns whether the node waits for others.
 -spec is_waiting(quorate_merge:look() | undefined) -> boolean().
@@ -36,9 +40,6 @@ is_waiting(#{stray := IsStray}) -> IsStray;
 is_waiting(undefined) -> false.
 
 %% Internals
-
-is_due({since, At}, Now) -> Now - At >= ?STEADY_MS;
-is_due({logged, At}, Now) -> Now - At >= ?AGAIN_MS.
 
 waiting(#{founders := #{needed := [_ | _] = Needed}} = Mine, Neighbours) ->
     %% Unless our cluster has gone over into the one that the member has now: then we follow.
@@ -82,6 +83,23 @@ in_force(#{founders := #{}, awaits := Size}) ->
     io_lib:format("The cluster of this node waits for ~b", [Size]);
 in_force(#{}) ->
     "It counts only for a new cluster, and the number of the one that stays decides".
+
+hindered(#{cluster := Ours} = Mine, Neighbours) when Ours =/= none ->
+    [{warning, format("~ts belongs to another Quorate cluster (~ts), and the two can't become one "
+                      "now: ~ts. Each may run a sandbox of the same id", [Member, Cluster, Why])}
+     || {Member, #{cluster := Cluster} = Theirs} <- Neighbours, Cluster =/= none, Cluster =/= Ours,
+        Why <- hindrance(Mine, Theirs)];
+hindered(#{}, _) ->
+    [].
+
+hindrance(#{quorum := false}, _) ->
+    ["the cluster of this node has no majority"];
+hindrance(_, #{quorum := false}) ->
+    ["that one has no majority"];
+hindrance(#{version := Ours}, #{version := Theirs}) ->
+    [io_lib:format("their versions are ~b here and ~b there; upgrade all members, and let none "
+                   "hold the version", [Ours, Theirs])
+     || not quorate_merge:has_rules(min(Ours, Theirs))].
 
 names([]) -> "none";
 names(Members) -> lists:join(", ", [atom_to_binary(Member) || Member <- lists:sort(Members)]).

@@ -22,7 +22,7 @@
 %% ended. The last attempt brings nothing ahead, and can't fail in this way.
 -module(quorate_merge).
 
--export([decide/2, look/1, is_look/1, reach/1, go/1, stay/2, seek/2]).
+-export([decide/2, look/1, is_look/1, has_rules/1, reach/1, go/1, stay/2, seek/2]).
 
 -export_type([look/0, plan/0, guest/0]).
 
@@ -92,6 +92,11 @@ is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Host, 
                           end, Wards);
 is_look(_) ->
     false.
+
+%% @doc Returns whether a cluster of this version can go over, or take another one in.
+-spec has_rules(pos_integer()) -> boolean().
+has_rules(Version) ->
+    Version >= ?VERSION.
 
 %% @doc Adds the address of another node's member to the table that replaces epmd, if this
 %% node was started with it.
@@ -163,6 +168,8 @@ follow(#{mine := #{leads := true, phase := works}} = Plan) ->
 follow(Plan) ->
     join(Plan).
 
+go_on(#{mine := #{phase := works}, own := Same, host := Same}) ->
+    {remains, same_name}; % every call would reach the own member
 go_on(#{mine := #{phase := works}} = Plan) ->
     attempt(last_attempt(Plan), all, ?AHEAD_MAX, Plan);
 go_on(#{mine := #{phase := stops, attempt := Attempt, host := Host}} = Plan) ->

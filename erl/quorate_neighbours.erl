@@ -19,6 +19,8 @@
 %% How often the others are told: often for a while after a change, since they may not have
 %% started yet.
 -define(TELL_MS, 500).
+%% A person may decide at any time that one of two clusters that stay apart goes over.
+-define(TELL_APART_MS, 2000).
 -define(TELL_IDLE_MS, 60000).
 -define(ACTIVE_MS, 30000).
 %% Time to hear of others, after the first cluster to go over into was found.
@@ -78,7 +80,7 @@ handle_info(choose, State) ->
     %% The own member may have begun anew since the last look.
     {noreply, choose(look(State#state{is_choosing = false}))};
 handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Hosts}} = State) ->
-    ok = report(Result),
+    ok = report(Result, Hosts),
     %% The own member may have to wait until the others take it in.
     ok = quorate_agent:know(Hosts),
     {noreply, tell_soon(paused(Result, State#state{merge = undefined}))};
@@ -129,12 +131,16 @@ tell_awaited(#state{look = Look, told = Told} = State) ->
     _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
     State#state{told = Told1}.
 
+delay(#state{look = undefined}) ->
+    ?TELL_MS; % the member may come back as one of another cluster
 delay(#state{active_until = Until, look = Look} = State) ->
-    Undecided = [ok || {Decision, _, _} <- met(State), Decision =/= same, Decision =/= apart],
-    case erlang:monotonic_time(millisecond) < Until orelse Undecided =/= []
-        orelse has_to_seek(State) orelse quorate_awaiting:is_waiting(Look) of
-        true -> ?TELL_MS;
-        false -> ?TELL_IDLE_MS
+    Decisions = lists:usort([Decision || {Decision, _, _} <- met(State)]) -- [same],
+    IsActive = erlang:monotonic_time(millisecond) < Until orelse has_to_seek(State)
+        orelse quorate_awaiting:is_waiting(Look),
+    case {IsActive, Decisions} of
+        {false, []} -> ?TELL_IDLE_MS;
+        {false, [apart]} -> ?TELL_APART_MS;
+        _ -> ?TELL_MS
     end.
 
 %% A cluster that is new here may not know ours either.
@@ -216,6 +222,27 @@ go(Plan) ->
 seek(Own, Look) ->
     exit({merge, quorate_merge:seek(Own, Look)}).
 
+report({merge, {remains, Reason}}, [Host]) when Reason =:= no_member; Reason =:= same_name;
+                                                Reason =:= no_space; Reason =:= limit;
+                                                Reason =:= forbidden ->
+    logger:warning("quorate: the cluster of this node can't go over into that of ~ts, and tries it "
+                   "again: ~ts. Until then each may run a sandbox of the same id",
+                   [Host, obstacle(Reason)]);
+report(Result, _) ->
+    report(Result).
+
+obstacle(no_member) ->
+    "that member, or the own one, can't be reached; open its port (listen), and give all nodes "
+    "the same cookie before the application starts";
+obstacle(same_name) ->
+    "the own member has that name too; give each node's member another name";
+obstacle(no_space) ->
+    "there is no room on the disks for the states";
+obstacle(limit) ->
+    "it has more sandboxes than can go over at once (docs/operations.md, \"Limits\")";
+obstacle(forbidden) ->
+    "this node lacks the right to manage, or its cluster has got several voters".
+
 report({merge, gone}) ->
     logger:notice("quorate: this node belongs to the other cluster now");
 report({merge, {remains, Reason}}) ->
@@ -237,16 +264,19 @@ paused(_, State) ->
 
 %% Internals: clusters that stay apart
 
+warn(_, #state{look = undefined} = State) ->
+    State;
 warn(Apart, #state{warned = Warned, settings = #{own := Own}} = State) ->
     Now = erlang:monotonic_time(millisecond),
-    Due = [{Member, Cluster} || {Member, #{cluster := Cluster}} <- Apart,
-                                Now - maps:get(Cluster, Warned, Now - ?WARN_MS) >= ?WARN_MS],
+    Members = maps:from_list([{Cluster, Member} || {Member, #{cluster := Cluster}} <- Apart]),
+    Due = [Cluster || Cluster <- maps:keys(Members),
+                      Now - maps:get(Cluster, Warned, Now - ?WARN_MS) >= ?WARN_MS],
     _ = [logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts), and both have "
                         "several voters, so they don't become one by themselves. Each may run a "
                         "sandbox of the same id (docs/operations.md, \"Two clusters by mistake\")",
-                        [Member, Cluster]) || {Member, Cluster} <- Due],
+                        [maps:get(Cluster, Members), Cluster]) || Cluster <- Due],
+    Lasting = maps:with(maps:keys(Members), Warned),
     _ = [quorate_call:at(Own, cluster_merger, apart,
-                         [[{Cluster, 1} || {_, #{cluster := Cluster}} <- Apart]], ?WARN_CALL_MS)
-         || Due =/= []],
-    Told = maps:from_list([{Cluster, Now} || {_, Cluster} <- Due]),
-    State#state{warned = maps:merge(Warned, Told)}.
+                         [[{Cluster, 1} || Cluster <- maps:keys(Members)]], ?WARN_CALL_MS)
+         || Due =/= [] orelse Lasting =/= Warned],
+    State#state{warned = maps:merge(Lasting, maps:from_keys(Due, Now))}.

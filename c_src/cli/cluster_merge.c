@@ -3,6 +3,8 @@
  * and lets this one go over into another one. The nodes do it then. */
 #include "base/err.h"
 #include "cli/commands.h"
+#include "cli/render.h"
+#include "etf/reader.h"
 #include "etf/writer.h"
 
 #include <string.h>
@@ -37,8 +39,26 @@ static void put_call(struct buf *out, const struct options *options)
     etf_put_nil(out);
 }
 
+/* The answer to `apply` is `ok`, also for a cluster that was not met yet. */
+static int render_answer(struct buf *text, enum options_output output,
+                         struct bytes answer)
+{
+    static const struct question plan = {.name = "cluster_merge"};
+    struct etf_reader reader = etf_reader_of(answer);
+
+    if (!etf_take_atom(&reader, "ok")) {
+        return render(text, &plan, output, answer);
+    }
+    if (output != OPTIONS_JSON) {
+        buf_printf(text, "This cluster goes over into that one as soon as "
+                         "their nodes are connected.\nThen `quorate cluster "
+                         "merge plan` shows that one as `cluster`.\n");
+    }
+    return buf_error(text);
+}
+
 const struct question cluster_merge_question = {
     .put_call = put_call,
     .read_words = read_words,
-    .name = "cluster_merge",
+    .render = render_answer,
 };

@@ -204,6 +204,9 @@ static const struct advice {
      "of the other members"},
     {"badarg", "part", CLI_EXIT_CONFIG,
      "there is no such part; docs/operations.md lists them"},
+    {"badarg", "cluster", CLI_EXIT_CONFIG,
+     "give the 16 digits that `quorate cluster merge plan` shows under "
+     "`apart`"},
     {"holds_states", "", CLI_EXIT_CONFIG,
      "too few replicas of so many sandboxes would be left; add members and "
      "create those sandboxes anew, or stop them, first"},

@@ -65,7 +65,7 @@
     VALUE(NUMBER, cluster_size, START, "0", 0, 7,                              \
           "how many members a new cluster waits for",                          \
           "how many members a new cluster must have before it creates "        \
-          "anything; 0: it needs no others")                                   \
+          "anything; 0 or 1: it needs no others")                              \
     VALUE(BOOL, found, START, "true", 0, 0, "may found a cluster",             \
           "`false`: with an empty data directory this member only joins a "    \
           "cluster, and never founds one")                                     \

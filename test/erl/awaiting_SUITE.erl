@@ -11,7 +11,7 @@ suite() ->
 
 all() ->
     [each_kind_of_missing_node_is_named, lines_are_steady_and_repeated, who_only_joins_says_so,
-     the_first_disk_is_lost, one_is_no_size].
+     what_keeps_two_clusters_apart_is_named, the_first_disk_is_lost, one_is_no_size].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(awaiting)} | Config].
@@ -42,6 +42,17 @@ lines_are_steady_and_repeated(_) ->
 who_only_joins_says_so(_) ->
     ?assertMatch([{warning, <<"quorate: this node only joins", _/binary>>}],
                  lines(#{stray => true, is_listed => false}, [])).
+
+what_keeps_two_clusters_apart_is_named(_) ->
+    Mine = #{cluster => <<"1">>, version => 3, quorum => true},
+    Theirs = Mine#{cluster := <<"2">>},
+    ?assertEqual([], lines(Mine, [{b, Theirs}, {c, Mine#{quorum := false}}])),
+    [begin
+         [{warning, Line}] = lines(maps:merge(Mine, Here), [{b, maps:merge(Theirs, There)}]),
+         ?assertNotEqual(nomatch, string:find(Line, Text))
+     end || {Here, There, Text} <- [{#{}, #{version => 2}, "3 here and 2 there"},
+                                    {#{}, #{quorum => false}, "that one has no majority"},
+                                    {#{quorum => false}, #{}, "this node has no majority"}]].
 
 %% The member that the other one has joined begins anew. What the line says helps.
 the_first_disk_is_lost(Config) ->
@@ -78,7 +89,7 @@ one_is_no_size(Config) ->
 
 lines(Mine, Neighbours) ->
     {[], Told} = quorate_awaiting:next(Mine, Neighbours, 0, quorate_awaiting:new()),
-    element(1, quorate_awaiting:next(Mine, Neighbours, 1000, Told)).
+    element(1, quorate_awaiting:next(Mine, Neighbours, 10000, Told)).
 
 %% The node logs into the file that its member writes to.
 start(Config, Name, Size) ->

@@ -11,6 +11,8 @@
 -define(SANDBOXES, 20).
 %% From the connection on.
 -define(ONE_MS, 5000).
+%% Longer than a node takes to tell the others of its cluster, after a change.
+-define(TELL_MS, 600).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -256,12 +258,32 @@ two_grown_ones_stay_apart(Config) ->
     %% One of its voters hears of it only when its cluster is gone.
     #{name := Name} = Away = lists:last(One),
     ok = quorate_ct:kill_node(?config(context, Config), Away),
-    ok = merger(hd(One), agree, [Theirs]),
+    {0, Plan, _} = merge(Config, hd(One), ["plan"]),
+    ?assertNotEqual(nomatch, string:find(Plan, Theirs)),
+    ?assertMatch({78, _, _}, merge(Config, hd(One), ["apply", "nonsense"])),
+    %% As after some minutes, when the nodes tell each other only what is needed.
+    [ok = quorate_ct:on(Node, fun calm_down/0) || Node <- (One -- [Away]) ++ Other],
+    ok = timer:sleep(?TELL_MS),
+    ?assertMatch({0, _, _}, merge(Config, hd(One), ["apply", binary_to_list(Theirs)])),
     _ = await_one((One -- [Away]) ++ Other),
     Returned = start(Config, Name),
     ok = connect([hd(Other), Returned]),
     _ = await_one((One -- [Away]) ++ [Returned | Other]),
     [kept(Node, Box) || Box <- Boxes, Node <- [hd(One), hd(Other)]],
+    [true = quorate_ct:await(no_longer_apart, fun() ->
+         maps:get(clusters_apart, quorate_ct:call(Node, quorate, status, [])) =:= 0
+     end) || Node <- Other].
+
+%% Ends the time after a change, in which a node tells the others often. Its end is the only time
+%% among the fields of the state.
+calm_down() ->
+    Now = erlang:monotonic_time(millisecond),
+    _ = sys:replace_state(quorate_neighbours, fun(State) ->
+        list_to_tuple([case is_integer(Field) andalso abs(Field - Now) =< 30000 of
+                           true -> Now;
+                           false -> Field
+                       end || Field <- tuple_to_list(State)])
+    end),
     ok.
 
 %% The one that goes over and the one that stays, each killed once at any moment.
@@ -323,6 +345,8 @@ the_next_host_answers_for_all(Config) ->
     ok = connect([First, Next]),
     _ = await_one([First, Next]),
     ok = ct_nodes:await_member(First, [Next]),
+    %% It would end an attempt that is not its own.
+    ok = quorate_ct:call(Next, sys, suspend, [quorate_neighbours]),
     _ = quorate_ct:call(Next, quorate_merge, go, [Plan]),
     ?assertMatch({Cluster, _}, lists:keyfind(Cluster, 1, maps:get(wards, look(Last)))).
 
@@ -367,7 +391,6 @@ kill_member(Node) ->
     [ok = quorate_ct:signal(OsPid, "KILL") || OsPid <- Pids],
     ok.
 
-%% Asks the own member of a node, as `quorate cluster merge` does.
 %% A process of a node that keeps what it is told of other clusters.
 listen(Node) ->
     quorate_ct:on(Node, fun() ->
@@ -385,6 +408,13 @@ heard(Node, Listener) ->
         Listener ! {tell, self()},
         receive {Listener, {messages, Messages}} -> Messages end
     end).
+
+merge(Config, #{node := Node}, Words) ->
+    #{work := Work} = Context = ?config(context, Config),
+    quorate_ct:run(Context, quorate_ct:program(),
+                   ["cluster", "merge" | Words]
+                   ++ ["--cookie-file", filename:join(Work, "cookie"),
+                       "--target", atom_to_list(own_member(Node))]).
 
 merger(#{node := Name} = Node, Function, Arguments) ->
     quorate_ct:call(Node, rpc, call, [own_member(Name), cluster_merger, Function, Arguments]).
