@@ -10,7 +10,7 @@
 %% run removes the directory.
 -module(quorate_data_dir).
 
--export([default/1, temporary/0, prepare/1, owner/1, is_alone/1, is_in_use/1]).
+-export([default/1, temporary/0, prepare/1, owner/1, is_alone/1, begins_anew/1, is_in_use/1]).
 
 %% @doc Returns the default directory: below the user's data directory, or a temporary one
 %% under `mix test'.
@@ -59,6 +59,11 @@ is_alone(Dir) ->
         {ok, Text} -> length(binary:matches(Text, <<"\nmember ">>)) =:= 1;
         {error, _} -> false
     end.
+
+%% @doc Returns whether the member of a directory is to put its files aside at its next start.
+-spec begins_anew(file:filename_all()) -> boolean().
+begins_anew(Dir) ->
+    filelib:is_regular(filename:join(Dir, "joining")).
 
 %% @doc Returns whether a member runs on this directory. The file `lock' has its process id.
 -spec is_in_use(file:filename_all()) -> boolean().

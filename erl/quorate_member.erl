@@ -103,7 +103,7 @@ handle_info({Port, {data, {eol, <<"leads ", Since/binary>>}}},
 handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
     Pause = pause(State),
     ok = tell_exit(Status, Pause, State),
-    logger:warning("~ts; starting it again in ~b ms", [failed(State, Status), Pause]),
+    ok = log_exit(Status, Pause, State),
     _ = erlang:send_after(Pause, self(), start),
     {noreply, State#state{port = undefined, ready_at = undefined,
                           pause = min(2 * Pause, ?PAUSE_MAX_MS)}};
@@ -173,6 +173,12 @@ tell_exit(Status, Pause, #state{member = #{name := Name, data_dir := Dir}}) ->
         andalso quorate_data_dir:is_alone(Dir) of
         true -> quorate_agent:member_event({member_exited, Name});
         false -> quorate_agent:member_event({member_failed, Name})
+    end.
+
+log_exit(Status, Pause, #state{member = #{data_dir := Dir}} = State) ->
+    case Status =:= 0 andalso quorate_data_dir:begins_anew(Dir) of
+        true -> logger:notice("~ts", [text(State, "starts again, as a new member")]);
+        false -> logger:warning("~ts; starting it again in ~b ms", [failed(State, Status), Pause])
     end.
 
 %% Adds the member to the table that replaces epmd, if this node was started with it.

@@ -30,7 +30,9 @@ static const struct {
      "this is not the data directory that the member of this name had; remove "
      "the member and add it again, or give it that directory",
      "the member of this name had another data directory; give it that one, or "
-     "remove the member and add it again with an empty one and --join"},
+     "remove the member and add it again with an empty one and --join; a "
+     "cluster that replaces members does that by itself, once the former one "
+     "counts as lost"},
     {"outdated",
      "its data directory is an old copy, and lacks what it had acknowledged; "
      "remove the member and add it again with an empty one and --join",
