@@ -6,12 +6,15 @@
 -import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1]).
 -compile([export_all, nowarn_export_all]).
 
+-define(STEPS, [receive_guest, bring, suspend, workers, take_changed, depart, admit, join]).
+-define(CUT_MS, 6000).
+
 suite() ->
-    [{timetrap, {seconds, 90}}].
+    [{timetrap, {seconds, 60 + 30 * length(faults())}}].
 
 all() ->
     [only_the_rest_is_brought_after_the_stop, removed_ones_stay_away,
-     a_late_copy_replaces_nothing, who_has_joined_stays].
+     a_late_copy_replaces_nothing, who_has_joined_stays, a_fault_at_each_step].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(going_over)} | Config].
@@ -122,6 +125,63 @@ who_has_joined_stays(Config) ->
     ?assertEqual([], files(Config, Guest, "joining")),
     ?assertEqual(instance(Joined), instance(maps:get(identity, look(Guest)))),
     ?assertMatch([_], files(Config, Guest, "before-*")).
+
+%% After a step was carried out, and before its answer is there, a member or the node of the guest
+%% is killed, or the host is cut off for longer than the node repeats a call. One of these, or with
+%% QUORATE_MEET_FAULTS, such as "guest,host,node,cut", those kinds at each step.
+a_fault_at_each_step(Config) ->
+    [begin
+         ct:pal("~p after ~p", [Fault, Step]),
+         ok = survive(Fault, Step, Config),
+         ok = quorate_ct:end_all(?config(context, Config))
+     end || {Fault, Step} <- faults()].
+
+faults() ->
+    case os:getenv("QUORATE_MEET_FAULTS") of
+        false -> [{host, bring}];
+        Kinds -> [{list_to_atom(Kind), Step} || Kind <- string:lexemes(Kinds, ","), Step <- ?STEPS]
+    end.
+
+survive(Fault, Step, Config) ->
+    [Host, Guest] = Nodes = pair(Config, lists:concat([Fault, "_", Step])),
+    Boxes = [create(Node, {N, Name}) || #{name := Name} = Node <- Nodes, N <- [1, 2, 3]],
+    Strike = strike(Fault, Config, Nodes),
+    ok = intercept(Guest, fun(Function, Count, Call) ->
+        Answer = case is_cut(Function) of
+                     true -> {error, timeout};
+                     false -> Call()
+                 end,
+        case {Function, Count} of
+            {Step, 1} -> _ = Strike(), {error, timeout};
+            _ -> Answer
+        end
+    end),
+    ok = connect(Nodes),
+    Now = [Host, returned(Fault, Guest, Config)],
+    ok = connect(Now),
+    _ = ct_nodes:await_one(Now, 30000),
+    lists:foreach(fun(Box) -> kept(Host, Box) end, Boxes).
+
+strike(node, _, _) ->
+    fun() -> erlang:halt(1, [{flush, false}]) end;
+strike(cut, _, _) ->
+    fun() -> ets:insert(steps, {cut_until, erlang:monotonic_time(millisecond) + ?CUT_MS}) end;
+strike(Whose, Config, [Host, Guest]) ->
+    [Lock] = files(Config, maps:get(Whose, #{host => Host, guest => Guest}), "lock"),
+    {ok, Text} = file:read_file(Lock),
+    {OsPid, _} = string:to_integer(Text),
+    fun() -> quorate_ct:signal(OsPid, "KILL") end.
+
+is_cut(Function) ->
+    lists:member(Function, [receive_guest, bring, admit, dismiss])
+        andalso [cut || {_, Until} <- ets:lookup(steps, cut_until),
+                        erlang:monotonic_time(millisecond) < Until] =/= [].
+
+returned(node, #{name := Name, peer := Peer}, Config) ->
+    true = quorate_ct:await(ended, fun() -> not is_process_alive(Peer) end),
+    ct_nodes:start(?config(context, Config), Name);
+returned(_, Guest, _) ->
+    Guest.
 
 %% Internals
 
