@@ -40,7 +40,7 @@ lasting(Brought, Plan) ->
 %% @doc Brings what the host lacks, once no sandbox has an owner. `removed': it has one too many.
 -spec bring_rest(brought(), quorate_merge:guest(), quorate_merge:plan()) -> ok | removed.
 bring_rest(Brought, Guest, Plan) ->
-    Sandboxes = [{Id, maps:get(Id, Brought, new)} || {Id, _} <- sandboxes(Plan)],
+    Sandboxes = [{Id, maps:get(Id, Brought, new)} || {Id, _, _} <- sandboxes(Plan)],
     case length([Id || {Id, Seen} <- Sandboxes, Seen =/= new]) =:= map_size(Brought) of
         true ->
             [] = in_parallel(fun({Id, Seen}) -> rest(Id, Seen, Guest, Plan) end, Sandboxes),
@@ -76,15 +76,17 @@ carry(Bring, Items) ->
 
 %% Internals: sandboxes
 
+%% The oldest first: one with a short life is gone before its turn, and so needs no new attempt.
 staying(Plan) ->
-    [Id || {Id, Status} <- sandboxes(Plan), Status =/= stopping].
+    [Id || {Id, Status, _} <- lists:keysort(3, sandboxes(Plan)), Status =/= stopping].
 
 sandboxes(#{own := Own}) ->
     sandboxes(Own, #{limit => ?PAGE}).
 
 sandboxes(Own, Page) ->
-    case [{Id, Status} || #{id := Id, status := Status}
-                              <- quorate_merge_call:rows(Own, quorate, sandboxes, [Page])] of
+    case [{Id, Status, Epoch}
+          || #{id := Id, status := Status, epoch := Epoch}
+                 <- quorate_merge_call:rows(Own, quorate, sandboxes, [Page])] of
         Rows when length(Rows) < ?PAGE -> Rows;
         Rows -> Rows ++ sandboxes(Own, Page#{'after' => element(1, lists:last(Rows))})
     end.
@@ -124,7 +126,7 @@ take(Id, {Record, Epoch, Version}, Own) ->
 bring(Guest, Record, Epoch, [State]) -> {cluster_merger, bring, [Guest, Record, Epoch, State]};
 bring(Guest, Record, Epoch, []) -> bring(Guest, Record, Epoch, [undefined]).
 
-%% Several at a time, since each one waits for disks.
+%% Several at a time, in their order, since each one waits for disks.
 in_parallel(Bring, Items) ->
     Shares = maps:groups_from_list(fun({N, _}) -> N rem ?CARRIERS end, fun({_, Item}) -> Item end,
                                    lists:enumerate(Items)),

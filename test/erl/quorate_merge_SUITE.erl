@@ -6,7 +6,7 @@
 
 all() ->
     [the_greater_number_goes, several_voters_stay, who_agreed_goes,
-     who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none].
+     who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none, members_of_one_name].
 
 the_greater_number_goes(_) ->
     ?assertEqual(goes, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{}))),
@@ -41,6 +41,12 @@ who_is_taken_in_by_none(_) ->
     Stray = Waits#{stray => true},
     ?assertEqual(goes, quorate_merge:decide(Stray, look(<<1>>, #{}))),
     ?assertEqual(later, quorate_merge:decide(Stray, look(<<1>>, #{quorum => false}))).
+
+%% On two hosts, where each node would reach its own one.
+members_of_one_name(_) ->
+    ?assertEqual({remains, same_name},
+                 quorate_merge:go(#{own => q@localhost, mine => look(<<2>>, #{}),
+                                    host => q@localhost, theirs => look(<<1>>, #{})})).
 
 look(Cluster, Others) ->
     maps:merge(#{cluster => Cluster, version => 3, phase => works, host => none, agreed => none,
