@@ -13,7 +13,7 @@ suite() ->
 
 all() ->
     [one_becomes_three, lost_voter_is_replaced, dropped_one_returns, empty_disk_under_the_old_name,
-     minority_changes_nothing,
+     minority_changes_nothing, leaders_that_change_often_replace,
      who_leaves_gives_its_vote_away, last_two_become_one].
 
 init_per_suite(Config) ->
@@ -67,7 +67,7 @@ lost_voter_is_replaced(Config) ->
     [{ok, _} = quorate_ct:ask(Client, Lost, {quorate, sandbox}, [Id])
      || Id <- [<<"kept">>, <<"later">>]].
 
-%% The leader is lost, and the next one counts anew. No state needs the disk, so the lost one
+%% The leader is lost. No state needs the disk, so the lost one
 %% is dropped. When it returns, it puts its files aside, and is a new member. It was
 %% one of the first voters, and must not found their cluster again.
 dropped_one_returns(Config) ->
@@ -118,6 +118,23 @@ minority_changes_nothing(Config) ->
     [quorate_ct:start_member(Context, M) || M <- Others],
     _ = quorate_ct:await_leader(?config(client, Config), Members),
     ok = await_standings(Config, New, [{New, learner} | [{M, voter} || M <- Members]]).
+
+%% None of them leads for as long as it takes until a member is lost.
+leaders_that_change_often_replace(Config) ->
+    Client = ?config(client, Config),
+    Members = founders(Config, ["1", "2", "3"]),
+    {Leader, [Other, Lost]} = quorate_ct:leader(Client, Members),
+    New = joiner(Config, "4", [Leader]),
+    ok = await_standings(Config, Leader, [{New, learner} | [{M, voter} || M <- Members]]),
+    quorate_ct:kill_member(?config(context, Config), Lost),
+    true = quorate_ct:await(replaced, fun() ->
+        ok = timer:sleep(?LOST_MS * 2 div 3),
+        lists:member({maps:get(node, New), voter}, standings(Config, Leader)) orelse begin
+            {From, [#{node := To}]} = quorate_ct:leader(Client, [Leader, Other]),
+            _ = quorate_ct:ask(Client, From, {quorum_manager, transfer_leadership}, [To]),
+            false
+        end
+    end).
 
 %% Also the leader, at once, without waiting until it counts as lost.
 who_leaves_gives_its_vote_away(Config) ->

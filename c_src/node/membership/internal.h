@@ -52,7 +52,7 @@ struct transfer_wait {
     uint64_t term; /* in which this member leads: another one ends it */
 };
 
-/* How long a member has been heard, or not, in this term. */
+/* How long a member has been heard, or not. */
 struct sight {
     uint64_t id;
     uint64_t since_ms;

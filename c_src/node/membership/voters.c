@@ -3,8 +3,10 @@
  * in members that wait, gives the cluster the wanted number of voters, and
  * replaces lost ones. member_change.c does each change, one at a time.
  *
- * What counts is whom the voters hear, not the leader alone. A new leader
- * begins to count anew. */
+ * What counts is whom the voters hear, not the leader alone. Every member
+ * counts the silence of the others, so that leaders which change often still
+ * replace a lost one. How long a successor has been well, a new leader counts
+ * anew. */
 #include "base/ensure.h"
 #include "node/membership/internal.h"
 #include "node/shared/parts.h"
@@ -14,6 +16,7 @@
 
 enum {
     LOOK_MS = 250,
+    ABSENT_MS = 1000,         /* between two looks: this member stood still */
     RETRY_MS = 2000,          /* pause after a change that failed */
     REFUSED_MS = 30000,       /* the same for a member that was not taken in */
     REPLACE_AFTER_MS = 60000, /* default */
@@ -128,6 +131,43 @@ static void look_at(struct node *node, struct sight *sight, uint64_t id)
     if (sight->id != id || sight->is_heard != is_heard) {
         *sight = (struct sight){
             .id = id, .since_ms = node->now_ms, .is_heard = is_heard};
+    }
+}
+
+/* Silence counts only while this member is with a majority: otherwise it may be
+ * the one that is away. */
+static void watch(struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+    struct voters *voters = &node->membership->voters;
+    uint64_t passed_ms = node->now_ms - voters->looked_ms;
+
+    voters->looked_ms = node->now_ms;
+    if (!consensus_has_quorum(node) || passed_ms > ABSENT_MS) {
+        for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
+            voters->sights[i].since_ms += passed_ms;
+        }
+        return;
+    }
+    forget_others(voters, now);
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        look_at(node, sight_of(voters, now->voters[i]), now->voters[i]);
+    }
+    for (uint32_t i = 0; i < now->learner_count; i++) {
+        look_at(node, sight_of(voters, now->learners[i]), now->learners[i]);
+    }
+}
+
+static void begin_term(struct node *node)
+{
+    struct voters *voters = &node->membership->voters;
+
+    voters->term = consensus_term(node);
+    voters->committed = UINT64_MAX; /* nobody has the log yet */
+    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
+        if (voters->sights[i].is_heard) {
+            voters->sights[i].since_ms = node->now_ms;
+        }
     }
 }
 
@@ -311,20 +351,24 @@ static bool may_decide(const struct node *node)
 void voters_tick(struct node *node)
 {
     struct voters *voters = &node->membership->voters;
+    bool decides = may_decide(node);
+    bool is_new = decides && voters->term != consensus_term(node);
     struct voter_plan plan;
 
-    if (!may_decide(node)) {
+    if (!decides) {
         voters->term = 0;
+    }
+    if (!voters_are_chosen(node) ||
+        (!is_new && node->now_ms - voters->looked_ms < LOOK_MS)) {
         return;
     }
-    if (voters->term != consensus_term(node)) {
-        voters->term = consensus_term(node);
-        voters->committed = UINT64_MAX; /* nobody has the log yet */
-        memset(voters->sights, 0, sizeof(voters->sights));
-    } else if (node->now_ms - voters->looked_ms < LOOK_MS) {
+    watch(node);
+    if (!decides) {
         return;
     }
-    voters->looked_ms = node->now_ms;
+    if (is_new) {
+        begin_term(node);
+    }
     forget_others(voters, consensus_membership(node));
     plan = find_plan(node);
     voters->committed = consensus_commit_index(node);
