@@ -70,17 +70,24 @@ void request_fail_or_park(struct node *node, struct request *request, int err)
     }
 }
 
+static void go_on_after_read(struct node *node, struct request *request)
+{
+    if (request->api.route == API_READ && request->api.type != API_STATUS &&
+        node_awaits_members(node)) {
+        /* Other nodes may be another new cluster, with a majority as well. */
+        request_fail(node, request, ERR_NO_QUORUM);
+    } else {
+        request_at_read(node, request);
+    }
+}
+
 static void was_read(struct node *node, struct consensus_read *read, int rv)
 {
     struct request *request =
         LIST_ENTRY(&read->link, struct request, read.link);
 
-    if (rv == 0 && request->api.route == API_READ &&
-        request->api.type != API_STATUS && node_awaits_members(node)) {
-        /* Other nodes may be another new cluster, with a majority as well. */
-        request_fail(node, request, ERR_NO_QUORUM);
-    } else if (rv == 0) {
-        request_at_read(node, request);
+    if (rv == 0) {
+        go_on_after_read(node, request);
     } else if (rv == ERR_TIMEOUT) {
         /* The entry was committed, but doesn't arrive here. */
         request_fail(node, request,
