@@ -19,6 +19,8 @@
 %% How often the others are told: often for a while after a change, since they may not have
 %% started yet.
 -define(TELL_MS, 500).
+%% A person may decide at any time that one of two clusters that stay apart goes over.
+-define(TELL_APART_MS, 2000).
 -define(TELL_IDLE_MS, 60000).
 -define(ACTIVE_MS, 30000).
 %% Time to hear of others, after the first cluster to go over into was found.
@@ -41,6 +43,7 @@
          is_choosing = false :: boolean(),
          has_looked = false :: boolean(),
          pause = 0 :: non_neg_integer(),            % before the next try
+         told = quorate_awaiting:new() :: quorate_awaiting:told(),
          warned = #{} :: #{binary() => integer()}}). % clusters, and when
 
 -spec start_link(settings()) -> gen_server:start_ret().
@@ -74,9 +77,10 @@ handle_info({nodedown, Node}, #state{others = Others} = State) ->
 handle_info({timeout, Timer, tell}, #state{timer = Timer} = State) ->
     {noreply, tell(State#state{timer = undefined})};
 handle_info(choose, State) ->
-    {noreply, choose(State#state{is_choosing = false})};
+    %% The own member may have begun anew since the last look.
+    {noreply, choose(look(State#state{is_choosing = false}))};
 handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Hosts}} = State) ->
-    ok = report(Result),
+    ok = report(Result, Hosts),
     %% The own member may have to wait until the others take it in.
     ok = quorate_agent:know(Hosts),
     {noreply, tell_soon(paused(Result, State#state{merge = undefined}))};
@@ -95,19 +99,24 @@ arm(Delay, #state{timer = Timer} = State) ->
 
 tell(#state{settings = #{own := undefined}} = State) ->
     State; % the members run by themselves, and are what they were set up to be
-tell(#state{settings = #{own := Own, name := Name, is_listed := IsListed}} = State) ->
-    State1 = case quorate_merge:look(Own) of
-                 {ok, Look} ->
-                     Info = #{member => Own, name => Name,
-                              look => Look#{is_listed => IsListed}},
+tell(#state{settings = #{own := Own, name := Name}} = State) ->
+    State1 = case look(State) of
+                 #state{look = undefined} = Blind ->
+                     Blind;
+                 #state{look = Look} = Seeing ->
+                     Info = #{member => Own, name => Name, look => Look},
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
-                     _ = State#state.has_looked orelse tell_if_alone(maps:get(look, Info)),
-                     consider(State#state{look = maps:get(look, Info), has_looked = true});
-                 {error, _} ->
-                     State#state{look = undefined}
+                     _ = State#state.has_looked orelse tell_if_alone(Look),
+                     consider(tell_awaited(Seeing#state{has_looked = true}))
              end,
     arm(delay(State1), State1).
+
+look(#state{settings = #{own := Own, is_listed := IsListed}} = State) ->
+    case quorate_merge:look(Own) of
+        {ok, Look} -> State#state{look = Look#{is_listed => IsListed}};
+        {error, _} -> State#state{look = undefined}
+    end.
 
 tell_if_alone(#{leads := true, has_grown := false, is_listed := false, awaits := 0}) ->
     logger:notice("quorate: until this node is connected to the others, they may run sandboxes "
@@ -115,12 +124,23 @@ tell_if_alone(#{leads := true, has_grown := false, is_listed := false, awaits :=
 tell_if_alone(_) ->
     ok.
 
-delay(#state{active_until = Until} = State) ->
-    Undecided = [ok || {Decision, _, _} <- met(State), Decision =/= same, Decision =/= apart],
-    case erlang:monotonic_time(millisecond) < Until orelse Undecided =/= []
-        orelse has_to_seek(State) of
-        true -> ?TELL_MS;
-        false -> ?TELL_IDLE_MS
+tell_awaited(#state{look = Look, told = Told} = State) ->
+    Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- met(State)],
+    {Lines, Told1} = quorate_awaiting:next(Look, Neighbours, erlang:monotonic_time(millisecond),
+                                           Told),
+    _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
+    State#state{told = Told1}.
+
+delay(#state{look = undefined}) ->
+    ?TELL_MS; % the member may come back as one of another cluster
+delay(#state{active_until = Until, look = Look} = State) ->
+    Decisions = lists:usort([Decision || {Decision, _, _} <- met(State)]) -- [same],
+    IsActive = erlang:monotonic_time(millisecond) < Until orelse has_to_seek(State)
+        orelse quorate_awaiting:is_waiting(Look),
+    case {IsActive, Decisions} of
+        {false, []} -> ?TELL_IDLE_MS;
+        {false, [apart]} -> ?TELL_APART_MS;
+        _ -> ?TELL_MS
     end.
 
 %% A cluster that is new here may not know ours either.
@@ -202,6 +222,27 @@ go(Plan) ->
 seek(Own, Look) ->
     exit({merge, quorate_merge:seek(Own, Look)}).
 
+report({merge, {remains, Reason}}, [Host]) when Reason =:= no_member; Reason =:= same_name;
+                                                Reason =:= no_space; Reason =:= limit;
+                                                Reason =:= forbidden ->
+    logger:warning("quorate: the cluster of this node can't go over into that of ~ts, and tries it "
+                   "again: ~ts. Until then each may run a sandbox of the same id",
+                   [Host, obstacle(Reason)]);
+report(Result, _) ->
+    report(Result).
+
+obstacle(no_member) ->
+    "that member, or the own one, can't be reached; open its port (listen), and give all nodes "
+    "the same cookie before the application starts";
+obstacle(same_name) ->
+    "the own member has that name too; give each node's member another name";
+obstacle(no_space) ->
+    "there is no room on the disks for the states";
+obstacle(limit) ->
+    "it has more sandboxes than can go over at once (docs/operations.md, \"Limits\")";
+obstacle(forbidden) ->
+    "this node lacks the right to manage, or its cluster has got several voters".
+
 report({merge, gone}) ->
     logger:notice("quorate: this node belongs to the other cluster now");
 report({merge, {remains, Reason}}) ->
@@ -223,16 +264,19 @@ paused(_, State) ->
 
 %% Internals: clusters that stay apart
 
+warn(_, #state{look = undefined} = State) ->
+    State;
 warn(Apart, #state{warned = Warned, settings = #{own := Own}} = State) ->
     Now = erlang:monotonic_time(millisecond),
-    Due = [{Member, Cluster} || {Member, #{cluster := Cluster}} <- Apart,
-                                Now - maps:get(Cluster, Warned, Now - ?WARN_MS) >= ?WARN_MS],
+    Members = maps:from_list([{Cluster, Member} || {Member, #{cluster := Cluster}} <- Apart]),
+    Due = [Cluster || Cluster <- maps:keys(Members),
+                      Now - maps:get(Cluster, Warned, Now - ?WARN_MS) >= ?WARN_MS],
     _ = [logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts), and both have "
                         "several voters, so they don't become one by themselves. Each may run a "
                         "sandbox of the same id (docs/operations.md, \"Two clusters by mistake\")",
-                        [Member, Cluster]) || {Member, Cluster} <- Due],
+                        [maps:get(Cluster, Members), Cluster]) || Cluster <- Due],
+    Lasting = maps:with(maps:keys(Members), Warned),
     _ = [quorate_call:at(Own, cluster_merger, apart,
-                         [[{Cluster, 1} || {_, #{cluster := Cluster}} <- Apart]], ?WARN_CALL_MS)
-         || Due =/= []],
-    Told = maps:from_list([{Cluster, Now} || {_, Cluster} <- Due]),
-    State#state{warned = maps:merge(Warned, Told)}.
+                         [[{Cluster, 1} || Cluster <- maps:keys(Members)]], ?WARN_CALL_MS)
+         || Due =/= [] orelse Lasting =/= Warned],
+    State#state{warned = maps:merge(Lasting, maps:from_keys(Due, Now))}.

@@ -4,12 +4,15 @@
 -module(meeting_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
--import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2]).
+-import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1,
+                   in_order/1]).
 -compile([export_all, nowarn_export_all]).
 
 -define(SANDBOXES, 20).
 %% From the connection on.
 -define(ONE_MS, 5000).
+%% Longer than a node takes to tell the others of its cluster, after a change.
+-define(TELL_MS, 600).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -69,14 +72,17 @@ sleeps(Node, Id) ->
         Status =:= sleeping
     end).
 
-%% How long sandboxes with 4 KiB of state have no owner. QUORATE_MEET_SANDBOXES: their number.
+%% How long sandboxes have no owner. QUORATE_MEET_SANDBOXES: their number; QUORATE_MEET_BYTES: the
+%% size of each state.
 many_go_over(Config) ->
     File = filename:join(?config(priv_dir, Config), "owners"),
     Count = list_to_integer(os:getenv("QUORATE_MEET_SANDBOXES", "50")),
     [_, Guest] = Nodes = in_order([start(Config, Name) || Name <- ["tom", "uwe"]]),
     Ids = [id({many, N}) || N <- lists:seq(1, Count)],
-    [{ok, _} = quorate_ct:call(Guest, quorate, create_sandbox, [Id, ct_tenant:spec(File, 4096)])
-     || Id <- Ids],
+    Spec = ct_tenant:spec(File, list_to_integer(os:getenv("QUORATE_MEET_BYTES", "4096"))),
+    _ = quorate_ct:on(Guest, fun() ->
+        [{{ok, _}, {ok, 1}} = {quorate:create_sandbox(Id, Spec), ct_tenant:add(Id)} || Id <- Ids]
+    end),
     ok = connect(Nodes),
     _ = await_one(Nodes),
     Gaps = quorate_ct:await(moved, fun() ->
@@ -86,6 +92,9 @@ many_go_over(Config) ->
     [Median, Longest] = [lists:nth(N, Gaps) div 1000 || N <- [Count div 2, Count]],
     ct:pal("~b sandboxes had no owner for ~b ms, at most ~b ms", [Count, Median, Longest]),
     ?assert(hd(Gaps) >= 0),
+    ?assertEqual([{ok, {ok, 1}}], quorate_ct:on(Guest, fun() ->
+        lists:usort([quorate:call(Id, count, 15000) || Id <- Ids])
+    end)),
     ?assert(Longest < ?ONE_MS).
 
 %% Connected in any order, at once. Then three members vote, and any one of them may be lost.
@@ -249,12 +258,32 @@ two_grown_ones_stay_apart(Config) ->
     %% One of its voters hears of it only when its cluster is gone.
     #{name := Name} = Away = lists:last(One),
     ok = quorate_ct:kill_node(?config(context, Config), Away),
-    ok = merger(hd(One), agree, [Theirs]),
+    {0, Plan, _} = merge(Config, hd(One), ["plan"]),
+    ?assertNotEqual(nomatch, string:find(Plan, Theirs)),
+    ?assertMatch({78, _, _}, merge(Config, hd(One), ["apply", "nonsense"])),
+    %% As after some minutes, when the nodes tell each other only what is needed.
+    [ok = quorate_ct:on(Node, fun calm_down/0) || Node <- (One -- [Away]) ++ Other],
+    ok = timer:sleep(?TELL_MS),
+    ?assertMatch({0, _, _}, merge(Config, hd(One), ["apply", binary_to_list(Theirs)])),
     _ = await_one((One -- [Away]) ++ Other),
     Returned = start(Config, Name),
     ok = connect([hd(Other), Returned]),
     _ = await_one((One -- [Away]) ++ [Returned | Other]),
     [kept(Node, Box) || Box <- Boxes, Node <- [hd(One), hd(Other)]],
+    [true = quorate_ct:await(no_longer_apart, fun() ->
+         maps:get(clusters_apart, quorate_ct:call(Node, quorate, status, [])) =:= 0
+     end) || Node <- Other].
+
+%% Ends the time after a change, in which a node tells the others often. Its end is the only time
+%% among the fields of the state.
+calm_down() ->
+    Now = erlang:monotonic_time(millisecond),
+    _ = sys:replace_state(quorate_neighbours, fun(State) ->
+        list_to_tuple([case is_integer(Field) andalso abs(Field - Now) =< 30000 of
+                           true -> Now;
+                           false -> Field
+                       end || Field <- tuple_to_list(State)])
+    end),
     ok.
 
 %% The one that goes over and the one that stays, each killed once at any moment.
@@ -316,6 +345,8 @@ the_next_host_answers_for_all(Config) ->
     ok = connect([First, Next]),
     _ = await_one([First, Next]),
     ok = ct_nodes:await_member(First, [Next]),
+    %% It would end an attempt that is not its own.
+    ok = quorate_ct:call(Next, sys, suspend, [quorate_neighbours]),
     _ = quorate_ct:call(Next, quorate_merge, go, [Plan]),
     ?assertMatch({Cluster, _}, lists:keyfind(Cluster, 1, maps:get(wards, look(Last)))).
 
@@ -339,15 +370,6 @@ a_state_goes_over_twice(Config) ->
 
 %% Internals
 
-look(#{node := Node} = Peer) ->
-    Member = own_member(Node),
-    {ok, Look} = quorate_ct:call(Peer, quorate_merge, look, [Member]),
-    Look.
-
-%% Each one goes over into those before it.
-in_order(Nodes) ->
-    [Node || {_, Node} <- lists:sort([{maps:get(cluster, look(Node)), Node} || Node <- Nodes])].
-
 counted(Count, Node) ->
     {ok, #{pid := Pid}} =
         quorate_ct:call(Node, quorate, create_sandbox, [id(shared), ct_counter:spec()]),
@@ -369,7 +391,6 @@ kill_member(Node) ->
     [ok = quorate_ct:signal(OsPid, "KILL") || OsPid <- Pids],
     ok.
 
-%% Asks the own member of a node, as `quorate cluster merge` does.
 %% A process of a node that keeps what it is told of other clusters.
 listen(Node) ->
     quorate_ct:on(Node, fun() ->
@@ -387,6 +408,13 @@ heard(Node, Listener) ->
         Listener ! {tell, self()},
         receive {Listener, {messages, Messages}} -> Messages end
     end).
+
+merge(Config, #{node := Node}, Words) ->
+    #{work := Work} = Context = ?config(context, Config),
+    quorate_ct:run(Context, quorate_ct:program(),
+                   ["cluster", "merge" | Words]
+                   ++ ["--cookie-file", filename:join(Work, "cookie"),
+                       "--target", atom_to_list(own_member(Node))]).
 
 merger(#{node := Name} = Node, Function, Arguments) ->
     quorate_ct:call(Node, rpc, call, [own_member(Name), cluster_merger, Function, Arguments]).

@@ -1,7 +1,7 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Known faults of the short ways on a worker: what it answers from memory, and
-# how it calls members. See test/lib/mutations.sh.
+# Known faults of the short ways on a worker: what it answers from memory, how it
+# calls members, and what it brings to another cluster. See test/lib/mutations.sh.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
@@ -43,4 +43,11 @@ try batches_for_all erl/quorate_connection.erl \
     quorate_call_SUITE an_older_member_gets_each_call_alone
 try any_lease_grants erl/quorate_lease_end.erl 's/andalso Epoch > /andalso Epoch + 10 > /' \
     quorate_call_SUITE a_name_of_an_earlier_lease_is_refused
+try change_missed erl/quorate_merge_cargo.erl \
+    's/^        Changed -> Changed/        _ -> unchanged/' \
+    going_over_SUITE only_the_rest_is_brought_after_the_stop
+try removal_missed erl/quorate_merge_cargo.erl 's/Lasting -> maps:keys(Lasting)/_ -> all/' \
+    going_over_SUITE removed_ones_stay_away
+try doubt_ignored erl/quorate_merge_call.erl 's/repeat(.busy., /repeat([busy, timeout], /' \
+    going_over_SUITE a_late_copy_replaces_nothing
 conclude

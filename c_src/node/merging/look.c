@@ -10,7 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { LOOK_KEYS = 17 };
+enum { LOOK_KEYS = 20 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -33,13 +33,15 @@ static void put_cluster_or_none(struct buf *result, uint64_t cluster)
     }
 }
 
-/* Appends [{Cluster, Attempt}] of those that have gone over into this one. */
-static void put_wards(const struct guests *guests, struct buf *result)
+/* Appends [{Cluster, Attempt}] of those that have gone over into this one, or
+ * of those that have only tried. */
+static void put_guests(const struct guests *guests, bool are_admitted,
+                       struct buf *result)
 {
     for (uint32_t i = 0; i < guests->count; i++) {
         const struct guest *guest = guests->items[i];
 
-        if (guest->answer == GUEST_ADMITTED) {
+        if ((guest->answer == GUEST_ADMITTED) == are_admitted) {
             etf_put_list(result, 1);
             etf_put_tuple(result, 2);
             guest_put_cluster(result, guest->cluster);
@@ -62,10 +64,7 @@ static void put_identity(const struct node *node, struct buf *result)
     buf_close(&text);
 }
 
-/* Returns whether this member is of no cluster, and none is about to take it
- * in: those it knows may have gone over into another one, and know it no more.
- */
-static bool is_stray(const struct node *node)
+bool merging_is_stray(const struct node *node)
 {
     return membership_is_waiting(node) &&
            membership_descriptor(node)->cluster == 0 &&
@@ -118,8 +117,12 @@ static void look(struct node *node, const struct api_request *api,
                                    ? node->machine.awaited_members
                                    : node->settings->cluster_size)
                             : 0);
+    etf_put_atom(result, "cluster_size");
+    etf_put_u64(result, node->settings->cluster_size);
+    etf_put_atom(result, "founders");
+    founders_put(node, result);
     etf_put_atom(result, "stray");
-    etf_put_atom(result, is_stray(node) ? "true" : "false");
+    etf_put_atom(result, merging_is_stray(node) ? "true" : "false");
     etf_put_atom(result, "leads");
     etf_put_atom(result, consensus_is_leader(node) ? "true" : "false");
     etf_put_atom(result, "leases");
@@ -130,7 +133,9 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_u64(result,
                 command_epoch(&node->machine, node->machine.applied_index));
     etf_put_atom(result, "wards");
-    put_wards(&node->machine.guests, result);
+    put_guests(&node->machine.guests, true, result);
+    etf_put_atom(result, "attempts");
+    put_guests(&node->machine.guests, false, result);
     etf_put_atom(result, "identity");
     put_identity(node, result);
 }
