@@ -41,7 +41,8 @@
                   host_members => [{node(), Address :: binary()}],
                   %% Told by the node: it was set up by a list of members.
                   is_listed => boolean(), atom() => term()}.
--type plan() :: #{own := node(), host := node(), mine := look(), theirs := look()}.
+-type plan() :: #{own := node(), host := node(), mine := look(), theirs := look(),
+                  workers => #{quorate:id() => node()}}.
 -type guest() :: {Cluster :: binary(), Attempt :: pos_integer(), Host :: binary()}.
 
 -define(CALL_MS, 5000).
@@ -247,12 +248,12 @@ attempt(Last, Ahead, Left, Plan) ->
 
 leave(Guest, Ahead, Plan) ->
     ok = ask_host(receive_guest, [Guest], Plan),
-    Brought = quorate_merge_cargo:bring_ahead(Ahead, Guest, Plan),
+    Brought = quorate_merge_cargo:bring_ahead(Ahead, Guest, quorate_merge_cargo:note_workers(Plan)),
     ok = ask_own(suspend, [Guest], Plan),
     %% The sandboxes still run, and from here on nobody can stop one.
     case quorate_merge_cargo:lasting(Brought, Plan) of
         all ->
-            stop(Guest, Brought, Plan);
+            stop(Guest, Brought, quorate_merge_cargo:note_workers(Plan));
         Lasting ->
             ok = ask_own(remain, [Guest], Plan),
             {removed, Lasting}

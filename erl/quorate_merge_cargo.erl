@@ -7,7 +7,7 @@
 %% Errors are thrown.
 -module(quorate_merge_cargo).
 
--export([bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
+-export([note_workers/1, bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
 -export([carry/2]).
 
 -export_type([brought/0]).
@@ -19,6 +19,12 @@
 -define(BRING_MS, 30000).
 -define(CARRIERS, 32).
 -define(PAGE, 10000).
+
+%% @doc Adds to the plan where the sandboxes run now. The host starts them there if it can.
+-spec note_workers(quorate_merge:plan()) -> quorate_merge:plan().
+note_workers(Plan) ->
+    Plan#{workers => maps:from_list([{Id, Worker} || #{id := Id, worker := Worker} <- rows(Plan),
+                                                     Worker =/= undefined])}.
 
 %% @doc Brings these sandboxes as they are now. One that can't be read now is left for later.
 -spec bring_ahead(all | [binary()], quorate_merge:guest(), quorate_merge:plan()) -> brought().
@@ -80,24 +86,24 @@ carry(Bring, Items) ->
 staying(Plan) ->
     [Id || {Id, Status, _} <- lists:keysort(3, sandboxes(Plan)), Status =/= stopping].
 
-sandboxes(#{own := Own}) ->
-    sandboxes(Own, #{limit => ?PAGE}).
+sandboxes(Plan) ->
+    [{Id, Status, Epoch} || #{id := Id, status := Status, epoch := Epoch} <- rows(Plan)].
 
-sandboxes(Own, Page) ->
-    case [{Id, Status, Epoch}
-          || #{id := Id, status := Status, epoch := Epoch}
-                 <- quorate_merge_call:rows(Own, quorate, sandboxes, [Page])] of
+rows(#{own := Own}) ->
+    rows(Own, #{limit => ?PAGE}).
+
+rows(Own, Page) ->
+    case quorate_merge_call:rows(Own, quorate, sandboxes, [Page]) of
         Rows when length(Rows) < ?PAGE -> Rows;
-        Rows -> Rows ++ sandboxes(Own, Page#{'after' => element(1, lists:last(Rows))})
+        Rows -> Rows ++ rows(Own, Page#{'after' => maps:get(id, lists:last(Rows))})
     end.
 
 %% A call in doubt ends the attempt: it could arrive after the one with the last state, and
 %% replace that.
-ahead(Id, Guest, #{own := Own, host := Host}) ->
+ahead(Id, Guest, #{own := Own} = Plan) ->
     case quorate_call:at(Own, cluster_merger, peek, [Id], ?CALL_MS) of
         {ok, Record, Epoch, Stored, Version} ->
-            ok = quorate_merge_call:certain(Host, bring(Guest, Record, Epoch, Stored), ?BRING_MS,
-                                            ?BRING_MS),
+            ok = bring(fun quorate_merge_call:certain/4, Guest, {Record, Epoch, Stored}, Plan),
             [{Id, {Record, Epoch, Version}}];
         {error, Reason} when Reason =:= timeout; Reason =:= no_member ->
             throw(Reason); % it would be the same after the stop
@@ -105,12 +111,12 @@ ahead(Id, Guest, #{own := Own, host := Host}) ->
             []
     end.
 
-rest(Id, Seen, Guest, #{own := Own, host := Host}) ->
+rest(Id, Seen, Guest, #{own := Own} = Plan) ->
     case take(Id, Seen, Own) of
         unchanged ->
             [];
         {ok, Record, Epoch, Stored} ->
-            ok = ask_host(Host, bring(Guest, Record, Epoch, Stored)),
+            ok = bring(fun quorate_merge_call:settled/4, Guest, {Record, Epoch, Stored}, Plan),
             []
     end.
 
@@ -123,8 +129,22 @@ take(Id, {Record, Epoch, Version}, Own) ->
         Changed -> Changed
     end.
 
-bring(Guest, Record, Epoch, [State]) -> {cluster_merger, bring, [Guest, Record, Epoch, State]};
-bring(Guest, Record, Epoch, []) -> bring(Guest, Record, Epoch, [undefined]).
+bring(Call, Guest, {Record, Epoch, []}, Plan) ->
+    bring(Call, Guest, {Record, Epoch, [undefined]}, Plan);
+bring(Call, Guest, {Record, Epoch, [State]}, #{host := Host, workers := Workers}) ->
+    Send = fun(Sent) ->
+        Call(Host, {cluster_merger, bring, [Guest, Sent, Epoch, State]}, ?BRING_MS, ?BRING_MS)
+    end,
+    case maps:find(element(1, Record), Workers) of
+        {ok, Worker} ->
+            try
+                Send(erlang:append_element(Record, Worker))
+            catch
+                throw:{badarg, record} -> Send(Record) % a host of an earlier release
+            end;
+        error ->
+            Send(Record)
+    end.
 
 %% Several at a time, in their order, since each one waits for disks.
 in_parallel(Bring, Items) ->

@@ -11,7 +11,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { CLUSTER_DIGITS = 16 };
+enum {
+    CLUSTER_DIGITS = 16,
+    RECORD_ARITY = 6, /* without the worker */
+};
 
 static int digit_of(uint8_t c)
 {
@@ -89,9 +92,14 @@ int guest_take_record(struct bytes raw, struct api_request *request,
 {
     struct etf_reader reader = etf_reader_of(raw);
     struct bytes resources = {0};
+    struct bytes has_run = {0};
     uint64_t priority = 0;
-    int rv = etf_read_tuple_of(&reader, 6);
+    uint32_t arity = 0;
+    int rv = etf_read_tuple(&reader, &arity);
 
+    if (arity != RECORD_ARITY && arity != RECORD_ARITY + 1) {
+        return arguments_fail(reason, "record");
+    }
     rv = rv == 0 ? etf_read_binary(&reader, &request->id) : rv;
     rv = rv == 0 ? read_term(&reader, REGISTRY_SPEC_SIZE_MAX, &request->spec)
                  : rv;
@@ -100,13 +108,17 @@ int guest_take_record(struct bytes raw, struct api_request *request,
              : rv;
     rv = rv == 0 ? etf_read_raw(&reader, &resources) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &priority) : rv;
+    rv = rv == 0 ? etf_read_atom(&reader, &has_run) : rv;
+    if (rv == 0 && arity > RECORD_ARITY) {
+        rv = etf_read_atom(&reader, &request->worker);
+    }
     if (rv != 0 || request->id.size == 0 ||
         request->id.size > REGISTRY_ID_SIZE_MAX ||
         registry_id_is_reserved(request->id) || priority > API_PRIORITY_MAX) {
         return arguments_fail(reason, "record");
     }
     request->priority = (uint8_t)priority;
-    request->has_run = etf_take_atom(&reader, "true");
+    request->has_run = bytes_equal(has_run, bytes_of_string("true"));
     return arguments_resources(resources, &request->resources, reason);
 }
 

@@ -72,8 +72,8 @@ sleeps(Node, Id) ->
         Status =:= sleeping
     end).
 
-%% How long sandboxes have no owner. QUORATE_MEET_SANDBOXES: their number; QUORATE_MEET_BYTES: the
-%% size of each state.
+%% They stay on their node. How long do they have no owner? QUORATE_MEET_SANDBOXES: their number;
+%% QUORATE_MEET_BYTES: the size of each state.
 many_go_over(Config) ->
     File = filename:join(?config(priv_dir, Config), "owners"),
     Count = list_to_integer(os:getenv("QUORATE_MEET_SANDBOXES", "50")),
@@ -92,6 +92,7 @@ many_go_over(Config) ->
     [Median, Longest] = [lists:nth(N, Gaps) div 1000 || N <- [Count div 2, Count]],
     ct:pal("~b sandboxes had no owner for ~b ms, at most ~b ms", [Count, Median, Longest]),
     ?assert(hd(Gaps) >= 0),
+    ?assertEqual(Count, length(quorate_ct:call(Guest, quorate_node_table, list, []))),
     ?assertEqual([{ok, {ok, 1}}], quorate_ct:on(Guest, fun() ->
         lists:usort([quorate:call(Id, count, 15000) || Id <- Ids])
     end)),

@@ -119,12 +119,17 @@ static void stored(struct node *node, struct request *request,
     merging_answer(node, request, done->rv);
 }
 
-/* Appends what the copy of the state is about: #{guest => Cluster}. */
-static void put_about(struct buf *about, uint64_t cluster)
+/* Appends what the copy of the state is about: #{guest => Cluster}, with
+ * `worker => Node` if it is known where the sandbox ran. */
+static void put_about(struct buf *about, const struct api_request *api)
 {
-    etf_put_map(about, 1);
+    etf_put_map(about, api->worker.size > 0 ? 2 : 1);
     etf_put_atom(about, "guest");
-    guest_put_cluster(about, cluster);
+    guest_put_cluster(about, api->guest.cluster);
+    if (api->worker.size > 0) {
+        etf_put_atom(about, "worker");
+        etf_put_atom_bytes(about, api->worker);
+    }
 }
 
 static void bring(struct node *node, struct request *request)
@@ -138,7 +143,7 @@ static void bring(struct node *node, struct request *request)
         return;
     }
     buf_init(&about, REGISTRY_COPY_ABOUT_SIZE_MAX);
-    put_about(&about, api->guest.cluster);
+    put_about(&about, api);
     if (buf_error(&about) != 0) {
         buf_close(&about);
         request_fail(node, request, ERR_NOMEM);

@@ -224,6 +224,8 @@ static void on_event(struct node *node, const struct command_event *event)
         scheduler_returned(node, event);
     } else if (event->type == EVENT_STAYING) {
         drains_stayed(node, event->sandbox);
+    } else if (event->type == EVENT_GUEST_ADMITTED) {
+        node->scheduling->admitted_ms = node->now_ms;
     }
     restart_limit_event(node, event);
 }

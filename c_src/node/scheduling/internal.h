@@ -73,7 +73,8 @@ struct scheduling {
     uint32_t places_in_flight;  /* proposed, not applied */
     struct list proposed_moves; /* struct place: those of them that move */
     uint64_t due_ms;            /* time of the next search */
-    bool is_placing; /* the last one has placed sandboxes, or goes on */
+    uint64_t admitted_ms; /* when the last cluster went over into this one */
+    bool is_placing;      /* the last one has placed sandboxes, or goes on */
     /* By priority: the sandbox at which the next search begins, by its
      * worker_link; NULL: the first one. */
     struct list *from[REGISTRY_PRIORITY_MAX + 1];
@@ -161,6 +162,12 @@ void scheduler_start_failed(const struct node *node,
                             const struct command_event *event);
 /* Called when the owner gave a sandbox back, or a user asks to try it again. */
 void scheduler_returned(struct node *node, const struct command_event *event);
+
+/* Returns the worker that a sandbox had in the cluster that it comes from, and
+ * makes it the choice of the last selection. NULL: there is none that can take
+ * it; `*ret_is_awaited`: not yet, and it is worth waiting for. */
+struct worker *arrivals_worker(struct node *node, const struct sandbox *sandbox,
+                               bool *ret_is_awaited);
 
 /* Notes that the last owner refused to start a sandbox. False: it gave it back
  * for another reason. */

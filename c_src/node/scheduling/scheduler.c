@@ -16,6 +16,7 @@
 enum {
     BACKOFF_MS = 100, /* after the first failed start; doubles */
     BACKOFF_MAX_MS = 5 * 60 * 1000,
+    AWAIT_AGAIN_MS = 20,   /* for the worker that it had in another cluster */
     LOOKED_AT_A_MS = 2000, /* a fifth of the possible speed */
     LOOKED_MAX = 50000,    /* per tick; the next one continues there */
     DEMANDING = 50, /* a search for one that demands more than resources takes
@@ -212,9 +213,16 @@ int scheduler_choose(struct node *node, const struct sandbox *sandbox,
 static int place_one(struct node *node, struct sandbox *sandbox,
                      struct sandbox_note *note)
 {
-    struct placement_view view;
-    int rv = scheduler_choose(node, sandbox, note, &view);
+    bool is_awaited = false;
+    struct worker *former = arrivals_worker(node, sandbox, &is_awaited);
+    struct placement_view view = {.workers = &former, .count = 1};
+    int rv;
 
+    if (is_awaited) {
+        note->place_after_ms = node->now_ms + AWAIT_AGAIN_MS;
+        return 0;
+    }
+    rv = former != NULL ? 0 : scheduler_choose(node, sandbox, note, &view);
     if (rv != 0 && note->refused.count != 0) {
         /* Returns 0, since other sandboxes of this size may still fit. */
         wait_for_code(node, sandbox, note);

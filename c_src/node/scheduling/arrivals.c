@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Sandboxes of a cluster that has gone over into this one start where they
+ * were, if they can. Otherwise all of them would pile up on the workers that
+ * were here first, since their own one attaches a moment after they came. */
+#include "etf/reader.h"
+#include "node/scheduling/internal.h"
+#include "registry/conflict_copies.h"
+
+enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
+
+/* Returns the `worker` in what a copy is about (node/merging/host.c); empty:
+ * there is none. */
+static struct bytes worker_in(struct bytes about)
+{
+    struct etf_reader reader = etf_reader_of(about);
+    struct bytes name = {0};
+    struct bytes other;
+    uint32_t pairs = 0;
+    int rv = etf_read_map(&reader, &pairs);
+
+    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
+        if (etf_take_atom(&reader, "worker")) {
+            return etf_read_atom(&reader, &name) == 0 ? name
+                                                      : bytes_of(NULL, 0);
+        }
+        rv = etf_read_raw(&reader, &other);
+        rv = rv == 0 ? etf_read_raw(&reader, &other) : rv;
+    }
+    return name;
+}
+
+static struct bytes former_worker(const struct node *node,
+                                  const struct sandbox *sandbox)
+{
+    const struct copy *copy =
+        sandbox->is_restoring
+            ? registry_restoring(&node->machine.registry, sandbox)
+            : NULL;
+
+    /* After a start that has failed, any worker is as good. */
+    return copy != NULL && copy->kind == COPY_MOVES &&
+                   sandbox->epoch == sandbox->birth
+               ? worker_in(copy->about)
+               : bytes_of(NULL, 0);
+}
+
+struct worker *arrivals_worker(struct node *node, const struct sandbox *sandbox,
+                               bool *ret_is_awaited)
+{
+    struct bytes name = former_worker(node, sandbox);
+    struct worker *worker =
+        name.size == 0 ? NULL : registry_worker(&node->machine.registry, name);
+    bool is_ready =
+        worker != NULL && worker->lease != 0 && worker->serves == SERVES_ALL;
+
+    *ret_is_awaited = name.size > 0 && !is_ready &&
+                      node->now_ms < node->scheduling->admitted_ms + AWAITED_MS;
+    return is_ready && selector_takes_move(node, sandbox, worker) ? worker
+                                                                  : NULL;
+}
