@@ -79,7 +79,7 @@ ALWAYS_INLINE int32_t weigh(const struct placement_block *block, size_t i,
 ALWAYS_INLINE int32_t score_one(const struct placement_block *block, size_t i,
                                 struct placement_size size)
 {
-    int32_t score = weigh(block, i, size);
+    int32_t points = weigh(block, i, size);
     bool has_cpu = fits(&block->cpu, i, size.cpu);
     bool has_memory = fits(&block->memory, i, size.memory);
 
@@ -87,9 +87,9 @@ ALWAYS_INLINE int32_t score_one(const struct placement_block *block, size_t i,
         bool is_cpu_busy = is_busy(&block->cpu, i, size.cpu);
         bool is_memory_busy = is_busy(&block->memory, i, size.memory);
 
-        score -= choose(is_cpu_busy | is_memory_busy, KERNEL_BUSY, 0);
+        points -= choose(is_cpu_busy | is_memory_busy, KERNEL_BUSY, 0);
     }
-    return choose(has_cpu & has_memory, score, PLACEMENT_NO_SCORE);
+    return choose(has_cpu & has_memory, points, PLACEMENT_NO_SCORE);
 }
 
 ALWAYS_INLINE void score_by(enum placement_profile profile,
@@ -155,13 +155,13 @@ ALWAYS_INLINE void count_surplus(const struct placement_block *block,
 
 ALWAYS_INLINE int32_t best_half(const int32_t *scores, uint32_t set)
 {
-    int32_t best = PLACEMENT_NO_SCORE;
+    int32_t most = PLACEMENT_NO_SCORE;
 
     for (size_t i = 0; i < HALF; i++) {
-        best = greater(
-            best, choose((set & bits[i]) != 0, scores[i], PLACEMENT_NO_SCORE));
+        most = greater(
+            most, choose((set & bits[i]) != 0, scores[i], PLACEMENT_NO_SCORE));
     }
-    return best;
+    return most;
 }
 
 ALWAYS_INLINE int32_t best(const int32_t *scores, uint64_t set)

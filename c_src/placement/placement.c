@@ -147,7 +147,7 @@ static uint64_t keep_emptiest(struct placement_workers *workers,
 {
     int32_t *counted = placement_scores_spare(workers);
     int32_t least = within(best, COUNT_POINTS);
-    int32_t best_counted = PLACEMENT_NO_SCORE;
+    int32_t best_counted = best; /* counting only adds to a score */
 
     for (size_t i = 0; i < blocks_of(workers); i++) {
         struct placement_sets *sets = &workers->sets[i];

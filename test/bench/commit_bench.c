@@ -17,7 +17,6 @@
 #include "etf/writer.h"
 #include "io/loop.h"
 #include "io/peers.h"
-#include "io/sys.h"
 #include "store/wal.h"
 
 #include <signal.h>
@@ -419,12 +418,10 @@ static void open_links(struct bench *bench)
                                                 .down = on_down,
                                                 .dial_failed = on_dial_failed},
                                   .arg = bench};
-    uint64_t seed;
 
     ensure(peers_new(bench->loop, &config, &bench->peers) == 0);
     inbox_init(&bench->inbox, config.name, peers_creation(bench->peers));
-    sys_random(&seed, sizeof(seed));
-    inbox_set_seed(&bench->inbox, seed);
+    inbox_set_seed(&bench->inbox, bench->id);
 }
 
 /* One member, in a process of its own. */
