@@ -254,14 +254,15 @@ int forwards_receive_result(struct node *node, struct link *link,
     struct bytes result;
     int rv = etf_read_tuple_of(&reader, 2);
 
-    (void)link;
     rv = rv == 0 ? etf_read_u64(&reader, &number) : rv;
     rv = rv == 0 ? etf_read_rest(&reader, &result) : rv;
     if (rv != 0) {
         return rv;
     }
     request = requests_find(node, number);
-    if (request != NULL && request->call != NULL) {
+    /* A call that was taken back may have been carried out here by now. */
+    if (request != NULL && request->call != NULL &&
+        request->passed_to == link->member->id) {
         struct buf *answer = result_begin(node);
 
         if (shared != NULL) {

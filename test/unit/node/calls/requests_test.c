@@ -116,6 +116,28 @@ static void the_next_leader_is_asked(void **state)
     assert_string_equal(fixture_await_answer(s->f, s->caller, number), "new");
 }
 
+/* It keeps its number while it waits here, or is carried out here: a leader
+ * that wakes up would refuse what its successor has done. */
+static void a_call_that_was_taken_back_has_no_answer_from_there(void **state)
+{
+    struct stage *s = *state;
+    uint32_t number = ask_for_place(s);
+    uint64_t passed = passed_number(s->leader);
+    struct remote *next = puppet_join(s->f, 2, "q3@127.0.0.1");
+
+    routes_member_lost(s->f->node, consensus_leader(s->f->node));
+    requests_find(s->f->node, passed)->refused_term = 5; /* so it waits */
+    remote_tell(s->leader, "quorate_member", "forwarded",
+                "{%llu, {error, no_quorum}}", (unsigned long long)passed);
+    fixture_pass(s->f, SOON_MS);
+    assert_null(remote_answer(s->caller, number));
+    puppet_lead(s->f, next, 6);
+    await(s->f, remote_heard(next, "forward") != NULL);
+    remote_tell(next, "quorate_member", "forwarded", "{%llu, new}",
+                (unsigned long long)passed_number(next));
+    assert_string_equal(fixture_await_answer(s->f, s->caller, number), "new");
+}
+
 /* It may have been carried out, and has no id by which to ask again. */
 static void a_change_that_is_lost_with_the_leader_is_unknown(void **state)
 {
@@ -281,6 +303,7 @@ int main(void)
         TEST(the_leaders_answer_is_given_once),
         TEST(a_late_answer_is_none),
         TEST(the_next_leader_is_asked),
+        TEST(a_call_that_was_taken_back_has_no_answer_from_there),
         TEST(a_change_that_is_lost_with_the_leader_is_unknown),
         TEST(who_takes_no_call_is_not_asked_again),
         TEST(a_caller_that_is_gone_is_told_nothing),
