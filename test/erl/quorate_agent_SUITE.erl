@@ -425,9 +425,14 @@ what_hangs_has_not_ended(Config) ->
     _ = start(Config),
     Ref = hang_in_native_code(running(Config, order(11))),
     ok = send_start(Config, order(12)),
-    ?assertEqual({?ID, 11, superseded}, report(Config, stopped)),
+    %% Reports keep their order. If the agent has hung as well, the start follows at once.
+    First = receive
+                {double, _, {Kind, _} = Report} when Kind =:= stopped; Kind =:= started -> Report
+            after ?WAIT_MS ->
+                none
+            end,
+    ?assertEqual({stopped, {?ID, 11, superseded}}, First),
     ?assertEqual(ended, has_ended(Ref)),
-    no_report(Config, started),
     _ = running(Config, order(12)),
     ok.
 
