@@ -292,6 +292,11 @@ commands() ->
     logs(Two, "cluster_found"),
     tell("member add -o json", ["member", "add", Second ++ "=" ++ Address(2), "-o", "json" | Live]),
     tell("member add, there already", ["member", "add", Second ++ "=" ++ Address(2) | Live]),
+    %% The time of a round trip is known after the next probe.
+    true = compat:await(rtt, fun() ->
+        {_, Text} = command(["partitions", "-o", "json" | Live], []),
+        string:find(Text, "median") =/= nomatch
+    end),
     _ = Show(", two members"),
     tell("member transfer -o json", ["member", "transfer", Second, "-o", "json" | Live]),
     tell("member transfer", ["member", "transfer", First | Live]),
