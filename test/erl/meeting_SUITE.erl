@@ -76,7 +76,7 @@ sleeps(Node, Id) ->
 %% QUORATE_MEET_BYTES: the size of each state.
 many_go_over(Config) ->
     File = filename:join(?config(priv_dir, Config), "owners"),
-    Count = list_to_integer(os:getenv("QUORATE_MEET_SANDBOXES", "50")),
+    Count = list_to_integer(os:getenv("QUORATE_MEET_SANDBOXES", "300")),
     [_, Guest] = Nodes = in_order([start(Config, Name) || Name <- ["tom", "uwe"]]),
     Ids = [id({many, N}) || N <- lists:seq(1, Count)],
     Spec = ct_tenant:spec(File, list_to_integer(os:getenv("QUORATE_MEET_BYTES", "4096"))),

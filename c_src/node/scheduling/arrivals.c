@@ -44,7 +44,8 @@ static struct bytes former_worker(const struct node *node,
                : bytes_of(NULL, 0);
 }
 
-struct worker *arrivals_worker(struct node *node, const struct sandbox *sandbox,
+struct worker *arrivals_worker(const struct node *node,
+                               const struct sandbox *sandbox,
                                bool *ret_is_awaited)
 {
     struct bytes name = former_worker(node, sandbox);
@@ -55,6 +56,5 @@ struct worker *arrivals_worker(struct node *node, const struct sandbox *sandbox,
 
     *ret_is_awaited = name.size > 0 && !is_ready &&
                       node->now_ms < node->scheduling->admitted_ms + AWAITED_MS;
-    return is_ready && selector_takes_move(node, sandbox, worker) ? worker
-                                                                  : NULL;
+    return is_ready ? worker : NULL;
 }

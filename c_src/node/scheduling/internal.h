@@ -126,6 +126,10 @@ int selector_choose_move(struct node *node, const struct sandbox *sandbox,
                          uint64_t excluded_lease,
                          struct placement_view *ret_view) MUST_USE;
 
+/* Makes a worker the choice of the last selection. False: it can't have that
+ * sandbox, and the choice stays. */
+bool selector_prefer(struct node *node, const struct worker *worker) MUST_USE;
+
 /* Returns whether a worker may get a sandbox that moves, and makes it the
  * choice of the last selection. */
 bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
@@ -163,10 +167,11 @@ void scheduler_start_failed(const struct node *node,
 /* Called when the owner gave a sandbox back, or a user asks to try it again. */
 void scheduler_returned(struct node *node, const struct command_event *event);
 
-/* Returns the worker that a sandbox had in the cluster that it comes from, and
- * makes it the choice of the last selection. NULL: there is none that can take
- * it; `*ret_is_awaited`: not yet, and it is worth waiting for. */
-struct worker *arrivals_worker(struct node *node, const struct sandbox *sandbox,
+/* Returns the worker that a sandbox had in the cluster that it comes from.
+ * NULL: there is none that takes sandboxes; `*ret_is_awaited`: not yet, and it
+ * is worth waiting for. */
+struct worker *arrivals_worker(const struct node *node,
+                               const struct sandbox *sandbox,
                                bool *ret_is_awaited);
 
 /* Notes that the last owner refused to start a sandbox. False: it gave it back

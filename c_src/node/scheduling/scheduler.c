@@ -214,15 +214,15 @@ static int place_one(struct node *node, struct sandbox *sandbox,
                      struct sandbox_note *note)
 {
     bool is_awaited = false;
-    struct worker *former = arrivals_worker(node, sandbox, &is_awaited);
-    struct placement_view view = {.workers = &former, .count = 1};
+    struct worker *worker = arrivals_worker(node, sandbox, &is_awaited);
+    struct placement_view view;
     int rv;
 
     if (is_awaited) {
         note->place_after_ms = node->now_ms + AWAIT_AGAIN_MS;
         return 0;
     }
-    rv = former != NULL ? 0 : scheduler_choose(node, sandbox, note, &view);
+    rv = scheduler_choose(node, sandbox, note, &view);
     if (rv != 0 && note->refused.count != 0) {
         /* Returns 0, since other sandboxes of this size may still fit. */
         wait_for_code(node, sandbox, note);
@@ -231,8 +231,10 @@ static int place_one(struct node *node, struct sandbox *sandbox,
     if (rv != 0) {
         return rv;
     }
-    rv = scheduler_propose(node, sandbox, view.workers[view.chosen],
-                           COMMAND_PLACE);
+    if (worker == NULL || !selector_prefer(node, worker)) {
+        worker = view.workers[view.chosen];
+    }
+    rv = scheduler_propose(node, sandbox, worker, COMMAND_PLACE);
     return rv == ERR_NOT_LEADER ? rv : 0; /* else the next search tries it */
 }
 

@@ -88,23 +88,29 @@ static const struct placement_candidate *explain(struct node *node)
     return table->figures.rows;
 }
 
-bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
-                         const struct worker *worker)
+bool selector_prefer(struct node *node, const struct worker *worker)
 {
-    size_t row;
-    struct placement_view view;
+    size_t row = worker_table_row(&node->scheduling->table, worker);
     enum placement_verdict verdict;
 
-    if (selector_choose_move(node, sandbox, 0, &view) != 0) {
-        return false;
-    }
-    row = worker_table_row(&node->scheduling->table, worker);
     if (row == SIZE_MAX) {
         return false;
     }
     verdict = explain(node)[row].verdict;
+    if (verdict != PLACEMENT_FITS && verdict != PLACEMENT_CHOSEN) {
+        return false;
+    }
     node->scheduling->selection.chosen = row;
-    return verdict == PLACEMENT_FITS || verdict == PLACEMENT_CHOSEN;
+    return true;
+}
+
+bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
+                         const struct worker *worker)
+{
+    struct placement_view view;
+
+    return selector_choose_move(node, sandbox, 0, &view) == 0 &&
+           selector_prefer(node, worker);
 }
 
 bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
