@@ -5,6 +5,7 @@
 #include "etf/reader.h"
 #include "node/scheduling/internal.h"
 #include "registry/conflict_copies.h"
+#include "registry/options.h"
 
 enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
 
@@ -12,30 +13,22 @@ enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
  * there is none. */
 static struct bytes worker_in(struct bytes about)
 {
-    struct etf_reader reader = etf_reader_of(about);
-    struct bytes name = {0};
-    struct bytes other;
-    uint32_t pairs = 0;
-    int rv = etf_read_map(&reader, &pairs);
+    struct etf_reader reader;
+    struct bytes value;
+    struct bytes name;
 
-    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
-        if (etf_take_atom(&reader, "worker")) {
-            return etf_read_atom(&reader, &name) == 0 ? name
-                                                      : bytes_of(NULL, 0);
-        }
-        rv = etf_read_raw(&reader, &other);
-        rv = rv == 0 ? etf_read_raw(&reader, &other) : rv;
+    if (!options_find(about, "worker", &value)) {
+        return bytes_of(NULL, 0);
     }
-    return name;
+    reader = etf_reader_of(value);
+    return etf_read_atom(&reader, &name) == 0 ? name : bytes_of(NULL, 0);
 }
 
 static struct bytes former_worker(const struct node *node,
                                   const struct sandbox *sandbox)
 {
     const struct copy *copy =
-        sandbox->is_restoring
-            ? registry_restoring(&node->machine.registry, sandbox)
-            : NULL;
+        registry_restoring(&node->machine.registry, sandbox);
 
     /* After a start that has failed, any worker is as good. */
     return copy != NULL && copy->kind == COPY_MOVES &&
