@@ -125,25 +125,9 @@ in_release(Group, Config) ->
 root(Release) ->
     os:getenv("QUORATE_OTP" ++ Release ++ "_ROOT", filename:join(top(), "_build/otp" ++ Release)).
 
-%% Below the range from which the kernel takes ports for connections.
 -spec free_ports(pos_integer()) -> [inet:port_number()].
 free_ports(Count) ->
-    free_ports(Count, []).
-
-free_ports(0, Found) ->
-    Found;
-free_ports(Count, Found) ->
-    Port = 10240 + rand:uniform(20000),
-    case gen_tcp:listen(Port, [{ip, {127, 0, 0, 1}}]) of
-        {ok, Socket} when Count > 0 ->
-            ok = gen_tcp:close(Socket),
-            case lists:member(Port, Found) of
-                true -> free_ports(Count, Found);
-                false -> free_ports(Count - 1, [Port | Found])
-            end;
-        {error, _} ->
-            free_ports(Count, Found)
-    end.
+    test_cluster:free_ports(Count).
 
 %% Members
 

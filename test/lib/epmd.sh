@@ -1,5 +1,15 @@
 # shellcheck shell=sh
 # SPDX-License-Identifier: Apache-2.0
+# free_epmd_port: prints a port that no socket has. It is below those that the kernel
+# gives to connections, which stay taken for a minute after their end.
+free_epmd_port() (
+    port=$((20000 + $$ % 10000))
+    while grep -q -s ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6; do
+        port=$((port + 1))
+    done
+    echo "$port"
+)
+
 # start_epmd PORT: an epmd on the loopback that answers when this returns; the
 # daemon's own exit code comes before it listens.
 start_epmd() {

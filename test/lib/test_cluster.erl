@@ -164,12 +164,22 @@ place(Context, Names) ->
             Addresses
     end.
 
+%% Below those that the kernel gives to connections, so none of these takes one meanwhile.
 -spec free_ports(pos_integer()) -> [inet:port_number()].
 free_ports(Count) ->
-    Sockets = [element(2, gen_tcp:listen(0, [{ip, {127, 0, 0, 1}}])) || _ <- lists:seq(1, Count)],
-    Ports = [element(2, inet:port(S)) || S <- Sockets],
-    lists:foreach(fun gen_tcp:close/1, Sockets),
-    Ports.
+    free_ports(Count, []).
+
+free_ports(Count, Found) when length(Found) =:= Count ->
+    Found;
+free_ports(Count, Found) ->
+    Port = 10240 + rand:uniform(20000),
+    case gen_tcp:listen(Port, [{ip, {127, 0, 0, 1}}]) of
+        {ok, Socket} ->
+            ok = gen_tcp:close(Socket),
+            free_ports(Count, [Port | lists:delete(Port, Found)]);
+        {error, _} ->
+            free_ports(Count, Found)
+    end.
 
 -spec kill(pos_integer()) -> ok.
 kill(Pid) ->

@@ -1,29 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0
  * io/peers with a port mapper of its own, which comes and goes. */
+#include "lib/port.h"
 #include "unit/io/peers_fixture.h"
 
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/wait.h>
 
+/* Without a pause a test leaves ten thousands of ports in TIME_WAIT. */
+enum { DIAL_PAUSE_MS = 10 };
+
 static pid_t epmd_pid;
 static uint16_t epmd_port;
+static int epmd_port_fd;
+static uint64_t next_dial_ms;
 
-/* A port that is free now. */
-static uint16_t find_port(void)
+static void await_epmd(void)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET};
-    struct sockaddr *any = (struct sockaddr *)(void *)&address;
-    socklen_t size = sizeof(address);
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int one = 1;
+    for (int ms = 0; ms < TOO_LATE_MS; ms += DIAL_PAUSE_MS) {
+        int fd = puppet_connect(epmd_port);
+        int status;
 
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    assert_int_equal(bind(fd, any, size), 0);
-    assert_int_equal(getsockname(fd, any, &size), 0);
-    (void)close(fd);
-    return ntohs(address.sin_port);
+        if (fd >= 0) {
+            (void)close(fd);
+            return;
+        }
+        if (waitpid(epmd_pid, &status, WNOHANG) != 0) {
+            epmd_pid = 0;
+            fail_msg("epmd has ended with status %d", status);
+        }
+        (void)usleep(DIAL_PAUSE_MS * 1000);
+    }
+    fail_msg("epmd does not listen");
 }
 
 static void start_epmd(void)
@@ -39,6 +47,7 @@ static void start_epmd(void)
         _exit(127);
     }
     assert_true(epmd_pid > 0);
+    await_epmd();
 }
 
 static void end_epmd(void)
@@ -61,7 +70,7 @@ static int set_up_epmd(void **state)
 {
     char text[16];
 
-    epmd_port = find_port();
+    epmd_port_fd = port_hold(&epmd_port);
     (void)snprintf(text, sizeof(text), "%u", (unsigned)epmd_port);
     (void)setenv("ERL_EPMD_PORT", text, 1);
     return set_up(state);
@@ -70,6 +79,7 @@ static int set_up_epmd(void **state)
 static int tear_down_epmd(void **state)
 {
     end_epmd();
+    (void)close(epmd_port_fd);
     return tear_down(state);
 }
 
@@ -84,15 +94,23 @@ static void start_registered(struct fixture *fixture, size_t index,
     hurry(side->peers);
 }
 
-/* Dials from a to b by name until both are up. */
-static bool keep_dialling(struct fixture *fixture)
+/* Dials from a to b by name, unless a has a link or an attempt. */
+static void dial_again(struct fixture *fixture)
 {
     struct side *a = &fixture->sides[0];
+    uint64_t now_ms = loop_now_ms(fixture->loop);
 
-    if (a->peer == NULL && list_is_empty(&a->peers->dials)) {
+    if (a->peer == NULL && list_is_empty(&a->peers->dials) &&
+        now_ms >= next_dial_ms) {
+        next_dial_ms = now_ms + DIAL_PAUSE_MS;
         assert_ok(
             peers_dial(a->peers, bytes_of_string("b@127.0.0.1"), NULL, 0));
     }
+}
+
+static bool keep_dialling(struct fixture *fixture)
+{
+    dial_again(fixture);
     return both_are_up(fixture);
 }
 
@@ -119,7 +137,7 @@ static void a_name_that_epmd_does_not_know_is_a_failed_dial(void **state)
     start_epmd();
     start_registered(fixture, 0, "a@127.0.0.1");
     start_registered(fixture, 1, "b@127.0.0.1");
-    wait_for(fixture, keep_dialling); /* now epmd runs */
+    wait_for(fixture, keep_dialling);
     a->failures = 0;
     assert_ok(peers_dial(a->peers, bytes_of_string("c@127.0.0.1"), NULL, 0));
     wait_for(fixture, a_dial_failed);
@@ -165,12 +183,7 @@ static void a_name_is_registered_again_when_epmd_is_back(void **state)
 
 static bool second_b_is_found(struct fixture *fixture)
 {
-    struct side *a = &fixture->sides[0];
-
-    if (a->peer == NULL && list_is_empty(&a->peers->dials)) {
-        assert_ok(
-            peers_dial(a->peers, bytes_of_string("b@127.0.0.1"), NULL, 0));
-    }
+    dial_again(fixture);
     return fixture->sides[2].ups > 0;
 }
 
@@ -183,6 +196,10 @@ static void a_taken_name_is_waited_for(void **state)
     start_registered(fixture, 1, "b@127.0.0.1");
     wait_for(fixture, keep_dialling);
     start_registered(fixture, 2, "b@127.0.0.1");
+    peer_cut(fixture->sides[0].peer, "test");
+    wait_for(fixture, both_are_down);
+    wait_for(fixture, keep_dialling);
+    assert_int_equal(fixture->sides[2].ups, 0);
     peers_free(fixture->sides[1].peers);
     fixture->sides[1].peers = NULL;
     wait_for(fixture, second_b_is_found);

@@ -137,7 +137,12 @@ static inline void wait_for(struct fixture *fixture, condition *is_done)
     fixture->is_done = is_done;
     loop_set_deadline(fixture->loop, loop_now_ms(fixture->loop) + TOO_LATE_MS);
     assert_ok(loop_run(fixture->loop));
-    assert_false(fixture->is_late);
+    if (fixture->is_late) {
+        const struct side *a = &fixture->sides[0];
+
+        fail_msg("too late; last dial: \"%s\", last link: \"%s\"",
+                 a->failed_reason, a->down_reason);
+    }
 }
 
 static inline int set_up(void **state)

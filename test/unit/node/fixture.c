@@ -2,6 +2,7 @@
 #include "unit/node/fixture.h"
 
 #include "base/err.h"
+#include "lib/port.h"
 #include "node/consensus/consensus.h"
 
 #include <arpa/inet.h>
@@ -25,7 +26,7 @@ enum {
     PATH_SIZE = 128,
 };
 
-/* --- Files and ports ------------------------------------------------------ */
+/* --- Files ---------------------------------------------------------------- */
 
 static int remove_one(const char *path, const struct stat *status, int type,
                       struct FTW *ftw)
@@ -34,25 +35,6 @@ static int remove_one(const char *path, const struct stat *status, int type,
     (void)type;
     (void)ftw;
     return remove(path);
-}
-
-/* A port that is ours as long as the socket is: nobody listens there but who
- * may share it, as a member of ours does. */
-static int hold_port(uint16_t *ret_port)
-{
-    struct sockaddr_in address = {.sin_family = AF_INET};
-    struct sockaddr *any = (struct sockaddr *)(void *)&address;
-    socklen_t size = sizeof(address);
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    int one = 1;
-
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    assert_int_equal(
-        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)), 0);
-    assert_int_equal(bind(fd, any, size), 0);
-    assert_int_equal(getsockname(fd, any, &size), 0);
-    *ret_port = ntohs(address.sin_port);
-    return fd;
 }
 
 static void write_cookie(const struct fixture *f)
@@ -85,7 +67,7 @@ static void set_member(struct fixture *f, size_t member)
     struct fixture_member *m = &f->members[member];
     char text[PATH_SIZE];
 
-    m->port_fd = hold_port(&m->port);
+    m->port_fd = port_hold(&m->port);
     settings_init(&m->settings);
     (void)snprintf(text, sizeof(text), "q%zu@127.0.0.1", member + 1);
     fixture_set(f, member, "name", text);
@@ -151,7 +133,7 @@ int fixture_idle(void **state)
     (void)snprintf(f->dir, sizeof(f->dir), "/tmp/quorate-node-XXXXXX");
     assert_non_null(mkdtemp(f->dir));
     write_cookie(f);
-    f->epmd_fd = hold_port(&port);
+    f->epmd_fd = port_hold(&port);
     (void)snprintf(text, sizeof(text), "%u", (unsigned)port);
     (void)setenv("ERL_EPMD_PORT", text, 1);
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
