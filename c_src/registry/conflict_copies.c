@@ -18,30 +18,39 @@ static struct copy *copy_at(struct list *link)
     return LIST_ENTRY(link, struct copy, link);
 }
 
+static struct bytes key_of(const struct copy *copy)
+{
+    return bytes_of(copy->key, sizeof(copy->key));
+}
+
+void registry_init_copies(struct registry *registry, uint64_t seed)
+{
+    const size_t count_max = REGISTRY_COPIES_ALL_MAX + REGISTRY_COPIES_MAX;
+
+    list_init(&registry->copies);
+    map_init(&registry->copies_by_key, count_max, seed);
+    map_init(&registry->copies_restoring, count_max, seed);
+}
+
 struct copy *registry_copy(const struct registry *registry, uint64_t number)
 {
-    LIST_FOREACH (link, &registry->copies) {
-        if (copy_at(link)->number == number) {
-            return copy_at(link);
-        }
-    }
-    return NULL;
+    uint8_t key[REGISTRY_COPY_KEY_SIZE];
+
+    registry_copy_key(number, key);
+    return map_get(&registry->copies_by_key, bytes_of(key, sizeof(key)));
 }
 
 struct copy *registry_restoring(const struct registry *registry,
                                 const struct sandbox *sandbox)
 {
+    struct copy *copy;
+
     if (!sandbox->is_restoring) {
         return NULL;
     }
-    LIST_FOREACH (link, &registry->copies) {
-        struct copy *copy = copy_at(link);
-
-        if (copy->restore_epoch != 0 && bytes_equal(copy->id, sandbox->id)) {
-            return copy;
-        }
-    }
-    unreachable();
+    copy = map_get(&registry->copies_restoring, sandbox->id);
+    ensure(copy != NULL);
+    return copy;
 }
 
 bool registry_must_yield(const struct registry *registry,
@@ -107,6 +116,21 @@ static bool has_room(const struct registry *registry, const struct copy *values)
            values->size <= REGISTRY_COPIES_SIZE_MAX - registry->copies_size;
 }
 
+/* Makes room in both maps for one more copy. Then neither adding it nor a later
+ * restore from it can fail. */
+static int reserve(struct registry *registry)
+{
+    size_t count = (size_t)registry->copy_count + 1;
+    int rv = map_reserve(&registry->copies_by_key, count);
+
+    return rv == 0 ? map_reserve(&registry->copies_restoring, count) : rv;
+}
+
+static void note_restoring(struct registry *registry, struct copy *copy)
+{
+    ensure(map_put(&registry->copies_restoring, copy->id, copy) == 0);
+}
+
 /* Inserts a copy in the order of the numbers. It is nearly always the last
  * one. */
 static void insert(struct registry *registry, struct copy *copy)
@@ -118,6 +142,10 @@ static void insert(struct registry *registry, struct copy *copy)
         next = next->prev;
     }
     list_append(next, &copy->link);
+    ensure(map_put(&registry->copies_by_key, key_of(copy), copy) == 0);
+    if (copy->restore_epoch != 0) {
+        note_restoring(registry, copy);
+    }
     registry->copy_count++;
     if (copy->kind == COPY_OF_DUPLICATE) {
         registry->duplicate_count++;
@@ -150,7 +178,8 @@ int registry_add_copy(struct registry *registry, const struct copy *values,
     copy->next = NULL;
     registry_copy_key(copy->number, copy->key);
     home = registry_home_of_copy(copy);
-    if (registry_put_outcome(copy, values->outcome) != 0 ||
+    if (reserve(registry) != 0 ||
+        registry_put_outcome(copy, values->outcome) != 0 ||
         homes_add(&registry->homes, &home) != 0) {
         registry_free_copy(copy);
         return ERR_NOMEM;
@@ -166,6 +195,7 @@ void registry_restore_from(struct registry *registry, struct sandbox *sandbox,
     struct copy *before = registry_restoring(registry, sandbox);
 
     if (before != NULL) {
+        ensure(map_remove(&registry->copies_restoring, sandbox->id) == before);
         before->restore_epoch = 0;
         before->how = COPY_TAKE;
     }
@@ -175,6 +205,7 @@ void registry_restore_from(struct registry *registry, struct sandbox *sandbox,
         ensure(bytes_equal(copy->id, sandbox->id));
         copy->restore_epoch = sandbox->epoch;
         copy->how = how;
+        note_restoring(registry, copy);
     }
 }
 
@@ -220,6 +251,7 @@ void registry_take_copy(struct registry *registry, struct copy *copy)
     ensure(copy->restore_epoch == 0);
     ensure(registry->copy_count > 0);
     list_remove(&copy->link);
+    ensure(map_remove(&registry->copies_by_key, key_of(copy)) == copy);
     homes_drop(&registry->homes, &home);
     copy->next = NULL;
     registry->copy_count--;
@@ -247,6 +279,8 @@ void registry_free_copies(struct registry *registry)
     while ((first = list_take_first(&registry->copies)) != NULL) {
         registry_free_copy(copy_at(first));
     }
+    map_close(&registry->copies_by_key);
+    map_close(&registry->copies_restoring);
     registry->copy_count = 0;
     registry->duplicate_count = 0;
     registry->copies_size = 0;
@@ -271,6 +305,7 @@ void registry_check_copies(const struct registry *registry)
     uint64_t size = 0;
     uint64_t number = 0;
     uint32_t duplicates = 0;
+    uint32_t restoring = 0;
     uint32_t count = 0;
 
     LIST_FOREACH (link, &registry->copies) {
@@ -279,12 +314,14 @@ void registry_check_copies(const struct registry *registry)
 
         ensure(copy->number > number);
         number = copy->number;
+        ensure(registry_copy(registry, number) == copy);
         ensure(copy->about.size <= REGISTRY_COPY_ABOUT_SIZE_MAX);
         ensure(copy->outcome.size <= REGISTRY_REASON_SIZE_MAX);
         if (copy->restore_epoch != 0) {
             ensure(sandbox != NULL);
             ensure(registry_restoring(registry, sandbox) == copy);
             ensure(copy->restore_epoch <= sandbox->epoch);
+            restoring++;
         }
         if (copy->kind == COPY_OF_DUPLICATE) {
             size += copy->size;
@@ -295,6 +332,8 @@ void registry_check_copies(const struct registry *registry)
     ensure(number <= registry->copy_number_last);
     ensure(size == registry->copies_size);
     ensure(count == registry->copy_count);
+    ensure(count == registry->copies_by_key.count);
+    ensure(restoring == registry->copies_restoring.count);
     ensure(duplicates == registry->duplicate_count);
     ensure(duplicates <= REGISTRY_COPIES_MAX);
 }

@@ -6,7 +6,7 @@
  *              └─ RESTORE: its sandbox restarts with it ─ RESTORED ─┘
  *
  * Copies of sandboxes that came from another cluster have a kind of their own.
- * There are few, so a search goes through the list. */
+ */
 #ifndef QUORATE_REGISTRY_CONFLICT_COPIES_H
 #define QUORATE_REGISTRY_CONFLICT_COPIES_H
 
@@ -64,6 +64,8 @@ struct copy {
     /* Raw term: the result of a restore; owned; or empty. */
     struct bytes outcome;
 };
+
+void registry_init_copies(struct registry *registry, uint64_t seed);
 
 /* Returns the copy with this number, or NULL. */
 struct copy *registry_copy(const struct registry *registry, uint64_t number);

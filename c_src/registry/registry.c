@@ -25,7 +25,7 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->sandboxes, REGISTRY_SANDBOXES_MAX, seed + 1);
     map_init(&registry->names, REGISTRY_NAMES_MAX, seed + 2);
     init_unplaced(registry);
-    list_init(&registry->copies);
+    registry_init_copies(registry, seed + 4);
     list_init(&registry->relocations);
     list_init(&registry->changed);
     map_init(&registry->groups, REGISTRY_SANDBOXES_MAX, seed + 3);

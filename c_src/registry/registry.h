@@ -177,10 +177,12 @@ struct registry {
     struct map names;
     /* Of struct sandbox, by worker_link; one list for each priority. */
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
-    uint32_t unplaced_count;  /* in all of them */
-    uint32_t sleeping_count;  /* sandboxes that sleep; in no list */
-    uint64_t ring_order_last; /* the last one used */
-    struct list copies;       /* of struct copy, the oldest first */
+    uint32_t unplaced_count;     /* in all of them */
+    uint32_t sleeping_count;     /* sandboxes that sleep; in no list */
+    uint64_t ring_order_last;    /* the last one used */
+    struct list copies;          /* of struct copy, the oldest first */
+    struct map copies_by_key;    /* all of them */
+    struct map copies_restoring; /* by id: those with a restore_epoch */
     uint32_t copy_count;
     uint32_t duplicate_count;  /* those of them that are of duplicates */
     uint64_t copies_size;      /* of the states of these, bytes */
