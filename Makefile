@@ -48,7 +48,7 @@ make deps       installs what is missing of Debian's packages
 make clean      removes what all of these made
 
 BUILD=dir       where C objects go (default _build/c)
-FOLDERS="a b"   folders of c_src that `make unit` compiles and tests
+FOLDERS="a b"   folders of c_src whose tests `make unit` runs
 LTO=no          links quickly; the program is a fifth slower
 SAN=1           address and undefined-behaviour sanitizers, own objects
 DEPS=no         installs no packages
@@ -254,20 +254,16 @@ deb: deps-package all
 
 UNIT_SOURCES := $(foreach f,$(FOLDERS),$(wildcard test/unit/$f/*_test.c))
 UNIT_TESTS := $(patsubst %.c,$B/%,$(UNIT_SOURCES))
-UNIT_OBJECTS := $(call objects,$(call sources,$(FOLDERS)) \
-    $(wildcard test/lib/*.c) \
-    $(filter-out %_test.c,$(foreach f,$(FOLDERS),$(wildcard test/unit/$f/*.c))) \
-    $(if $(filter placement,$(FOLDERS)),$(wildcard test/replay/*.c)) \
-    $(if $(filter raft state,$(FOLDERS)),$(wildcard test/sim/*.c) \
-        $(call sources,$(CORE_FOLDERS))))
+UNIT_OBJECTS := $(call objects,$(SOURCES) \
+    $(wildcard test/lib/*.c test/replay/*.c test/sim/*.c) \
+    $(filter-out %_test.c,$(foreach f,$(ALL_FOLDERS),$(wildcard test/unit/$f/*.c))))
 
 $B/test/%.o: test/%.c $B/flags | deps-test
 	@mkdir -p $(@D)
 	$(call compile,-Itest)
 
-# One archive for each choice of folders: a program takes what it refers to.
-UNIT_KEY := $(shell cksum <<<'$(sort $(FOLDERS))' | cut -d' ' -f1)
-UNIT_ARCHIVE := $B/unit-$(UNIT_KEY).a
+# A program takes from it what it refers to.
+UNIT_ARCHIVE := $B/unit.a
 $(UNIT_ARCHIVE).list: FORCE
 	$(call remember,$(UNIT_OBJECTS))
 $(UNIT_ARCHIVE): $(UNIT_OBJECTS) $(UNIT_ARCHIVE).list
