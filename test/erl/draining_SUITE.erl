@@ -125,7 +125,10 @@ cordoned_worker_gets_nothing(Config) ->
                  quorate_ct:call(W, quorate, label_worker, [Node, #{zone => a, <<"zone">> => b}])),
     ok = quorate_ct:call(W, quorate, uncordon, [Node]),
     is_now(#{standing => open, labels => #{<<"zone">> => <<"b">>}}, W, Node),
-    ?assertNotEqual([], [Id || Id <- created(W, "last", 9), worker_of(W, Id) =:= Node]).
+    %% By its label, since the measured load may favour another one.
+    {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
+                              [last, ct_counter:spec(), #{placement => #{required => #{zone => b}}}]),
+    ?assertEqual(Node, worker_of(W, last)).
 
 target(#{node := Node, port := Port}) ->
     lists:flatten(io_lib:format("~s=127.0.0.1:~b", [Node, Port])).
