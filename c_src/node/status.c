@@ -23,7 +23,7 @@ static void put_status(struct node *node, const struct api_request *api,
         .version = QUORATE_VERSION,
         .role = consensus_role(node),
         .leader = leader == NULL ? bytes_of(NULL, 0) : leader->name,
-        .quorum = consensus_can_write(node) ? "true" : "false",
+        .quorum = consensus_accepts_changes(node) ? "true" : "false",
         .store = states_store(node),
         .consistency = api->route == API_LOCAL ? "local" : "linearizable",
         .metrics = monitoring_rows(node),
@@ -129,8 +129,7 @@ static void put_has_quorum(struct node *node, const struct api_request *api,
                            struct buf *result)
 {
     (void)api;
-    etf_put_bool(result,
-                 consensus_can_write(node) && !node_awaits_members(node));
+    etf_put_bool(result, consensus_accepts_changes(node));
 }
 
 const struct handler status_handlers[] = {

@@ -62,6 +62,8 @@ the_first_disk_is_lost(Config) ->
      || {Call, Args} <- [{token, []}, {execute_with_quorum, [{erlang, node, []}]},
                          {sandbox, [box]}, {recover_state, [box]}]],
     ?assertNot(quorate_ct:call(First, quorate, has_quorum, [])),
+    ?assertMatch(#{quorum := false}, quorate_ct:call(First, quorate, status, [])),
+    ?assertMatch({75, _, _}, wait(Config, First, "1")),
     ok = connect(Nodes),
     says(Config, Second, "there: quorate-wa@127.0.0.1, quorate-wb@127.0.0.1; connected, but not "
                          "joined: none; joined, but not heard: none; not seen yet: 1"),
@@ -75,6 +77,7 @@ the_first_disk_is_lost(Config) ->
     ok = quorate_ct:kill_node(Context, Second),
     Again = start_empty(Config, Second, 2),
     ok = connect([Anew, Again]),
+    ?assertMatch({0, _, _}, wait(Config, Again, "20")),
     kept(Anew, create(Again, box)).
 
 %% Such clusters never had several voters, so they become one.
@@ -106,6 +109,11 @@ start_empty(Config, #{name := Name}, Size) ->
     Home = filename:join(Work, Name ++ "-home"),
     ok = file:rename(Home, Home ++ "-away"),
     start(Config, Name, Size).
+
+wait(Config, Node, Seconds) ->
+    #{work := Work} = Context = ?config(context, Config),
+    quorate_ct:run(Context, quorate, ["wait", "--timeout", Seconds, "--target", member(Node),
+                                      "--cookie-file", filename:join(Work, "cookie")]).
 
 member(#{node := Node}) -> atom_to_list(ct_nodes:own_member(Node)).
 

@@ -128,6 +128,10 @@ bool consensus_is_caught_up(const struct node *node);
 bool consensus_has_quorum(const struct node *node);
 bool consensus_can_write(const struct node *node);
 
+/* Returns what users know as a quorum: the log can be written, and the cluster
+ * doesn't wait for its first members. */
+bool consensus_accepts_changes(const struct node *node);
+
 uint64_t consensus_commit_index(const struct node *node);
 /* Returns the term of the last applied entry; 0: not known any more. */
 uint64_t consensus_applied_term(const struct node *node);

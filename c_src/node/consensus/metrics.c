@@ -2,7 +2,7 @@
 #include "node/consensus/internal.h"
 #include "node/shared/metric_read.h"
 
-METRIC_READ(has_quorum, consensus_can_write(node))
+METRIC_READ(has_quorum, consensus_accepts_changes(node))
 METRIC_READ(has_leader, consensus_leader(node) != 0)
 METRIC_READ(is_leader, consensus_is_leader(node))
 METRIC_READ(leader_changes, consensus_leader_changes(node))

@@ -77,6 +77,11 @@ bool consensus_can_write(const struct node *node)
     return raft_can_write(node->consensus->raft, node->now_ms);
 }
 
+bool consensus_accepts_changes(const struct node *node)
+{
+    return consensus_can_write(node) && !node_awaits_members(node);
+}
+
 uint64_t consensus_commit_index(const struct node *node)
 {
     return raft_commit_index(node->consensus->raft);

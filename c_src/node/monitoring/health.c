@@ -50,8 +50,11 @@ static bool has_quorum(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
 
-    buf_printf(why, "no majority of the voters can be reached");
-    return consensus_can_write(node);
+    buf_printf(why, "%s",
+               consensus_can_write(node)
+                   ? "this new cluster waits for cluster_size members"
+                   : "no majority of the voters can be reached");
+    return consensus_accepts_changes(node);
 }
 
 const struct health_check monitoring_live[] = {{0}};
