@@ -42,7 +42,7 @@
                   %% Told by the node: it was set up by a list of members.
                   is_listed => boolean(), atom() => term()}.
 -type plan() :: #{own := node(), host := node(), mine := look(), theirs := look(),
-                  workers => #{quorate:id() => node()}}.
+                  staying => [binary()], workers => #{quorate:id() => node()}}.
 -type guest() :: {Cluster :: binary(), Attempt :: pos_integer(), Host :: binary()}.
 
 -define(CALL_MS, 5000).
@@ -248,12 +248,13 @@ attempt(Last, Ahead, Left, Plan) ->
 
 leave(Guest, Ahead, Plan) ->
     ok = ask_host(receive_guest, [Guest], Plan),
-    Brought = quorate_merge_cargo:bring_ahead(Ahead, Guest, quorate_merge_cargo:note_workers(Plan)),
+    Brought = quorate_merge_cargo:bring_ahead(Ahead, Guest, quorate_merge_cargo:take_stock(Plan)),
     ok = ask_own(suspend, [Guest], Plan),
     %% The sandboxes still run, and from here on nobody can stop one.
-    case quorate_merge_cargo:lasting(Brought, Plan) of
+    Suspended = quorate_merge_cargo:take_stock(Plan),
+    case quorate_merge_cargo:lasting(Brought, Suspended) of
         all ->
-            stop(Guest, Brought, quorate_merge_cargo:note_workers(Plan));
+            stop(Guest, Brought, Suspended);
         Lasting ->
             ok = ask_own(remain, [Guest], Plan),
             {removed, Lasting}

@@ -7,7 +7,7 @@
 %% Errors are thrown.
 -module(quorate_merge_cargo).
 
--export([note_workers/1, bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
+-export([take_stock/1, bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
 -export([carry/2]).
 
 -export_type([brought/0]).
@@ -20,25 +20,26 @@
 -define(CARRIERS, 32).
 -define(PAGE, 10000).
 
-%% @doc Adds to the plan where the sandboxes run now. The host starts them there if it can.
--spec note_workers(quorate_merge:plan()) -> quorate_merge:plan().
-note_workers(Plan) ->
-    Plan#{workers => maps:from_list([{Id, Worker} || #{id := Id, worker := Worker} <- rows(Plan),
+%% @doc Adds to the plan which sandboxes there are now, and where they run. The host starts them
+%% there if it can.
+-spec take_stock(quorate_merge:plan()) -> quorate_merge:plan().
+take_stock(Plan) ->
+    Rows = rows(Plan),
+    Plan#{staying => staying(Rows),
+          workers => maps:from_list([{Id, Worker} || #{id := Id, worker := Worker} <- Rows,
                                                      Worker =/= undefined])}.
 
 %% @doc Brings these sandboxes as they are now. One that can't be read now is left for later.
 -spec bring_ahead(all | [binary()], quorate_merge:guest(), quorate_merge:plan()) -> brought().
-bring_ahead(all, Guest, Plan) ->
-    bring_ahead(staying(Plan), Guest, Plan);
+bring_ahead(all, Guest, #{staying := Staying} = Plan) ->
+    bring_ahead(Staying, Guest, Plan);
 bring_ahead(Ids, Guest, Plan) ->
     maps:from_list(in_parallel(fun(Id) -> ahead(Id, Guest, Plan) end, Ids)).
 
 %% @doc Returns those of the brought sandboxes that are neither removed nor about to be.
 -spec lasting(brought(), quorate_merge:plan()) -> all | [binary()].
-lasting(Brought, _) when map_size(Brought) =:= 0 ->
-    all;
-lasting(Brought, Plan) ->
-    case maps:with(staying(Plan), Brought) of
+lasting(Brought, #{staying := Staying}) ->
+    case maps:with(Staying, Brought) of
         Lasting when map_size(Lasting) =:= map_size(Brought) -> all;
         Lasting -> maps:keys(Lasting)
     end.
@@ -46,7 +47,7 @@ lasting(Brought, Plan) ->
 %% @doc Brings what the host lacks, once no sandbox has an owner. `removed': it has one too many.
 -spec bring_rest(brought(), quorate_merge:guest(), quorate_merge:plan()) -> ok | removed.
 bring_rest(Brought, Guest, Plan) ->
-    Sandboxes = [{Id, maps:get(Id, Brought, new)} || {Id, _, _} <- sandboxes(Plan)],
+    Sandboxes = [{Id, maps:get(Id, Brought, new)} || #{id := Id} <- rows(Plan)],
     case length([Id || {Id, Seen} <- Sandboxes, Seen =/= new]) =:= map_size(Brought) of
         true ->
             [] = in_parallel(fun({Id, Seen}) -> rest(Id, Seen, Guest, Plan) end, Sandboxes),
@@ -58,7 +59,7 @@ bring_rest(Brought, Guest, Plan) ->
 %% @doc Returns the number of sandboxes.
 -spec count(quorate_merge:plan()) -> non_neg_integer().
 count(Plan) ->
-    length(sandboxes(Plan)).
+    length(rows(Plan)).
 
 %% @doc Brings the conflict copies. The host has with each one where it is from, so none comes
 %% twice.
@@ -83,11 +84,10 @@ carry(Bring, Items) ->
 %% Internals: sandboxes
 
 %% The oldest first: one with a short life is gone before its turn, and so needs no new attempt.
-staying(Plan) ->
-    [Id || {Id, Status, _} <- lists:keysort(3, sandboxes(Plan)), Status =/= stopping].
-
-sandboxes(Plan) ->
-    [{Id, Status, Epoch} || #{id := Id, status := Status, epoch := Epoch} <- rows(Plan)].
+staying(Rows) ->
+    Aged = [{Epoch, Id} || #{id := Id, status := Status, epoch := Epoch} <- Rows,
+                           Status =/= stopping],
+    [Id || {_, Id} <- lists:sort(Aged)].
 
 rows(#{own := Own}) ->
     rows(Own, #{limit => ?PAGE}).
