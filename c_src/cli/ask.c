@@ -9,12 +9,12 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "cli/client_name.h"
 #include "cli/pages.h"
 #include "cli/tables.h"
 #include "dist/control.h"
 #include "dist/frame.h"
 #include "dist/inbox.h"
-#include "dist/node_name.h"
 #include "dist/signal.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
@@ -24,12 +24,9 @@
 #include "io/tls.h"
 #include "security/pattern.h"
 
-#include <stdio.h>
-#include <unistd.h>
-
 enum {
     REASON_SIZE_MAX = 1024, /* bytes */
-    HOST_SIZE_MAX = 128,    /* bytes */
+    PROGRESS_PAUSE_MS = 2000,
     TAG_WORDS = 3,
     TAG_WORD0_MASK = 0x3ffff, /* a virtual machine accepts only 18 bits */
 };
@@ -41,12 +38,15 @@ struct client {
     struct peers *peers;
     struct tls *tls; /* NULL: no encryption */
     struct inbox inbox;
-    char name[NODE_NAME_SIZE_MAX + 1]; /* of this client */
-    struct buf tag;                    /* raw reference */
-    struct pages pages;                /* rows of a list so far */
+    char name[CLIENT_NAME_SIZE]; /* of this client */
+    struct buf tag;              /* raw reference */
+    struct pages pages;          /* rows of a list so far */
     struct ask_reply *reply;
     const struct ask_talk *talk; /* NULL: it is the question of the command */
     struct peer *pausing;        /* whom the next call waits for; or NULL */
+    struct buf progress_tag;     /* of its last call for the progress */
+    uint64_t left;               /* as it was told last; 0: not yet */
+    uint64_t end_ms;             /* of the question */
     bool is_up;
     enum cli_exit exit_code; /* after an error */
     bool is_over;
@@ -73,14 +73,19 @@ static void fail(struct client *client, enum cli_exit exit_code,
 }
 
 static void send_question(struct client *client, struct peer *peer);
+static void ask_progress(struct client *client, struct peer *peer);
 
 static void on_deadline(void *arg)
 {
     struct client *client = (struct client *)arg;
     struct peer *peer = client->pausing;
 
+    client->pausing = NULL;
+    if (peer != NULL && client->talk == NULL) {
+        ask_progress(client, peer);
+        return;
+    }
     if (peer != NULL) {
-        client->pausing = NULL;
         loop_set_deadline(client->loop, loop_now_ms(client->loop) +
                                             client->options->timeout_ms);
         send_question(client, peer);
@@ -93,14 +98,35 @@ static void on_deadline(void *arg)
 
 /* --- The call ------------------------------------------------------------- */
 
-static void put_tag(struct client *client)
+/* Begins a call under a new tag. Returns where its frame begins. */
+static size_t begin_call(struct client *client, struct buf *out,
+                         struct buf *tag)
 {
+    size_t begin = signal_begin_send_name(&client->inbox, "quorate", out);
     uint32_t words[TAG_WORDS];
 
     sys_random(words, sizeof(words));
     words[0] &= TAG_WORD0_MASK;
-    etf_put_reference(&client->tag, bytes_of_string(client->name),
+    buf_clear(tag);
+    etf_put_reference(tag, bytes_of_string(client->name),
                       client->inbox.creation, words, TAG_WORDS);
+    if (buf_error(tag) != 0) {
+        fail(client, CLI_EXIT_SOFTWARE, "out of memory");
+    }
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, "$gen_call");
+    etf_put_tuple(out, 2);
+    signal_put_self(&client->inbox, out);
+    etf_put_raw(out, buf_bytes(tag));
+    return begin;
+}
+
+static void put_plain(struct buf *out, const char *module, const char *function)
+{
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, module);
+    etf_put_atom(out, function);
+    etf_put_nil(out);
 }
 
 static void put_question(struct buf *out, const struct client *client)
@@ -114,30 +140,48 @@ static void put_question(struct buf *out, const struct client *client)
     } else if (question->put_call != NULL) {
         question->put_call(out, client->options);
     } else {
-        etf_put_tuple(out, 3);
-        etf_put_atom(out, question->module);
-        etf_put_atom(out, question->function);
-        etf_put_nil(out);
+        put_plain(out, question->module, question->function);
     }
 }
 
 static void send_question(struct client *client, struct peer *peer)
 {
     struct buf *out = peer_out(peer);
-    size_t begin;
+    size_t begin = begin_call(client, out, &client->tag);
 
-    buf_clear(&client->tag);
-    put_tag(client);
-    begin = signal_begin_send_name(&client->inbox, "quorate", out);
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "$gen_call");
-    etf_put_tuple(out, 2);
-    signal_put_self(&client->inbox, out);
-    etf_put_raw(out, buf_bytes(&client->tag));
     put_question(out, client);
     frame_end(out, begin);
-    if (buf_error(&client->tag) != 0) {
-        fail(client, CLI_EXIT_SOFTWARE, "out of memory");
+}
+
+static void plan_progress(struct client *client, struct peer *peer)
+{
+    uint64_t at_ms = loop_now_ms(client->loop) + PROGRESS_PAUSE_MS;
+
+    client->pausing = at_ms < client->end_ms ? peer : NULL;
+    loop_set_deadline(client->loop,
+                      at_ms < client->end_ms ? at_ms : client->end_ms);
+}
+
+static void ask_progress(struct client *client, struct peer *peer)
+{
+    const struct ask_progress *progress = client->question->progress;
+    struct buf *out = peer_out(peer);
+    size_t begin = begin_call(client, out, &client->progress_tag);
+
+    put_plain(out, progress->module, progress->function);
+    frame_end(out, begin);
+    plan_progress(client, peer);
+}
+
+static void take_progress(struct client *client, struct bytes answer)
+{
+    const struct ask_progress *progress = client->question->progress;
+    uint64_t left = 0;
+
+    if (progress->count(client->options, answer, &left) && left > 0 &&
+        left != client->left) {
+        client->left = left;
+        progress->tell(client->options, left);
     }
 }
 
@@ -147,6 +191,9 @@ static void on_up(void *arg, struct peer *peer)
 
     client->is_up = true;
     send_question(client, peer);
+    if (client->talk == NULL && client->question->progress != NULL) {
+        plan_progress(client, peer);
+    }
 }
 
 static bool is_list(struct bytes result)
@@ -197,8 +244,13 @@ static void take_reply(struct client *client, struct peer *peer,
 
     if (client->is_over || etf_read_tuple_of(&reader, 2) != 0 ||
         etf_read_raw(&reader, &tag) != 0 ||
-        !bytes_equal(tag, buf_bytes(&client->tag)) ||
         etf_read_raw(&reader, &result) != 0) {
+        return;
+    }
+    if (bytes_equal(tag, buf_bytes(&client->progress_tag))) {
+        take_progress(client, result);
+    }
+    if (!bytes_equal(tag, buf_bytes(&client->tag))) {
         return;
     }
     if (client->talk != NULL) {
@@ -230,8 +282,11 @@ static void on_frame(void *arg, struct peer *peer, struct bytes frame)
 
 static void on_down(void *arg, struct peer *peer, const char *reason)
 {
+    struct client *client = (struct client *)arg;
+
     (void)peer;
-    fail((struct client *)arg, CLI_EXIT_UNAVAILABLE, reason);
+    client->pausing = NULL;
+    fail(client, CLI_EXIT_UNAVAILABLE, reason);
 }
 
 static void on_dial_failed(void *arg, struct bytes name, const char *reason)
@@ -250,41 +305,6 @@ static void on_typed(void *arg, struct bytes keys)
 }
 
 /* --- Setting up ----------------------------------------------------------- */
-
-/* Creates a unique name: NAME-cli-PID-RANDOM@HOST, with NAME and HOST of the
- * certificate if there is one. */
-static void make_name(struct client *client)
-{
-    char host[HOST_SIZE_MAX] = "";
-    struct bytes own = bytes_of_string("");
-    struct bytes alive;
-    struct bytes own_host;
-    uint64_t random;
-
-    sys_random(&random, sizeof(random));
-    if (client->tls != NULL) {
-        own = tls_own_name(client->tls);
-    }
-    if (node_name_split(own, &alive, &own_host) == 0) {
-        (void)snprintf(client->name, sizeof(client->name),
-                       "%.*s" TLS_COMMAND_MARK "%ld-%016llx@%.*s",
-                       (int)alive.size, alive.data, (long)getpid(),
-                       (unsigned long long)random, (int)own_host.size,
-                       own_host.data);
-        return;
-    }
-    if (gethostname(host, sizeof(host) - 1) != 0) {
-        host[0] = '\0';
-    }
-    (void)snprintf(client->name, sizeof(client->name),
-                   "quorate-cli-%ld-%016llx@%s", (long)getpid(),
-                   (unsigned long long)random, host);
-    if (!node_name_is_valid(bytes_of_string(client->name))) {
-        (void)snprintf(client->name, sizeof(client->name),
-                       "quorate-cli-%ld-%016llx@localhost", (long)getpid(),
-                       (unsigned long long)random);
-    }
-}
 
 /* Returns the cookie file that a member with these settings uses for a peer of
  * this name. So a command with the member's own configuration is accepted. */
@@ -317,7 +337,7 @@ static enum cli_exit open_peers(struct client *client)
     buf_init(&cookie, 0);
     rv = tls_open(&options->settings, &client->tls, &client->reply->why);
     if (rv == 0) {
-        make_name(client);
+        client_name_make(client->tls, client->name);
         if (cookie_file(client)[0] == '\0') {
             buf_printf(&client->reply->why, "no cookie is known; give one with "
                                             "--cookie-file FILE");
@@ -344,7 +364,8 @@ static void call(struct client *client, uint32_t timeout_ms)
 
     inbox_init(&client->inbox, bytes_of_string(client->name),
                peers_creation(client->peers));
-    loop_set_deadline(client->loop, loop_now_ms(client->loop) + timeout_ms);
+    client->end_ms = loop_now_ms(client->loop) + timeout_ms;
+    loop_set_deadline(client->loop, client->end_ms);
     rv = peers_dial(client->peers, bytes_of_string(target->name),
                     target->has_address ? target->address.host : NULL,
                     target->has_address ? target->address.port : 0);
@@ -395,6 +416,7 @@ static enum cli_exit run(struct client *client, uint32_t timeout_ms)
     struct ask_reply *reply = client->reply;
 
     buf_init(&client->tag, REASON_SIZE_MAX);
+    buf_init(&client->progress_tag, REASON_SIZE_MAX);
     pages_init(&client->pages);
     client->exit_code = CLI_EXIT_SOFTWARE;
     if (loop_new(&config, &client->loop) == 0) {
@@ -414,6 +436,7 @@ static enum cli_exit run(struct client *client, uint32_t timeout_ms)
         client->exit_code = CLI_EXIT_SOFTWARE;
     }
     buf_close(&client->tag);
+    buf_close(&client->progress_tag);
     pages_close(&client->pages);
     return client->exit_code;
 }

@@ -20,6 +20,16 @@ struct ask_column {
     const char *of;    /* key of a second map, shown as "A/B"; or NULL */
 };
 
+/* A call that is repeated beside a slow one, to say how far that has come. */
+struct ask_progress {
+    const char *module;
+    const char *function;
+    /* Finds the number of things that are left. False: the answer has none. */
+    bool (*count)(const struct options *options, struct bytes answer,
+                  uint64_t *ret_left);
+    void (*tell)(const struct options *options, uint64_t left);
+};
+
 /* The call of a command, and how its answer is shown. All fields but those of
  * the call are optional. */
 struct question {
@@ -35,6 +45,7 @@ struct question {
     bool may_lack_words;
     bool is_slow;       /* it may take a minute, else some seconds */
     bool is_in_seconds; /* so --timeout counts */
+    const struct ask_progress *progress;
 
     /* The answer must be a list of maps with these columns, or one map, unless
      * `render` is set. */

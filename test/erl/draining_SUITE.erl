@@ -13,8 +13,8 @@ suite() ->
     [{timetrap, {seconds, 180}}].
 
 all() ->
-    [rolling_restart, cordoned_worker_gets_nothing, what_has_no_place_stays, leader_is_killed,
-     drained_leader_hands_over].
+    [rolling_restart, cordoned_worker_gets_nothing, what_has_no_place_stays,
+     the_command_says_what_is_left, leader_is_killed, drained_leader_hands_over].
 
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(draining), Config).
@@ -93,9 +93,7 @@ cordoned_worker_gets_nothing(Config) ->
     Context = ?config(context, Config),
     Members = ?config(members, Config),
     [W, #{node := Node} = Cordoned, _] = ?config(workers, Config),
-    Asked = ["--target", target(hd(Members)),
-             "--cookie-file", filename:join(maps:get(work, Context), "cookie")],
-    Cli = fun(Words) -> quorate_ct:run(Context, quorate, Words ++ Asked) end,
+    Cli = fun(Words) -> cli(Config, Words) end,
     ?assertEqual({error, unknown_worker},
                  quorate_ct:call(W, quorate, cordon, ['nobody@127.0.0.1'])),
     ?assertMatch({0, <<>>, <<>>}, Cli(["worker", "cordon", atom_to_list(Node)])),
@@ -126,9 +124,13 @@ cordoned_worker_gets_nothing(Config) ->
     ok = quorate_ct:call(W, quorate, uncordon, [Node]),
     is_now(#{standing => open, labels => #{<<"zone">> => <<"b">>}}, W, Node),
     %% By its label, since the measured load may favour another one.
-    {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
-                              [last, ct_counter:spec(), #{placement => #{required => #{zone => b}}}]),
+    ok = create_on(W, last, #{zone => b}),
     ?assertEqual(Node, worker_of(W, last)).
+
+cli(Config, Words) ->
+    #{work := Work} = Context = ?config(context, Config),
+    quorate_ct:run(Context, quorate, Words ++ ["--target", target(hd(?config(members, Config))),
+                                               "--cookie-file", filename:join(Work, "cookie")]).
 
 target(#{node := Node, port := Port}) ->
     lists:flatten(io_lib:format("~s=127.0.0.1:~b", [Node, Port])).
@@ -158,6 +160,17 @@ what_has_no_place_stays(Config) ->
     end),
     ?assertMatch({ok, #{worker := Node, status := running}},
                  quorate_ct:call(W, quorate, sandbox, [<<"big-1">>])).
+
+%% While it waits, and by name when the time is over.
+the_command_says_what_is_left(Config) ->
+    [W, #{node := Node}, _] = ?config(workers, Config),
+    ok = quorate_ct:call(W, quorate, label_worker, [Node, #{only => here}]),
+    [ok = create_on(W, Id, #{only => here}) || Id <- [<<"bound-1">>, <<"bound-2">>]],
+    {75, <<>>, Text} = cli(Config, ["worker", "drain", atom_to_list(Node), "--timeout", "7000"]),
+    [Progress, End] = string:split(string:trim(Text), "\n"),
+    ?assertEqual(iolist_to_binary(["quorate: sandboxes left on ", atom_to_list(Node), ": 2"]),
+                 Progress),
+    ?assertMatch({match, _}, re:run(End, "bound-1.*bound-2.*these are still there")).
 
 %% The next one goes on with the drain.
 leader_is_killed(Config) ->
@@ -207,6 +220,11 @@ created(W, Name, Count) ->
          {ok, _} = quorate_ct:call(W, quorate, create_sandbox, [Id, ct_counter:spec()]),
          Id
      end || N <- lists:seq(1, Count)].
+
+create_on(W, Id, Labels) ->
+    {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
+                              [Id, ct_counter:spec(), #{placement => #{required => Labels}}]),
+    ok.
 
 worker_of(W, Id) ->
     {ok, #{worker := Node}} = quorate_ct:call(W, quorate, sandbox, [Id]),
