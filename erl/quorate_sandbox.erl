@@ -32,7 +32,9 @@
 
 -type ending() :: {failed | stopped, Reason :: term()}.
 
+%% Doubles after each timeout, since a big state may need a slow link.
 -define(RECOVER_MS, 2000).
+-define(RECOVER_MAX_MS, 128000).
 -define(RECOVER_RETRY_MS, 500).
 -define(CHECKPOINT_MS, 5000).
 -define(LAST_CHECKPOINT_MS, 2000).
@@ -56,6 +58,7 @@
          checkpoint = none :: quorate_spec:checkpoint() | none,
          timer :: reference() | undefined,      % until the next checkpoint
          saver :: {pid(), reference()} | undefined,
+         recover_ms = ?RECOVER_MS :: pos_integer(),
          saved :: binary() | undefined,         % digest of the last checkpoint
          idleness = none :: quorate_idleness:watch(),
          complaint :: term()}).                 % the last logged error
@@ -288,16 +291,19 @@ without_saver(#state{saver = {_, Ref}} = State) ->
 %% A provisional sandbox has no acknowledged state.
 recover(#state{epoch = 0} = State) ->
     start_child({undefined, undefined}, State);
-recover(#state{id = Id} = State) ->
-    case quorate:recover_state(Id, ?RECOVER_MS) of
+recover(#state{id = Id, recover_ms = Ms} = State) ->
+    case quorate:recover_state(Id, Ms) of
         {ok, Value, Version} ->
-            start_child({{ok, Value}, Version}, State);
+            start_child({{ok, Value}, Version}, State#state{recover_ms = ?RECOVER_MS});
         {error, not_found} ->
             start_child({undefined, undefined}, State);
         {error, Reason} ->
             _ = erlang:send_after(?RECOVER_RETRY_MS, self(), restart),
-            {noreply, complain({recovery, Reason}, State)}
+            {noreply, complain({recovery, Reason}, State#state{recover_ms = longer(Reason, Ms)})}
     end.
+
+longer(timeout, Ms) -> min(2 * Ms, ?RECOVER_MAX_MS);
+longer(_, _) -> ?RECOVER_MS.
 
 stop_child(#state{pid = Pid, child = #{shutdown := Shutdown}})
   when is_pid(Pid), Shutdown =/= brutal_kill ->

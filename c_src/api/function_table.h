@@ -109,8 +109,8 @@
     BOTH(REPLICATE_STATE, 1, REPLICATOR, "replicate_state", 3, STATE, STATE,   \
          A(ID, EPOCH, STATE), API_OPTION_TIMEOUT | API_OPTION_SEQ,             \
          A(ID, EPOCH, STATE, OPTIONS))                                         \
-    ONE(RECOVER_STATE, 1, REPLICATOR, "recover_state", 1, STATE, READ, A(ID),  \
-        0)                                                                     \
+    BOTH(RECOVER_STATE, 1, REPLICATOR, "recover_state", 1, STATE, READ, A(ID), \
+         API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
     ONE(GET_STATE, 1, REPLICATOR, "get_state", 1, LOCAL, READ, A(ID), 0)       \
     ONE(DELETE_STATE, 1, REPLICATOR, "delete_state", 2, STATE, STATE,          \
         A(ID, EPOCH), 0)                                                       \

@@ -14,6 +14,7 @@ enum { EDGES_MAX = 2 * CHUNKS_CHUNK_MAX };
 struct outgoing {
     struct list link; /* in `ready` or `sent` */
     uint64_t number;
+    uint64_t key;
     struct buf edges; /* `head_size` bytes before the body, and the end */
     size_t head_size;
     struct bytes body;
@@ -146,6 +147,16 @@ static void pump(struct chunks *chunks, struct inbox *inbox, struct buf *out)
     }
 }
 
+static bool is_being_sent(const struct chunks *chunks, uint64_t key)
+{
+    LIST_FOREACH (node, &chunks->ready) {
+        if (LIST_ENTRY(node, struct outgoing, link)->key == key) {
+            return true;
+        }
+    }
+    return false;
+}
+
 int chunks_send(struct chunks *chunks, struct inbox *inbox,
                 const struct chunks_message *message, struct buf *out)
 {
@@ -157,6 +168,9 @@ int chunks_send(struct chunks *chunks, struct inbox *inbox,
     ensure(message->body.size > 0);
     if (total > CHUNKS_STREAM_MAX) {
         return ERR_LIMIT;
+    }
+    if (message->key != 0 && is_being_sent(chunks, message->key)) {
+        return 0;
     }
     if (chunks->out_count >= CHUNKS_STREAMS_MAX ||
         total > CHUNKS_BYTES_MAX - chunks->out_bytes) {
@@ -176,6 +190,7 @@ int chunks_send(struct chunks *chunks, struct inbox *inbox,
     }
     stream->head_size = message->head.size;
     stream->body = message->body;
+    stream->key = message->key;
     stream->number = ++chunks->stream_last;
     stream->blob = blob_hold(message->blob);
     stream->total = total;

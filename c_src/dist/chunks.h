@@ -63,9 +63,12 @@ struct chunks_message {
     struct bytes body; /* not empty; part of `blob` */
     struct blob *blob; /* referenced until all bytes are sent */
     struct bytes end;  /* at most CHUNKS_CHUNK_MAX; copied */
+    uint64_t key;      /* the same for its repetitions; 0: it has none */
 };
 
-/* Queues a raw message, and sends as much as the window allows. ERR_LIMIT: the
+/* Queues a raw message, and sends as much as the window allows. A repetition of
+ * one that is not sent in full yet is left out: on a slow link the two would
+ * only delay each other. ERR_LIMIT: the
  * message is too long; ERR_BUSY: too many bytes or streams are unfinished;
  * ERR_NOMEM. */
 int chunks_send(struct chunks *chunks, struct inbox *inbox,

@@ -29,7 +29,7 @@ BESIDE='bad_input dist epmd interop parity pki quorate_agent quorate_cgroup
     quorate_checkpoint quorate_config quorate_lease quorate_names quorate_os
     quorate_sandbox_table quorate_term_key tls differential cli sink wrappers
     conflict data_dir deploying draining fencing forming healing membership ownership recover
-    rebalancing security snapshot state verify chaos'
+    rebalancing security slow_link snapshot state verify chaos'
 
 # What an application without configuration keeps at home goes away again.
 XDG_DATA_HOME=$(mktemp -d)

@@ -57,12 +57,13 @@ write_and_read([A | _] = Nodes, Id, {Epoch, Seq}, Kind) ->
     Value = value(Kind),
     {ok, #{version := {Epoch, Seq}}} =
         call(A, replicate_state, [Id, Epoch, Value, #{seq => Seq, timeout => ?CALL_MS}]),
+    Read = [Id, #{timeout => ?CALL_MS}],
     lists:foreach(fun(Node) ->
-        {ok, Recovered, {Epoch, Seq}} = call(Node, recover_state, [Id]),
+        {ok, Recovered, {Epoch, Seq}} = call(Node, recover_state, Read),
         {recovered, true} = {recovered, Recovered =:= Value},
         %% By spawning, as well as by a message.
         {ok, Again, {Epoch, Seq}} =
-            erpc:call(Node, state_replicator, recover_state, [Id], ?CALL_MS),
+            erpc:call(Node, state_replicator, recover_state, Read, ?CALL_MS),
         {again, true} = {again, Again =:= Value},
         true = quorate_ct:await(own_replica, fun() ->
             case call(Node, get_state, [Id]) of

@@ -18,7 +18,6 @@
 
 -define(MEMBERS, [1, 2, 3, 4, 5]).
 -define(CLIENT, 9).
--define(PORT, 4370).
 %% The goal is 2000. A machine that runs other tests too is late by chance.
 -define(DETECTION_MS, 2500).
 -define(QUIET_MS, 10000).
@@ -42,12 +41,7 @@ init_per_suite(Config) ->
             [start(Whole, I) || I <- ?MEMBERS],
             Whole;
         {error, Why} ->
-            Reason = "no network namespaces with nft here: " ++ Why,
-            ct:pal("SKIPPED: ~ts", [Reason]),
-            case os:getenv("QUORATE_REQUIRE_NETNS") of
-                "1" -> ct:fail(Reason);
-                _ -> {skip, Reason}
-            end
+            ct_net:skip(Why)
     end.
 
 end_per_suite(Config) ->
@@ -78,25 +72,15 @@ context(Config) -> ?config(context, Config).
 
 name(I) -> "q" ++ integer_to_list(I).
 
-member(I) -> lists:flatten([name(I), "@", address(I)]).
-
-program() ->
-    os:getenv("QUORATE_PROGRAM", filename:join([quorate_ct:top(), "priv", "quorate"])).
+member(I) -> ct_net:member(I).
 
 start(Config, I) ->
-    #{work := Work} = context(Config),
-    Set = lists:append([["--member", member(J) ++ "=" ++ address(J) ++ ":4370"]
-                        || J <- ?MEMBERS]),
-    quorate_ct:process(context(Config), name(I), os:find_executable("ip"),
-                       ["netns", "exec", ns(Config, I), program(), "start",
-                        "--name", member(I), "--cookie-file", filename:join(Work, "cookie"),
-                        "--data-dir", filename:join(Work, name(I)), "--epmd=false",
-                        "--listen", address(I) ++ ":4370" | Set]).
+    ct_net:start_member(context(Config), net(Config), I, ?MEMBERS).
 
 %% In the member's own namespace, so that no cut is in the way.
 run(Config, I, Command) ->
     #{work := Work} = context(Config),
-    Args = ["netns", "exec", ns(Config, I), program(), Command,
+    Args = ["netns", "exec", ns(Config, I), quorate_ct:program(), Command,
             "-t", member(I) ++ "=" ++ address(I) ++ ":4370", "-o", "json",
             "--cookie-file", filename:join(Work, "cookie")],
     quorate_ct:run(context(Config), os:find_executable("ip"), Args).
@@ -292,11 +276,7 @@ a_longer_stop_is_one(Config) ->
 %% Nodes of Erlang
 
 client(Config, Name) ->
-    Nodes = lists:join(",", [member(I) ++ "=" ++ address(I) ++ ":4370" || I <- ?MEMBERS]),
-    quorate_ct:node(context(Config), Name,
-                    #{netns => ns(Config, ?CLIENT), place => #{host => address(?CLIENT)},
-                      args => ["-epmd_module", "quorate_epmd"],
-                      env => [{"QUORATE_EPMD_NODES", lists:append(Nodes)}]}).
+    ct_net:node(context(Config), net(Config), Name, ?CLIENT, ?MEMBERS).
 
 ask(Client, I, Function, Args) ->
     quorate_ct:call(Client, rpc, call, [list_to_atom(member(I)), partition_detector, Function,

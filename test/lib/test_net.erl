@@ -11,7 +11,7 @@
 -module(test_net).
 
 -export([build/2, tear_down/1, ns/2, hub/1, address/1, rules/2, drop/2, drop_all/1, link/3]).
--export([shell/1]).
+-export([limit/3, shell/1]).
 
 -export_type([net/0, host/0]).
 
@@ -90,6 +90,12 @@ drop_all(Cuts) ->
 -spec link(net(), host(), up | down) -> ok.
 link(Net, I, up) -> ok = shell(link_up(Net, I));
 link(Net, I, down) -> ok = shell([["ip -n ", ns(Net, I), " link set eth0 down"]]).
+
+%% How fast a host receives, such as "16mbit". It takes `tc'.
+-spec limit(net(), host(), string()) -> ok | {error, string()}.
+limit(Net, I, Rate) ->
+    shell([["tc -n ", hub(Net), " qdisc replace dev ", port(I), " root tbf rate ", Rate,
+            " burst 128kb limit 1mb"]]).
 
 %% Commands, one after another until one fails.
 -spec shell([iodata()]) -> ok | {error, string()}.

@@ -10,16 +10,30 @@
 #include "state/message.h"
 #include "state/replica.h"
 
+enum { BINARY_HEAD_SIZE = 5 }; /* tag and size */
+
+/* A repetition has the same ticket, version and checksum, all in its head. */
+static uint64_t key_of(const struct state_send *send)
+{
+    static const uint64_t seed[2] = {0};
+    size_t size = size_min(send->message.size, STATE_MESSAGE_HEAD_SIZE_MAX);
+
+    return send->message.size + send->value.size > CHUNKS_MESSAGE_MIN
+               ? map_hash(seed, bytes_of(send->message.data, size))
+               : 0;
+}
+
 /* Sends a message to a replica, as a binary of the message and the value.
  * `blob` has the value, or the message if there is no value; or is NULL. */
 static int send_replica(struct node *node, struct link *link,
                         const struct state_send *send)
 {
-    struct chunks_message body = {.body = send->message, .blob = send->blob};
+    struct chunks_message body = {
+        .body = send->message, .blob = send->blob, .key = key_of(send)};
     struct buf head;
     int rv;
 
-    buf_init(&head, STATE_MESSAGE_HEADER_SIZE + STATE_ID_SIZE_MAX + 16);
+    buf_init(&head, BINARY_HEAD_SIZE + STATE_MESSAGE_HEAD_SIZE_MAX);
     etf_put_binary_head(&head, send->message.size + send->value.size);
     if (send->value.size > 0) {
         buf_put_bytes(&head, send->message);

@@ -9,6 +9,7 @@
 
 enum {
     TIMEOUT_MS = 5000,
+    DOUBLINGS_MAX = 5, /* of that time: a big state may need a slow link */
     SIZE_FIRST = 1024 * 1024, /* expected before any is known, bytes */
     MEAN_OF = 8,              /* the last states, about */
 };
@@ -63,6 +64,34 @@ static void forget(struct seal *seal, struct sandbox *sandbox)
     mem_free(seal);
 }
 
+static bool reaches_replicas(const struct node *node,
+                             const struct sandbox *sandbox)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
+        uint64_t id = sandbox->replicas[i];
+
+        count += id == node->self->id || (links_member(node, id) != NULL &&
+                                          parts_are_hearing(node, id));
+    }
+    return 2 * count > sandbox->replica_count;
+}
+
+/* Gives the next recovery more time, if time was what this one lacked. One that
+ * waits for lost replicas must not keep others from their turn for long. */
+static void note_outcome(const struct node *node, const struct sandbox *sandbox,
+                         int rv)
+{
+    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+
+    if (rv != ERR_TIMEOUT || !reaches_replicas(node, sandbox)) {
+        note->seal_timeouts = 0;
+    } else if (note->seal_timeouts < DOUBLINGS_MAX) {
+        note->seal_timeouts++;
+    }
+}
+
 static void sealed(struct node *node, struct states_task *states,
                    const struct state_completion *done)
 {
@@ -75,6 +104,9 @@ static void sealed(struct node *node, struct states_task *states,
         workers->seal_size -= workers->seal_size / MEAN_OF;
         workers->seal_size += done->value.size / MEAN_OF;
         audit_sealed(node, seal->id, seal->epoch, done->found);
+    }
+    if (sandbox != NULL) {
+        note_outcome(node, sandbox, done->rv);
     }
     if (sandbox != NULL && done->rv != 0) {
         log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s",
@@ -90,13 +122,16 @@ static void sealed(struct node *node, struct states_task *states,
 static int start(struct node *node, struct seal *seal,
                  const struct sandbox *sandbox)
 {
+    const struct sandbox_note *note =
+        (const struct sandbox_note *)sandbox->user_data;
+    uint64_t timeout_ms = (uint64_t)TIMEOUT_MS << note->seal_timeouts;
     struct state_request request = {.type = STATE_SEAL,
                                     .id = sandbox->id,
                                     .birth = sandbox->birth,
                                     .epoch = sandbox->epoch,
                                     .home = sandbox->home,
                                     .replica_count = sandbox->replica_count,
-                                    .deadline_ms = node->now_ms + TIMEOUT_MS,
+                                    .deadline_ms = node->now_ms + timeout_ms,
                                     .user = (uint64_t)(uintptr_t)&seal->states};
     int rv;
 

@@ -49,6 +49,7 @@ static const struct {
     {"state_replicator", "replicate_state", 3, API_REPLICATE_STATE, API_STATE},
     {"state_replicator", "replicate_state", 4, API_REPLICATE_STATE, API_STATE},
     {"state_replicator", "recover_state", 1, API_RECOVER_STATE, API_STATE},
+    {"state_replicator", "recover_state", 2, API_RECOVER_STATE, API_STATE},
     {"state_replicator", "get_state", 1, API_GET_STATE, API_LOCAL},
     {"state_replicator", "delete_state", 2, API_DELETE_STATE, API_STATE},
     {"state_replicator", "replicas", 1, API_REPLICAS, API_LOCAL},

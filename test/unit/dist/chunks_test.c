@@ -323,6 +323,32 @@ static void streams_take_turns(void **state)
     check_idle(&fixture->a);
 }
 
+static void a_repetition_is_left_out_while_the_first_is_sent(void **state)
+{
+    struct fixture *fixture = (struct fixture *)*state;
+    struct end *a = &fixture->a;
+    struct chunks_message message = {.key = 7};
+    struct buf head;
+    struct buf content;
+
+    make_message(2 * CHUNKS_WINDOW, 1, &head, &content);
+    message.head = buf_bytes(&head);
+    message.blob = blob_take(&content);
+    message.body = blob_bytes(message.blob);
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    message.key = 8;
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    settle(fixture);
+    assert_int_equal(fixture->b.arrived_count, 2);
+    assert_ok(chunks_send(&a->chunks, &a->inbox, &message, &a->out));
+    settle(fixture);
+    assert_int_equal(fixture->b.arrived_count, 3);
+    check_idle(a);
+    blob_release(message.blob);
+    buf_close(&head);
+}
+
 static void loss_of_the_link_drops_both_sides(void **state)
 {
     struct fixture *fixture = (struct fixture *)*state;
@@ -667,6 +693,8 @@ int main(void)
             what_is_too_much_is_refused_and_changes_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(without_memory_nothing_is_queued, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(
+            a_repetition_is_left_out_while_the_first_is_sent, setup, teardown),
         cmocka_unit_test_setup_teardown(claims_of_all_streams_are_summed, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(streams_of_a_peer_are_limited, setup,

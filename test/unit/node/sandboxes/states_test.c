@@ -2,6 +2,7 @@
  * States, as their owners and others see them. */
 #include "base/mem.h"
 #include "node/sandboxes/internal.h"
+#include "state/message.h"
 #include "unit/node/fixture.h"
 
 #include <stdio.h>
@@ -130,6 +131,51 @@ static void a_big_state_that_cannot_be_read_is_refused(void **state)
         "{error,not_found}");
 }
 
+static void a_read_takes_its_time_as_an_option(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+
+    assert_has(fixture_await_answer(f, worker, replicate(worker, epoch, "one")),
+               "{ok,");
+    assert_has(ask(f, worker, "state_replicator", "recover_state",
+                   "[\"a\", #{timeout => 60000}]"),
+               "{ok,one,");
+    assert_has(ask(f, worker, "state_replicator", "recover_state",
+                   "[\"a\", #{seq => 1}]"),
+               "{error,{badarg,");
+}
+
+/* The longest id, and the homes of a state that has moved. */
+static void the_longest_head_is_sent_with_a_big_value(void **state)
+{
+    struct fixture *f = *state;
+    const struct state_message write = {
+        .kind = STATE_KIND_WRITE,
+        .birth = 1,
+        .stamp = {.home = 5, .version = {.epoch = 1, .seq = 1}},
+        .has_value = true,
+        .id = bytes_of(big('x'), STATE_ID_SIZE_MAX),
+        .value = bytes_of(big('x'), BIG)};
+    struct state_send send = {.value = write.value};
+    struct buf head;
+
+    fixture_start(f, 0);
+    fixture_start(f, 1);
+    (void)fixture_leader(f);
+    buf_init(&head, STATE_MESSAGE_HEAD_SIZE_MAX);
+    assert_ok(state_message_encode_head(&write, &head));
+    assert_int_equal(head.size, STATE_MESSAGE_HEAD_SIZE_MAX);
+    send.to = f->members[1].node->self->id;
+    send.message = buf_bytes(&head);
+    f->node->counters.dropped_messages = 0;
+    states_to_member(f->node, &send);
+    buf_close(&head);
+    assert_int_equal(f->node->counters.dropped_messages, 0);
+    assert_int_equal(links_member(f->node, send.to)->chunks.out_count, 1);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -140,6 +186,10 @@ int main(void)
         TEST(an_epoch_of_tomorrow_is_waited_for),
         TEST(a_small_state_does_not_overtake_a_big_one),
         TEST(a_big_state_that_cannot_be_read_is_refused),
+        TEST(a_read_takes_its_time_as_an_option),
+        cmocka_unit_test_setup_teardown(
+            the_longest_head_is_sent_with_a_big_value, fixture_three,
+            fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
