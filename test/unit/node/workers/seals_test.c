@@ -7,28 +7,25 @@
 
 enum { TIMEOUT_MS = 5000, TRIES_MAX = 64 };
 
-/* Returns a running sandbox whose only replica is at another member. */
-static struct sandbox *given_sandbox(struct fixture *f, size_t *ret_member)
+/* Creates sandboxes until one has its only replica at another member. */
+static struct sandbox *given_sandbox(struct fixture *f)
 {
     struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    struct sandbox *sandbox;
+    int count = 0;
 
-    for (int i = 0; i < TRIES_MAX; i++) {
-        struct sandbox *sandbox;
+    do {
         char id[16];
 
-        (void)snprintf(id, sizeof(id), "s%d", i);
+        assert_true(count < TRIES_MAX);
+        (void)snprintf(id, sizeof(id), "s%d", count++);
         assert_has(worker_create(f, worker, id, "#{rf => 1}"), "{ok,");
         sandbox =
             registry_sandbox(&f->node->machine.registry, bytes_of_string(id));
-        for (size_t member = 1; member < FIXTURE_MEMBERS; member++) {
-            if (sandbox->replicas[0] == f->members[member].node->self->id) {
-                *ret_member = member;
-                return sandbox;
-            }
-        }
-    }
-    fail_msg("all replicas are at the first member");
-    return NULL;
+        /* Its note is freed when this member learns that it runs. */
+        await(f, sandbox->status == SANDBOX_RUNNING);
+    } while (sandbox->replicas[0] == f->node->self->id);
+    return sandbox;
 }
 
 /* Begins a recovery that gets no answer, and checks when it is given up. */
@@ -50,17 +47,17 @@ static void slow_replicas_get_more_time_and_lost_ones_none(void **state)
 {
     struct fixture *f = *state;
     struct sandbox *sandbox;
-    size_t member = 0;
 
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_start(f, i);
     }
     (void)fixture_leader(f);
-    sandbox = given_sandbox(f, &member);
+    sandbox = given_sandbox(f);
     await(f, parts_are_hearing(f->node, sandbox->replicas[0]));
     assert_gets(f->node, sandbox, TIMEOUT_MS);
     assert_gets(f->node, sandbox, UINT64_C(2) * TIMEOUT_MS);
-    fixture_stop(f, member);
+    fixture_stop(f,
+                 sandbox->replicas[0] == f->members[1].node->self->id ? 1 : 2);
     await(f, links_member(f->node, sandbox->replicas[0]) == NULL);
     assert_gets(f->node, sandbox, UINT64_C(4) * TIMEOUT_MS);
     assert_gets(f->node, sandbox, TIMEOUT_MS);
