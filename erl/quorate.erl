@@ -55,7 +55,6 @@
               log_levels/0, plan/0, plan_result/0]).
 
 -define(TIMEOUT_MS, 5000).
--define(TIMEOUT_MAX_MS, 3600000).
 -define(MEMBERS_TIMEOUT_MS, 60000).
 
 -type id() :: <<_:8, _:_*8>>.
@@ -413,14 +412,8 @@ recover_state(Id) -> recover_state(Id, ?TIMEOUT_MS).
 
 %% @doc As {@link recover_state/1}, within `Timeout' ms.
 -spec recover_state(any_id(), pos_integer()) -> {ok, term(), version()} | {error, reason()}.
-recover_state(Id, Timeout) when is_integer(Timeout), Timeout > ?TIMEOUT_MS ->
-    Options = #{timeout => min(Timeout, ?TIMEOUT_MAX_MS)},
-    case repeatable(state_replicator, recover_state, [Id, Options], Timeout) of
-        {error, {undef, _}} -> recover_state(Id); % a member of an earlier release
-        Answer -> Answer
-    end;
 recover_state(Id, Timeout) ->
-    repeatable(state_replicator, recover_state, [Id], Timeout).
+    answer(quorate_call:timed(repeatable, state_replicator, recover_state, [Id], Timeout)).
 
 %% @doc Returns the state in this member's own replica, which may be out of date.
 -spec get_state(any_id()) -> {ok, term(), version()} | {error, reason()}.

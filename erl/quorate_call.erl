@@ -7,12 +7,15 @@
 %% unknown, and the answer is `{error, timeout}'.
 -module(quorate_call).
 
--export([repeatable/4, repeatable/5, once/4, at/5, connected/2]).
+-export([repeatable/4, repeatable/5, once/4, timed/5, at/5, connected/2]).
 -export([connect/1]).
 
 -define(CONNECT_MS, 2000).
 %% A member answers within the deadline. Its answer needs time to travel.
 -define(GRACE_MS, 500).
+%% How long a member works on a call: without the option `timeout', and at most.
+-define(DEFAULT_MS, 5000).
+-define(TIMEOUT_MAX_MS, 3600000).
 
 %% @doc Makes a call that may be repeated: a read, or a write with its own number.
 -spec repeatable(module(), atom(), [term()], timeout()) -> term().
@@ -31,6 +34,18 @@ repeatable(Module, Function, Args, Timeout, First) ->
 once(Module, Function, Args, Timeout) ->
     call(once, {Module, Function, Args}, Timeout).
 
+%% @doc Gives the member more than its usual time, by options after `Args'. Members of earlier
+%% releases lack that arity, and get the call without them.
+-spec timed(repeatable | once, module(), atom(), [term()], timeout()) -> term().
+timed(Mode, Module, Function, Args, Timeout) when is_integer(Timeout), Timeout > ?DEFAULT_MS ->
+    Options = #{timeout => min(Timeout, ?TIMEOUT_MAX_MS)},
+    case untimed(Mode, Module, Function, Args ++ [Options], Timeout) of
+        {error, {undef, _}} -> untimed(Mode, Module, Function, Args, Timeout);
+        Answer -> Answer
+    end;
+timed(Mode, Module, Function, Args, Timeout) ->
+    untimed(Mode, Module, Function, Args, Timeout).
+
 %% @doc Calls this member only.
 -spec at(node(), module(), atom(), [term()], pos_integer()) -> term().
 at(Member, Module, Function, Args, Timeout) ->
@@ -42,6 +57,9 @@ connected(Node, Left) ->
     is_connected(Node) orelse connect(Node, Left).
 
 %% Internals
+
+untimed(repeatable, Module, Function, Args, Timeout) -> repeatable(Module, Function, Args, Timeout);
+untimed(once, Module, Function, Args, Timeout) -> once(Module, Function, Args, Timeout).
 
 call(Mode, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
     told(Mode, Request, quorate_node_table:members(), Timeout);

@@ -45,6 +45,7 @@
 -define(CALLBACK_MS, 5000).
 -define(CALLBACK_HEAP_WORDS, 33554432).
 -define(CALL_MS, 5000).
+-define(CARRY_MAX_MS, 80000).
 -define(KEEP_MS, 120000).
 -define(PAUSE_MS, 500).
 -define(RESTORE_MS, 30000).
@@ -91,7 +92,7 @@ surrender(Duplicate, GroupLeader) ->
           {ok, {undefined | {ok, term()}, undefined | quorate:version()}} | {error, term()}.
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
-        {ok, Stored, _} = again(copy, [Id, Copy], until(?RESTORE_MS)),
+        {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
         Record = record(Id, Copy),
         Owner = #{epoch => owner_epoch(Record, Version), state => Registered},
         Other = #{epoch => maps:get(epoch, Record), state => given(Stored)},
@@ -115,7 +116,7 @@ keep(#{id := Id, epoch := Epoch, owner_epoch := Owner, policy := Policy} = Dupli
     About = maps:merge(#{worker => node(), policy => Policy, owner_epoch => Owner,
                          decision => Decision},
                        maps:with([why], Duplicate)),
-    try again(keep_copy, [Id, Epoch, stored(Duplicate), About], Until) of
+    try carry(keep_copy, [Id, Epoch, stored(Duplicate), About], Until) of
         {ok, Copy} ->
             logger:warning("quorate: sandbox ~ts ran here under epoch ~b, and is owned under ~b; "
                            "its last state is conflict copy ~b (~0tp: ~0tp)",
@@ -235,7 +236,7 @@ keep_registered(_, _, _, #{state := undefined}) ->
     ok;
 keep_registered({value, _}, Copy, Id, #{epoch := Epoch, state := {ok, State}}) ->
     About = #{worker => node(), decision => replaced, replaced_by => Copy},
-    {ok, _} = again(keep_copy, [Id, Epoch, State, About], until(?RESTORE_MS)),
+    {ok, _} = carry(keep_copy, [Id, Epoch, State, About], until(?RESTORE_MS)),
     ok.
 
 write(registered, #{recovered := Recovered}) ->
@@ -243,7 +244,7 @@ write(registered, #{recovered := Recovered}) ->
 write({value, {ok, State}}, #{id := Id, epoch := Epoch}) ->
     %% Continues the numbering of the writes from this node.
     {ok, #{version := Version}} =
-        again(fun() -> quorate:replicate_state(Id, Epoch, State, #{timeout => ?CALL_MS}) end,
+        carry(fun(Ms) -> quorate:replicate_state(Id, Epoch, State, #{timeout => Ms}) end,
               until(?RESTORE_MS)),
     {{ok, State}, Version}.
 
@@ -253,6 +254,20 @@ until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
 
 again(Function, Args, Until) ->
     again(fun() -> quorate_call:once(conflict_resolver, Function, Args, ?CALL_MS) end, Until).
+
+carry(Function, Args, Until) ->
+    carry(fun(Ms) -> quorate_call:timed(once, conflict_resolver, Function, Args, Ms) end, Until).
+
+%% As again/2, for a call with a state. A big one may need a slow link, so each timeout doubles
+%% the time.
+carry(Call, Until) ->
+    again(fun() -> lengthen(Call, ?CALL_MS) end, Until).
+
+lengthen(Call, Ms) ->
+    case Call(Ms) of
+        {error, timeout} when Ms < ?CARRY_MAX_MS -> lengthen(Call, 2 * Ms);
+        Answer -> Answer
+    end.
 
 %% Repeats a call after errors that may pass; throws all others.
 again(Call, Until) ->

@@ -129,7 +129,8 @@
          MANAGE, A(NODE), API_OPTION_TIMEOUT, A(NODE, OPTIONS))                \
     ONE(CONFLICTS, 1, RESOLVER, "conflicts", 0, READ, READ, A(0), 0)           \
     ONE(COPIES, 1, RESOLVER, "copies", 1, READ, READ, A(ID), 0)                \
-    ONE(COPY, 1, RESOLVER, "copy", 2, STATE, READ, A(ID, COPY), 0)             \
+    BOTH(COPY, 1, RESOLVER, "copy", 2, STATE, READ, A(ID, COPY),               \
+         API_OPTION_TIMEOUT, A(ID, COPY, OPTIONS))                             \
     BOTH(RESTORE_COPY, 1, RESOLVER, "restore_copy", 2, LEADER, SANDBOX,        \
          A(ID, COPY), API_OPTION_TIMEOUT | API_OPTION_HOW,                     \
          A(ID, COPY, OPTIONS))                                                 \
@@ -140,8 +141,9 @@
     ONE(RESOLVE_DUPLICATES, 1, RESOLVER, "resolve_duplicate_sandboxes", 1,     \
         LEADER, SANDBOX, A(ID), 0)                                             \
     /* This and the next are for agents. */                                    \
-    ONE(KEEP_COPY, 1, RESOLVER, "keep_copy", 4, LEADER, STATE,                 \
-        A(ID, EPOCH, STATE, ABOUT), 0)                                         \
+    BOTH(KEEP_COPY, 1, RESOLVER, "keep_copy", 4, LEADER, STATE,                \
+         A(ID, EPOCH, STATE, ABOUT), API_OPTION_TIMEOUT,                       \
+         A(ID, EPOCH, STATE, ABOUT, OPTIONS))                                  \
     ONE(RESTORED, 1, RESOLVER, "restored", 4, LEADER, STATE,                   \
         A(ID, EPOCH, COPY, ABOUT), 0)                                          \
     /* The next ones are for nodes whose cluster goes over into another one.   \

@@ -10,7 +10,7 @@
 
 #include <stdint.h>
 
-enum { API_ARITY_MAX = 4 };
+enum { API_ARITY_MAX = 5 };
 
 #define API_TYPE(type, ...) API_##type,
 #define API_NO_TYPE(...)

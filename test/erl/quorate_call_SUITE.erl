@@ -12,7 +12,7 @@
 
 all() ->
     [a_lost_request_is_not_sent_again, an_older_member_gets_each_call_alone,
-     a_name_of_an_earlier_lease_is_refused].
+     a_name_of_an_earlier_lease_is_refused, an_older_member_gets_no_timeout].
 
 init_per_suite(Config) ->
     Config.
@@ -54,6 +54,15 @@ an_older_member_gets_each_call_alone(Config) ->
     [_] = probe(First),
     ok = quorate_member_double:set(First, #{answer => fun(_, _, _) -> timer:sleep(5) end}),
     ?assertEqual([ok], answers(callers())).
+
+an_older_member_gets_no_timeout(Config) ->
+    [First, _] = ?config(doubles, Config),
+    ok = quorate_member_double:set(First, #{answer => fun(_, _, Args) -> Args end}),
+    ?assertEqual([<<"a">>], quorate:recover_state(<<"a">>, 5000)),
+    ?assertEqual([<<"a">>, #{timeout => 9000}], quorate:recover_state(<<"a">>, 9000)),
+    Older = fun(M, F, [_, _]) -> {error, {undef, {M, F, 2}}}; (_, _, Args) -> Args end,
+    ok = quorate_member_double:set(First, #{answer => Older}),
+    ?assertEqual([<<"a">>], quorate:recover_state(<<"a">>, 9000)).
 
 %% The cluster has freed it with that lease.
 a_name_of_an_earlier_lease_is_refused(Config) ->

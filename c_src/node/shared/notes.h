@@ -24,6 +24,7 @@ struct sandbox_note {
     struct list waiters;     /* struct request, by queue */
     struct list order_link;  /* in the list of unanswered orders */
     uint64_t order_due_ms;   /* time to repeat the order */
+    uint64_t start_again_ms; /* a start with a big state: not repeated before */
     uint64_t sealing_epoch;  /* its state is being recovered; 0: no */
     uint64_t seen_in;        /* last reconciliation that had it; 0: none */
     uint64_t confirm_epoch;  /* epoch that the agent is asked about; 0: none */

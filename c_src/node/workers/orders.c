@@ -244,6 +244,7 @@ void orders_start(struct node *node, struct sandbox *sandbox)
         return;
     }
     await_effect(node, note);
+    note->start_again_ms = 0;
     if (note->sealing_epoch == sandbox->epoch) {
         return;
     }
@@ -372,6 +373,7 @@ void orders_leader_changed(struct node *node)
         struct sandbox_note *note =
             LIST_ENTRY(item, struct sandbox_note, order_link);
 
+        note->start_again_ms = 0;
         if (note->order_due_ms > due_ms) {
             note->order_due_ms = due_ms;
         }
@@ -385,6 +387,15 @@ void orders_leave(struct node *node)
     }
     /* Reconciliations end, since the sandboxes are replaced. */
     while (list_take_first(&node->workers->reconciling) != NULL) {
+    }
+}
+
+static void repeat_start(struct node *node, struct sandbox_note *note)
+{
+    if (node->now_ms < note->start_again_ms) {
+        await_effect(node, note);
+    } else {
+        orders_start(node, note->sandbox);
     }
 }
 
@@ -403,7 +414,7 @@ void orders_tick(struct node *node)
         } else if (orders_has_to_yield(node, note->sandbox)) {
             orders_yield(node, note->sandbox);
         } else if (note->sandbox->status == SANDBOX_STARTING) {
-            orders_start(node, note->sandbox);
+            repeat_start(node, note);
         } else if (note->sandbox->status == SANDBOX_RUNNING &&
                    note->confirm_epoch == note->sandbox->epoch) {
             orders_confirm(node, note->sandbox);

@@ -10,6 +10,8 @@
 enum {
     TIMEOUT_MS = 5000,
     DOUBLINGS_MAX = 5, /* of that time: a big state may need a slow link */
+    BIG_SIZE = 256 * 1024,
+    BIG_REST = 10, /* times as long as its recovery took, until another one */
     SIZE_FIRST = 1024 * 1024, /* expected before any is known, bytes */
     MEAN_OF = 8,              /* the last states, about */
 };
@@ -19,6 +21,7 @@ struct seal {
     struct states_task states;
     struct list link; /* in node->workers->seals or seals_waiting */
     uint64_t epoch;
+    uint64_t began_ms;
     struct bytes id; /* after this structure */
 };
 
@@ -92,6 +95,19 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
     }
 }
 
+/* While a sandbox is slow to start, its order is repeated, each time with a
+ * recovery. Those of a big state would leave nothing of the links. */
+static void rest_if_big(const struct node *node, const struct seal *seal,
+                        const struct sandbox *sandbox, size_t size)
+{
+    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+
+    if (size >= BIG_SIZE) {
+        note->start_again_ms =
+            node->now_ms + BIG_REST * (node->now_ms - seal->began_ms);
+    }
+}
+
 static void sealed(struct node *node, struct states_task *states,
                    const struct state_completion *done)
 {
@@ -112,6 +128,7 @@ static void sealed(struct node *node, struct states_task *states,
         log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s",
                  (unsigned long long)seal->epoch, err_atom(done->rv));
     } else if (sandbox != NULL && sandbox->epoch == seal->epoch) {
+        rest_if_big(node, seal, sandbox, done->value.size);
         orders_recovered(node, sandbox, done);
     }
     forget(seal, sandbox);
@@ -140,6 +157,7 @@ static int start(struct node *node, struct seal *seal,
     }
     list_remove(&seal->link);
     list_append(&node->workers->seals, &seal->link);
+    seal->began_ms = node->now_ms;
     node->workers->seal_count++;
     rv = states_start(node, &request);
     if (rv != 0) {
