@@ -104,11 +104,13 @@ a_child_goes_on_elsewhere_with_its_state(Config) ->
                end || N <- lists:seq(1, 10)],
     Node = maps:get(node, W2),
     %% The measured load may favour one worker for all of them.
-    Lost = lists:seq(1, 5),
+    Moved = [N || {N, Pid} <- Started, N =< 5, node(Pid) =/= Node],
     [begin
          {ok, Id} = quorate_ct:call(W1, quorate_supervisor, sandbox_id, [sup, N]),
          {ok, _} = quorate_ct:call(W1, quorate, move_sandbox, [Id, Node])
-     end || {N, Pid} <- Started, lists:member(N, Lost), node(Pid) =/= Node],
+     end || N <- Moved],
+    Lost = Moved ++ [N || {N, Pid} <- Started, node(Pid) =:= Node],
+    ?assert(Lost =/= []),
     Epochs = [{N, epoch(W1, N)} || N <- Lost],
     ok = quorate_ct:kill_node(Context, W2),
     [begin
