@@ -41,12 +41,7 @@ init_per_suite(Config) ->
             _ = quorate_ct:await_leader(Client, Members),
             [{members, Members}, {client, Client} | Whole];
         {error, Why} ->
-            Reason = "no network namespaces with nft here: " ++ Why,
-            ct:pal("SKIPPED: ~ts", [Reason]),
-            case os:getenv("QUORATE_REQUIRE_NETNS") of
-                "1" -> ct:fail(Reason);
-                _ -> {skip, Reason}
-            end
+            ct_net:skip(Why)
     end.
 
 end_per_suite(Config) ->
@@ -94,33 +89,21 @@ heal(Config) -> test_net:rules(net(Config), []).
 
 name(I) -> "q" ++ integer_to_list(I).
 
-member(I) -> lists:flatten([name(I), "@", test_net:address(I)]).
-
-listens(I) -> test_net:address(I) ++ ":4370".
+member(I) -> ct_net:member(I).
 
 start_member(Config, I) ->
     #{work := Work} = context(Config),
-    Program = os:getenv("QUORATE_PROGRAM", filename:join([quorate_ct:top(), "priv", "quorate"])),
-    Set = lists:append([["--member", member(J) ++ "=" ++ listens(J)] || J <- ?HOSTS]),
-    Dir = filename:join(Work, name(I)),
-    _ = quorate_ct:process(context(Config), name(I), os:find_executable("ip"),
-                           ["netns", "exec", test_net:ns(net(Config), I), Program, "start",
-                            "--name", member(I), "--cookie-file", filename:join(Work, "cookie"),
-                            "--data-dir", Dir, "--epmd=false", "--listen", listens(I),
-                            "--ttl-leader-ms", integer_to_list(?TTL_LEADER_MS) | Set]),
-    #{node => list_to_atom(member(I)), port => 4370, dir => Dir, args => []}.
+    _ = ct_net:start_member(context(Config), net(Config), I, ?HOSTS,
+                            ["--ttl-leader-ms", integer_to_list(?TTL_LEADER_MS)]),
+    #{node => list_to_atom(member(I)), port => 4370, dir => filename:join(Work, name(I)),
+      args => []}.
 
 is_up(Config, I) ->
     #{keeper := Keeper} = context(Config),
     gen_server:call(Keeper, {os_pid, name(I)}) =/= error.
 
 node(Config, Name, I) ->
-    Nodes = lists:join(",", [member(J) ++ "=" ++ listens(J) || J <- ?HOSTS]),
-    quorate_ct:node(context(Config), Name,
-                    #{netns => test_net:ns(net(Config), I),
-                      place => #{host => test_net:address(I)},
-                      args => ["-epmd_module", "quorate_epmd"],
-                      env => [{"QUORATE_EPMD_NODES", lists:append(Nodes)}]}).
+    ct_net:node(context(Config), net(Config), Name, I, ?HOSTS).
 
 %% A worker on a host, which asks the member there first, with a journal.
 worker(Config, Letter, I) -> worker(Config, Letter, I, ?CAPACITY).

@@ -2,7 +2,7 @@
 %% Members and Erlang nodes on the hosts of a test_net, without a port mapper.
 -module(ct_net).
 
--export([skip/1, member/1, start_member/4, node/5]).
+-export([skip/1, member/1, start_member/5, node/5]).
 
 -define(PORT, "4370").
 
@@ -21,15 +21,16 @@ skip(Why) ->
 member(I) ->
     name(I) ++ "@" ++ test_net:address(I).
 
--spec start_member(quorate_ct:context(), test_net:net(), test_net:host(), [test_net:host()]) ->
-          term().
-start_member(#{work := Work} = Context, Net, I, Voters) ->
+%% With further arguments.
+-spec start_member(quorate_ct:context(), test_net:net(), test_net:host(), [test_net:host()],
+                   [string()]) -> term().
+start_member(#{work := Work} = Context, Net, I, Voters, Args) ->
     quorate_ct:process(Context, name(I), os:find_executable("ip"),
                        ["netns", "exec", test_net:ns(Net, I), quorate_ct:program(), "start",
                         "--name", member(I), "--cookie-file", filename:join(Work, "cookie"),
                         "--data-dir", filename:join(Work, name(I)), "--epmd=false",
                         "--listen", address(I)
-                        | lists:append([["--member", entry(J)] || J <- Voters])]).
+                        | lists:append([["--member", entry(J)] || J <- Voters]) ++ Args]).
 
 %% An Erlang node that finds these members.
 -spec node(quorate_ct:context(), test_net:net(), string(), test_net:host(), [test_net:host()]) ->

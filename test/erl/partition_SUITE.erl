@@ -75,7 +75,7 @@ name(I) -> "q" ++ integer_to_list(I).
 member(I) -> ct_net:member(I).
 
 start(Config, I) ->
-    ct_net:start_member(context(Config), net(Config), I, ?MEMBERS).
+    ct_net:start_member(context(Config), net(Config), I, ?MEMBERS, []).
 
 %% In the member's own namespace, so that no cut is in the way.
 run(Config, I, Command) ->

@@ -38,8 +38,5 @@ never_two_owners(Config) ->
                     Gap]),
             ?assertMatch(#{replaced := ?CLUSTERS * ?ROUNDS, two_owners := []}, Result);
         {_, {error, Why}} ->
-            Reason = "no network namespaces with nft here: " ++ Why,
-            "1" =/= os:getenv("QUORATE_REQUIRE_NETNS") orelse ct:fail(Reason),
-            ct:pal("SKIPPED: ~ts", [Reason]),
-            {skip, Reason}
+            ct_net:skip(Why)
     end.

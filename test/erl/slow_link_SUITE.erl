@@ -60,7 +60,7 @@ a_new_owner_starts_with_a_copy(Config) ->
 
 start(Config) ->
     {Context, Net} = {?config(context, Config), ?config(net, Config)},
-    _ = [ct_net:start_member(Context, Net, I, ?HOSTS) || I <- ?HOSTS],
+    _ = [ct_net:start_member(Context, Net, I, ?HOSTS, []) || I <- ?HOSTS],
     First = #{node => list_to_atom(ct_net:member(1))},
     W = quorate_ct:attach(ct_net:node(Context, Net, "w", 1, ?HOSTS), [First], #{}),
     _ = quorate_ct:await_worker(W, First, W),

@@ -4,31 +4,10 @@
 #include "lib/test.h"
 #include "registry/conflict_copies.h"
 #include "registry/tables.h"
+#include "unit/registry/fixture.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <time.h>
-
-static int set_up(void **state)
-{
-    struct registry *registry = calloc(1, sizeof(*registry));
-
-    assert_non_null(registry);
-    registry_init(registry, 3);
-    *state = registry;
-    return 0;
-}
-
-static int tear_down(void **state)
-{
-    struct registry *registry = *state;
-
-    mem_fail_after(UINT64_MAX);
-    registry_check(registry);
-    registry_close(registry);
-    free(registry);
-    return 0;
-}
 
 static struct sandbox *given_sandbox(struct registry *registry, unsigned number)
 {

@@ -5,29 +5,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/homes.h"
 #include "registry/tables.h"
-
-#include <stdlib.h>
-
-static int set_up(void **state)
-{
-    struct registry *registry = calloc(1, sizeof(*registry));
-
-    assert_non_null(registry);
-    registry_init(registry, 3);
-    *state = registry;
-    return 0;
-}
-
-static int tear_down(void **state)
-{
-    struct registry *registry = *state;
-
-    mem_fail_after(UINT64_MAX);
-    registry_check(registry);
-    registry_close(registry);
-    free(registry);
-    return 0;
-}
+#include "unit/registry/fixture.h"
 
 static struct worker *given_worker(struct registry *registry)
 {

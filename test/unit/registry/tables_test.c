@@ -3,6 +3,7 @@
 #include "base/mem.h"
 #include "lib/test.h"
 #include "registry/tables.h"
+#include "unit/registry/fixture.h"
 
 #include <malloc.h>
 #include <stdio.h>
@@ -11,27 +12,6 @@
 static struct bytes text(const char *string)
 {
     return bytes_of_string(string);
-}
-
-static int set_up(void **state)
-{
-    struct registry *registry = calloc(1, sizeof(*registry));
-
-    assert_non_null(registry);
-    registry_init(registry, 3);
-    *state = registry;
-    return 0;
-}
-
-static int tear_down(void **state)
-{
-    struct registry *registry = *state;
-
-    mem_fail_after(UINT64_MAX);
-    registry_check(registry);
-    registry_close(registry);
-    free(registry);
-    return 0;
 }
 
 static struct worker *given_worker(struct registry *registry, const char *name)
