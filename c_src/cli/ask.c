@@ -176,10 +176,9 @@ static void ask_progress(struct client *client, struct peer *peer)
 static void take_progress(struct client *client, struct bytes answer)
 {
     const struct ask_progress *progress = client->question->progress;
-    uint64_t left = 0;
+    uint64_t left = progress->count(client->options, answer);
 
-    if (progress->count(client->options, answer, &left) && left > 0 &&
-        left != client->left) {
+    if (left > 0 && left != client->left) {
         client->left = left;
         progress->tell(client->options, left);
     }

@@ -24,9 +24,8 @@ struct ask_column {
 struct ask_progress {
     const char *module;
     const char *function;
-    /* Finds the number of things that are left. False: the answer has none. */
-    bool (*count)(const struct options *options, struct bytes answer,
-                  uint64_t *ret_left);
+    /* Returns how many things are left; 0 also if the answer doesn't say. */
+    uint64_t (*count)(const struct options *options, struct bytes answer);
     void (*tell)(const struct options *options, uint64_t left);
 };
 

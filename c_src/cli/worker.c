@@ -61,8 +61,7 @@ static bool is_row_of(struct bytes row, const char *worker)
     return etf_take_atom(&reader, worker);
 }
 
-static bool count_left(const struct options *options, struct bytes workers,
-                       uint64_t *ret_left)
+static uint64_t count_left(const struct options *options, struct bytes workers)
 {
     struct etf_reader reader = etf_reader_of(workers);
     struct etf_list rows;
@@ -70,16 +69,15 @@ static bool count_left(const struct options *options, struct bytes workers,
     bool has_more = false;
 
     if (etf_list_begin(&reader, &rows) != 0) {
-        return false;
+        return 0;
     }
     while (etf_list_next(&rows, &has_more) == 0 && has_more &&
            etf_read_raw(&rows.element, &row) == 0) {
         if (is_row_of(row, options->local.words[0])) {
-            *ret_left = fields_number(row, "sandboxes");
-            return true;
+            return fields_number(row, "sandboxes");
         }
     }
-    return false;
+    return 0;
 }
 
 static void tell_left(const struct options *options, uint64_t left)
