@@ -185,7 +185,7 @@ int apply_recover_copies(struct apply *apply)
         int rv;
 
         next = link->next;
-        rv = apply_recover_home(apply, bytes_of(copy->key, sizeof(copy->key)));
+        rv = apply_recover_home(apply, registry_key_of_copy(copy));
         if (rv == ERR_NOMEM) {
             return rv;
         }

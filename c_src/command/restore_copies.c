@@ -61,8 +61,7 @@ int restore_add_copy(struct command_restore *restore, struct fields *fields)
     values.home = home.number;
     rv = registry_add_copy(&restore->machine->registry, &values, &copy);
     return rv == 0           ? restore_next_home(&restore->machine->registry,
-                                                 bytes_of(copy->key, sizeof(copy->key)),
-                                                 &home)
+                                                 registry_key_of_copy(copy), &home)
            : rv == ERR_LIMIT ? ERR_MALFORMED
                              : rv;
 }

@@ -18,11 +18,6 @@ static struct copy *copy_at(struct list *link)
     return LIST_ENTRY(link, struct copy, link);
 }
 
-static struct bytes key_of(const struct copy *copy)
-{
-    return bytes_of(copy->key, sizeof(copy->key));
-}
-
 void registry_init_copies(struct registry *registry, uint64_t seed)
 {
     const size_t count_max = REGISTRY_COPIES_ALL_MAX + REGISTRY_COPIES_MAX;
@@ -142,7 +137,8 @@ static void insert(struct registry *registry, struct copy *copy)
         next = next->prev;
     }
     list_append(next, &copy->link);
-    ensure(map_put(&registry->copies_by_key, key_of(copy), copy) == 0);
+    ensure(map_put(&registry->copies_by_key, registry_key_of_copy(copy),
+                   copy) == 0);
     if (copy->restore_epoch != 0) {
         note_restoring(registry, copy);
     }
@@ -251,7 +247,8 @@ void registry_take_copy(struct registry *registry, struct copy *copy)
     ensure(copy->restore_epoch == 0);
     ensure(registry->copy_count > 0);
     list_remove(&copy->link);
-    ensure(map_remove(&registry->copies_by_key, key_of(copy)) == copy);
+    ensure(map_remove(&registry->copies_by_key, registry_key_of_copy(copy)) ==
+           copy);
     homes_drop(&registry->homes, &home);
     copy->next = NULL;
     registry->copy_count--;

@@ -113,6 +113,11 @@ void registry_free_copies(struct registry *registry);
 void registry_copy_key(uint64_t number,
                        uint8_t ret_key[REGISTRY_COPY_KEY_SIZE]);
 
+static inline struct bytes registry_key_of_copy(const struct copy *copy)
+{
+    return bytes_of(copy->key, sizeof(copy->key));
+}
+
 /* Returns whether an id is reserved for conflict copies. */
 bool registry_id_is_reserved(struct bytes id);
 

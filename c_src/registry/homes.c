@@ -287,7 +287,7 @@ static struct next_home **next_of(struct registry *registry, struct bytes key,
     }
     copy = copy_of(registry, key);
     ensure(copy != NULL);
-    *ret_key = bytes_of(copy->key, sizeof(copy->key));
+    *ret_key = registry_key_of_copy(copy);
     return &copy->next;
 }
 

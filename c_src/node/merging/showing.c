@@ -141,7 +141,7 @@ static void fill_home(const struct sandbox *sandbox,
 static void fill_seal_of_copy(const struct copy *copy,
                               struct state_request *seal)
 {
-    seal->id = bytes_of(copy->key, sizeof(copy->key));
+    seal->id = registry_key_of_copy(copy);
     seal->birth = copy->number;
     seal->home = copy->home;
     seal->epoch = copy->number + 1;

@@ -313,7 +313,7 @@ static bool look_at_copies(struct node *node)
             return false;
         }
         rehoming->left--;
-        look_at(node, bytes_of(copy->key, sizeof(copy->key)), &home, false);
+        look_at(node, registry_key_of_copy(copy), &home, false);
     }
     rehoming->copy = 0;
     return true;
