@@ -195,7 +195,7 @@ ensure_sandbox(Id, Spec) -> ensure_sandbox(Id, Spec, #{}).
 ensure_sandbox(Id, Spec, Options) ->
     Asked = erlang:monotonic_time(millisecond),
     case create(ensure_sandbox, Id, Spec, Options) of
-        {ok, Sandbox} -> quorate_whereabouts:await(Id, Sandbox, Asked + timeout(Options));
+        {ok, Sandbox} -> quorate_locator:await(Id, Sandbox, Asked + timeout(Options));
         Error -> Error
     end.
 
@@ -207,7 +207,7 @@ await_sandbox(Id) -> await_sandbox(Id, #{}).
 %% or moves away from a lost worker.
 -spec await_sandbox(any_id(), #{timeout => pos_integer()}) -> result(sandbox()).
 await_sandbox(Id, Options) when is_map(Options) ->
-    quorate_whereabouts:await(Id, timeout(Options));
+    quorate_locator:await(Id, timeout(Options));
 await_sandbox(_, _) ->
     {error, {badarg, options}}.
 
@@ -375,7 +375,7 @@ replicate_state(State, Options) when is_map(Options) ->
     case quorate_node_table:context(group_leader()) of
         {ok, Id, Epoch} -> replicate_state(Id, Epoch, State, Options);
         error ->
-            case quorate_naming:no_member() of
+            case quorate_name_client:no_member() of
                 not_distributed -> {error, not_distributed};
                 no_member -> {error, {badarg, not_in_sandbox}}
             end
@@ -503,12 +503,12 @@ send(Name, Message) ->
 %% registered again at once.
 -spec register(name(), pid(), map()) ->
           result(epoch()) | {error, {badarg, not_a_worker | not_alive}}.
-register(Name, Pid, Meta) when is_pid(Pid) -> quorate_naming:register(Name, Pid, Meta);
+register(Name, Pid, Meta) when is_pid(Pid) -> quorate_name_client:register(Name, Pid, Meta);
 register(_, _, _) -> {error, {badarg, pid}}.
 
 %% @doc Frees a name, if it belongs to the process `Pid'.
 -spec unregister(name(), pid()) -> ok | {error, reason()}.
-unregister(Name, Pid) when is_pid(Pid) -> quorate_naming:unregister(Name, Pid);
+unregister(Name, Pid) when is_pid(Pid) -> quorate_name_client:unregister(Name, Pid);
 unregister(_, _) -> {error, {badarg, pid}}.
 
 %% @doc Returns the process with this name, and its epoch, by a linearizable read.
@@ -824,7 +824,7 @@ receiver({quorate_sandbox, _, _} = Name) -> whereis_name(Name);
 receiver(Name) -> quorate_lookup:receiver(Name).
 
 await_process(Id, Timeout) ->
-    case quorate_whereabouts:await(Id, Timeout) of
+    case quorate_locator:await(Id, Timeout) of
         {ok, #{pid := Pid, epoch := Epoch}} -> {ok, Pid, Epoch};
         {error, Reason} -> {error, Reason}
     end.
@@ -839,7 +839,7 @@ repeatable(Module, Function, Args, Timeout) ->
 once(Module, Function, Args, Timeout) ->
     answer(quorate_call:once(Module, Function, Args, Timeout)).
 
-answer({error, no_member}) -> {error, quorate_naming:no_member()};
+answer({error, no_member}) -> {error, quorate_name_client:no_member()};
 answer(Answer) -> Answer.
 
 timeout(#{timeout := Timeout}) -> Timeout;

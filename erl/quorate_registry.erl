@@ -82,7 +82,7 @@ unregister(Registry, Key) ->
 lookup(Registry, Key) ->
     case entry(Registry, Key) of
         {ok, #{pid := Pid} = Entry} ->
-            [{P, value(Entry)} || P <- [quorate_naming:if_alive(Pid)], P =/= undefined];
+            [{P, value(Entry)} || P <- [quorate_name_client:if_alive(Pid)], P =/= undefined];
         {error, not_found} -> [];
         {error, Reason} -> {error, Reason}
     end.

@@ -48,7 +48,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
        cluster := Cluster, lookups := Lookups, max_load := MaxLoad}) ->
     ok = quorate_node_table:new(),
     ok = quorate_lease_end:new(),
-    ok = quorate_remembered:new(),
+    ok = quorate_name_cache:new(),
     ok = quorate_lookup:set(Lookups),
     _ = quorate_telemetry:find(),
     Agent = #{own => own_name(Own), others => Others,
@@ -56,7 +56,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10},
           [#{id => quorate_member, start => {quorate_member, start_link, [Own]}, shutdown => 10000}
            || Own =/= none]
-          ++ [#{id => quorate_remembered, start => {quorate_remembered, start_link, []}}
+          ++ [#{id => quorate_name_cache, start => {quorate_name_cache, start_link, []}}
               || Lookups =:= memory]
           ++ [#{id => quorate_connection, start => {quorate_connection, start_link, []}},
               #{id => quorate_journal, start => {quorate_journal, start_link, [Journal]}},

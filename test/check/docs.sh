@@ -69,7 +69,7 @@ while IFS= read -r line; do
 done < <(ROOT=$PWD "$here/tables.sh" 2>&1 | grep -v '^tables: ')
 
 same "settings of the application" \
-    "$(flat erl/quorate_config.erl | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
+    "$(flat erl/cluster/quorate_config.erl | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
         tr -d ' ' | tr ',' '\n')" \
     "$(table $operations '| name | meaning' | cut -f 1)"
 
@@ -187,7 +187,8 @@ while IFS= read -r reason; do
         finding "errors: the documents do not have: $reason"
 done < <(flat erl/quorate.erl | sed 's/.*-type reason() :: \([^.]*\)\..*/\1/' |
     sed -E 's/\{([a-z_]+),[^}]*\}/\1/g' | tr '|' '\n' | tr -d ' ' | sort -u)
-answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' c_src/*/*.[ch] c_src/node/*/*.[ch] erl/*.erl |
+answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' c_src/*/*.[ch] c_src/node/*/*.[ch] \
+    erl/*.erl erl/*/*.erl |
     sed -E 's/.* //' | tr -d '"}' | sort -u)
 while IFS= read -r reason; do
     finding "errors: the sources do not have: $reason"
@@ -280,7 +281,8 @@ done < <(grep -H -o -E '`[A-Za-z0-9_.*-]+(/[A-Za-z0-9_.*-]*)*`' docs/*.md \
 
 # Modules of the application by their name alone.
 while IFS=: read -r document module; do
-    [ -f "erl/$module.erl" ] || finding "$document: there is no erl/$module.erl"
+    compgen -G "erl/*/$module.erl" >/dev/null || [ -f "erl/$module.erl" ] ||
+        finding "$document: there is no erl/$module.erl"
 done < <(grep -o -E '`quorate_[a-z_]+`' $architecture docs/glossary.md | tr -d '`' |
     grep -v 'quorate_member$' || true)
 

@@ -33,9 +33,9 @@ lines_are_steady_and_repeated(_) ->
     Mine = #{cluster_size => 3},
     Differs = [{b, #{cluster_size => 5}}, {c, #{cluster_size => 3}}, {older, #{}}],
     {Counts, _} = lists:mapfoldl(fun({Now, Neighbours}, Told) ->
-        {Lines, Told1} = quorate_awaiting:next(Mine, Neighbours, Now, Told),
+        {Lines, Told1} = quorate_formation_log:next(Mine, Neighbours, Now, Told),
         {length(Lines), Told1}
-    end, quorate_awaiting:new(), [{0, Differs}, {500, []}, {1000, Differs}, {2000, Differs},
+    end, quorate_formation_log:new(), [{0, Differs}, {500, []}, {1000, Differs}, {2000, Differs},
                                   {61000, Differs}, {62000, Differs}]),
     ?assertEqual([0, 0, 0, 1, 0, 1], Counts).
 
@@ -91,8 +91,8 @@ one_is_no_size(Config) ->
 %% Internals
 
 lines(Mine, Neighbours) ->
-    {[], Told} = quorate_awaiting:next(Mine, Neighbours, 0, quorate_awaiting:new()),
-    element(1, quorate_awaiting:next(Mine, Neighbours, 10000, Told)).
+    {[], Told} = quorate_formation_log:next(Mine, Neighbours, 0, quorate_formation_log:new()),
+    element(1, quorate_formation_log:next(Mine, Neighbours, 10000, Told)).
 
 %% The node logs into the file that its member writes to.
 start(Config, Name, Size) ->

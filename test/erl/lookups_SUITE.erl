@@ -148,7 +148,7 @@ a_start_does_not_go_by_memory(Config) ->
     Via = {via, quorate, unnoticed},
     Pid = started(W2, Via),
     ok = remembered(W1, unnoticed, Pid),
-    ok = quorate_ct:call(W1, sys, suspend, [quorate_remembered]),
+    ok = quorate_ct:call(W1, sys, suspend, [quorate_name_cache]),
     ok = quorate_ct:call(W2, gen_server, stop, [Pid]),
     true = quorate_ct:await(free, fun() ->
         quorate_ct:call(W1, quorate, whereis, [unnoticed]) =:= {error, not_found}
@@ -233,7 +233,7 @@ start(Via) ->
 remembered(W, Name, Pid) ->
     true = quorate_ct:await({remembered, Name}, fun() ->
         Pid = quorate_ct:call(W, quorate, whereis_name, [Name]),
-        quorate_ct:call(W, quorate_remembered, find, [Name]) =:= Pid
+        quorate_ct:call(W, quorate_name_cache, find, [Name]) =:= Pid
     end),
     ok.
 

@@ -18,36 +18,36 @@ has_failed() {
     grep -q "==> $2: FAILED" log
 }
 
-try remembered_for_ever erl/quorate_remembered.erl \
+try remembered_for_ever erl/names/quorate_name_cache.erl \
     's/false when is_pid(Value) -> undefined/false when is_pid(Value) -> Value/' \
     quorate_remembered_SUITE it_is_good_for_a_term
-try late_answer_counts erl/quorate_remembered.erl \
+try late_answer_counts erl/names/quorate_name_cache.erl \
     's/atomics:add(Ref, ?ROUND, 1)/atomics:add(Ref, ?ROUND, 0)/' \
     quorate_remembered_SUITE what_was_asked_before_news_is_not_remembered
-try gap_ignored erl/quorate_remembered.erl 's/^    forget_all();/    ok;/' \
+try gap_ignored erl/names/quorate_name_cache.erl 's/^    forget_all();/    ok;/' \
     quorate_remembered_SUITE unknown_news_forget_all
-try freed_stays erl/quorate_remembered.erl 's/Before =< Epoch/Before > Epoch/' \
+try freed_stays erl/names/quorate_name_cache.erl 's/Before =< Epoch/Before > Epoch/' \
     lookups_SUITE a_moved_name_is_seen
-try start_from_memory erl/quorate_asker.erl \
+try start_from_memory erl/names/quorate_lookup_caller.erl \
     's/^\(asker(.{gen, _, _, _} | _.) ->\) start/\1 call/' \
     lookups_SUITE a_start_does_not_go_by_memory
-try first_look_decides erl/quorate_asker.erl 's/^by_all(Callers) -> .*/by_all(_) -> other./' \
+try first_look_decides erl/names/quorate_lookup_caller.erl 's/^by_all(Callers) -> .*/by_all(_) -> other./' \
     quorate_asker_SUITE also_through_other_modules
-try suspension_unseen erl/quorate_os.erl \
+try suspension_unseen erl/base/quorate_os.erl \
     's/^-define(APART_US, .*/-define(APART_US, infinity)./' \
     quorate_os_SUITE held_clock_notices_a_suspension
-try lost_is_unsent erl/quorate_connection.erl 's/^\( *\)lost$/\1closed/' \
+try lost_is_unsent erl/client/quorate_connection.erl 's/^\( *\)lost$/\1closed/' \
     quorate_call_SUITE a_lost_request_is_not_sent_again
-try batches_for_all erl/quorate_connection.erl \
+try batches_for_all erl/client/quorate_connection.erl \
     's/hold, \[Member\]), none)/hold, [Member]), atomics:new(1, []))/' \
     quorate_call_SUITE an_older_member_gets_each_call_alone
-try any_lease_grants erl/quorate_lease_end.erl 's/andalso Epoch > /andalso Epoch + 10 > /' \
+try any_lease_grants erl/base/quorate_lease_end.erl 's/andalso Epoch > /andalso Epoch + 10 > /' \
     quorate_call_SUITE a_name_of_an_earlier_lease_is_refused
-try change_missed erl/quorate_merge_cargo.erl \
+try change_missed erl/cluster/quorate_merge_transfer.erl \
     's/^        Changed -> Changed/        _ -> unchanged/' \
     going_over_SUITE only_the_rest_is_brought_after_the_stop
-try removal_missed erl/quorate_merge_cargo.erl 's/Lasting -> maps:keys(Lasting)/_ -> all/' \
+try removal_missed erl/cluster/quorate_merge_transfer.erl 's/Lasting -> maps:keys(Lasting)/_ -> all/' \
     going_over_SUITE removed_ones_stay_away
-try doubt_ignored erl/quorate_merge_call.erl 's/repeat(.busy., /repeat([busy, timeout], /' \
+try doubt_ignored erl/cluster/quorate_merge_call.erl 's/repeat(.busy., /repeat([busy, timeout], /' \
     going_over_SUITE a_late_copy_replaces_nothing
 conclude

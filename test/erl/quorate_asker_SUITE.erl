@@ -75,7 +75,7 @@ askers(Between) ->
 
 %% The name is the number of frames between OTP and the lookup.
 whereis_name(0) ->
-    _ = put(asker, quorate_asker:of_lookup()),
+    _ = put(asker, quorate_lookup_caller:of_lookup()),
     whereis(?MODULE);
 whereis_name(Between) when Between rem 2 =:= 0 ->
     true = is_pid(whereis_name(Between - 1)),

@@ -74,7 +74,7 @@ a_name_of_an_earlier_lease_is_refused(Config) ->
     end,
     true = quorate_ct:await(lease, fun quorate_lease_end:is_ahead/0),
     ?assertEqual({error, {badarg, not_a_worker}}, Grant(9)),
-    ?assertEqual(undefined, quorate_namekeeper:find(9)),
+    ?assertEqual(undefined, quorate_name_monitor:find(9)),
     ?assertEqual({ok, 11}, Grant(11)),
     ?assertEqual(ok, quorate:unregister(11, self())).
 

@@ -16,8 +16,8 @@ all() ->
     [Name || {Name, 1} <- ?MODULE:module_info(exports), Name =/= module_info].
 
 init_per_testcase(_, Config) ->
-    ok = quorate_remembered:new(),
-    {ok, Pid} = quorate_remembered:start_link(),
+    ok = quorate_name_cache:new(),
+    {ok, Pid} = quorate_name_cache:start_link(),
     true = unlink(Pid),
     [{remembered, Pid} | Config].
 
@@ -27,33 +27,33 @@ end_per_testcase(_, Config) ->
 it_is_good_for_a_term(_) ->
     ok = news(2, [], 200),
     ok = remember(name, self(), 1),
-    ?assertEqual(self(), quorate_remembered:find(name)),
+    ?assertEqual(self(), quorate_name_cache:find(name)),
     receive after 250 -> ok end,
-    ?assertEqual(undefined, quorate_remembered:find(name)),
-    ?assertEqual(none, quorate_remembered:round()),
+    ?assertEqual(undefined, quorate_name_cache:find(name)),
+    ?assertEqual(none, quorate_name_cache:round()),
     %% The next news say that it has not changed.
     ok = news(3, [], ?LONG_MS),
-    ?assertEqual(self(), quorate_remembered:find(name)).
+    ?assertEqual(self(), quorate_name_cache:find(name)).
 
 nothing_before_the_first_news(_) ->
-    ?assertEqual(none, quorate_remembered:index()),
+    ?assertEqual(none, quorate_name_cache:index()),
     ok = remember(name, self(), 1),
     ok = news(2, [], ?LONG_MS),
-    ?assertEqual(undefined, quorate_remembered:find(name)).
+    ?assertEqual(undefined, quorate_name_cache:find(name)).
 
 what_was_asked_before_news_is_not_remembered(_) ->
     ok = news(2, [], ?LONG_MS),
-    Round = quorate_remembered:round(),
+    Round = quorate_name_cache:round(),
     ok = news(4, [{term_to_binary(name), 1}], ?LONG_MS),
-    ok = quorate_remembered:remember(Round, name, self(), 1),
+    ok = quorate_name_cache:remember(Round, name, self(), 1),
     ok = settle(),
-    ?assertEqual(undefined, quorate_remembered:find(name)),
+    ?assertEqual(undefined, quorate_name_cache:find(name)),
     %% News without a change are none.
-    Next = quorate_remembered:round(),
+    Next = quorate_name_cache:round(),
     ok = news(5, [], ?LONG_MS),
-    ok = quorate_remembered:remember(Next, name, self(), 5),
+    ok = quorate_name_cache:remember(Next, name, self(), 5),
     ok = settle(),
-    ?assertEqual(self(), quorate_remembered:find(name)).
+    ?assertEqual(self(), quorate_name_cache:find(name)).
 
 %% By their epochs, since the same name may have been registered again.
 freed_ones_are_forgotten(_) ->
@@ -62,8 +62,8 @@ freed_ones_are_forgotten(_) ->
     Unknown = <<131, 119, 23, "an_atom_that_nobody_has">>,
     ok = news(4, [{Unknown, 1} | [{term_to_binary(Name), 2} || Name <- [old, new]]], ?LONG_MS),
     ?assertEqual([undefined, self(), self()],
-                 [quorate_remembered:find(Name) || Name <- [old, new, other]]),
-    ?assertEqual(4, quorate_remembered:index()),
+                 [quorate_name_cache:find(Name) || Name <- [old, new, other]]),
+    ?assertEqual(4, quorate_name_cache:index()),
     ?assertError(badarg, binary_to_existing_atom(<<"an_atom_that_nobody_has">>)).
 
 those_of_a_lost_lease_are_forgotten(_) ->
@@ -71,10 +71,10 @@ those_of_a_lost_lease_are_forgotten(_) ->
     ok = remember(before, self(), 5),
     ok = remember(later, self(), 6),
     ok = news(6, [{other@nowhere, 6}], ?LONG_MS),
-    ?assertEqual(self(), quorate_remembered:find(before)),
+    ?assertEqual(self(), quorate_name_cache:find(before)),
     ok = news(7, [{node(), 5}], ?LONG_MS),
-    ?assertEqual(undefined, quorate_remembered:find(before)),
-    ?assertEqual(self(), quorate_remembered:find(later)).
+    ?assertEqual(undefined, quorate_name_cache:find(before)),
+    ?assertEqual(self(), quorate_name_cache:find(later)).
 
 ended_ones_are_forgotten(_) ->
     ok = news(2, [], ?LONG_MS),
@@ -85,50 +85,50 @@ ended_ones_are_forgotten(_) ->
     Pid ! stop,
     receive {'DOWN', Ref, process, Pid, _} -> ok end,
     true = quorate_ct:await(forgotten, fun() ->
-        quorate_remembered:find(other) =:= undefined
+        quorate_name_cache:find(other) =:= undefined
     end),
-    ?assertEqual(self(), quorate_remembered:find(name)).
+    ?assertEqual(self(), quorate_name_cache:find(name)).
 
 unknown_news_forget_all(_) ->
     ok = news(2, [], ?LONG_MS),
     ok = remember(name, self(), 1),
     ok = news(9, all, ?LONG_MS),
-    ?assertEqual(undefined, quorate_remembered:find(name)),
-    ?assertEqual(9, quorate_remembered:index()).
+    ?assertEqual(undefined, quorate_name_cache:find(name)),
+    ?assertEqual(9, quorate_name_cache:index()).
 
 %% Nothing that was freed before it matters to a new lease; an old one goes on.
 news_go_on_from_the_lease(_) ->
-    ok = quorate_remembered:attached(7),
+    ok = quorate_name_cache:attached(7),
     ok = settle(),
-    ?assertEqual(7, quorate_remembered:index()),
+    ?assertEqual(7, quorate_name_cache:index()),
     ok = news(9, [], ?LONG_MS),
-    ok = quorate_remembered:attached(7),
+    ok = quorate_name_cache:attached(7),
     ok = settle(),
-    ?assertEqual(9, quorate_remembered:index()).
+    ?assertEqual(9, quorate_name_cache:index()).
 
 a_lost_lease_forgets_all(_) ->
     ok = news(2, [], ?LONG_MS),
-    Round = quorate_remembered:round(),
+    Round = quorate_name_cache:round(),
     ok = remember(name, self(), 1),
-    ok = quorate_remembered:clear(),
-    ok = quorate_remembered:attached(8),
+    ok = quorate_name_cache:clear(),
+    ok = quorate_name_cache:attached(8),
     ok = news(9, [], ?LONG_MS),
-    ok = quorate_remembered:remember(Round, late, self(), 1),
+    ok = quorate_name_cache:remember(Round, late, self(), 1),
     ok = settle(),
     ?assertEqual([undefined, undefined],
-                 [quorate_remembered:find(Name) || Name <- [name, late]]),
-    ?assertEqual(9, quorate_remembered:index()).
+                 [quorate_name_cache:find(Name) || Name <- [name, late]]),
+    ?assertEqual(9, quorate_name_cache:index()).
 
 %% Internals
 
 news(Index, Freed, Left) ->
-    ok = quorate_remembered:news({Index, Freed}, Left),
+    ok = quorate_name_cache:news({Index, Freed}, Left),
     settle().
 
 remember(Name, Pid, Epoch) ->
-    ok = quorate_remembered:remember(quorate_remembered:round(), Name, Pid, Epoch),
+    ok = quorate_name_cache:remember(quorate_name_cache:round(), Name, Pid, Epoch),
     settle().
 
 settle() ->
-    _ = sys:get_state(quorate_remembered),
+    _ = sys:get_state(quorate_name_cache),
     ok.

@@ -240,7 +240,7 @@ static bool ask(struct cluster *guest, struct cluster *host)
     return rv == 0;
 }
 
-/* One step of a cluster that goes over, as erl/quorate_merge.erl takes them. */
+/* One step of a cluster that goes over, as quorate_merge.erl takes them. */
 static void go(struct world *w, struct cluster *guest, struct cluster *host)
 {
     const struct going *going = &guest->machine.going;

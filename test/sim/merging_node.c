@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The node of the guest carries out the steps of erl/quorate_merge.erl. It may
+ * The node of the guest carries out the steps of quorate_merge.erl. It may
  * forget everything at any time. Now and then it is wrong in a way that the
  * logs have to notice: it asks too early, or overlooks a removed sandbox. */
 #include "base/err.h"

@@ -99,7 +99,7 @@ static void kill_all(struct sim_agent *agent)
 }
 
 /* While there are faults, it moves at random. Then it asks all in turn and
- * stays with the one that answers, as erl/quorate_lease.erl does: the others
+ * stays with the one that answers, as quorate_lease.erl does: the others
  * may have been removed without a word, and never answer. */
 static uint32_t next_node(struct cluster *cluster,
                           const struct sim_agent *agent)

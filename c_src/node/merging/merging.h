@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Clusters that meet. One of them goes over into the other one: its nodes carry
- * out the steps (erl/quorate_merge.erl), and the members answer their calls.
+ * out the steps (quorate_merge.erl), and the members answer their calls.
  * The rules are in the log (registry/guests.h).
  *
  *   host.c     receives the sandboxes of the other cluster, and answers it

@@ -124,14 +124,14 @@ remembered([First, Second | _]) ->
 %% As if the cluster had found each of them. Returns the bytes of the table and the monitors.
 -spec remember(pid()) -> pos_integer().
 remember(Pid) ->
-    case ets:info(quorate_remembered, size) of
+    case ets:info(quorate_name_cache, size) of
         ?REMEMBERED ->
-            {memory, Bytes} = process_info(whereis(quorate_remembered), memory),
-            Bytes + ets:info(quorate_remembered, memory) * erlang:system_info(wordsize);
+            {memory, Bytes} = process_info(whereis(quorate_name_cache), memory),
+            Bytes + ets:info(quorate_name_cache, memory) * erlang:system_info(wordsize);
         Size ->
-            [quorate_remembered:remember(quorate_remembered:round(), {user, rand:bytes(16)}, Pid, 1)
+            [quorate_name_cache:remember(quorate_name_cache:round(), {user, rand:bytes(16)}, Pid, 1)
              || _ <- lists:seq(1, min(1000, ?REMEMBERED - Size))],
-            _ = sys:get_state(quorate_remembered),
+            _ = sys:get_state(quorate_name_cache),
             remember(Pid)
     end.
 

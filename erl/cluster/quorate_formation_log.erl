@@ -3,7 +3,7 @@
 %% that it is connected to: who is there and who is missing, and what a person has to do. The
 %% member knows the other members; only the node knows the connected nodes that have not joined.
 %% Pure.
--module(quorate_awaiting).
+-module(quorate_formation_log).
 
 -export([new/0, next/4, is_waiting/1]).
 

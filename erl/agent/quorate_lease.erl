@@ -89,7 +89,7 @@
   | {kill_all, expired | lease_lost}
   | {attached, node(), Members :: [node()]}
   | {members, node(), Members :: [node()]}
-  | {names, quorate_remembered:news(), Until :: clock()}
+  | {names, quorate_name_cache:news(), Until :: clock()}
   | {moving, From :: node(), Why :: down | silent}
   | {refused, term()}.
 

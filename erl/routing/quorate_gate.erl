@@ -38,11 +38,11 @@ look(Id, Pid) when node(Pid) =:= node() ->
         closed -> ended
     end;
 look(Id, Pid) ->
-    case quorate_naming:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of
+    case quorate_name_client:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of
         {ok, {ok, Porter}} -> {alive, {porter, Porter}};
         {ok, closed} -> ended;
         not_ours_to_connect -> {alive, direct};
-        undefined -> alive(quorate_naming:life(Pid));
+        undefined -> alive(quorate_name_client:life(Pid));
         unknown -> unknown
     end.
 

@@ -5,7 +5,7 @@
 %% host replaces what it has of an id.
 %%
 %% Errors are thrown.
--module(quorate_merge_cargo).
+-module(quorate_merge_transfer).
 
 -export([take_stock/1, bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
 -export([carry/2]).

@@ -6,7 +6,7 @@
 %% <em>different</em> frames, so the runtime searches a deep recursion to its end: in a
 %% comprehension over 100,000 names that takes longer than the call. So the first look is from
 %% the top of frames of this module, which leave room for just the two that matter.
--module(quorate_asker).
+-module(quorate_lookup_caller).
 
 -export([of_lookup/0]).
 

@@ -17,7 +17,7 @@
 %% An answer may be on its way while news of a later change come in. The caller takes the
 %% number of the `round' before it asks. News begin another one, and what was asked in an
 %% earlier one is not remembered.
--module(quorate_remembered).
+-module(quorate_name_cache).
 -behaviour(gen_server).
 
 -export([new/0, start_link/0, find/1, round/0, remember/4, forget/1]).
@@ -241,7 +241,7 @@ apply_news(Freed, Ref) ->
     apply_news(Freed).
 
 apply_news(all) ->
-    ok = quorate_namekeeper:hide_all(),
+    ok = quorate_name_monitor:hide_all(),
     forget_all();
 apply_news(Freed) ->
     lists:foreach(fun({Node, Epoch}) when is_atom(Node) -> forget_node(Node, Epoch);
@@ -261,5 +261,5 @@ forget_encoded(Encoded, Epoch) ->
     end.
 
 forget_name(Name, Epoch) ->
-    ok = quorate_namekeeper:hide_freed(Name, Epoch),
+    ok = quorate_name_monitor:hide_freed(Name, Epoch),
     forget_rows([Row || {_, _, Before, _} = Row <- ets:lookup(?MODULE, Name), Before =< Epoch]).

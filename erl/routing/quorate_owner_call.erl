@@ -65,14 +65,14 @@ owner_of(Id, Until) ->
     Own = quorate_lookup:own_sandbox(Id),
     case is_pid(Own) andalso Look(Own) of
         {alive, Way} -> {ok, Own, Way};
-        _ -> quorate_whereabouts:await_way(Id, left(Until), Look)
+        _ -> quorate_locator:await_way(Id, left(Until), Look)
     end.
 
 %% The name of a process that has ended is about to be freed, or taken over.
 holder(Name, Until, Pause) ->
     case quorate:whereis(Name, #{timeout => left(Until)}) of
         {ok, Pid, _} ->
-            case {quorate_naming:life(Pid), left(Until) > Pause} of
+            case {quorate_name_client:life(Pid), left(Until) > Pause} of
                 {alive, _} ->
                     {ok, Pid, direct};
                 {_, true} ->

@@ -77,14 +77,14 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
                    {ok, Lists} -> #{heaviest => Lists};
                    none -> #{}
                end,
-    Names = case quorate_remembered:index() of
+    Names = case quorate_name_cache:index() of
                 none -> #{};
                 Index -> #{names => Index}
             end,
     Body = (maps:merge(Heaviest, Names))#{incarnation => Incarnation, clock => Clock, load => Load},
     quorate_agent_reports:say(Member, keepalive, Body, State1);
 effect({names, News, Until}, State) ->
-    ok = quorate_remembered:news(News, left(Until)),
+    ok = quorate_name_cache:news(News, left(Until)),
     State;
 effect({left, Member, Incarnation}, State) ->
     quorate_agent_reports:say(Member, left, #{incarnation => Incarnation}, State);
@@ -96,14 +96,14 @@ effect({detach, Member, Incarnation}, #state{outlived = Outlived} = State) ->
     quorate_agent_reports:say(Member, Kind, #{incarnation => Incarnation}, State);
 effect({kill_all, Why}, State) ->
     ok = quorate_lease_end:clear(),
-    ok = quorate_remembered:clear(),
+    ok = quorate_name_cache:clear(),
     #state{table = Table} = State1 = quorate_agent_ends:end_leased(Why, State),
     outlived(quorate_sandbox_table:size(Table), State1);
 effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
-    ok = quorate_remembered:attached(quorate_lease:id(State#state.lease)),
+    ok = quorate_name_cache:attached(quorate_lease:id(State#state.lease)),
     logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
     quorate_agent_reports:offer(quorate_agent_reports:tell_serves(State#state{waiting = []}));
 effect({members, Member, Members}, State) ->

@@ -142,7 +142,7 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
                    admission = Admission,
                    restarts = quorate_restarts:new(erlang:system_info(schedulers_online)),
                    fence = Fence,
-                   namekeeper = quorate_namekeeper:start_link(Fence),
+                   namekeeper = quorate_name_monitor:start_link(Fence),
                    sender = quorate_sender:start_link()},
     {ok, quorate_agent_lease:arm(State)}.
 

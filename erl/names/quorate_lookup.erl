@@ -5,10 +5,10 @@
 %% An answer from memory says where to send, never who owns something. A process of this node
 %% is found there while it lives and the lease lasts, because it ends with the lease. Only
 %% the child of an available sandbox goes on, and is found without one. Names of other nodes are
-%% remembered ({@link quorate_remembered}).
+%% remembered ({@link quorate_name_cache}).
 %%
-%% Who asks ({@link quorate_asker}) decides how much is checked, because a check costs as much
-%% as a call:
+%% Who asks ({@link quorate_lookup_caller}) decides how much is checked, because a check costs
+%% as much as a call:
 %%
 %% ```
 %%   for a call or a message   nothing: it fails if the process has just ended
@@ -35,7 +35,7 @@ set(Where) ->
 name(Name) ->
     case in_memory(Name) of
         undefined -> ask(Name);
-        Pid -> check(quorate_asker:of_lookup(), Pid, Name)
+        Pid -> check(quorate_lookup_caller:of_lookup(), Pid, Name)
     end.
 
 %% @doc Returns the process that a message to this name is for.
@@ -81,11 +81,11 @@ own_sandbox(Id) ->
 is_in_memory() -> persistent_term:get(?MODULE, cluster) =:= memory.
 
 in_memory(Name) ->
-    case is_in_memory() andalso quorate_namekeeper:find(Name) of
+    case is_in_memory() andalso quorate_name_monitor:find(Name) of
         false ->
             undefined;
         undefined ->
-            quorate_remembered:find(Name);
+            quorate_name_cache:find(Name);
         Pid ->
             case quorate_lease_end:is_ahead() of
                 true -> Pid;
@@ -94,11 +94,11 @@ in_memory(Name) ->
     end.
 
 ask(Name) ->
-    Round = quorate_remembered:round(),
+    Round = quorate_name_cache:round(),
     case quorate:whereis(Name) of
         {ok, Pid, Epoch} ->
-            ok = quorate_remembered:remember(Round, Name, Pid, Epoch),
-            quorate_naming:if_alive(Pid);
+            ok = quorate_name_cache:remember(Round, Name, Pid, Epoch),
+            quorate_name_client:if_alive(Pid);
         {error, _} ->
             undefined
     end.

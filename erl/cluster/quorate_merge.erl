@@ -15,7 +15,7 @@
 %% '''
 %%
 %% The logs of the two clusters have the rules (c_src/registry/guests.h). This module finds the
-%% next step, and quorate_merge_cargo what is to be brought.
+%% next step, and quorate_merge_transfer what is to be brought.
 %%
 %% A host can't give a single sandbox back, only all that an attempt has brought. So if one was
 %% removed since it was brought, another attempt begins, if possible before any sandbox has
@@ -248,11 +248,12 @@ attempt(Last, Ahead, Left, Plan) ->
 
 leave(Guest, Ahead, Plan) ->
     ok = ask_host(receive_guest, [Guest], Plan),
-    Brought = quorate_merge_cargo:bring_ahead(Ahead, Guest, quorate_merge_cargo:take_stock(Plan)),
+    Brought = quorate_merge_transfer:bring_ahead(Ahead, Guest,
+                                                 quorate_merge_transfer:take_stock(Plan)),
     ok = ask_own(suspend, [Guest], Plan),
     %% The sandboxes still run, and from here on nobody can stop one.
-    Suspended = quorate_merge_cargo:take_stock(Plan),
-    case quorate_merge_cargo:lasting(Brought, Suspended) of
+    Suspended = quorate_merge_transfer:take_stock(Plan),
+    case quorate_merge_transfer:lasting(Brought, Suspended) of
         all ->
             stop(Guest, Brought, Suspended);
         Lasting ->
@@ -262,7 +263,7 @@ leave(Guest, Ahead, Plan) ->
 
 stop(Guest, Brought, Plan) ->
     ok = end_workers(Plan),
-    case quorate_merge_cargo:bring_rest(Brought, Guest, Plan) of
+    case quorate_merge_transfer:bring_rest(Brought, Guest, Plan) of
         ok ->
             ok = depart(Guest, Plan),
             departed;
@@ -294,7 +295,7 @@ ask(Guest, #{own := Own, host := Host} = Plan) ->
     try
         %% Not those of the plan: until it stopped, our cluster may have taken others in.
         {ok, #{epoch := Epoch, wards := Wards}} = look(Own),
-        Count = quorate_merge_cargo:count(Plan),
+        Count = quorate_merge_transfer:count(Plan),
         quorate_call:at(Host, cluster_merger, admit, [Guest, Epoch, Count, Wards], ?CALL_MS)
     of
         ok -> join(Plan);
@@ -308,7 +309,7 @@ ask(Guest, #{own := Own, host := Host} = Plan) ->
 %% From here on the sandboxes are the host's. The conflict copies of our cluster follow before
 %% its data are put aside; a call that fails is made again with the next attempt to join.
 join(#{mine := #{leads := true}} = Plan) ->
-    try quorate_merge_cargo:bring_copies(Plan) of
+    try quorate_merge_transfer:bring_copies(Plan) of
         ok -> join_host(Plan)
     catch
         throw:Reason -> {waits, Reason}

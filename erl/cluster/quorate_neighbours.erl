@@ -43,7 +43,7 @@
          is_choosing = false :: boolean(),
          has_looked = false :: boolean(),
          pause = 0 :: non_neg_integer(),            % before the next try
-         told = quorate_awaiting:new() :: quorate_awaiting:told(),
+         told = quorate_formation_log:new() :: quorate_formation_log:told(),
          warned = #{} :: #{binary() => integer()}}). % clusters, and when
 
 -spec start_link(settings()) -> gen_server:start_ret().
@@ -126,8 +126,8 @@ tell_if_alone(_) ->
 
 tell_awaited(#state{look = Look, told = Told} = State) ->
     Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- met(State)],
-    {Lines, Told1} = quorate_awaiting:next(Look, Neighbours, erlang:monotonic_time(millisecond),
-                                           Told),
+    {Lines, Told1} =
+        quorate_formation_log:next(Look, Neighbours, erlang:monotonic_time(millisecond), Told),
     _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
     State#state{told = Told1}.
 
@@ -136,7 +136,7 @@ delay(#state{look = undefined}) ->
 delay(#state{active_until = Until, look = Look} = State) ->
     Decisions = lists:usort([Decision || {Decision, _, _} <- met(State)]) -- [same],
     IsActive = erlang:monotonic_time(millisecond) < Until orelse has_to_seek(State)
-        orelse quorate_awaiting:is_waiting(Look),
+        orelse quorate_formation_log:is_waiting(Look),
     case {IsActive, Decisions} of
         {false, []} -> ?TELL_IDLE_MS;
         {false, [apart]} -> ?TELL_APART_MS;

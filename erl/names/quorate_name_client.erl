@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @doc Registers processes under names, and frees names, in the calling process. The name
-%% keeper of the process's node ({@link quorate_namekeeper}) learns of a name before the
+%% keeper of the process's node ({@link quorate_name_monitor}) learns of a name before the
 %% member does.
--module(quorate_naming).
+-module(quorate_name_client).
 
 -export([register/3, unregister/2, if_alive/1, life/1, ask_its_node/2, no_member/0]).
 
@@ -31,15 +31,15 @@ unregister(Name, Pid) ->
     unregister(Name, Pid, ?TIMEOUT_MS).
 
 unregister(Name, Pid, Timeout) ->
-    _ = node(Pid) =:= node() andalso quorate_namekeeper:hide(Name, Pid),
+    _ = node(Pid) =:= node() andalso quorate_name_monitor:hide(Name, Pid),
     case free(Name, Pid, Timeout) of
         {error, no_member} ->
             {error, no_member()};
         {error, Reason} when Reason =/= not_found ->
             {error, Reason};
         Answer ->
-            ok = quorate_remembered:forget(Name),
-            ok = quorate_namekeeper:forget(Name, Pid),
+            ok = quorate_name_cache:forget(Name),
+            ok = quorate_name_monitor:forget(Name, Pid),
             Answer
     end.
 
@@ -119,7 +119,7 @@ instead(undefined, Name, Other, {Pid, Meta}, Until) ->
     end.
 
 register_once(Name, Pid, Meta, Until) when node(Pid) =:= node() ->
-    case quorate_namekeeper:expect(Name, Pid) of
+    case quorate_name_monitor:expect(Name, Pid) of
         {ok, Keeper} -> registered(ask(Name, Pid, Meta, Until), {Name, Pid}, Keeper, Until);
         {error, Reason} -> {error, Reason}
     end;
@@ -133,7 +133,7 @@ free(Name, Pid, Timeout) ->
     quorate_call:repeatable(consistency_manager, unregister, [Name, Pid], Timeout, fun
         ({error, not_found} = Answer) ->
             %% If the node still has the name, the lost attempt before has freed it.
-            case lists:member(Name, quorate_namekeeper:names_of(Pid)) of
+            case lists:member(Name, quorate_name_monitor:names_of(Pid)) of
                 true -> ok;
                 false -> Answer
             end;
@@ -150,14 +150,14 @@ registered({ok, Epoch}, Named, Keeper, Until) ->
 registered({error, timeout}, _, _, _) ->
     {error, timeout};
 registered({error, Reason}, {Name, Pid}, _, _) ->
-    ok = quorate_namekeeper:drop(Name, Pid),
+    ok = quorate_name_monitor:drop(Name, Pid),
     {error, Reason}.
 
 %% The name keeper of the process's node must have the name. Otherwise the name would not be
 %% freed when the process ends, and the process not killed when the lease ends. Without time
 %% left to free the name, it ends with the lease.
 confirm(Epoch, {Name, Pid}, Keeper, Until) ->
-    case quorate_namekeeper:confirm(Keeper, Name, Epoch, Pid) of
+    case quorate_name_monitor:confirm(Keeper, Name, Epoch, Pid) of
         ok ->
             {ok, Epoch};
         {error, Reason} ->

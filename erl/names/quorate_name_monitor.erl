@@ -18,7 +18,7 @@
 %%
 %% This process ends with its agent. So does the fence, which then kills all processes with
 %% names, since no process knows them any more.
--module(quorate_namekeeper).
+-module(quorate_name_monitor).
 -behaviour(gen_server).
 
 -export([start_link/1, expect/2, confirm/4, drop/2, hide/2, hide_freed/2, hide_all/0,
@@ -26,6 +26,8 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([attempt/2]).
 
+%% The registered name, which nodes of earlier releases call too.
+-define(SERVER, quorate_namekeeper).
 -define(AT_ONCE, 64).
 -define(CALL_MS, 5000).
 -define(RETRY_MS, 1000).
@@ -37,14 +39,14 @@
 -record(item, {name :: quorate:name(), pid :: pid(), is_expected :: boolean(),
                tries :: non_neg_integer()}).
 -record(state, {fence :: pid(),
-                names = quorate_names:new() :: quorate_names:names(),
+                names = quorate_name_table:new() :: quorate_name_table:names(),
                 waiting = queue:new() :: queue:queue(#item{}),
                 active = #{} :: #{reference() => #item{}}}).
 
 %% @doc Starts the name keeper. One that a previous agent left is ending.
 -spec start_link(pid()) -> pid().
 start_link(Fence) ->
-    case gen_server:start_link({local, ?MODULE}, ?MODULE, Fence,
+    case gen_server:start_link({local, ?SERVER}, ?MODULE, Fence,
                                [{spawn_opt, [{message_queue_data, off_heap}]}]) of
         {ok, Pid} ->
             Pid;
@@ -58,7 +60,7 @@ start_link(Fence) ->
 %% of the process frees the name, even if the caller has ended. Returns this name keeper.
 -spec expect(quorate:name(), pid()) -> {ok, pid()} | {error, term()}.
 expect(Name, Pid) ->
-    case whereis(?MODULE) of
+    case whereis(?SERVER) of
         undefined ->
             {error, {badarg, not_a_worker}};
         Keeper ->
@@ -75,7 +77,7 @@ expect(Name, Pid) ->
 confirm(Expected, Name, Epoch, Pid) ->
     %% The same name keeper means the same agent. So all that depends on its lease is known.
     case is_pid(Expected) andalso quorate_lease_end:has_granted(Epoch)
-        andalso whereis(?MODULE) =:= Expected of
+        andalso whereis(?SERVER) =:= Expected of
         true ->
             %% The caller may use the name at once. If the process has ended, the name keeper
             %% takes it out again.
@@ -85,7 +87,7 @@ confirm(Expected, Name, Epoch, Pid) ->
     end.
 
 keep(Name, Epoch, Pid) ->
-    case call({?MODULE, node(Pid)}, {keep, Name, Epoch, Pid}) of
+    case call({?SERVER, node(Pid)}, {keep, Name, Epoch, Pid}) of
         ok ->
             case quorate_agent:may_act(node(Pid), Epoch) of
                 true -> ok;
@@ -98,12 +100,12 @@ keep(Name, Epoch, Pid) ->
 %% @doc Drops an expected name whose registration failed.
 -spec drop(quorate:name(), pid()) -> ok.
 drop(Name, Pid) ->
-    gen_server:cast(?MODULE, {drop, Name, Pid}).
+    gen_server:cast(?SERVER, {drop, Name, Pid}).
 
 %% @doc Takes the name of a process of this node out of the table, before it is freed.
 -spec hide(quorate:name(), pid()) -> ok.
 hide(Name, Pid) ->
-    _ = call(?MODULE, {hide, Name, Pid}),
+    _ = call(?SERVER, {hide, Name, Pid}),
     ok.
 
 %% @doc Takes a name out of the table that was freed in the log. It had this epoch.
@@ -111,13 +113,13 @@ hide(Name, Pid) ->
 hide_freed(Name, Epoch) ->
     case find(Name) of
         undefined -> ok;
-        _ -> gen_server:cast(?MODULE, {hide_freed, Name, Epoch})
+        _ -> gen_server:cast(?SERVER, {hide_freed, Name, Epoch})
     end.
 
 %% @doc Takes all names out of the table, because any of them may have been freed.
 -spec hide_all() -> ok.
 hide_all() ->
-    gen_server:cast(?MODULE, hide_all).
+    gen_server:cast(?SERVER, hide_all).
 
 %% @doc Returns the process of this node that has the name. It may have ended.
 -spec find(quorate:name()) -> pid() | undefined.
@@ -132,12 +134,12 @@ find(Name) ->
 %% @doc Forgets a name that the process no longer has.
 -spec forget(quorate:name(), pid()) -> ok.
 forget(Name, Pid) when is_pid(Pid) ->
-    gen_server:cast({?MODULE, node(Pid)}, {forget, Name, Pid}).
+    gen_server:cast({?SERVER, node(Pid)}, {forget, Name, Pid}).
 
 %% @doc Returns the names of a process, as its node knows them.
 -spec names_of(pid()) -> [quorate:name()].
 names_of(Pid) ->
-    case call({?MODULE, node(Pid)}, {names_of, Pid}) of
+    case call({?SERVER, node(Pid)}, {names_of, Pid}) of
         Names when is_list(Names) -> Names;
         {error, _} -> []
     end.
@@ -159,7 +161,8 @@ handle_call({hide, Name, Pid}, _, State) ->
     ok = hide_name(Name, Pid),
     {reply, ok, State};
 handle_call({names_of, Pid}, _, #state{names = Names} = State) ->
-    {reply, [Name || {Name, Epoch} <- quorate_names:of_process(Pid, Names), Epoch =/= expected],
+    {reply, [Name || {Name, Epoch} <- quorate_name_table:of_process(Pid, Names),
+                    Epoch =/= expected],
      State};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
@@ -169,7 +172,7 @@ handle_cast({keep, Name, Epoch, Pid}, State) ->
     {noreply, register_name(Name, Epoch, Pid, State)};
 handle_cast({forget, Name, Pid}, #state{names = Names} = State) ->
     ok = hide_name(Name, Pid),
-    {noreply, let_go(Pid, quorate_names:remove(Name, Pid, Names), State)};
+    {noreply, let_go(Pid, quorate_name_table:remove(Name, Pid, Names), State)};
 handle_cast({hide_freed, Name, Epoch}, State) ->
     _ = [true = ets:delete(?MODULE, Name)
          || {_, _, Before} <- ets:lookup(?MODULE, Name), Before =< Epoch],
@@ -178,13 +181,13 @@ handle_cast(hide_all, State) ->
     true = ets:delete_all_objects(?MODULE),
     {noreply, State};
 handle_cast({drop, Name, Pid}, #state{names = Names} = State) ->
-    {noreply, let_go(Pid, quorate_names:drop_expected(Name, Pid, Names), State)};
+    {noreply, let_go(Pid, quorate_name_table:drop_expected(Name, Pid, Names), State)};
 handle_cast(_, State) ->
     {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info({'DOWN', Ref, process, Pid, Outcome}, #state{names = Names} = State) ->
-    case quorate_names:ended(Pid, Ref, Names) of
+    case quorate_name_table:ended(Pid, Ref, Names) of
         {Own, Names1} ->
             lists:foreach(fun({Name, _}) -> ok = hide_name(Name, Pid) end, Own),
             ok = quorate_fence:release(State#state.fence, Pid),
@@ -208,13 +211,13 @@ call(Keeper, Request) ->
 
 %% Tells the fence of the process before anybody can find it by its name.
 put_name(Name, Epoch, Pid, #state{names = Names} = State) ->
-    case quorate_names:is_watched(Pid, Names) of
+    case quorate_name_table:is_watched(Pid, Names) of
         true ->
-            State#state{names = quorate_names:put(Name, Epoch, Pid, Names)};
+            State#state{names = quorate_name_table:put(Name, Epoch, Pid, Names)};
         false ->
             ok = quorate_fence:name(State#state.fence, Pid),
-            Watched = quorate_names:watch(Pid, erlang:monitor(process, Pid), Names),
-            State#state{names = quorate_names:put(Name, Epoch, Pid, Watched)}
+            Watched = quorate_name_table:watch(Pid, erlang:monitor(process, Pid), Names),
+            State#state{names = quorate_name_table:put(Name, Epoch, Pid, Watched)}
     end.
 
 register_name(Name, Epoch, Pid, State) ->

@@ -5,7 +5,7 @@
 %% The members return the current owner, so a former owner is never found. They learn of the
 %% end of a worker later than nodes that can't reach it. So if the owner has ended or can't
 %% be reached, they are asked again until the owner changes.
--module(quorate_whereabouts).
+-module(quorate_locator).
 
 -export([await/2, await/3, await_way/3]).
 
@@ -47,7 +47,7 @@ until(Timeout) -> erlang:monotonic_time(millisecond) + Timeout.
 left(Until) -> Until - erlang:monotonic_time(millisecond).
 
 look(Pid) ->
-    case quorate_naming:life(Pid) of
+    case quorate_name_client:life(Pid) of
         alive -> {alive, direct};
         Other -> Other
     end.
