@@ -39,7 +39,7 @@ make chaos FORM=1  nodes that are started and connected at random, RUNS times
 make soak       SECS seconds or MESSAGES messages at full speed; memory stays
 make bench      measures, side by side with plain Erlang, Mnesia, ra and etcd
 make docs       writes the tables in docs/ that come from the sources
-make interop    writes docs/interop.md from what its suite sees
+make interop    writes docs/reference/interop.md from what its suite sees
 make instructions  counts instructions a call, against docs/bench.md
 make install    the program, its manual page and its service below DESTDIR and
                 PREFIX (/usr/local)
@@ -427,7 +427,7 @@ packages-test: all erl deps-test
 docs:
 	$(Q)CC='$(CC)' test/check/tables.sh write
 
-# docs/interop.md says what its suite sees; a run that sees something else fails.
+# docs/reference/interop.md says what its suite sees; a run that sees something else fails.
 .PHONY: interop
 interop: deps-test all erl $B/peer/quorate_peer
 	$(Q)$(outside) QUORATE_WRITE_INTEROP=1 ONLY=erlang SUITE=interop_SUITE \

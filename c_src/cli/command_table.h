@@ -241,7 +241,7 @@
     OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
            "keep the version, to be able to go back",                          \
            "`cluster version`: keep the version, to be able to [go "           \
-           "back](#upgrading)")                                                \
+           "back](upgrading.md)")                                              \
     OPTION(RELEASE, release, 0, FLAG, NULL, NULL, 0,                           \
            "let the cluster have the next version",                            \
            "`cluster version`: it may be raised again")                        \
@@ -253,7 +253,7 @@
            "`reductions`, `messages` or `state`")                              \
     OPTION(PART, part, 0, TEXT, "PART", NULL, 0,                               \
            "of one part only, such as links",                                  \
-           "`log level`: of [one part](#log) only")                            \
+           "`log level`: of [one part](log-events.md) only")                   \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

@@ -43,7 +43,7 @@
           "address of this member in `member`")                                \
     VALUE(ADDRESS, http_listen, START, NULL, 0, 0,                             \
           "the address for HTTP, for monitoring",                              \
-          "address for HTTP, [for monitoring](observability.md); outside the " \
+          "address for HTTP, [for monitoring](monitoring.md); outside the "    \
           "loopback only with TLS and a token")                                \
     VALUE(PATH, http_token_file, START, NULL, 0, 0,                            \
           "the file with the token for HTTP requests",                         \
@@ -115,13 +115,13 @@
           WORD(LOG_TEXT, "text") WORD(LOG_JSON, "json"),                       \
           "the form of the log",                                               \
           "`text`: `key=value`, for people; `json`: one object per line, for " \
-          "programs; see [log](#log)")                                         \
+          "programs; see [log](log-events.md)")                                \
     WORDS(lease_profile, START, "default", "PROFILE", "is no profile",         \
           WORD(LEASE_FAST, "fast") WORD(LEASE_DEFAULT, "default")              \
               WORD(LEASE_PATIENT, "patient"),                                  \
           "fast, default or patient: times of leases",                         \
           "`fast`, `default` or `patient`: sets those of the next five times " \
-          "that are not given; see [leases](#leases)")                         \
+          "that are not given; see [leases](leases.md)")                       \
     /* When a leader dies, workers live on their last renewal, which is up to  \
      * 0.75 s old. An election takes up to twice this timeout. The sum must    \
      * stay below ttl_owner_ms, or the death of a member would end sandboxes.  \
@@ -152,7 +152,7 @@
           "kill or report a hung worker on this host",                         \
           "what to do with a worker on this host that has not given up its "   \
           "lease in time: `kill` its virtual machine, or `report` it; see "    \
-          "[leases](#leases)")                                                 \
+          "[leases](leases.md)")                                               \
     WORDS(                                                                     \
         rebalance, START, "checkpoint", "none|checkpoint|all", "is not known", \
         WORD(REBALANCE_NONE, "none") WORD(REBALANCE_CHECKPOINT, "checkpoint")  \
@@ -173,11 +173,11 @@
     VALUE(SIZE, ownership_journal_size, START, "64MiB", 0,                     \
           16384 * SETTING_MIB,                                                 \
           "the size limit of the ownership journal; 0: off",                   \
-          "size limit of the [ownership journal](#who-owned-what); 0: no "     \
+          "size limit of the [ownership journal](audit.md); 0: no "            \
           "journal; less than 1MiB counts as 1MiB; a multiple of 4 KiB")       \
     VALUE(PATH, ownership_journal_dir, START, NULL, 0, 0,                      \
           "its directory, if not data_dir",                                    \
-          "directory of the [ownership journal](#who-owned-what), if not the " \
+          "directory of the [ownership journal](audit.md), if not the "        \
           "data directory; created if it is missing; for only one member. On " \
           "another disk than the log, the journal continues when the log's "   \
           "disk is full")                                                      \

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # Alerts for Quorate. The members of a cluster are one job of Prometheus, and its
-# name begins with `quorate`. docs/observability.md has what to do for each alert;
+# name begins with `quorate`. docs/operations/runbook.md has what to do for each alert;
 # quorate.rules.test.yml makes each of them fire, and not fire.
 groups:
   - name: quorate-who-decides
@@ -11,7 +11,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No member of {{ $labels.job }} has a majority: nothing can be changed."
-          runbook: docs/observability.md#quoratenoquorum
+          runbook: docs/operations/runbook.md#quoratenoquorum
       - alert: QuorateMajorityDown
         expr: |
           sum by (job) (up{job=~"quorate.*"})
@@ -20,14 +20,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Too few members of {{ $labels.job }} answer."
-          runbook: docs/observability.md#quoratemajoritydown
+          runbook: docs/operations/runbook.md#quoratemajoritydown
       - alert: QuorateMemberDown
         expr: up{job=~"quorate.*"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The member at {{ $labels.instance }} does not answer."
-          runbook: docs/observability.md#quoratememberdown
+          runbook: docs/operations/runbook.md#quoratememberdown
       - alert: QuorateNoFailureTolerance
         expr: |
           max by (job) (quorate_failure_tolerance) == 0
@@ -36,28 +36,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "If {{ $labels.job }} loses one more member, it has no majority."
-          runbook: docs/observability.md#quoratenofailuretolerance
+          runbook: docs/operations/runbook.md#quoratenofailuretolerance
       - alert: QuorateLeaderChanges
         expr: max by (job) (increase(quorate_log_leader_changes_total[15m])) > 4
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Another member of {{ $labels.job }} leads every few minutes."
-          runbook: docs/observability.md#quorateleaderchanges
+          runbook: docs/operations/runbook.md#quorateleaderchanges
       - alert: QuoratePartition
         expr: max by (job) (quorate_partition) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Members or workers of {{ $labels.job }} cannot reach one another."
-          runbook: docs/observability.md#quoratepartition
+          runbook: docs/operations/runbook.md#quoratepartition
       - alert: QuorateMemberOutdated
         expr: max by (job) (quorate_members_outdated) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The disk of a member of {{ $labels.job }} went back in time: it is not counted any more."
-          runbook: docs/observability.md#quoratememberoutdated
+          runbook: docs/operations/runbook.md#quoratememberoutdated
   - name: quorate-disks-and-networks
     rules:
       - alert: QuorateSlowDisk
@@ -68,7 +68,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a flush of the log."
-          runbook: docs/observability.md#quorateslowdisk
+          runbook: docs/operations/runbook.md#quorateslowdisk
       - alert: QuorateSlowCommits
         expr: |
           histogram_quantile(0.99,
@@ -77,14 +77,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Changes in {{ $labels.job }} take {{ $value | humanizeDuration }}."
-          runbook: docs/observability.md#quorateslowcommits
+          runbook: docs/operations/runbook.md#quorateslowcommits
       - alert: QuorateSlowNetwork
         expr: quorate_member_round_trip_seconds > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} waits {{ $value | humanizeDuration }} for {{ $labels.member }}."
-          runbook: docs/observability.md#quorateslownetwork
+          runbook: docs/operations/runbook.md#quorateslownetwork
       - alert: QuorateDiskFilling
         expr: |
           quorate_disk_free_bytes / quorate_disk_size_bytes < 0.1
@@ -93,47 +93,47 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its space left."
-          runbook: docs/observability.md#quoratediskfilling
+          runbook: docs/operations/runbook.md#quoratediskfilling
       - alert: QuorateLogFull
         expr: quorate_log_full == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The log of {{ $labels.instance }} finds no room on the disk: it acknowledges nothing."
-          runbook: docs/observability.md#quoratelogfull
+          runbook: docs/operations/runbook.md#quoratelogfull
       - alert: QuorateStatesFailing
         expr: quorate_states_failing == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write the states of sandboxes as usual."
-          runbook: docs/observability.md#quoratestatesfailing
+          runbook: docs/operations/runbook.md#quoratestatesfailing
       - alert: QuorateStatesUnreadable
         expr: quorate_states_unreadable_blocks > 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has lost states of sandboxes."
-          runbook: docs/observability.md#quoratestatesunreadable
+          runbook: docs/operations/runbook.md#quoratestatesunreadable
       - alert: QuorateStatesFilling
         expr: quorate_states_used_bytes / quorate_states_limit_bytes > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "States take {{ $value | humanizePercentage }} of what they may on {{ $labels.instance }}."
-          runbook: docs/observability.md#quoratestatesfilling
+          runbook: docs/operations/runbook.md#quoratestatesfilling
       - alert: QuorateStatesFull
         expr: quorate_states_used_bytes / quorate_states_limit_bytes > 0.95
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "States on {{ $labels.instance }} are about to be refused."
-          runbook: docs/observability.md#quoratestatesfull
+          runbook: docs/operations/runbook.md#quoratestatesfull
       - alert: QuorateSnapshotsFail
         expr: increase(quorate_snapshots_failed_total[1h]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots, and its log grows."
-          runbook: docs/observability.md#quoratesnapshotsfail
+          runbook: docs/operations/runbook.md#quoratesnapshotsfail
   - name: quorate-sandboxes-and-workers
     rules:
       - alert: QuorateSandboxesUnplaced
@@ -142,34 +142,34 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} sandboxes of {{ $labels.job }} have no worker."
-          runbook: docs/observability.md#quoratesandboxesunplaced
+          runbook: docs/operations/runbook.md#quoratesandboxesunplaced
       - alert: QuorateSandboxesFailed
         expr: max by (job) (quorate_sandboxes_failed) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} sandboxes of {{ $labels.job }} do not start, and are not tried any more."
-          runbook: docs/observability.md#quoratesandboxesfailed
+          runbook: docs/operations/runbook.md#quoratesandboxesfailed
       - alert: QuorateConflictCopies
         expr: max by (job) (quorate_conflict_copies) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} states of sandboxes that ran twice wait for a decision in {{ $labels.job }}."
-          runbook: docs/observability.md#quorateconflictcopies
+          runbook: docs/operations/runbook.md#quorateconflictcopies
       - alert: QuorateWorkersHung
         expr: increase(quorate_workers_hung_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "A worker beside {{ $labels.instance }} hung, and may have been killed."
-          runbook: docs/observability.md#quorateworkershung
+          runbook: docs/operations/runbook.md#quorateworkershung
       - alert: QuorateNameInUse
         expr: max by (job) (quorate_workers_refused) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Two running nodes of {{ $labels.job }} have one name."
-          runbook: docs/observability.md#quoratenameinuse
+          runbook: docs/operations/runbook.md#quoratenameinuse
   - name: quorate-operation
     rules:
       - alert: QuorateRestarts
@@ -177,30 +177,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was started again {{ $value }} times in 15 minutes."
-          runbook: docs/observability.md#quoraterestarts
+          runbook: docs/operations/runbook.md#quoraterestarts
       - alert: QuorateVersionsDiffer
         expr: count by (job) (count by (job, version) (quorate_build_info)) > 1
         for: 4h
         labels: {severity: warning}
         annotations:
           summary: "Members of {{ $labels.job }} have run different releases for hours."
-          runbook: docs/observability.md#quorateversionsdiffer
+          runbook: docs/operations/runbook.md#quorateversionsdiffer
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          runbook: docs/observability.md#quoratecertificateexpires
+          runbook: docs/operations/runbook.md#quoratecertificateexpires
       - alert: QuorateCertificateExpiresSoon
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 3 * 86400
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: then nobody can link to it."
-          runbook: docs/observability.md#quoratecertificateexpiressoon
+          runbook: docs/operations/runbook.md#quoratecertificateexpiressoon
       - alert: QuorateHandshakesFail
         expr: increase(quorate_links_handshakes_failed_total[15m]) > 20
         labels: {severity: warning}
         annotations:
           summary: "Somebody is turned away by {{ $labels.instance }} again and again."
-          runbook: docs/observability.md#quoratehandshakesfail
+          runbook: docs/operations/runbook.md#quoratehandshakesfail

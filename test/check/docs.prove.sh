@@ -45,48 +45,48 @@ refuses() {
     refuses_in "$work/tree$asked" "$@" >"$work/answer$asked" &
 }
 
-operations=docs/operations.md
+settings=docs/reference/settings.md
 
-refuses 'operations.md: out of date.*data_dir' \
-    $operations '/^| `data_dir` | path/d'
-refuses 'operations.md: out of date.*zeal' \
+refuses 'settings.md: out of date.*data_dir' \
+    $settings '/^| `data_dir` | path/d'
+refuses 'settings.md: out of date.*zeal' \
     c_src/config/setting_table.h 's/VALUE(NAME, name,/VALUE(NAME, zeal,/'
-refuses 'operations.md: out of date.*ttl_owner_ms' \
-    $operations 's/^\(| `ttl_owner_ms`.*\)600000/\1700000/'
-refuses 'operations.md: a table has no end' $operations '/^<!-- end of settings/d'
-refuses 'operations.md: no command prints the table settlers' \
-    $operations 's/^<!-- settings:/<!-- settlers:/'
-refuses 'settings: no document has this table' $operations '/^<!-- settings:/d'
+refuses 'settings.md: out of date.*ttl_owner_ms' \
+    $settings 's/^\(| `ttl_owner_ms`.*\)600000/\1700000/'
+refuses 'settings.md: a table has no end' $settings '/^<!-- end of settings/d'
+refuses 'settings.md: no command prints the table settlers' \
+    $settings 's/^<!-- settings:/<!-- settlers:/'
+refuses 'settings: no document has this table' $settings '/^<!-- settings:/d'
 refuses 'settings of the application: the documents do not have: capacity' \
-    $operations '/^| `capacity`/d'
-refuses 'operations.md: out of date.*--target' \
-    $operations '/^| `--target`/d'
-refuses 'operations.md: out of date.*quorate pki show' \
-    $operations '/^    quorate pki show/d'
-refuses 'exit codes: the documents do not have: 74' $operations '/^| 74 /d'
+    $settings '/^| `capacity`/d'
+refuses 'cli.md: out of date.*--target' \
+    docs/reference/cli.md '/^| `--target`/d'
+refuses 'cli.md: out of date.*quorate pki show' \
+    docs/reference/cli.md '/^    quorate pki show/d'
+refuses 'exit codes: the documents do not have: 74' docs/reference/cli.md '/^| 74 /d'
 refuses 'flags: the sources do not have: --data-dri' \
     README.md 's/--data-dir/--data-dri/'
 refuses 'log events: the documents do not have: ready' \
-    $operations '/^| `ready`/d'
+    docs/reference/log-events.md '/^| `ready`/d'
 refuses 'log events: the sources do not have: member_down.*error' \
-    $operations 's/^| `member_down` | warn/| `member_down` | error/'
+    docs/reference/log-events.md 's/^| `member_down` | warn/| `member_down` | error/'
 refuses 'log events: the documents do not have: out_of_paper' \
     c_src/node/consensus/log.c 's/"out_of_memory"/"out_of_paper"/'
 refuses 'calls: the documents do not have: quorate:sandbox/2' \
-    docs/protocol.md 's/^| `quorate:sandbox(Id)`, `(Id, Opts)`/| `quorate:sandbox(Id)`/'
+    docs/reference/calls.md 's/^| `quorate:sandbox(Id)`, `(Id, Opts)`/| `quorate:sandbox(Id)`/'
 refuses 'calls: the sources do not have: quorum_manager:token/0' \
     c_src/api/function_table.h 's/"token", 0/"token", 1/'
 refuses 'messages to a member: the sources do not have: hallo' \
-    docs/protocol.md 's/^| `raft` | binary/| `hallo` | binary/'
+    docs/internals/protocol.md 's/^| `raft` | binary/| `hallo` | binary/'
 refuses 'messages to an agent: the documents do not have: renewed' \
-    docs/protocol.md '/^| `renewed`/d'
+    docs/internals/protocol.md '/^| `renewed`/d'
 refuses 'errors: the documents do not have: no_capacity' \
-    $operations '/^| `no_capacity`/d'
+    docs/reference/errors.md '/^| `no_capacity`/d'
 refuses 'errors: the sources do not have: no_luck' \
-    $operations 's/^| `no_space`/| `no_luck`/'
-refuses 'limits: workers is 4096' $operations 's/4,096 | `REGISTRY/5,096 | `REGISTRY/'
+    docs/reference/errors.md 's/^| `no_space`/| `no_luck`/'
+refuses 'limits: workers is 4096' docs/reference/limits.md 's/4,096 | `REGISTRY/5,096 | `REGISTRY/'
 refuses 'limits: the sources do not have: ETF_DEEP_MAX' \
-    $operations 's/ETF_DEPTH_MAX/ETF_DEEP_MAX/'
+    docs/reference/limits.md 's/ETF_DEPTH_MAX/ETF_DEEP_MAX/'
 refuses 'folders of c_src: the documents do not have: raft 2' \
     docs/architecture.md '/^│ [0-9]/s,raft/,raft ,'
 refuses 'folders of c_src: the documents do not have: io 5' \
@@ -100,15 +100,15 @@ refuses 'proofs: the sources do not have: state_SUITE:kill_nine_fifty' \
 refuses 'architecture.md: there is no node/nose.c' \
     docs/architecture.md 's,`node/member\.c`,`node/nose.c`,'
 refuses 'glossary.md: there is no raft/rift.h' \
-    docs/glossary.md 's,`raft/raft\.h`,`raft/rift.h`,'
-refuses 'architecture.md: there is no erl/quorate_angel.erl' \
+    docs/reference/glossary.md 's,`raft/raft\.h`,`raft/rift.h`,'
+refuses 'architecture.md: there is no module quorate_angel' \
     docs/architecture.md 's/`quorate_agent`/`quorate_angel`/'
-refuses 'README.md: the link leads nowhere: docs/glossar' \
-    README.md 's,(docs/glossary.md),(docs/glossar.md),'
-refuses 'contents of docs/operations.md: the documents do not have: ticks' \
-    docs/operations.md 's, · \[Ticks\](#ticks),,'
-refuses 'conflicts.md: there is no such heading: operations.md#when-a-minority' \
-    docs/conflicts.md 's,#when-a-majority,#when-a-minority,'
+refuses 'README.md: the link leads nowhere: docs/reference/glossar' \
+    README.md 's,(docs/reference/glossary.md),(docs/reference/glossar.md),'
+refuses 'pages in docs/README.md: the documents do not have: fencing.md' \
+    docs/README.md 's,(fencing.md),,'
+refuses 'conflicts.md: there is no such heading: .*recovery.md#when-a-minority' \
+    docs/guides/conflicts.md 's,#when-a-majority,#when-a-minority,'
 
 wait
 passed=$(cat "$work"/answer* | grep -c -x passed || true)

@@ -14,8 +14,9 @@ fi
 # Bytes are enough, and much faster; comm wants the order of sort.
 export LC_ALL=C
 
-operations=docs/operations.md
-protocol=docs/protocol.md
+mapfile -t pages < <(files_in md docs)
+mapfile -t c_sources < <(files_in "c h" c_src)
+mapfile -t erlang_sources < <(files_in erl erl)
 architecture=docs/architecture.md
 
 # same WHAT FIRST SECOND: two lists of lines (code, documents) must be equal,
@@ -45,12 +46,17 @@ flat() {
     tr -s '\n\t ' ' ' <"$1"
 }
 
-# table FILE HEAD [N]: the rows of the Nth table (the first) whose head begins
-# so: cells with single tabs between them, code marks removed.
+# The file of an Erlang module.
+source_of() {
+    find erl -name "$1.erl"
+}
+
+# table HEAD [N]: the rows of all tables of the manual whose head begins so, or
+# of the Nth: cells with single tabs between them, code marks removed.
 table() {
-    awk -v head="$2" -v nth="${3:-1}" '
-        index($0, head) == 1 && ++seen == nth { on = 1; skip = 1; next }
-        on && !/^\|/ { exit }
+    awk -v head="$1" -v nth="${2:-0}" '
+        index($0, head) == 1 { on = ++seen == nth || !nth; skip = 1; next }
+        !/^\|/ { on = 0 }
         on && skip { skip = 0; next }
         on {
             gsub(/`/, "")
@@ -58,7 +64,7 @@ table() {
             sub(/ *\|$/, "")
             gsub(/ *\| */, "\t")
             print
-        }' "$1"
+        }' "${pages[@]}"
 }
 
 # --- Settings and the command line -------------------------------------------
@@ -69,23 +75,23 @@ while IFS= read -r line; do
 done < <(ROOT=$PWD "$here/tables.sh" 2>&1 | grep -v '^tables: ')
 
 same "settings of the application" \
-    "$(flat erl/cluster/quorate_config.erl | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
+    "$(flat "$(source_of quorate_config)" | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
         tr -d ' ' | tr ',' '\n')" \
-    "$(table $operations '| name | meaning' | cut -f 1)"
+    "$(table '| name | meaning' | cut -f 1)"
 
 same "exit codes" \
     "$({
         grep -h -o -E '(CLI_)?EXIT_[A-Z]+ = [0-9]+' c_src/cli/options.h
         grep -h -o -E '\bEXIT_[A-Z]+ = [0-9]+' c_src/node/*.c
     } | sed 's/.* = //')" \
-    "$(table $operations '| exit code' | cut -f 1)"
+    "$(table '| exit code' | cut -f 1)"
 
 # Every flag and variable that any document names.
-named=$(grep -h -o -E '(^|[ `])--[a-z][a-z-]+' README.md docs/*.md |
+named=$(grep -h -o -E '(^|[ `])--[a-z][a-z-]+' README.md "${pages[@]}" |
     sed 's/^[ `]*//' | sort -u)
 known=$({
-    table $operations '| name | type' | cut -f 1 | tr '_' '-' | sed 's/^/--/'
-    table $operations '| option | in the environment' | cut -f 1 | cut -d , -f 1
+    table '| name | type' | cut -f 1 | tr '_' '-' | sed 's/^/--/'
+    table '| option | in the environment' | cut -f 1 | cut -d , -f 1
 })
 while IFS= read -r flag; do
     finding "flags: the sources do not have: $flag"
@@ -98,7 +104,8 @@ done < <(comm -23 <(echo "$named") <(sort -u <<<"$known") |
 # "event level" for each log line. A level or an event may be a choice between
 # two, in the same order; node_fail() logs errors of the given name.
 events() {
-    awk 'FNR == 1 { printf ";" } { printf "%s ", $0 }' c_src/*/*.c c_src/node/*/*.c |
+    # shellcheck disable=SC2046 # a list
+    awk 'FNR == 1 { printf ";" } { printf "%s ", $0 }' $(files_in c c_src) |
         tr -s '\t ' ' ' |
         grep -o -E '\b(log_line|node_fail)\([^;{]*[;{]' |
         awk '
@@ -132,7 +139,7 @@ events() {
             }'
 }
 same "log events" "$(events)" \
-    "$(table $operations '| event | level' | cut -f 1-2)"
+    "$(table '| event | level' | cut -f 1-2)"
 
 same "calls" \
     "$({ cat c_src/api/functions.c && tr -d '\134' <c_src/api/function_table.h; } |
@@ -164,31 +171,30 @@ same "calls" \
                 else arity = split(args, part, ",")
                 print name "/" arity
             }
-        }' $protocol)"
+        }' docs/reference/calls*.md)"
 
 # What a member understands (of agents and of members), and what it tells an
 # agent.
 same "kinds of messages to a member" \
     "$(grep -h -o -E 'bytes_is\(kind, "[a-z_]+"\)|^ *\{"[a-z_]+", [a-z]+_|\{\.kind = "[a-z_]+"' \
         c_src/node/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
-    "$(table $protocol '| Kind' 1 | cut -f 1
-        table $protocol '| Kind' 3 | cut -f 1)"
+    "$(table '| Kind' 1 | cut -f 1
+        table '| Kind' 3 | cut -f 1)"
 same "kinds of messages to an agent" \
     "$(cat c_src/node/*/*.c | tr -s '\n\t ' ' ' |
         grep -o -E '(agent_send|links_send_pid)\([^;{]*"[a-z_]+"' |
         sed 's/.*"\([a-z_]*\)"$/\1/')" \
-    "$(table $protocol '| Kind' 2 | cut -f 1)"
+    "$(table '| Kind' 2 | cut -f 1)"
 
 # The type of the application must be explained, and what is explained must be
 # something that somebody answers.
-reasons=$(table $operations '| reason |' | cut -f 1)
+reasons=$(table '| reason |' | cut -f 1)
 while IFS= read -r reason; do
     grep -q -x "$reason" <<<"$reasons" ||
         finding "errors: the documents do not have: $reason"
-done < <(flat erl/quorate.erl | sed 's/.*-type reason() :: \([^.]*\)\..*/\1/' |
+done < <(flat "$(source_of quorate)" | sed 's/.*-type reason() :: \([^.]*\)\..*/\1/' |
     sed -E 's/\{([a-z_]+),[^}]*\}/\1/g' | tr '|' '\n' | tr -d ' ' | sort -u)
-answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' c_src/*/*.[ch] c_src/node/*/*.[ch] \
-    erl/*.erl erl/*/*.erl |
+answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' "${c_sources[@]}" "${erlang_sources[@]}" |
     sed -E 's/.* //' | tr -d '"}' | sort -u)
 while IFS= read -r reason; do
     finding "errors: the sources do not have: $reason"
@@ -201,7 +207,7 @@ declare -A constants
 while IFS= read -r line; do
     constants[${line%% = *}]=${line#* = }
 done < <(grep -h -o -E '\b[A-Z_]+_MAX(_MS)? = [0-9][0-9 *]*|\b[A-Z_]+_MS = [0-9]+' \
-    c_src/*/*.h c_src/node/*/*.[ch])
+    c_src/*/*.h c_src/*/*/*.[ch])
 rows=0
 while IFS=$'\t' read -r what limit name; do
     rows=$((rows + 1))
@@ -217,7 +223,7 @@ while IFS=$'\t' read -r what limit name; do
     elif [ $((value)) != "$number" ]; then
         finding "limits: $what is $((value)) ($name), not $limit"
     fi
-done < <(table $operations '| what | limit')
+done < <(table '| what | limit')
 [ "$rows" -gt 0 ] || finding "limits: found none in the documents"
 
 # --- Folders, files, links -----------------------------------------------------
@@ -259,7 +265,7 @@ proofs() {
     done
 }
 
-promised=$(grep -o -E '`[a-zA-Z0-9_]+_(SUITE|test):[a-z0-9_]+`' docs/guarantees.md |
+promised=$(grep -o -E '`[a-zA-Z0-9_]+_(SUITE|test):[a-z0-9_]+`' -h "${pages[@]}" |
     tr -d '`')
 same proofs "$(proofs <<<"$promised")" "$promised"
 
@@ -272,18 +278,17 @@ while IFS=: read -r document path; do
     # A pattern names something if it matches something.
     # shellcheck disable=SC2086
     if ! compgen -G "$path" >/dev/null && ! compgen -G "c_src/$path" >/dev/null &&
-        ! compgen -G "docs/$path" >/dev/null; then
+        ! compgen -G "${document%/*}/$path" >/dev/null; then
         finding "$document: there is no $path"
     fi
-done < <(grep -H -o -E '`[A-Za-z0-9_.*-]+(/[A-Za-z0-9_.*-]*)*`' docs/*.md \
+done < <(grep -H -o -E '`[A-Za-z0-9_.*-]+(/[A-Za-z0-9_.*-]*)*`' "${pages[@]}" \
     README.md | tr -d '`' |
     grep -E ':(.*/|.*\.(c|h|erl|ex|md|sh|txt|src)$)' || true)
 
 # Modules of the application by their name alone.
 while IFS=: read -r document module; do
-    compgen -G "erl/*/$module.erl" >/dev/null || [ -f "erl/$module.erl" ] ||
-        finding "$document: there is no erl/$module.erl"
-done < <(grep -o -E '`quorate_[a-z_]+`' $architecture docs/glossary.md | tr -d '`' |
+    [ -n "$(source_of "$module")" ] || finding "$document: there is no module $module"
+done < <(grep -o -E '`quorate_[a-z_]+`' $architecture docs/reference/glossary.md | tr -d '`' |
     grep -v 'quorate_member$' || true)
 
 # What a link behind # names: a heading in small letters, with `-` for blanks.
@@ -297,9 +302,9 @@ headings() {
         }' "$1"
 }
 
-same "contents of $operations" \
-    "$(headings $operations | tail -n +2)" \
-    "$(sed '/^## /,$d' $operations | grep -o -E '\]\(#[^)]+\)' | sed 's/](#\(.*\))/\1/')"
+same "pages in docs/README.md" \
+    "$(printf '%s\n' "${pages[@]#docs/}" | grep -v -x -e README.md -e operations.md)" \
+    "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-)"
 
 while IFS=: read -r document link; do
     target=${link%%#*}
@@ -310,7 +315,7 @@ while IFS=: read -r document link; do
     elif [[ $link = *#* ]] && ! grep -q -x -F -e "${link#*#}" <(headings "$target"); then
         finding "$document: there is no such heading: $link"
     fi
-done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md docs/*.md |
+done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md "${pages[@]}" |
     sed -E 's/:\]\((.*)\)$/:\1/' | grep -v -E ':(https?|mailto):' || true)
 
 conclude docs "$compared facts"

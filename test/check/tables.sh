@@ -23,14 +23,17 @@ declare -A prints=(
 # Rows that headers of c_src have need no more of the program than these.
 "${CC:-cc}" -std=c11 -D_GNU_SOURCE -Ic_src -o "$work/tables" test/check/tables.c
 
+# The sources link to a page by its file name alone; the tables are in docs/reference.
+links=$(files_in md docs | sed -E 's,^docs/((.*/)?([^/]+))$,s|](\3|](../\1|g,')
+
 for name in "${!prints[@]}"; do
     # The words of the command are meant to be split.
     # shellcheck disable=SC2086
-    ${prints[$name]} >"$work/$name.md"
+    ${prints[$name]} | sed "$links" >"$work/$name.md"
 done
 
 declare -A seen=()
-for document in README.md docs/*.md; do
+for document in README.md $(grep -r -l "^<!-- " docs); do
     while IFS= read -r name; do
         if [ -z "${prints[$name]:-}" ]; then
             finding "$document: no command prints the table $name"

@@ -98,7 +98,7 @@ jinterface(Config) ->
 
 the_page_says_what_is_so(Config) ->
     Rows = ets:tab2list(?config(table, Config)),
-    Page = filename:join(quorate_ct:top(), "docs/interop.md"),
+    Page = filename:join(quorate_ct:top(), "docs/reference/interop.md"),
     case [C || C <- ?COLUMNS, T <- [plain, tls], not lists:keymember({C, T}, 1, columns(Rows))] of
         [] ->
             Text = unicode:characters_to_binary(page(Rows)),

@@ -7,14 +7,12 @@
 set -euo pipefail
 
 awk -v which="$2" '
-    /^## / { on = /^## Runbook/ }
-    !on { next }
-    /^### / {
+    /^## / {
         if (alert != "" && !has[alert]) missing = missing " " alert
         alert = $2
         alerts++
     }
-    /^    [a-z]/ {
+    alert != "" && /^    [a-z]/ {
         has[alert] = 1
         sub(/^ +/, "")
         if (seen[$0]++) next

@@ -1,6 +1,6 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Installs the package in /srv and uses its service, as docs/installing.md says.
+# Installs the package in /srv and uses its service, as docs/start/installing.md says.
 # Runs as root in a system of its own (`boot`). The last line is `service: done`.
 set -euo pipefail
 export HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive
@@ -53,7 +53,7 @@ await 'the end of a worker that hangs' is_gone
 
 # What the manual has for alerts, as far as it is for the host. A search that finds nothing is
 # no fault.
-/srv/runbook.sh /srv/observability.md host | while IFS= read -r line; do
+/srv/runbook.sh /srv/runbook.md host | while IFS= read -r line; do
     rc=0
     bash -o pipefail -c "$line" >/tmp/output 2>&1 </dev/null || rc=$?
     if [ "$rc" != 0 ] && ! { [ "$rc" = 1 ] && [[ $line = *'| grep '* ]]; }; then

@@ -465,7 +465,9 @@ events(Write) ->
     end, #{}, binary:split(iolist_to_binary(Logs), <<"\n">>, [global])),
     case Write of
         true ->
-            {ok, Page} = file:read_file(filename:join(compat:product(), "docs/operations.md")),
+            {ok, Page} = file:read_file(hd(filelib:wildcard(
+                compat:product() ++ "/docs/reference/log-events.md") ++
+                [filename:join(compat:product(), "docs/operations.md")])),
             {match, Documented} = re:run(Page, "^\\| `([a-z_]+)` \\| (?:info|warn|error|debug) \\|",
                                          [global, multiline, {capture, all_but_first, list}]),
             ok = file:write_file(compat:here(?EVENTS),
