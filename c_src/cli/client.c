@@ -4,12 +4,12 @@
 
 #include "base/err.h"
 #include "cli/commands.h"
-#include "cli/json.h"
 #include "cli/member.h"
 #include "cli/render.h"
 #include "cli/tables.h"
 #include "etf/reader.h"
 
+#include "json/json.h"
 #include <stdio.h>
 #include <string.h>
 

@@ -4,8 +4,9 @@
 #include "cli/columns.h"
 #include "cli/commands.h"
 #include "cli/fields.h"
-#include "cli/json.h"
 #include "etf/reader.h"
+
+#include "json/json.h"
 
 enum { INDENT = 4, MINUTE_S = 60, HOUR_S = 60 * 60, DAY_S = 24 * 60 * 60 };
 

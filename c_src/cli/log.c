@@ -6,7 +6,7 @@
 #include "cli/local.h"
 #include "cli/log_show.h"
 #include "io/sys.h"
-#include "store/snapshot_reader.h"
+#include "store/snapshot/snapshot_reader.h"
 
 #include <errno.h>
 #include <fcntl.h>

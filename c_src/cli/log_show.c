@@ -4,10 +4,10 @@
 #include "cli/log_show.h"
 
 #include "base/err.h"
-#include "cli/json.h"
 #include "command/command.h"
 #include "consensus/membership.h"
 
+#include "json/json.h"
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>

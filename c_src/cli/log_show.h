@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "cli/columns.h"
 #include "cli/options.h"
-#include "store/wal_walk.h"
+#include "store/wal/wal_walk.h"
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -5,10 +5,11 @@
 
 #include "base/err.h"
 #include "cli/commands.h"
-#include "cli/json.h"
 #include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+
+#include "json/json.h"
 
 /* --- The calls ------------------------------------------------------------ */
 

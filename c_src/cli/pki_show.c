@@ -4,10 +4,10 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "cli/columns.h"
-#include "cli/json.h"
 #include "cli/local.h"
 #include "pki/pki.h"
 
+#include "json/json.h"
 #include <stdio.h>
 #include <time.h>
 

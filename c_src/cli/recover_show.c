@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Prints the plan: the remaining members, the one to continue with, and the
  * possible losses. */
+#include "cli/recover_show.h"
+
 #include "base/err.h"
 #include "cli/columns.h"
-#include "cli/json.h"
-#include "cli/recover.h"
 #include "consensus/membership.h"
 
+#include "json/json.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

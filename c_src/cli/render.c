@@ -6,9 +6,9 @@
 #include "base/err.h"
 #include "cli/columns.h"
 #include "cli/fields.h"
-#include "cli/json.h"
 #include "etf/reader.h"
 
+#include "json/json.h"
 #include <string.h>
 
 /* Shorter silence isn't shown, since it is normal between renewals. */

@@ -4,8 +4,8 @@
  * names. */
 #include "cli/columns.h"
 #include "cli/commands.h"
-#include "cli/json.h"
 
+#include "json/json.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -4,10 +4,11 @@
 #include "base/err.h"
 #include "cli/columns.h"
 #include "cli/fields.h"
-#include "cli/json.h"
 #include "cli/top.h"
 #include "config/text.h"
 #include "etf/reader.h"
+
+#include "json/json.h"
 
 enum {
     PAGE_SIZE_MAX = 256 * 1024,

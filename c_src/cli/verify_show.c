@@ -2,9 +2,9 @@
  * Prints the result of a proof. The records of findings are read again from
  * their files, to show all of their fields. */
 #include "base/err.h"
-#include "cli/json.h"
 #include "cli/verify.h"
 
+#include "json/json.h"
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>

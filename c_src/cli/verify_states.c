@@ -5,8 +5,8 @@
  * directories, so their replicas count as unread. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "cli/survivor.h"
 #include "cli/verify.h"
+#include "recovery/survivor.h"
 
 #include <stdio.h>
 #include <sys/stat.h>

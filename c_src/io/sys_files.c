@@ -62,7 +62,7 @@ static int open_for_reading(const char *path, int *ret_fd)
 int sys_read_file(const char *path, size_t size_max, struct buf *ret_content)
 {
     struct buf content;
-    int fd;
+    int fd = -1;
     int rv = open_for_reading(path, &fd);
 
     if (rv != 0) {
@@ -183,7 +183,7 @@ static int take_cookie(struct buf *content, const char *path, struct buf *error)
 int sys_read_cookie(const char *path, struct buf *ret_cookie, struct buf *error)
 {
     struct buf content;
-    int fd;
+    int fd = -1;
     int rv = open_for_reading(path, &fd);
 
     if (rv != 0) {
@@ -291,7 +291,7 @@ int sys_write_file(const char *path, struct bytes content)
 {
     char temporary[PATH_MAX];
     int size = snprintf(temporary, sizeof(temporary), "%s.new", path);
-    int fd;
+    int fd = -1;
     int rv;
 
     if (size < 0 || (size_t)size >= sizeof(temporary)) {
@@ -314,7 +314,7 @@ int sys_write_file(const char *path, struct bytes content)
 
 int sys_create_file(const char *path, struct bytes content)
 {
-    int fd;
+    int fd = -1;
     int rv = open_for_writing(path, O_EXCL, &fd);
 
     if (rv != 0) {

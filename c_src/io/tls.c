@@ -199,7 +199,7 @@ static int check_dates(const struct tls *tls, const SSL_CTX *context,
 
 int tls_reload(struct tls *tls, struct buf *error)
 {
-    SSL_CTX *context;
+    SSL_CTX *context = NULL;
     int rv = make_context(&tls->config, &context, error);
 
     if (rv != 0) {

@@ -20,6 +20,7 @@
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
 #include "node/shared/notes.h"
+#include "node/states/states.h"
 #include "node/workers/workers.h"
 
 #include <malloc.h>
@@ -38,30 +39,24 @@ enum {
     ALONE_MS = 20000, /* less than the application waits for a member */
 };
 
-static const struct part lifecycle_part = {.name = "lifecycle",
-                                           .size = sizeof(struct lifecycle),
-                                           .place =
-                                               offsetof(struct node, lifecycle),
-                                           .handlers = {status_handlers}};
+static const struct part lifecycle_part = {
+    .name = "lifecycle",
+    .size = sizeof(struct lifecycle),
+    .place = offsetof(struct node, lifecycle),
+    .handlers = PART_HANDLERS(status_handlers)};
 
 /* Events of the log follow this order: the journal records them first, the
  * scheduler learns of a lease before the agent, and callers are informed last.
  * Closing follows the reverse order: first the calls end that wait in other
  * parts, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &audit_part,
-    &membership_part,
-    &scheduling_part,
-    &workers_part,
-    &merging_part,
-    &sandboxes_part,
-    &consensus_part,
-    &links_part,
-    &partitions_part,
-    &calls_part,
-    &monitoring_part,
-    &lifecycle_part,
-    NULL,
+    &audit_part,      &membership_part,
+    &scheduling_part, &workers_part,
+    &merging_part,    &states_part,
+    &sandboxes_part,  &consensus_part,
+    &links_part,      &partitions_part,
+    &calls_part,      &monitoring_part,
+    &lifecycle_part,  NULL,
 };
 
 static void command_event(void *arg, const struct command_event *event)

@@ -17,7 +17,7 @@
 #include "etf/writer.h"
 #include "io/loop.h"
 #include "io/peers.h"
-#include "store/wal.h"
+#include "store/wal/wal.h"
 
 #include <signal.h>
 #include <stdatomic.h>

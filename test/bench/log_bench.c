@@ -8,7 +8,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "bench/measure.h"
-#include "store/wal.h"
+#include "store/wal/wal.h"
 
 #include <dirent.h>
 #include <fcntl.h>

@@ -16,8 +16,8 @@
 #include "command/command_restore.h"
 #include "command/command_snapshot.h"
 #include "consensus/membership.h"
-#include "store/snapshot_reader.h"
-#include "store/snapshots.h"
+#include "store/snapshot/snapshot_reader.h"
+#include "store/snapshot/snapshots.h"
 
 #include <fcntl.h>
 #include <stdio.h>

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "state/message.h"
-#include "store/state_db.h"
+#include "store/state/state_db.h"
 
 #include <fcntl.h>
 #include <pthread.h>

@@ -177,11 +177,11 @@ same "calls" \
 # agent.
 same "kinds of messages to a member" \
     "$(grep -h -o -E 'bytes_is\(kind, "[a-z_]+"\)|^ *\{"[a-z_]+", [a-z]+_|\{\.kind = "[a-z_]+"' \
-        c_src/node/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
+        c_src/*/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
     "$(table '| Kind' 1 | cut -f 1
         table '| Kind' 3 | cut -f 1)"
 same "kinds of messages to an agent" \
-    "$(cat c_src/node/*/*.c | tr -s '\n\t ' ' ' |
+    "$(cat c_src/*/*/*.c | tr -s '\n\t ' ' ' |
         grep -o -E '(agent_send|links_send_pid)\([^;{]*"[a-z_]+"' |
         sed 's/.*"\([a-z_]*\)"$/\1/')" \
     "$(table '| Kind' 2 | cut -f 1)"

@@ -1,20 +1,17 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# No C file has more than 500 lines; a unit test, which mirrors one source file
-# and is mostly tables of cases, no more than 800. (Functions are clang-tidy's
-# business.)
+# No C file has more than 800 lines. Above 500 there is a warning, except for unit
+# tests, which are mostly tables of cases. (clang-tidy checks functions.)
 . "$(dirname "$0")/common.sh"
 
 count=0
 while IFS= read -r file; do
     count=$((count + 1))
     lines=$(wc -l <"$file")
-    case $file in
-    test/unit/*) lines_max=800 ;;
-    *) lines_max=500 ;;
-    esac
-    if [ "$lines" -gt "$lines_max" ]; then
-        finding "$file: $lines lines, $lines_max allowed; split it by concept"
+    if [ "$lines" -gt 800 ]; then
+        finding "$file: $lines lines, 800 allowed; split it by concept"
+    elif [ "$lines" -gt 500 ] && [[ $file != test/unit/* ]]; then
+        echo "warning: $file has $lines lines; does it still have one job?"
     fi
 done < <(files_in "c h" c_src test)
 

@@ -140,7 +140,7 @@ accepts ranks
 fresh
 touch "$work/tree/c_src/raft/two.h"
 append c_src/io/two.c '#include "raft/two.h"'
-refuses 'only node/consensus store cli may include raft' ranks
+refuses 'only node/consensus store/wal recovery cli may include raft' ranks
 fresh
 mkdir -p "$work/tree/c_src/node"/{links,calls}
 touch "$work/tree/c_src/node/links/internal.h"
@@ -184,8 +184,8 @@ append erl/one.erl 'one(X) -> io:format(X). % allowed: a demonstration'
 accepts banned
 
 fresh
-for _ in {1..500}; do echo '/* line */'; done >>"$work/tree/c_src/base/one.c"
-refuses 'one.c: 507 lines' length
+for _ in {1..800}; do echo '/* line */'; done >>"$work/tree/c_src/base/one.c"
+refuses 'one.c: 807 lines' length
 fresh
 mkdir "$work/tree/c_src/node"
 append c_src/base/version.h '#define QUORATE_VERSION "1.2.3"'

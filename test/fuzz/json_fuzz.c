@@ -6,9 +6,9 @@
  * quotes pair. */
 #include "base/ensure.h"
 #include "base/err.h"
-#include "cli/json.h"
 #include "etf/utf8.h"
 
+#include "json/json.h"
 #include <stddef.h>
 #include <string.h>
 

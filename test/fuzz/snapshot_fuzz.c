@@ -8,7 +8,7 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "store/snapshot_file.h"
+#include "store/snapshot/snapshot_file.h"
 
 #include <stddef.h>
 #include <string.h>

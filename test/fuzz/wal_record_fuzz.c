@@ -10,9 +10,9 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "store/state_db_record.h"
-#include "store/wal_record.h"
-#include "store/wal_segment.h"
+#include "store/state/state_db_record.h"
+#include "store/wal/wal_record.h"
+#include "store/wal/wal_segment.h"
 
 #include <stddef.h>
 #include <string.h>

@@ -13,7 +13,7 @@
 #include "base/attr.h"
 #include "command/command.h"
 #include "sim/cluster.h"
-#include "store/wal.h"
+#include "store/wal/wal.h"
 
 struct cluster_write {
     struct cluster_write *next;

@@ -7,8 +7,8 @@
 #include "base/err.h"
 #include "sim/cluster_internal.h"
 #include "sim/files.h"
-#include "store/wal_recover.h"
-#include "store/wal_writer.h"
+#include "store/wal/wal_recover.h"
+#include "store/wal/wal_writer.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -23,26 +23,26 @@ has_failed() {
     grep '^\[ RUN ' log | tail -n 1 | grep -q "$2"
 }
 
-try memory_outlives_changes c_src/store/state_recent.c \
+try memory_outlives_changes c_src/store/state/state_recent.c \
     's/^\(        \)(!item->is_forget && item->request.kind == STATE_KIND_READ))/\1item->request.kind != STATE_KIND_WRITE)/' \
-    store/state_recent_test a_brief_question_gets_the_newest_version
-try waiting_writes_unseen c_src/store/state_recent.c \
+    store/state/state_recent_test a_brief_question_gets_the_newest_version
+try waiting_writes_unseen c_src/store/state/state_recent.c \
     's/message.stamp.version.seq = slot->expected.seq;//' \
-    store/state_recent_test it_does_not_wait_for_the_disk
-try memory_of_another_id c_src/store/state_recent.c \
+    store/state/state_recent_test it_does_not_wait_for_the_disk
+try memory_of_another_id c_src/store/state/state_recent.c \
     's/!is_of(slot, question->id) || //' \
-    store/state_recent_test many_ids_are_told_apart
-try reused_during_a_read c_src/store/state_settle.c \
+    store/state/state_recent_test many_ids_are_told_apart
+try reused_during_a_read c_src/store/state/state_settle.c \
     's/ && state_env_is_quiet(&writer->env)//' \
-    store/state_values_test a_read_gets_the_value_that_it_began_with
-try placed_too_soon c_src/store/state_db_item.c 's/ item->log.may_place &&//' \
-    store/state_values_test the_new_form_is_used_when_it_may_be
-try value_unchecked c_src/store/state_db_txn.c \
+    store/state/state_values_test a_read_gets_the_value_that_it_began_with
+try placed_too_soon c_src/store/state/state_db_item.c 's/ item->log.may_place &&//' \
+    store/state/state_values_test the_new_form_is_used_when_it_may_be
+try value_unchecked c_src/store/state/state_db_txn.c \
     's/crc32c(0, value) != record->replica.crc/false/' \
-    store/state_values_test a_damaged_value_is_corrupt_until_it_is_repaired
-try missing_is_not_found c_src/store/state_values.c \
+    store/state/state_values_test a_damaged_value_is_corrupt_until_it_is_repaired
+try missing_is_not_found c_src/store/state/state_values.c \
     '/unreadable_note();/{n;s/ERR_CORRUPT/ERR_NOT_FOUND/}' \
-    store/state_values_test a_missing_value_is_corrupt
+    store/state/state_values_test a_missing_value_is_corrupt
 try late_one_awaited c_src/raft/read.c 's/ask_peers(raft, false);//' \
     raft/read_test the_others_are_asked_when_the_quickest_is_late
 conclude

@@ -8,7 +8,7 @@
 #include "node/shared/notes.h"
 #include "node/shared/parts.h"
 #include "registry/conflict_copies.h"
-#include "store/journal.h"
+#include "store/journal/journal.h"
 
 #include <inttypes.h>
 #include <stdio.h>

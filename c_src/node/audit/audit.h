@@ -12,7 +12,7 @@
 #include "journal/record.h"
 #include "placement/placement.h"
 #include "state/coordinator.h"
-#include "store/state_db.h"
+#include "store/state/state_db.h"
 
 #include <stdint.h>
 

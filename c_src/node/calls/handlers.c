@@ -15,7 +15,7 @@ static void gather(struct node *node, const struct handler *row)
 {
     const struct handler **handlers = node->calls->handlers;
 
-    for (; row != NULL && has_function(row); row++) {
+    for (; has_function(row); row++) {
         ensure(handlers[row->type] == NULL);
         ensure((row->repeat == HANDLER_BY_COMMAND) == (row->applied != NULL));
         handlers[row->type] = row;
@@ -25,10 +25,10 @@ static void gather(struct node *node, const struct handler *row)
 void handlers_open(struct node *node)
 {
     for (size_t i = 0; node->parts[i] != NULL; i++) {
-        const struct part *part = node->parts[i];
+        const struct handler *const *table = node->parts[i]->handlers;
 
-        for (size_t k = 0; k < PART_HANDLERS_MAX; k++) {
-            gather(node, part->handlers[k]);
+        for (; table != NULL && *table != NULL; table++) {
+            gather(node, *table);
         }
     }
     for (int type = 0; type < API_TYPES; type++) {

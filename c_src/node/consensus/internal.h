@@ -9,7 +9,7 @@
 #include "node/links/links.h"
 #include "node/shared/parts.h"
 #include "raft/raft.h"
-#include "store/wal.h"
+#include "store/wal/wal.h"
 
 #include <stdatomic.h>
 

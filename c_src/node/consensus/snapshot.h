@@ -3,7 +3,7 @@
  * to members that lack removed entries, and installed there.
  *
  * - snapshot.c: takes a snapshot, a piece per turn. The thread of
- *   store/snapshots.h writes it; then the log is shortened.
+ *   store/snapshot/snapshots.h writes it; then the log is shortened.
  * - snapshot_move.c: sends and receives chunks.
  * - snapshot_install.c: builds a machine from bytes, at the start or to replace
  *   the current one, which is then freed piece by piece.
@@ -19,7 +19,7 @@
 #include "command/command_snapshot.h"
 #include "node/consensus/consensus.h"
 #include "raft/raft.h"
-#include "store/snapshots.h"
+#include "store/snapshot/snapshots.h"
 
 #include <stdbool.h>
 #include <stdint.h>

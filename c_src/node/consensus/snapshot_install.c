@@ -9,7 +9,7 @@
 #include "consensus/membership.h"
 #include "node/consensus/internal.h"
 #include "registry/tables.h"
-#include "store/snapshot_reader.h"
+#include "store/snapshot/snapshot_reader.h"
 
 #include <fcntl.h>
 #include <unistd.h>

@@ -72,20 +72,20 @@ static void member_down(struct node *node, struct member *member)
     reconnect_note_link(node, member, false);
 }
 
-const struct part membership_part = {.name = "membership",
-                                     .size = sizeof(struct membership_part),
-                                     .metrics = membership_metrics,
-                                     .place = offsetof(struct node, membership),
-                                     .handlers = {member_change_handlers,
-                                                  leadership_handlers,
-                                                  versions_handlers},
-                                     .messages = hello_messages,
-                                     .tick = tick,
-                                     .link_up = hello_link_up,
-                                     .member_up = member_up,
-                                     .member_down = member_down,
-                                     .dial_failed = reconnect_failed,
-                                     .event = on_event,
-                                     .state_restored = versions_follow,
-                                     .may_be_member = hello_is_candidate,
-                                     .is_bound = identity_bind};
+const struct part membership_part = {
+    .name = "membership",
+    .size = sizeof(struct membership_part),
+    .metrics = membership_metrics,
+    .place = offsetof(struct node, membership),
+    .handlers = PART_HANDLERS(member_change_handlers, leadership_handlers,
+                              versions_handlers),
+    .messages = hello_messages,
+    .tick = tick,
+    .link_up = hello_link_up,
+    .member_up = member_up,
+    .member_down = member_down,
+    .dial_failed = reconnect_failed,
+    .event = on_event,
+    .state_restored = versions_follow,
+    .may_be_member = hello_is_candidate,
+    .is_bound = identity_bind};

@@ -80,12 +80,13 @@ static void on_event(struct node *node, const struct command_event *event)
     }
 }
 
-const struct part merging_part = {.name = "merging",
-                                  .size = sizeof(struct merging),
-                                  .place = offsetof(struct node, merging),
-                                  .handlers = {host_handlers, guest_handlers,
-                                               showing_handlers, look_handlers},
-                                  .metrics = merging_metrics,
-                                  .tick = tick,
-                                  .event = on_event,
-                                  .role_changed = role_changed};
+const struct part merging_part = {
+    .name = "merging",
+    .size = sizeof(struct merging),
+    .place = offsetof(struct node, merging),
+    .handlers = PART_HANDLERS(host_handlers, guest_handlers, showing_handlers,
+                              look_handlers),
+    .metrics = merging_metrics,
+    .tick = tick,
+    .event = on_event,
+    .role_changed = role_changed};

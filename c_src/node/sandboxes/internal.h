@@ -4,76 +4,19 @@
 #define QUORATE_NODE_SANDBOXES_INTERNAL_H
 
 #include "base/map.h"
-#include "consensus/membership.h"
-#include "metrics/heaviest.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/shared/notes.h"
-#include "store/state_db.h"
-
-#include <pthread.h>
-
-/* The leader's work on homes. */
-struct rehoming {
-    struct list moves; /* under way; rehoming.c */
-    uint32_t count;
-    size_t position;   /* of the scan */
-    uint32_t left;     /* states to look at in this tick */
-    uint64_t copy;     /* number of the next conflict copy in the scan */
-    uint32_t move_ms;  /* time for a move; longer after one was too short */
-    bool has_begun;    /* a move, in this scan */
-    uint64_t due_ms;   /* when the next move may begin */
-    uint64_t retry_ms; /* when one that failed twice may */
-    uint64_t done;     /* moves, since the start */
-};
-
-/* Damaged records that were found since the last tick; damaged.c */
-enum { DAMAGED_MAX = 16 };
-
-struct damaged {
-    pthread_mutex_t lock;
-    uint64_t again_ms; /* when to look for them again; 0: there were none */
-    uint32_t count;
-    bool is_value[DAMAGED_MAX]; /* the record is whole */
-    uint8_t sizes[DAMAGED_MAX];
-    uint8_t ids[DAMAGED_MAX][REGISTRY_ID_SIZE_MAX];
-};
-
-/* A member that has no room for states; full.c */
-enum { FULL_MEMBERS_MAX = MEMBERSHIP_VOTERS_MAX };
-
-struct full_member {
-    uint64_t id;
-    uint64_t until_ms;
-};
 
 struct sandboxes {
-    struct state_db *db;
-    int db_trouble;          /* last reported error of the store */
-    uint64_t db_unreadable;  /* last reported number of damaged blocks */
-    uint64_t db_make_way_ms; /* earliest time to offer the leadership again */
-    struct state_table *states;
-    struct rehoming rehoming;
-    struct damaged damaged;
-    struct full_member full[FULL_MEMBERS_MAX]; /* that the leader was told of */
-    uint64_t full_said_ms;                     /* when to say so again */
-    uint64_t full_refusals; /* of values, when that was said last */
-    uint64_t home_seen; /* the last one that a move was to, since the start */
-    struct list waiting_applied; /* of struct request: for an index */
-    struct map executions;       /* execute.c: by the reference of the call */
-    struct sizes_look *sizes;    /* sizes.c; NULL: not yet */
-    uint32_t values_lost;        /* found by the last scrub */
-    uint64_t sizes_written;  /* requests to the store before the walk; plus 1 */
-    struct heaviest biggest; /* states on this disk, by their size */
+    struct map executions; /* execute.c: by the reference of the call */
 };
 
 extern const struct handler execute_handlers[];
-extern const struct handler homes_handlers[];
 extern const struct handler lookup_handlers[];
 extern const struct handler moving_handlers[];
 extern const struct handler names_handlers[];
 extern const struct handler sandboxes_handlers[];
 extern const struct handler sleeping_handlers[];
-extern const struct handler states_handlers[];
 
 /* Appends a list of sandboxes, names or conflict copies. */
 void listings_put(struct node *node, const struct api_request *api,
@@ -106,71 +49,6 @@ void moving_stays(struct node *node, const struct sandbox *sandbox);
 /* Handles the result of a function that ran on this link, or its loss. */
 void execute_result(struct node *node, struct link *link,
                     const struct inbox_event *event);
-
-int states_receive(struct node *node, struct link *link, struct bytes message,
-                   struct blob *shared) MUST_USE;
-void states_applied(struct node *node);
-void states_to_member(struct node *node, const struct state_send *send);
-
-/* The state_home_cb of this member. */
-bool states_find_home(void *arg, struct state_request *request);
-
-/* replica.c: passes a request to the store. Errors as of
- * state_db_submit_shared(). */
-int replica_submit(struct node *node, uint64_t from, struct bytes head,
-                   struct bytes value, struct blob *blob) MUST_USE;
-
-/* Returns whether a request of another member is over and done with. A replica
- * forgets its promises when the sandbox is removed, but requests of an earlier
- * owner can arrive later, from a member that is behind. The log knows that they
- * are outdated, so they are refused. Until this member has caught up after its
- * start, or without memory, requests are dropped, and repeated by their sender;
- * so are those of a move that another one has overtaken. */
-bool replica_refuses(struct node *node, const struct link *link,
-                     struct bytes head, struct bytes value);
-
-int states_sandbox_replaced(struct node *node,
-                            const struct sandbox *was) MUST_USE;
-void states_close(struct node *node);
-
-/* homes.c: the members that may store a state with so many replicas: without
- * full ones, if there are enough others; whether a state has all of its
- * replicas; and whether most of these are connected. */
-uint32_t homes_members(const struct node *node, uint32_t wanted,
-                       uint64_t ret_ids[MEMBERSHIP_VOTERS_MAX]);
-bool homes_are_to_move(const struct node *node); /* whether there is work */
-bool homes_is_complete(const struct node *node, const struct home *home);
-bool homes_has_majority(const struct node *node, const uint64_t *replicas,
-                        size_t count);
-
-void damaged_note(struct damaged *damaged, struct bytes id, bool is_value);
-void damaged_tick(struct node *node);
-int damaged_receive(struct node *node, struct link *link, struct bytes message,
-                    struct blob *shared) MUST_USE;
-
-/* full.c: tells the leader that this member has no room for states; whether the
- * leader was told so of a member. */
-void full_tick(struct node *node);
-int full_receive(struct node *node, struct link *link, struct bytes message,
-                 struct blob *shared) MUST_USE;
-bool full_is(const struct node *node, uint64_t member);
-
-/* rehoming.c: leader only: gives a damaged replica its state again. */
-void rehoming_renew(struct node *node, struct bytes key);
-
-/* Once a tick; when a move has ended; at an event of the log. */
-void rehoming_tick(struct node *node);
-void rehoming_go_on(struct node *node);
-void rehoming_event(struct node *node, const struct command_event *event);
-void rehoming_close(struct node *node);
-
-/* sizes.c: once a tick; and before the store is closed. */
-void sizes_tick(struct node *node);
-void sizes_close(struct node *node);
-
-/* Tells the log of what is wrong with the store, and lets another member lead.
- */
-void store_watch(struct node *node);
 
 extern const struct metric sandboxes_metrics[];
 

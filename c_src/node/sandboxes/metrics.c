@@ -6,20 +6,7 @@ METRIC_READ(sandboxes, node->machine.registry.sandboxes.count)
 METRIC_READ(failed, sandboxes_count_failed(node))
 METRIC_READ(sleeping, node->machine.registry.sleeping_count)
 METRIC_READ(copies, node->machine.registry.copy_count)
-METRIC_READ(states, homes_report(node, 0).states)
-METRIC_READ(states_complete, homes_report(node, 0).complete)
-METRIC_READ(states_moving, homes_report(node, 0).moving)
-METRIC_READ(states_waiting, homes_report(node, 0).waiting)
-METRIC_READ(states_unreachable, homes_report(node, 0).unreachable)
-METRIC_READ(states_moved, node->sandboxes->rehoming.done)
 METRIC_READ(names, node->machine.registry.names.count)
-METRIC_READ(requests, state_db_figures(node->sandboxes->db)->requests)
-METRIC_READ(used_size, state_db_figures(node->sandboxes->db)->used_size)
-METRIC_READ(size, node->settings->state_map_size)
-METRIC_READ(is_failing, node->sandboxes->db_trouble != 0)
-METRIC_READ(unreadable, node->sandboxes->db_unreadable)
-METRIC_READ(values_lost, node->sandboxes->values_lost)
-METRIC_READ_HISTOGRAM(flushes, &state_db_figures(node->sandboxes->db)->flushes)
 
 const struct metric sandboxes_metrics[] = {
     {"quorate_sandboxes", METRIC_GAUGE, METRIC_COUNT,
@@ -36,46 +23,5 @@ const struct metric sandboxes_metrics[] = {
      .read = read_copies, .status = "conflict_copies"},
     {"quorate_names", METRIC_GAUGE, METRIC_COUNT, "Registered names.",
      .read = read_names, .status = "names"},
-    {"quorate_states", METRIC_GAUGE, METRIC_COUNT,
-     "Stored states of sandboxes and conflict copies.", .read = read_states,
-     .status = "states"},
-    {"quorate_states_complete", METRIC_GAUGE, METRIC_COUNT,
-     "States that have all of their replicas.", .read = read_states_complete,
-     .status = "states_complete", .is_main = true},
-    {"quorate_states_moving", METRIC_GAUGE, METRIC_COUNT,
-     "States that are being copied to other replicas.",
-     .read = read_states_moving, .status = "states_moving"},
-    {"quorate_states_waiting", METRIC_GAUGE, METRIC_COUNT,
-     "States that are about to get other replicas.",
-     .read = read_states_waiting, .status = "states_waiting"},
-    {"quorate_states_unreachable", METRIC_GAUGE, METRIC_COUNT,
-     "States that need other replicas, and most of whose replicas are not "
-     "connected.",
-     .read = read_states_unreachable, .status = "states_unreachable"},
-    {"quorate_states_moved_total", METRIC_COUNTER, METRIC_COUNT,
-     "States that this member, as leader, has moved to other replicas.",
-     .read = read_states_moved},
-    {"quorate_states_flush_duration_seconds", METRIC_HISTOGRAM,
-     METRIC_MICROSECONDS, "Time to write and flush a batch of states to disk.",
-     .read = read_flushes, .is_main = true},
-    {"quorate_states_written_total", METRIC_COUNTER, METRIC_COUNT,
-     "State requests in flushed batches.", .read = read_requests},
-    {"quorate_states_used_bytes", METRIC_GAUGE, METRIC_BYTES,
-     "Size that the files of states have reached; freed space in them is "
-     "reused.",
-     .read = read_used_size},
-    {"quorate_states_limit_bytes", METRIC_GAUGE, METRIC_BYTES,
-     "Size limit of the files of states, from the setting state_map_size.",
-     .read = read_size},
-    {"quorate_states_failing", METRIC_GAUGE, METRIC_COUNT,
-     "1 if writing states to disk fails or is delayed.",
-     .read = read_is_failing},
-    {"quorate_states_unreadable_blocks", METRIC_GAUGE, METRIC_COUNT,
-     "Blocks in the files of states that could not be read.",
-     .read = read_unreadable},
-    {"quorate_states_damaged_values", METRIC_GAUGE, METRIC_COUNT,
-     "States that the last scrub found missing or changed on this member's "
-     "disk.",
-     .read = read_values_lost},
     {0},
 };

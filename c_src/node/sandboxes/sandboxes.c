@@ -378,8 +378,6 @@ static void on_event(struct node *node, const struct command_event *event)
 {
     struct sandbox *sandbox = event->sandbox;
 
-    rehoming_event(node, event);
-
     /* Only the leader logs it; the others, and a replayed log, would repeat
      * it. */
     if (event->type == EVENT_START_FAILED && consensus_is_leader(node)) {
@@ -434,9 +432,6 @@ const struct handler sandboxes_handlers[] = {
 
 static void open_sandboxes(struct node *node)
 {
-    list_init(&node->sandboxes->waiting_applied);
-    list_init(&node->sandboxes->rehoming.moves);
-    (void)pthread_mutex_init(&node->sandboxes->damaged.lock, NULL);
     map_init(&node->sandboxes->executions, node->settings->requests_max,
              rng_next(&node->rng));
 }
@@ -444,39 +439,18 @@ static void open_sandboxes(struct node *node)
 static void close_sandboxes(struct node *node)
 {
     map_close(&node->sandboxes->executions);
-    states_close(node);
-    rehoming_close(node);
 }
-
-static void tick(struct node *node)
-{
-    damaged_tick(node); /* makes room for what the next step finds */
-    sizes_tick(node);
-    full_tick(node);
-    rehoming_tick(node);
-}
-
-static const struct member_message messages[] = {
-    {.kind = "replica", .is_binary = true, .receive = states_receive},
-    {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
-    {.kind = "full", .is_binary = true, .receive = full_receive},
-    {.kind = NULL},
-};
 
 const struct part sandboxes_part = {
     .name = "sandboxes",
     .size = sizeof(struct sandboxes),
     .metrics = sandboxes_metrics,
     .place = offsetof(struct node, sandboxes),
-    .handlers = {sandboxes_handlers, names_handlers, lookup_handlers,
-                 states_handlers, execute_handlers, homes_handlers,
-                 moving_handlers, sleeping_handlers},
-    .messages = messages,
+    .handlers =
+        PART_HANDLERS(sandboxes_handlers, names_handlers, lookup_handlers,
+                      execute_handlers, moving_handlers, sleeping_handlers),
     .inbox = {[INBOX_RESULT] = execute_result},
     .open = open_sandboxes,
     .close = close_sandboxes,
-    .tick = tick,
     .event = on_event,
-    .applied = states_applied,
-    .state_leaves = state_leaves,
-    .sandbox_replaced = states_sandbox_replaced};
+    .state_leaves = state_leaves};

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Sandboxes and names, as callers see them, and the states of sandboxes.
+ * Sandboxes and names, as callers see them.
  *
  *   sandboxes.c  create, stop
  *   failures.c   logs failed starts
@@ -8,21 +8,13 @@
  *   names.c      register and unregister
  *   lookup.c     queries about one sandbox or name
  *   listings.c   lists of sandboxes, names and conflict copies
- *   states.c     reads and writes states through their replicas
- *   replica.c    requests to the replicas on this member
- *   store.c      the replicas on this member
- *   homes.c      which states have all of their replicas
- *   rehoming.c   the leader gives them other replicas
- *   damaged.c    damaged replicas on this member
- *   sizes.c      the biggest states on this member, and the scrub
  *   execute.c    runs functions while there is a quorum */
 #ifndef QUORATE_NODE_SANDBOXES_SANDBOXES_H
 #define QUORATE_NODE_SANDBOXES_SANDBOXES_H
 
-#include "metrics/heaviest.h"
 #include "node/calls/requests.h"
+#include "node/states/states.h"
 #include "registry/registry.h"
-#include "state/coordinator.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -50,67 +42,5 @@ uint64_t sandboxes_count_failed(const struct node *node);
 struct command sandboxes_claim(const struct node *node,
                                const struct api_request *api,
                                struct bytes worker, uint64_t lease);
-
-/* --- states.c ------------------------------------------------------------- */
-
-/* Opens the store of this member's replicas. On error appends a sentence. */
-int states_open(struct node *node, bool is_begun, struct buf *error) MUST_USE;
-
-/* In each turn: states_drain() takes the results of the disk, states_turn()
- * handles timers, and states_release() gives the disk its work, once the other
- * replicas have got theirs. */
-void states_drain(struct node *node);
-void states_turn(struct node *node);
-void states_release(struct node *node);
-uint64_t states_deadline_ms(const struct node *node);
-
-/* Returns an atom: `ok`, or the problem of the store. */
-const char *states_store(const struct node *node);
-
-/* The file of the store here. */
-struct states_file {
-    uint64_t used_size; /* the most that it has taken so far, bytes */
-    uint64_t size_max;
-    uint64_t unreadable; /* blocks */
-};
-struct states_file states_file(const struct node *node);
-
-/* Starts a read or a write of a request (`user` is its number), whose handler
- * has `stored`; errors as of state_start(). */
-int states_start(struct node *node,
-                 const struct state_request *request) MUST_USE;
-
-/* A seal recovers the newest acknowledged state, and has the replicas refuse
- * older epochs; a move takes a state to other replicas. `user` of the request
- * points to this structure, which must stay until
- * done() is called. */
-struct states_task {
-    void (*done)(struct node *node, struct states_task *seal,
-                 const struct state_completion *completion);
-};
-
-/* How many states have all of their replicas, by the log; of those that this
- * member stores, or 0: of all. */
-struct homes_report {
-    uint64_t states;      /* in all */
-    uint64_t complete;    /* have as many replicas as there can be */
-    uint64_t moving;      /* are getting others */
-    uint64_t waiting;     /* for that */
-    uint64_t unreachable; /* wait until most of their replicas are connected */
-};
-struct homes_report homes_report(const struct node *node, uint64_t member);
-
-/* Deletes this member's replica under a key, up to an epoch. ERR_BUSY: try
- * again later. */
-int states_delete(struct node *node, struct bytes key, uint64_t until) MUST_USE;
-
-/* Deletes this member's replica of a state that the entry `index` has ended,
- * with the promises: of its last epoch, and since version 3 of homes. ERR_BUSY.
- */
-int states_forget(struct node *node, struct bytes key, uint64_t epoch,
-                  uint64_t index) MUST_USE;
-
-/* The biggest ones on this disk, as of some seconds ago. */
-const struct heaviest *states_biggest(const struct node *node);
 
 #endif

@@ -262,8 +262,9 @@ const struct part scheduling_part = {
     .size = sizeof(struct scheduling),
     .metrics = scheduling_metrics,
     .place = offsetof(struct node, scheduling),
-    .handlers = {selector_handlers, standing_handlers, rebalancer_handlers,
-                 decisions_handlers, dry_run_handlers, plans_handlers},
+    .handlers =
+        PART_HANDLERS(selector_handlers, standing_handlers, rebalancer_handlers,
+                      decisions_handlers, dry_run_handlers, plans_handlers),
     .open = open_scheduling,
     .close = close_scheduling,
     .tick = tick,

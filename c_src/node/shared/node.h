@@ -38,6 +38,7 @@ struct monitoring;
 struct partitions;
 struct sandboxes;
 struct scheduling;
+struct states;
 struct workers;
 
 struct node {
@@ -88,6 +89,7 @@ struct node {
     struct partitions *partitions;
     struct sandboxes *sandboxes;
     struct scheduling *scheduling;
+    struct states *states;
     struct workers *workers;
 };
 

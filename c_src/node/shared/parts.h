@@ -20,7 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { PART_HANDLERS_MAX = 8, INBOX_EVENTS = INBOX_CANCEL + 1 };
+enum { INBOX_EVENTS = INBOX_CANCEL + 1 };
 
 struct handler;
 struct link;
@@ -48,12 +48,15 @@ enum majority {
     MAJORITY_GONE      /* too many are unreachable */
 };
 
+/* The tables of handlers of a part, as a list that ends with NULL. */
+#define PART_HANDLERS(...) ((const struct handler *const[]){__VA_ARGS__, NULL})
+
 struct part {
     const char *name;
     size_t size;  /* of its private state */
     size_t place; /* offset of the pointer to it in struct node */
     /* Each list ends with a row of zeros. */
-    const struct handler *handlers[PART_HANDLERS_MAX];
+    const struct handler *const *handlers; /* PART_HANDLERS(), or NULL */
     const struct member_message *messages;
     const struct metric *metrics; /* ends with a row of zeros */
     /* Handlers of the inbox's events, by type. */

@@ -14,7 +14,7 @@
 #include "sim/owners.h"
 #include "sim/plan.h"
 #include "state/mutation.h"
-#include "store/wal_mutation.h"
+#include "store/wal/wal_mutation.h"
 
 #include <inttypes.h>
 #include <signal.h>

@@ -4,8 +4,8 @@
 #include "command/command.h"
 #include "consensus/membership.h"
 #include "io/sys.h"
-#include "store/snapshot_writer.h"
-#include "unit/store/wal_fixture.h"
+#include "store/snapshot/snapshot_writer.h"
+#include "unit/store/wal/wal_fixture.h"
 
 #include <sys/file.h>
 

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Converts terms to JSON (RFC 8259). Atoms and binaries become strings; true
+ * and false stay; `undefined` becomes null; lists and tuples become arrays, and
+ * maps objects; pids become "<NODE.ID.SERIAL>". Other terms are only named,
+ * such as "<reference>". */
+#ifndef QUORATE_JSON_JSON_H
+#define QUORATE_JSON_JSON_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/bytes.h"
+#include "etf/reader.h"
+
+/* Appends a validated raw term. Returns 0, or an error of the reader or the
+ * buffer; `text` is then incomplete. */
+int json_put_term(struct buf *text, struct bytes raw) MUST_USE;
+
+/* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters
+ * that control a terminal are escaped. */
+void json_put_string(struct buf *text, struct bytes bytes);
+
+/* Appends a term as readable text without quotes, and skips it. ERR_BADARG: a
+ * list, tuple or map. */
+int json_put_plain(struct buf *text, struct etf_reader *reader) MUST_USE;
+
+#endif

@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Records of states that this member finds damaged. With three replicas or more
+ * such a replica is lost for its state: it can't know what it has promised. So
+ * the leader is told, and moves the state, to the same members if there are no
+ * others. The copy replaces the record.
+ *
+ * If only the value is damaged, a read from the others repairs it, and no write
+ * has to wait. */
+#include "node/states/internal.h"
+
+enum {
+    AGAIN_MS = 30000, /* until it looks whether they are whole again */
+    REPAIR_MS = 10000,
+};
+
+/* Called on other threads. */
+void damaged_note(struct damaged *damaged, struct bytes id, bool is_value)
+{
+    (void)pthread_mutex_lock(&damaged->lock);
+    if (damaged->count < DAMAGED_MAX && id.size <= sizeof(damaged->ids[0])) {
+        memcpy(damaged->ids[damaged->count], id.data, id.size);
+        damaged->sizes[damaged->count] = (uint8_t)id.size;
+        damaged->is_value[damaged->count] = is_value;
+        damaged->count++;
+    }
+    (void)pthread_mutex_unlock(&damaged->lock);
+}
+
+/* Tells the leader, once there is one. Returns whether it was told. */
+static bool tell(struct node *node, struct bytes id)
+{
+    const struct member *leader =
+        members_by_id(&node->members, consensus_leader(node));
+
+    if (leader == NULL || !leader->is_up ||
+        node->machine.version < COMMAND_VERSION_3) {
+        return false;
+    }
+    if (leader == node->self) {
+        rehoming_renew(node, id);
+    } else {
+        links_send_member(node, leader->id, "damaged", id);
+    }
+    return true;
+}
+
+/* Returns whether it was tried. After a failure the next scrub finds it. */
+static bool repair(struct node *node, struct bytes id)
+{
+    struct state_request read = {.type = STATE_READ,
+                                 .id = id,
+                                 .is_repair = true,
+                                 .deadline_ms = node->now_ms + REPAIR_MS};
+    struct home home;
+
+    if (node->is_ready &&
+        registry_find_home(&node->machine.registry, id, &home)) {
+        read.birth = home.birth;
+        (void)(states_find_home(node, &read) && states_start(node, &read) == 0);
+    }
+    return node->is_ready;
+}
+
+static bool handle(struct node *node, const struct damaged *damaged, size_t i)
+{
+    struct bytes id = bytes_of(damaged->ids[i], damaged->sizes[i]);
+
+    return damaged->is_value[i] ? repair(node, id) : tell(node, id);
+}
+
+void damaged_tick(struct node *node)
+{
+    struct damaged *damaged = &node->states->damaged;
+
+    (void)pthread_mutex_lock(&damaged->lock);
+    while (damaged->count > 0 && handle(node, damaged, damaged->count - 1)) {
+        damaged->count--;
+        damaged->again_ms = node->now_ms + AGAIN_MS;
+    }
+    (void)pthread_mutex_unlock(&damaged->lock);
+    if (damaged->again_ms != 0 && node->now_ms >= damaged->again_ms) {
+        damaged->again_ms = 0;
+        node->states->sizes_written = 0; /* reads all records again */
+    }
+}
+
+int damaged_receive(struct node *node, struct link *link, struct bytes message,
+                    struct blob *shared)
+{
+    (void)link;
+    (void)shared;
+    rehoming_renew(node, message);
+    return 0;
+}

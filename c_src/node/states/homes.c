@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Which members may store states, and which states have all of their replicas:
+ * the same on every member, by the log. */
+#include "api/results.h"
+#include "etf/writer.h"
+#include "node/membership/membership.h"
+#include "node/states/internal.h"
+
+uint32_t homes_members(const struct node *node, uint32_t wanted,
+                       uint64_t ret_ids[MEMBERSHIP_VOTERS_MAX])
+{
+    const struct membership *now = consensus_membership(node);
+    uint64_t leaving = membership_leaving(node);
+    uint32_t left = now->voter_count;
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        left -= now->voters[i] == leaving;
+    }
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        if (now->voters[i] == leaving) {
+            continue;
+        }
+        if (left > wanted && full_is(node, now->voters[i])) {
+            left--;
+        } else {
+            ret_ids[count++] = now->voters[i];
+        }
+    }
+    return count;
+}
+
+static size_t count_up(const struct node *node, const uint64_t *replicas,
+                       size_t count)
+{
+    size_t there = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, replicas[i]);
+
+        there += member != NULL && member->is_up;
+    }
+    return there;
+}
+
+bool homes_has_majority(const struct node *node, const uint64_t *replicas,
+                        size_t count)
+{
+    return count_up(node, replicas, count) > count / 2;
+}
+
+/* Returns whether a set of replicas is as it should be. */
+static bool is_complete(const uint64_t *replicas, uint32_t count,
+                        uint32_t wanted, const uint64_t *members,
+                        uint32_t member_count)
+{
+    uint32_t there = 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t j = 0; j < member_count; j++) {
+            there += replicas[i] == members[j];
+        }
+    }
+    return there == count &&
+           there >= (wanted < member_count ? wanted : member_count);
+}
+
+bool homes_is_complete(const struct node *node, const struct home *home)
+{
+    uint64_t members[MEMBERSHIP_VOTERS_MAX];
+    uint32_t count = homes_members(node, home->wanted, members);
+
+    return is_complete(home->replicas, home->count, home->wanted, members,
+                       count);
+}
+
+struct homes_report homes_report(const struct node *node, uint64_t member)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+    struct homes_report report = {0};
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+        uint32_t still = set->states - set->moving;
+        uint64_t members[MEMBERSHIP_VOTERS_MAX];
+        uint32_t count = homes_members(node, set->wanted, members);
+
+        /* Without replicas there is no state. */
+        if (set->count == 0 || (member != 0 && !home_set_has(set, member))) {
+            continue;
+        }
+        report.states += set->states;
+        report.moving += set->moving;
+        /* Who waits for this is about to take another member away. */
+        if (is_complete(set->members, set->count, set->wanted, members,
+                        count) &&
+            count_up(node, set->members, set->count) == set->count) {
+            report.complete += still;
+        } else if (!homes_has_majority(node, set->members, set->count)) {
+            report.unreachable += still;
+        } else {
+            report.waiting += still;
+        }
+    }
+    return report;
+}
+
+bool homes_are_to_move(const struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+        uint64_t members[MEMBERSHIP_VOTERS_MAX];
+        uint32_t count = homes_members(node, set->wanted, members);
+
+        if (set->count > 0 && set->states > 0 &&
+            !is_complete(set->members, set->count, set->wanted, members,
+                         count) &&
+            homes_has_majority(node, set->members, set->count)) {
+            return true;
+        }
+    }
+    return homes->moving > 0;
+}
+
+/* --- Answers -------------------------------------------------------------- */
+
+static void put_number(struct buf *result, const char *key, uint64_t value)
+{
+    etf_put_atom(result, key);
+    etf_put_u64(result, value);
+}
+
+static void put_row(struct node *node, const struct member *member,
+                    bool may_store, struct buf *result)
+{
+    struct homes_report report = homes_report(node, member->id);
+
+    etf_put_map(result, 8);
+    etf_put_atom(result, "name");
+    results_put_node(result, member->name);
+    etf_put_atom(result, "up");
+    etf_put_bool(result, member->is_up);
+    etf_put_atom(result, "stores");
+    etf_put_bool(result, may_store);
+    put_number(result, "states", report.states);
+    put_number(result, "complete", report.complete);
+    put_number(result, "moving", report.moving);
+    put_number(result, "waiting", report.waiting);
+    put_number(result, "unreachable", report.unreachable);
+}
+
+static void put_homes(struct node *node, const struct api_request *api,
+                      struct buf *result)
+{
+    uint64_t ids[MEMBERSHIP_VOTERS_MAX];
+    uint32_t count = homes_members(node, MEMBERSHIP_VOTERS_MAX, ids);
+
+    (void)api;
+    etf_put_list(result, node->members.count);
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+        bool may_store = false;
+
+        for (uint32_t j = 0; j < count; j++) {
+            may_store |= ids[j] == member->id;
+        }
+        put_row(node, member, may_store, result);
+    }
+    etf_put_nil(result);
+}
+
+const struct handler homes_handlers[] = {
+    {.type = API_HOMES, .answer = put_homes},
+    {0},
+};

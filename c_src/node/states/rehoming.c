@@ -1,0 +1,393 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The leader's work on homes: finds the states that lack replicas, or have them
+ * where none should be, and moves them, a few at a time.
+ *
+ *   scan ──MOVE──▶ applied ──▶ promise, copy ──MOVED──▶ applied ──▶ the next
+ * one
+ *
+ * Writes of a state wait while it moves. So a move only begins while most of
+ * its replicas are connected, the old ones and the next ones. A leader that
+ * takes over first begins anew what was moving. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "node/states/internal.h"
+#include "placement/home.h"
+#include "registry/conflict_copies.h"
+#include "registry/tables.h"
+
+enum {
+    MOVES_MAX = 8,       /* at a time */
+    EACH_MS = 4,         /* on average, so that other calls don't feel it */
+    SCAN_MAX = 5000,     /* states that are looked at in a tick */
+    MOVE_MS = 5000,      /* then another move begins */
+    MOVE_MAX_MS = 40000, /* for big states */
+    CREDIT_MS = 100,     /* of idle time that is made up for */
+    FAILED_MS = 10000,   /* after a move that failed */
+    PAUSE_MS = 1000,     /* after a scan that found nothing to begin */
+    BYTES_PER_MS = 32768 /* of states, on average */
+};
+
+struct move {
+    struct states_task task;
+    struct list link; /* in node->states->rehoming.moves */
+    uint64_t birth;
+    uint64_t home;    /* the next one; 0: not yet in the log */
+    bool is_back;     /* to the replicas that the state has */
+    struct bytes key; /* after this structure */
+};
+
+static int begin(struct node *node, struct bytes key, uint64_t birth,
+                 bool is_back, struct command *command);
+
+/* Names the replicas that a state has. */
+static void stay(const struct home *home, struct command *command)
+{
+    command->replica_count = home->count;
+    memcpy(command->replicas, home->replicas,
+           home->count * sizeof(home->replicas[0]));
+}
+
+static void end_move(struct node *node, struct move *move)
+{
+    list_remove(&move->link);
+    node->states->rehoming.count--;
+    mem_free(move);
+}
+
+static bool is_under_way(const struct node *node, struct bytes key)
+{
+    LIST_FOREACH (link, &node->states->rehoming.moves) {
+        if (bytes_equal(LIST_ENTRY(link, struct move, link)->key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- One move ------------------------------------------------------------- */
+
+static void moved(struct node *node, void *arg,
+                  const struct command_result *result)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+
+    rehoming->done += result != NULL && result->rv == 0;
+    end_move(node, (struct move *)arg);
+    if (result != NULL) {
+        rehoming_go_on(node);
+    }
+}
+
+/* After a failed move the old replicas refuse writes. They become a home of
+ * their own again, under another number. */
+static void go_back(struct node *node, const struct move *move)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+    struct command command = {0};
+    struct home home;
+
+    rehoming->due_ms = node->now_ms + FAILED_MS;
+    if (!registry_find_home(&node->machine.registry, move->key, &home) ||
+        home.next == NULL || home.next->number != move->home) {
+        return; /* it has ended, or another leader moves it */
+    }
+    stay(&home, &command);
+    if (move->is_back ||
+        begin(node, move->key, move->birth, true, &command) != 0) {
+        rehoming->retry_ms = node->now_ms + PAUSE_MS;
+    }
+}
+
+static void copied(struct node *node, struct states_task *task,
+                   const struct state_completion *done)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+    struct move *move = LIST_ENTRY(task, struct move, task);
+    struct command command = {
+        .type = COMMAND_MOVED, .id = move->key, .epoch = move->home};
+
+    if (done->rv != 0) {
+        log_line(LOG_INFO, "state_not_moved", "home=%llu cause=%s",
+                 (unsigned long long)move->home, err_atom(done->rv));
+        if (done->rv == ERR_TIMEOUT && rehoming->move_ms < MOVE_MAX_MS) {
+            rehoming->move_ms *= 2;
+        }
+        go_back(node, move);
+    } else if (consensus_propose(node, &command, moved, move) == 0) {
+        rehoming->due_ms += EACH_MS + done->value.size / BYTES_PER_MS;
+        return;
+    }
+    end_move(node, move); /* the next scan finds it again */
+}
+
+/* The entry is applied, so the next home has its number. */
+static void begun(struct node *node, void *arg,
+                  const struct command_result *result)
+{
+    struct move *move = (struct move *)arg;
+    struct state_request request = {
+        .type = STATE_MOVE,
+        .id = move->key,
+        .birth = move->birth,
+        .deadline_ms = node->now_ms + node->states->rehoming.move_ms,
+        .user = (uintptr_t)&move->task};
+    struct home home;
+
+    if (result == NULL || result->rv != 0 ||
+        !registry_find_home(&node->machine.registry, move->key, &home) ||
+        home.next == NULL || home.next->number != result->index ||
+        !states_find_home(node, &request)) {
+        end_move(node, move);
+        return;
+    }
+    move->home = home.next->number;
+    request.home = move->home;
+    request.next_count = home.next->count;
+    memcpy(request.next, home.next->replicas,
+           home.next->count * sizeof(home.next->replicas[0]));
+    if (states_start(node, &request) != 0) {
+        end_move(node, move);
+    }
+}
+
+static int begin(struct node *node, struct bytes key, uint64_t birth,
+                 bool is_back, struct command *command)
+{
+    struct move *move = mem_alloc(sizeof(*move) + key.size);
+    int rv;
+
+    if (move == NULL) {
+        return ERR_NOMEM;
+    }
+    memcpy(move + 1, key.data, key.size);
+    move->key = bytes_of(move + 1, key.size);
+    move->birth = birth;
+    move->is_back = is_back;
+    move->task.done = copied;
+    command->type = COMMAND_MOVE;
+    command->id = move->key;
+    command->epoch = birth;
+    rv = consensus_propose(node, command, begun, move);
+    if (rv != 0) {
+        mem_free(move);
+        return rv;
+    }
+    list_append(&node->states->rehoming.moves, &move->link);
+    node->states->rehoming.count++;
+    return 0;
+}
+
+/* Returns whether this member may begin moves. */
+static bool may_lead(const struct node *node)
+{
+    return consensus_is_leader(node) && consensus_is_caught_up(node) &&
+           node->machine.version >= COMMAND_VERSION_3 &&
+           !membership_is_joint(consensus_membership(node));
+}
+
+/* --- Which states --------------------------------------------------------- */
+
+static bool is_among(uint64_t member, const uint64_t *members, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (members[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Chooses the next home among the members that are connected, and the replicas
+ * that it has. Returns whether to move there now: if it is another one, if an
+ * earlier move is to be completed, or if `is_forced`. */
+static bool choose(const struct node *node, struct bytes key,
+                   const struct home *home, bool is_forced,
+                   struct command *command)
+{
+    uint64_t members[MEMBERSHIP_VOTERS_MAX];
+    uint32_t member_count = homes_members(node, home->wanted, members);
+    struct placement_home state = {.id = key,
+                                   .replicas = home->replicas,
+                                   .replica_count = home->count,
+                                   .wanted = home->wanted,
+                                   .members = members};
+    size_t least = home->wanted < member_count ? home->wanted : member_count;
+    bool is_same = true;
+
+    for (uint32_t i = 0; i < member_count; i++) {
+        const struct member *member = members_by_id(&node->members, members[i]);
+
+        if ((member != NULL && member->is_up) ||
+            is_among(members[i], home->replicas, home->count)) {
+            members[state.member_count++] = members[i];
+        }
+    }
+    command->replica_count =
+        (uint8_t)placement_choose_home(&state, command->replicas);
+    for (size_t i = 0; i < command->replica_count; i++) {
+        is_same &= is_among(command->replicas[i], home->replicas, home->count);
+    }
+    if (home->next == NULL && !is_forced &&
+        ((is_same && command->replica_count == home->count) ||
+         command->replica_count < least)) {
+        return false; /* it is complete, or another member has to come first */
+    }
+    if (!homes_has_majority(node, home->replicas, home->count)) {
+        return false;
+    }
+    if (!homes_has_majority(node, command->replicas, command->replica_count)) {
+        stay(home, command);
+        return home->next != NULL;
+    }
+    return true;
+}
+
+/* Begins the move of a state if it needs one. */
+static void look_at(struct node *node, struct bytes key,
+                    const struct home *home, bool is_forced)
+{
+    struct command command = {0};
+
+    if (home->next == NULL && !is_forced && homes_is_complete(node, home)) {
+        return;
+    }
+    if (home->count > 0 && choose(node, key, home, is_forced, &command) &&
+        !is_under_way(node, key) &&
+        begin(node, key, home->birth, false, &command) == 0) {
+        node->states->rehoming.has_begun = true;
+    }
+}
+
+/* With one or two replicas, the next write or seal mends a damaged one. */
+void rehoming_renew(struct node *node, struct bytes key)
+{
+    struct home home;
+
+    if (may_lead(node) && node->states->rehoming.count < MOVES_MAX &&
+        registry_find_home(&node->machine.registry, key, &home) &&
+        home.next == NULL && home.count > 2) {
+        look_at(node, key, &home, true);
+    }
+}
+
+static bool may_begin(const struct node *node)
+{
+    const struct rehoming *rehoming = &node->states->rehoming;
+
+    return rehoming->count < MOVES_MAX && node->now_ms >= rehoming->due_ms;
+}
+
+/* These wait for nothing, since their writes do. */
+static void look_at_moving(struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+
+    LIST_FOREACH (link, &homes->moves) {
+        struct bytes key = LIST_ENTRY(link, struct next_home, link)->key;
+        struct home home;
+
+        if (node->states->rehoming.count >= MOVES_MAX ||
+            node->now_ms < node->states->rehoming.retry_ms) {
+            return;
+        }
+        if (registry_find_home(&node->machine.registry, key, &home)) {
+            look_at(node, key, &home, false);
+        }
+    }
+}
+
+/* Returns whether it has looked at all of them. */
+static bool look_at_copies(struct node *node)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+
+    LIST_FOREACH (link, &node->machine.registry.copies) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+        struct home home = registry_home_of_copy(copy);
+
+        if (copy->number < rehoming->copy) {
+            continue;
+        }
+        if (!may_begin(node) || rehoming->left == 0) {
+            rehoming->copy = copy->number;
+            return false;
+        }
+        rehoming->left--;
+        look_at(node, registry_key_of_copy(copy), &home, false);
+    }
+    rehoming->copy = 0;
+    return true;
+}
+
+void rehoming_go_on(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct rehoming *rehoming = &node->states->rehoming;
+
+    for (; rehoming->left > 0 && may_begin(node); rehoming->left--) {
+        const struct sandbox *sandbox =
+            map_next(&registry->sandboxes, &rehoming->position);
+        struct home home;
+
+        if (sandbox == NULL) {
+            break;
+        }
+        home = registry_home_of(sandbox);
+        look_at(node, sandbox->id, &home, false);
+    }
+    if (rehoming->left == 0 || !may_begin(node) || !look_at_copies(node)) {
+        return;
+    }
+    rehoming->position = 0;
+    rehoming->left = 0;
+    if (!rehoming->has_begun) {
+        rehoming->due_ms = node->now_ms + PAUSE_MS;
+    }
+    rehoming->has_begun = false;
+}
+
+void rehoming_tick(struct node *node)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+    bool has_work;
+
+    rehoming->left = 0;
+    if (!may_lead(node)) {
+        return;
+    }
+    has_work = homes_are_to_move(node);
+    if (rehoming->move_ms == 0 || !has_work) {
+        rehoming->move_ms = MOVE_MS;
+    }
+    if (!has_work) {
+        return;
+    }
+    if (rehoming->due_ms + CREDIT_MS < node->now_ms) {
+        rehoming->due_ms = node->now_ms - CREDIT_MS;
+    }
+    rehoming->left = SCAN_MAX;
+    look_at_moving(node);
+    rehoming_go_on(node);
+}
+
+/* --- Replicas that are none any more -------------------------------------- */
+
+void rehoming_event(struct node *node, const struct command_event *event)
+{
+    for (size_t i = 0; i < event->left_count; i++) {
+        if (event->left[i] == node->self->id &&
+            state_db_retire(node->states->db, event->key, event->index) != 0) {
+            log_line(LOG_WARN, "state_left_behind", "home=%llu",
+                     (unsigned long long)event->index);
+        }
+    }
+}
+
+void rehoming_close(struct node *node)
+{
+    struct list *first;
+
+    while ((first = list_take_first(&node->states->rehoming.moves)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct move, link));
+    }
+}

@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Requests to the replicas of this member: what its log says about them, before
+ * the store decides. */
+#include "state/replica.h"
+
+#include "base/err.h"
+#include "node/states/internal.h"
+#include "state/message.h"
+
+static uint64_t last_epoch(const struct node *node)
+{
+    return command_epoch(&node->machine, node->machine.applied_index);
+}
+
+/* Returns whether a request belongs to the newest move of its state. */
+static bool is_newest_move(const struct node *node,
+                           const struct state_message *request)
+{
+    struct home home;
+
+    return registry_find_home(&node->machine.registry, request->id, &home) &&
+           home.birth == request->birth &&
+           (home.next != NULL ? home.next->number : home.number) ==
+               request->stamp.home;
+}
+
+/* Returns whether the copy of a move is newer than all that a damaged record
+ * can have promised: before the start, which the log here has; or since. */
+static bool is_newer_copy(const struct node *node,
+                          const struct state_message *request)
+{
+    uint64_t seen = node->states->home_seen;
+
+    return node->is_ready &&
+           (request->stamp.home > last_epoch(node)
+                ? request->stamp.home >= seen
+                : seen <= last_epoch(node) && is_newest_move(node, request));
+}
+
+/* Returns whether a write may replace a damaged record. With one or two
+ * replicas there is no majority without this one. */
+static bool may_mend(const struct node *node,
+                     const struct state_message *request)
+{
+    const struct sandbox *sandbox;
+
+    if (request->kind != STATE_KIND_WRITE) {
+        return false;
+    }
+    if (request->is_move) {
+        return is_newer_copy(node, request);
+    }
+    sandbox = registry_sandbox(&node->machine.registry, request->id);
+    return sandbox != NULL && sandbox->replica_count <= 2 &&
+           sandbox->epoch <= request->stamp.version.epoch;
+}
+
+int replica_submit(struct node *node, uint64_t from, struct bytes head,
+                   struct bytes value, struct blob *blob)
+{
+    struct state_db_log log = {.epoch = last_epoch(node),
+                               .may_place =
+                                   node->machine.version >= COMMAND_VERSION_3};
+    struct state_message request;
+
+    if (state_message_decode_pieces(head, value, &request) == 0) {
+        if (request.is_move && request.stamp.home > node->states->home_seen) {
+            node->states->home_seen = request.stamp.home;
+        }
+        log.may_mend = may_mend(node, &request);
+    }
+    return state_db_submit_shared(node->states->db, from, head, value, blob,
+                                  log);
+}
+
+/* Refuses a request of an ended ownership. */
+static void refuse(struct node *node, const struct link *link,
+                   const struct state_message *request)
+{
+    struct state_send send = {.to = link->member->id};
+    struct state_message answer;
+    struct buf message;
+
+    state_replica_refuse(request, STATE_STATUS_STALE_EPOCH, &answer);
+    answer.promised = last_epoch(node);
+    buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
+    if (state_message_encode(&answer, &message) == 0) {
+        send.message = buf_bytes(&message);
+        states_to_member(node, &send);
+    }
+    buf_close(&message);
+}
+
+bool replica_refuses(struct node *node, const struct link *link,
+                     struct bytes head, struct bytes value)
+{
+    struct state_message request;
+
+    if (state_message_decode_pieces(head, value, &request) != 0 ||
+        request.kind == STATE_KIND_READ) {
+        return false;
+    }
+    if (!node->is_ready) {
+        return true;
+    }
+    if (request.is_move) {
+        return request.stamp.home <= last_epoch(node) &&
+               !is_newest_move(node, &request);
+    }
+    if (!command_is_epoch_over(&node->machine, request.id,
+                               request.stamp.version.epoch)) {
+        return false;
+    }
+    refuse(node, link, &request);
+    return true;
+}

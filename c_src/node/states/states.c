@@ -1,0 +1,415 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * States of sandboxes: carries messages between coordinators and replicas, and
+ * answers calls. */
+#include "api/results.h"
+#include "base/ensure.h"
+#include "base/err.h"
+#include "etf/writer.h"
+#include "node/audit/audit.h"
+#include "node/states/internal.h"
+#include "state/message.h"
+#include "state/replica.h"
+
+enum { BINARY_HEAD_SIZE = 5 }; /* tag and size */
+
+/* A repetition has the same ticket, version and checksum, all in its head. */
+static uint64_t key_of(const struct state_send *send)
+{
+    static const uint64_t seed[2] = {0};
+    size_t size = size_min(send->message.size, STATE_MESSAGE_HEAD_SIZE_MAX);
+
+    return send->message.size + send->value.size > CHUNKS_MESSAGE_MIN
+               ? map_hash(seed, bytes_of(send->message.data, size))
+               : 0;
+}
+
+/* Sends a message to a replica, as a binary of the message and the value.
+ * `blob` has the value, or the message if there is no value; or is NULL. */
+static int send_replica(struct node *node, struct link *link,
+                        const struct state_send *send)
+{
+    struct chunks_message body = {
+        .body = send->message, .blob = send->blob, .key = key_of(send)};
+    struct buf head;
+    int rv;
+
+    buf_init(&head, BINARY_HEAD_SIZE + STATE_MESSAGE_HEAD_SIZE_MAX);
+    etf_put_binary_head(&head, send->message.size + send->value.size);
+    if (send->value.size > 0) {
+        buf_put_bytes(&head, send->message);
+        body.body = send->value;
+    }
+    rv = buf_error(&head);
+    if (rv == 0) {
+        body.head = buf_bytes(&head);
+        rv = links_send(node, link, "replica", &body);
+    }
+    buf_close(&head);
+    return rv;
+}
+
+/* Sends to another member. The coordinator repeats lost messages. */
+void states_to_member(struct node *node, const struct state_send *send)
+{
+    struct link *link = links_member(node, send->to);
+    int rv;
+
+    if (link == NULL) {
+        return;
+    }
+    rv = send_replica(node, link, send);
+    if (rv != 0) {
+        node->counters.dropped_messages++;
+        log_line(LOG_WARN, "replica_busy", "why=\"%s\"", err_text(rv));
+    }
+}
+
+static void to_replica(struct node *node, const struct state_send *send)
+{
+    int rv;
+
+    if (send->to != node->self->id) {
+        states_to_member(node, send);
+        return;
+    }
+    rv = replica_submit(node, send->to, send->message, send->value, send->blob);
+    if (rv != 0) {
+        /* The coordinator repeats it, as after a lost message. */
+        log_line(LOG_WARN, "replica_busy", "why=\"%s\"", err_text(rv));
+    }
+}
+
+static void put_value(struct node *node, const struct state_completion *done)
+{
+    struct buf *result = &node->result.term;
+
+    results_begin_state(result);
+    if (done->blob != NULL) {
+        result_splice(node, done->value, done->blob);
+    } else {
+        etf_put_raw(result, done->value);
+    }
+    results_end_state(result, done->version.epoch, done->version.seq);
+}
+
+static void completed(struct node *node, const struct state_completion *done)
+{
+    struct request *request = requests_find(node, done->user);
+    struct buf *result = result_begin(node);
+
+    if (request == NULL) {
+        return;
+    }
+    if (handler_of(node, &request->api)->stored != NULL) {
+        handler_of(node, &request->api)->stored(node, request, done);
+        return;
+    }
+    if (done->type == STATE_WRITE && done->rv == 0) {
+        audit_acknowledged(node, request->api.id, done->version);
+    }
+    if (done->rv == ERR_STALE_EPOCH) {
+        results_put_stale_epoch(result, done->version.epoch);
+    } else if (done->rv == ERR_STALE_VERSION) {
+        results_put_stale_version(result, done->version.epoch,
+                                  done->version.seq);
+    } else if (done->rv != 0) {
+        results_put_error_code(result, done->rv);
+    } else if (request->api.type == API_DELETE_STATE) {
+        results_put_ok(result);
+    } else if (done->type == STATE_WRITE) {
+        const struct sandbox *sandbox =
+            registry_sandbox(&node->machine.registry, request->api.id);
+
+        results_put_replicated(result, done->version.epoch, done->version.seq,
+                               sandbox == NULL ? 0 : sandbox->replica_count);
+    } else if (done->has_value && done->value.size > 0) {
+        put_value(node, done);
+    } else {
+        results_put_error_code(result, ERR_NOT_FOUND);
+    }
+    request_finish(node, request);
+}
+
+static void carry_out(struct node *node, const struct state_effects *effects)
+{
+    for (size_t i = 0; i < effects->send_count; i++) {
+        to_replica(node, &effects->sends[i]);
+    }
+    /* Completions never start an operation, so the arrays stay valid. */
+    for (size_t i = 0; i < effects->completion_count; i++) {
+        const struct state_completion *done = &effects->completions[i];
+
+        if (done->type == STATE_SEAL || done->type == STATE_MOVE) {
+            struct states_task *seal =
+                (struct states_task *)(uintptr_t)done->user;
+
+            seal->done(node, seal, done);
+        } else {
+            completed(node, done);
+        }
+    }
+}
+
+int states_start(struct node *node, const struct state_request *request)
+{
+    struct state_effects effects;
+    int rv = state_start(node->states->table, request, node->now_ms, &effects);
+
+    if (rv == 0) {
+        carry_out(node, &effects);
+    }
+    return rv;
+}
+
+static int receive_answer(struct node *node, uint64_t from,
+                          struct bytes message, struct blob *blob)
+{
+    struct state_effects effects;
+    int rv = state_receive(node->states->table, from, message, blob,
+                           node->now_ms, &effects);
+
+    if (rv == 0) {
+        carry_out(node, &effects);
+    }
+    return rv;
+}
+
+static int receive_replica(struct node *node, struct link *link,
+                           struct bytes message, struct blob *shared)
+{
+    size_t head_size =
+        shared != NULL ? state_message_head_size(message) : message.size;
+    int rv;
+
+    if (state_message_is_request(message)) {
+        struct bytes head = bytes_of(message.data, head_size);
+        struct bytes value =
+            bytes_of(message.data + head_size, message.size - head_size);
+
+        if (replica_refuses(node, link, head, value)) {
+            return 0;
+        }
+        rv = replica_submit(node, link->member->id, head, value, shared);
+    } else {
+        rv = receive_answer(node, link->member->id, message, shared);
+    }
+    if (rv == ERR_MALFORMED || rv == ERR_TRUNCATED) {
+        node->counters.refused_frames++;
+        peer_cut(link->peer, "malformed replica message");
+    }
+    return 0;
+}
+
+int states_receive(struct node *node, struct link *link, struct bytes message,
+                   struct blob *shared)
+{
+    struct blob *frame = shared == NULL && message.size >= STATE_SHARED_MIN
+                             ? peer_take_frame(link->peer)
+                             : NULL;
+    int rv =
+        receive_replica(node, link, message, shared != NULL ? shared : frame);
+
+    blob_release(frame);
+    return rv;
+}
+
+/* Passes on an answer of the local replica, and frees it. The bytes of a big
+ * one are held without a copy. */
+static void take_answer(struct node *node, uint64_t to, struct buf *message)
+{
+    struct state_send send = {.to = to, .message = buf_bytes(message)};
+
+    if (message->size > CHUNKS_MESSAGE_MIN) {
+        send.blob = blob_take(message); /* NULL: copied */
+    }
+    if (to == node->self->id) {
+        int rv = receive_answer(node, to, send.message, send.blob);
+
+        ensure(rv == 0 || rv == ERR_NOMEM);
+    } else {
+        states_to_member(node, &send);
+    }
+    blob_release(send.blob);
+    buf_close(message);
+}
+
+void states_drain(struct node *node)
+{
+    struct buf message;
+    uint64_t to;
+
+    while (state_db_take(node->states->db, &to, &message) == 0) {
+        take_answer(node, to, &message);
+    }
+}
+
+void states_turn(struct node *node)
+{
+    struct state_effects effects;
+
+    store_watch(node);
+    if (state_deadline_ms(node->states->table) <= node->now_ms &&
+        state_tick(node->states->table, node->now_ms, &effects) == 0) {
+        carry_out(node, &effects);
+    }
+}
+
+bool states_find_home(void *arg, struct state_request *request)
+{
+    const struct node *node = (const struct node *)arg;
+    struct home home;
+
+    if (!registry_find_home(&node->machine.registry, request->id, &home) ||
+        home.birth != request->birth) {
+        return false;
+    }
+    request->home = home.number;
+    request->replica_count = home.count;
+    memcpy(request->replicas, home.replicas,
+           home.count * sizeof(home.replicas[0]));
+    return true;
+}
+
+static void states_replicate(struct node *node, struct request *request)
+{
+    const struct api_request *api = &request->api;
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, api->id);
+    struct state_request write = {
+        .type = STATE_WRITE,
+        .id = api->id,
+        .epoch = api->epoch,
+        .seq = api->has_seq ? api->seq : 0,
+        .is_brief = node->machine.version >= COMMAND_VERSION_3,
+        /* An empty value is a deleted state; no term is empty. */
+        .value = api->type == API_DELETE_STATE ? bytes_of(NULL, 0) : api->state,
+        .blob = request->blob,
+        .has_crc = request->has_crc,
+        .crc = request->crc,
+        .deadline_ms = request->deadline.key,
+        .user = request->number};
+    int rv;
+
+    /* Epochs grow with the log. If this member hasn't applied the epoch yet,
+     * the call waits for it. Otherwise the epoch is in the registry, or was
+     * never granted. */
+    if ((sandbox == NULL || sandbox->epoch < api->epoch) &&
+        command_epoch(&node->machine, node->machine.applied_index) <
+            api->epoch) {
+        list_append(&node->states->waiting_applied, &request->queue);
+        return;
+    }
+    if (sandbox == NULL) {
+        request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    if (sandbox->epoch != api->epoch) {
+        results_put_stale_epoch(result_begin(node), sandbox->epoch);
+        request_finish(node, request);
+        return;
+    }
+    write.birth = sandbox->birth;
+    ensure(states_find_home(node, &write));
+    rv = states_start(node, &write);
+    if (rv != 0) {
+        request_fail(node, request, rv);
+    }
+}
+
+void states_applied(struct node *node)
+{
+    struct list again;
+    struct list *first;
+
+    if (list_is_empty(&node->states->waiting_applied)) {
+        return;
+    }
+    list_init(&again);
+    while ((first = list_take_first(&node->states->waiting_applied)) != NULL) {
+        list_append(&again, first);
+    }
+    while ((first = list_take_first(&again)) != NULL) {
+        states_replicate(node, LIST_ENTRY(first, struct request, queue));
+    }
+}
+
+/* Reads a state from all replicas, or only from this member's. */
+static void read_state(struct node *node, struct request *request, bool is_own)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+    struct state_request read = {.type = STATE_READ,
+                                 .id = request->api.id,
+                                 .home = STATE_HOME_ANY,
+                                 .replicas = {node->self->id},
+                                 .replica_count = 1,
+                                 .deadline_ms = request->deadline.key,
+                                 .user = request->number};
+    int rv;
+
+    if (sandbox == NULL) {
+        request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    read.birth = sandbox->birth;
+    if (!is_own) {
+        ensure(states_find_home(node, &read));
+    }
+    rv = states_start(node, &read);
+    if (rv != 0) {
+        request_fail(node, request, rv);
+    }
+}
+
+static void states_recover(struct node *node, struct request *request)
+{
+    read_state(node, request, false);
+}
+
+static void states_get(struct node *node, struct request *request)
+{
+    read_state(node, request, true);
+}
+
+/* Answers from this member's replica. False: the value is too big for the
+ * loop's thread, or there may be a newer one that it can't see. */
+static bool answer_own(struct node *node, const struct api_request *api,
+                       struct buf *result)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, api->id);
+    struct buf value;
+    uint64_t epoch;
+    uint64_t seq;
+    int rv;
+
+    if (sandbox == NULL) {
+        results_put_error_code(result, ERR_NOT_FOUND);
+        return true;
+    }
+    buf_init(&value, STATE_SHARED_MIN);
+    rv = state_db_get(node->states->db, sandbox->id, sandbox->birth, &epoch,
+                      &seq, &value);
+    if (rv == ERR_LIMIT || rv == ERR_BUSY) {
+        buf_close(&value);
+        return false;
+    }
+    if (rv != 0 || value.size == 0) {
+        results_put_error_code(result, rv != 0 ? rv : ERR_NOT_FOUND);
+    } else {
+        results_put_state(result, buf_bytes(&value), epoch, seq);
+    }
+    buf_close(&value);
+    return true;
+}
+
+const struct handler states_handlers[] = {
+    {.type = API_REPLICATE_STATE, .start = states_replicate},
+    {.type = API_DELETE_STATE, .start = states_replicate},
+    {.type = API_GET_STATE, .try_answer = answer_own, .start = states_get},
+    {.type = API_RECOVER_STATE,
+     .repeat = HANDLER_AGAIN,
+     .lead = request_read,
+     .at_read = states_recover},
+    {0},
+};

@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The store of this member's replicas, and its errors. */
+#include "base/err.h"
+#include "node/audit/audit.h"
+#include "node/states/internal.h"
+
+enum { MAKE_WAY_AGAIN_MS = 60000 };
+
+static void wake(void *arg)
+{
+    const struct node *node = (const struct node *)arg;
+
+    loop_wake(node->loop);
+}
+
+/* Called on the writer thread. */
+static void changed(void *arg, enum state_db_change change, struct bytes id,
+                    uint64_t epoch, uint64_t seq)
+{
+    struct node *node = (struct node *)arg;
+
+    if (change == STATE_DB_DAMAGED) {
+        damaged_note(&node->states->damaged, id, false);
+    } else {
+        audit_stored(node, change, id, epoch, seq);
+    }
+}
+
+int states_open(struct node *node, bool is_begun, struct buf *error)
+{
+    struct state_db_config config = {.dir = node->settings->data_dir,
+                                     .map_size = node->settings->state_map_size,
+                                     .is_batched = true,
+                                     .ready = wake,
+                                     .changed = changed,
+                                     .ready_arg = node};
+    int rv = is_begun ? state_db_require(config.dir, error) : 0;
+
+    if (rv == 0) {
+        rv = state_db_open(&config, error, &node->states->db);
+    }
+    if (rv == 0) {
+        rv = state_table_new(node->self->id, rng_next(&node->rng),
+                             &node->states->table);
+    }
+    if (rv == 0) {
+        state_follow(node->states->table, states_find_home, node);
+    }
+    return rv;
+}
+
+void states_close(struct node *node)
+{
+    sizes_close(node);
+    state_db_close(node->states->db);
+    state_table_free(node->states->table);
+    node->states->db = NULL;
+}
+
+void states_release(struct node *node)
+{
+    state_db_release(node->states->db);
+}
+
+uint64_t states_deadline_ms(const struct node *node)
+{
+    return state_deadline_ms(node->states->table);
+}
+
+int states_delete(struct node *node, struct bytes key, uint64_t until)
+{
+    return state_db_delete(node->states->db, key, until);
+}
+
+int states_forget(struct node *node, struct bytes key, uint64_t epoch,
+                  uint64_t index)
+{
+    /* A successor may begin with the same entry, but not with its number. */
+    uint64_t last = node->machine.version >= COMMAND_VERSION_3 ? index - 1 : 0;
+
+    return states_delete(node, key, last > epoch ? last : epoch);
+}
+
+static bool is_replica(const struct node *node, const struct sandbox *sandbox)
+{
+    uint64_t self = node->self->id;
+
+    for (uint8_t i = 0; i < sandbox->replica_count; i++) {
+        if (sandbox->replicas[i] == self) {
+            return true;
+        }
+    }
+    for (uint8_t i = 0; sandbox->next != NULL && i < sandbox->next->count;
+         i++) {
+        if (sandbox->next->replicas[i] == self) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Deletes the state of a sandbox that isn't in the restored registry, or has
+ * got another home. If its id has a new sandbox, only older states are deleted.
+ */
+int states_sandbox_replaced(struct node *node, const struct sandbox *was)
+{
+    const struct sandbox *now =
+        registry_sandbox(&node->machine.registry, was->id);
+    uint64_t until =
+        command_epoch(&node->machine, consensus_restored_index(node));
+
+    if (node->states->db == NULL || node->is_stopping) {
+        return 0;
+    }
+    if (now != NULL && now->birth == was->birth) {
+        return now->home == was->home || is_replica(node, now) ||
+                       !is_replica(node, was)
+                   ? 0
+                   : state_db_retire(node->states->db, was->id, until);
+    }
+    return states_delete(node, was->id, now != NULL ? now->birth - 1 : until);
+}
+
+/* Returns whether the store is damaged or fails. A full store doesn't count,
+ * since it is as full on other members. */
+static bool is_broken(const struct node *node)
+{
+    return node->states->db_unreadable > 0 ||
+           (node->states->db_trouble != 0 &&
+            node->states->db_trouble != ERR_NO_SPACE);
+}
+
+const char *states_store(const struct node *node)
+{
+    if (node->states->db_trouble == 0) {
+        return node->states->db_unreadable > 0 ? "corrupt" : "ok";
+    }
+    return err_atom(node->states->db_trouble);
+}
+
+struct states_file states_file(const struct node *node)
+{
+    const struct states *states = node->states;
+
+    return (struct states_file){.used_size =
+                                    state_db_figures(states->db)->used_size,
+                                .size_max = node->settings->state_map_size,
+                                .unreadable = states->db_unreadable};
+}
+
+/* Where one disk has failed in part, the log may be next. Not time and again:
+ * the successor may be no better off. */
+static void make_way(struct node *node)
+{
+    if (is_broken(node) && consensus_is_leader(node) &&
+        consensus_membership(node)->voter_count > 1 &&
+        node->now_ms >= node->states->db_make_way_ms) {
+        node->states->db_make_way_ms = node->now_ms + MAKE_WAY_AGAIN_MS;
+        consensus_step_down(node);
+    }
+}
+
+/* Logs problems of the store for the operator. Callers only see refusals. */
+static void tell_trouble(struct node *node)
+{
+    uint64_t unreadable;
+    int trouble = state_db_trouble(node->states->db, &unreadable);
+
+    if (unreadable > node->states->db_unreadable) {
+        log_line(LOG_ERROR, "states_damaged", "dir=%s unreadable_blocks=%llu",
+                 node->settings->data_dir, (unsigned long long)unreadable);
+    }
+    if (trouble != 0 && trouble != node->states->db_trouble) {
+        log_line(LOG_WARN, "states_failing", "dir=%s why=\"%s\"",
+                 node->settings->data_dir, err_text(trouble));
+    } else if (trouble == 0 && node->states->db_trouble != 0) {
+        log_line(LOG_INFO, "states_work", "dir=%s", node->settings->data_dir);
+    }
+    node->states->db_unreadable = unreadable;
+    node->states->db_trouble = trouble;
+}
+
+void store_watch(struct node *node)
+{
+    tell_trouble(node);
+    make_way(node);
+}

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Offline recovery: the remaining data directories
+ * of a cluster, and what is known of the states in them. */
+#ifndef QUORATE_RECOVERY_RECOVER_H
+#define QUORATE_RECOVERY_RECOVER_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "recovery/survivor.h"
+
+#include <stddef.h>
+#include <stdint.h>
+
+enum { RECOVER_DIRS_MAX = REGISTRY_REPLICAS_MAX };
+
+struct recover {
+    struct survivor survivors[RECOVER_DIRS_MAX];
+    size_t count;      /* opened directories, in the given order */
+    size_t newest;     /* index of the most advanced log */
+    uint32_t left;     /* remaining voters of the newest membership */
+    uint32_t left_old; /* the same, of its old half */
+};
+
+/* What remains of a sandbox's state. */
+enum recover_find {
+    RECOVER_KEPT,   /* a copy that includes all acknowledged writes */
+    RECOVER_BEHIND, /* a copy; the lost replicas may have a newer one */
+    RECOVER_NONE,   /* a replica is here, but no state was saved */
+    RECOVER_LOST,   /* all its replicas are lost */
+    RECOVER_FINDS
+};
+
+/* Opens the directories. Errors are those of survivor_open(); ERR_BADARG: they
+ * don't belong together. Must be closed also after an error. */
+int recover_open(struct recover *recover, const char *const *dirs, size_t count,
+                 struct buf *error) MUST_USE;
+void recover_close(struct recover *recover);
+
+/* Returns whether the remaining voters can elect a leader. */
+bool recover_has_quorum(const struct recover *recover);
+
+/* Finds the newest copy of a sandbox's state in all directories. The caller
+ * closes its bytes. *ret_holder: the directory that has it; NULL: none. */
+int recover_look(struct recover *recover, const struct sandbox *sandbox,
+                 enum recover_find *ret_find, struct survivor_state *ret_state,
+                 const struct survivor **ret_holder) MUST_USE;
+
+struct recover_request {
+    const char *cluster;  /* its id, as a confirmation */
+    const char *position; /* TERM:INDEX that the log must reach, or NULL */
+    bool behind;          /* accept a log that lacks entries */
+};
+
+/* Makes the first directory the only member of a new cluster. */
+int recover_apply(struct recover *recover,
+                  const struct recover_request *request,
+                  struct buf *error) MUST_USE;
+
+#endif

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Reads the data directory of a stopped member, as its start would: its
+ * identity, its whole log, and its replicas of states. All log entries are
+ * applied, committed or not, since no other member can tell. */
+#ifndef QUORATE_RECOVERY_SURVIVOR_H
+#define QUORATE_RECOVERY_SURVIVOR_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "cluster/descriptor.h"
+#include "command/command.h"
+#include "io/sys.h"
+#include "raft/raft.h"
+#include "state/message.h"
+#include "store/state/state_db.h"
+#include "store/wal/wal.h"
+
+#include <semaphore.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+struct survivor {
+    const char *dir; /* borrowed */
+    struct sys_lock lock;
+    struct descriptor descriptor;
+    struct descriptor next; /* identity of a begun recovery; id 0: none */
+    bool is_recovered;      /* `next` is in the log */
+    uint64_t term;          /* latest term seen */
+    uint64_t last_term;     /* of the last entry */
+    uint64_t last_index;
+    bool is_log_reset; /* only the snapshot counts; the log is written anew
+                          after it */
+    uint64_t snapshot_index;      /* surely committed; 0: unknown */
+    struct membership membership; /* the newest one, committed or not */
+    struct command_machine machine;
+    struct wal *wal;
+    struct state_db *db;
+    sem_t ready; /* posted for each answer of the store, and each write of the
+                    log */
+    _Atomic int wal_status;
+};
+
+/* The newest version of a state in a replica. */
+struct survivor_state {
+    bool has_version;
+    bool has_value;
+    struct state_stamp stamp;
+    struct buf bytes; /* owned; has `value` */
+    struct bytes value;
+    uint32_t crc;
+};
+
+/* Locks and reads a directory. Like a start, it removes an incomplete record at
+ * the end of the log. ERR_NOT_FOUND, ERR_IN_USE, ERR_CORRUPT, ERR_UNSUPPORTED,
+ * ERR_BADARG, ERR_IO, ERR_NOMEM, with a line in `error`. Must be closed also
+ * after an error. */
+int survivor_open(struct survivor *survivor, const char *dir,
+                  struct buf *error) MUST_USE;
+void survivor_close(struct survivor *survivor);
+
+/* Compares the logs of two members by the rule for votes (Raft dissertation,
+ * 3.6.1). <0: `a` lacks entries that `b` has. */
+int survivor_compare(const struct survivor *a, const struct survivor *b);
+
+/* Read and write a sandbox's state. Errors are those of the store. The caller
+ * closes ret_state->bytes. */
+int survivor_state(struct survivor *survivor, const struct sandbox *sandbox,
+                   struct survivor_state *ret_state) MUST_USE;
+int survivor_put_state(struct survivor *survivor, const struct sandbox *sandbox,
+                       const struct survivor_state *state) MUST_USE;
+
+/* Writes to the log. Returns 0 once it is on disk. */
+int survivor_append(struct survivor *survivor,
+                    const struct raft_persist *persist) MUST_USE;
+
+#endif

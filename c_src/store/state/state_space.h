@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Which pages of a file are in use. Pure. Private to state_db. */
+#ifndef QUORATE_STORE_STATE_STATE_SPACE_H
+#define QUORATE_STORE_STATE_STATE_SPACE_H
+
+#include "base/attr.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct state_space {
+    uint64_t *bits;    /* owned; 1: in use; those from `size` on are 0 */
+    size_t word_count; /* of `bits` */
+    size_t size;       /* pages */
+    size_t free_count; /* of them */
+    size_t next;       /* where the next search begins, so that writes go on */
+};
+
+void state_space_close(struct state_space *space);
+
+/* Adds free pages, up to `size`. ERR_NOMEM: nothing has changed. */
+int state_space_extend(struct state_space *space, size_t size) MUST_USE;
+
+/* Takes `count` free pages in a row. False: there are none. */
+bool state_space_take(struct state_space *space, size_t count,
+                      size_t *ret_first) MUST_USE;
+
+/* Takes these pages. False: they aren't all there and free, and nothing has
+ * changed. */
+bool state_space_mark(struct state_space *space, size_t first,
+                      size_t count) MUST_USE;
+
+/* Gives back pages that are in use. */
+void state_space_release(struct state_space *space, size_t first, size_t count);
+
+/* Gives back all pages. */
+void state_space_clear(struct state_space *space);
+
+#endif

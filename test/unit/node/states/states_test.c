@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * States, as their owners and others see them. */
+#include "base/mem.h"
+#include "node/states/internal.h"
+#include "state/message.h"
+#include "unit/node/fixture.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { BIG = 100 * 1024, SOON_MS = 60 };
+
+/* A sandbox that runs; gives its epoch. */
+static unsigned long long own(struct fixture *f, struct remote *worker)
+{
+    return number_of(worker_create(f, worker, "a", "#{}"), "epoch");
+}
+
+static uint32_t replicate(struct remote *worker, unsigned long long epoch,
+                          const char *value)
+{
+    return remote_ask(worker, "state_replicator", "replicate_state",
+                      "[\"a\", %llu, %s]", epoch, value);
+}
+
+static void the_owners_state_is_kept(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+    char expected[64];
+
+    assert_string_equal(
+        ask(f, worker, "state_replicator", "recover_state", "[\"a\"]"),
+        "{error,not_found}");
+    assert_has(fixture_await_answer(f, worker, replicate(worker, epoch, "one")),
+               "{ok,");
+    assert_has(fixture_await_answer(f, worker, replicate(worker, epoch, "two")),
+               "{ok,");
+    (void)snprintf(expected, sizeof(expected), "{ok,two,{%llu,2}}", epoch);
+    assert_string_equal(
+        ask(f, worker, "state_replicator", "recover_state", "[\"a\"]"),
+        expected);
+    assert_string_equal(
+        ask(f, worker, "state_replicator", "get_state", "[\"a\"]"), expected);
+}
+
+static void an_owner_of_yesterday_writes_nothing(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+    char expected[64];
+
+    (void)snprintf(expected, sizeof(expected), "{error,{stale_epoch,%llu}}",
+                   epoch);
+    assert_string_equal(
+        fixture_await_answer(f, worker, replicate(worker, epoch - 1, "old")),
+        expected);
+    assert_string_equal(
+        ask(f, worker, "state_replicator", "recover_state", "[\"a\"]"),
+        "{error,not_found}");
+}
+
+/* The owner may know its epoch before this member has applied the entry. */
+static void an_epoch_of_tomorrow_is_waited_for(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    const struct command nothing = {.type = COMMAND_STOP,
+                                    .id = bytes_of("b", 1)};
+    uint64_t next =
+        command_epoch(&f->node->machine, consensus_settle(f->node)) + 1;
+    uint32_t number = replicate(worker, next, "new");
+
+    await(f, !list_is_empty(&f->node->states->waiting_applied));
+    assert_null(remote_answer(worker, number));
+    consensus_submit(f->node, &nothing);
+    assert_string_equal(fixture_await_answer(f, worker, number),
+                        "{error,not_found}");
+}
+
+/* --- Big ones, which are looked at beside the loop ------------------------ */
+
+static const char *big(char letter)
+{
+    static char text[BIG + 3];
+
+    memset(text, letter, sizeof(text) - 1);
+    text[0] = '"';
+    text[BIG + 1] = '"';
+    return text;
+}
+
+/* If it did, the big one would come too late. */
+static void a_small_state_does_not_overtake_a_big_one(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+    uint32_t first =
+        remote_ask(worker, "state_replicator", "replicate_state",
+                   "[\"a\", %llu, %s, #{seq => 1}]", epoch, big('x'));
+    uint32_t second = remote_ask(worker, "state_replicator", "replicate_state",
+                                 "[\"a\", %llu, small, #{seq => 2}]", epoch);
+
+    assert_has(fixture_await_answer(f, worker, first), "{ok,");
+    assert_has(fixture_await_answer(f, worker, second), "{ok,");
+    assert_has(ask(f, worker, "state_replicator", "recover_state", "[\"a\"]"),
+               "{ok,small,");
+}
+
+static void a_big_state_that_cannot_be_read_is_refused(void **state)
+{
+    static char text[BIG + 100];
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+
+    (void)snprintf(text, sizeof(text), "#{k => %s, k => 1}", big('y'));
+    assert_has(fixture_await_answer(f, worker, replicate(worker, epoch, text)),
+               "{error,{badarg,");
+    /* Its caller is gone before that is known. */
+    (void)replicate(worker, epoch, text);
+    await(f, f->node->counters.calls >= 3);
+    fixture_disconnect(f, worker);
+    fixture_pass(f, SOON_MS);
+    worker = fixture_connect(f, 0, "w@127.0.0.1", 0);
+    assert_string_equal(
+        ask(f, worker, "state_replicator", "recover_state", "[\"a\"]"),
+        "{error,not_found}");
+}
+
+static void a_read_takes_its_time_as_an_option(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+
+    assert_has(fixture_await_answer(f, worker, replicate(worker, epoch, "one")),
+               "{ok,");
+    assert_has(ask(f, worker, "state_replicator", "recover_state",
+                   "[\"a\", #{timeout => 60000}]"),
+               "{ok,one,");
+    assert_has(ask(f, worker, "state_replicator", "recover_state",
+                   "[\"a\", #{seq => 1}]"),
+               "{error,{badarg,");
+}
+
+/* The longest id, and the homes of a state that has moved. */
+static void the_longest_head_is_sent_with_a_big_value(void **state)
+{
+    struct fixture *f = *state;
+    const struct state_message write = {
+        .kind = STATE_KIND_WRITE,
+        .birth = 1,
+        .stamp = {.home = 5, .version = {.epoch = 1, .seq = 1}},
+        .has_value = true,
+        .id = bytes_of(big('x'), STATE_ID_SIZE_MAX),
+        .value = bytes_of(big('x'), BIG)};
+    struct state_send send = {.value = write.value};
+    struct buf head;
+
+    fixture_start(f, 0);
+    fixture_start(f, 1);
+    (void)fixture_leader(f);
+    buf_init(&head, STATE_MESSAGE_HEAD_SIZE_MAX);
+    assert_ok(state_message_encode_head(&write, &head));
+    assert_int_equal(head.size, STATE_MESSAGE_HEAD_SIZE_MAX);
+    send.to = f->members[1].node->self->id;
+    send.message = buf_bytes(&head);
+    f->node->counters.dropped_messages = 0;
+    states_to_member(f->node, &send);
+    buf_close(&head);
+    assert_int_equal(f->node->counters.dropped_messages, 0);
+    assert_int_equal(links_member(f->node, send.to)->chunks.out_count, 1);
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, fixture_alone, fixture_close)
+    const struct CMUnitTest tests[] = {
+        TEST(the_owners_state_is_kept),
+        TEST(an_owner_of_yesterday_writes_nothing),
+        TEST(an_epoch_of_tomorrow_is_waited_for),
+        TEST(a_small_state_does_not_overtake_a_big_one),
+        TEST(a_big_state_that_cannot_be_read_is_refused),
+        TEST(a_read_takes_its_time_as_an_option),
+        cmocka_unit_test_setup_teardown(
+            the_longest_head_is_sent_with_a_big_value, fixture_three,
+            fixture_close),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
