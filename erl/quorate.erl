@@ -54,6 +54,8 @@
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
               log_levels/0, plan/0, plan_result/0]).
 
+-import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
+
 -define(TIMEOUT_MS, 5000).
 -define(MEMBERS_TIMEOUT_MS, 60000).
 
@@ -292,7 +294,7 @@ change_sandbox(_, _) ->
 %% processes end. It needs no room on a worker until somebody calls it, by {@link call/3} or
 %% {@link via/2}, or wakes it. It must have checkpoints, and not be pinned.
 -spec sleep(any_id()) -> ok | {error, reason()}.
-sleep(Id) -> repeatable(quorate, sleep, [Id], ?TIMEOUT_MS).
+sleep(Id) -> quorate_client:sleep(Id).
 
 %% @equiv wake(Id, #{})
 -spec wake(any_id()) -> result(sandbox()).
@@ -301,10 +303,7 @@ wake(Id) -> wake(Id, #{}).
 %% @doc Wakes a sandbox, on any worker, and returns it once it runs. Has no effect on one that is
 %% awake.
 -spec wake(any_id(), #{timeout => pos_integer()}) -> result(sandbox()).
-wake(Id, Options) when is_map(Options) ->
-    repeatable(quorate, wake, [Id, Options], timeout(Options));
-wake(_, _) ->
-    {error, {badarg, options}}.
+wake(Id, Options) -> quorate_client:wake(Id, Options).
 
 %% @doc Pins a sandbox to its worker: it moves only by {@link move_sandbox/2}, and as the last one
 %% from a drained worker. If its worker is lost, another one gets it.
@@ -352,7 +351,7 @@ sandbox(Id) -> read(quorate, sandbox, [Id]).
 %% copy, without asking the others. The answer then has `consistency => local' and
 %% `applied_index', the last log entry that the copy includes.
 -spec sandbox(any_id(), read_options()) -> result(sandbox()).
-sandbox(Id, Options) -> read(quorate, sandbox, [Id, Options], Options).
+sandbox(Id, Options) -> quorate_client:sandbox(Id, Options).
 
 %% @doc Lists the first 10,000 sandboxes, sorted by id.
 -spec sandboxes() -> [sandbox()] | {error, reason()}.
@@ -363,7 +362,7 @@ sandboxes() -> read(quorate, sandboxes, []).
 -spec sandboxes(#{limit => pos_integer(), 'after' => any_id(), worker => node(),
                   consistency => local | linearizable, timeout => pos_integer()}) ->
           [sandbox()] | {error, reason()}.
-sandboxes(Options) -> read(quorate, sandboxes, [Options], Options).
+sandboxes(Options) -> quorate_client:sandboxes(Options).
 
 %% @doc Saves the state of the sandbox that the calling process belongs to.
 -spec replicate_state(term()) -> result(map()).
@@ -375,7 +374,7 @@ replicate_state(State, Options) when is_map(Options) ->
     case quorate_node_table:context(group_leader()) of
         {ok, Id, Epoch} -> replicate_state(Id, Epoch, State, Options);
         error ->
-            case quorate_name_client:no_member() of
+            case quorate_client:no_member() of
                 not_distributed -> {error, not_distributed};
                 no_member -> {error, {badarg, not_in_sandbox}}
             end
@@ -392,19 +391,8 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 %% the calls, and an older write never replaces a newer one.
 -spec replicate_state(any_id(), epoch(), term(),
                       #{seq => pos_integer(), timeout => pos_integer()}) -> result(map()).
-replicate_state(Id, Epoch, State, #{seq := _} = Options) ->
-    repeatable(state_replicator, replicate_state, [Id, Epoch, State, Options],
-               timeout(Options));
-replicate_state(Id, Epoch, State, Options) when is_map(Options) ->
-    case quorate_node_table:next_seq(Id, Epoch) of
-        {ok, Seq} ->
-            replicate_state(Id, Epoch, State, Options#{seq => Seq});
-        error ->
-            once(state_replicator, replicate_state, [Id, Epoch, State, Options],
-                 timeout(Options))
-    end;
-replicate_state(_, _, _, _) ->
-    {error, {badarg, options}}.
+replicate_state(Id, Epoch, State, Options) ->
+    quorate_client:replicate_state(Id, Epoch, State, Options).
 
 %% @doc Returns the newest acknowledged state, from a majority of the replicas.
 -spec recover_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
@@ -412,8 +400,7 @@ recover_state(Id) -> recover_state(Id, ?TIMEOUT_MS).
 
 %% @doc As {@link recover_state/1}, within `Timeout' ms.
 -spec recover_state(any_id(), pos_integer()) -> {ok, term(), version()} | {error, reason()}.
-recover_state(Id, Timeout) ->
-    answer(quorate_call:timed(repeatable, state_replicator, recover_state, [Id], Timeout)).
+recover_state(Id, Timeout) -> quorate_client:recover_state(Id, Timeout).
 
 %% @doc Returns the state in this member's own replica, which may be out of date.
 -spec get_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
@@ -513,12 +500,12 @@ unregister(_, _) -> {error, {badarg, pid}}.
 
 %% @doc Returns the process with this name, and its epoch, by a linearizable read.
 -spec whereis(name()) -> {ok, pid(), epoch()} | {error, reason()}.
-whereis(Name) -> read(consistency_manager, whereis, [Name]).
+whereis(Name) -> quorate_client:whereis(Name).
 
 %% @doc As {@link whereis/1}, with options. `#{consistency => local}' reads this member's
 %% copy, without asking the others.
 -spec whereis(name(), read_options()) -> {ok, pid(), epoch()} | {error, reason()}.
-whereis(Name, Options) -> read(consistency_manager, whereis, [Name, Options], Options).
+whereis(Name, Options) -> quorate_client:whereis(Name, Options).
 
 %% @doc Returns the process with this name, its epoch, and the `Meta' of its registration,
 %% by a linearizable read.
@@ -539,7 +526,7 @@ names() -> read(consistency_manager, names, []).
 -spec names(#{limit => pos_integer(), 'after' => name(), worker => node(),
               consistency => local | linearizable, timeout => pos_integer()}) ->
           [entry()] | {error, reason()}.
-names(Options) -> read(consistency_manager, names, [Options], Options).
+names(Options) -> quorate_client:names(Options).
 
 %% @doc Returns whether the member that this node talks to can reach a majority.
 -spec has_quorum() -> boolean().
@@ -554,7 +541,7 @@ token() -> read(quorum_manager, token, []).
 %% included.
 -spec token(#{required => pos_integer(), timeout => pos_integer()}) ->
           result(non_neg_integer()) | {error, quorate_execute:failure()}.
-token(Options) -> read(quorum_manager, token, [Options], Options).
+token(Options) -> quorate_client:token(Options).
 
 %% @equiv execute_with_quorum(Work, #{})
 -spec execute_with_quorum(quorate_execute:work()) ->
@@ -828,22 +815,6 @@ await_process(Id, Timeout) ->
         {ok, #{pid := Pid, epoch := Epoch}} -> {ok, Pid, Epoch};
         {error, Reason} -> {error, Reason}
     end.
-
-read(Module, Function, Args) -> repeatable(Module, Function, Args, ?TIMEOUT_MS).
-
-read(Module, Function, Args, Options) -> repeatable(Module, Function, Args, timeout(Options)).
-
-repeatable(Module, Function, Args, Timeout) ->
-    answer(quorate_call:repeatable(Module, Function, Args, Timeout)).
-
-once(Module, Function, Args, Timeout) ->
-    answer(quorate_call:once(Module, Function, Args, Timeout)).
-
-answer({error, no_member}) -> {error, quorate_name_client:no_member()};
-answer(Answer) -> Answer.
-
-timeout(#{timeout := Timeout}) -> Timeout;
-timeout(_) -> ?TIMEOUT_MS.
 
 own_context() ->
     case quorate_node_table:context(group_leader()) of

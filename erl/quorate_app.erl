@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The application. Without configuration it starts a member beside this node, and
 %% attaches this node as a worker.
 -module(quorate_app).

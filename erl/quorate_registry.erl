@@ -23,7 +23,6 @@
 -export([match/3, match/4, count_match/3, count_match/4, unregister_match/3, unregister_match/4,
          select/2, count_select/2]).
 -export([register_name/2, whereis_name/1, unregister_name/1, send/2]).
--export([name_of/1]).
 
 -export_type([registry/0, key/0, options/0, reason/0]).
 
@@ -32,8 +31,6 @@
 -type options() :: [{atom(), term()}] | map().
 -type reason() :: quorate:reason()
                 | {badarg, registry | {key, quorate_term_key:reason()} | not_a_worker | not_alive}.
-
--define(NAME_SIZE_MAX, 255).
 
 %% @doc Returns a child specification for a supervisor; see {@link start_link/1}.
 -spec child_spec(options()) -> supervisor:child_spec().
@@ -63,7 +60,7 @@ start_link(Options) ->
 -spec register(registry(), key(), term()) ->
           {ok, pid()} | {error, {already_registered, pid()} | reason()}.
 register(Registry, Key, Value) ->
-    case name(Registry, Key) of
+    case quorate_keys:registry_name(Registry, Key) of
         {ok, Name} -> registered(quorate:register(Name, self(), #{value => Value}));
         {error, Reason} -> {error, Reason}
     end.
@@ -72,7 +69,7 @@ register(Registry, Key, Value) ->
 %% it.
 -spec unregister(registry(), key()) -> ok | {error, reason()}.
 unregister(Registry, Key) ->
-    case name(Registry, Key) of
+    case quorate_keys:registry_name(Registry, Key) of
         {ok, Name} -> unregistered(quorate:unregister(Name, self()));
         {error, Reason} -> {error, Reason}
     end.
@@ -96,7 +93,7 @@ lookup({via, _, {Registry, Key, _}}) -> lookup(Registry, Key).
 %% @doc Returns the process that has the key, and its epoch, the fencing token.
 -spec whereis(registry(), key()) -> {ok, pid(), quorate:epoch()} | {error, reason()}.
 whereis(Registry, Key) ->
-    case name(Registry, Key) of
+    case quorate_keys:registry_name(Registry, Key) of
         {ok, Name} -> quorate:whereis(Name);
         {error, Reason} -> {error, Reason}
     end.
@@ -191,24 +188,24 @@ select(Registry, Spec) ->
 register_name({Registry, Key}, Pid) ->
     register_name({Registry, Key, undefined_value()}, Pid);
 register_name({Registry, Key, Value}, Pid) ->
-    case quorate:register(name_or_error(Registry, Key), Pid, #{value => Value}) of
+    case quorate:register(quorate_keys:registry_name({Registry, Key}), Pid, #{value => Value}) of
         {ok, _} -> yes;
         {error, _} -> no
     end.
 
 -spec whereis_name({registry(), key()} | {registry(), key(), term()}) -> pid() | undefined.
 whereis_name(Via) ->
-    quorate:whereis_name(name_of(Via)).
+    quorate:whereis_name(quorate_keys:registry_name(Via)).
 
 -spec unregister_name({registry(), key()} | {registry(), key(), term()}) -> ok.
 unregister_name(Via) ->
-    quorate:unregister_name(name_of(Via)).
+    quorate:unregister_name(quorate_keys:registry_name(Via)).
 
 %% @doc Sends a message to the process that has the key. Exits with
 %% `{badarg, {Via, Message}}' if there is none.
 -spec send({registry(), key()} | {registry(), key(), term()}, term()) -> pid().
 send(Via, Message) ->
-    case quorate_lookup:receiver(name_of(Via)) of
+    case quorate_lookup:receiver(quorate_keys:registry_name(Via)) of
         undefined -> exit({badarg, {Via, Message}});
         Pid -> Pid ! Message, Pid
     end.
@@ -221,30 +218,6 @@ to_map(Options) -> Options.
 %% The value of keys without one, as in Elixir's `Registry'.
 undefined_value() -> nil.
 
-name(Registry, Key) when is_atom(Registry) ->
-    Rest = external({?MODULE, Registry, <<>>}),
-    case quorate_term_key:encode(Key, ?NAME_SIZE_MAX - Rest) of
-        {ok, Bytes} -> {ok, {?MODULE, Registry, Bytes}};
-        {error, Reason} -> {error, {badarg, {key, Reason}}}
-    end;
-name(_, _) ->
-    {error, {badarg, registry}}.
-
-%% The size of the external term format, without the version byte.
-external(Term) -> byte_size(term_to_binary(Term, [{minor_version, 2}])) - 1.
-
-%% @private The name of {@link quorate:register/3} for a key.
--spec name_of({registry(), key()} | {registry(), key(), term()}) -> quorate:name().
-name_of({Registry, Key}) -> name_or_error(Registry, Key);
-name_of({Registry, Key, _}) -> name_or_error(Registry, Key);
-name_of(Via) -> error({badarg, {registry, Via}}).
-
-name_or_error(Registry, Key) ->
-    case name(Registry, Key) of
-        {ok, Name} -> Name;
-        {error, Reason} -> error(Reason)
-    end.
-
 registered({ok, _}) -> {ok, self()};
 registered({error, {already_exists, Pid}}) -> {error, {already_registered, Pid}};
 registered({error, {badarg, meta}}) -> {error, {badarg, value}};
@@ -255,7 +228,7 @@ unregistered({error, not_found}) -> ok;
 unregistered(Answer) -> Answer.
 
 entry(Registry, Key) ->
-    case name(Registry, Key) of
+    case quorate_keys:registry_name(Registry, Key) of
         {ok, Name} -> quorate:lookup(Name);
         {error, Reason} -> {error, Reason}
     end.

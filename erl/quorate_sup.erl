@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Supervises the parts of a worker. Each can restart alone, since it asks the others
 %% for what it has to know. They stop in reverse order: the agent hands over, then the
 %% sandboxes end, then the own member.

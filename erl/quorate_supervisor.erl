@@ -35,7 +35,6 @@
 -type reason() :: quorate:reason()
                 | {badarg, supervisor | no_id | {id, quorate_term_key:reason()}}.
 
--define(ID_SIZE_MAX, 255).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
          restarts, sleep_after, placement]).
@@ -113,7 +112,7 @@ which_children(Supervisor) ->
         {error, Reason} ->
             {error, Reason};
         Sandboxes ->
-            Skip = byte_size(prefix(Supervisor)),
+            Skip = byte_size(quorate_keys:children_prefix(Supervisor)),
             [{quorate_term_key:decode(binary:part(Id, Skip, byte_size(Id) - Skip)),
               process(Sandbox), worker, dynamic} || #{id := Id} = Sandbox <- Sandboxes]
     end.
@@ -154,14 +153,7 @@ whereis(Supervisor, Id) ->
 
 %% @doc Returns the id of a child's sandbox, for the functions of {@link quorate}.
 -spec sandbox_id(name(), child_id()) -> {ok, quorate:id()} | {error, reason()}.
-sandbox_id(Supervisor, Id) when is_atom(Supervisor) ->
-    Prefix = prefix(Supervisor),
-    case quorate_term_key:encode(Id, ?ID_SIZE_MAX - byte_size(Prefix)) of
-        {ok, Bytes} -> {ok, <<Prefix/binary, Bytes/binary>>};
-        {error, Reason} -> {error, {badarg, {id, Reason}}}
-    end;
-sandbox_id(_, _) ->
-    {error, {badarg, supervisor}}.
+sandbox_id(Supervisor, Id) -> quorate_keys:child_sandbox(Supervisor, Id).
 
 %% @doc Returns the process of a child, for `{via, quorate_supervisor, {Supervisor, Id}}'.
 %% Every child has this name without being registered. It is looked up as
@@ -267,11 +259,9 @@ stop([]) -> {error, not_found};
 stop([SandboxId | _]) -> quorate:stop_sandbox(SandboxId).
 
 sandboxes(Supervisor, Filter) when is_atom(Supervisor) ->
-    quorate_pagination:sandboxes(prefix(Supervisor), Filter);
+    quorate_pagination:sandboxes(quorate_keys:children_prefix(Supervisor), Filter);
 sandboxes(_, _) ->
     {error, {badarg, supervisor}}.
-
-prefix(Supervisor) -> <<(quorate_named_options:text(Supervisor))/binary, "/">>.
 
 process(#{status := starting}) -> restarting;
 process(#{status := unplaced}) -> restarting;

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Decides whether this node can take one more sandbox now. The leader chooses by reports
 %% that may be a second old, and by what sandboxes said they need, so a node that has nothing
 %% left refuses, and another one gets the sandbox.

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Attaches this node to a member as a worker, and carries out the member's orders.
 %%
 %% ```
@@ -42,7 +43,7 @@
 -include("quorate_agent.hrl").
 
 -export([start_link/1, member_ready/1, member_event/1, await_attached/1, leave/0, know/1]).
--export([may_act/2, run/0]).
+-export([run/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -define(CALL_MS, 5000).
@@ -94,16 +95,6 @@ leave() ->
 know(Members) ->
     gen_server:cast(?MODULE, {know, Members}).
 
-%% @doc Returns whether the agent of a node holds the lease under which this epoch was
-%% granted.
--spec may_act(node(), quorate:epoch()) -> boolean().
-may_act(Node, Epoch) ->
-    try
-        gen_server:call({?MODULE, Node}, {may_act, Epoch}, ?CALL_MS)
-    catch
-        exit:_ -> false
-    end.
-
 %% @doc Returns the incarnation of the agent, which changes whenever this node loses its
 %% lease; undefined without an agent.
 -spec run() -> quorate_lease:incarnation() | undefined.
@@ -129,6 +120,8 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
     ok = quorate_node_table:put_members(quorate_lease:members(Lease)),
     _ = erlang:send_after(?FORGET_MS, self(), forget),
     Fence = quorate_fence:start_link(),
+    Names = quorate_name_monitor:start_link(#{pid => Fence, name => fun quorate_fence:name/2,
+                                              release => fun quorate_fence:release/2}),
     Serves = quorate_boot:serves(),
     ok = quorate_node_table:put_booting(Serves =:= own),
     Admission = quorate_admission:new(MaxLoad, maps:get(sandboxes, Capacity),
@@ -142,7 +135,7 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
                    admission = Admission,
                    restarts = quorate_restarts:new(erlang:system_info(schedulers_online)),
                    fence = Fence,
-                   namekeeper = quorate_name_monitor:start_link(Fence),
+                   namekeeper = Names,
                    sender = quorate_sender:start_link()},
     {ok, quorate_agent_lease:arm(State)}.
 

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The part of the agent that deals with the ends of sandboxes. A sandbox counts as ended,
 %% for the member and in the journal, only when its last process has ended.
 -module(quorate_agent_ends).

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The part of the agent that keeps the lease: it gives quorate_lease the time and the
 %% events, carries out its effects, and tells the fence when the lease ends.
 -module(quorate_agent_lease).

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The part of the agent that hands over all sandboxes and gives the lease back: when the
 %% node stops, and when its cluster goes over into another one.
 -module(quorate_agent_leaving).

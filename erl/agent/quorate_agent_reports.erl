@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The part of the agent that tells members what runs here, and what this node serves.
 -module(quorate_agent_reports).
 

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The part of the agent that starts sandboxes: by orders of the member, or provisionally,
 %% without a lease.
 -module(quorate_agent_starts).

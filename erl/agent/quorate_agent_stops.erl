@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The part of the agent that has sandboxes stop, move, or give way to another owner.
 %% quorate_agent_ends takes over when their processes end.
 -module(quorate_agent_stops).

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Finds out whether this node has started all its applications, not only Quorate. A
 %% sandbox calls processes of other applications, so a sandbox from another node must wait
 %% for them.

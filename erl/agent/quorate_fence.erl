@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Kills the sandboxes of this node at the end of its lease, even if the agent hangs.
 %%
 %% The agent does the same, but it also takes orders, starts sandboxes and reads files, each

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Finds the heaviest sandboxes of this node by memory, reductions per second, and
 %% message queue length. The agent reports them to its member.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The lease of this node as a pure state machine: which member the agent is attached
 %% to, and until when this node may run sandboxes.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Measures the load of this node, which the agent reports with its keep-alives. It is a
 %% process of its own, since reading a file can take long, and the agent must not block.
 -module(quorate_load).

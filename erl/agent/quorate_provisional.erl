@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Provisional sandboxes, as their agent sees them: available ones that were started
 %% without a majority.
 %%

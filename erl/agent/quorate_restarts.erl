@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Lets new sandboxes pass those of a lost worker. Pure.
 %%
 %% Orders for restarts come in batches. If a batch were carried out at once, its processes would

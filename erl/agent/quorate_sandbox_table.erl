@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The sandboxes of this node, and what an order means for them. Pure.
 %%
 %% Members repeat orders until they see the effect, so an order must be harmless the second

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Sends the agent's messages. A send blocks while the buffer of the connection is full,
 %% and the agent must not block. Late keep-alives are harmless, since each carries its clock
 %% reading.

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Hands over the sandboxes of this node before its applications end.
 %%
 %% At an orderly stop (`init:stop/0', as after SIGTERM or by the scripts of releases) the

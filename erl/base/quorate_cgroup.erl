@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Reads the limits of this process from its control groups, for containers and
 %% services that may use less than their machine. Any group above the process may set a
 %% limit, and the lowest one counts. Supports both versions of the kernel's interface

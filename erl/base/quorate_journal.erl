@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The ownership journal of this worker: files that record which sandboxes ran here,
 %% when, and under which lease. docs/ownership-journal.md has the format, which the journals
 %% of members share.

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The end of this node's lease, which every process reads without a message. The agent
 %% writes it whenever the lease changes.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc A table that every process of this node may read without asking the agent: the
 %% members to call, and the sandbox that a process belongs to.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Reads the operating system for the agent: the clock of leases, the identity of this
 %% virtual machine, and the load.
 %%

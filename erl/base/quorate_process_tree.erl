@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Kills all processes of sandboxes, regardless of links, trapped exits, supervisors and
 %% shutdown times.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Logs and shortens the reason why a sandbox failed. The log of the members has no room
 %% for everything that a crash may contain, for example a state or the arguments of each
 %% call.

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Parses the specification and the options of a sandbox.
 %%
 %% A specification is a child specification of a supervisor (map or tuple), or just

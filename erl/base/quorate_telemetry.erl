@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Publishes events with the library `telemetry', if the system includes it.
 %% docs/observability.md lists them.
 %%

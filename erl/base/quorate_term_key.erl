@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Encodes any term as the same bytes on every node, for keys of registries and ids of
 %% supervised children. Pure.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Calls members within a deadline: first the one that this node is attached to, then
 %% the others that it knows.
 %%

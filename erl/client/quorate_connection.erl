@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Calls members, without a monitor for each call, and with one message for many of them.
 %%
 %% A monitor on a process of another node takes two messages, and much of the time of a short

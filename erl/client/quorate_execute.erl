@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Runs a function only if a majority of the members can be reached
 %% ({@link quorate:execute_with_quorum/2}).
 %%
@@ -38,7 +39,7 @@ proven(Module, Function, Args, Options) ->
     Timeout = maps:get(timeout, Options, ?TIMEOUT_MS),
     Node = maps:get(node, Options, node()),
     Begin = erlang:monotonic_time(millisecond),
-    case is_atom(Node) andalso quorate:token(maps:remove(node, Options)) of
+    case is_atom(Node) andalso quorate_client:token(maps:remove(node, Options)) of
         {ok, Token} ->
             Until = Begin + Timeout,
             case Node =:= node() orelse quorate_call:connected(Node, left(Until)) of

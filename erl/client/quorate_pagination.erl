@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Reads lists that are longer than one answer, page by page, within one deadline. Each
 %% page is linearizable, but the pages are not of one moment.
 -module(quorate_pagination).
@@ -12,13 +13,13 @@
 -spec sandboxes(binary(), map()) -> [quorate:sandbox()] | {error, quorate:reason()}.
 sandboxes(Prefix, Filter) ->
     Size = byte_size(Prefix),
-    all(fun quorate:sandboxes/1, id, Prefix, Filter,
+    all(fun quorate_client:sandboxes/1, id, Prefix, Filter,
         fun(Id) -> binary:longest_common_prefix([Id, Prefix]) =:= Size end).
 
 %% @doc Returns all names `{Kind, Scope, Key}' of a scope. Their keys are non-empty binaries.
 -spec names({atom(), atom()}, map()) -> [quorate:entry()] | {error, quorate:reason()}.
 names({Kind, Scope}, Filter) ->
-    all(fun quorate:names/1, name, {Kind, Scope, <<>>}, Filter,
+    all(fun quorate_client:names/1, name, {Kind, Scope, <<>>}, Filter,
         fun({K, S, Key}) -> K =:= Kind andalso S =:= Scope andalso is_binary(Key);
            (_) -> false
         end).

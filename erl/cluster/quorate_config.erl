@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Checks and completes the settings of the application. Pure: the result depends on the
 %% arguments alone.
 %%

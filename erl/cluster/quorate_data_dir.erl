@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Chooses the data directory of this node's own member, and finds the owner of an
 %% existing one.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Says why a node has no cluster yet that creates anything, or another one than a node
 %% that it is connected to: who is there and who is missing, and what a person has to do. The
 %% member knows the other members; only the node knows the connected nodes that have not joined.

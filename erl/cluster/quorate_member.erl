@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Runs this node's own member, a program beside the virtual machine, and restarts it.
 %%
 %% The first line of its standard input is the cookie, since other users can read a command

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Nodes that start without settings have a cluster each. When two clusters meet, one of
 %% them, the guest, goes over into the other one, the host. The guest's node does it:
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Calls of members by a node whose cluster goes over (quorate_merge). Errors are thrown,
 %% since each one ends the attempt.
 -module(quorate_merge_call).

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Brings the sandboxes and conflict copies of a cluster that goes over to the host
 %% (quorate_merge). Sandboxes are brought while they work on, and this node remembers the version
 %% of each state. Once they have ended, only those are brought that are new or have changed; the

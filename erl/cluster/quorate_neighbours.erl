@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Makes one cluster of nodes that see each other. Each node tells the others of its
 %% cluster, and the node of a cluster that goes over into another one starts that
 %% (quorate_merge). Clusters that are to be one and can't become one by themselves are named

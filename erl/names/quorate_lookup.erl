@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Finds the process for a call or a message: in the memory of this node if possible,
 %% else by asking the cluster.
 %%
@@ -95,7 +96,7 @@ in_memory(Name) ->
 
 ask(Name) ->
     Round = quorate_name_cache:round(),
-    case quorate:whereis(Name) of
+    case quorate_client:whereis(Name) of
         {ok, Pid, Epoch} ->
             ok = quorate_name_cache:remember(Round, Name, Pid, Epoch),
             quorate_name_client:if_alive(Pid);

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Tells what the caller of `whereis_name/1' wants. OTP asks that same function before a
 %% call and before a start, and only the stack shows which one it is.
 %%

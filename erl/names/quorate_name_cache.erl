@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Remembers which processes the cluster has found under names, so that the next call
 %% needs no question. Only what was found is remembered, never that there was nothing.
 %%

@@ -1,10 +1,11 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Registers processes under names, and frees names, in the calling process. The name
 %% keeper of the process's node ({@link quorate_name_monitor}) learns of a name before the
 %% member does.
 -module(quorate_name_client).
 
--export([register/3, unregister/2, if_alive/1, life/1, ask_its_node/2, no_member/0]).
+-export([register/3, unregister/2, if_alive/1, life/1, ask_its_node/2]).
 
 -define(TIMEOUT_MS, 5000).
 %% Timeout for asking a process's node whether the process has ended.
@@ -34,21 +35,13 @@ unregister(Name, Pid, Timeout) ->
     _ = node(Pid) =:= node() andalso quorate_name_monitor:hide(Name, Pid),
     case free(Name, Pid, Timeout) of
         {error, no_member} ->
-            {error, no_member()};
+            {error, quorate_client:no_member()};
         {error, Reason} when Reason =/= not_found ->
             {error, Reason};
         Answer ->
             ok = quorate_name_cache:forget(Name),
             ok = quorate_name_monitor:forget(Name, Pid),
             Answer
-    end.
-
-%% @doc Returns why this node has no member to ask.
--spec no_member() -> no_member | not_distributed.
-no_member() ->
-    case is_alive() of
-        true -> no_member;
-        false -> not_distributed
     end.
 
 %% @doc Returns the process, or undefined if it has ended. The name of an ended process is

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Monitors the processes of this node that have names in the cluster, and frees their
 %% names when they end, a few at a time. One supervisor may end with a hundred thousand of
 %% them, so the agent, which has a lease to renew, can't do this work.
@@ -36,15 +37,18 @@
 %% After so many tries no member can have the registration any more.
 -define(EXPECTED_TRIES, 8).
 
+%% The fence, and its functions for a process that gets its first name or loses its last name.
+-type fence() :: #{pid := pid(), name | release := fun((pid(), pid()) -> ok)}.
+
 -record(item, {name :: quorate:name(), pid :: pid(), is_expected :: boolean(),
                tries :: non_neg_integer()}).
--record(state, {fence :: pid(),
+-record(state, {fence :: fence(),
                 names = quorate_name_table:new() :: quorate_name_table:names(),
                 waiting = queue:new() :: queue:queue(#item{}),
                 active = #{} :: #{reference() => #item{}}}).
 
 %% @doc Starts the name keeper. One that a previous agent left is ending.
--spec start_link(pid()) -> pid().
+-spec start_link(fence()) -> pid().
 start_link(Fence) ->
     case gen_server:start_link({local, ?SERVER}, ?MODULE, Fence,
                                [{spawn_opt, [{message_queue_data, off_heap}]}]) of
@@ -89,12 +93,20 @@ confirm(Expected, Name, Epoch, Pid) ->
 keep(Name, Epoch, Pid) ->
     case call({?SERVER, node(Pid)}, {keep, Name, Epoch, Pid}) of
         ok ->
-            case quorate_agent:may_act(node(Pid), Epoch) of
+            case may_act(node(Pid), Epoch) of
                 true -> ok;
                 false -> forget(Name, Pid), {error, {badarg, not_a_worker}}
             end;
         {error, Reason} ->
             {error, Reason}
+    end.
+
+%% Whether the agent of a node holds the lease under which this epoch was granted.
+may_act(Node, Epoch) ->
+    try
+        gen_server:call({quorate_agent, Node}, {may_act, Epoch}, ?CALL_MS)
+    catch
+        exit:_ -> false
     end.
 
 %% @doc Drops an expected name whose registration failed.
@@ -144,7 +156,7 @@ names_of(Pid) ->
         {error, _} -> []
     end.
 
--spec init(pid()) -> {ok, #state{}}.
+-spec init(fence()) -> {ok, #state{}}.
 init(Fence) ->
     ?MODULE = ets:new(?MODULE, [named_table, public, {read_concurrency, true}]),
     {ok, #state{fence = Fence}}.
@@ -190,7 +202,7 @@ handle_info({'DOWN', Ref, process, Pid, Outcome}, #state{names = Names} = State)
     case quorate_name_table:ended(Pid, Ref, Names) of
         {Own, Names1} ->
             lists:foreach(fun({Name, _}) -> ok = hide_name(Name, Pid) end, Own),
-            ok = quorate_fence:release(State#state.fence, Pid),
+            ok = tell_fence(release, Pid, State),
             {noreply, free(Pid, Own, State#state{names = Names1})};
         error ->
             {noreply, attempted(Ref, Outcome, State)}
@@ -209,13 +221,16 @@ call(Keeper, Request) ->
         exit:_ -> {error, {badarg, not_a_worker}}
     end.
 
+tell_fence(Event, Pid, #state{fence = #{pid := FencePid} = Fence}) ->
+    (maps:get(Event, Fence))(FencePid, Pid).
+
 %% Tells the fence of the process before anybody can find it by its name.
 put_name(Name, Epoch, Pid, #state{names = Names} = State) ->
     case quorate_name_table:is_watched(Pid, Names) of
         true ->
             State#state{names = quorate_name_table:put(Name, Epoch, Pid, Names)};
         false ->
-            ok = quorate_fence:name(State#state.fence, Pid),
+            ok = tell_fence(name, Pid, State),
             Watched = quorate_name_table:watch(Pid, erlang:monitor(process, Pid), Names),
             State#state{names = quorate_name_table:put(Name, Epoch, Pid, Watched)}
     end.
@@ -244,7 +259,7 @@ let_go(_, {used, Names}, State) ->
     State#state{names = Names};
 let_go(Pid, {unused, Monitor, Names}, State) ->
     true = erlang:demonitor(Monitor, [flush]),
-    ok = quorate_fence:release(State#state.fence, Pid),
+    ok = tell_fence(release, Pid, State),
     State#state{names = Names}.
 
 %% Internals: freeing

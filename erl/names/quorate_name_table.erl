@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The processes of this node that have names in the cluster. Pure.
 %%
 %% A name is `expected' from before its registration is sent until the answer is known,

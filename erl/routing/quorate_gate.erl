@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Counts the requests that are on their way to the process of a sandbox, so that a move
 %% waits for them, however busy the machine is.
 %%

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Finds the process of a sandbox for a call, and waits while the sandbox starts or
 %% moves away from a lost worker. Wakes one that sleeps.
 %%
@@ -56,7 +57,7 @@ sandbox({ok, Sandbox, _}) -> {ok, Sandbox};
 sandbox({error, Reason}) -> {error, Reason}.
 
 ask({Id, Until, _} = Wanted, Pause) ->
-    case quorate:sandbox(Id, #{timeout => max(1, left(Until))}) of
+    case quorate_client:sandbox(Id, #{timeout => max(1, left(Until))}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, Reason} -> {error, Reason}
     end.
@@ -64,14 +65,14 @@ ask({Id, Until, _} = Wanted, Pause) ->
 consider(#{status := {failed, Reason}}, _, _) ->
     {error, {start_failed, Reason}};
 consider(#{status := sleeping}, {Id, Until, _} = Wanted, Pause) ->
-    case quorate:wake(Id, #{timeout => max(1, left(Until))}) of
+    case quorate_client:wake(Id, #{timeout => max(1, left(Until))}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, sleeping} -> again(Wanted, Pause); % it ran meanwhile
         {error, Reason} -> {error, Reason}
     end;
 %% The leader places those first that somebody waits for there. Not every cluster and role can.
 consider(#{status := unplaced}, {Id, Until, _} = Wanted, Pause) ->
-    case quorate:wake(Id, #{timeout => max(1, left(Until))}) of
+    case quorate_client:wake(Id, #{timeout => max(1, left(Until))}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         _ -> again(Wanted, Pause)
     end;

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Calls the process of a sandbox or of a name, whoever owns it now.
 %%
 %% The request is sent once, to a process that was alive just before. If that process ends
@@ -49,10 +50,10 @@ subject(Module, {quorate_sandbox, Id, _}) when Module =:= quorate; Module =:= 'E
 subject(Module, Name) when Module =:= quorate; Module =:= 'Elixir.Quorate' ->
     {name, Name};
 subject(Module, Key) when Module =:= quorate_registry; Module =:= 'Elixir.Quorate.Registry' ->
-    {name, quorate_registry:name_of(Key)};
+    {name, quorate_keys:registry_name(Key)};
 subject(Module, {Supervisor, Id})
   when Module =:= quorate_supervisor; Module =:= 'Elixir.Quorate.Supervisor' ->
-    case quorate_supervisor:sandbox_id(Supervisor, Id) of
+    case quorate_keys:child_sandbox(Supervisor, Id) of
         {ok, SandboxId} -> {sandbox, SandboxId};
         {error, Reason} -> {error, Reason}
     end;
@@ -70,7 +71,7 @@ owner_of(Id, Until) ->
 
 %% The name of a process that has ended is about to be freed, or taken over.
 holder(Name, Until, Pause) ->
-    case quorate:whereis(Name, #{timeout => left(Until)}) of
+    case quorate_client:whereis(Name, #{timeout => left(Until)}) of
         {ok, Pid, _} ->
             case {quorate_name_client:life(Pid), left(Until) > Pause} of
                 {alive, _} ->

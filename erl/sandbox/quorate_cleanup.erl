@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Kills the processes that sandboxes leave behind when their child has ended.
 %%
 %% Finding them takes a look at every process of the node. If thousands of sandboxes end at

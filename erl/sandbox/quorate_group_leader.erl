@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc The group leader of one sandbox. It identifies the sandbox's processes, see
 %% {@link quorate_node_table}, and passes their output on to the group leader under which it
 %% was started.

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Prepares the end of a sandbox's process that is to go on elsewhere: everything that it
 %% was told is in its saved state, and whoever called it has the answer.
 %%

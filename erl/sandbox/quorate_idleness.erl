@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Notices that nobody uses a sandbox, and asks the cluster to put it to sleep.
 %%
 %% A process that handles a message, or a timer of its own, uses reductions; one that waits uses
@@ -133,7 +134,7 @@ sleep_if_due(#watch{id = Id, 'after' = After, since = Since} = Watch) ->
     Now = now_ms(),
     case Now - Since >= After of
         true ->
-            _ = spawn(quorate, sleep, [Id]),
+            _ = spawn(quorate_client, sleep, [Id]),
             Watch#watch{since = Now - After + min(After, ?LOOK_MAX_MS)};
         false ->
             Watch

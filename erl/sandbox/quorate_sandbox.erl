@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Runs one sandbox on this node, under one epoch: starts the user's child, restarts it
 %% a few times if it fails, takes checkpoints, and stops it.
 %%
@@ -292,7 +293,7 @@ without_saver(#state{saver = {_, Ref}} = State) ->
 recover(#state{epoch = 0} = State) ->
     start_child({undefined, undefined}, State);
 recover(#state{id = Id, recover_ms = Ms} = State) ->
-    case quorate:recover_state(Id, Ms) of
+    case quorate_client:recover_state(Id, Ms) of
         {ok, Value, Version} ->
             start_child({{ok, Value}, Version}, State#state{recover_ms = ?RECOVER_MS});
         {error, not_found} ->
@@ -361,7 +362,7 @@ replicate(Timeout, #state{id = Id, epoch = Epoch, pid = Pid} = State) ->
         Saved ->
             unchanged;
         Digest ->
-            case quorate:replicate_state(Id, Epoch, Value, #{timeout => Timeout}) of
+            case quorate_client:replicate_state(Id, Epoch, Value, #{timeout => Timeout}) of
                 {ok, _} -> {saved, Digest};
                 {error, Reason} -> {error, Reason}
             end

@@ -1,4 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
+%% @private
 %% @doc Supervises the sandboxes of this node without restarting them: each sandbox restarts
 %% its own child, and after that the cluster restarts the sandbox.
 -module(quorate_sandbox_sup).

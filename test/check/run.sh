@@ -19,6 +19,7 @@ declare -A command=(
     [selftest]="$here/selftest.sh"
     [format]="$here/format.sh"
     [ranks]="$here/ranks.sh"
+    [layers]="$here/layers.sh"
     [banned]="$here/banned.sh"
     [length]="$here/length.sh"
     [version]="$here/version.sh"
@@ -33,7 +34,8 @@ declare -A command=(
     [dialyzer]="$here/erlang.sh dialyzer"
     [unit-san]="$MAKE --no-print-directory SAN=1 unit"
 )
-main='selftest build format ranks banned length version docs rules shell purity xref unit-san'
+main='selftest build format ranks banned length version docs rules shell purity xref layers'
+main+=' unit-san'
 analyzers='cppcheck tidy analyzer dialyzer'
 case ${PART:-all} in
 all) order="$main $analyzers" ;;

@@ -193,6 +193,27 @@ append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.3"}]}.'
 accepts version
 append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.4"}]}.'
 refuses '1.2.3.*1.2.4' version
+# module PATH CALLED...: an internal module that calls the given modules.
+module() {
+    local path=$1 called
+    shift
+    mkdir -p "$work/tree/erl/${path%/*}"
+    printf '%s\n' '%% A module.' '%% @private' "-module(${path#*/})." '-export([f/0]).' 'f() ->' \
+        >"$work/tree/erl/$path.erl"
+    for called in "$@"; do append "erl/$path.erl" "$called:f(),"; done
+    append "erl/$path.erl" 'ok.'
+}
+fresh
+append erl/layers.txt low high '. one'
+module low/a b && module low/b c && module low/c a && module high/d a
+accepts layers
+module low/c e && module low/e a d && module other/g
+append erl/two.erl '-module(two).'
+refuses 'a cycle of 5 modules' layers
+refuses 'low/e.erl: must not call d:f/0' layers
+refuses 'folder other is not in' layers
+refuses 'two.erl: needs `%% @private`' layers
+
 fresh
 append test/one.sh 'if'
 refuses 'one.sh: syntax' shell
