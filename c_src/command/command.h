@@ -18,6 +18,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "cluster/directory.h"
+#include "command/command_subjects.h"
 #include "command/command_table.h"
 #include "command/sessions.h"
 #include "registry/guests.h"
@@ -45,80 +46,42 @@ enum {
     COMMAND_VERSION_2 = 2,
     /* Adds the commands since 29. */
     COMMAND_VERSION_3 = 3,
+    /* Adds the commands since 52, and optional fields in snapshots. */
+    COMMAND_VERSION_4 = 4,
     /* The newest that this program knows. */
-    COMMAND_VERSION_MAX = COMMAND_VERSION_3
+    COMMAND_VERSION_MAX = COMMAND_VERSION_4
 };
 
-/* A command. Each field names the commands that use it. Bytes are borrowed. */
+/* A command. command_table.h lists the fields of each type; a command uses at
+ * most one member of the union. Bytes are borrowed. */
 struct command {
     enum command_type type;
     struct request_id request; /* all but OPEN_SESSION; all 0: none */
-    /* Below, ATTACH includes ATTACH_PROCESS. */
-    struct bytes worker;      /* ATTACH RENEW EXPIRE RELEASE CLAIM PLACE
-                                 REGISTER SERVE RELOCATE CORDON LABEL */
-    struct bytes incarnation; /* ATTACH: 16 bytes */
-    uint64_t lease;         /* RENEW EXPIRE RELEASE CLAIM PLACE SERVE RELOCATE;
-                               REGISTER: 0, the worker's current one;
-                               ATTACH_PROCESS: that of an earlier run that has
-                               certainly ended; 0: none */
-    uint32_t term_ms;       /* ATTACH: time that its member waits before another
-                               worker may own */
-    uint64_t clock;         /* ATTACH RENEW: the agent's clock, ms; KEEP
-                               BRING PAUSE: Unix time, seconds */
-    uint64_t renewed_index; /* EXPIRE: the last known renewal */
-    /* ATTACH: id of the worker's member; PUT_MEMBER DROP_MEMBER OPEN_SESSION:
-     * id; RECOVER: id of the remaining member. */
-    uint64_t member;
-    struct resources capacity; /* ATTACH */
-    uint32_t sandboxes_max;    /* ATTACH */
-    struct bytes process;      /* ATTACH_PROCESS SERVE: see struct worker */
-    uint8_t serves;            /* ATTACH_PROCESS SERVE: enum worker_serves */
-    uint32_t version;          /* RAISE */
-    struct bytes id;           /* CLAIM PLACE STARTED FAILED STOP STOPPED KEEP
-                                  DISCARD RESTORE RESTORED RETURN RETRY
-                                  GIVE_UP BRING RELOCATE SLEEP WAKE; MOVE
-                                  MOVED: that of a sandbox, or the key of a
-                                  conflict copy */
-    uint64_t epoch; /* PLACE: the epoch that it replaces; STARTED FAILED STOPPED
-                       KEEP RESTORED RETURN GIVE_UP RELOCATE SLEEP: that of the
-                       ownership; UNREGISTER: 0: any; RECOVER: added to later
-                       epochs;
-                       RESUME: that of the recovery; MOVE: the birth of the
-                       sandbox, or the copy's number; MOVED: the number of the
-                       next home; BRING: that in the guest; ADMIT: the greatest
-                       one of the guest */
-    struct bytes spec;     /* CLAIM BRING */
-    struct bytes options;  /* CLAIM BRING CHANGE */
-    struct resources need; /* CLAIM BRING CHANGE */
-    uint8_t priority;      /* CLAIM BRING CHANGE */
-    uint8_t replica_count; /* CLAIM KEEP BRING; RECOVER MOVE, at least 1 */
-    /* CLAIM KEEP BRING; MOVE: the next ones; RECOVER: the members whose states
-     * the remaining one has. */
+    struct bytes worker;       /* a node name */
+    /* The worker's lease. REGISTER: 0 means the current lease. ATTACH_PROCESS:
+     * the lease of an earlier run that has certainly ended, or 0. */
+    uint64_t lease;
+    struct bytes id; /* of a sandbox; MOVE MOVED: or a conflict copy's key */
+    /* The ownership that the command is about. UNREGISTER: 0 means any. RESUME:
+     * the epoch of the recovery. */
+    uint64_t epoch;
+    /* The members that store a state. RECOVER: the members whose states the
+     * remaining member has. */
+    uint8_t replica_count;
     uint64_t replicas[REGISTRY_REPLICAS_MAX];
-    struct bytes pid; /* STARTED REGISTER UNREGISTER: raw term */
-    /* FAILED STOPPED RETURN; RESTORED: the outcome; raw term. */
-    struct bytes reason;
-    struct bytes name;    /* REGISTER UNREGISTER: raw term */
-    struct bytes meta;    /* REGISTER: raw term */
-    struct bytes node;    /* PUT_MEMBER: node name */
-    struct bytes address; /* PUT_MEMBER: host:port, or empty */
-    /* PUT_MEMBER: 0: unknown; RECOVER: that of the new cluster. */
-    uint64_t instance;
-    uint64_t nonce;     /* OPEN_SESSION: random number of the member */
-    struct bytes about; /* KEEP BRING: raw term */
-    uint64_t size;      /* KEEP BRING: size of the state in bytes */
-    uint64_t copy;      /* DISCARD RESTORE RESTORED: number of the copy */
-    uint8_t how;        /* RESTORE: enum copy_restore */
-    /* RECEIVE BRING ADMIT DISMISS: number of the guest; SUSPEND DEPART REMAIN:
-     * of the host. */
-    uint64_t cluster;
-    uint64_t attempt;   /* the same: of the guest; grows */
-    uint32_t count;     /* ADMIT: sandboxes of the guest; AWAIT: members */
-    struct bytes wards; /* ADMIT: the clusters that the guest has taken in: for
-                           each one its number and attempt, 64 bits each */
-    uint8_t has_run;    /* BRING: the sandbox has */
-    uint8_t standing;   /* CORDON: enum worker_standing */
-    uint8_t is_pinned;  /* PIN */
+    union {
+        struct command_agent agent;
+        struct command_standing standing;
+        struct command_sandbox sandbox;
+        struct command_report report;
+        struct command_name name;
+        struct command_copy copy;
+        struct command_home home;
+        struct command_member member;
+        struct command_cluster cluster;
+        struct command_recovery recovery;
+        struct command_merge merge;
+    };
 };
 
 /* Returns the cluster version that a command needs. */

@@ -35,9 +35,10 @@ static int change(struct apply *apply, struct sandbox *sandbox,
     struct registry *registry = &apply->machine->registry;
     const struct relocation *relocation =
         registry_relocation(registry, sandbox);
-    bool has_need = options_have(command->options, "resources");
-    bool has_priority = options_have(command->options, "priority");
-    const struct resources need = has_need ? command->need : sandbox->need;
+    bool has_need = options_have(command->sandbox.options, "resources");
+    bool has_priority = options_have(command->sandbox.options, "priority");
+    const struct resources need =
+        has_need ? command->sandbox.need : sandbox->need;
 
     if (registry_mode_of(merged) != sandbox->mode) {
         return ERR_BADARG;
@@ -48,7 +49,7 @@ static int change(struct apply *apply, struct sandbox *sandbox,
         return ERR_NO_CAPACITY;
     }
     return registry_change_options(registry, sandbox, merged, &need,
-                                   has_priority ? command->priority
+                                   has_priority ? command->sandbox.priority
                                                 : sandbox->priority);
 }
 
@@ -64,7 +65,8 @@ int apply_change(struct apply *apply)
     }
     apply->result->sandbox = sandbox;
     buf_init(&merged, REGISTRY_OPTIONS_SIZE_MAX);
-    rv = options_merge(sandbox->options, apply->command->options, &merged);
+    rv = options_merge(sandbox->options, apply->command->sandbox.options,
+                       &merged);
     rv = rv == 0 ? change(apply, sandbox, buf_bytes(&merged)) : rv;
     buf_close(&merged);
     if (rv == 0) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The encoding of commands. A table has the fields of each command, their order
- * and their limits, for encoding, decoding and validation.
+ * The encoding of commands. command_table.h lists the fields of each command,
+ * for encoding, decoding and validation.
  *
  *   length (32 bits) | type (8) | request id | fields
  *
@@ -10,130 +10,22 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/command.h"
-#include "registry/conflict_copies.h"
-
-#include <stddef.h>
-
-enum field_kind {
-    FIELD_BYTES, /* 32-bit length, bytes */
-    FIELD_U8,
-    FIELD_U32,
-    FIELD_U64,
-    FIELD_REPLICAS, /* replica_count ids */
-};
-
-/* The parts of a row in the table of commands. Some stand for several fields
- * that always come together. */
-enum part {
-    WORKER,
-    INCARNATION,
-    LEASE,
-    CLOCK,
-    TERM,
-    RENEWED,
-    MEMBER,
-    CAPACITY,
-    ID,
-    EPOCH,
-    SPEC,
-    REPLICAS,
-    PID,
-    ANY_PID,
-    REASON,
-    NAME,
-    META,
-    ADDRESS,
-    INSTANCE,
-    NONCE,
-    ABOUT,
-    COPY,
-    HOW,
-    PROCESS,
-    VERSION,
-    CLUSTER,
-    WARDS,
-    PAST,
-    STANDING,
-    PINNED,
-};
-
-struct field {
-    enum part part;
-    enum field_kind kind;
-    size_t offset; /* in struct command */
-    uint64_t min;  /* of the value, or of the size in bytes */
-    uint64_t max;
-};
+#include "command/command_fields.h"
 
 enum { HAS_REQUEST = 0x80 /* in the type */ };
 
-#define AT(member) offsetof(struct command, member)
+_Static_assert((int)COMMAND_TYPE_LAST < (int)HAS_REQUEST, "a type has 7 bits");
 
-/* The fields in their encoded order. New fields go into new commands, since
- * later versions read the log. */
-static const struct field fields[] = {
-    {WORKER, FIELD_BYTES, AT(worker), 1, REGISTRY_NODE_SIZE_MAX},
-    {INCARNATION, FIELD_BYTES, AT(incarnation), REGISTRY_INCARNATION_SIZE,
-     REGISTRY_INCARNATION_SIZE},
-    {LEASE, FIELD_U64, AT(lease), 0, UINT64_MAX},
-    {CLOCK, FIELD_U64, AT(clock), 0, UINT64_MAX},
-    {TERM, FIELD_U32, AT(term_ms), 0, REGISTRY_TERM_MS_MAX},
-    {RENEWED, FIELD_U64, AT(renewed_index), 0, UINT64_MAX},
-    {MEMBER, FIELD_U64, AT(member), 1, UINT64_MAX},
-    {CAPACITY, FIELD_U32, AT(capacity.cpu), 0, UINT32_MAX},
-    {CAPACITY, FIELD_U32, AT(capacity.memory), 0, UINT32_MAX},
-    {CAPACITY, FIELD_U32, AT(sandboxes_max), 0, UINT32_MAX},
-    {ID, FIELD_BYTES, AT(id), 1, REGISTRY_ID_SIZE_MAX},
-    {EPOCH, FIELD_U64, AT(epoch), 0, UINT64_MAX},
-    {SPEC, FIELD_BYTES, AT(spec), 0, REGISTRY_SPEC_SIZE_MAX},
-    {SPEC, FIELD_BYTES, AT(options), 0, REGISTRY_OPTIONS_SIZE_MAX},
-    {SPEC, FIELD_U32, AT(need.cpu), 0, UINT32_MAX},
-    {SPEC, FIELD_U32, AT(need.memory), 0, UINT32_MAX},
-    {SPEC, FIELD_U8, AT(priority), 0, REGISTRY_PRIORITY_MAX},
-    {REPLICAS, FIELD_U8, AT(replica_count), 0, REGISTRY_REPLICAS_MAX},
-    {REPLICAS, FIELD_REPLICAS, AT(replicas), 1, UINT64_MAX},
-    {PID, FIELD_BYTES, AT(pid), 1, REGISTRY_PID_SIZE_MAX},
-    {ANY_PID, FIELD_BYTES, AT(pid), 0, REGISTRY_PID_SIZE_MAX},
-    {REASON, FIELD_BYTES, AT(reason), 0, REGISTRY_REASON_SIZE_MAX},
-    {NAME, FIELD_BYTES, AT(name), 1, REGISTRY_NAME_SIZE_MAX},
-    {META, FIELD_BYTES, AT(meta), 0, REGISTRY_META_SIZE_MAX},
-    {ADDRESS, FIELD_BYTES, AT(node), 1, DIRECTORY_NAME_SIZE_MAX},
-    {ADDRESS, FIELD_BYTES, AT(address), 0, DIRECTORY_ADDRESS_SIZE_MAX},
-    {INSTANCE, FIELD_U64, AT(instance), 0, UINT64_MAX},
-    {NONCE, FIELD_U64, AT(nonce), 1, UINT64_MAX},
-    {ABOUT, FIELD_BYTES, AT(about), 0, REGISTRY_COPY_ABOUT_SIZE_MAX},
-    {ABOUT, FIELD_U64, AT(size), 0, REGISTRY_COPY_SIZE_MAX},
-    {COPY, FIELD_U64, AT(copy), 1, UINT64_MAX},
-    {HOW, FIELD_U8, AT(how), COPY_TAKE, COPY_RESOLVE},
-    {PROCESS, FIELD_BYTES, AT(process), 0, REGISTRY_PROCESS_SIZE_MAX},
-    {PROCESS, FIELD_U8, AT(serves), SERVES_ALL, SERVES_NONE},
-    {VERSION, FIELD_U32, AT(version), COMMAND_VERSION_2, UINT32_MAX},
-    {CLUSTER, FIELD_U64, AT(cluster), 1, UINT64_MAX},
-    {CLUSTER, FIELD_U64, AT(attempt), 1, INT64_MAX},
-    {WARDS, FIELD_U32, AT(count), 0, GUESTS_SANDBOXES_MAX},
-    {WARDS, FIELD_BYTES, AT(wards), 0, GUESTS_WARDS_SIZE_MAX},
-    {PAST, FIELD_U8, AT(has_run), 0, 1},
-    {STANDING, FIELD_U8, AT(standing), WORKER_OPEN, WORKER_DRAINING},
-    {PINNED, FIELD_U8, AT(is_pinned), 0, 1},
-};
+#define LIST(...)              \
+    (const struct field[])     \
+    {                          \
+        __VA_ARGS__, NO_FIELDS \
+    }
+#define FIELDS(name, number, since, apply, fields, ...) \
+    [COMMAND_##name] = LIST fields,
 
-enum { FIELD_COUNT = sizeof(fields) / sizeof(fields[0]) };
-
-#define HAS(part) (UINT64_C(1) << (part))
-#define PARTS(name, number, since, apply, parts, ...) \
-    [COMMAND_##name] = (parts),
-
-static uint64_t parts_of(enum command_type type)
-{
-    static const uint64_t parts[] = {COMMAND_TABLE(PARTS)};
-
-    return parts[type];
-}
-
-static bool has_field(const struct command *command, const struct field *field)
-{
-    return (parts_of(command->type) >> field->part & 1) != 0;
-}
+/* By type; each list ends with FIELD_END. */
+static const struct field *const fields_of[] = {COMMAND_TABLE(FIELDS)};
 
 static const void *field_at(const struct command *command,
                             const struct field *field)
@@ -169,6 +61,8 @@ static bool field_is_valid(const struct command *command,
     case FIELD_REPLICAS:
         return registry_replicas_are_valid(command->replicas,
                                            command->replica_count);
+    case FIELD_END:
+        break;
     }
     unreachable();
 }
@@ -176,12 +70,6 @@ static bool field_is_valid(const struct command *command,
 static bool type_is_known(unsigned type)
 {
     return type >= 1 && type <= COMMAND_TYPE_LAST;
-}
-
-bool command_is_about_worker(enum command_type type)
-{
-    return (parts_of(type) & (HAS(WORKER) | HAS(ID) | HAS(NAME))) ==
-           HAS(WORKER);
 }
 
 uint32_t command_since(enum command_type type)
@@ -211,9 +99,9 @@ int command_validate(const struct command *command)
     if (!request_is_valid(command)) {
         return ERR_LIMIT;
     }
-    for (size_t i = 0; i < FIELD_COUNT; i++) {
-        if (has_field(command, &fields[i]) &&
-            !field_is_valid(command, &fields[i])) {
+    for (const struct field *field = fields_of[command->type];
+         field->kind != FIELD_END; field++) {
+        if (!field_is_valid(command, field)) {
             return ERR_LIMIT;
         }
     }
@@ -249,6 +137,8 @@ static void put_field(struct buf *batch, const struct command *command,
             buf_put_u64(batch, command->replicas[i]);
         }
         return;
+    case FIELD_END:
+        break;
     }
     unreachable();
 }
@@ -280,10 +170,9 @@ void command_encode(struct buf *batch, const struct command *command)
     }
     buf_put_u32(batch, 0); /* the length, known at the end */
     put_type(batch, command);
-    for (size_t i = 0; i < FIELD_COUNT; i++) {
-        if (has_field(command, &fields[i])) {
-            put_field(batch, command, &fields[i]);
-        }
+    for (const struct field *field = fields_of[command->type];
+         field->kind != FIELD_END; field++) {
+        put_field(batch, command, field);
     }
     if (buf_error(batch) != 0) {
         batch->size = start;
@@ -339,6 +228,8 @@ static int take_field(struct cursor *cursor, struct command *command,
         return rv;
     case FIELD_REPLICAS:
         return take_replicas(cursor, command);
+    case FIELD_END:
+        break;
     }
     unreachable();
 }
@@ -377,9 +268,9 @@ static int decode_block(struct bytes block, struct command *command)
     if (take_type(&cursor, command) != 0) {
         return ERR_MALFORMED;
     }
-    for (size_t i = 0; i < FIELD_COUNT; i++) {
-        if (has_field(command, &fields[i]) &&
-            take_field(&cursor, command, &fields[i]) != 0) {
+    for (const struct field *field = fields_of[command->type];
+         field->kind != FIELD_END; field++) {
+        if (take_field(&cursor, command, field) != 0) {
             return ERR_MALFORMED;
         }
     }

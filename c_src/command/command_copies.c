@@ -38,12 +38,12 @@ int apply_keep(struct apply *apply)
     const struct sandbox *sandbox = registry_sandbox(registry, command->id);
     struct copy values = {.number = apply_next_copy(apply),
                           .epoch = command->epoch,
-                          .time_s = command->clock,
-                          .size = command->size,
+                          .time_s = command->copy.time_s,
+                          .size = command->copy.size,
                           .how = COPY_TAKE,
                           .replica_count = command->replica_count,
                           .id = command->id,
-                          .about = command->about};
+                          .about = command->copy.about};
     struct copy *copy = NULL;
     bool is_full;
     int rv;
@@ -56,8 +56,8 @@ int apply_keep(struct apply *apply)
     }
     memcpy(values.replicas, command->replicas,
            command->replica_count * sizeof(values.replicas[0]));
-    while ((copy = registry_copy_in_the_way(registry, command->id,
-                                            command->size, &is_full)) != NULL) {
+    while ((copy = registry_copy_in_the_way(
+                registry, command->id, command->copy.size, &is_full)) != NULL) {
         apply_drop_copy(apply, copy);
     }
     if (is_full) {
@@ -76,7 +76,7 @@ int apply_keep(struct apply *apply)
 static struct copy *named_copy(const struct apply *apply)
 {
     struct copy *copy =
-        registry_copy(&apply->machine->registry, apply->command->copy);
+        registry_copy(&apply->machine->registry, apply->command->copy.number);
 
     return copy != NULL && bytes_equal(copy->id, apply->command->id) ? copy
                                                                      : NULL;
@@ -133,7 +133,7 @@ int apply_restore(struct apply *apply)
     apply->result->sandbox = sandbox;
     apply_try_again(apply, sandbox);
     registry_restore_from(registry, sandbox, copy,
-                          (enum copy_restore)apply->command->how);
+                          (enum copy_restore)apply->command->copy.how);
     if (sandbox->worker != NULL) {
         apply_emit_sandbox(apply, EVENT_YIELDING, sandbox, sandbox->worker);
     }
@@ -157,7 +157,7 @@ int apply_restored(struct apply *apply)
         registry_must_yield(registry, sandbox)) {
         return ERR_STALE_EPOCH;
     }
-    rv = registry_put_outcome(copy, command->reason);
+    rv = registry_put_outcome(copy, command->copy.outcome);
     if (rv == 0) {
         registry_restore_from(registry, sandbox, NULL, COPY_TAKE);
         if (copy->kind == COPY_MOVES) {

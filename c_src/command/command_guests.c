@@ -50,10 +50,10 @@ int apply_receive(struct apply *apply)
 {
     const struct command *command = apply->command;
     struct guests *guests = &apply->machine->guests;
-    struct guest *guest = guests_find(guests, command->cluster);
+    struct guest *guest = guests_find(guests, command->merge.cluster);
 
     if (guest != NULL && (guest->answer == GUEST_ADMITTED ||
-                          command->attempt < guest->attempt)) {
+                          command->merge.attempt < guest->attempt)) {
         return ERR_CLOSED;
     }
     if ((guest == NULL || guest->answer != GUEST_OPEN) &&
@@ -61,14 +61,15 @@ int apply_receive(struct apply *apply)
         return ERR_LIMIT;
     }
     if (guest == NULL) {
-        return guests_add(guests, command->cluster, command->attempt, &guest);
+        return guests_add(guests, command->merge.cluster,
+                          command->merge.attempt, &guest);
     }
-    if (command->attempt > guest->attempt ||
+    if (command->merge.attempt > guest->attempt ||
         (COMMAND_IS_MUTATED(ATTEMPT_AGAIN) && guest->answer == GUEST_REFUSED)) {
         if (guest->answer == GUEST_OPEN) {
             refuse(apply, guest);
         }
-        guest->attempt = command->attempt;
+        guest->attempt = command->merge.attempt;
         guest->answer = GUEST_OPEN;
     }
     return guest->answer == GUEST_OPEN ? 0 : ERR_CLOSED;
@@ -78,10 +79,10 @@ int apply_receive(struct apply *apply)
 static struct guest *open_guest(const struct apply *apply)
 {
     struct guest *guest =
-        guests_find(&apply->machine->guests, apply->command->cluster);
+        guests_find(&apply->machine->guests, apply->command->merge.cluster);
 
     return guest != NULL && guest->answer == GUEST_OPEN &&
-                   guest->attempt == apply->command->attempt
+                   guest->attempt == apply->command->merge.attempt
                ? guest
                : NULL;
 }
@@ -95,18 +96,18 @@ int apply_bring(struct apply *apply)
     struct guest_sandbox values = {
         .copy = {.number = apply_next_copy(apply),
                  .epoch = command->epoch,
-                 .time_s = command->clock,
-                 .size = command->size,
+                 .time_s = command->merge.time_s,
+                 .size = command->merge.size,
                  .how = COPY_TAKE,
                  .kind = COPY_MOVES,
                  .replica_count = command->replica_count,
                  .id = command->id,
-                 .about = command->about},
-        .spec = command->spec,
-        .options = command->options,
-        .need = command->need,
-        .priority = command->priority,
-        .has_run = command->has_run != 0};
+                 .about = command->merge.about},
+        .spec = command->merge.spec,
+        .options = command->merge.options,
+        .need = command->merge.need,
+        .priority = command->merge.priority,
+        .has_run = command->merge.has_run != 0};
     int rv;
 
     if (guest == NULL) {
@@ -229,10 +230,10 @@ static int room_for(const struct apply *apply, const struct guest *guest)
     const struct command_machine *machine = apply->machine;
     const struct command *command = apply->command;
     size_t admitted = count_of(apply, GUEST_ADMITTED);
-    size_t wards = command->wards.size / GUESTS_WARD_SIZE;
+    size_t wards = command->merge.wards.size / GUESTS_WARD_SIZE;
     size_t count = guest->by_id.count;
 
-    return command->wards.size % GUESTS_WARD_SIZE == 0 &&
+    return command->merge.wards.size % GUESTS_WARD_SIZE == 0 &&
                    admitted + wards < GUESTS_ADMITTED_MAX &&
                    count <= REGISTRY_SANDBOXES_MAX -
                                 machine->registry.sandboxes.count &&
@@ -255,25 +256,25 @@ int apply_admit(struct apply *apply)
 {
     const struct command *command = apply->command;
     struct guest *guest =
-        guests_find(&apply->machine->guests, command->cluster);
-    struct cursor wards = cursor_of(command->wards);
+        guests_find(&apply->machine->guests, command->merge.cluster);
+    struct cursor wards = cursor_of(command->merge.wards);
     int rv;
 
-    if (guest == NULL || guest->attempt != command->attempt ||
+    if (guest == NULL || guest->attempt != command->merge.attempt ||
         guest->answer == GUEST_REFUSED) {
         return ERR_CLOSED;
     }
     if (guest->answer == GUEST_ADMITTED) {
         return 0;
     }
-    rv = is_complete(guest, command->count) ? room_for(apply, guest)
-                                            : ERR_CLOSED;
-    rv = rv == 0 ? raise_epochs(apply, command->epoch) : rv;
+    rv = is_complete(guest, command->merge.count) ? room_for(apply, guest)
+                                                  : ERR_CLOSED;
+    rv = rv == 0 ? raise_epochs(apply, command->merge.last_epoch) : rv;
     if (rv != 0) {
         refuse(apply, guest);
         return rv;
     }
-    if (command->count > 0) {
+    if (command->merge.count > 0) {
         apply->machine->awaited_members = 0; /* the guest had enough members */
     }
     while (rv == 0 && !list_is_empty(&guest->sandboxes)) {
@@ -310,18 +311,22 @@ int apply_dismiss(struct apply *apply)
 
 /* --- The guest ------------------------------------------------------------ */
 
-#define IS(name) (UINT64_C(1) << COMMAND_##name)
+/* The last column of command_table.h. */
+enum effect {
+    EFFECT_CREATES, /* a sandbox or a name */
+    EFFECT_CHANGES, /* something that the target of a merge would not learn */
+    EFFECT_ENDS,    /* something here, or is about the members */
+};
 
-/* The commands that end something here, or are about the members. All others
- * would begin something here, or the host would not know of it. */
-static const uint64_t endings =
-    IS(EXPIRE) | IS(RELEASE) | IS(SERVE) | IS(STARTED) | IS(FAILED) |
-    IS(STOPPED) | IS(RETURN) | IS(UNREGISTER) | IS(PUT_MEMBER) |
-    IS(DROP_MEMBER) | IS(OPEN_SESSION) | IS(RECOVER) | IS(RESUME) | IS(RAISE) |
-    IS(DISMISS) | IS(SUSPEND) | IS(DEPART) | IS(REMAIN) | IS(STAY);
+static enum effect effect_of(enum command_type type)
+{
+#define EFFECT(name, number, since, function, fields, answer, effect) \
+    [COMMAND_##name] = EFFECT_##effect,
+    static const enum effect effects[] = {COMMAND_TABLE(EFFECT)};
+#undef EFFECT
 
-/* The commands that create something. */
-static const uint64_t creations = IS(CLAIM) | IS(REGISTER);
+    return effects[type];
+}
 
 /* Returns whether the command renews the lease of a worker that ends all it
  * has. That may take longer than a lease, and sandboxes that are killed have no
@@ -340,12 +345,13 @@ static bool is_for_leaver(const struct apply *apply)
 bool apply_is_allowed(const struct apply *apply)
 {
     if (apply->machine->awaited_members > 0 &&
-        (creations >> apply->command->type & 1) != 0) {
+        effect_of(apply->command->type) == EFFECT_CREATES) {
         return false;
     }
     return apply->machine->going.phase == GOING_NOT ||
            COMMAND_IS_MUTATED(GOING_WORKS) ||
-           (endings >> apply->command->type & 1) != 0 || is_for_leaver(apply);
+           effect_of(apply->command->type) == EFFECT_ENDS ||
+           is_for_leaver(apply);
 }
 
 /* Returns whether the command is about the present going over. */
@@ -354,8 +360,8 @@ static bool is_meant(const struct apply *apply)
     const struct going *going = &apply->machine->going;
 
     return going->phase != GOING_NOT &&
-           going->cluster == apply->command->cluster &&
-           going->attempt == apply->command->attempt;
+           going->cluster == apply->command->merge.cluster &&
+           going->attempt == apply->command->merge.attempt;
 }
 
 static void enter(struct apply *apply, enum going_phase phase)
@@ -363,9 +369,9 @@ static void enter(struct apply *apply, enum going_phase phase)
     struct going *going = &apply->machine->going;
 
     going->phase = phase;
-    going->cluster = phase == GOING_NOT ? 0 : apply->command->cluster;
-    going->attempt = phase == GOING_NOT ? 0 : apply->command->attempt;
-    apply_emit_guest(apply, EVENT_GOING_CHANGED, apply->command->cluster);
+    going->cluster = phase == GOING_NOT ? 0 : apply->command->merge.cluster;
+    going->attempt = phase == GOING_NOT ? 0 : apply->command->merge.attempt;
+    apply_emit_guest(apply, EVENT_GOING_CHANGED, apply->command->merge.cluster);
 }
 
 int apply_suspend(struct apply *apply)
@@ -374,7 +380,7 @@ int apply_suspend(struct apply *apply)
         return is_meant(apply) ? 0 : ERR_BUSY;
     }
     if (apply->machine->going.has_grown &&
-        apply->machine->going.agreed != apply->command->cluster) {
+        apply->machine->going.agreed != apply->command->merge.cluster) {
         return ERR_FORBIDDEN;
     }
     enter(apply, GOING_STOPS);
@@ -403,7 +409,7 @@ int apply_depart(struct apply *apply)
 
 int apply_agree(struct apply *apply)
 {
-    apply->machine->going.agreed = apply->command->cluster;
+    apply->machine->going.agreed = apply->command->merge.cluster;
     return 0;
 }
 
@@ -418,7 +424,7 @@ int apply_grow(struct apply *apply)
 int apply_begin(struct apply *apply)
 {
     return command_may_begin(apply->machine)
-               ? raise_epochs(apply, apply->command->epoch)
+               ? raise_epochs(apply, apply->command->cluster.epoch_base)
                : ERR_EXISTS;
 }
 
@@ -429,7 +435,7 @@ int apply_await(struct apply *apply)
     if (!command_is_new(machine)) {
         return ERR_EXISTS;
     }
-    machine->awaited_members = apply->command->count;
+    machine->awaited_members = apply->command->cluster.awaited;
     return 0;
 }
 

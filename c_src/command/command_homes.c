@@ -61,7 +61,7 @@ int apply_move(struct apply *apply)
     struct home home;
     int rv;
 
-    if (!find_home(apply, &home) || home.birth != command->epoch ||
+    if (!find_home(apply, &home) || home.birth != command->home.birth ||
         home.count == 0) {
         return ERR_NOT_FOUND;
     }
@@ -95,8 +95,9 @@ int apply_moved(struct apply *apply)
     if (!find_home(apply, &home)) {
         return ERR_NOT_FOUND;
     }
-    if (home.next == NULL || (home.next->number != apply->command->epoch &&
-                              !COMMAND_IS_MUTATED(MOVED_LATE))) {
+    if (home.next == NULL ||
+        (home.next->number != apply->command->home.number &&
+         !COMMAND_IS_MUTATED(MOVED_LATE))) {
         return ERR_STALE_EPOCH;
     }
     memcpy(members, home.replicas, home.count * sizeof(members[0]));
@@ -125,8 +126,8 @@ int apply_recover_home(struct apply *apply, struct bytes key)
      * doesn't have in its log. */
     rv = registry_lone_home(&apply->machine->registry, key,
                             apply_has_version(apply, COMMAND_VERSION_3)
-                                ? apply->index + command->epoch
+                                ? apply->index + command->recovery.jump
                                 : 0,
-                            command->member);
+                            command->recovery.member);
     return rv == 0 && !is_here ? ERR_NOT_FOUND : rv;
 }

@@ -130,13 +130,13 @@ static int add_worker(struct apply *apply, struct worker **ret_worker)
 static enum worker_serves serves_of(const struct command *command)
 {
     return command->type == COMMAND_ATTACH_PROCESS
-               ? (enum worker_serves)command->serves
+               ? (enum worker_serves)command->agent.serves
                : SERVES_ALL;
 }
 
 static struct bytes process_of(const struct command *command)
 {
-    return command->type == COMMAND_ATTACH_PROCESS ? command->process
+    return command->type == COMMAND_ATTACH_PROCESS ? command->agent.process
                                                    : bytes_of(NULL, 0);
 }
 
@@ -145,16 +145,16 @@ static void put_attached(struct apply *apply, struct worker *worker)
     const struct command *command = apply->command;
 
     worker->renewed_index = apply->index;
-    worker->renewed_clock = command->clock;
-    worker->member = command->member;
+    worker->renewed_clock = command->agent.clock;
+    worker->member = command->agent.member;
     worker->serves = serves_of(command);
     /* Keeps the longest term, since the promise of a member with a longer one
      * may still be in use. */
-    if (command->term_ms > worker->term_ms) {
-        worker->term_ms = command->term_ms;
+    if (command->agent.term_ms > worker->term_ms) {
+        worker->term_ms = command->agent.term_ms;
     }
-    worker->capacity = command->capacity;
-    worker->sandboxes_max = command->sandboxes_max;
+    worker->capacity = command->agent.capacity;
+    worker->sandboxes_max = command->agent.sandboxes_max;
     registry_worker_changed(&apply->machine->registry, worker);
     apply->result->worker = worker;
     apply_emit_worker(apply, EVENT_LEASE_GRANTED, worker);
@@ -165,7 +165,7 @@ static void put_attached(struct apply *apply, struct worker *worker)
 static bool is_late(const struct apply *apply, const struct worker *worker)
 {
     return worker->lease != 0 &&
-           apply->command->clock < worker->renewed_clock &&
+           apply->command->agent.clock < worker->renewed_clock &&
            !COMMAND_IS_MUTATED(ATTACH_LATE);
 }
 
@@ -185,7 +185,7 @@ static int begin_run(struct apply *apply, struct worker *worker)
     if (rv != 0) {
         return rv;
     }
-    memcpy(worker->incarnation, command->incarnation.data,
+    memcpy(worker->incarnation, command->agent.incarnation.data,
            REGISTRY_INCARNATION_SIZE);
     worker->lease = apply->index;
     worker->term_ms = 0;
@@ -238,7 +238,8 @@ int apply_attach(struct apply *apply)
     const struct command *command = apply->command;
     struct worker *worker =
         registry_worker(&apply->machine->registry, command->worker);
-    bool is_same = worker != NULL && is_run_of(worker, command->incarnation);
+    bool is_same =
+        worker != NULL && is_run_of(worker, command->agent.incarnation);
     int rv;
 
     apply->result->worker = worker;
@@ -278,9 +279,9 @@ int apply_serve(struct apply *apply)
     if (worker == NULL) {
         return ERR_CLOSED;
     }
-    rv = registry_put_process(worker, apply->command->process);
+    rv = registry_put_process(worker, apply->command->agent.process);
     if (rv == 0) {
-        worker->serves = (enum worker_serves)apply->command->serves;
+        worker->serves = (enum worker_serves)apply->command->agent.serves;
         registry_worker_changed(&apply->machine->registry, worker);
     }
     return rv;
@@ -295,8 +296,8 @@ int apply_renew(struct apply *apply)
         return ERR_CLOSED;
     }
     worker->renewed_index = apply->index;
-    if (command->clock > worker->renewed_clock) {
-        worker->renewed_clock = command->clock;
+    if (command->agent.clock > worker->renewed_clock) {
+        worker->renewed_clock = command->agent.clock;
     }
     apply_emit_worker(apply, EVENT_LEASE_RENEWED, worker);
     return 0;
@@ -309,7 +310,7 @@ int apply_expire(struct apply *apply)
     if (worker == NULL) {
         return ERR_CLOSED;
     }
-    if (worker->renewed_index != apply->command->renewed_index &&
+    if (worker->renewed_index != apply->command->agent.renewed_index &&
         !COMMAND_IS_MUTATED(EXPIRE_BLIND)) {
         return ERR_STALE_EPOCH;
     }

@@ -10,8 +10,9 @@ int apply_put_member(struct apply *apply)
     const struct command *command = apply->command;
     struct directory *directory = &apply->machine->directory;
     struct directory_entry entry;
-    int rv = directory_entry_init(&entry, command->member, command->instance,
-                                  command->node, command->address);
+    int rv = directory_entry_init(
+        &entry, command->member.id, command->member.instance,
+        command->member.node, command->member.address);
 
     rv = rv == 0 ? directory_put(directory, &entry) : rv;
     if (rv == 0) {
@@ -25,10 +26,10 @@ int apply_drop_member(struct apply *apply)
 {
     struct directory *directory = &apply->machine->directory;
 
-    if (!directory_drop(directory, apply->command->member)) {
+    if (!directory_drop(directory, apply->command->member.id)) {
         return ERR_NOT_FOUND;
     }
-    sessions_drop(&apply->machine->sessions, apply->command->member);
+    sessions_drop(&apply->machine->sessions, apply->command->member.id);
     directory->index = apply->index;
     apply_emit_members(apply);
     return 0;
@@ -37,7 +38,7 @@ int apply_drop_member(struct apply *apply)
 int apply_raise(struct apply *apply)
 {
     struct command_machine *machine = apply->machine;
-    uint32_t version = apply->command->version;
+    uint32_t version = apply->command->cluster.version;
 
     /* The command of an earlier leader may have been committed after all. */
     if (version <= machine->version) {
@@ -55,6 +56,6 @@ int apply_open_session(struct apply *apply)
 {
     const struct command *command = apply->command;
 
-    return sessions_open(&apply->machine->sessions, command->member,
-                         command->nonce, apply->index);
+    return sessions_open(&apply->machine->sessions, command->member.id,
+                         command->member.nonce, apply->index);
 }

@@ -19,7 +19,7 @@ int apply_register(struct apply *apply)
     const struct command *command = apply->command;
     struct registry *registry = &apply->machine->registry;
     struct worker *worker = apply_leased_worker(apply);
-    struct registered_name *name = registry_name(registry, command->name);
+    struct registered_name *name = registry_name(registry, command->name.key);
     int rv;
 
     if (worker == NULL) {
@@ -27,15 +27,15 @@ int apply_register(struct apply *apply)
     }
     apply->result->name = name;
     if (name != NULL) {
-        return bytes_equal(name->pid, command->pid) ? 0 : ERR_EXISTS;
+        return bytes_equal(name->pid, command->name.pid) ? 0 : ERR_EXISTS;
     }
     if (!apply_may_grant(apply)) {
         return ERR_BUSY;
     }
     rv = registry_add_name(registry,
-                           &(struct registered_name){.name = command->name,
-                                                     .pid = command->pid,
-                                                     .meta = command->meta,
+                           &(struct registered_name){.name = command->name.key,
+                                                     .pid = command->name.pid,
+                                                     .meta = command->name.meta,
                                                      .epoch = apply->index},
                            worker, &name);
     if (rv != 0) {
@@ -50,10 +50,10 @@ int apply_unregister(struct apply *apply)
 {
     const struct command *command = apply->command;
     struct registered_name *name =
-        registry_name(&apply->machine->registry, command->name);
+        registry_name(&apply->machine->registry, command->name.key);
 
-    if (name == NULL ||
-        (command->pid.size > 0 && !bytes_equal(name->pid, command->pid))) {
+    if (name == NULL || (command->name.pid.size > 0 &&
+                         !bytes_equal(name->pid, command->name.pid))) {
         return ERR_NOT_FOUND;
     }
     apply->result->worker = name->worker;

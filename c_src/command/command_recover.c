@@ -78,7 +78,7 @@ static void forget_others(struct apply *apply)
         uint64_t id = directory->entries[i - 1].id;
 
         sessions_drop(&apply->machine->sessions, id);
-        if (id != apply->command->member) {
+        if (id != apply->command->recovery.member) {
             ensure(directory_drop(directory, id));
         }
     }
@@ -95,8 +95,8 @@ int apply_recover(struct apply *apply)
     struct worker *worker;
     int rv;
 
-    if (command->epoch > COMMAND_EPOCH_MAX ||
-        apply->index > COMMAND_EPOCH_MAX - command->epoch) {
+    if (command->recovery.jump > COMMAND_EPOCH_MAX ||
+        apply->index > COMMAND_EPOCH_MAX - command->recovery.jump) {
         return ERR_LIMIT;
     }
     at_once.work = &work;
@@ -109,7 +109,7 @@ int apply_recover(struct apply *apply)
         return rv;
     }
     forget_others(apply);
-    machine->epoch_base += command->epoch;
+    machine->epoch_base += command->recovery.jump;
     machine->held_epoch = apply->index;
     return 0;
 }

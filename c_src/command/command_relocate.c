@@ -73,13 +73,14 @@ int apply_pin(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
-    registry_pin_sandbox(registry, sandbox, apply->command->is_pinned != 0);
+    registry_pin_sandbox(registry, sandbox,
+                         apply->command->sandbox.is_pinned != 0);
     return 0;
 }
 
 int apply_pause(struct apply *apply)
 {
-    apply->machine->paused_until = apply->command->clock;
+    apply->machine->paused_until = apply->command->cluster.paused_until;
     return 0;
 }
 

@@ -46,12 +46,17 @@ enum answer {
 
 static enum answer answer_of(enum command_type type)
 {
-#define ANSWER(name, number, since, function, parts, answer) \
+#define ANSWER(name, number, since, function, fields, answer, ...) \
     [COMMAND_##name] = ANSWER_##answer,
     static const enum answer answers[] = {COMMAND_TABLE(ANSWER)};
 #undef ANSWER
 
     return answers[type];
+}
+
+bool command_is_about_worker(enum command_type type)
+{
+    return answer_of(type) == ANSWER_WORKER;
 }
 
 static void look_up(const struct apply *apply,
@@ -79,11 +84,11 @@ static void look_up(const struct apply *apply,
         return;
     case ANSWER_REGISTERED:
         result->name =
-            registered(outcome, registry_name(registry, command->name));
+            registered(outcome, registry_name(registry, command->name.key));
         return;
     case ANSWER_UNREGISTERED:
         result->name = outcome->rv == ERR_STALE_EPOCH
-                           ? registry_name(registry, command->name)
+                           ? registry_name(registry, command->name.key)
                            : NULL;
         return;
     }

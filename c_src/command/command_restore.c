@@ -8,6 +8,7 @@
 #include "command/restore_copies.h"
 #include "command/restore_home.h"
 #include "command/sessions_record.h"
+#include "command/snapshot_extras.h"
 #include "command/snapshot_fields.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
@@ -44,7 +45,7 @@ static int restore_header(struct command_restore *restore,
     struct command_machine *machine = restore->machine;
 
     restore->version = take_u32(fields);
-    if (fields->rv == 0 && restore->version > SNAPSHOT_STATE_VERSION_3) {
+    if (fields->rv == 0 && restore->version > SNAPSHOT_STATE_VERSION_4) {
         return ERR_UNSUPPORTED;
     }
     if (restore->version < SNAPSHOT_STATE_VERSION) {
@@ -81,6 +82,19 @@ static bool has_version_3(const struct command_restore *restore)
     return restore->version >= SNAPSHOT_STATE_VERSION_3;
 }
 
+/* Returns the rest of a record, which has its optional fields. */
+static struct bytes take_extras(const struct command_restore *restore,
+                                struct fields *fields)
+{
+    struct bytes rest = bytes_of(NULL, 0);
+
+    if (fields->rv == 0 && restore->version >= SNAPSHOT_STATE_VERSION_4) {
+        fields->rv =
+            cursor_take(&fields->cursor, cursor_left(&fields->cursor), &rest);
+    }
+    return rest;
+}
+
 static int restore_version(struct command_restore *restore,
                            struct fields *fields)
 {
@@ -89,9 +103,7 @@ static int restore_version(struct command_restore *restore,
     machine->version = take_u32(fields);
     machine->raised_epoch = take_u64(fields);
     if (!fields_end(fields) || !has_version_2(restore) ||
-        restore->record_count != 1 ||
-        machine->version <
-            (has_version_3(restore) ? COMMAND_VERSION_3 : COMMAND_VERSION_2)) {
+        restore->record_count != 1 || machine->version < restore->version) {
         return ERR_MALFORMED;
     }
     return machine->version > COMMAND_VERSION_MAX ? ERR_UNSUPPORTED : 0;
@@ -151,6 +163,7 @@ static int restore_worker(struct command_restore *restore,
     uint8_t serves = SERVES_ALL;
     uint8_t standing = WORKER_OPEN;
     struct worker *worker;
+    struct bytes extras;
     int rv;
 
     values.renewed_index = take_u64(fields);
@@ -170,6 +183,7 @@ static int restore_worker(struct command_restore *restore,
         values.drain_until = take_u64(fields);
         values.labels = take_block(fields, 0, REGISTRY_LABELS_SIZE_MAX);
     }
+    extras = take_extras(restore, fields);
     if (!fields_end(fields) || serves > SERVES_NONE ||
         standing > WORKER_DRAINING ||
         values.standing_since > last_epoch(restore) ||
@@ -200,7 +214,7 @@ static int restore_worker(struct command_restore *restore,
     worker->sandboxes_max = values.sandboxes_max;
     restore->workers[restore->worker_count] = worker;
     restore->worker_count++;
-    return 0;
+    return extras_take(restore->machine, extras, worker_extras, worker);
 }
 
 /* Returns the worker with this number, which must have a lease to be an
@@ -277,6 +291,7 @@ static int restore_sandbox(struct command_restore *restore,
     struct restored_home home = {0};
     struct worker *target = NULL;
     bool is_moving = false;
+    struct bytes extras;
     uint8_t past;
     int rv;
     struct sandbox values = {
@@ -317,6 +332,7 @@ static int restore_sandbox(struct command_restore *restore,
         is_moving = take_u8(fields) != 0;
         target = take_owner(restore, fields);
     }
+    extras = take_extras(restore, fields);
     restore->restoring_count += values.is_restoring;
     if (!fields_end(fields) || !sandbox_is_valid(restore, &values) ||
         (values.falls_asleep && !is_moving)) {
@@ -326,6 +342,11 @@ static int restore_sandbox(struct command_restore *restore,
         registry_restore_sandbox(&restore->machine->registry, &values));
     if (rv == 0 && is_moving) {
         rv = restore_relocation(restore, &values, target);
+    }
+    if (rv == 0 && extras.size > 0) {
+        rv = extras_take(
+            restore->machine, extras, sandbox_extras,
+            registry_sandbox(&restore->machine->registry, values.id));
     }
     return rv == 0 ? restore_next_home(&restore->machine->registry, values.id,
                                        &home)
@@ -408,6 +429,10 @@ static int restore_record(struct command_restore *restore, struct bytes record)
     } else if (kind == SNAPSHOT_PAUSE &&
                restore->version >= SNAPSHOT_STATE_VERSION_3) {
         rv = restore_pause(restore, &fields);
+    } else if (kind == SNAPSHOT_EXTRAS &&
+               restore->version >= SNAPSHOT_STATE_VERSION_4) {
+        rv = extras_take(restore->machine, take_extras(restore, &fields),
+                         machine_extras, restore->machine);
     } else if (kind == SNAPSHOT_SESSION) {
         rv = sessions_take_session(&restore->machine->sessions, &fields.cursor,
                                    last_epoch(restore));

@@ -85,12 +85,12 @@ int apply_claim(struct apply *apply)
     const struct command *command = apply->command;
     struct registry *registry = &apply->machine->registry;
     struct sandbox values = {.id = command->id,
-                             .spec = command->spec,
-                             .options = command->options,
+                             .spec = command->sandbox.spec,
+                             .options = command->sandbox.options,
                              .birth = apply->index,
                              .epoch = apply->index,
-                             .need = command->need,
-                             .priority = command->priority,
+                             .need = command->sandbox.need,
+                             .priority = command->sandbox.priority,
                              .replica_count = command->replica_count,
                              .replicas = command->replicas};
     struct sandbox *sandbox = registry_sandbox(registry, command->id);
@@ -192,11 +192,11 @@ int apply_started(struct apply *apply)
     }
     if (sandbox->status == SANDBOX_STOPPING ||
         (sandbox->status == SANDBOX_RUNNING &&
-         bytes_equal(sandbox->pid, command->pid))) {
+         bytes_equal(sandbox->pid, command->report.pid))) {
         return 0;
     }
     /* Another pid under the same epoch: the worker has restarted it. */
-    rv = registry_run_sandbox(registry, sandbox, command->pid);
+    rv = registry_run_sandbox(registry, sandbox, command->report.pid);
     if (rv != 0) {
         return rv;
     }
@@ -237,7 +237,7 @@ static int start_failed(struct apply *apply, struct sandbox *sandbox)
     int rv = registry_put_failures(
         registry, sandbox,
         (uint8_t)(failures < UINT8_MAX ? failures : UINT8_MAX),
-        apply->command->reason);
+        apply->command->report.reason);
 
     if (rv != 0) {
         return rv;
@@ -326,7 +326,7 @@ int apply_stopped(struct apply *apply)
         return 0;
     }
     if (sandbox->status == SANDBOX_STOPPING ||
-        reason_is_normal(apply->command->reason)) {
+        reason_is_normal(apply->command->report.reason)) {
         remove_sandbox(apply, sandbox);
         return 0;
     }
@@ -352,7 +352,7 @@ int apply_return(struct apply *apply)
     }
     /* With another reason it may lack its last state, or an answer. */
     if (apply_goes_to_sleep(sandbox) &&
-        reason_is_normal(apply->command->reason)) {
+        reason_is_normal(apply->command->report.reason)) {
         apply_fall_asleep(apply, sandbox);
         return 0;
     }
@@ -361,8 +361,9 @@ int apply_return(struct apply *apply)
         return 0;
     }
     /* The reason is for people; this is not a failure. */
-    rv = registry_put_failures(&apply->machine->registry, sandbox,
-                               sandbox->failures, apply->command->reason);
+    rv =
+        registry_put_failures(&apply->machine->registry, sandbox,
+                              sandbox->failures, apply->command->report.reason);
     if (rv != 0) {
         return rv;
     }

@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "command/guests_record.h"
 #include "command/sessions_record.h"
+#include "command/snapshot_extras.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
 #include "registry/iterator.h"
@@ -43,6 +44,14 @@ static void close_record(struct command_snapshot *snapshot, size_t start)
         ensure(bytes->size - start - 4 <= SNAPSHOT_RECORD_SIZE_MAX);
         buf_patch_u32(bytes, start, (uint32_t)(bytes->size - start - 4));
         snapshot->record_count++;
+    }
+}
+
+static void put_extras(struct command_snapshot *snapshot,
+                       const struct extra *table, const void *item)
+{
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_4) {
+        extras_put(&snapshot->bytes, table, item);
     }
 }
 
@@ -133,6 +142,7 @@ static void put_worker(struct command_snapshot *snapshot,
         buf_put_u64(bytes, worker->drain_until);
         buf_put_block(bytes, worker->labels);
     }
+    put_extras(snapshot, worker_extras, worker);
     close_record(snapshot, start);
 }
 
@@ -211,6 +221,7 @@ static void put_sandbox(struct command_snapshot *snapshot,
     }
     put_home(snapshot, sandbox->home, sandbox->next);
     put_relocation(snapshot, sandbox);
+    put_extras(snapshot, sandbox_extras, sandbox);
     close_record(snapshot, start);
 }
 
@@ -358,14 +369,24 @@ static void put_guests(struct command_snapshot *snapshot)
     }
 }
 
+static void put_machine_extras(struct command_snapshot *snapshot)
+{
+    size_t start;
+
+    if (snapshot->version < SNAPSHOT_STATE_VERSION_4) {
+        return;
+    }
+    start = open_record(snapshot, SNAPSHOT_EXTRAS);
+    put_extras(snapshot, machine_extras, snapshot->machine);
+    close_record(snapshot, start);
+}
+
 /* Returns the version of the format for a cluster's version. */
 static uint32_t format_for(uint32_t cluster_version)
 {
-    if (cluster_version >= COMMAND_VERSION_3) {
-        return SNAPSHOT_STATE_VERSION_3;
-    }
-    return cluster_version >= COMMAND_VERSION_2 ? SNAPSHOT_STATE_VERSION_2
-                                                : SNAPSHOT_STATE_VERSION;
+    return cluster_version < SNAPSHOT_STATE_VERSION_4
+               ? cluster_version
+               : SNAPSHOT_STATE_VERSION_4;
 }
 
 int command_snapshot_begin(struct command_snapshot *snapshot,
@@ -387,6 +408,7 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     }
     put_sessions(snapshot);
     put_workers(snapshot);
+    put_machine_extras(snapshot);
     LIST_FOREACH (link, &machine->registry.copies) {
         put_copy(snapshot, LIST_ENTRY(link, struct copy, link));
     }

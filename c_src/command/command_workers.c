@@ -25,12 +25,13 @@ int apply_cordon(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     /* The end of a drain, for which a person has given more time since. */
-    if (command->epoch != 0 && command->epoch != worker->standing_since) {
+    if (command->standing.since != 0 &&
+        command->standing.since != worker->standing_since) {
         return ERR_STALE_EPOCH;
     }
-    worker->standing = (enum worker_standing)command->standing;
+    worker->standing = (enum worker_standing)command->standing.value;
     worker->standing_since = apply->index;
-    worker->drain_until = command->clock;
+    worker->drain_until = command->standing.drain_until;
     if (worker->standing == WORKER_DRAINING) {
         registry_lose_target(&apply->machine->registry, worker);
     }
@@ -47,7 +48,7 @@ int apply_label(struct apply *apply)
     if (worker == NULL) {
         return ERR_NOT_FOUND;
     }
-    rv = registry_put_labels(worker, apply->command->meta);
+    rv = registry_put_labels(worker, apply->command->standing.labels);
     if (rv == 0) {
         apply_emit_worker(apply, EVENT_WORKER_CHANGED, worker);
     }

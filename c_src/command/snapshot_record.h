@@ -15,6 +15,7 @@ enum {
     SNAPSHOT_STATE_VERSION = 1,   /* of a cluster of version 1 */
     SNAPSHOT_STATE_VERSION_2 = 2, /* of version 2: fields after a `|` */
     SNAPSHOT_STATE_VERSION_3 = 3, /* of version 3: fields after a `||` */
+    SNAPSHOT_STATE_VERSION_4 = 4, /* of version 4: snapshot_extras.h */
     SNAPSHOT_RECORD_SIZE_MAX = 128 * 1024,
 };
 
@@ -70,6 +71,8 @@ enum snapshot_record {
     /* || until:64, Unix time in seconds: no sandbox moves for an even load.
      * After the header, if there has been a pause. */
     SNAPSHOT_PAUSE = 15,
+    /* Optional fields of the cluster (snapshot_extras.h); after the WORKERs. */
+    SNAPSHOT_EXTRAS = 16,
 };
 
 /* The history of a sandbox, and what is wanted of it, as bits. */

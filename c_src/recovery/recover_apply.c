@@ -342,9 +342,9 @@ static int write_log(struct recover *recover)
     const struct membership alone = {.voters = {target->descriptor.id},
                                      .voter_count = 1};
     struct command command = {.type = COMMAND_RECOVER,
-                              .member = target->descriptor.id,
-                              .epoch = COMMAND_EPOCH_JUMP,
-                              .instance = target->next.cluster};
+                              .recovery.member = target->descriptor.id,
+                              .recovery.jump = COMMAND_EPOCH_JUMP,
+                              .recovery.cluster = target->next.cluster};
     uint8_t config[MEMBERSHIP_SIZE_MAX];
     struct buf batch;
     int rv;

@@ -154,9 +154,9 @@ static int apply_commands(struct survivor *survivor,
         if (rv != 0) {
             return rv;
         }
-        survivor->is_recovered |= command.type == COMMAND_RECOVER &&
-                                  survivor->next.id != 0 &&
-                                  command.instance == survivor->next.cluster;
+        survivor->is_recovered |=
+            command.type == COMMAND_RECOVER && survivor->next.id != 0 &&
+            command.recovery.cluster == survivor->next.cluster;
     }
     return rv == ERR_NOT_FOUND ? 0 : ERR_UNSUPPORTED;
 }

@@ -72,14 +72,15 @@ static void fill_names(struct command_machine *machine, uint64_t index,
 {
     struct command name = {.type = COMMAND_REGISTER,
                            .worker = bytes_of_string("worker@127.0.0.1"),
-                           .pid = bytes_of_string("a pid of forty bytes....")};
+                           .name.pid =
+                               bytes_of_string("a pid of forty bytes....")};
     uint8_t text[32] = {'m', 0, 0, 0}; /* a binary */
 
     for (uint64_t i = 0; i < count; i++) {
         size_t size = id_of((char *)text + 5, sizeof(text) - 5, i);
 
         text[4] = (uint8_t)size;
-        name.name = bytes_of(text, 5 + size);
+        name.name.key = bytes_of(text, 5 + size);
         apply(machine, index + i, &name);
     }
 }
@@ -87,15 +88,15 @@ static void fill_names(struct command_machine *machine, uint64_t index,
 static void fill(struct command_machine *machine, uint64_t count)
 {
     static uint8_t spec[SPEC_SIZE];
-    struct command attach = {
-        .type = COMMAND_ATTACH,
-        .worker = bytes_of_string("worker@127.0.0.1"),
-        .incarnation = bytes_of("0123456789abcdef", REGISTRY_INCARNATION_SIZE),
-        .member = 1};
+    struct command attach = {.type = COMMAND_ATTACH,
+                             .worker = bytes_of_string("worker@127.0.0.1"),
+                             .agent.incarnation = bytes_of(
+                                 "0123456789abcdef", REGISTRY_INCARNATION_SIZE),
+                             .agent.member = 1};
     struct command claim = {.type = COMMAND_CLAIM,
                             .worker = attach.worker,
                             .lease = 1,
-                            .spec = bytes_of(spec, sizeof(spec)),
+                            .sandbox.spec = bytes_of(spec, sizeof(spec)),
                             .replica_count = 3,
                             .replicas = {1, 2, 3}};
     char id[32];
@@ -120,7 +121,8 @@ static void change_some(struct command_machine *machine, struct rng *rng,
             .type = COMMAND_STARTED,
             .id = bytes_of(id, id_of(id, sizeof(id), number)),
             .epoch = command_epoch(machine, number + 2),
-            .pid = bytes_of_string("a pid of forty bytes or thereabouts....")};
+            .report.pid =
+                bytes_of_string("a pid of forty bytes or thereabouts....")};
 
         apply(machine, index, &started);
     }

@@ -196,7 +196,7 @@ drained_leader_hands_over(Config) ->
     ok = ct_nodes:connect(Nodes),
     Leader = quorate_ct:await(leader, fun() ->
         case quorate_ct:call(hd(Nodes), quorate, status, []) of
-            #{leader := L, quorum := true, cluster_version := 3, members_up := 3}
+            #{leader := L, quorum := true, cluster_version := 4, members_up := 3}
               when L =/= undefined -> {true, L};
             _ -> false
         end

@@ -25,21 +25,21 @@ end_per_suite(Config) ->
 raised_when_all_are_there(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [A, B, C] = Members = quorate_ct:members(Context, ["a1", "a2", "a3"]),
-    _ = await_version(Client, A, 3),
+    _ = await_version(Client, A, 4),
     [?assertEqual(<<"quorate 3">>, first_line(M)) || M <- Members],
-    #{known := 3, held := false, members := Known} = version(Client, B),
-    ?assertEqual([3, 3, 3], maps:values(Known)),
-    ?assertMatch(#{cluster_version := 3}, quorate_ct:ask(Client, C, {quorate, status}, [])),
+    #{known := 4, held := false, members := Known} = version(Client, B),
+    ?assertEqual([4, 4, 4], maps:values(Known)),
+    ?assertMatch(#{cluster_version := 4}, quorate_ct:ask(Client, C, {quorate, status}, [])),
     {error, already_raised} = quorate_ct:ask(Client, A, {quorum_manager, hold_cluster_version}, []),
     {78, _, Why} = cluster_version(Config, A, ["--hold"]),
     ?assertNotEqual(nomatch, binary:match(Why, <<"older programs do not start">>)),
     {0, Json, _} = cluster_version(Config, A, ["-o", "json"]),
-    ?assertMatch(#{<<"schema">> := <<"quorate.cluster_version/1">>, <<"version">> := 3},
+    ?assertMatch(#{<<"schema">> := <<"quorate.cluster_version/1">>, <<"version">> := 4},
                  ct_json:decode(Json)),
     [ok = quorate_ct:kill_member(Context, M) || M <- Members],
     %% It is the same after a restart, from the log or from a snapshot.
     _ = [quorate_ct:start_member(Context, M) || M <- Members],
-    _ = await_version(Client, A, 3),
+    _ = await_version(Client, A, 4),
     [ok = quorate_ct:kill_member(Context, M) || M <- Members].
 
 %% Whoever starts a newer program on the data of a lone member, and may want to go back.
@@ -57,7 +57,7 @@ held_before_a_start(Config) ->
     {error, unsupported} = quorate_ct:ask(Client, Member, {quorate, retry_sandbox}, [<<"x">>]),
     #{held := false} = quorate_ct:ask(Client, Member,
                                       {quorum_manager, release_cluster_version}, []),
-    _ = await_version(Client, Member, 3),
+    _ = await_version(Client, Member, 4),
     {error, not_found} = quorate_ct:ask(Client, Member, {quorate, retry_sandbox}, [<<"x">>]),
     ok = quorate_ct:kill_member(Context, Member).
 
@@ -81,20 +81,20 @@ held_until_it_is_released(Config) ->
          ?assertEqual(<<"quorate 2">>, first_line(M))
      end || M <- [A, B, C]],
     {0, _, _} = cluster_version(Config, B, ["--release"]),
-    _ = [await_version(Client, M, 3) || M <- [A, B, C]],
+    _ = [await_version(Client, M, 4) || M <- [A, B, C]],
     [ok = quorate_ct:kill_member(Context, M) || M <- [A, B, C]].
 
 directory_of_a_later_version(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [#{dir := Dir} = Member] = quorate_ct:members(Context, ["d1"]),
-    _ = await_version(Client, Member, 3),
+    _ = await_version(Client, Member, 4),
     ok = quorate_ct:kill_member(Context, Member),
     File = filename:join(Dir, "identity"),
     {ok, Text} = file:read_file(File),
-    Later = binary:replace(Text, <<"cluster_version 3">>, <<"cluster_version 9">>),
+    Later = binary:replace(Text, <<"cluster_version 4">>, <<"cluster_version 9">>),
     ok = file:write_file(File, Later),
     {78, Log} = quorate_ct:failed_start(Context, Member),
-    ok = quorate_ct:says(Log, "start_failed", [Dir, "version 9", "versions up to 3"]),
+    ok = quorate_ct:says(Log, "start_failed", [Dir, "version 9", "versions up to 4"]),
     {ok, Later} = file:read_file(File).
 
 %% A first creation is answered when it has failed often enough; somebody may mend what
@@ -102,7 +102,7 @@ directory_of_a_later_version(Config) ->
 failed_for_good_is_tried_again(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [Member] = quorate_ct:members(Context, ["e1"]),
-    _ = await_version(Client, Member, 3),
+    _ = await_version(Client, Member, 4),
     Worker = quorate_ct:worker(Context, "e_worker", [Member], #{}),
     _ = quorate_ct:await_worker(Client, Member, Worker),
     Spec = #{id => counter, start => {ct_mended, start_link, []}},
@@ -124,7 +124,7 @@ failed_for_good_is_tried_again(Config) ->
 runs_where_its_code_is(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [Member] = quorate_ct:members(Context, ["g1"]),
-    _ = await_version(Client, Member, 3),
+    _ = await_version(Client, Member, 4),
     Closed = quorate_ct:worker(Context, "g_closed", [Member], #{sandboxes => 0}),
     ok = deploy(Closed, "ct_wares"),
     Workers = [quorate_ct:worker(Context, Name, [Member], #{}) || Name <- ["g_a", "g_b", "g_c"]],
@@ -145,7 +145,7 @@ runs_where_its_code_is(Config) ->
 ensured_by_many(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [Member] = quorate_ct:members(Context, ["f1"]),
-    _ = await_version(Client, Member, 3),
+    _ = await_version(Client, Member, 4),
     Worker = quorate_ct:worker(Context, "f_worker", [Member], #{}),
     _ = quorate_ct:await_worker(Client, Member, Worker),
     ok = quorate_ct:load(Worker, [ct_counter]),

@@ -116,11 +116,14 @@ static int propose_op(struct cluster *cluster, struct client_op *op,
     struct command command = {.type = op->type,
                               .request = op->id,
                               .worker = bytes_of_string("names"),
-                              .name = machine_register_name(op->call.reg),
-                              .pid = bytes_of(op->pid, sizeof(op->pid)),
+                              .name.key = machine_register_name(op->call.reg),
+                              .name.pid = bytes_of(op->pid, sizeof(op->pid)),
                               .id = owners_sandbox(op->sandbox)};
     int rv;
 
+    if (op->type == COMMAND_CLAIM) {
+        command.sandbox = (struct command_sandbox){0};
+    }
     if (op->type == COMMAND_CLAIM &&
         (cluster->owners == NULL ||
          !owners_pick(cluster, &cluster->nodes[node], &command))) {
@@ -202,8 +205,8 @@ static bool has_session(struct cluster *cluster, uint32_t number, uint32_t node)
     if (client->session == 0) {
         (void)propose(cluster, node,
                       &(struct command){.type = COMMAND_OPEN_SESSION,
-                                        .member = FIRST_MEMBER + number,
-                                        .nonce = client->nonce},
+                                        .member.id = FIRST_MEMBER + number,
+                                        .member.nonce = client->nonce},
                       1);
     }
     return client->session != 0;
@@ -282,9 +285,10 @@ static void session_opened(struct cluster *cluster, uint64_t index,
                            const struct command *command, int rv)
 {
     struct client *client =
-        &cluster->clients->clients[command->member - FIRST_MEMBER];
+        &cluster->clients->clients[command->member.id - FIRST_MEMBER];
 
-    if (rv == 0 && client->nonce == command->nonce && client->session == 0) {
+    if (rv == 0 && client->nonce == command->member.nonce &&
+        client->session == 0) {
         client->session = index;
     }
 }

@@ -106,8 +106,9 @@ static void begin(struct world *w, struct founder *node)
 {
     struct cluster *cluster = &w->clusters[w->cluster_count++];
     const struct command raise = {.type = COMMAND_RAISE,
-                                  .version = COMMAND_VERSION_3};
-    const struct command await = {.type = COMMAND_AWAIT, .count = w->awaited};
+                                  .cluster.version = COMMAND_VERSION_3};
+    const struct command await = {.type = COMMAND_AWAIT,
+                                  .cluster.awaited = w->awaited};
 
     node->id = ++w->last_id;
     node->cluster = cluster;
@@ -227,14 +228,14 @@ static bool ask(struct cluster *guest, struct cluster *host)
 {
     struct buf wards;
     struct command admit = {.type = COMMAND_ADMIT,
-                            .cluster = guest->number,
-                            .attempt = guest->machine.going.attempt,
-                            .epoch = guest->index};
+                            .merge.cluster = guest->number,
+                            .merge.attempt = guest->machine.going.attempt,
+                            .merge.last_epoch = guest->index};
     int rv;
 
     buf_init(&wards, GUESTS_WARDS_SIZE_MAX);
     put_wards(&guest->machine.guests, &wards);
-    admit.wards = buf_bytes(&wards);
+    admit.merge.wards = buf_bytes(&wards);
     rv = apply(host, &admit);
     buf_close(&wards);
     return rv == 0;
@@ -244,12 +245,13 @@ static bool ask(struct cluster *guest, struct cluster *host)
 static void go(struct world *w, struct cluster *guest, struct cluster *host)
 {
     const struct going *going = &guest->machine.going;
-    struct command command = {
-        .cluster = host->number,
-        .attempt = going->phase == GOING_NOT ? guest->index : going->attempt};
+    struct command command = {.merge.cluster = host->number,
+                              .merge.attempt = going->phase == GOING_NOT
+                                                   ? guest->index
+                                                   : going->attempt};
     const struct command receive = {.type = COMMAND_RECEIVE,
-                                    .cluster = guest->number,
-                                    .attempt = command.attempt};
+                                    .merge.cluster = guest->number,
+                                    .merge.attempt = command.merge.attempt};
 
     if (going->phase == GOING_NOT) {
         command.type = COMMAND_SUSPEND;
@@ -259,11 +261,11 @@ static void go(struct world *w, struct cluster *guest, struct cluster *host)
     } else if (going->phase == GOING_STOPS) {
         command.type =
             rng_below(&w->rng, 4) == 0 ? COMMAND_REMAIN : COMMAND_DEPART;
-        command.cluster = going->cluster;
+        command.merge.cluster = going->cluster;
         (void)apply(guest, &command);
     } else if (!ask(guest, host)) {
         command.type = COMMAND_REMAIN;
-        command.cluster = going->cluster;
+        command.merge.cluster = going->cluster;
         (void)apply(guest, &command);
     }
 }
@@ -274,8 +276,8 @@ static void give_up(struct world *w, struct founder *node)
     struct cluster *cluster = node->cluster;
     const struct going *going = &cluster->machine.going;
     const struct command command = {.type = COMMAND_REMAIN,
-                                    .cluster = going->cluster,
-                                    .attempt = going->attempt};
+                                    .merge.cluster = going->cluster,
+                                    .merge.attempt = going->attempt};
 
     if (going->phase == GOING_STOPS) {
         (void)apply(cluster, &command);
@@ -288,8 +290,8 @@ static void give_up(struct world *w, struct founder *node)
 static void follow(struct cluster *guest, const struct cluster *host)
 {
     struct command command = {.type = COMMAND_SUSPEND,
-                              .cluster = host->number,
-                              .attempt = guest->index};
+                              .merge.cluster = host->number,
+                              .merge.attempt = guest->index};
 
     if (apply(guest, &command) == 0) {
         command.type = COMMAND_DEPART;

@@ -59,13 +59,13 @@ void home_log_open(struct home_log *log, const struct home_replicas *first)
 {
     static const uint8_t incarnation[16] = {1};
     const struct command raise = {.type = COMMAND_RAISE,
-                                  .version = COMMAND_VERSION_3};
+                                  .cluster.version = COMMAND_VERSION_3};
     const struct command attach = {
         .type = COMMAND_ATTACH,
         .worker = bytes_of_string("w@h"),
-        .incarnation = bytes_of(incarnation, sizeof(incarnation)),
-        .clock = 1,
-        .member = 1};
+        .agent.incarnation = bytes_of(incarnation, sizeof(incarnation)),
+        .agent.clock = 1,
+        .agent.member = 1};
     struct command claim = {.type = COMMAND_CLAIM,
                             .worker = attach.worker,
                             .lease = HOME_LOG_BIRTH - 1,
@@ -94,7 +94,7 @@ int home_log_move(struct home_log *log, uint64_t index,
 {
     struct command command = {.type = COMMAND_MOVE,
                               .id = bytes_of_string(HOME_LOG_ID),
-                              .epoch = HOME_LOG_BIRTH,
+                              .home.birth = HOME_LOG_BIRTH,
                               .replica_count = (uint8_t)next->count};
 
     next->number = index;
@@ -106,7 +106,7 @@ int home_log_moved(struct home_log *log, uint64_t index, uint64_t number)
 {
     const struct command command = {.type = COMMAND_MOVED,
                                     .id = bytes_of_string(HOME_LOG_ID),
-                                    .epoch = number};
+                                    .home.number = number};
 
     return add(log, index, &command);
 }

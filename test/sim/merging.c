@@ -138,9 +138,9 @@ static struct command attach(struct world *w, uint8_t incarnation[16])
     memcpy(incarnation, &w->runs, sizeof(w->runs));
     return (struct command){.type = COMMAND_ATTACH,
                             .worker = text("w@h"),
-                            .incarnation = bytes_of(incarnation, 16),
-                            .clock = 1,
-                            .member = 1};
+                            .agent.incarnation = bytes_of(incarnation, 16),
+                            .agent.clock = 1,
+                            .agent.member = 1};
 }
 
 static void grant(struct world *w, int i)
@@ -207,7 +207,8 @@ static void guest_ends(struct world *w, int i)
             w, (struct command){.type = COMMAND_RETURN,
                                 .id = sandbox->id,
                                 .epoch = sandbox->epoch,
-                                .reason = bytes_of(normal, sizeof(normal))});
+                                .report.reason =
+                                    bytes_of(normal, sizeof(normal))});
     } else if (worker != NULL) {
         (void)merging_in_guest(w, (struct command){.type = COMMAND_RELEASE,
                                                    .worker = worker->name,
@@ -225,7 +226,7 @@ static void guest_removes(struct world *w, int i)
     if (sandbox != NULL && sandbox->worker != NULL) {
         command.type = COMMAND_STOPPED;
         command.epoch = sandbox->epoch;
-        command.reason = bytes_of(normal, sizeof(normal));
+        command.report.reason = bytes_of(normal, sizeof(normal));
     }
     (void)merging_in_guest(w, command);
     if (merging_sandbox(w, i) == NULL) {
@@ -245,8 +246,8 @@ static struct command_result arrive(struct world *w,
     if (!was_admitted && is_admitted(w)) {
         check_yes(w);
     }
-    if (command->type == COMMAND_ADMIT && command->attempt == w->node.attempt &&
-        result.rv != ERR_BUSY) {
+    if (command->type == COMMAND_ADMIT &&
+        command->merge.attempt == w->node.attempt && result.rv != ERR_BUSY) {
         w->node.has_answer = true;
         w->node.answer = result.rv;
     }
@@ -286,8 +287,8 @@ static void host_gives_up(struct world *w)
 
     if (guest != NULL && guest->answer == GUEST_OPEN) {
         (void)arrive(w, &(struct command){.type = COMMAND_DISMISS,
-                                          .cluster = GUEST,
-                                          .attempt = guest->attempt});
+                                          .merge.cluster = GUEST,
+                                          .merge.attempt = guest->attempt});
     }
 }
 
@@ -352,7 +353,7 @@ static void step(struct world *w)
 const char *merging_run(uint64_t seed)
 {
     const struct command raise = {.type = COMMAND_RAISE,
-                                  .version = COMMAND_VERSION_3};
+                                  .cluster.version = COMMAND_VERSION_3};
     static struct world world;
     struct world *w = &world;
 

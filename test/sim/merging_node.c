@@ -21,8 +21,8 @@ static struct command of(const struct world *w, enum command_type type)
                         type == COMMAND_REMAIN;
 
     return (struct command){.type = type,
-                            .cluster = is_for_guest ? HOST : GUEST,
-                            .attempt = w->node.attempt};
+                            .merge.cluster = is_for_guest ? HOST : GUEST,
+                            .merge.attempt = w->node.attempt};
 }
 
 static void remain(struct world *w)
@@ -38,7 +38,7 @@ static int bring(struct world *w, int i)
 
     command.id = bytes_of_string(merging_ids[i]);
     command.epoch = merging_sandbox(w, i)->epoch;
-    command.size = w->versions[i];
+    command.merge.size = w->versions[i];
     command.replica_count = 1;
     command.replicas[0] = 5;
     w->node.has_brought = true;
@@ -98,8 +98,8 @@ static void ask(struct world *w)
 {
     struct command admit = of(w, COMMAND_ADMIT);
 
-    admit.epoch = command_epoch(&w->guest, w->guest_index);
-    admit.count = (uint32_t)w->guest.registry.sandboxes.count;
+    admit.merge.last_epoch = command_epoch(&w->guest, w->guest_index);
+    admit.merge.count = (uint32_t)w->guest.registry.sandboxes.count;
     (void)merging_send(w, admit);
     if (w->node.has_answer && w->node.answer != 0) {
         remain(w);

@@ -119,9 +119,9 @@ static void submit_attach(struct cluster *cluster,
     struct command command = {
         .type = COMMAND_ATTACH,
         .worker = owners_worker(owners_number_by(attached->agent)),
-        .incarnation = bytes_of(incarnation, sizeof(incarnation)),
-        .clock = attached->clock,
-        .member = node->id};
+        .agent.incarnation = bytes_of(incarnation, sizeof(incarnation)),
+        .agent.clock = attached->clock,
+        .agent.member = node->id};
     struct buf text;
 
     owners_incarnation(attached->incarnation, incarnation);
@@ -129,7 +129,7 @@ static void submit_attach(struct cluster *cluster,
     if (node->machine->machine.version >= COMMAND_VERSION_2) {
         put_process(&text, attached);
         command.type = COMMAND_ATTACH_PROCESS;
-        command.process = buf_bytes(&text);
+        command.agent.process = buf_bytes(&text);
         command.lease = over;
     }
     owners_submit(cluster, node, &command);
@@ -197,7 +197,7 @@ void owner_attach_describe(struct cluster *cluster,
                       &(struct command){.type = COMMAND_SERVE,
                                         .worker = owners_worker(i),
                                         .lease = attached->lease,
-                                        .process = buf_bytes(&text)});
+                                        .agent.process = buf_bytes(&text)});
         buf_close(&text);
     }
 }

@@ -101,7 +101,7 @@ static void receive_keepalive(struct cluster *cluster,
                   &(struct command){.type = COMMAND_RENEW,
                                     .worker = owners_worker(number),
                                     .lease = attached->lease,
-                                    .clock = attached->clock});
+                                    .agent.clock = attached->clock});
     if (OWNERS_IS_MUTATED(LEASE_UNCOMMITTED)) {
         tell(cluster, node, number, TO_AGENT_RENEWED,
              (struct owner_message){.lease = attached->lease,
@@ -121,18 +121,18 @@ static void receive_report(struct cluster *cluster,
 
     owners_submit(
         cluster, node,
-        &(struct command){.type = message->report,
-                          /* RELOCATE to where it is: it stays. */
-                          .worker = owners_worker(number),
-                          .lease =
-                              owners_shell(cluster, node)->agents[number].lease,
-                          .id = owners_sandbox(message->sandbox),
-                          .epoch = message->epoch,
-                          .pid = bytes_of_string("pid"),
-                          .reason = message->report == COMMAND_STOPPED ||
-                                            message->report == COMMAND_RETURN
-                                        ? bytes_of(normal, sizeof(normal))
-                                        : bytes_of(killed, sizeof(killed))});
+        &(struct command){
+            .type = message->report,
+            /* RELOCATE to where it is: it stays. */
+            .worker = owners_worker(number),
+            .lease = owners_shell(cluster, node)->agents[number].lease,
+            .id = owners_sandbox(message->sandbox),
+            .epoch = message->epoch,
+            .report.pid = bytes_of_string("pid"),
+            .report.reason = message->report == COMMAND_STOPPED ||
+                                     message->report == COMMAND_RETURN
+                                 ? bytes_of(normal, sizeof(normal))
+                                 : bytes_of(killed, sizeof(killed))});
 }
 
 static void receive_gone(struct cluster *cluster,
@@ -357,7 +357,7 @@ void owners_refused(struct cluster_machine *machine,
 {
     struct cluster *cluster = machine->cluster;
 
-    if (cluster->owners == NULL || command->member != machine->node->id ||
+    if (cluster->owners == NULL || command->agent.member != machine->node->id ||
         (command->type != COMMAND_ATTACH &&
          command->type != COMMAND_ATTACH_PROCESS)) {
         return;
@@ -370,7 +370,7 @@ void owners_refused(struct cluster_machine *machine,
         owners_incarnation(attached->incarnation, incarnation);
         if (!attached->is_here ||
             !bytes_equal(command->worker, owners_worker(i)) ||
-            !bytes_equal(command->incarnation,
+            !bytes_equal(command->agent.incarnation,
                          bytes_of(incarnation, sizeof(incarnation)))) {
             continue;
         }

@@ -146,7 +146,7 @@ static void expire(struct cluster *cluster, const struct cluster_node *node)
             &(struct command){.type = COMMAND_EXPIRE,
                               .worker = worker->name,
                               .lease = worker->lease,
-                              .renewed_index = worker->renewed_index});
+                              .agent.renewed_index = worker->renewed_index});
     }
 }
 
@@ -183,11 +183,11 @@ static void keep_names(struct sim_shell *shell, const struct cluster_node *node)
 
     if (worker == NULL) {
         command_encode(&shell->batch,
-                       &(struct command){
-                           .type = COMMAND_ATTACH,
-                           .worker = bytes_of_string("names"),
-                           .incarnation = bytes_of_string("0123456789abcdef"),
-                           .member = 1});
+                       &(struct command){.type = COMMAND_ATTACH,
+                                         .worker = bytes_of_string("names"),
+                                         .agent.incarnation = bytes_of_string(
+                                             "0123456789abcdef"),
+                                         .agent.member = 1});
     }
 }
 
@@ -215,9 +215,9 @@ static void raise_version(struct cluster *cluster,
     if (cluster->now_ms >= cluster->owners->raise_ms &&
         version <
             (cluster->seed % 2 == 0 ? COMMAND_VERSION_3 : COMMAND_VERSION_2)) {
-        command_encode(
-            &owners_shell(cluster, node)->batch,
-            &(struct command){.type = COMMAND_RAISE, .version = version + 1});
+        command_encode(&owners_shell(cluster, node)->batch,
+                       &(struct command){.type = COMMAND_RAISE,
+                                         .cluster.version = version + 1});
     }
 }
 

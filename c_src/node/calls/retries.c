@@ -19,8 +19,8 @@ static void open_session(struct node *node)
 {
     struct own_session *own = &node->calls->own_session;
     const struct command command = {.type = COMMAND_OPEN_SESSION,
-                                    .member = node->self->id,
-                                    .nonce = own->nonce};
+                                    .member.id = node->self->id,
+                                    .member.nonce = own->nonce};
 
     if (consensus_leader(node) == 0 || node->now_ms < own->due_ms) {
         return;
@@ -78,7 +78,7 @@ bool retries_answer(struct node *node, struct request *request)
                               .request = request->id,
                               .id = request->api.id,
                               .worker = request->api.worker,
-                              .name = request->api.name};
+                              .name.key = request->api.name};
     struct command_result result;
 
     if (!command_recall(&node->machine, &command, &result)) {

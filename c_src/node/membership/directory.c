@@ -171,12 +171,12 @@ bool directory_propose(struct node *node, const struct directory_entry *entry,
                        bool is_drop, directory_done_fn *done)
 {
     struct member_change *change = &node->membership->change;
-    const struct command command = {.type = is_drop ? COMMAND_DROP_MEMBER
-                                                    : COMMAND_PUT_MEMBER,
-                                    .member = entry->id,
-                                    .node = bytes_of_string(entry->name),
-                                    .address = bytes_of_string(entry->address),
-                                    .instance = entry->instance};
+    const struct command command = {
+        .type = is_drop ? COMMAND_DROP_MEMBER : COMMAND_PUT_MEMBER,
+        .member.id = entry->id,
+        .member.node = bytes_of_string(entry->name),
+        .member.address = bytes_of_string(entry->address),
+        .member.instance = entry->instance};
 
     if (change->is_naming ||
         consensus_propose(node, &command, proposed, change) != 0) {

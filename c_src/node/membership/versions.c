@@ -309,10 +309,10 @@ static void raise_version(struct node *node)
         membership_is_joint(now) || !consensus_is_membership_committed(node)) {
         return;
     }
-    command.version = find_target(node, now);
-    if (command.version > node->machine.version &&
-        are_ready(node, now, command.version) &&
-        get_ready(node, command.version, consensus_term(node)) &&
+    command.cluster.version = find_target(node, now);
+    if (command.cluster.version > node->machine.version &&
+        are_ready(node, now, command.cluster.version) &&
+        get_ready(node, command.cluster.version, consensus_term(node)) &&
         consensus_propose(node, &command, raised, NULL) == 0) {
         node->membership->versions.is_raising = true;
     }

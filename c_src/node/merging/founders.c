@@ -185,8 +185,8 @@ static void watch_voters(struct node *node)
 /* Begins to wait for the members of a new cluster, and ends that. */
 static void found(struct node *node)
 {
-    const struct command await = {.type = COMMAND_AWAIT,
-                                  .count = node->settings->cluster_size};
+    const struct command await = {
+        .type = COMMAND_AWAIT, .cluster.awaited = node->settings->cluster_size};
     const struct founding founding = {.now = consensus_membership(node),
                                       .awaited = node->machine.awaited_members,
                                       .voters = node->settings->voters,

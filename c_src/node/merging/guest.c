@@ -26,8 +26,8 @@ static void propose(struct node *node, struct request *request,
 {
     const struct api_request *api = &request->api;
     const struct command command = {.type = type,
-                                    .cluster = api->guest.host,
-                                    .attempt = api->guest.attempt};
+                                    .merge.cluster = api->guest.host,
+                                    .merge.attempt = api->guest.attempt};
 
     if (api->guest.cluster != membership_descriptor(node)->cluster) {
         request_fail(node, request, ERR_NOT_FOUND);
@@ -50,8 +50,8 @@ static void suspend(struct node *node, struct request *request)
 static void agree(struct node *node, struct request *request)
 {
     const struct command command = {.type = COMMAND_AGREE,
-                                    .cluster = request->api.guest.host,
-                                    .attempt = 1};
+                                    .merge.cluster = request->api.guest.host,
+                                    .merge.attempt = 1};
 
     if (request->api.guest.host == membership_descriptor(node)->cluster) {
         request_fail(node, request, ERR_EXISTS);
@@ -106,8 +106,8 @@ static void give_up(struct node *node)
 {
     const struct going *going = &node->machine.going;
     const struct command command = {.type = COMMAND_STAY,
-                                    .cluster = going->cluster,
-                                    .attempt = going->attempt};
+                                    .merge.cluster = going->cluster,
+                                    .merge.attempt = going->attempt};
     int rv = is_void(node) ? rejoin_begin_anew(node)
                            : consensus_propose(node, &command, NULL, NULL);
 

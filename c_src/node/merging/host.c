@@ -47,8 +47,8 @@ static struct command command_of(const struct request *request,
                                  enum command_type type)
 {
     return (struct command){.type = type,
-                            .cluster = request->api.guest.cluster,
-                            .attempt = request->api.guest.attempt};
+                            .merge.cluster = request->api.guest.cluster,
+                            .merge.attempt = request->api.guest.attempt};
 }
 
 static void receive_guest(struct node *node, struct request *request)
@@ -149,16 +149,16 @@ static void bring(struct node *node, struct request *request)
         request_fail(node, request, ERR_NOMEM);
         return;
     }
-    command.about = buf_bytes(&about);
+    command.merge.about = buf_bytes(&about);
     command.id = api->id;
     command.epoch = api->epoch;
-    command.clock = sys_wall_s();
-    command.spec = api->spec;
-    command.options = api->options;
-    command.need = api->resources;
-    command.priority = api->priority;
-    command.size = api->state.size;
-    command.has_run = api->has_run;
+    command.merge.time_s = sys_wall_s();
+    command.merge.spec = api->spec;
+    command.merge.options = api->options;
+    command.merge.need = api->resources;
+    command.merge.priority = api->priority;
+    command.merge.size = api->state.size;
+    command.merge.has_run = api->has_run;
     command.replica_count =
         (uint8_t)sandboxes_choose_replicas(node, api, command.replicas);
     request_propose(node, request, &command, brought);
@@ -214,9 +214,9 @@ static void admit(struct node *node, struct request *request)
         request_fail(node, request, ERR_NOMEM);
         return;
     }
-    command.wards = buf_bytes(&wards);
-    command.count = request->api.count;
-    command.epoch = request->api.epoch;
+    command.merge.wards = buf_bytes(&wards);
+    command.merge.count = request->api.count;
+    command.merge.last_epoch = request->api.epoch;
     request_propose(node, request, &command, admitted);
     buf_close(&wards);
 }
@@ -234,8 +234,8 @@ static void wait_for(struct node *node, struct awaited *awaited,
                      const struct guest *guest)
 {
     const struct command command = {.type = COMMAND_DISMISS,
-                                    .cluster = guest->cluster,
-                                    .attempt = guest->attempt};
+                                    .merge.cluster = guest->cluster,
+                                    .merge.attempt = guest->attempt};
 
     if (has_changed(awaited, guest)) {
         *awaited = (struct awaited){.cluster = guest->cluster,

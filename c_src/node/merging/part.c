@@ -29,7 +29,7 @@ static void grow(struct node *node)
 static void begin(struct node *node)
 {
     const struct command command = {.type = COMMAND_BEGIN,
-                                    .epoch = sys_wall_s() << 20};
+                                    .cluster.epoch_base = sys_wall_s() << 20};
 
     if (!node->merging->has_begun && consensus_is_leader(node) &&
         node->machine.version >= COMMAND_VERSION_3 &&

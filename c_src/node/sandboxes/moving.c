@@ -129,7 +129,8 @@ static void moving_pin(struct node *node, struct request *request)
     const struct command command = {.type = COMMAND_PIN,
                                     .request = request->id,
                                     .id = request->api.id,
-                                    .is_pinned = request->api.type == API_PIN};
+                                    .sandbox.is_pinned =
+                                        request->api.type == API_PIN};
 
     request_propose(node, request, &command, sandboxes_changed);
 }
@@ -139,9 +140,9 @@ static void moving_change(struct node *node, struct request *request)
     const struct command command = {.type = COMMAND_CHANGE,
                                     .request = request->id,
                                     .id = request->api.id,
-                                    .options = request->api.options,
-                                    .need = request->api.resources,
-                                    .priority = request->api.priority};
+                                    .sandbox.options = request->api.options,
+                                    .sandbox.need = request->api.resources,
+                                    .sandbox.priority = request->api.priority};
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 

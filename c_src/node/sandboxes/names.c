@@ -48,9 +48,9 @@ static void names_register(struct node *node, struct request *request)
     const struct command command = {.type = COMMAND_REGISTER,
                                     .request = request->id,
                                     .worker = request->api.worker,
-                                    .name = request->api.name,
-                                    .pid = request->api.pid,
-                                    .meta = request->api.meta};
+                                    .name.key = request->api.name,
+                                    .name.pid = request->api.pid,
+                                    .name.meta = request->api.meta};
 
     request_propose(node, request, &command, names_registered);
 }
@@ -59,8 +59,8 @@ static void names_unregister(struct node *node, struct request *request)
 {
     const struct command command = {.type = COMMAND_UNREGISTER,
                                     .request = request->id,
-                                    .name = request->api.name,
-                                    .pid = request->api.pid};
+                                    .name.key = request->api.name,
+                                    .name.pid = request->api.pid};
 
     request_propose(node, request, &command, names_unregistered);
 }

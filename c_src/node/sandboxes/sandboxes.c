@@ -120,10 +120,10 @@ struct command sandboxes_claim(const struct node *node,
                               .worker = worker,
                               .lease = lease,
                               .id = api->id,
-                              .spec = api->spec,
-                              .options = api->options,
-                              .need = api->resources,
-                              .priority = api->priority};
+                              .sandbox.spec = api->spec,
+                              .sandbox.options = api->options,
+                              .sandbox.need = api->resources,
+                              .sandbox.priority = api->priority};
 
     command.replica_count =
         (uint8_t)sandboxes_choose_replicas(node, api, command.replicas);

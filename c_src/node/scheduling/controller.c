@@ -31,7 +31,7 @@ static void expire_leases(struct node *node)
         struct command command = {.type = COMMAND_EXPIRE,
                                   .worker = worker->name,
                                   .lease = worker->lease,
-                                  .renewed_index = worker->renewed_index};
+                                  .agent.renewed_index = worker->renewed_index};
         uint64_t since;
 
         if (worker->lease == 0 || note == NULL ||

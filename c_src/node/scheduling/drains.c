@@ -106,8 +106,8 @@ static void end_drain(struct node *node, const struct worker *worker)
 {
     const struct command command = {.type = COMMAND_CORDON,
                                     .worker = worker->name,
-                                    .epoch = worker->standing_since,
-                                    .standing = WORKER_CORDONED};
+                                    .standing.since = worker->standing_since,
+                                    .standing.value = WORKER_CORDONED};
 
     if (consensus_propose(node, &command, NULL, NULL) == 0) {
         log_line(LOG_INFO, "drain_ended", "worker=%.*s left=%u",

@@ -422,7 +422,7 @@ static void pause_moves(struct node *node, struct request *request)
     struct command command = {.type = COMMAND_PAUSE, .request = request->id};
 
     if (request->api.type == API_PAUSE_MOVES) {
-        command.clock =
+        command.cluster.paused_until =
             controller_wall_s(node) + request->api.period_ms / 1000 + 1;
     }
     request_propose(node, request, &command, paused);

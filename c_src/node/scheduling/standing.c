@@ -103,13 +103,14 @@ static void standing_change(struct node *node, struct request *request)
     struct command command = {.type = COMMAND_CORDON,
                               .request = request->id,
                               .worker = api->worker,
-                              .standing = WORKER_OPEN};
+                              .standing.value = WORKER_OPEN};
 
     if (api->type == API_CORDON) {
-        command.standing = WORKER_CORDONED;
+        command.standing.value = WORKER_CORDONED;
     } else if (api->type == API_DRAIN) {
-        command.standing = WORKER_DRAINING;
-        command.clock = controller_wall_s(node) + api->timeout_ms / 1000 + 1;
+        command.standing.value = WORKER_DRAINING;
+        command.standing.drain_until =
+            controller_wall_s(node) + api->timeout_ms / 1000 + 1;
     }
     request_propose(node, request, &command, standing_applied);
 }
@@ -154,7 +155,7 @@ static void standing_label(struct node *node, struct request *request)
 
     buf_init(&labels, REGISTRY_LABELS_SIZE_MAX);
     if (put_labels(&labels, request->api.meta, &node->rng) == 0) {
-        command.meta = buf_bytes(&labels);
+        command.standing.labels = buf_bytes(&labels);
         request_propose(node, request, &command, standing_applied);
     } else {
         results_put_badarg_atom(result_begin(node), "labels");

@@ -104,7 +104,7 @@ static void copied(struct node *node, struct states_task *task,
     struct rehoming *rehoming = &node->states->rehoming;
     struct move *move = LIST_ENTRY(task, struct move, task);
     struct command command = {
-        .type = COMMAND_MOVED, .id = move->key, .epoch = move->home};
+        .type = COMMAND_MOVED, .id = move->key, .home.number = move->home};
 
     if (done->rv != 0) {
         log_line(LOG_INFO, "state_not_moved", "home=%llu cause=%s",
@@ -166,7 +166,7 @@ static int begin(struct node *node, struct bytes key, uint64_t birth,
     move->task.done = copied;
     command->type = COMMAND_MOVE;
     command->id = move->key;
-    command->epoch = birth;
+    command->home.birth = birth;
     rv = consensus_propose(node, command, begun, move);
     if (rv != 0) {
         mem_free(move);

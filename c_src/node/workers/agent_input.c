@@ -112,9 +112,9 @@ static void receive_report(struct node *node, const struct link *link,
     term = agent_term(node, term, term_max);
     if (type == COMMAND_STARTED) {
         orders_confirmed(sandbox, command.epoch);
-        command.pid = term;
+        command.report.pid = term;
     } else {
-        command.reason = term;
+        command.report.reason = term;
     }
     consensus_submit(node, &command);
 }

@@ -342,8 +342,8 @@ void agents_command_refused(struct node *node, const struct command *command,
     if (rv == ERR_STALE_EPOCH) {
         /* An outdated command of an agent that has its lease from another
          * member. */
-        if (command->member == node->self->id && agent->lease == 0 &&
-            agent->clock == command->clock) {
+        if (command->agent.member == node->self->id && agent->lease == 0 &&
+            agent->clock == command->agent.clock) {
             agent_remove(node, agent);
         }
         return;
@@ -351,7 +351,7 @@ void agents_command_refused(struct node *node, const struct command *command,
     if (is_attach && (rv == ERR_IN_USE || rv == ERR_BUSY)) {
         /* Another run attached first. The agent asks again, and is then told
          * why. */
-        if (agent_is_incarnation(agent, command->incarnation)) {
+        if (agent_is_incarnation(agent, command->agent.incarnation)) {
             etf_put_atom(result_begin(node), "busy");
             agent_send(node, agent, "refused");
             agent_remove(node, agent);
@@ -361,7 +361,7 @@ void agents_command_refused(struct node *node, const struct command *command,
     if (rv == ERR_BUSY) {
         return; /* this cluster goes over into another one: leases run out */
     }
-    if (is_attach ? agent_is_incarnation(agent, command->incarnation)
+    if (is_attach ? agent_is_incarnation(agent, command->agent.incarnation)
                   : agent->lease == command->lease && agent->lease != 0) {
         send_lease_lost(node, agent);
         agent_remove(node, agent);
@@ -377,7 +377,7 @@ static void send_renewals(struct node *node)
         const struct command command = {.type = COMMAND_RENEW,
                                         .worker = agent->worker,
                                         .lease = agent->lease,
-                                        .clock = agent->clock};
+                                        .agent.clock = agent->clock};
 
         if (agent->link == NULL && agent->lease != 0 &&
             !agent->is_proven_dead) {

@@ -233,14 +233,15 @@ static void submit(struct node *node, const struct agent *agent, uint64_t over)
         .type = has_process ? COMMAND_ATTACH_PROCESS : COMMAND_ATTACH,
         .worker = agent->worker,
         .lease = over,
-        .incarnation = bytes_of(agent->incarnation, sizeof(agent->incarnation)),
-        .clock = agent->clock,
-        .member = node->self->id,
-        .term_ms = node->settings->ttl_leader_ms,
-        .capacity = agent->capacity,
-        .sandboxes_max = agent->sandboxes_max,
-        .process = agent->process,
-        .serves = served(agent)};
+        .agent.incarnation =
+            bytes_of(agent->incarnation, sizeof(agent->incarnation)),
+        .agent.clock = agent->clock,
+        .agent.member = node->self->id,
+        .agent.term_ms = node->settings->ttl_leader_ms,
+        .agent.capacity = agent->capacity,
+        .agent.sandboxes_max = agent->sandboxes_max,
+        .agent.process = agent->process,
+        .agent.serves = served(agent)};
 
     consensus_submit(node, &command);
 }
@@ -250,8 +251,8 @@ void attach_describe(struct node *node, const struct agent *agent)
     const struct command command = {.type = COMMAND_SERVE,
                                     .worker = agent->worker,
                                     .lease = agent->lease,
-                                    .process = agent->process,
-                                    .serves = served(agent)};
+                                    .agent.process = agent->process,
+                                    .agent.serves = served(agent)};
 
     if (agent->lease != 0) {
         consensus_submit(node, &command);

@@ -97,9 +97,9 @@ static void conflicts_keep(struct node *node, struct request *request)
                               .request = request->id,
                               .id = api->id,
                               .epoch = api->epoch,
-                              .about = api->meta,
-                              .size = api->state.size,
-                              .clock = sys_wall_s()};
+                              .copy.about = api->meta,
+                              .copy.size = api->state.size,
+                              .copy.time_s = sys_wall_s()};
 
     command.replica_count =
         (uint8_t)sandboxes_choose_replicas(node, api, command.replicas);
@@ -157,11 +157,11 @@ static void conflicts_change(struct node *node, struct request *request)
                               .request = request->id,
                               .id = api->id,
                               .epoch = api->epoch,
-                              .copy = api->copy,
-                              .how = (uint8_t)api->how};
+                              .copy.number = api->copy,
+                              .copy.how = (uint8_t)api->how};
 
     if (api->type == API_RESTORED) {
-        command.reason = api->meta;
+        command.copy.outcome = api->meta;
     }
     request_propose(node, request, &command, conflicts_changed);
 }
@@ -288,7 +288,7 @@ void conflicts_tick(struct node *node)
     if (oldest->restore_epoch == 0 && now_s > oldest->time_s &&
         now_s - oldest->time_s > COPY_AGE_MAX_S) {
         command.id = oldest->id;
-        command.copy = oldest->number;
+        command.copy.number = oldest->number;
         consensus_submit(node, &command);
     }
 }

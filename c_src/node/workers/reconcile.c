@@ -30,11 +30,11 @@ static int look_at_running(struct node *node, const struct agent *agent,
 
     rv = rv == 0 ? etf_read_binary(reader, &started.id) : rv;
     rv = rv == 0 ? etf_read_u64(reader, &started.epoch) : rv;
-    rv = rv == 0 ? etf_read_raw(reader, &started.pid) : rv;
+    rv = rv == 0 ? etf_read_raw(reader, &started.report.pid) : rv;
     if (rv != 0) {
         return rv;
     }
-    if (started.pid.size > REGISTRY_PID_SIZE_MAX) {
+    if (started.report.pid.size > REGISTRY_PID_SIZE_MAX) {
         return ERR_LIMIT;
     }
     sandbox = registry_sandbox(&node->machine.registry, started.id);
@@ -46,7 +46,7 @@ static int look_at_running(struct node *node, const struct agent *agent,
         return 0;
     }
     if (agent->link == NULL ||
-        !access_allows_pid(node, agent->link, started.pid, "running")) {
+        !access_allows_pid(node, agent->link, started.report.pid, "running")) {
         return 0;
     }
     if (number != 0) {
@@ -59,7 +59,7 @@ static int look_at_running(struct node *node, const struct agent *agent,
     /* Nothing to submit if the log knows it already. */
     if (sandbox->status == SANDBOX_STARTING ||
         (sandbox->status == SANDBOX_RUNNING &&
-         !bytes_equal(sandbox->pid, started.pid))) {
+         !bytes_equal(sandbox->pid, started.report.pid))) {
         consensus_submit(node, &started);
     }
     return 0;

@@ -42,7 +42,8 @@ static bool is_expiry_in_vain(const struct agent *agent,
     uint64_t renewed = agent->renewed_ahead != 0 ? agent->renewed_ahead
                                                  : worker->renewed_index;
 
-    return command->type == COMMAND_EXPIRE && command->renewed_index != renewed;
+    return command->type == COMMAND_EXPIRE &&
+           command->agent.renewed_index != renewed;
 }
 
 /* Looks at a command that may end or renew the lease of an attached worker.
@@ -67,7 +68,7 @@ static void look_at(struct node *node, const struct command *command,
                agent->lease == command->lease &&
                worker->lease == command->lease) {
         agent->renewed_ahead = epoch;
-        agent_tell_renewed(node, agent, command->clock, 0);
+        agent_tell_renewed(node, agent, command->agent.clock, 0);
     }
 }
 

@@ -145,10 +145,11 @@ static void inspect_shows_what_was_written(void **state)
 static void every_command_has_a_name(void **state)
 {
     struct fixture *fixture = *state;
-    struct command put = {
-        .type = COMMAND_PUT_MEMBER, .member = 1, .node = bytes_of("a@h", 3)};
+    struct command put = {.type = COMMAND_PUT_MEMBER,
+                          .member.id = 1,
+                          .member.node = bytes_of("a@h", 3)};
     struct command open = {
-        .type = COMMAND_OPEN_SESSION, .member = 1, .nonce = 1};
+        .type = COMMAND_OPEN_SESSION, .member.id = 1, .member.nonce = 1};
     struct command resume = {.type = COMMAND_RESUME, .epoch = 1};
     struct raft_entry entry = {
         .index = 1, .term = 1, .type = RAFT_ENTRY_COMMAND};

@@ -80,10 +80,11 @@ static void machine_does_what_the_model_does(void **state)
 
         if (i == COMMAND_COUNT * 3 / 4) {
             command.type = COMMAND_RAISE;
+            command.cluster.version = COMMAND_VERSION_2;
         }
         if (i == COMMAND_COUNT * 7 / 8) {
             command.type = COMMAND_RAISE;
-            command.version = COMMAND_VERSION_3;
+            command.cluster.version = COMMAND_VERSION_3;
         }
         index = next_index(&rng, index);
         assert_ok(command_apply(&machine, index, &command, &result));
@@ -124,7 +125,7 @@ static void record(struct buf *batches, size_t *ret_ends, size_t entry_count)
 
             if (i == entry_count / 2) {
                 command.type = COMMAND_RAISE;
-                command.version = COMMAND_VERSION_3;
+                command.cluster.version = COMMAND_VERSION_3;
             }
             command_encode(batches, &command);
             assert_ok(command_apply(&machine, i + 1, &command, &result));

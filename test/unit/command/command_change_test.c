@@ -18,8 +18,8 @@ static int set_up(void **state)
 
     for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
          version++) {
-        assert_ok(apply(
-            f, (struct command){.type = COMMAND_RAISE, .version = version}));
+        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                            .cluster.version = version}));
     }
     buf_clear(&f->trace);
     return rv;
@@ -28,7 +28,7 @@ static int set_up(void **state)
 static struct command change_of(const char *id, struct bytes options)
 {
     return (struct command){
-        .type = COMMAND_CHANGE, .id = text(id), .options = options};
+        .type = COMMAND_CHANGE, .id = text(id), .sandbox.options = options};
 }
 
 /* A sandbox at a worker with room for 100 of each. */
@@ -37,12 +37,12 @@ static void given_sandbox(struct fixture *f, const char *id, uint32_t need)
     struct command attach = attach_of("a", INCARNATION_1);
     struct command claim;
 
-    attach.capacity = (struct resources){.cpu = 100, .memory = 100};
+    attach.agent.capacity = (struct resources){.cpu = 100, .memory = 100};
     assert_ok(apply(f, attach));
     claim = claim_of(id, "a", worker_of(f, "a")->lease);
-    claim.options = MAP("\2", CONFLICT("w\6latest") PRIORITY("a\2"));
-    claim.priority = 2;
-    claim.need = (struct resources){.cpu = need, .memory = need};
+    claim.sandbox.options = MAP("\2", CONFLICT("w\6latest") PRIORITY("a\2"));
+    claim.sandbox.priority = 2;
+    claim.sandbox.need = (struct resources){.cpu = need, .memory = need};
     assert_ok(apply(f, claim));
     buf_clear(&f->trace);
 }
@@ -60,8 +60,8 @@ static void the_others_stay(void **state)
         change_of("s", MAP("\2", PRIORITY("a\7") RESOURCES));
 
     given_sandbox(f, "s", 10);
-    change.priority = 7;
-    change.need.cpu = 20;
+    change.sandbox.priority = 7;
+    change.sandbox.need.cpu = 20;
     assert_ok(apply(f, change));
     assert_events(f, "changed s a\n");
     assert_options(f, "s",
@@ -72,7 +72,7 @@ static void the_others_stay(void **state)
     assert_int_equal(worker_of(f, "a")->committed.cpu, 20);
     /* A command has defaults for what its caller did not give. */
     change = change_of("s", MAP("\1", CONFLICT("w\10earliest")));
-    change.priority = 5;
+    change.sandbox.priority = 5;
     assert_ok(apply(f, change));
     assert_options(
         f, "s", MAP("\3", PRIORITY("a\7") RESOURCES CONFLICT("w\10earliest")));
@@ -91,16 +91,16 @@ static void room_is_needed(void **state)
 
     given_sandbox(f, "s", 40);
     given_sandbox(f, "t", 40);
-    change.need = (struct resources){.cpu = 61, .memory = 60};
+    change.sandbox.need = (struct resources){.cpu = 61, .memory = 60};
     assert_err(apply(f, change), ERR_NO_CAPACITY);
     assert_int_equal(sandbox_of(f, "s")->need.cpu, 40);
-    change.need.cpu = 60;
+    change.sandbox.need.cpu = 60;
     assert_ok(apply(f, change));
     /* Also where it is to go. */
     epoch = sandbox_of(f, "s")->epoch;
     assert_ok(apply(f, started_of("s", epoch, "pid")));
     assert_ok(apply(f, relocate_of("s", epoch, "b", b)));
-    change.need = (struct resources){.cpu = 50, .memory = 30};
+    change.sandbox.need = (struct resources){.cpu = 50, .memory = 30};
     assert_ok(apply(f, change));
     assert_int_equal(worker_of(f, "b")->awaited.cpu, 50);
     assert_int_equal(worker_of(f, "b")->awaited.memory, 30);
@@ -116,7 +116,7 @@ static void waiting_one_gets_another_turn(void **state)
     given_sandbox(f, "t", 1);
     assert_ok(
         apply(f, lease_of(COMMAND_RELEASE, "a", worker_of(f, "a")->lease)));
-    change.priority = 7;
+    change.sandbox.priority = 7;
     assert_ok(apply(f, change));
     assert_ptr_equal(registry->unplaced[7].next,
                      &sandbox_of(f, "s")->worker_link);
@@ -133,7 +133,7 @@ static void state_gets_more_replicas(void **state)
     given_sandbox(f, "s", 1);
     assert_ok(apply(f, (struct command){.type = COMMAND_MOVE,
                                         .id = text("s"),
-                                        .epoch = sandbox_of(f, "s")->birth,
+                                        .home.birth = sandbox_of(f, "s")->birth,
                                         .replica_count = 3,
                                         .replicas = {7, 8, 9}}));
     assert_ok(apply(f, change_of("s", MAP("\1", RF("a\5")))));

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Commands as bytes: round trips, limits, every truncation. */
 #include "base/buf.h"
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "command/command.h"
 #include "lib/test.h"
 
+#include <stdio.h>
 #include <string.h>
 
 enum { BATCH_SIZE_MAX = 1 << 20 };
@@ -14,125 +16,154 @@ static struct bytes text(const char *string)
     return bytes_of_string(string);
 }
 
-/* A command of this type with every field set; only those that count may come
- * through. */
-static struct command full_command(enum command_type type)
+#define CLOCK    UINT64_C(0x2233445566778899)
+#define MEMBER   UINT64_C(0x445566778899aabb)
+#define EPOCH    UINT64_C(0x5566778899aabbcc)
+#define INSTANCE UINT64_C(0x66778899aabbccdd)
+
+static struct command_agent full_agent(void)
 {
-    return (struct command){.type = type,
-                            .worker = text("worker@host"),
-                            .incarnation = text("0123456789abcdef"),
-                            .lease = 0x1122334455667788,
-                            .clock = 0x2233445566778899,
-                            .term_ms = 6000,
-                            .renewed_index = 0x33445566778899aa,
-                            .member = 0x445566778899aabb,
-                            .capacity = {.cpu = 1000, .memory = 2000},
-                            .sandboxes_max = 3000,
-                            .id = text("sandbox"),
-                            .epoch = 0x5566778899aabbcc,
-                            .spec = text("the spec"),
-                            .options = text("the options"),
-                            .need = {.cpu = 4000, .memory = 5000},
-                            .priority = 9,
-                            .replica_count = 7,
-                            .replicas = {1, 2, 3, 4, 5, 6, 7},
-                            .pid = text("the pid"),
-                            .reason = text("the reason"),
-                            .name = text("the name"),
-                            .meta = text("the meta"),
-                            .node = text("m@host"),
-                            .address = text("host:1"),
-                            .instance = 0x66778899aabbccdd,
-                            .nonce = 0x778899aabbccddee,
-                            .about = text("the about"),
-                            .size = 6000,
-                            .copy = 0x8899aabbccddeeff,
-                            .how = 2,
-                            .process = text("the process"),
-                            .serves = SERVES_NONE,
-                            .version = 7,
-                            .cluster = 0x99aabbccddeeff00,
-                            .attempt = 0x1abbccddeeff0011,
-                            .count = 7000,
-                            .wards = text("the wards"),
-                            .has_run = 1,
-                            .standing = WORKER_DRAINING,
-                            .is_pinned = 1};
+    return (struct command_agent){.incarnation = text("0123456789abcdef"),
+                                  .clock = CLOCK,
+                                  .term_ms = 6000,
+                                  .renewed_index = 0x33445566778899aa,
+                                  .member = MEMBER,
+                                  .capacity = {.cpu = 1000, .memory = 2000},
+                                  .sandboxes_max = 3000,
+                                  .process = text("the process"),
+                                  .serves = SERVES_NONE};
 }
 
-static void assert_same(struct bytes actual, struct bytes expected)
+static struct command_merge full_merge(void)
 {
-    assert_bytes(actual, expected.data, expected.size);
+    return (struct command_merge){.cluster = 0x99aabbccddeeff00,
+                                  .attempt = 0x1abbccddeeff0011,
+                                  .last_epoch = EPOCH,
+                                  .count = 7000,
+                                  .wards = text("the wards"),
+                                  .spec = text("the spec"),
+                                  .options = text("the options"),
+                                  .need = {.cpu = 4000, .memory = 5000},
+                                  .priority = 9,
+                                  .has_run = 1,
+                                  .time_s = CLOCK,
+                                  .size = 6000,
+                                  .about = text("the about")};
 }
 
-/* Which commands have a field is written down here a second time. */
-static bool is_one_of(enum command_type type, const char *types)
+static bool is_one_of(enum command_type type, const char *names)
 {
-    return strchr(types, 'a' + (int)type - 1) != NULL;
+    char word[32];
+
+    (void)snprintf(word, sizeof(word), " %s ", command_name(type));
+    return strstr(names, word) != NULL;
 }
 
-/* a attach, b renew, c expire, d release, e claim, f place, g started,
- * h failed, i stop, j stopped, k register, l unregister, m put member,
- * n drop member, o open session, p recover, q resume, r keep, s discard,
- * t restore, u restored, v raise, w attach process, x serve, y return,
- * z retry, { give up, | discard all, } move, ~ moved; and, by their octal
- * numbers, 177 receive, 200 bring, 201 admit, 202 dismiss, 203 suspend,
- * 204 depart, 205 remain, 206 grow, 207 await, 210 found, 211 agree, 212 begin,
- * 213 stay, 214 relocate, 215 cordon, 216 label, 217 pin, 220 change,
- * 221 pause, 222 sleep, 223 wake */
+/* A command with all fields of its subject set; only those of its type may be
+ * encoded. */
+static struct command full_command(enum command_type t)
+{
+    struct command c = {.type = t,
+                        .worker = text("worker@host"),
+                        .lease = 0x1122334455667788,
+                        .id = text("sandbox"),
+                        .epoch = EPOCH,
+                        .replica_count = 7,
+                        .replicas = {1, 2, 3, 4, 5, 6, 7}};
+
+    if (is_one_of(t, " attach attach_process renew expire serve ")) {
+        c.agent = full_agent();
+    } else if (is_one_of(t, " cordon label ")) {
+        c.standing = (struct command_standing){.value = WORKER_DRAINING,
+                                               .since = EPOCH,
+                                               .drain_until = CLOCK,
+                                               .labels = text("the meta")};
+    } else if (is_one_of(t, " claim change pin ")) {
+        c.sandbox =
+            (struct command_sandbox){.spec = text("the spec"),
+                                     .options = text("the options"),
+                                     .need = {.cpu = 4000, .memory = 5000},
+                                     .priority = 9,
+                                     .is_pinned = 1};
+    } else if (is_one_of(t, " started failed stopped return ")) {
+        c.report = (struct command_report){.pid = text("the pid"),
+                                           .reason = text("the reason")};
+    } else if (is_one_of(t, " register unregister ")) {
+        c.name = (struct command_name){.key = text("the name"),
+                                       .pid = text("the pid"),
+                                       .meta = text("the meta")};
+    } else if (is_one_of(t, " keep discard restore restored ")) {
+        c.copy = (struct command_copy){.number = 0x8899aabbccddeeff,
+                                       .time_s = CLOCK,
+                                       .size = 6000,
+                                       .about = text("the about"),
+                                       .outcome = text("the reason"),
+                                       .how = 2};
+    } else if (is_one_of(t, " move moved ")) {
+        c.home = (struct command_home){.birth = EPOCH, .number = EPOCH};
+    } else if (is_one_of(t, " put_member drop_member open_session ")) {
+        c.member = (struct command_member){.id = MEMBER,
+                                           .node = text("m@host"),
+                                           .address = text("host:1"),
+                                           .instance = INSTANCE,
+                                           .nonce = 0x778899aabbccddee};
+    } else if (is_one_of(t, " raise await begin pause ")) {
+        c.cluster = (struct command_cluster){.version = 7,
+                                             .awaited = 7000,
+                                             .unused = text("the wards"),
+                                             .epoch_base = EPOCH,
+                                             .paused_until = CLOCK};
+    } else if (is_one_of(t, " recover ")) {
+        c.recovery = (struct command_recovery){
+            .member = MEMBER, .cluster = INSTANCE, .jump = EPOCH};
+    } else if (t >= COMMAND_RECEIVE && t <= COMMAND_STAY) {
+        c.merge = full_merge();
+    }
+    return c;
+}
+
 static void assert_decoded(const struct command *c, const struct command *want)
 {
-    struct command none = {.type = want->type};
-    enum command_type t = want->type;
+    struct buf actual;
+    struct buf expected;
 
-    assert_int_equal(c->type, t);
-#define PICK(types) (is_one_of(t, types) ? want : &none)
-    assert_same(c->worker, PICK("abcdefkwx\214\215\216")->worker);
-    assert_same(c->incarnation, PICK("aw")->incarnation);
-    assert_int_equal(c->lease, PICK("bcdefkwx\214")->lease);
-    assert_int_equal(c->clock, PICK("abrw\200\215\221")->clock);
-    assert_int_equal(c->renewed_index, PICK("c")->renewed_index);
-    assert_int_equal(c->member, PICK("amnopw")->member);
-    assert_int_equal(c->capacity.cpu, PICK("aw")->capacity.cpu);
-    assert_int_equal(c->capacity.memory, PICK("aw")->capacity.memory);
-    assert_int_equal(c->sandboxes_max, PICK("aw")->sandboxes_max);
-    assert_int_equal(c->term_ms, PICK("aw")->term_ms);
-    assert_same(c->id, PICK("efghijrstuyz{|}~\200\214\217\220\222\223")->id);
-    assert_int_equal(c->epoch,
-                     PICK("fghjlpqruy{}~\200\201\212\214\215\222")->epoch);
-    assert_same(c->spec, PICK("e\200\220")->spec);
-    assert_same(c->options, PICK("e\200\220")->options);
-    assert_int_equal(c->need.cpu, PICK("e\200\220")->need.cpu);
-    assert_int_equal(c->need.memory, PICK("e\200\220")->need.memory);
-    assert_int_equal(c->priority, PICK("e\200\220")->priority);
-    assert_int_equal(c->replica_count, PICK("epr}\200")->replica_count);
-    assert_memory_equal(c->replicas, PICK("epr}\200")->replicas,
-                        sizeof(c->replicas));
-    assert_same(c->pid, PICK("gkl")->pid);
-    assert_same(c->reason, PICK("hjuy")->reason);
-    assert_same(c->name, PICK("kl")->name);
-    assert_same(c->meta, PICK("k\216")->meta);
-    assert_same(c->node, PICK("m")->node);
-    assert_same(c->address, PICK("m")->address);
-    assert_int_equal(c->instance, PICK("mp")->instance);
-    assert_int_equal(c->nonce, PICK("o")->nonce);
-    assert_same(c->about, PICK("r\200")->about);
-    assert_int_equal(c->size, PICK("r\200")->size);
-    assert_int_equal(c->copy, PICK("stu")->copy);
-    assert_int_equal(c->how, PICK("t")->how);
-    assert_same(c->process, PICK("wx")->process);
-    assert_int_equal(c->serves, PICK("wx")->serves);
-    assert_int_equal(c->version, PICK("v")->version);
-    assert_int_equal(c->cluster,
-                     PICK("\177\200\201\202\203\204\205\211\213")->cluster);
-    assert_int_equal(c->attempt,
-                     PICK("\177\200\201\202\203\204\205\211\213")->attempt);
-    assert_int_equal(c->count, PICK("\201\207")->count);
-    assert_same(c->wards, PICK("\201\207")->wards);
-    assert_int_equal(c->has_run, PICK("\200")->has_run);
-    assert_int_equal(c->standing, PICK("\215")->standing);
-    assert_int_equal(c->is_pinned, PICK("\217")->is_pinned);
-#undef PICK
+    buf_init(&actual, BATCH_SIZE_MAX);
+    buf_init(&expected, BATCH_SIZE_MAX);
+    command_encode(&actual, c);
+    command_encode(&expected, want);
+    assert_ok(buf_error(&expected));
+    assert_bytes(buf_bytes(&actual), expected.data, expected.size);
+    buf_close(&actual);
+    buf_close(&expected);
+}
+
+/* The checksums of the same commands as encoded by the last release of cluster
+ * version 3. */
+static void released_commands_keep_their_bytes(void **state)
+{
+    static const uint32_t crcs[COMMAND_WAKE] = {
+        0x9af281a5, 0x66b43841, 0x097f8e38, 0x3c58c9e6, 0x6c1b6827, 0x86bc95e9,
+        0xd409c598, 0xb0f4fb9d, 0xcbcf2042, 0x4d1dec3f, 0x6085ba2f, 0x67b4cace,
+        0xd4b3ec46, 0x9438d758, 0x4f3bf682, 0xdbd661f7, 0x03e73126, 0x53d6d190,
+        0x0ff8b55e, 0x313621d0, 0xef73f4e7, 0x2daf501d, 0x304219d2, 0x967aa052,
+        0x38cd8d8b, 0x81748401, 0x069273ac, 0x26507ca1, 0xf67d63b5, 0xecde5ae5,
+        0x537a44fd, 0x91d95933, 0x954f0019, 0xb3c35f8b, 0xec2783d4, 0x7675e0b8,
+        0x29913ce7, 0x50cc8774, 0x210d1138, 0xfcb43853, 0xa7103470, 0x3d277bf9,
+        0x18d98cce, 0x3cf4c3a4, 0xfaf5ddaa, 0x89c9cabd, 0xf0588ca7, 0x8b9e9a9e,
+        0x162657a5, 0x7a358e8e, 0x0c343766,
+    };
+    struct buf batch;
+
+    (void)state;
+    buf_init(&batch, BATCH_SIZE_MAX);
+    for (int type = COMMAND_ATTACH; type <= COMMAND_WAKE; type++) {
+        struct command full = full_command((enum command_type)type);
+
+        buf_clear(&batch);
+        command_encode(&batch, &full);
+        assert_int_equal(crc32c(0, buf_bytes(&batch)), crcs[type - 1]);
+    }
+    buf_close(&batch);
 }
 
 static void every_command_comes_through(void **state)
@@ -166,7 +197,7 @@ static void bytes_are_what_the_log_has(void **state)
     struct command renew = {.type = COMMAND_RENEW,
                             .worker = text("w@h"),
                             .lease = 5,
-                            .clock = 0x0102};
+                            .agent.clock = 0x0102};
 
     (void)state;
     buf_init(&batch, BATCH_SIZE_MAX);
@@ -197,6 +228,7 @@ static void a_request_id_comes_through(void **state)
     cursor = cursor_of(buf_bytes(&batch));
     for (int type = COMMAND_ATTACH; type < COMMAND_OPEN_SESSION; type++) {
         full = full_command((enum command_type)type);
+        full.request = id;
         assert_ok(command_decode(&cursor, &command));
         assert_decoded(&command, &full);
         assert_memory_equal(&command.request, &id, sizeof(id));
@@ -267,7 +299,7 @@ static void unknown_types_are_malformed(void **state)
     (void)state;
     assert_err(decode_copy(bytes_of("\0\0\0\0", 4), 4), ERR_MALFORMED);
     assert_err(decode_copy(bytes_of("\0\0\0\1\0", 5), 5), ERR_MALFORMED);
-    assert_err(decode_copy(bytes_of("\0\0\0\1\70", 5), 5), ERR_MALFORMED);
+    assert_err(decode_copy(bytes_of("\0\0\0\1\177", 5), 5), ERR_MALFORMED);
     assert_err(decode_copy(bytes_of("\0\0\0\1\377", 5), 5), ERR_MALFORMED);
 }
 
@@ -302,19 +334,19 @@ static void sizes_have_limits(void **state)
     static const uint8_t zeros[REGISTRY_SPEC_SIZE_MAX + 1];
     static const struct size_case cases[] = {
         {COMMAND_ATTACH, AT(worker), 1, 255},
-        {COMMAND_ATTACH, AT(incarnation), 16, 16},
+        {COMMAND_ATTACH, AT(agent.incarnation), 16, 16},
         {COMMAND_CLAIM, AT(id), 1, 255},
-        {COMMAND_CLAIM, AT(spec), 0, 65536},
-        {COMMAND_CLAIM, AT(options), 0, 16384},
-        {COMMAND_STARTED, AT(pid), 1, 512},
-        {COMMAND_REGISTER, AT(pid), 1, 512},
-        {COMMAND_UNREGISTER, AT(pid), 0, 512},
-        {COMMAND_FAILED, AT(reason), 0, 1024},
-        {COMMAND_STOPPED, AT(reason), 0, 1024},
-        {COMMAND_REGISTER, AT(name), 1, 255},
-        {COMMAND_REGISTER, AT(meta), 0, 16384},
-        {COMMAND_PUT_MEMBER, AT(node), 1, 255},
-        {COMMAND_PUT_MEMBER, AT(address), 0, 255},
+        {COMMAND_CLAIM, AT(sandbox.spec), 0, 65536},
+        {COMMAND_CLAIM, AT(sandbox.options), 0, 16384},
+        {COMMAND_STARTED, AT(report.pid), 1, 512},
+        {COMMAND_REGISTER, AT(name.pid), 1, 512},
+        {COMMAND_UNREGISTER, AT(name.pid), 0, 512},
+        {COMMAND_FAILED, AT(report.reason), 0, 1024},
+        {COMMAND_STOPPED, AT(report.reason), 0, 1024},
+        {COMMAND_REGISTER, AT(name.key), 1, 255},
+        {COMMAND_REGISTER, AT(name.meta), 0, 16384},
+        {COMMAND_PUT_MEMBER, AT(member.node), 1, 255},
+        {COMMAND_PUT_MEMBER, AT(member.address), 0, 255},
     };
 
     (void)state;
@@ -344,7 +376,7 @@ static void numbers_have_limits(void **state)
     struct command command = full_command(COMMAND_CLAIM);
 
     (void)state;
-    command.priority = 10;
+    command.sandbox.priority = 10;
     assert_refused(&command);
     command = full_command(COMMAND_CLAIM);
     command.replica_count = 8;
@@ -357,10 +389,10 @@ static void numbers_have_limits(void **state)
     command.replica_count = 6; /* the seventh does not count then */
     assert_ok(command_validate(&command));
     command = full_command(COMMAND_ATTACH);
-    command.member = 0;
+    command.agent.member = 0;
     assert_refused(&command);
     command = full_command(COMMAND_OPEN_SESSION);
-    command.nonce = 0;
+    command.member.nonce = 0;
     assert_refused(&command);
 }
 
@@ -458,6 +490,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_command_comes_through),
+        cmocka_unit_test(released_commands_keep_their_bytes),
         cmocka_unit_test(bytes_are_what_the_log_has),
         cmocka_unit_test(a_request_id_comes_through),
         cmocka_unit_test(every_truncation_is_an_error),

@@ -66,7 +66,7 @@ static void all_copies_of_one_are_discarded(void **state)
 
     assert_err(apply(f, copy_of(COMMAND_DISCARD_ALL, "s", 0)), ERR_UNSUPPORTED);
     assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                        .version = COMMAND_VERSION_2}));
+                                        .cluster.version = COMMAND_VERSION_2}));
     assert_events(f, "raised\n");
     assert_err(apply(f, copy_of(COMMAND_DISCARD_ALL, "s", 0)), ERR_NOT_FOUND);
     assert_ok(apply(f, keep_of("s", epoch)));
@@ -174,7 +174,7 @@ static void bytes_of_copies_have_a_limit(void **state)
 
         (void)snprintf(id, sizeof(id), "s%d", i);
         keep = keep_of(id, given_running(f, id, "a", lease));
-        keep.size = REGISTRY_COPY_SIZE_MAX;
+        keep.copy.size = REGISTRY_COPY_SIZE_MAX;
         assert_ok(apply(f, keep));
         first = first == 0 ? f->result.epoch : first;
     }
@@ -246,7 +246,7 @@ static void last_restore_counts(void **state)
     uint64_t two = given_copy(f, "s", epoch);
     struct command resolve = restore_of("s", two);
 
-    resolve.how = COPY_RESOLVE;
+    resolve.copy.how = COPY_RESOLVE;
     assert_ok(apply(f, restore_of("s", one)));
     assert_ok(apply(f, resolve));
     assert_int_equal(find(f, one)->restore_epoch, 0);
@@ -308,8 +308,8 @@ static void recovery_drops_what_is_lost(void **state)
     uint64_t epoch = given_running(f, "s", "a", lease);
     struct command keep = keep_of("s", epoch);
     struct command recover = {.type = COMMAND_RECOVER,
-                              .member = 7,
-                              .epoch = COMMAND_EPOCH_JUMP,
+                              .recovery.member = 7,
+                              .recovery.jump = COMMAND_EPOCH_JUMP,
                               .replica_count = 1,
                               .replicas = {7}};
     uint64_t here = given_copy(f, "s", epoch);

@@ -12,13 +12,14 @@ enum { GUEST = 77, BYTES_MAX = 1 << 20 };
 static void given_version_3(struct fixture *f)
 {
     assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                        .version = COMMAND_VERSION_3}));
+                                        .cluster.version = COMMAND_VERSION_3}));
     buf_clear(&f->trace);
 }
 
 static struct command of(enum command_type type, uint64_t attempt)
 {
-    return (struct command){.type = type, .cluster = GUEST, .attempt = attempt};
+    return (struct command){
+        .type = type, .merge.cluster = GUEST, .merge.attempt = attempt};
 }
 
 static struct command bring_of(const char *id, uint64_t epoch)
@@ -27,12 +28,12 @@ static struct command bring_of(const char *id, uint64_t epoch)
 
     command.id = text(id);
     command.epoch = epoch;
-    command.clock = 1000;
-    command.spec = text("its spec");
-    command.options = text("its options");
-    command.about = text("about");
-    command.size = 10;
-    command.has_run = 1;
+    command.merge.time_s = 1000;
+    command.merge.spec = text("its spec");
+    command.merge.options = text("its options");
+    command.merge.about = text("about");
+    command.merge.size = 10;
+    command.merge.has_run = 1;
     command.replica_count = 1;
     command.replicas[0] = 9;
     return command;
@@ -42,8 +43,8 @@ static struct command admit_of(uint32_t count, uint64_t epoch)
 {
     struct command command = of(COMMAND_ADMIT, 1);
 
-    command.count = count;
-    command.epoch = epoch;
+    command.merge.count = count;
+    command.merge.last_epoch = epoch;
     return command;
 }
 
@@ -69,10 +70,10 @@ static void its_sandboxes_are_taken_over(void **state)
     f->index++;
     assert_ok(command_apply(&f->machine, f->index,
                             &(struct command){.type = COMMAND_ADMIT,
-                                              .cluster = GUEST,
-                                              .attempt = 1,
-                                              .count = 1,
-                                              .epoch = 9000},
+                                              .merge.cluster = GUEST,
+                                              .merge.attempt = 1,
+                                              .merge.count = 1,
+                                              .merge.last_epoch = 9000},
                             &f->result));
     assert_ok(f->result.rv);
     sandbox = sandbox_of(f, "x");
@@ -104,8 +105,8 @@ static void its_sandboxes_are_taken_over(void **state)
                             &(struct command){.type = COMMAND_RESTORED,
                                               .id = text("x"),
                                               .epoch = sandbox->epoch,
-                                              .copy = number,
-                                              .reason = text("outcome")},
+                                              .copy.number = number,
+                                              .copy.outcome = text("outcome")},
                             &f->result));
     assert_ok(f->result.rv);
     assert_int_equal(f->machine.registry.copy_count, 0);
@@ -177,11 +178,11 @@ static void each_attempt_has_one_answer(void **state)
     assert_err(apply(f, of(COMMAND_DISMISS, 2)), ERR_NOT_FOUND);
     assert_ok(apply(f, of(COMMAND_RECEIVE, 3)));
     assert_ok(apply(f, (struct command){.type = COMMAND_ADMIT,
-                                        .cluster = GUEST,
-                                        .attempt = 3}));
+                                        .merge.cluster = GUEST,
+                                        .merge.attempt = 3}));
     assert_ok(apply(f, (struct command){.type = COMMAND_ADMIT,
-                                        .cluster = GUEST,
-                                        .attempt = 3}));
+                                        .merge.cluster = GUEST,
+                                        .merge.attempt = 3}));
     assert_events(f, "refused\nadmitted\n");
     /* It doesn't exist any more. */
     assert_err(apply(f, of(COMMAND_RECEIVE, 4)), ERR_CLOSED);
@@ -198,7 +199,7 @@ static void the_guest_s_guests_belong_to_the_host(void **state)
 
     given_version_3(f);
     assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
-    admit.wards = bytes_of(ward, sizeof(ward));
+    admit.merge.wards = bytes_of(ward, sizeof(ward));
     assert_ok(apply(f, admit));
     guest = guests_find(&f->machine.guests, 5);
     assert_non_null(guest);
@@ -224,7 +225,7 @@ static void the_guest_stops_first(void **state)
     assert_err(apply(f, claim_of("y", "a", lease)), ERR_BUSY);
     assert_err(apply(f, lease_of(COMMAND_RENEW, "a", lease)), ERR_BUSY);
     serve = lease_of(COMMAND_SERVE, "a", lease);
-    serve.serves = SERVES_NONE;
+    serve.agent.serves = SERVES_NONE;
     assert_ok(apply(f, serve));
     assert_ok(apply(f, lease_of(COMMAND_RENEW, "a", lease)));
     assert_err(apply(f, attach_of("a", INCARNATION_1)), ERR_BUSY);
@@ -236,7 +237,7 @@ static void the_guest_stops_first(void **state)
     assert_ok(apply(f, (struct command){.type = COMMAND_RETURN,
                                         .id = text("x"),
                                         .epoch = epoch,
-                                        .reason = text("r")}));
+                                        .report.reason = text("r")}));
     assert_err(apply(f, place_of("x", epoch, "a", lease)), ERR_BUSY);
     assert_err(apply(f, of(COMMAND_DEPART, 1)), ERR_IN_USE);
     assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", lease)));
@@ -264,8 +265,8 @@ static void who_had_several_voters_stays(void **state)
     assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
     /* Unless a person wants it. */
     assert_ok(apply(f, (struct command){.type = COMMAND_AGREE,
-                                        .cluster = GUEST + 1,
-                                        .attempt = 1}));
+                                        .merge.cluster = GUEST + 1,
+                                        .merge.attempt = 1}));
     assert_err(apply(f, of(COMMAND_SUSPEND, 1)), ERR_FORBIDDEN);
     assert_ok(apply(f, of(COMMAND_AGREE, 1)));
     assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
@@ -278,14 +279,16 @@ static void a_new_cluster_waits_for_its_members(void **state)
     uint64_t lease;
 
     given_version_3(f);
-    assert_ok(apply(f, (struct command){.type = COMMAND_AWAIT, .count = 3}));
+    assert_ok(apply(
+        f, (struct command){.type = COMMAND_AWAIT, .cluster.awaited = 3}));
     lease = given_worker(f, "a");
     assert_err(apply(f, claim_of("x", "a", lease)), ERR_BUSY);
     assert_err(apply(f, register_of("n", "a", "pid")), ERR_BUSY);
     assert_ok(apply(f, (struct command){.type = COMMAND_FOUND}));
     assert_ok(apply(f, claim_of("x", "a", lease)));
-    assert_err(apply(f, (struct command){.type = COMMAND_AWAIT, .count = 3}),
-               ERR_EXISTS);
+    assert_err(
+        apply(f, (struct command){.type = COMMAND_AWAIT, .cluster.awaited = 3}),
+        ERR_EXISTS);
     assert_ok(apply(f, claim_of("y", "a", lease)));
 }
 
@@ -303,7 +306,8 @@ static void epochs_begin_at_the_time_of_birth(void **state)
 {
     struct fixture *f = *state;
     const struct command begin = {.type = COMMAND_BEGIN,
-                                  .epoch = UINT64_C(1800000000) << 20};
+                                  .cluster.epoch_base = UINT64_C(1800000000)
+                                                        << 20};
     uint64_t lease;
 
     given_version_3(f);
@@ -313,7 +317,7 @@ static void epochs_begin_at_the_time_of_birth(void **state)
     assert_ok(apply_far(f, claim_of("x", "a", lease)));
     assert_true(
         registry_sandbox(&f->machine.registry, bytes_of_string("x"))->epoch >
-        begin.epoch);
+        begin.cluster.epoch_base);
 }
 
 static void restore(struct command_machine *machine, struct bytes bytes)
@@ -335,12 +339,12 @@ static void a_snapshot_has_all_of_it(void **state)
     const struct guest *guest;
 
     given_version_3(f);
-    assert_ok(apply(
-        f,
-        (struct command){.type = COMMAND_RECEIVE, .cluster = 5, .attempt = 8}));
-    assert_ok(apply(
-        f,
-        (struct command){.type = COMMAND_DISMISS, .cluster = 5, .attempt = 8}));
+    assert_ok(apply(f, (struct command){.type = COMMAND_RECEIVE,
+                                        .merge.cluster = 5,
+                                        .merge.attempt = 8}));
+    assert_ok(apply(f, (struct command){.type = COMMAND_DISMISS,
+                                        .merge.cluster = 5,
+                                        .merge.attempt = 8}));
     assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
     assert_ok(apply(f, bring_of("x", 5)));
     assert_ok(apply(f, bring_of("y", 6)));

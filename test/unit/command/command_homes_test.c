@@ -8,7 +8,7 @@ static struct command move_of(const char *id, uint64_t birth, uint64_t first)
 {
     return (struct command){.type = COMMAND_MOVE,
                             .id = text(id),
-                            .epoch = birth,
+                            .home.birth = birth,
                             .replica_count = 3,
                             .replicas = {first, first + 1, first + 2}};
 }
@@ -16,7 +16,7 @@ static struct command move_of(const char *id, uint64_t birth, uint64_t first)
 static struct command moved_of(const char *id, uint64_t home)
 {
     return (struct command){
-        .type = COMMAND_MOVED, .id = text(id), .epoch = home};
+        .type = COMMAND_MOVED, .id = text(id), .home.number = home};
 }
 
 /* Gives the birth of x. */
@@ -25,7 +25,7 @@ static uint64_t given_x(struct fixture *f)
     uint64_t lease = given_worker(f, "w");
 
     assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                        .version = COMMAND_VERSION_3}));
+                                        .cluster.version = COMMAND_VERSION_3}));
     assert_ok(apply(f, claim_of("x", "w", lease)));
     buf_clear(&f->trace);
     return f->index;
@@ -132,9 +132,9 @@ static void a_recovery_ends_a_move(void **state)
     struct fixture *f = *state;
     uint64_t birth = given_x(f);
     const struct command recover = {.type = COMMAND_RECOVER,
-                                    .member = 13,
-                                    .epoch = JUMP,
-                                    .instance = 5,
+                                    .recovery.member = 13,
+                                    .recovery.jump = JUMP,
+                                    .recovery.cluster = 5,
                                     .replica_count = 1,
                                     .replicas = {13}};
 

@@ -10,8 +10,8 @@ static void first_attach_grants_a_lease(void **state)
     struct command attach = attach_of("a", INCARNATION_1);
     const struct worker *worker;
 
-    attach.capacity = (struct resources){.cpu = 4000, .memory = 512};
-    attach.sandboxes_max = 10;
+    attach.agent.capacity = (struct resources){.cpu = 4000, .memory = 512};
+    attach.agent.sandboxes_max = 10;
     assert_ok(apply(f, attach));
     worker = f->result.worker;
     assert_ptr_equal(worker, worker_of(f, "a"));
@@ -33,9 +33,9 @@ static void attach_of_the_same_run_keeps_the_lease_and_moves(void **state)
     struct command attach = attach_of("a", INCARNATION_1);
 
     (void)given_running(f, "x", "a", lease);
-    attach.member = 9;
-    attach.clock = 150;
-    attach.capacity.cpu = 1;
+    attach.agent.member = 9;
+    attach.agent.clock = 150;
+    attach.agent.capacity.cpu = 1;
     assert_ok(apply(f, attach));
     assert_int_equal(f->result.worker->lease, lease);
     assert_int_equal(f->result.worker->renewed_index, f->index);
@@ -53,20 +53,20 @@ static void a_lease_has_the_longest_term_of_its_members(void **state)
     struct fixture *f = *state;
     struct command attach = attach_of("a", INCARNATION_1);
 
-    attach.term_ms = 4000;
+    attach.agent.term_ms = 4000;
     assert_ok(apply(f, attach));
     assert_int_equal(f->result.worker->term_ms, 4000);
-    attach.clock++;
-    attach.term_ms = 1500;
+    attach.agent.clock++;
+    attach.agent.term_ms = 1500;
     assert_ok(apply(f, attach));
     assert_int_equal(f->result.worker->term_ms, 4000);
-    attach.clock++;
-    attach.term_ms = 15000;
+    attach.agent.clock++;
+    attach.agent.term_ms = 15000;
     assert_ok(apply(f, attach));
     assert_int_equal(f->result.worker->term_ms, 15000);
     attach = attach_of("a", INCARNATION_2);
-    attach.clock = 200;
-    attach.term_ms = 1500;
+    attach.agent.clock = 200;
+    attach.agent.term_ms = 1500;
     assert_ok(apply(f, attach));
     assert_int_equal(f->result.worker->term_ms, 1500);
 }
@@ -79,13 +79,13 @@ static void an_attach_that_comes_late_is_refused(void **state)
     struct command late = attach_of("a", INCARNATION_1);
     struct command renew = lease_of(COMMAND_RENEW, "a", lease);
 
-    renew.clock = 101;
+    renew.agent.clock = 101;
     (void)given_running(f, "x", "a", lease);
     assert_ok(apply(f, renew));
     assert_events(f, "renewed a\n");
-    late.member = 9;
+    late.agent.member = 9;
     assert_err(apply(f, late), ERR_STALE_EPOCH);
-    late.incarnation = text(INCARNATION_2);
+    late.agent.incarnation = text(INCARNATION_2);
     assert_err(apply(f, late), ERR_STALE_EPOCH);
     assert_int_equal(worker_of(f, "a")->lease, lease);
     assert_int_equal(worker_of(f, "a")->member, 7);
@@ -123,7 +123,7 @@ static void attach_of_a_new_run_ends_the_old_lease_first(void **state)
 static void raise_version(struct fixture *f)
 {
     assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                        .version = COMMAND_VERSION_2}));
+                                        .cluster.version = COMMAND_VERSION_2}));
     assert_events(f, "raised\n");
 }
 
@@ -138,18 +138,18 @@ static void a_new_run_waits_for_the_lease_of_the_old_one(void **state)
     lease = given_worker(f, "a");
     (void)given_running(f, "x", "a", lease);
     attach.type = COMMAND_ATTACH_PROCESS;
-    attach.process = text("process 2");
-    attach.serves = SERVES_OWN;
+    attach.agent.process = text("process 2");
+    attach.agent.serves = SERVES_OWN;
     /* Its host may have been up for longer, or for less time. */
-    attach.clock = 1;
+    attach.agent.clock = 1;
     assert_err(apply(f, attach), ERR_IN_USE);
-    attach.clock = 1000000;
+    attach.agent.clock = 1000000;
     assert_err(apply(f, attach), ERR_IN_USE);
     assert_err(apply(f, attach_of("a", INCARNATION_3)), ERR_IN_USE);
     assert_int_equal(f->result.worker->lease, lease);
     assert_events(f, "");
     /* Its member says that the one before is over, and means that one. */
-    attach.clock = 1;
+    attach.agent.clock = 1;
     attach.lease = lease + 1;
     assert_err(apply(f, attach), ERR_IN_USE);
     attach.lease = lease;
@@ -170,7 +170,7 @@ static void a_worker_that_leaves_gets_nothing_more(void **state)
     lease = given_worker(f, "a");
     epoch = given_running(f, "x", "a", lease);
     serve = lease_of(COMMAND_SERVE, "a", lease);
-    serve.serves = SERVES_NONE;
+    serve.agent.serves = SERVES_NONE;
     assert_ok(apply(f, serve));
     assert_err(apply(f, claim_of("y", "a", lease)), ERR_CLOSED);
     assert_ok(apply(f, (struct command){.type = COMMAND_RETURN,
@@ -192,8 +192,9 @@ static struct command give_up_of(const char *id, uint64_t epoch)
 static void what_nobody_has_the_code_of_is_given_up(void **state)
 {
     struct fixture *f = *state;
-    struct command given_back = {
-        .type = COMMAND_RETURN, .id = text("x"), .reason = text("undef")};
+    struct command given_back = {.type = COMMAND_RETURN,
+                                 .id = text("x"),
+                                 .report.reason = text("undef")};
     uint64_t lease;
 
     raise_version(f);
@@ -242,7 +243,7 @@ static void versions_only_grow(void **state)
 {
     struct fixture *f = *state;
     struct command raise = {.type = COMMAND_RAISE,
-                            .version = COMMAND_VERSION_2};
+                            .cluster.version = COMMAND_VERSION_2};
 
     assert_int_equal(f->machine.version, COMMAND_VERSION_FIRST);
     assert_err(
@@ -288,11 +289,11 @@ static void renewal_moves_the_index_and_never_the_clock_back(void **state)
     uint64_t lease = given_worker(f, "a");
     struct command renew = lease_of(COMMAND_RENEW, "a", lease);
 
-    renew.clock = 500;
+    renew.agent.clock = 500;
     assert_ok(apply(f, renew));
     assert_int_equal(f->result.worker->renewed_index, f->index);
     assert_int_equal(f->result.worker->renewed_clock, 500);
-    renew.clock = 400;
+    renew.agent.clock = 400;
     assert_ok(apply(f, renew));
     assert_int_equal(f->result.worker->renewed_index, f->index);
     assert_int_equal(f->result.worker->renewed_clock, 500);
@@ -320,13 +321,13 @@ static void expiry_is_ignored_if_renewed_since(void **state)
     struct command expire = lease_of(COMMAND_EXPIRE, "a", lease);
 
     (void)given_running(f, "x", "a", lease);
-    expire.renewed_index = worker_of(f, "a")->renewed_index;
+    expire.agent.renewed_index = worker_of(f, "a")->renewed_index;
     assert_ok(apply(f, lease_of(COMMAND_RENEW, "a", lease)));
     buf_clear(&f->trace);
     assert_err(apply(f, expire), ERR_STALE_EPOCH);
     assert_int_equal(worker_of(f, "a")->lease, lease);
     assert_events(f, "");
-    expire.renewed_index = worker_of(f, "a")->renewed_index;
+    expire.agent.renewed_index = worker_of(f, "a")->renewed_index;
     assert_ok(apply(f, expire));
     assert_int_equal(worker_of(f, "a")->lease, 0);
     assert_events(f, "ended a\nunplaced x a\n");
@@ -374,13 +375,13 @@ static void fill_workers(struct fixture *f)
     for (int i = 0; i < REGISTRY_WORKERS_MAX; i++) {
         (void)snprintf(name, sizeof(name), "%04d", i);
         f->index++;
-        assert_ok(
-            command_apply(&f->machine, f->index,
-                          &(struct command){.type = COMMAND_ATTACH,
-                                            .worker = text(name),
-                                            .incarnation = text(INCARNATION_1),
-                                            .member = 7},
-                          &f->result));
+        assert_ok(command_apply(
+            &f->machine, f->index,
+            &(struct command){.type = COMMAND_ATTACH,
+                              .worker = text(name),
+                              .agent.incarnation = text(INCARNATION_1),
+                              .agent.member = 7},
+            &f->result));
         assert_ok(f->result.rv);
     }
     buf_clear(&f->trace);

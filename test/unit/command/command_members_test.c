@@ -6,17 +6,17 @@ static struct command put(uint64_t id, const char *name, const char *address,
                           uint64_t instance)
 {
     return (struct command){.type = COMMAND_PUT_MEMBER,
-                            .member = id,
-                            .node = text(name),
-                            .address = text(address),
-                            .instance = instance};
+                            .member.id = id,
+                            .member.node = text(name),
+                            .member.address = text(address),
+                            .member.instance = instance};
 }
 
 static void entries_come_change_and_go(void **state)
 {
     struct fixture *f = *state;
     const struct directory *directory = &f->machine.directory;
-    const struct command drop = {.type = COMMAND_DROP_MEMBER, .member = 7};
+    const struct command drop = {.type = COMMAND_DROP_MEMBER, .member.id = 7};
 
     assert_ok(apply(f, put(7, "a@h", "h:1", 0)));
     assert_ok(apply(f, put(8, "b@h", "", 5)));
@@ -35,7 +35,7 @@ static void entries_come_change_and_go(void **state)
 static void what_cannot_be_changes_nothing(void **state)
 {
     struct fixture *f = *state;
-    const struct command drop = {.type = COMMAND_DROP_MEMBER, .member = 9};
+    const struct command drop = {.type = COMMAND_DROP_MEMBER, .member.id = 9};
     char name[] = "m00@h";
 
     assert_ok(apply(f, put(7, "a@h", "h:1", 0)));

@@ -20,9 +20,9 @@ static void ignore_event(void *arg, const struct command_event *event)
 static struct command recover_of(uint64_t replica)
 {
     return (struct command){.type = COMMAND_RECOVER,
-                            .member = SELF,
-                            .epoch = JUMP,
-                            .instance = CLUSTER,
+                            .recovery.member = SELF,
+                            .recovery.jump = JUMP,
+                            .recovery.cluster = CLUSTER,
                             .replica_count = 2,
                             .replicas = {SELF, replica}};
 }
@@ -43,7 +43,7 @@ static struct command claim_on(const struct fixture *f, const char *id,
         .type = COMMAND_CLAIM,
         .id = text(id),
         .worker = text(worker),
-        .spec = text("spec"),
+        .sandbox.spec = text("spec"),
         .replica_count = 3,
         .replicas = {replica, 8, 9},
         .lease = registry_worker(&f->machine.registry, text(worker))->lease};
@@ -54,7 +54,7 @@ static struct command claim_on(const struct fixture *f, const char *id,
 static struct command put_member(uint64_t id, const char *name)
 {
     return (struct command){
-        .type = COMMAND_PUT_MEMBER, .member = id, .node = text(name)};
+        .type = COMMAND_PUT_MEMBER, .member.id = id, .member.node = text(name)};
 }
 
 static int set_up(void **state)
@@ -155,7 +155,7 @@ static void an_epoch_that_cannot_be_is_refused(void **state)
     struct fixture *f = *state;
     struct command recover = recover_of(OTHER);
 
-    recover.epoch = COMMAND_EPOCH_MAX;
+    recover.recovery.jump = COMMAND_EPOCH_MAX;
     assert_err(run(f, recover), ERR_LIMIT);
     assert_int_equal(f->machine.epoch_base, 0);
     assert_int_equal(find(f, "here")->status, SANDBOX_STARTING);

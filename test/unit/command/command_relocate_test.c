@@ -16,8 +16,8 @@ static int set_up(void **state)
 
     for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
          version++) {
-        assert_ok(apply(
-            f, (struct command){.type = COMMAND_RAISE, .version = version}));
+        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                            .cluster.version = version}));
     }
     buf_clear(&f->trace);
     return rv;
@@ -114,7 +114,7 @@ static void refusals(void **state)
     assert_err(apply(f, relocate_of("s", epoch + 1, "b", b)), ERR_STALE_EPOCH);
     assert_err(apply(f, relocate_of("s", epoch, "b", b + 1)), ERR_CLOSED);
     assert_err(apply(f, relocate_of("s", epoch, "d", b)), ERR_CLOSED);
-    full.sandboxes_max = 1;
+    full.agent.sandboxes_max = 1;
     assert_ok(apply(f, full));
     (void)given_starting(f, "t", "c", c);
     assert_err(apply(f, relocate_of("s", epoch, "c", c)), ERR_NO_CAPACITY);
@@ -136,7 +136,7 @@ static void room_is_reserved(void **state)
     uint64_t epoch = given_running(f, "s", "a", a);
     struct command one = attach_of("b", INCARNATION_1);
 
-    one.sandboxes_max = 1;
+    one.agent.sandboxes_max = 1;
     assert_ok(apply(f, one));
     assert_ok(apply(f, relocate_of("s", epoch, "b", b)));
     assert_err(apply(f, claim_of("t", "b", b)), ERR_NO_CAPACITY);

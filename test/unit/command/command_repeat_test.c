@@ -9,8 +9,9 @@ enum { DUMP_SIZE_MAX = 1 << 22 };
 
 static struct command open_of(uint64_t member, uint64_t nonce)
 {
-    return (struct command){
-        .type = COMMAND_OPEN_SESSION, .member = member, .nonce = nonce};
+    return (struct command){.type = COMMAND_OPEN_SESSION,
+                            .member.id = member,
+                            .member.nonce = nonce};
 }
 
 static uint64_t given_session(struct fixture *f)
@@ -178,10 +179,10 @@ static void a_member_that_is_dropped_has_no_session(void **state)
     struct fixture *f = *state;
     uint64_t session = given_session(f);
     const struct command put = {.type = COMMAND_PUT_MEMBER,
-                                .member = 7,
-                                .node = text("a@h"),
-                                .address = text("h:1")};
-    const struct command drop = {.type = COMMAND_DROP_MEMBER, .member = 7};
+                                .member.id = 7,
+                                .member.node = text("a@h"),
+                                .member.address = text("h:1")};
+    const struct command drop = {.type = COMMAND_DROP_MEMBER, .member.id = 7};
 
     assert_ok(apply(f, put));
     /* With an id of the session that it ends, and of one that stays. */

@@ -312,7 +312,7 @@ static struct chunks right_parts_2(void)
 static void later_versions_have_more(void **state)
 {
     (void)state;
-    REFUSED_2(p.version = SNAPSHOT_STATE_VERSION_3 + 1, ERR_UNSUPPORTED);
+    REFUSED_2(p.version = SNAPSHOT_STATE_VERSION_4 + 1, ERR_UNSUPPORTED);
     REFUSED_2(p.version = SNAPSHOT_STATE_VERSION_3, ERR_MALFORMED);
     REFUSED_2(p.cluster_version = COMMAND_VERSION_MAX + 1, ERR_UNSUPPORTED);
     REFUSED_2(p.cluster_version = COMMAND_VERSION_FIRST, ERR_MALFORMED);
@@ -515,12 +515,12 @@ static void given_bytes(struct fixture *f, struct buf *out)
     assert_ok(apply(f, keep_of("y", 1)));
     assert_ok(apply(f, restore_of("y", f->result.epoch)));
     assert_ok(apply(f, (struct command){.type = COMMAND_PUT_MEMBER,
-                                        .member = 4,
-                                        .node = text("m@h"),
-                                        .address = text("h:1")}));
+                                        .member.id = 4,
+                                        .member.node = text("m@h"),
+                                        .member.address = text("h:1")}));
     assert_ok(apply(f, (struct command){.type = COMMAND_OPEN_SESSION,
-                                        .member = 4,
-                                        .nonce = 5}));
+                                        .member.id = 4,
+                                        .member.nonce = 5}));
     stop.request.session = f->index;
     for (uint64_t number = 1; number < 4; number++) {
         stop.request.number = number;

@@ -11,8 +11,8 @@ static void claim_gives_the_sandbox_to_the_worker(void **state)
     struct command claim = claim_of("x", "a", lease);
     const struct sandbox *sandbox;
 
-    claim.need = (struct resources){.cpu = 100, .memory = 20};
-    claim.priority = 3;
+    claim.sandbox.need = (struct resources){.cpu = 100, .memory = 20};
+    claim.sandbox.priority = 3;
     assert_ok(apply(f, claim));
     sandbox = f->result.sandbox;
     assert_ptr_equal(sandbox, sandbox_of(f, "x"));
@@ -64,29 +64,29 @@ static void claim_beyond_a_capacity_is_refused(void **state)
     struct command attach = attach_of("a", INCARNATION_1);
     struct command claim;
 
-    attach.capacity = (struct resources){.cpu = 100, .memory = 50};
-    attach.sandboxes_max = 3;
+    attach.agent.capacity = (struct resources){.cpu = 100, .memory = 50};
+    attach.agent.sandboxes_max = 3;
     assert_ok(apply(f, attach));
     claim = claim_of("1", "a", f->index);
-    claim.need = (struct resources){.cpu = 101};
+    claim.sandbox.need = (struct resources){.cpu = 101};
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
     assert_ptr_equal(f->result.worker, worker_of(f, "a"));
-    claim.need = (struct resources){.memory = 51};
+    claim.sandbox.need = (struct resources){.memory = 51};
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
-    claim.need = (struct resources){.cpu = 100, .memory = 50};
+    claim.sandbox.need = (struct resources){.cpu = 100, .memory = 50};
     assert_ok(apply(f, claim));
     claim.id = text("2");
-    claim.need = (struct resources){.cpu = 1};
+    claim.sandbox.need = (struct resources){.cpu = 1};
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
-    claim.need = (struct resources){0};
+    claim.sandbox.need = (struct resources){0};
     assert_ok(apply(f, claim));
     claim.id = text("3");
     assert_ok(apply(f, claim));
     claim.id = text("4");
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
     /* A smaller capacity later drives nobody out, and lets nobody in. */
-    attach.capacity.cpu = 10;
-    attach.sandboxes_max = 0;
+    attach.agent.capacity.cpu = 10;
+    attach.agent.sandboxes_max = 0;
     assert_ok(apply(f, attach));
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
     assert_int_equal(worker_of(f, "a")->sandbox_count, 3);
@@ -98,14 +98,14 @@ static void unlimited_capacity_still_counts_exactly(void **state)
     uint64_t lease = given_worker(f, "a");
     struct command claim = claim_of("1", "a", lease);
 
-    claim.need = (struct resources){.cpu = UINT32_MAX, .memory = 1};
+    claim.sandbox.need = (struct resources){.cpu = UINT32_MAX, .memory = 1};
     assert_ok(apply(f, claim));
     claim.id = text("2");
-    claim.need = (struct resources){.cpu = 1};
+    claim.sandbox.need = (struct resources){.cpu = 1};
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
-    claim.need = (struct resources){.memory = UINT32_MAX};
+    claim.sandbox.need = (struct resources){.memory = UINT32_MAX};
     assert_err(apply(f, claim), ERR_NO_CAPACITY);
-    claim.need = (struct resources){.memory = UINT32_MAX - 1};
+    claim.sandbox.need = (struct resources){.memory = UINT32_MAX - 1};
     assert_ok(apply(f, claim));
 }
 
@@ -167,7 +167,7 @@ static void only_unplaced_sandboxes_are_placed(void **state)
                ERR_STALE_EPOCH);
     assert_err(apply(f, place_of("x", epoch, "b", lease_b + 1)), ERR_CLOSED);
     assert_err(apply(f, place_of("x", epoch, "a", lease_a)), ERR_CLOSED);
-    attach.sandboxes_max = 1;
+    attach.agent.sandboxes_max = 1;
     assert_ok(apply(f, attach));
     (void)given_starting(f, "full", "b", lease_b);
     assert_err(apply(f, place_of("x", epoch, "b", lease_b)), ERR_NO_CAPACITY);
@@ -200,7 +200,7 @@ static void failed_start_is_tried_elsewhere_five_times(void **state)
     struct command claim = claim_of("x", "a", lease);
     uint64_t epoch;
 
-    claim.need.cpu = 5;
+    claim.sandbox.need.cpu = 5;
     assert_ok(apply(f, claim));
     for (int i = 1; i < COMMAND_START_FAILURES_MAX; i++) {
         epoch = f->result.sandbox->epoch;
@@ -414,7 +414,7 @@ static void one_that_has_run_never_fails_for_good(void **state)
     uint64_t epoch;
 
     assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
-                                        .version = COMMAND_VERSION_2}));
+                                        .cluster.version = COMMAND_VERSION_2}));
     lease = given_worker(f, "a");
     epoch = given_running(f, "x", "a", lease);
     for (int i = 0; i < UINT8_MAX + 3; i++) {

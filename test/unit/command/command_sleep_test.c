@@ -16,8 +16,8 @@ static int set_up(void **state)
 
     for (uint32_t version = COMMAND_VERSION_2; version <= COMMAND_VERSION_3;
          version++) {
-        assert_ok(apply(
-            f, (struct command){.type = COMMAND_RAISE, .version = version}));
+        assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                            .cluster.version = version}));
     }
     buf_clear(&f->trace);
     return rv;
@@ -40,7 +40,8 @@ static struct command returned_of(const char *id, uint64_t epoch,
     return (struct command){.type = COMMAND_RETURN,
                             .id = text(id),
                             .epoch = epoch,
-                            .reason = bytes_of_string((const char *)reason)};
+                            .report.reason =
+                                bytes_of_string((const char *)reason)};
 }
 
 /* "s" runs at a, and is to sleep; gives its epoch. */
@@ -148,7 +149,7 @@ static void refusals(void **state)
     uint64_t b = given_worker(f, "b");
     uint64_t epoch = given_starting(f, "s", "a", a);
     const struct command pin = {
-        .type = COMMAND_PIN, .id = text("s"), .is_pinned = 1};
+        .type = COMMAND_PIN, .id = text("s"), .sandbox.is_pinned = 1};
     const struct command unpin = {.type = COMMAND_PIN, .id = text("s")};
 
     assert_err(apply(f, sleep_of("x", epoch)), ERR_NOT_FOUND);
@@ -207,9 +208,9 @@ static void without_its_state_it_has_failed(void **state)
 
     (void)given_sleeping(f, &a);
     assert_ok(apply(f, (struct command){.type = COMMAND_RECOVER,
-                                        .member = 9,
-                                        .epoch = COMMAND_EPOCH_JUMP,
-                                        .instance = 5,
+                                        .recovery.member = 9,
+                                        .recovery.jump = COMMAND_EPOCH_JUMP,
+                                        .recovery.cluster = 5,
                                         .replica_count = 1,
                                         .replicas = {9}}));
     assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_FAILED);

@@ -67,19 +67,20 @@ static struct command random_one(struct fixture *f)
     if (rng_below(&f->rng, 20) == 0) {
         command.type = rng_below(&f->rng, 3) == 0 ? COMMAND_DROP_MEMBER
                                                   : COMMAND_PUT_MEMBER;
-        command.member = 1 + rng_below(&f->rng, 4);
-        command.node = random_text(&f->rng, nodes, 4);
-        command.address = bytes_of_string("host:4369");
-        command.instance = rng_below(&f->rng, 9);
+        command.member.id = 1 + rng_below(&f->rng, 4);
+        command.member.node = random_text(&f->rng, nodes, 4);
+        command.member.address = bytes_of_string("host:4369");
+        command.member.instance = rng_below(&f->rng, 9);
     }
     if (rng_below(&f->rng, 2000) == 0) {
         command.type = COMMAND_RAISE;
-        command.version += (uint32_t)rng_below(&f->rng, 2);
+        command.cluster.version =
+            COMMAND_VERSION_2 + (uint32_t)rng_below(&f->rng, 3);
     }
     if (rng_below(&f->rng, 40) == 0) {
         command = (struct command){.type = COMMAND_OPEN_SESSION,
-                                   .member = 1 + rng_below(&f->rng, 20),
-                                   .nonce = 1 + rng_below(&f->rng, 3)};
+                                   .member.id = 1 + rng_below(&f->rng, 20),
+                                   .member.nonce = 1 + rng_below(&f->rng, 3)};
     } else if (f->machine.sessions.count > 0) {
         const struct session *session =
             &f->machine.sessions

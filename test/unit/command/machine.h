@@ -142,9 +142,9 @@ static inline struct command attach_of(const char *worker,
 {
     return (struct command){.type = COMMAND_ATTACH,
                             .worker = text(worker),
-                            .incarnation = text(incarnation),
-                            .clock = 100,
-                            .member = 7};
+                            .agent.incarnation = text(incarnation),
+                            .agent.clock = 100,
+                            .agent.member = 7};
 }
 
 static inline struct command claim_of(const char *id, const char *worker,
@@ -154,8 +154,8 @@ static inline struct command claim_of(const char *id, const char *worker,
                             .id = text(id),
                             .worker = text(worker),
                             .lease = lease,
-                            .spec = text("spec"),
-                            .options = text("options"),
+                            .sandbox.spec = text("spec"),
+                            .sandbox.options = text("options"),
                             .replica_count = 2,
                             .replicas = {7, 8}};
 }
@@ -185,7 +185,7 @@ static inline struct command started_of(const char *id, uint64_t epoch,
     return (struct command){.type = COMMAND_STARTED,
                             .id = text(id),
                             .epoch = epoch,
-                            .pid = text(pid)};
+                            .report.pid = text(pid)};
 }
 
 static inline struct command failed_of(const char *id, uint64_t epoch,
@@ -194,7 +194,7 @@ static inline struct command failed_of(const char *id, uint64_t epoch,
     return (struct command){.type = COMMAND_FAILED,
                             .id = text(id),
                             .epoch = epoch,
-                            .reason = text(reason)};
+                            .report.reason = text(reason)};
 }
 
 static inline struct command stop_of(const char *id)
@@ -208,7 +208,7 @@ static inline struct command stopped_of(const char *id, uint64_t epoch,
     return (struct command){.type = COMMAND_STOPPED,
                             .id = text(id),
                             .epoch = epoch,
-                            .reason = reason};
+                            .report.reason = reason};
 }
 
 static inline struct command keep_of(const char *id, uint64_t epoch)
@@ -216,9 +216,9 @@ static inline struct command keep_of(const char *id, uint64_t epoch)
     return (struct command){.type = COMMAND_KEEP,
                             .id = text(id),
                             .epoch = epoch,
-                            .clock = 1000,
-                            .about = text("about"),
-                            .size = 10,
+                            .copy.time_s = 1000,
+                            .copy.about = text("about"),
+                            .copy.size = 10,
                             .replica_count = 2,
                             .replicas = {7, 8}};
 }
@@ -227,8 +227,10 @@ static inline struct command keep_of(const char *id, uint64_t epoch)
 static inline struct command copy_of(enum command_type type, const char *id,
                                      uint64_t copy)
 {
-    return (struct command){
-        .type = type, .id = text(id), .copy = copy, .how = COPY_TAKE};
+    return (struct command){.type = type,
+                            .id = text(id),
+                            .copy.number = copy,
+                            .copy.how = COPY_TAKE};
 }
 
 static inline struct command restore_of(const char *id, uint64_t copy)
@@ -242,8 +244,8 @@ static inline struct command restored_of(const char *id, uint64_t epoch,
     return (struct command){.type = COMMAND_RESTORED,
                             .id = text(id),
                             .epoch = epoch,
-                            .copy = copy,
-                            .reason = text("outcome")};
+                            .copy.number = copy,
+                            .copy.outcome = text("outcome")};
 }
 
 /* RENEW, EXPIRE, RELEASE. */
@@ -258,16 +260,17 @@ static inline struct command register_of(const char *name, const char *worker,
                                          const char *pid)
 {
     return (struct command){.type = COMMAND_REGISTER,
-                            .name = text(name),
+                            .name.key = text(name),
                             .worker = text(worker),
-                            .pid = text(pid),
-                            .meta = text("meta")};
+                            .name.pid = text(pid),
+                            .name.meta = text("meta")};
 }
 
 static inline struct command unregister_of(const char *name, const char *pid)
 {
-    return (struct command){
-        .type = COMMAND_UNREGISTER, .name = text(name), .pid = text(pid)};
+    return (struct command){.type = COMMAND_UNREGISTER,
+                            .name.key = text(name),
+                            .name.pid = text(pid)};
 }
 
 #define INCARNATION_1 "incarnation-0001"

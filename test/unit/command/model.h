@@ -119,14 +119,14 @@ static inline void model_end_lease(struct model *m, int w)
 static inline int model_attach(struct model *m, const struct command *c, int w)
 {
     struct model_worker *worker = &m->workers[w];
-    char incarnation = (char)c->incarnation.data[15];
+    char incarnation = (char)c->agent.incarnation.data[15];
 
     if (m->is_2 && worker->lease != 0 && worker->incarnation != incarnation) {
         if (c->type == COMMAND_ATTACH || c->lease != worker->lease) {
             return ERR_IN_USE;
         }
     } else if (worker->is_known && worker->lease != 0 &&
-               c->clock < worker->renewed_clock) {
+               c->agent.clock < worker->renewed_clock) {
         return ERR_STALE_EPOCH;
     }
     if (worker->is_known && worker->incarnation == incarnation) {
@@ -145,10 +145,11 @@ static inline int model_attach(struct model *m, const struct command *c, int w)
         worker->lease = m->index;
     }
     worker->renewed_index = m->index;
-    worker->renewed_clock = c->clock;
-    worker->capacity = c->capacity;
-    worker->sandboxes_max = c->sandboxes_max;
-    worker->serves = c->type == COMMAND_ATTACH_PROCESS ? c->serves : SERVES_ALL;
+    worker->renewed_clock = c->agent.clock;
+    worker->capacity = c->agent.capacity;
+    worker->sandboxes_max = c->agent.sandboxes_max;
+    worker->serves =
+        c->type == COMMAND_ATTACH_PROCESS ? c->agent.serves : SERVES_ALL;
     return 0;
 }
 
@@ -189,14 +190,14 @@ static inline int model_claim(struct model *m, const struct command *c, int w,
         m->workers[w].standing != WORKER_OPEN) {
         return ERR_CLOSED;
     }
-    if (!model_fits(m, w, c->need)) {
+    if (!model_fits(m, w, c->sandbox.need)) {
         return ERR_NO_CAPACITY;
     }
     *s = (struct model_sandbox){.exists = true,
                                 .worker = w,
                                 .birth = m->index,
                                 .epoch = m->index,
-                                .need = c->need};
+                                .need = c->sandbox.need};
     return 0;
 }
 
@@ -304,11 +305,11 @@ static inline int model_change(const struct model *m, const struct command *c,
     if (!s->exists || s->status == SANDBOX_STOPPING) {
         return ERR_NOT_FOUND;
     }
-    if (bytes_equal(c->options, random_options[4])) {
+    if (bytes_equal(c->sandbox.options, random_options[4])) {
         return ERR_BADARG;
     }
-    if (bytes_equal(c->options, random_options[2])) {
-        s->need = c->need;
+    if (bytes_equal(c->sandbox.options, random_options[2])) {
+        s->need = c->sandbox.need;
     }
     if ((s->worker >= 0 && !model_holds(m, s->worker, &before, &s->need)) ||
         (s->is_moving && s->target >= 0 &&
@@ -326,12 +327,13 @@ static inline int model_cordon(struct model *m, const struct command *c, int w)
     if (!worker->is_known) {
         return ERR_NOT_FOUND;
     }
-    if (c->epoch != 0 && c->epoch != worker->standing_since) {
+    if (c->standing.since != 0 && c->standing.since != worker->standing_since) {
         return ERR_STALE_EPOCH;
     }
-    worker->standing = c->standing;
+    worker->standing = c->standing.value;
     worker->standing_since = m->index;
-    for (int i = 0; i < RANDOM_IDS && c->standing == WORKER_DRAINING; i++) {
+    for (int i = 0; i < RANDOM_IDS && c->standing.value == WORKER_DRAINING;
+         i++) {
         if (m->sandboxes[i].is_moving && m->sandboxes[i].target == w) {
             m->sandboxes[i].target = -1;
         }
@@ -342,8 +344,8 @@ static inline int model_cordon(struct model *m, const struct command *c, int w)
 static inline int model_report(struct model *m, const struct command *c,
                                struct model_sandbox *s)
 {
-    bool is_normal = c->type == COMMAND_STOPPED && c->reason.size > 0 &&
-                     c->reason.data[2] != 'k';
+    bool is_normal = c->type == COMMAND_STOPPED && c->report.reason.size > 0 &&
+                     c->report.reason.data[2] != 'k';
 
     if (!s->exists) {
         return ERR_NOT_FOUND;
@@ -354,10 +356,10 @@ static inline int model_report(struct model *m, const struct command *c,
     if (c->type == COMMAND_STARTED) {
         if (s->status != SANDBOX_STOPPING) {
             s->has_run |= m->is_2 && (s->status != SANDBOX_RUNNING ||
-                                      !bytes_equal(s->pid, c->pid));
+                                      !bytes_equal(s->pid, c->report.pid));
             s->status = SANDBOX_RUNNING;
             s->failures = 0;
-            s->pid = c->pid;
+            s->pid = c->report.pid;
             s->reason.size = 0;
         }
         return 0;
@@ -366,8 +368,8 @@ static inline int model_report(struct model *m, const struct command *c,
         (is_normal && c->type != COMMAND_RETURN)) {
         return model_forget(m, s);
     }
-    if (c->type == COMMAND_RETURN && s->falls_asleep && c->reason.size > 0 &&
-        c->reason.data[2] != 'k') {
+    if (c->type == COMMAND_RETURN && s->falls_asleep &&
+        c->report.reason.size > 0 && c->report.reason.data[2] != 'k') {
         model_unplace(s);
         s->status = SANDBOX_SLEEPING;
         return 0;
@@ -378,7 +380,7 @@ static inline int model_report(struct model *m, const struct command *c,
     s->never_ran |=
         m->is_2 && s->status == SANDBOX_STARTING && s->epoch == s->birth;
     model_unplace(s);
-    s->reason = c->reason;
+    s->reason = c->report.reason;
     if (c->type == COMMAND_RETURN) {
         return 0;
     }
@@ -414,20 +416,21 @@ static inline int model_register(struct model *m, const struct command *c,
         return ERR_CLOSED;
     }
     if (n->exists) {
-        return bytes_equal(n->pid, c->pid) ? 0 : ERR_EXISTS;
+        return bytes_equal(n->pid, c->name.pid) ? 0 : ERR_EXISTS;
     }
     if (m->is_burnt) {
         return ERR_BUSY;
     }
     *n = (struct model_name){
-        .exists = true, .worker = w, .epoch = m->index, .pid = c->pid};
+        .exists = true, .worker = w, .epoch = m->index, .pid = c->name.pid};
     return 0;
 }
 
 static inline int model_unregister(struct model *m, const struct command *c,
                                    struct model_name *n)
 {
-    if (!n->exists || (c->pid.size > 0 && !bytes_equal(n->pid, c->pid))) {
+    if (!n->exists ||
+        (c->name.pid.size > 0 && !bytes_equal(n->pid, c->name.pid))) {
         return ERR_NOT_FOUND;
     }
     if (c->epoch != 0 && c->epoch != n->epoch) {
@@ -447,13 +450,13 @@ static inline int model_lease(struct model *m, const struct command *c, int w)
     }
     if (c->type == COMMAND_RENEW) {
         worker->renewed_index = m->index;
-        if (c->clock > worker->renewed_clock) {
-            worker->renewed_clock = c->clock;
+        if (c->agent.clock > worker->renewed_clock) {
+            worker->renewed_clock = c->agent.clock;
         }
         return 0;
     }
     if (c->type == COMMAND_EXPIRE &&
-        worker->renewed_index != c->renewed_index) {
+        worker->renewed_index != c->agent.renewed_index) {
         return ERR_STALE_EPOCH;
     }
     model_end_lease(m, w);
@@ -526,25 +529,25 @@ static inline int model_serve(struct model *m, const struct command *c, int w)
     if (c->lease == 0 || m->workers[w].lease != c->lease) {
         return ERR_CLOSED;
     }
-    m->workers[w].serves = c->serves;
+    m->workers[w].serves = c->agent.serves;
     return 0;
 }
 
 static inline int model_raise(struct model *m, const struct command *c)
 {
-    if (c->version == COMMAND_VERSION_3 ? m->is_3 : m->is_2) {
+    if (c->cluster.version == COMMAND_VERSION_3 ? m->is_3 : m->is_2) {
         return ERR_STALE_VERSION;
     }
     m->raised_index = m->is_2 ? m->raised_index : m->index;
     m->is_2 = true;
-    m->is_3 = c->version == COMMAND_VERSION_3;
+    m->is_3 = c->cluster.version == COMMAND_VERSION_3;
     return 0;
 }
 
 static inline int model_move(const struct model *m, const struct command *c,
                              struct model_sandbox *s)
 {
-    if (!s->exists || (c->type == COMMAND_MOVE && s->birth != c->epoch)) {
+    if (!s->exists || (c->type == COMMAND_MOVE && s->birth != c->home.birth)) {
         return ERR_NOT_FOUND;
     }
     if (c->type == COMMAND_MOVE) {
@@ -555,7 +558,7 @@ static inline int model_move(const struct model *m, const struct command *c,
         s->next = m->index;
         return 0;
     }
-    if (s->next == 0 || s->next != c->epoch) {
+    if (s->next == 0 || s->next != c->home.number) {
         return ERR_STALE_EPOCH;
     }
     s->home = s->next;
@@ -570,7 +573,9 @@ static inline int model_apply(struct model *m, uint64_t index,
     struct model_sandbox *s =
         &m->sandboxes[model_find(c->id, random_ids, RANDOM_IDS)];
     struct model_name *n =
-        &m->names[model_find(c->name, random_names, RANDOM_NAMES)];
+        &m->names[c->type == COMMAND_REGISTER || c->type == COMMAND_UNREGISTER
+                      ? model_find(c->name.key, random_names, RANDOM_NAMES)
+                      : 0];
 
     m->is_burnt = m->is_burnt && index == m->index;
     m->index = index;
@@ -611,7 +616,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_LABEL:
         return m->workers[w].is_known ? 0 : ERR_NOT_FOUND;
     case COMMAND_PIN:
-        s->is_pinned = s->exists && c->is_pinned != 0;
+        s->is_pinned = s->exists && c->sandbox.is_pinned != 0;
         return s->exists ? 0 : ERR_NOT_FOUND;
     case COMMAND_CHANGE:
         return model_change(m, c, s);

@@ -89,87 +89,126 @@ static inline enum command_type random_type(struct rng *rng, bool is_failing)
     return types[rng_below(rng, sizeof(types) / sizeof(types[0]))];
 }
 
+static inline struct command_agent random_agent(struct rng *rng,
+                                                const struct worker *worker)
+{
+    struct command_agent a = {.incarnation =
+                                  random_text(rng, random_incarnations, 3)};
+
+    a.member = 1 + rng_below(rng, 3);
+    a.capacity.cpu = (uint32_t)rng_below(rng, 2) * 100;
+    a.capacity.memory = (uint32_t)rng_below(rng, 2) * 100;
+    a.sandboxes_max = (uint32_t)rng_below(rng, 2) * 4;
+    a.term_ms = a.sandboxes_max * 1000;
+    a.serves = rng_below(rng, 4) == 0 ? SERVES_NONE : SERVES_ALL;
+    a.process = random_text(rng, random_pids, 3);
+    a.clock = rng_below(rng, 1000);
+    if (worker != NULL) {
+        /* Most clocks advance. */
+        a.clock = worker->renewed_clock + rng_below(rng, 100);
+        a.clock -= rng_below(rng, 8) == 0 ? a.clock / 2 : 0;
+        a.renewed_index = random_near(rng, worker->renewed_index);
+        if (worker->lease != 0 && rng_below(rng, 3) > 0) {
+            a.incarnation =
+                bytes_of(worker->incarnation, REGISTRY_INCARNATION_SIZE);
+        }
+    }
+    return a;
+}
+
+static inline struct command_standing
+random_standing(struct rng *rng, const struct worker *worker)
+{
+    struct command_standing s = {.labels = random_text(rng, random_pids, 3)};
+
+    s.value = (uint8_t)rng_below(rng, 3);
+    s.value = rng_below(rng, 2) == 0 ? s.value : WORKER_OPEN;
+    s.drain_until = rng_below(rng, 1000);
+    if (worker != NULL && rng_below(rng, 2) == 0) {
+        s.since = random_near(rng, worker->standing_since);
+    }
+    return s;
+}
+
+static inline struct command_sandbox random_sandbox(struct rng *rng,
+                                                    enum command_type type)
+{
+    struct command_sandbox s = {.spec = random_text(rng, random_pids, 3)};
+
+    s.options =
+        type == COMMAND_CHANGE ? random_options[rng_below(rng, 5)] : s.spec;
+    s.need.cpu = (uint32_t)rng_below(rng, 40);
+    s.need.memory = (uint32_t)rng_below(rng, 40);
+    s.priority = (uint8_t)rng_below(rng, 10);
+    s.is_pinned = (uint8_t)rng_below(rng, 2);
+    return s;
+}
+
+static inline void random_name(struct rng *rng, const struct registry *registry,
+                               struct command *c)
+{
+    const struct registered_name *name;
+
+    c->name.key = random_text(rng, random_names, RANDOM_NAMES);
+    c->name.pid = c->name.meta = random_text(rng, random_pids, 3);
+    name = registry_name(registry, c->name.key);
+    c->epoch = name != NULL && rng_below(rng, 2) == 0
+                   ? random_near(rng, name->epoch)
+                   : 0;
+    if (c->type == COMMAND_UNREGISTER && rng_below(rng, 3) == 0) {
+        c->name.pid.size = 0;
+    }
+    if (rng_below(rng, 2) == 0) {
+        c->lease = 0;
+    }
+}
+
+static inline void random_home(struct rng *rng, const struct sandbox *sandbox,
+                               struct command *c)
+{
+    c->replica_count = (uint8_t)(1 + rng_below(rng, 7));
+    for (uint8_t i = 0; i < c->replica_count; i++) {
+        c->replicas[i] = i + 1 + rng_below(rng, 2) * 7;
+    }
+    if (sandbox != NULL) {
+        c->home.birth = random_near(rng, sandbox->birth);
+        c->home.number =
+            random_near(rng, sandbox->next == NULL ? 0 : sandbox->next->number);
+    }
+}
+
 /* Fields that do not count for the type are set too; the machine must not look
  * at them. */
 static inline struct command random_command(struct rng *rng,
                                             const struct registry *registry,
                                             bool is_failing)
 {
-    struct command c = {.type = random_type(rng, is_failing)};
+    enum command_type t = random_type(rng, is_failing);
+    struct command c = {.type = t, .replica_count = 3, .replicas = {3, 2, 1}};
     const struct worker *worker;
     const struct sandbox *sandbox;
-    const struct registered_name *name;
 
     c.worker = random_text(rng, random_workers, RANDOM_WORKERS);
     c.id = random_text(rng, random_ids, RANDOM_IDS);
-    c.name = random_text(rng, random_names, RANDOM_NAMES);
-    c.pid = random_text(rng, random_pids, 3);
-    c.incarnation = random_text(rng, random_incarnations, 3);
-    c.reason = random_reasons[rng_below(rng, 4)];
-    c.spec = c.options = c.meta = c.pid;
-    if (c.type == COMMAND_CHANGE) {
-        c.options = random_options[rng_below(rng, 5)];
-    }
-    c.member = 1 + rng_below(rng, 3);
-    c.capacity.cpu = (uint32_t)rng_below(rng, 2) * 100;
-    c.capacity.memory = (uint32_t)rng_below(rng, 2) * 100;
-    c.sandboxes_max = (uint32_t)rng_below(rng, 2) * 4;
-    c.term_ms = c.sandboxes_max * 1000;
-    c.serves = rng_below(rng, 4) == 0 ? SERVES_NONE : SERVES_ALL;
-    c.process = c.pid;
-    c.standing = (uint8_t)(rng_below(rng, 2) * rng_below(rng, 3));
-    c.is_pinned = (uint8_t)rng_below(rng, 2);
-    c.version = COMMAND_VERSION_2;
-    c.need.cpu = (uint32_t)rng_below(rng, 40);
-    c.need.memory = (uint32_t)rng_below(rng, 40);
-    c.priority = (uint8_t)rng_below(rng, 10);
-    c.replica_count = 3;
-    c.replicas[0] = 3;
-    c.replicas[1] = 2;
-    c.replicas[2] = 1;
-    if (c.type == COMMAND_MOVE) {
-        c.replica_count = (uint8_t)(1 + rng_below(rng, 7));
-        for (uint8_t i = 0; i < c.replica_count; i++) {
-            c.replicas[i] = i + 1 + rng_below(rng, 2) * 7;
-        }
-    }
     worker = registry_worker(registry, c.worker);
-    c.clock = rng_below(rng, 1000);
-    if (worker != NULL) {
-        /* Most of them go on. */
-        c.clock = worker->renewed_clock + rng_below(rng, 100);
-        c.clock -= rng_below(rng, 8) == 0 ? c.clock / 2 : 0;
-        c.lease = random_near(rng, worker->lease);
-        c.renewed_index = random_near(rng, worker->renewed_index);
-        if (worker->lease != 0 && rng_below(rng, 3) > 0) {
-            c.incarnation =
-                bytes_of(worker->incarnation, REGISTRY_INCARNATION_SIZE);
-        }
-    }
     sandbox = registry_sandbox(registry, c.id);
-    name = registry_name(registry, c.name);
-    if (c.type == COMMAND_UNREGISTER) {
-        c.epoch = name != NULL && rng_below(rng, 2) == 0
-                      ? random_near(rng, name->epoch)
-                      : 0;
-        if (rng_below(rng, 3) == 0) {
-            c.pid.size = 0;
-        }
-    } else if (sandbox != NULL && c.type == COMMAND_MOVE) {
-        c.epoch = random_near(rng, sandbox->birth);
-    } else if (sandbox != NULL && c.type == COMMAND_MOVED) {
-        c.epoch =
-            random_near(rng, sandbox->next == NULL ? 0 : sandbox->next->number);
-    } else if (sandbox != NULL) {
-        c.epoch = random_near(rng, sandbox->epoch);
-    }
-    if (c.type == COMMAND_CORDON) {
-        c.epoch = worker != NULL && rng_below(rng, 2) == 0
-                      ? random_near(rng, worker->standing_since)
-                      : 0;
-    }
-    if (c.type == COMMAND_REGISTER && rng_below(rng, 2) == 0) {
-        c.lease = 0;
+    c.lease = worker == NULL ? 0 : random_near(rng, worker->lease);
+    c.epoch = sandbox == NULL ? 0 : random_near(rng, sandbox->epoch);
+    if (t == COMMAND_CORDON || t == COMMAND_LABEL) {
+        c.standing = random_standing(rng, worker);
+    } else if (command_is_about_worker(t)) {
+        c.agent = random_agent(rng, worker);
+    } else if (t == COMMAND_CLAIM || t == COMMAND_CHANGE || t == COMMAND_PIN) {
+        c.sandbox = random_sandbox(rng, t);
+    } else if (t == COMMAND_REGISTER || t == COMMAND_UNREGISTER) {
+        random_name(rng, registry, &c);
+    } else if (t == COMMAND_MOVE || t == COMMAND_MOVED) {
+        random_home(rng, sandbox, &c);
+    } else if (t == COMMAND_PAUSE) {
+        c.cluster.paused_until = rng_below(rng, 1000);
+    } else {
+        c.report.pid = random_text(rng, random_pids, 3);
+        c.report.reason = random_reasons[rng_below(rng, 4)];
     }
     return c;
 }

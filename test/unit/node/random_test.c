@@ -359,7 +359,7 @@ static void uncordon(const struct world *w)
     for (size_t i = 0; i < WORKERS; i++) {
         const struct command command = {.type = COMMAND_CORDON,
                                         .worker = w->f->remotes[i].inbox.node,
-                                        .standing = WORKER_OPEN};
+                                        .standing.value = WORKER_OPEN};
 
         consensus_submit(leader, &command);
     }

@@ -39,8 +39,8 @@ static void done(struct node *node, void *arg,
 static int propose(struct node *node, uintptr_t who)
 {
     const struct command command = {.type = COMMAND_UNREGISTER,
-                                    .name = bytes_of("a\1", 2),
-                                    .pid = bytes_of("a\1", 2)};
+                                    .name.key = bytes_of("a\1", 2),
+                                    .name.pid = bytes_of("a\1", 2)};
 
     return consensus_propose(node, &command, done, (void *)who);
 }
@@ -309,9 +309,9 @@ static void no_member_may_propose_a_recovery(void **state)
     struct fixture *f = *state;
     struct remote *member = puppet_join(f, 0, "q2@127.0.0.1");
     const struct command recover = {.type = COMMAND_RECOVER,
-                                    .epoch = 1,
-                                    .instance = 1,
-                                    .member = f->node->self->id,
+                                    .recovery.jump = 1,
+                                    .recovery.cluster = 1,
+                                    .recovery.member = f->node->self->id,
                                     .replica_count = 1,
                                     .replicas = {f->node->self->id}};
 

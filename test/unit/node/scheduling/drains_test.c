@@ -25,7 +25,7 @@ static struct sandbox *sandbox_of(const struct fixture *f, const char *id)
 static void given_two(struct fixture *f, const char *id, struct remote **ret_a,
                       struct remote **ret_b)
 {
-    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    await(f, f->node->machine.version >= COMMAND_VERSION_3);
     *ret_a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
     (void)worker_create(f, *ret_a, id, "#{}");
     *ret_b = fixture_worker(f, 1, "b@127.0.0.1", "[]");
@@ -108,7 +108,7 @@ static void a_drain_moves_a_few_at_a_time(void **state)
     struct remote *b;
     uint32_t number;
 
-    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    await(f, f->node->machine.version >= COMMAND_VERSION_3);
     a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
     for (size_t i = 0; i < SOME; i++) {
         (void)worker_create(f, a, ids[i],
@@ -138,7 +138,7 @@ static struct remote *given_some(struct fixture *f)
 {
     struct remote *a;
 
-    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    await(f, f->node->machine.version >= COMMAND_VERSION_3);
     a = fixture_worker(f, 0, "a@127.0.0.1", "[]");
     for (size_t i = 0; i < SOME; i++) {
         (void)worker_create(f, a, ids[i], "#{}");

@@ -165,7 +165,7 @@ static void a_renewal_is_in_time_until_the_end_is_applied(void **state)
     const struct command renew = {.type = COMMAND_RENEW,
                                   .worker = worker->name,
                                   .lease = worker->lease,
-                                  .clock = 1500};
+                                  .agent.clock = 1500};
 
     consensus_submit(f->node, &renew);
     f->node->now_ms += term_ms;

@@ -17,7 +17,7 @@ static void given_workers(struct fixture *f, struct remote *workers[WORKERS])
     static const char *const labels[] = {"#{zone => x}", "#{\"zone\" => \"x\"}",
                                          "#{zone => y, disk => ssd}"};
 
-    await(f, f->node->machine.version == COMMAND_VERSION_3);
+    await(f, f->node->machine.version >= COMMAND_VERSION_3);
     for (size_t i = 0; i < WORKERS; i++) {
         workers[i] = fixture_worker(f, i, names[i], "[]");
         assert_string_equal(ask(f, workers[i], "quorate", "label_worker",

@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The fields that command_table.h names: their encoding, their place in `struct
+ * command`, and their limits. Some names stand for several fields. A released
+ * field never changes. Private to command_codec.c. */
+#ifndef QUORATE_COMMAND_COMMAND_FIELDS_H
+#define QUORATE_COMMAND_COMMAND_FIELDS_H
+
+#include "command/command.h"
+#include "registry/conflict_copies.h"
+
+#include <stddef.h>
+
+enum field_kind {
+    FIELD_END,
+    FIELD_BYTES, /* 32-bit length, bytes */
+    FIELD_U8,
+    FIELD_U32,
+    FIELD_U64,
+    FIELD_REPLICAS, /* replica_count ids */
+};
+
+struct field {
+    enum field_kind kind;
+    size_t offset; /* in struct command */
+    uint64_t min;  /* of the value, or of the size in bytes */
+    uint64_t max;
+};
+
+#define FIELD(kind, at, min, max)                    \
+    {                                                \
+        kind, offsetof(struct command, at), min, max \
+    }
+#define BYTES(at, min, max) FIELD(FIELD_BYTES, at, min, max)
+#define U8(at, min, max)    FIELD(FIELD_U8, at, min, max)
+#define U32(at, min, max)   FIELD(FIELD_U32, at, min, max)
+#define U64(at, min, max)   FIELD(FIELD_U64, at, min, max)
+#define NO_FIELDS           FIELD(FIELD_END, type, 0, 0)
+
+#define WORKER BYTES(worker, 1, REGISTRY_NODE_SIZE_MAX)
+#define LEASE  U64(lease, 0, UINT64_MAX)
+#define ID     BYTES(id, 1, REGISTRY_ID_SIZE_MAX)
+#define EPOCH  U64(epoch, 0, UINT64_MAX)
+#define REPLICAS                                 \
+    U8(replica_count, 0, REGISTRY_REPLICAS_MAX), \
+        FIELD(FIELD_REPLICAS, replicas, 1, UINT64_MAX)
+
+#define INCARNATION                                     \
+    BYTES(agent.incarnation, REGISTRY_INCARNATION_SIZE, \
+          REGISTRY_INCARNATION_SIZE)
+#define CLOCK   U64(agent.clock, 0, UINT64_MAX)
+#define TERM    U32(agent.term_ms, 0, REGISTRY_TERM_MS_MAX)
+#define RENEWED U64(agent.renewed_index, 0, UINT64_MAX)
+#define MEMBER  U64(agent.member, 1, UINT64_MAX)
+#define CAPACITY                                   \
+    U32(agent.capacity.cpu, 0, UINT32_MAX),        \
+        U32(agent.capacity.memory, 0, UINT32_MAX), \
+        U32(agent.sandboxes_max, 0, UINT32_MAX)
+#define PROCESS                                         \
+    BYTES(agent.process, 0, REGISTRY_PROCESS_SIZE_MAX), \
+        U8(agent.serves, SERVES_ALL, SERVES_NONE)
+
+#define STANDING       U8(standing.value, WORKER_OPEN, WORKER_DRAINING)
+#define STANDING_SINCE U64(standing.since, 0, UINT64_MAX)
+#define DRAIN_UNTIL    U64(standing.drain_until, 0, UINT64_MAX)
+#define LABELS         BYTES(standing.labels, 0, REGISTRY_META_SIZE_MAX)
+
+#define SPEC                                                  \
+    BYTES(sandbox.spec, 0, REGISTRY_SPEC_SIZE_MAX),           \
+        BYTES(sandbox.options, 0, REGISTRY_OPTIONS_SIZE_MAX), \
+        U32(sandbox.need.cpu, 0, UINT32_MAX),                 \
+        U32(sandbox.need.memory, 0, UINT32_MAX),              \
+        U8(sandbox.priority, 0, REGISTRY_PRIORITY_MAX)
+#define PINNED U8(sandbox.is_pinned, 0, 1)
+
+#define PID    BYTES(report.pid, 1, REGISTRY_PID_SIZE_MAX)
+#define REASON BYTES(report.reason, 0, REGISTRY_REASON_SIZE_MAX)
+
+#define NAME         BYTES(name.key, 1, REGISTRY_NAME_SIZE_MAX)
+#define NAME_PID     BYTES(name.pid, 1, REGISTRY_PID_SIZE_MAX)
+#define NAME_ANY_PID BYTES(name.pid, 0, REGISTRY_PID_SIZE_MAX)
+#define META         BYTES(name.meta, 0, REGISTRY_META_SIZE_MAX)
+
+#define COPY      U64(copy.number, 1, UINT64_MAX)
+#define COPY_TIME U64(copy.time_s, 0, UINT64_MAX)
+#define ABOUT                                           \
+    BYTES(copy.about, 0, REGISTRY_COPY_ABOUT_SIZE_MAX), \
+        U64(copy.size, 0, REGISTRY_COPY_SIZE_MAX)
+#define OUTCOME BYTES(copy.outcome, 0, REGISTRY_REASON_SIZE_MAX)
+#define HOW     U8(copy.how, COPY_TAKE, COPY_RESOLVE)
+
+#define BIRTH U64(home.birth, 0, UINT64_MAX)
+#define HOME  U64(home.number, 0, UINT64_MAX)
+
+#define MEMBER_ID U64(member.id, 1, UINT64_MAX)
+#define ADDRESS                                     \
+    BYTES(member.node, 1, DIRECTORY_NAME_SIZE_MAX), \
+        BYTES(member.address, 0, DIRECTORY_ADDRESS_SIZE_MAX)
+#define INSTANCE U64(member.instance, 0, UINT64_MAX)
+#define NONCE    U64(member.nonce, 1, UINT64_MAX)
+
+#define VERSION U32(cluster.version, COMMAND_VERSION_2, UINT32_MAX)
+#define AWAITED                                    \
+    U32(cluster.awaited, 0, GUESTS_SANDBOXES_MAX), \
+        BYTES(cluster.unused, 0, GUESTS_WARDS_SIZE_MAX)
+#define EPOCH_BASE   U64(cluster.epoch_base, 0, UINT64_MAX)
+#define PAUSED_UNTIL U64(cluster.paused_until, 0, UINT64_MAX)
+
+#define SURVIVOR    U64(recovery.member, 1, UINT64_MAX)
+#define NEW_CLUSTER U64(recovery.cluster, 0, UINT64_MAX)
+#define JUMP        U64(recovery.jump, 0, UINT64_MAX)
+
+#define CLUSTER \
+    U64(merge.cluster, 1, UINT64_MAX), U64(merge.attempt, 1, INT64_MAX)
+#define LAST_EPOCH U64(merge.last_epoch, 0, UINT64_MAX)
+#define WARDS                                  \
+    U32(merge.count, 0, GUESTS_SANDBOXES_MAX), \
+        BYTES(merge.wards, 0, GUESTS_WARDS_SIZE_MAX)
+#define MERGE_SPEC                                          \
+    BYTES(merge.spec, 0, REGISTRY_SPEC_SIZE_MAX),           \
+        BYTES(merge.options, 0, REGISTRY_OPTIONS_SIZE_MAX), \
+        U32(merge.need.cpu, 0, UINT32_MAX),                 \
+        U32(merge.need.memory, 0, UINT32_MAX),              \
+        U8(merge.priority, 0, REGISTRY_PRIORITY_MAX)
+#define MERGE_TIME U64(merge.time_s, 0, UINT64_MAX)
+#define MERGE_ABOUT                                      \
+    BYTES(merge.about, 0, REGISTRY_COPY_ABOUT_SIZE_MAX), \
+        U64(merge.size, 0, REGISTRY_COPY_SIZE_MAX)
+#define PAST U8(merge.has_run, 0, 1)
+
+#endif

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The fields of commands, by subject: the union of `struct command`. */
+#ifndef QUORATE_COMMAND_COMMAND_SUBJECTS_H
+#define QUORATE_COMMAND_COMMAND_SUBJECTS_H
+
+#include "base/bytes.h"
+#include "registry/registry.h"
+
+#include <stdint.h>
+
+/* ATTACH ATTACH_PROCESS RENEW EXPIRE SERVE */
+struct command_agent {
+    struct bytes incarnation; /* 16 bytes */
+    uint64_t clock;           /* the agent's clock, ms */
+    uint64_t renewed_index;   /* EXPIRE: the last known renewal */
+    uint64_t member;          /* id of the worker's member */
+    uint32_t term_ms; /* how long the member waits before another worker owns */
+    struct resources capacity;
+    uint32_t sandboxes_max;
+    struct bytes process; /* see struct worker */
+    uint8_t serves;       /* enum worker_serves */
+};
+
+/* CORDON LABEL */
+struct command_standing {
+    uint8_t value;        /* enum worker_standing */
+    uint64_t since;       /* applies only if set by this entry; 0: always */
+    uint64_t drain_until; /* Unix time, seconds */
+    struct bytes labels;  /* raw map */
+};
+
+/* CLAIM CHANGE PIN */
+struct command_sandbox {
+    struct bytes spec;    /* raw term */
+    struct bytes options; /* raw map */
+    struct resources need;
+    uint8_t priority;
+    uint8_t is_pinned;
+};
+
+/* STARTED FAILED STOPPED RETURN: what an owner reports, as raw terms. */
+struct command_report {
+    struct bytes pid;
+    struct bytes reason;
+};
+
+/* REGISTER UNREGISTER: raw terms. */
+struct command_name {
+    struct bytes key;
+    struct bytes pid; /* UNREGISTER: empty means any */
+    struct bytes meta;
+};
+
+/* KEEP DISCARD RESTORE RESTORED: conflict copies. */
+struct command_copy {
+    uint64_t number;
+    uint64_t time_s;      /* Unix time */
+    uint64_t size;        /* of the state, bytes */
+    struct bytes about;   /* raw term */
+    struct bytes outcome; /* raw term */
+    uint8_t how;          /* enum copy_restore */
+};
+
+/* MOVE MOVED: the replica set of a state. */
+struct command_home {
+    uint64_t birth;  /* MOVE: of the sandbox, or the copy's number */
+    uint64_t number; /* MOVED: of the next replica set */
+};
+
+/* PUT_MEMBER DROP_MEMBER OPEN_SESSION */
+struct command_member {
+    uint64_t id;
+    struct bytes node;    /* node name */
+    struct bytes address; /* host:port, or empty */
+    uint64_t instance;    /* 0: unknown */
+    uint64_t nonce;       /* random number of the session */
+};
+
+/* RAISE AWAIT BEGIN PAUSE */
+struct command_cluster {
+    uint32_t version;
+    uint32_t awaited;      /* members */
+    struct bytes unused;   /* AWAIT has an empty block in the log */
+    uint64_t epoch_base;   /* later epochs are greater */
+    uint64_t paused_until; /* Unix time, seconds */
+};
+
+/* RECOVER */
+struct command_recovery {
+    uint64_t member;  /* id of the remaining member */
+    uint64_t cluster; /* id of the new cluster */
+    uint64_t jump;    /* added to all later epochs */
+};
+
+/* Merging. RECEIVE BRING ADMIT DISMISS are in the log of the target cluster,
+ * AGREE SUSPEND DEPART REMAIN STAY in the log of the source cluster. */
+struct command_merge {
+    uint64_t cluster; /* id of the source or target cluster */
+    uint64_t attempt; /* counted by the source cluster */
+    /* ADMIT */
+    uint64_t last_epoch; /* the greatest epoch of the source cluster */
+    uint32_t count;      /* of its sandboxes */
+    struct bytes wards;  /* clusters merged into it: id:64 attempt:64 each */
+    /* BRING: a sandbox, and its state as a conflict copy. */
+    struct bytes spec;
+    struct bytes options;
+    struct resources need;
+    uint8_t priority;
+    uint8_t has_run;
+    uint64_t time_s;
+    uint64_t size;
+    struct bytes about;
+};
+
+#endif

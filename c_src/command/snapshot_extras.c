@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "command/snapshot_extras.h"
+
+/* --- The cluster ---------------------------------------------------------- */
+
+const struct extra machine_extras[] = {
+    {0},
+};
+
+/* --- Workers -------------------------------------------------------------- */
+
+const struct extra worker_extras[] = {
+    {0},
+};
+
+/* --- Sandboxes ------------------------------------------------------------ */
+
+const struct extra sandbox_extras[] = {
+    {0},
+};
+
+/* --- Encoding ------------------------------------------------------------- */
+
+enum { HEAD_SIZE = 1 + 4 };
+
+void extras_put(struct buf *bytes, const struct extra *table, const void *item)
+{
+    for (const struct extra *row = table; row->tag != 0; row++) {
+        size_t start = bytes->size;
+
+        buf_put_u8(bytes, row->tag);
+        buf_put_u32(bytes, 0);
+        row->put(bytes, item);
+        if (buf_error(bytes) != 0) {
+            return;
+        }
+        if (bytes->size == start + HEAD_SIZE) {
+            bytes->size = start;
+        } else {
+            buf_patch_u32(bytes, start + 1,
+                          (uint32_t)(bytes->size - start - HEAD_SIZE));
+        }
+    }
+}
+
+int extras_take(struct command_machine *machine, struct bytes bytes,
+                const struct extra *table, void *item)
+{
+    struct fields fields = {.cursor = cursor_of(bytes)};
+    const struct extra *row = table;
+    uint8_t last = 0;
+
+    while (cursor_left(&fields.cursor) > 0) {
+        uint8_t tag = take_u8(&fields);
+        struct fields value = {
+            .cursor = cursor_of(take_block(&fields, 1, bytes.size))};
+        int rv;
+
+        if (fields.rv != 0 || tag <= last) {
+            return ERR_MALFORMED;
+        }
+        last = tag;
+        while (row->tag != 0 && row->tag != tag) {
+            row++;
+        }
+        rv = row->tag == 0 ? ERR_UNSUPPORTED : row->take(machine, &value, item);
+        if (rv != 0 || !fields_end(&value)) {
+            return rv != 0 ? rv : ERR_MALFORMED;
+        }
+    }
+    return 0;
+}
