@@ -19,7 +19,9 @@ make demo       a cluster on this machine, killed and healed before your eyes;
                 TLS=1: over TLS; EPMD=0: without the port mapper
 make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
                 then, and whose writes are taken
-make test       every test that must pass
+make test       unit tests, Erlang and Elixir suites, the manual's examples and
+                compatibility; ONLY=, SUITE= and CASE= select some of them
+make test-all   also packages, upgrades, other OTP releases, load and chaos
 make unit       the unit tests alone
 make packages-test  projects that depend on Quorate, its package and its service,
                 with all of the program compiled anew
@@ -132,7 +134,7 @@ endif
 # Another compiler may know more warnings than those that were tried: they end
 # tests and checks, and nobody else's build. Not among the flags that are
 # remembered, so that `make test` uses what `make` has compiled.
-WERROR ?= $(if $(filter test check unit,$(MAKECMDGOALS))$(filter-out \
+WERROR ?= $(if $(filter test test-all test-rest check unit,$(MAKECMDGOALS))$(filter-out \
     plain,$(MODE)),yes)
 ifeq ($(WERROR),yes)
 export WERROR
@@ -261,6 +263,9 @@ UNIT_OBJECTS := $(call objects,$(SOURCES) \
 $B/test/%.o: test/%.c $B/flags | deps-test
 	@mkdir -p $(@D)
 	$(call compile,-Itest)
+# Optimizing a test takes four times as long as compiling it, and gains nothing.
+$(UNIT_TESTS:%=%.o): private CFLAGS += -O0 -U_FORTIFY_SOURCE \
+    $(if $(IS_CLANG),,-fno-lto)
 
 # A program takes from it what it refers to.
 UNIT_ARCHIVE := $B/unit.a
@@ -276,9 +281,10 @@ $(filter $B/test/unit/node/%,$(UNIT_TESTS)): $B/test/lib/system/no_sync.o
 $(UNIT_TESTS): %: %.o $(UNIT_ARCHIVE) $B/link
 	$(call link,,-lcmocka)
 
-.PHONY: unit
-unit: $(UNIT_TESTS)
-	$(Q)test/check/unit.sh $(sort $(UNIT_TESTS))
+.PHONY: unit unit-programs
+unit-programs: $(UNIT_TESTS)
+unit: deps-test
+	$(Q)ONLY=$(if $(filter san,$(MODE)),unit-san,unit) $(runner) unit test
 
 # --- Simulation --------------------------------------------------------------
 
@@ -337,8 +343,7 @@ fuzz: deps-check
 	$(Q)$(MAKE) MODE=fuzz fuzz-programs
 	$(Q)test/check/fuzz.sh run '$(BUILD)/fuzz' '$(SECS)' $(T)
 fuzz-replay: deps-test
-	$(Q)$(MAKE) MODE=san fuzz-programs
-	$(Q)test/check/fuzz.sh replay '$(BUILD)/san' $(FUZZ_NAMES)
+	$(Q)ONLY=fuzz $(runner) fuzz long
 
 # --- Measurements in C ---------------------------------------------------------
 
@@ -380,19 +385,26 @@ $B/chaos/delay: $B/test/chaos/delay.o $B/link
 # --- Everything that must pass -----------------------------------------------
 
 # They use the same folders: asked for together, they run one after another.
-ifneq ($(word 2,$(filter test check demo demo-freeze bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
+ifneq ($(word 2,$(filter test test-all test-rest check demo demo-freeze bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
 .NOTPARALLEL:
 endif
 
-.PHONY: test check demo soak chaos bench analyzer core
+.PHONY: test test-all test-rest check demo soak chaos bench analyzer core
 core: $B/libquorate_core.a
 analyzer: $(CORE_OBJECTS)
-test: deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
+# test/jobs.config has the jobs of each tier. They build what they alone need.
+runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no test/runner/run
+TESTED := deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
     $(CHAOS_PROGRAMS)
-	$(Q)$(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' MAKE='$(MAKE)' \
-	    test/check/suites.sh
-check: deps-check
-	$(Q)MAKE='$(MAKE)' BUILD='$(BUILD)' test/check/run.sh
+test: $(TESTED)
+	$(Q)$(runner) $@ test
+test-all: $(TESTED)
+	$(Q)$(runner) $@ test long
+# What .ci/run runs after `make test`.
+test-rest: deps-check $(TESTED)
+	$(Q)$(runner) $@ long check
+check: deps-check all erl
+	$(Q)$(runner) $@ check
 demo: all erl
 	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run
 .PHONY: demo-freeze
@@ -406,9 +418,8 @@ soak: all erl deps-test
 ifeq ($(FORM),1)
 RUNS ?= $(if $(SEED),1,100)
 chaos: deps-test all erl
-	$(Q)$(outside) $(if $(SEED),SEED='$(SEED)') FORMS='$(RUNS)' ONLY=erlang \
-	    SUITE=forming_SUITE CASE=one_cluster_in_the_end \
-	    MAKE='$(MAKE)' test/check/suites.sh
+	$(Q)SEED=$(or $(SEED),$$RANDOM) FORMS='$(RUNS)' LIMIT=86400 V=1 \
+	    SUITE=forming_SUITE CASE=one_cluster_in_the_end $(runner) chaos test
 else
 chaos: all erl deps-test $(CHAOS_PROGRAMS)
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
@@ -430,8 +441,7 @@ docs:
 # docs/reference/interop.md says what its suite sees; a run that sees something else fails.
 .PHONY: interop
 interop: deps-test all erl $B/peer/quorate_peer
-	$(Q)$(outside) QUORATE_WRITE_INTEROP=1 ONLY=erlang SUITE=interop_SUITE \
-	    MAKE='$(MAKE)' test/check/suites.sh
+	$(Q)QUORATE_WRITE_INTEROP=1 SUITE=interop_SUITE $(runner) interop long
 
 .PHONY: instructions
 instructions: all deps-test

@@ -4,14 +4,19 @@
 #   fuzz.sh run FOLDER SECONDS NAME...    libFuzzer, one target after another;
 #                                         new inputs stay in FOLDER/corpus
 #   fuzz.sh replay FOLDER NAME...         every input of the corpus, once
+# Without a NAME it takes all targets.
 # What a target stumbles over is put into FOLDER/findings; in the corpus it
-# becomes a test of `make test`.
+# becomes a test of `make test-all`.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 mode=$1
 folder=$2
 shift 2
+if [ $# = 0 ]; then
+    mapfile -t names < <(basename -s _fuzz.c test/fuzz/*_fuzz.c)
+    set -- "${names[@]}"
+fi
 passed=0
 failed=0
 

@@ -4,6 +4,7 @@
 -module(app_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(GONE_MS, 1000).
@@ -415,7 +416,7 @@ existing_members_that_are_not_there(Config) ->
     {ok, _} = start(Node, [{member, {existing, ['late@127.0.0.1']}}]),
     {Took, Answer} = quorate_ct:take_time(fun() -> quorate_ct:call(Node, quorate, status, []) end),
     ?assertMatch({error, _}, Answer),
-    ?assert(Took < 7000),
+    ?assertWithin(7000, Took),
     _ = quorate_ct:start_member(Context, Member),
     _ = quorate_ct:await_worker(Node, Member, Node),
     {ok, _} = quorate_ct:call(Node, quorate, create_sandbox, [box, ct_counter:spec()]),
@@ -484,7 +485,7 @@ settings_that_only_the_member_knows(Config) ->
         start(Node, [{settings, #{lease_profile => slow}}])
     end),
     one_line(reason(Refused), ["quorate-passed@127.0.0.1", "exit code 64"]),
-    ?assert(Took < 10000),
+    ?assertWithin(10000, Took),
     {ok, _} = start(Node, [{settings, #{lease_profile => fast, role => ["nobody@*=client"]}}]),
     ?assertMatch(#{quorum := true}, quorate_ct:call(Node, quorate, status, [])).
 
@@ -558,7 +559,7 @@ a_node_that_stops_hands_over_first(Config) ->
         end)
     end),
     ct:pal("~b of ~b sandboxes ran elsewhere after ~b ms", [length(Before), Count, Took]),
-    ?assert(Took < 2000),
+    ?assertWithin(2000, Took),
     receive {'DOWN', Ref, process, Peer, _} -> ok after 15000 -> ct:fail(still_there) end.
 
 under_another_supervisor(Config) ->

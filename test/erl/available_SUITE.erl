@@ -9,6 +9,7 @@
 -module(available_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(HOSTS, [1, 2, 3]).
@@ -221,7 +222,7 @@ goes_on_in_a_minority(Config) ->
     ok = cut(Config),
     {Took, _} = quorate_ct:take_time(fun() -> ended(A, Strong) end),
     ct:pal("the strong one ended after ~b ms", [Took]),
-    ?assert(Took < ?TTL_OWNER_MS + 1000),
+    ?assertWithin(?TTL_OWNER_MS + 1000, Took),
     receive after ?TTL_OWNER_MS -> ok end,
     ?assert(is_alive(A, Pid)),
     ok = count(A, Pid, 3),

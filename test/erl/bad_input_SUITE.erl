@@ -4,6 +4,7 @@
 -module(bad_input_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(RAW, <<"raw@127.0.0.1">>).
@@ -48,7 +49,7 @@ serves(Config) ->
         quorate_ct:call(?config(client, Config), erpc, call, [N, quorate, version, [], 5000])
     end),
     ?assertEqual(<<"0.1.0">>, Answer),
-    ?assert(Took < 1000),
+    ?assertWithin(1000, Took),
     ?assertEqual(?config(os_pid, Config), quorate_ct:os_pid(Context, "q1")).
 
 %% Before and in the handshake

@@ -5,13 +5,14 @@
 -module(big_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(BIG, (64 bsl 20) - 1024).
 -define(CALL_MS, 60000).
 -define(P99_MS, 100).
 -define(MAX_MS, 2000).
--define(GROWTH_KIB, 4096).
+-define(BEGUN_KIB, 4096).
 
 suite() ->
     [{timetrap, {seconds, 240}}].
@@ -95,8 +96,8 @@ small_calls_go_on(Config) ->
            [[{length(T), at(T, 0.5), at(T, 0.99), at(T, 1.0)} || T <- Times]]),
     [begin
          ?assert(length(T) > 100),
-         ?assert(at(T, 0.99) < ?P99_MS),
-         ?assert(at(T, 1.0) < ?MAX_MS)
+         ?assertWithin(?P99_MS, at(T, 0.99)),
+         ?assertWithin(?MAX_MS, at(T, 1.0))
      end || T <- Times],
     ?assertEqual(Before, leadership(Config)),
     ?assertEqual([], candidates(Config)).
@@ -152,9 +153,9 @@ a_late_member_reads_first(Config) ->
     Before = leadership(Config),
     OsPid = quorate_ct:os_pid(Context, hd(string:split(atom_to_list(Late), "@"))),
     lists:foreach(fun(Seq) ->
-        Idle = resident_kib(OsPid),
+        Idle = read_kib(OsPid),
         Writer = quorate_ct:call(Client, ?MODULE, start_writer, [Leader, Id, Epoch, Seq]),
-        ok = await_growth(OsPid, Idle + ?GROWTH_KIB),
+        ok = await_read(OsPid, Idle + ?BEGUN_KIB, erlang:monotonic_time(millisecond) + ?CALL_MS),
         ok = quorate_ct:signal(OsPid, "STOP"),
         receive
         after 1500 -> ok
@@ -177,16 +178,20 @@ start_writer(Node, Id, Epoch, Seq) ->
     end).
 
 %% Some of the value has come, most of it is on its way.
-await_growth(OsPid, Kib) ->
-    case resident_kib(OsPid) of
-        Now when Now >= Kib -> ok;
-        _ -> erlang:yield(), await_growth(OsPid, Kib)
+%% The member's memory would not tell: it may have room from the value before.
+await_read(OsPid, Kib, Deadline) ->
+    case read_kib(OsPid) of
+        Now when Now >= Kib ->
+            ok;
+        Now ->
+            erlang:monotonic_time(millisecond) < Deadline orelse ct:fail({read, Now, 'of', Kib}),
+            await_read(OsPid, Kib, Deadline)
     end.
 
-resident_kib(OsPid) ->
-    {ok, Text} = file:read_file(io_lib:format("/proc/~b/status", [OsPid])),
-    {match, [N]} = re:run(Text, "VmRSS:\\s+(\\d+)", [{capture, all_but_first, list}]),
-    list_to_integer(N).
+read_kib(OsPid) ->
+    {ok, Text} = file:read_file(io_lib:format("/proc/~b/io", [OsPid])),
+    {match, [N]} = re:run(Text, "rchar: (\\d+)", [{capture, all_but_first, list}]),
+    list_to_integer(N) div 1024.
 
 await_writer(Pid) ->
     Pid ! {await, self()},

@@ -3,6 +3,7 @@
 -module(calls_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% A takeover from a worker that nobody saw end: its lease, and a busy machine.
@@ -53,7 +54,7 @@ what_does_not_run_has_no_process(Config) ->
              quorate_ct:take_time(fun() -> catch gen_server:call(quorate:via(Id), get) end)
          end),
          ?assertMatch({'EXIT', {noproc, _}}, Answer),
-         ?assert(Took < 2000)
+         ?assertWithin(2000, Took)
      end || Id <- [nobody, failed]],
     ?assertMatch({'EXIT', {badarg, _}}, quorate_ct:on(W, fun() ->
         {via, quorate, Name} = quorate:via(nobody),
@@ -77,7 +78,8 @@ a_start_is_waited_for(Config) ->
         quorate_ct:take_time(fun() -> catch gen_server:call(quorate:via(slow, 300), get) end)
     end),
     ?assertMatch({'EXIT', {noproc, _}}, Answer),
-    ?assert(Took >= 300 andalso Took < 1300),
+    ?assert(Took >= 300),
+    ?assertWithin(1300, Took),
     ?assertEqual(0, quorate_ct:on(W2, fun() -> gen_server:call(quorate:via(slow), get) end)),
     receive {created, Created} -> ?assertMatch({ok, #{status := running}}, Created) end.
 

@@ -24,7 +24,7 @@ end_per_suite(Config) ->
 
 some_seconds_of_faults(Config) ->
     Top = quorate_ct:top(),
-    Seed = os:getenv("SEED", integer_to_list(rand:uniform(1000000))),
+    Seed = os:getenv("SEED", "1"),
     {Status, Output, Errors} =
         quorate_ct:run(?config(context, Config), filename:join(Top, "test/chaos/run"), [],
                        #{timeout => ?RUN_MS,

@@ -3,6 +3,7 @@
 -module(cli_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 suite() ->
@@ -249,7 +250,7 @@ nobody_there(Config) ->
                      | cookie(Config)])
     end),
     one_line(Error, "q1@127.0.0.1"),
-    ?assert(Took < 3000).
+    ?assertWithin(3000, Took).
 
 %% Somebody who takes the connection and says nothing.
 silent_target(Config) ->
@@ -261,7 +262,7 @@ silent_target(Config) ->
     end),
     one_line(Error, "--timeout"),
     ?assert(Took >= 500),
-    ?assert(Took < 3000),
+    ?assertWithin(3000, Took),
     gen_tcp:close(Listen).
 
 restarted_target(Config) ->

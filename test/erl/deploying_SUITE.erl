@@ -5,6 +5,7 @@
 -module(deploying_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(STATE_SIZE, 4096).
@@ -48,7 +49,7 @@ all_nodes_are_replaced(Config) ->
            [length(Ids), Took, length(Gaps)] ++ [at(Percent, Gaps) || Percent <- [50, 99, 100]]
            ++ [lists:sum(maps:values(Acknowledged))]),
     ?assertEqual([], [Gap || Gap <- Gaps, Gap < 0]),
-    ?assert(at(100, Gaps) < ?GAP_MAX_MS).
+    ?assertWithin(?GAP_MAX_MS, at(100, Gaps)).
 
 %% Internals
 

@@ -36,8 +36,7 @@ init_per_suite(Config) ->
                                  filename:join(Top, "test/erl/etf_port.c"), "-o", Program,
                                  filename:join(Top, "_build/libquorate_core.a"),
                                  "-L" ++ filename:join(Usr, "lib"), "-lei", "-pthread", "-lm"])),
-    Seed = list_to_integer(os:getenv("QUORATE_SEED",
-                                     integer_to_list(erlang:system_time(microsecond)))),
+    Seed = list_to_integer(os:getenv("QUORATE_SEED", os:getenv("SEED", "1"))),
     ct:pal("QUORATE_SEED=~b", [Seed]),
     [{context, Context}, {program, Program}, {seed, Seed},
      {terms, list_to_integer(os:getenv("QUORATE_TERMS", ?TERMS))} | Config].

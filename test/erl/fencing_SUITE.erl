@@ -4,6 +4,7 @@
 -module(fencing_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
@@ -63,7 +64,7 @@ frozen_worker_is_killed(Config) ->
     ct:pal("killed after ~b ms", [Took]),
     %% Its last renewal may have been a keep-alive ago.
     ?assert(Took > ?FENCED_MS - 1100),
-    ?assert(Took < ?TTL_LEADER_MS),
+    ?assertWithin(?TTL_LEADER_MS, Took),
     %% It kills first, and then says so.
     true = quorate_ct:await(said, fun() ->
         binary:match(quorate_ct:log_of(Context, Member), <<"event=worker_hung">>) =/= nomatch
@@ -74,7 +75,7 @@ frozen_worker_is_killed(Config) ->
     %% Proven death: no lease is waited for.
     {Moved, _} = quorate_ct:take_time(fun() -> moved(Config, Sandbox) end),
     ct:pal("moved ~b ms later", [Moved]),
-    ?assert(Moved < 2000).
+    ?assertWithin(2000, Moved).
 
 %% Processes of the highest priority take all schedulers: no keep-alive leaves.
 %% What was killed comes to its end only where there is a scheduler left for it: if
@@ -93,7 +94,7 @@ worker_whose_schedulers_are_taken_is_replaced(Config) ->
     end),
     {_, After} = counts(Config, Member),
     ct:pal("moved after ~b ms, ~b killed", [Took, After - Before]),
-    ?assert(Took < ?TTL_LEADER_MS + 1000).
+    ?assertWithin(?TTL_LEADER_MS + 1000, Took).
 
 %% The fence does it without the agent, and tells the member: no kill.
 hung_agent_costs_the_sandboxes_alone(Config) ->
@@ -106,7 +107,7 @@ hung_agent_costs_the_sandboxes_alone(Config) ->
         true = quorate_ct:await(ended, fun() -> alive(Owner, Pids) =:= [] end)
     end),
     ct:pal("ended after ~b ms", [Took]),
-    ?assert(Took < ?FENCED_MS),
+    ?assertWithin(?FENCED_MS, Took),
     moved(Config, Sandbox),
     ?assert(is_process_alive(Peer)),
     ?assertEqual(Before, counts(Config, Member)),
@@ -151,7 +152,7 @@ lease_without_a_majority_ends_everything(Config) ->
         true = quorate_ct:await(ended, fun() -> alive(Owner, Pids) =:= [] end)
     end),
     ct:pal("~b processes ended after ~b ms", [length(Pids), Took]),
-    ?assert(Took < ?FENCED_MS),
+    ?assertWithin(?FENCED_MS, Took),
     receive after ?TTL_LEADER_MS -> ok end,
     ?assert(is_process_alive(Peer)),
     ?assertEqual(Before, counts(Config, Member)),
@@ -203,7 +204,7 @@ frozen_worker_is_replaced_fast(Config) ->
         moved(Config, Sandbox)
     end),
     ct:pal("moved after ~b ms", [Took]),
-    ?assert(Took < 3000).
+    ?assertWithin(3000, Took).
 
 %% The leader's own term is 1.5 s; the member of the owner has promised 4 s.
 leader_waits_for_the_term_of_the_owners_member(Config) ->
@@ -231,7 +232,7 @@ leader_waits_for_the_term_of_the_owners_member(Config) ->
     ok = lists:foreach(fun(P) -> ok = quorate_ct:signal(P, "CONT") end, Frozen),
     ct:pal("moved after ~b ms", [Took]),
     ?assert(Took > ?TTL_LEADER_MS - 1100),
-    ?assert(Took < ?TTL_LEADER_MS + 2000).
+    ?assertWithin(?TTL_LEADER_MS + 2000, Took).
 
 %% Internals
 

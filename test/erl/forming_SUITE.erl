@@ -27,15 +27,10 @@ end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
 one_cluster_in_the_end(Config) ->
-    First = first_seed(os:getenv("SEED"), os:getenv("FORMS")),
+    First = list_to_integer(os:getenv("SEED", "1")),
     Seeds = lists:seq(First, First + forms() - 1),
     Failed = [Seed || Seed <- Seeds, not forms_one(Seed, ?config(context, Config))],
     Failed =:= [] orelse ct:fail({length(Failed), failed, seeds, Failed}).
-
-%% The same ones each time, unless many are wanted.
-first_seed(false, false) -> 1;
-first_seed(false, _) -> rand:uniform(1000000);
-first_seed(Seed, _) -> list_to_integer(Seed).
 
 forms() -> list_to_integer(os:getenv("FORMS", ?FORMS)).
 

@@ -4,6 +4,7 @@
 -module(healing_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(LOST_MS, 1500).
@@ -148,7 +149,7 @@ who_leaves_gives_its_vote_away(Config) ->
     New = joiner(Config, "4", [A]),
     ok = await_standings(Config, New, [{New, learner} | [{M, voter} || M <- Members]]),
     {Ms, 0} = quorate_ct:take_time(fun() -> quorate_ct:stop_member(Context, Leader, "TERM") end),
-    ?assert(Ms < 4000),
+    ?assertWithin(4000, Ms),
     ok = await_voters(Config, New, [A, B, New]),
     %% Its state is elsewhere, too.
     {ok, Replicas} = quorate_ct:ask(Client, A, {state_replicator, replicas}, [<<"kept">>]),
@@ -156,7 +157,7 @@ who_leaves_gives_its_vote_away(Config) ->
     _ = quorate_ct:await_leader(Client, [A, B, New]),
     %% Nobody can take the next one, but the other two are there.
     {Soon, 0} = quorate_ct:take_time(fun() -> quorate_ct:stop_member(Context, A, "TERM") end),
-    ?assert(Soon < 2000),
+    ?assertWithin(2000, Soon),
     _ = quorate_ct:await_leader(Client, [B, New]).
 
 %% One of three is lost, and one is to leave: the third one goes on alone.

@@ -4,6 +4,7 @@
 -module(health_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% An answer that names who is missing; measured: 10 ms.
@@ -90,7 +91,7 @@ missing_members_are_named(Config) ->
     ct:pal("both are named after ~b ms", [erlang:monotonic_time(millisecond) - BeginMs]),
     {Ms, {1, Text, <<>>}} = quorate_ct:take_time(fun() -> command(Config, M, []) end),
     ct:pal("~b ms~n~ts", [Ms, Text]),
-    ?assert(Ms =< ?ANSWER_MS),
+    ?assertWithin(?ANSWER_MS, Ms),
     [?assertMatch({match, _}, re:run(Text, ["^", Line], [multiline]))
      || Line <- ["warning member_down " ++ atom_to_list(Dead),
                  "warning member_silent " ++ atom_to_list(Silent)]],
@@ -115,7 +116,7 @@ without_a_majority(Config) ->
     await_just(Client, M, [{no_quorum, Node} | [{member_down, N} || #{node := N} <- Others]]),
     {Ms, {2, <<"critical", _/binary>>, <<>>}} =
         quorate_ct:take_time(fun() -> command(Config, M, []) end),
-    ?assert(Ms =< ?ANSWER_MS),
+    ?assertWithin(?ANSWER_MS, Ms),
     ?assertMatch(#{verdict := critical, findings := [#{name := no_quorum, about := Node}]},
                  quorate_ct:ask(Client, M, {health_checker, node_health_check}, [])).
 

@@ -5,6 +5,7 @@
 -module(homes_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(GAP_MS, 2000).
@@ -59,7 +60,7 @@ one_member_becomes_three(Config) ->
     ?assertMatch(#{states := N, states_complete := N, states_moving := 0, states_waiting := 0},
                  quorate_ct:ask(Client, First, {quorate, status}, [])),
     true = quorate_ct:await(progress, fun() -> ct_load:progress(Load) > 100 end),
-    ?assert(ct_load:longest_gap(Load) < ?GAP_MS),
+    ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     ok = quorate_ct:kill_member(Context, First),
     _ = quorate_ct:await_leader(Client, Others),
@@ -224,7 +225,7 @@ other_calls_go_on(Config) ->
     Usual = p99s(Client, Calls, fun() -> receive after Took div 4 -> ok end end),
     ct:pal("~b states have three replicas after ~b ms; p99 of a write and a read in us: ~w "
            "meanwhile, ~w afterwards", [count(), Took, Meanwhile, Usual]),
-    ?assert(lists:max(Meanwhile) < ?GAP_MS * 1000).
+    ?assertWithin(?GAP_MS * 1000, lists:max(Meanwhile)).
 
 %% Many small ones in the table, and a large one beside it. Nobody reads them from the others.
 the_scrub_repairs_values(Config) ->

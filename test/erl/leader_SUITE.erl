@@ -4,6 +4,7 @@
 -module(leader_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% Three election timeouts (500 ms each), and a loaded machine.
@@ -107,7 +108,7 @@ silent_majority(Config) ->
     [begin
          {Took, Got} = quorate_ct:take_time(fun() -> quorate_ct:ask(Client, Follower, F, A) end),
          ?assertEqual({F, {error, no_quorum}}, {F, Got}),
-         ?assert(Took < ?NO_QUORUM_MS)
+         ?assertWithin(?NO_QUORUM_MS, Took)
      end || {F, A} <- Asked],
     ?assertEqual({error, not_found},
                  quorate_ct:ask(Client, Follower, {quorate, sandbox},
@@ -134,8 +135,8 @@ killed_leaders(Config) ->
         T
     end || _ <- lists:seq(1, 7)],
     ct:pal("served after ~w ms", [Took]),
-    ?assert(lists:nth(4, lists:sort(Took)) < 250),
-    ?assert(lists:max(Took) < 2000).
+    ?assertWithin(250, lists:nth(4, lists:sort(Took))),
+    ?assertWithin(2000, lists:max(Took)).
 
 %% Its links stay open: it is missed after an election timeout.
 silent_leaders(Config) ->
@@ -150,8 +151,8 @@ silent_leaders(Config) ->
         T
     end || _ <- lists:seq(1, 5)],
     ct:pal("served after ~w ms", [Took]),
-    ?assert(lists:nth(3, lists:sort(Took)) < 1200),
-    ?assert(lists:max(Took) < 3000).
+    ?assertWithin(1200, lists:nth(3, lists:sort(Took))),
+    ?assertWithin(3000, lists:max(Took)).
 
 %% Until both others have answered a linearizable read.
 served_after(Client, Others, Lose) ->
@@ -183,7 +184,7 @@ leadership_goes_round_under_load(Config) ->
         To
     end || _ <- lists:seq(1, 5), #{node := To} <- Members, Asked <- Members],
     ?assertEqual(45, length(Moved)),
-    ?assert(ct_load:longest_gap(Load) < 2000),
+    ?assertWithin(2000, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     ?assertEqual([], [L || All <- Acknowledged, L <- ct_load:lost(Client, nodes_of(Config), All)]).
 
@@ -201,7 +202,7 @@ leadership_goes_nowhere(Config) ->
     ok = quorate_ct:signal(OsPid, "STOP"),
     {Took, Answer} = quorate_ct:take_time(fun() -> transfer(Client, Other, To) end),
     ?assertEqual({error, not_taken_over}, Answer),
-    ?assert(Took < 3000),
+    ?assertWithin(3000, Took),
     ?assertMatch({ok, _}, quorate_ct:ask(Client, Leader, {quorum_manager, token}, [])),
     ok = quorate_ct:signal(OsPid, "CONT"),
     %% What was told to it while it stood still may make it leader even now.

@@ -3,6 +3,7 @@
 -module(lookups_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% Far less than a read that waits for a majority.
@@ -55,7 +56,7 @@ own_ones_without_a_majority(Config) ->
         quorate_ct:call(W, ?MODULE, ask_often, [[quorate:via(Available) | Vias]])
     end),
     ?assertEqual([0], lists:usort(Answers)),
-    ?assert(Took < ?AT_ONCE_MS),
+    ?assertWithin(?AT_ONCE_MS, Took),
     ?assertMatch({error, _}, quorate_ct:call(W, quorate, whereis, [own])),
     true = quorate_ct:await(over, fun() ->
         not lists:any(fun(Pid) -> quorate_ct:call(W, erlang, is_process_alive, [Pid]) end,
@@ -78,7 +79,7 @@ those_of_others_without_a_majority(Config) ->
         quorate_ct:call(W1, ?MODULE, ask_often, [[Via]])
     end),
     ?assertEqual([0], lists:usort(Answers)),
-    ?assert(Took < ?AT_ONCE_MS),
+    ?assertWithin(?AT_ONCE_MS, Took),
     true = quorate_ct:await(over, fun() ->
         quorate_ct:call(W1, ?MODULE, ask, [Via]) =:= noproc
     end).
@@ -252,7 +253,7 @@ seen(Workers, Name, Pid, Since) ->
     end),
     Took = erlang:monotonic_time(millisecond) - Since,
     ct:log("seen after ~b ms", [Took]),
-    ?assert(Took < ?TERM_MS).
+    ?assertWithin(?TERM_MS, Took).
 
 started(W, Via) ->
     {ok, Pid} = quorate_ct:call(W, ?MODULE, start, [Via]),

@@ -5,6 +5,7 @@
 -module(loop_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(HALF, 500000).
@@ -98,7 +99,7 @@ a_scrape_is_cheap(Config) ->
     ct:pal("a scrape: ~b bytes, ~.3f ms of the processor (~b in ~b ms)",
            [Size, Each, ?SCRAPES, TookMs]),
     ?assert(Size < ?SCRAPE_SIZE),
-    ?assert(Each < ?SCRAPE_MS).
+    ?assertWithin(?SCRAPE_MS, Each).
 
 %% As an agent does, for the run that snapshot_bench made: the first so many run here.
 %% Gives the numbers of those that are to be started, and how long it took.

@@ -4,6 +4,7 @@
 -module(meeting_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1,
                    in_order/1]).
 -compile([export_all, nowarn_export_all]).
@@ -46,7 +47,7 @@ two_become_one(Config) ->
     _ = [create(Node, shared) || Node <- Nodes],
     {Took, _} = quorate_ct:take_time(fun() -> connect(Nodes), await_one(Nodes) end),
     ct:pal("one cluster after ~b ms", [Took]),
-    ?assert(Took < ?ONE_MS),
+    ?assertWithin(?ONE_MS, Took),
     %% Each sandbox runs once, under a greater epoch if it has moved, with its state.
     [kept(Node, Box) || {_, Boxes} <- Own, Box <- Boxes, Node <- Nodes],
     [One] = lists:usort([owner(Node, shared) || Node <- Nodes]),
@@ -96,7 +97,7 @@ many_go_over(Config) ->
     ?assertEqual([{ok, {ok, 1}}], quorate_ct:on(Guest, fun() ->
         lists:usort([quorate:call(Id, count, 15000) || Id <- Ids])
     end)),
-    ?assert(Longest < ?ONE_MS).
+    ?assertWithin(?ONE_MS, Longest).
 
 %% Connected in any order, at once. Then three members vote, and any one of them may be lost.
 three_become_one(Config) ->
@@ -105,7 +106,7 @@ three_become_one(Config) ->
     _ = [create(Node, shared) || Node <- Nodes],
     {Took, _} = quorate_ct:take_time(fun() -> connect(Nodes), await_one(Nodes) end),
     ct:pal("one cluster after ~b ms", [Took]),
-    ?assert(Took < ?ONE_MS),
+    ?assertWithin(?ONE_MS, Took),
     [kept(Node, Box) || Box <- Boxes, Node <- [A, C]],
     [_] = lists:usort([owner(Node, shared) || Node <- Nodes]),
     {Later, _} = quorate_ct:take_time(fun() -> await_voters(3, Nodes) end),
@@ -122,7 +123,7 @@ all_have_the_same_ids(Config) ->
      end) || {Count, Node} <- lists:enumerate(Nodes)],
     {Took, _} = quorate_ct:take_time(fun() -> connect(Nodes), await_one(Nodes) end),
     ct:pal("one cluster after ~b ms", [Took]),
-    ?assert(Took < ?ONE_MS),
+    ?assertWithin(?ONE_MS, Took),
     lists:foreach(fun(Id) ->
         [?assertMatch({error, {already_exists, _}},
                       quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_counter:spec()]))

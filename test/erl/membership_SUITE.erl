@@ -4,6 +4,7 @@
 -module(membership_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(GAP_MS, 2000).
@@ -55,7 +56,7 @@ one_grows_to_five_under_load(Config) ->
         ok = goes_on(Load),
         Members ++ [New]
     end, [First], ["2", "3", "4", "5"]),
-    ?assert(ct_load:longest_gap(Load) < ?GAP_MS),
+    ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
     _ = quorate_ct:await_leader(Client, All),
     Voters = [{N, voter} || N <- lists:sort([node_of(M) || M <- All])],
     [?assertEqual(Voters, standings(Config, M)) || M <- All],
@@ -110,7 +111,7 @@ new_member_killed_while_it_learns(Config) ->
             {error, _} -> false
         end
     end),
-    ?assert(ct_load:longest_gap(Load) < ?GAP_MS),
+    ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     _ = quorate_ct:await_leader(Client, [New | Members]),
     ?assertEqual([], lost(Client, [New | Members], Acknowledged)).
@@ -162,7 +163,7 @@ one_is_removed_and_added_again(Config) ->
     {ok, Again} = add(Config, A, C),
     ?assertEqual(3, length(Again)),
     ok = goes_on(Load),
-    ?assert(ct_load:longest_gap(Load) < ?GAP_MS),
+    ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     _ = quorate_ct:await_leader(Client, Members),
     ?assertEqual([], lost(Client, Members, Acknowledged)).
@@ -186,7 +187,7 @@ leader_is_removed(Config) ->
                          _ -> false
                      end
                  end)),
-    ?assert(ct_load:longest_gap(Load) < ?GAP_MS),
+    ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     ?assertEqual([], lost(Client, Others, Acknowledged)).
 
@@ -204,7 +205,7 @@ five_become_three(Config) ->
     ok = goes_on(Load),
     ?assertEqual(lists:sort([node_of(M) || M <- [A, B, C]]), lists:sort(Three)),
     [quorate_ct:kill_member(Context, M) || M <- [D, E]],
-    ?assert(ct_load:longest_gap(Load) < ?GAP_MS),
+    ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     [quorate_ct:kill_member(Context, M) || M <- [A, B, C]],
     [quorate_ct:start_member(Context, M) || M <- [A, B, C]],
@@ -308,7 +309,7 @@ nobody_there(Config) ->
     Nobody = member(Config, "4", []),
     {Ms, Answer} = quorate_ct:take_time(fun() -> add(Config, First, Nobody) end),
     ?assertEqual({error, unreachable}, Answer),
-    ?assert(Ms < 8000),
+    ?assertWithin(8000, Ms),
     ?assertEqual([{node_of(M), voter} || M <- Members], standings(Config, First)),
     {ok, _} = quorate_ct:ask(Client, First, {quorum_manager, token}, []).
 

@@ -5,6 +5,7 @@
 -module(moving_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
@@ -64,7 +65,7 @@ moves_while_called(Config, Spec, Options) ->
     ct:pal("~b calls, ~b moves, which callers waited for p50 ~b ms, p99 ~b ms, at most ~b ms",
            [length(All), moves() | [at(Percent, Pauses) || Percent <- [50, 99, 100]]]),
     ?assertEqual(lists:seq(1, length(All)), All),
-    ?assert(lists:last(Pauses) < ?PAUSE_MAX_MS).
+    ?assertWithin(?PAUSE_MAX_MS, lists:last(Pauses)).
 
 %% Several at once, by quorate:call/3. That keeps the machine so busy that callers come late.
 many_are_called(Config) ->

@@ -7,15 +7,20 @@ cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
 
 export QUORATE_PROGRAM=$PWD/priv/quorate
-cp -r erl test packaging priv rebar.config "$copy"
+cp -a erl test packaging priv mix.exs "$copy"
+mkdir "$copy/_build"
+cp -a _build/prod "$copy/_build"
 cd "$copy"
 
 run_test() {
-    ONLY=erlang SUITE=$1 CASE=$2 test/check/suites.sh
+    # Mix compares times in whole seconds, and would miss a change that comes sooner.
+    sleep 1
+    find erl -name '*.erl' -newer _build/prod/lib/quorate/ebin -exec touch {} +
+    MIX_ENV=prod mix compile && SUITE=$1 CASE=$2 test/runner/run mutation test
 }
 
 has_failed() {
-    grep -q "==> $2: FAILED" log
+    grep -q -E "^FAILED: $1(:\w+)*:$2: " log
 }
 
 try remembered_for_ever erl/names/quorate_name_cache.erl \

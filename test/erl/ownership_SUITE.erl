@@ -4,6 +4,7 @@
 -module(ownership_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% The defaults: ttl_leader, and time for the log and the start.
@@ -380,7 +381,7 @@ killed_worker(Config) ->
     end),
     ct:pal("~b sandboxes ran elsewhere after ~b ms", [length(Hit), Took]),
     %% Its member saw it die: no lease had to run out.
-    ?assert(Took < 2000),
+    ?assertWithin(2000, Took),
     [?assertMatch({ok, #{epoch := E, status := running}} when E =:= map_get(Id, Before),
                   sandbox(Client, M, Id)) || Id <- Ids -- Hit].
 
@@ -420,7 +421,7 @@ frozen_worker(Config) ->
     end),
     ct:pal("owner elsewhere after ~b ms", [Took]),
     ?assert(Took > 2500),
-    ?assert(Took < ?MOVED_MS),
+    ?assertWithin(?MOVED_MS, Took),
     ?assert(node(New) =/= Node),
     #{state := {ok, Inherited}} = on_child(Other, New, context),
     [{ok, N} = on_child(Other, New, add) || N <- lists:seq(Inherited + 1, Inherited + 10)],
@@ -605,7 +606,7 @@ leader_killed(Config) ->
         end)
     end),
     ct:pal("a new leader created after ~b ms", [Took]),
-    ?assert(Took < 10000),
+    ?assertWithin(10000, Took),
     _ = quorate_ct:await_leader(Client, Others),
     %% If the election took so long that the lease was over, it was started again,
     %% and it is none the worse for it.
@@ -633,7 +634,7 @@ planned_stop_hands_over(Config) ->
         ok = quorate_ct:call(Owner, application, stop, [quorate]),
         await_epoch_after(Client, M, <<"handed">>, Epoch)
     end),
-    ?assert(Took < 2500),
+    ?assertWithin(2500, Took),
     ?assert(node(New) =/= Node),
     ?assertEqual(1, on_child(Other, New, get)),
     ?assertNot(quorate_ct:call(Owner, erlang, is_process_alive, [Pid])).
@@ -648,7 +649,11 @@ via_names(Config) ->
                  quorate_ct:call(W2, quorate, whereis, [{my, name}])),
     ?assertEqual(0, quorate_ct:call(W2, gen_server, call, [{via, quorate, {my, name}}, get])),
     ok = quorate_ct:call(W2, quorate, unregister_name, [{my, name}]),
-    ?assertEqual(undefined, quorate_ct:call(W1, quorate, whereis_name, [{my, name}])),
+    ?assertEqual({error, not_found}, quorate_ct:call(W1, quorate, whereis, [{my, name}])),
+    %% whereis_name/1 answers from a cache, which the invalidation reaches a moment later.
+    true = quorate_ct:await(invalidated, fun() ->
+        undefined =:= quorate_ct:call(W1, quorate, whereis_name, [{my, name}])
+    end),
     ?assertExit({badarg, _}, quorate_ct:call(W1, quorate, send, [{my, name}, hello])).
 
 name_conflict(Config) ->
@@ -734,7 +739,7 @@ majority_lost(Config) ->
                             {{state_replicator, recover_state}, [<<"waits">>]}]],
     ct:pal("no_quorum after ~w ms", [Times]),
     %% One of them may meet a machine that is busy.
-    ?assert(lists:nth(3, lists:sort(Times)) < ?NO_QUORUM_MS),
+    ?assertWithin(?NO_QUORUM_MS, lists:nth(3, lists:sort(Times))),
     ?assertMatch({error, Why} when Why =:= no_quorum; Why =:= timeout,
                  quorate_ct:ask(Client, A, {state_replicator, replicate_state},
                                 [<<"waits">>, Epoch, 5, #{timeout => 3000}])),

@@ -15,6 +15,7 @@
 
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 
 -define(MEMBERS, [1, 2, 3, 4, 5]).
 -define(CLIENT, 9).
@@ -175,8 +176,8 @@ judge(Times) ->
     {Cut, Heal} = lists:unzip(Times),
     ct:pal("worst of ~b: verdicts ~b ms, healing ~b ms",
            [length(Times), lists:max(Cut), lists:max(Heal)]),
-    ?assert(lists:max(Cut) =< ?DETECTION_MS),
-    ?assert(lists:max(Heal) =< ?DETECTION_MS).
+    ?assertWithin(?DETECTION_MS, lists:max(Cut)),
+    ?assertWithin(?DETECTION_MS, lists:max(Heal)).
 
 between(Sides) ->
     Of = fun(I) -> hd([S || S <- Sides, lists:member(I, S)]) end,
@@ -199,7 +200,7 @@ a_dead_and_a_silent_host_are_named(Config) ->
         lists:sort([About || {About, _} <- Absent]) =:= Names andalso {true, {Ms, Absent}}
     end),
     ct:pal("named after ~b ms, in an answer that took ~b ms", [now_ms() - BeginMs, Took]),
-    ?assert(Took =< 1000),
+    ?assertWithin(1000, Took),
     ?assertEqual([{hd(Names), <<"silent">>}, {lists:last(Names), <<"down">>}],
                  lists:sort(Findings)),
     start(Config, 5).
@@ -395,7 +396,7 @@ workers_are_missed(Config) ->
         Missing =:= [Name] andalso {true, now_ms() - Age - BeginMs}
     end),
     ct:pal("a worker was missed after ~b ms", [Since]),
-    ?assert(Since =< ?DETECTION_MS),
+    ?assertWithin(?DETECTION_MS, Since),
     quorate_ct:await(missed_by_others, fun() ->
         #{<<"missing">> := Missing} = report(Config, 2),
         Missing =:= [Name]

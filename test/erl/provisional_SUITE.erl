@@ -4,6 +4,7 @@
 %% one is left: in place, if no other one was created, with all that it had in memory.
 -module(provisional_SUITE).
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 -import(available_SUITE, [ask/4, await_copies/3, context/1, copies/2, count/3, cut/1, ended/2,
                           heal/1, is_alive/2, later/3, member/1, name/1, net/1, running/2, spec/0,
@@ -250,7 +251,8 @@ start_that_takes_too_long(Config) ->
         create(A, <<"slow">>, Slow, #{timeout => 1000})
     end),
     ?assertEqual({error, timeout}, Answer),
-    ?assert(Took >= 1000 andalso Took < 3000),
+    ?assert(Took >= 1000),
+    ?assertWithin(3000, Took),
     {error, {already_exists, #{pid := Pid}}} = already_exists(A, <<"slow">>, Slow),
     ?assertEqual([{maps:get(node, A), 0}], running([A], <<"slow">>)),
     ?assert(is_alive(A, Pid)).

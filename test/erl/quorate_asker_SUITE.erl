@@ -2,6 +2,7 @@
 %% Who looks a name up: this module is the `via' module, and notes what it is told.
 -module(quorate_asker_SUITE).
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% To search such a stack takes a millisecond or more.
@@ -44,7 +45,7 @@ whatever_the_depth_of_traces(_) ->
 %% As in a comprehension over many names.
 a_deep_stack_costs_nothing(_) ->
     {Us, ?DEEP} = deep(?DEEP),
-    ?assert(Us div 1000 < ?CALLS_MS).
+    ?assertWithin(?CALLS_MS, Us div 1000).
 
 %% Internals
 

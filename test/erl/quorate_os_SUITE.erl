@@ -7,6 +7,8 @@
 
 %% The number in the file is cut to 10 ms, and the two clocks have rates of their own.
 -define(CUT_MS, 11).
+%% A reading that took up to this long is used, and is that much behind.
+-define(READ_MS, 5).
 -define(LOOK_MS, 400).
 
 all() ->
@@ -71,7 +73,7 @@ compare() ->
     Before = in_a_process(fun quorate_os:clock/0),
     Held = quorate_os:clock(),
     After = in_a_process(fun quorate_os:clock/0),
-    ?assert(Held >= Before - ?CUT_MS),
+    ?assert(Held >= Before - ?CUT_MS - ?READ_MS),
     ?assert(Held =< After + ?CUT_MS),
     ok.
 

@@ -4,6 +4,7 @@
 -module(quorum_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(EXECUTE, {quorum_manager, execute_with_quorum}).
@@ -131,7 +132,7 @@ not_in_time(Config) ->
         ask(Config, M, [{?MODULE, wait, []}, #{timeout => 300}])
     end),
     ?assertEqual({error, timeout}, Answer),
-    ?assert(Took < 3000),
+    ?assertWithin(3000, Took),
     %% It goes on.
     [Pid] = waiting(?config(client, Config)),
     end_waiting(?config(client, Config), [Pid]),
@@ -248,7 +249,7 @@ by_the_application(Config) ->
     {Took, Late} = quorate_ct:take_time(fun() -> Execute([{?MODULE, wait, []},
                                                           #{timeout => 300}]) end),
     ?assertEqual({error, timeout}, Late),
-    ?assert(Took < 3000),
+    ?assertWithin(3000, Took),
     end_waiting(Worker, waiting(Worker)),
     ?assertEqual({error, {not_connected, nobody@nowhere}},
                  Execute([{erlang, node, []}, #{node => nobody@nowhere}])),
@@ -295,7 +296,7 @@ nothing_runs_without_a_quorum(Config) ->
     Before = noted(Client) + noted(Worker),
     Answers = [begin
                    {Took, Answer} = quorate_ct:take_time(Fun),
-                   ?assert(Took < 6000),
+                   ?assertWithin(6000, Took),
                    Answer
                end || Fun <- [fun() -> ask(Config, Leader, [{?MODULE, note, []}]) end,
                               fun() -> quorate_ct:call(Worker, quorate, execute_with_quorum,

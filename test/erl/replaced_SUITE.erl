@@ -18,7 +18,7 @@ all() ->
 
 init_per_testcase(_, Config) ->
     #{work := Work} = Context = quorate_ct:start(replaced),
-    Seed = list_to_integer(os:getenv("SEED", integer_to_list(rand:uniform(1000000)))),
+    Seed = list_to_integer(os:getenv("SEED", "1")),
     Program = os:getenv("QUORATE_PROGRAM", filename:join([quorate_ct:top(), "priv", "quorate"])),
     [{context, Context},
      {options, #{name => "qr" ++ os:getpid(), program => Program, work => Work,

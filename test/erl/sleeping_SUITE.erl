@@ -4,6 +4,7 @@
 -module(sleeping_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
@@ -263,7 +264,7 @@ all_are_started_again(Config) ->
         quorate_ct:call(W, quorate, call, [<<"l">>, get, 500])
     end),
     ?assertMatch({error, _}, Answer),
-    ?assert(Took < 3000),
+    ?assertWithin(3000, Took),
     _ = [quorate_ct:start_member(Context, M) || M <- Members],
     Leader = quorate_ct:await_leader(Client, Members),
     ?assertMatch({ok, #{status := sleeping}},

@@ -10,6 +10,7 @@
 -module(whitebox_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(WORKERS, 16).
@@ -71,7 +72,7 @@ serves(Config) ->
     #{node := N} = ?config(member, Config),
     {Took, Answer} = timed(Config, net_adm, ping, [N]),
     ?assertEqual(pong, Answer),
-    ?assert(Took < ?PING_MS).
+    ?assertWithin(?PING_MS, Took).
 
 %% The handshake, member as the acceptor
 
@@ -167,7 +168,7 @@ dialled_peers_that_err(Config) ->
         gen_tcp:close(Socket)
     end),
     {Took, pong} = timed(Config, net_adm, ping, [Node]),
-    ?assert(Took < 1000),
+    ?assertWithin(1000, Took),
     quorate_ct:kill_member(Context, Member).
 
 %% What is sent after the dialling side has said its name.
@@ -393,7 +394,7 @@ tiny_frames(Config) ->
     end),
     ?assertEqual(alive, probe(Socket, raw_name(1))),
     report("pings under a million frames", Pings),
-    ?assert(median(Pings) < ?PING_MS * 1000),
+    ?assertWithin(?PING_MS * 1000, median(Pings)),
     gen_tcp:close(Socket).
 
 ticks_only(Config) ->
@@ -404,7 +405,7 @@ ticks_only(Config) ->
     end),
     ?assertEqual(alive, probe(Socket, raw_name(1))),
     report("pings under ten million ticks", Pings),
-    ?assert(median(Pings) < ?PING_MS * 1000),
+    ?assertWithin(?PING_MS * 1000, median(Pings)),
     gen_tcp:close(Socket).
 
 %% One that says no more is gone, and its name is free at once.
@@ -637,8 +638,8 @@ flood(Config, Kinds) ->
     report("pings that dial", New),
     ?assertEqual([], [pang || Micro <- New, Micro >= ?PANG_US]),
     %% The last few are of a machine that also runs the flood.
-    ?assert(percentile(95, Kept) < ?PING_MS * 1000),
-    ?assert(percentile(95, New) < ?PING_MS * 1000).
+    ?assertWithin(?PING_MS * 1000, percentile(95, Kept)),
+    ?assertWithin(?PING_MS * 1000, percentile(95, New)).
 
 %% A flood comes from elsewhere: its own work shall not slow down those here.
 yields(Node) ->

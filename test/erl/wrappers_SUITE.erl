@@ -4,6 +4,7 @@
 -module(wrappers_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(MANY, 6000).
@@ -176,7 +177,7 @@ nobody_says_what_only_a_majority_knows(Config) ->
     _ = [quorate_ct:start_member(Context, M) || M <- [M1, M2]],
     _ = quorate_ct:await_leader(?config(client, Config), [M1, M2, M3]),
     [begin
-         ?assert(Ms < ?BOUND_MS),
+         ?assertWithin(?BOUND_MS, Ms),
          ?assert(lists:member(Answer, [{error, no_quorum}, {error, timeout}])
                  orelse {F, Answer} =:= {register, killed})
      end || {{_, F, _}, Answer, Ms} <- Answers],

@@ -5,6 +5,7 @@
 -module(upgrade_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 %% Silence of the old leader, an election, and whoever asks has found the new one.
@@ -254,9 +255,9 @@ nothing_is_lost(Answers, {[Member | _], _}, Config) ->
     Known = quorate_ct:ask(?config(client, Config), Member, {consistency_manager, names}, []),
     ?assertEqual(Held, lists:sort([Name || #{name := Name} <- Known])),
     ?assert(length(Held) > 100),
-    ?assert(Names < ?LEADER_CHANGE_MS),
-    ?assert(Reads < ?LEADER_CHANGE_MS),
-    ?assert(Calls < ?TAKEOVER_MS),
+    ?assertWithin(?LEADER_CHANGE_MS, Names),
+    ?assertWithin(?LEADER_CHANGE_MS, Reads),
+    ?assertWithin(?TAKEOVER_MS, Calls),
     ok.
 
 one_owner_each(Record, {[Member | _], _}, Config) ->

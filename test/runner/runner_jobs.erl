@@ -1,0 +1,153 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The jobs: those that test/jobs.config lists, one for each unit test program, and one or more
+%% for each Common Test suite. test/runner/times has the usual times of those that take long.
+-module(runner_jobs).
+
+-export([select/1, rerun/2, write_times/1]).
+
+-export_type([job/0]).
+
+%% test/jobs.config describes the keys.
+-type job() :: #{name := string(), kind := string(), tier := atom(), command := string(),
+                 counts := common_test | cmocka | ex_unit | last_line | exit_code | nothing,
+                 room := shared | alone | background, needs := [string()],
+                 limit := pos_integer(), wall := number(), cpu := number(),
+                 network => host, namespaces => required,
+                 suite => string(), part => [string()], rerun => string()}.
+
+-define(TIMES, "test/runner/times").
+%% Jobs that take fewer seconds are not recorded there.
+-define(SHORT, 2).
+%% Groups with these names run on another release of OTP, as jobs of the tier `long'.
+-define(RELEASES, ["otp27", "otp29"]).
+
+%% The jobs of these tiers, or those that ONLY, SUITE, CASE and FOLDERS name; with all that they
+%% need.
+-spec select([atom()]) -> {ok, [job()]} | {error, iodata()}.
+select(Tiers) ->
+    {ok, Config} = file:consult(os:getenv("JOBS_CONFIG", "test/jobs.config")),
+    Times = read_times(),
+    All = [complete(Job, Times) || Entry <- Config, Job <- jobs(Entry, Config)],
+    Words = case {words("SUITE"), words("ONLY")} of
+                {[], Only} -> Only;
+                {Suites, _} -> [filename:basename(Suite, ".erl") || Suite <- Suites]
+            end,
+    case [Word || Word <- Words, named(Word, All) =:= []] of
+        [] when Words =:= [] ->
+            {ok, with_needs(in_tiers(Tiers, All), All)};
+        [] ->
+            Named = lists:append([preferring(Tiers, named(Word, All)) || Word <- Words]),
+            {ok, with_needs([with_cases(Job) || Job <- Named], All)};
+        [Unknown | _] ->
+            Kinds = lists:usort([Kind || #{kind := Kind} <- All]),
+            {error, ["there is no job '", Unknown, "'; name a suite, a unit test, a job of "
+                     "test/jobs.config, or one of: ", lists:join(" ", Kinds)]}
+    end.
+
+words(Variable) ->
+    string:lexemes(os:getenv(Variable, ""), " ,").
+
+named(Word, Jobs) ->
+    [Job || Job <- Jobs, lists:member(Word, maps:values(maps:with([name, kind, suite], Job)))].
+
+in_tiers(Tiers, Jobs) ->
+    [Job || #{tier := Tier} = Job <- Jobs, lists:member(Tier, Tiers)].
+
+preferring(Tiers, Jobs) ->
+    case in_tiers(Tiers, Jobs) of
+        [] -> Jobs;
+        Preferred -> Preferred
+    end.
+
+with_needs([], _) ->
+    [];
+with_needs(Jobs, All) ->
+    Needs = lists:usort(lists:append([Needs || #{needs := Needs} <- Jobs])),
+    Needed = [Job || #{name := Name} = Job <- All, lists:member(Name, Needs)],
+    [] = Needs -- [Name || #{name := Name} <- Needed],
+    lists:usort(Jobs ++ with_needs(Needed, All)).
+
+%% With CASE the parts of a suite become one job again.
+with_cases(#{suite := Suite, part := Part} = Job) ->
+    case {words("CASE"), Part} of
+        {[], _} ->
+            Job;
+        {Cases, ["part=" ++ _ | Rest]} ->
+            command(Job#{name := Suite, wall := 1, cpu := 1, part := [list(cases, Cases) | Rest]});
+        {Cases, _} ->
+            command(Job#{part := [list(cases, Cases) | Part]})
+    end;
+with_cases(Job) ->
+    Job.
+
+%% The second run of a case, which is named `suite:group:case' or `suite:case'.
+-spec rerun(job(), string()) -> job().
+rerun(Job, Name) ->
+    [_, Outermost | _] = Path = string:lexemes(Name, ":"),
+    command(Job#{name := Name ++ " again", rerun => Name, room := alone, needs := [],
+                 part := [list(only, [Outermost]), list(cases, [lists:last(Path)])]}).
+
+%% From the entries of test/jobs.config
+
+jobs({job, Name, Job}, _) ->
+    [Job#{name => Name}];
+jobs({unit_tests, Kind, #{programs := Programs} = Job}, _) ->
+    Folders = words("FOLDERS"),
+    [Job#{name => Kind ++ "/" ++ Path, kind => Kind, counts => cmocka, wall => 0.5, cpu => 0.25,
+          command => filename:join([os:getenv("BUILD", "_build/c"), Programs, "test/unit", Path])}
+     || Source <- filelib:wildcard("**/*_test.c", "test/unit"), Path <- [filename:rootname(Source)],
+        Folders =:= [] orelse lists:member(filename:dirname(Path), Folders)];
+jobs({suites, Pattern, Common}, Config) ->
+    Own = maps:from_list([{atom_to_list(Suite), Job} || {suite, Suite, Job} <- Config]),
+    [command(Job) || Source <- filelib:wildcard(Pattern),
+                     Suite <- [filename:basename(Source, ".erl")],
+                     Job <- suite(Source, merge(Common#{suite => Suite, counts => common_test},
+                                                maps:get(Suite, Own, #{})))];
+jobs({suite, _, _}, _) ->
+    [].
+
+merge(Common, Own) ->
+    maps:merge_with(fun(needs, A, B) -> A ++ B; (_, _, B) -> B end, Common, Own).
+
+suite(Source, #{suite := Suite} = Job) ->
+    {ok, Text} = file:read_file(Source),
+    Releases = [R || R <- ?RELEASES, string:find(Text, ["{group, ", R, "}"]) =/= nomatch],
+    Long = [atom_to_list(Name) || Name <- maps:get(long, Job, [])],
+    Without = [list(without, Releases ++ Long) || Releases ++ Long =/= []],
+    Parts = maps:get(parts, Job, 1),
+    [Job#{name => Suite, part => Without} || Parts =:= 1]
+        ++ [Job#{name => Suite ++ ":" ++ Part, part => ["part=" ++ Part | Without]}
+            || Parts > 1, I <- lists:seq(1, Parts), Part <- [lists:concat([I, "/", Parts])]]
+        ++ [Job#{name => Suite ++ ":long", tier => long, part => [list(only, Long)]} || Long =/= []]
+        ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => long, needs => [R],
+                         part => [list(only, [R])]}) || R <- Releases].
+
+list(Key, Names) ->
+    lists:concat([Key, "=" | lists:join(",", Names)]).
+
+command(#{suite := Suite, part := Part} = Job) ->
+    Job#{command => lists:concat(lists:join(" ", ["test/runner/suite", Suite | Part]))}.
+
+complete(#{name := Name} = Job, Times) ->
+    Defaults = #{kind => Name, tier => test, counts => exit_code, room => shared, needs => [],
+                 limit => 600, wall => 30, cpu => 10},
+    Limit = maps:from_list([{limit, list_to_integer(Seconds)} || Seconds <- words("LIMIT")]),
+    maps:merge(maps:merge(Defaults, Job), maps:merge(maps:get(Name, Times, #{}), Limit)).
+
+%% Usual times
+
+read_times() ->
+    {ok, Rows} = file:consult(?TIMES),
+    maps:from_list([{Name, #{wall => Wall, cpu => Cpu}} || {Name, Wall, Cpu} <- Rows]).
+
+-spec write_times([runner_result:result()]) -> ok.
+write_times(Results) ->
+    Measured = [{Name, #{wall => max(0.1, Wall), cpu => Cpu}}
+                || #{job := #{name := Name, counts := Counts}, wall := Wall, cpu := Cpu,
+                     failed := []} <- Results, Counts =/= cmocka orelse Wall >= ?SHORT],
+    Kept = maps:without([Name || #{job := #{name := Name}, failed := []} <- Results], read_times()),
+    file:write_file(?TIMES,
+                    ["%% {Job, WallSeconds, CpuSeconds}, written by `make test TIMES=write'.\n"
+                     | [io_lib:format("{~p, ~.1f, ~.1f}.~n", [Name, Wall, Cpu])
+                        || {Name, #{wall := Wall, cpu := Cpu}}
+                               <- lists:sort(Measured ++ maps:to_list(Kept))]]).
