@@ -97,7 +97,7 @@ make_variables() ->
             false
     end.
 
-nice(#{room := background}) -> "19";
+nice(#{room := background}) -> os:getenv("NICE", "19");
 nice(_) -> "0".
 
 flags(_, #{unshare := none}) -> [];
