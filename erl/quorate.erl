@@ -52,7 +52,7 @@
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
-              log_levels/0, plan/0, plan_result/0]).
+              checkpoint/0, log_levels/0, plan/0, plan_result/0]).
 
 -import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
 
@@ -92,23 +92,25 @@
 %% What a sandbox demands of each worker that gets it: labels ({@link label_worker/2}), how many
 %% of its group may run there, how even the group is spread over the values of a label, and a
 %% group beside which it runs, or never does.
+-type checkpoint() :: #{interval => pos_integer(), callback => {module(), atom()}} | manual.
+%% Every `interval' ms (30,000), and before a graceful stop, Quorate calls the callback with the
+%% sandbox's pid and saves the result as its state. The default callback is
+%% {@link quorate_checkpoint:take/2}. `manual': the sandbox saves every change itself, with
+%% {@link replicate_state/1}; Quorate never reads its state, but lets it sleep and move.
 -type options() :: #{resources => resources(), rf => 1..7, mode => strong | available,
                      durability => majority_disk, profile => spread | balanced | pack | random,
                      priority => 0..9, timeout => pos_integer(),
                      conflict => quorate_conflict:policy(), allow_move => module(),
-                     checkpoint => #{interval => pos_integer(),
-                                     callback => {module(), atom()}},
+                     checkpoint => checkpoint(),
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
                      sleep_after => pos_integer() | infinity, placement => placement()}.
-%% `checkpoint': every `interval' ms Quorate calls the callback with the sandbox's pid and
-%% saves the result as its state. The default callback is {@link quorate_checkpoint:take/2}.
 %% `restarts': a failed child is restarted on its worker at most `max' times within `period'
 %% ms; after that another worker gets the sandbox. The default is 3 in 5000.
 %% `sleep_after': after as many ms without use the sandbox sleeps, see {@link sleep/1}. It needs
 %% `checkpoint'.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      conflict => quorate_conflict:policy(), allow_move => module(),
-                     checkpoint => map(), restarts => map(),
+                     checkpoint => checkpoint(), restarts => map(),
                      sleep_after => pos_integer() | infinity, placement => placement()}.
 %% Those of {@link options()} that {@link change_sandbox/2} takes.
 %% Which sandboxes would move for an even load. The load of a worker is what is committed, in
@@ -392,7 +394,7 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 -spec replicate_state(any_id(), epoch(), term(),
                       #{seq => pos_integer(), timeout => pos_integer()}) -> result(map()).
 replicate_state(Id, Epoch, State, Options) ->
-    quorate_client:replicate_state(Id, Epoch, State, Options).
+    quorate_writer:write(Id, Epoch, State, Options).
 
 %% @doc Returns the newest acknowledged state, from a majority of the replicas.
 -spec recover_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
@@ -408,7 +410,7 @@ get_state(Id) -> read(state_replicator, get_state, [Id]).
 
 %% @doc Deletes the state of a sandbox, unless the sandbox has a newer epoch.
 -spec delete_state(any_id(), epoch()) -> ok | {error, reason()}.
-delete_state(Id, Epoch) -> repeatable(state_replicator, delete_state, [Id, Epoch], ?TIMEOUT_MS).
+delete_state(Id, Epoch) -> quorate_writer:delete(Id, Epoch).
 
 %% @doc Returns how many states have all of their replicas, with a map for each member.
 -spec replicas() -> [map()] | {error, reason()}.

@@ -48,6 +48,7 @@ init(empty) ->
 init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
        cluster := Cluster, lookups := Lookups, max_load := MaxLoad}) ->
     ok = quorate_node_table:new(),
+    ok = quorate_checkpoint_health:new(),
     ok = quorate_lease_end:new(),
     ok = quorate_name_cache:new(),
     ok = quorate_lookup:set(Lookups),

@@ -134,6 +134,11 @@ static int read_agents_own(struct bytes raw, struct api_request *request)
     return etf_read_map(&reader, &pairs);
 }
 
+static int read_checkpoint(struct bytes raw, struct api_request *request)
+{
+    return is_atom(raw, "manual") ? 0 : read_agents_own(raw, request);
+}
+
 /* The agent reads the time from `options`. */
 static int read_sleep_after(struct bytes raw, struct api_request *request)
 {
@@ -259,7 +264,7 @@ static const struct option {
     {"durability", API_OPTION_DURABILITY, read_durability},
     {"profile", API_OPTION_PROFILE, read_profile},
     {"priority", API_OPTION_PRIORITY, read_priority},
-    {"checkpoint", API_OPTION_CHECKPOINT, read_agents_own},
+    {"checkpoint", API_OPTION_CHECKPOINT, read_checkpoint},
     {"restarts", API_OPTION_RESTARTS, read_agents_own},
     {"sleep_after", API_OPTION_SLEEP_AFTER, read_sleep_after},
     {"consistency", API_OPTION_CONSISTENCY, read_consistency},

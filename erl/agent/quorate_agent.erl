@@ -269,6 +269,10 @@ from_node(forget, #state{table = Table} = State) ->
     State#state{table = quorate_sandbox_table:forget(quorate_os:clock(), Table)};
 from_node(leave_overdue, #state{leave_until = Until} = State) when Until =/= undefined ->
     quorate_agent_leaving:overdue(State);
+from_node({drain, Drain, stop_accepting}, #state{drain = Drain} = State) ->
+    quorate_agent_leaving:stop_accepting(State);
+from_node({'EXIT', Drain, Reason}, #state{drain = Drain} = State) ->
+    quorate_agent_leaving:drained(Reason, State);
 from_node({'EXIT', Boot, _}, #state{boot = Boot} = State) ->
     quorate_agent_starts:has_booted(State#state{boot = undefined});
 from_node({fenced, Incarnation}, State) ->

@@ -32,6 +32,7 @@
          unsent :: {node(), [term(), ...]} | undefined, % reports of restarts, newest first
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
          leave_timer :: reference() | undefined,
+         drain :: pid() | undefined,                   % quorate_node_drain, while it runs
          leavers = [] :: [gen_server:from()],          % callers of leave
          returns = [] :: [gen_server:from()],          % callers of hand_back
          refusal :: {term(), integer()} | undefined}). % the last one logged, and when

@@ -110,13 +110,25 @@ tell_end(Kind, Reason, #{id := Id, epoch := Epoch}) ->
 told({failed, Reason}, #{id := Id, epoch := Epoch}) ->
     ok = quorate_reason:report(Id, Epoch, Reason),
     {failed, quorate_reason:short(Reason)};
+told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
+    case quorate_node_table:is_unsaved(Id) of
+        true ->
+            logger:error("quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
+                         "(~0tp); its changes since the last checkpoint are lost",
+                         [Id, Epoch, Reason]),
+            %% The members make the finding `final_checkpoints_missing' of it.
+            {handed_over, {not_saved, os:system_time(second)}};
+        false ->
+            End
+    end;
 told(End, _) ->
     End.
 
 %% A sandbox that fails while this node leaves is handed over, to be started elsewhere.
 ending({stopped, handed_over}, _, _) -> {handed_over, shutdown};
 ending({stopped, asleep}, _, _) -> {handed_over, {shutdown, sleep}};
-ending({failed, _}, #{child := Child}, #state{serves = none}) when is_pid(Child) ->
+ending({failed, _}, #{child := Child}, #state{leave_until = Until})
+  when is_pid(Child), Until =/= undefined ->
     {handed_over, crashed};
 ending(End, _, _) -> End.
 
@@ -136,6 +148,7 @@ target(#{sandbox := Sandbox, child := Child, leader := Leader}) ->
 delete(Boxes) ->
     lists:foreach(fun(#{id := Id, leader := Leader}) ->
                           true = exit(Leader, kill),
+                          ok = quorate_checkpoint_health:forget(Id),
                           ok = quorate_node_table:delete(Id, Leader)
                   end, Boxes).
 

@@ -82,7 +82,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
                 none -> #{};
                 Index -> #{names => Index}
             end,
-    Body = (maps:merge(Heaviest, Names))#{incarnation => Incarnation, clock => Clock, load => Load},
+    Extra = maps:merge(maps:merge(Heaviest, Names), quorate_checkpoint_health:summary()),
+    Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
     quorate_agent_reports:say(Member, keepalive, Body, State1);
 effect({names, News, Until}, State) ->
     ok = quorate_name_cache:news(News, left(Until)),

@@ -6,26 +6,48 @@
 
 -include("quorate_agent.hrl").
 
--export([hand_over/1, check/1, overdue/1, release/1]).
+-export([hand_over/1, stop_accepting/1, drained/2, check/1, overdue/1, release/1]).
 
 %% Time for the release of the lease to reach the log.
 -define(RELEASE_MS, 1000).
 -define(RELEASE_LOOK_MS, 5).
+%% Of the time for the handover, this much is left for the children to terminate.
+-define(TERMINATE_MS, 1000).
 
-%% @doc Accepts no more sandboxes, and has all of them move, unless that has begun.
+%% @doc Begins to hand over all sandboxes, unless that has begun.
 -spec hand_over(#state{}) -> #state{}.
-hand_over(#state{leave_until = undefined, table = Table} = State) ->
-    {Boxes, _} = quorate_sandbox_table:take_all(Table),
-    State1 = quorate_agent_reports:serve(none, State),
-    lists:foreach(fun(#{sandbox := Sandbox}) -> ok = quorate_sandbox:hand_over(Sandbox) end, Boxes),
-    State1#state{held = #{}, leave_until = erlang:monotonic_time(millisecond) + ?HANDOVER_MS,
-                 leave_timer = erlang:send_after(?HANDOVER_MS, self(), leave_overdue)};
+hand_over(#state{leave_until = undefined} = State) ->
+    Until = erlang:monotonic_time(millisecond) + ?HANDOVER_MS,
+    State1 = State#state{leave_until = Until,
+                         leave_timer = erlang:send_after(?HANDOVER_MS, self(), leave_overdue)},
+    case boxes(State1) of
+        [] -> accept_none(State1);
+        Boxes -> State1#state{drain = quorate_node_drain:start_link(Boxes, Until - ?TERMINATE_MS)}
+    end;
 hand_over(State) ->
     State.
+
+%% @doc Accepts no more sandboxes, at the request of {@link quorate_node_drain}.
+-spec stop_accepting(#state{}) -> #state{}.
+stop_accepting(#state{drain = Drain} = State) ->
+    Drain ! {accepts_none, boxes(State)},
+    accept_none(State).
+
+%% @doc Hands over each sandbox, after {@link quorate_node_drain} has exited.
+-spec drained(term(), #state{}) -> #state{}.
+drained(Reason, #state{leave_until = Until} = State) ->
+    Purpose = case Reason of quiesced -> quiesced; _ -> leave end,
+    State1 = accept_none(State#state{drain = undefined}),
+    lists:foreach(fun(#{sandbox := Sandbox}) ->
+                          ok = quorate_sandbox:hand_over(Sandbox, Purpose, Until - ?TERMINATE_MS)
+                  end, boxes(State1)),
+    State1.
 
 %% @doc Lets the callers of `leave' go on once no sandbox runs here. Processes with names belong
 %% to the user's applications and end with them, so they keep the lease.
 -spec check(#state{}) -> #state{}.
+check(#state{drain = Drain} = State) when is_pid(Drain) ->
+    State;
 check(#state{returns = [_ | _], leavers = [], table = Table} = State) ->
     case quorate_sandbox_table:size(Table) of
         0 -> begin_again(State);
@@ -47,8 +69,9 @@ check(State) ->
 
 %% @doc Ends the wait for sandboxes that are still there when the time is up.
 -spec overdue(#state{}) -> #state{}.
-overdue(State) ->
-    let_go(check(quorate_agent_ends:kill_late(State))).
+overdue(#state{drain = Drain} = State) ->
+    _ = is_pid(Drain) andalso exit(Drain, kill),
+    let_go(check(quorate_agent_ends:kill_late(accept_none(State#state{drain = undefined})))).
 
 %% @doc Gives the lease back for good, after everything has ended.
 -spec release(#state{}) -> ok.
@@ -57,6 +80,12 @@ release(State) ->
     await_release(erlang:monotonic_time(millisecond) + ?RELEASE_MS).
 
 %% Internals
+
+boxes(#state{table = Table}) ->
+    element(1, quorate_sandbox_table:take_all(Table)).
+
+accept_none(#state{serves = none} = State) -> State;
+accept_none(State) -> quorate_agent_reports:serve(none, State#state{held = #{}}).
 
 %% Gives the lease back, and looks for another one.
 begin_again(#state{returns = Returns, leave_timer = Timer, lease = Lease} = State) ->

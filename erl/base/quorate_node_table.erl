@@ -24,7 +24,9 @@
 -module(quorate_node_table).
 
 -export([new/0, members/0, put_members/1, add/4, delete/2, list/0, context/1,
-         next_seq/2, put_child/4, delete_child/2, child/1]).
+         put_child/4, delete_child/2, child/1]).
+-export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
+-export([put_unsaved/2, is_unsaved/1]).
 -export([counters/1, count_callers/2, callers/1]).
 -export([put_booting/1, creating/1, is_created_here/1]).
 -export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
@@ -32,7 +34,7 @@
 
 -export_type([row/0, counters/0]).
 
-%% Of a sandbox: its writes, and those who are about to call it (quorate_gate).
+%% Of a sandbox: its writes (quorate_writer), and those who are about to call it (quorate_gate).
 -opaque counters() :: atomics:atomics_ref().
 
 -type row() :: #{id := quorate:id(), epoch := quorate:epoch(), leader := pid(),
@@ -41,6 +43,8 @@
 -define(TABLE, quorate_node_table).
 -define(WRITES, 1).
 -define(CALLERS, 2).
+-define(ACKNOWLEDGED, 3).
+-define(UNSAVED, 4).
 
 %% @doc Creates the table. The calling process owns it.
 -spec new() -> ok.
@@ -91,7 +95,7 @@ is_created_here(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(2, [{signed, true}]),
+    Counters = atomics:new(4, [{signed, true}]),
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
                                {{id, Id}, Epoch, Leader, Sandbox, Counters}]),
     ok.
@@ -141,13 +145,52 @@ context(Leader) ->
         [] -> error
     end.
 
-%% @doc Returns the number of the next write under this epoch, if the sandbox runs on this
-%% node.
--spec next_seq(quorate:any_id(), quorate:epoch()) -> {ok, pos_integer()} | error.
-next_seq(AnyId, Epoch) ->
-    case id(AnyId) of
-        {ok, Id} -> next(lookup({id, Id}), Epoch);
-        error -> error
+%% @doc Returns the counters of a sandbox that runs on this node under this epoch.
+-spec counters(quorate:any_id(), quorate:epoch()) -> {ok, counters()} | error.
+counters(AnyId, Epoch) ->
+    case [Row || {ok, Id} <- [id(AnyId)], Row <- lookup({id, Id})] of
+        [{_, Epoch, _, _, Counters}] -> {ok, Counters};
+        _ -> error
+    end.
+
+%% @doc Takes the number of the next write.
+-spec next_write(counters()) -> pos_integer().
+next_write(Counters) ->
+    atomics:add_get(Counters, ?WRITES, 1).
+
+%% @doc Takes the number `Next', if `Last' is still the number of the latest write.
+-spec replace_write(counters(), non_neg_integer(), pos_integer()) -> boolean().
+replace_write(Counters, Last, Next) ->
+    atomics:compare_exchange(Counters, ?WRITES, Last, Next) =:= ok.
+
+%% @doc Returns the highest number of a write that has begun, or was acknowledged.
+-spec writes(counters(), begun | acknowledged) -> non_neg_integer().
+writes(Counters, Which) ->
+    atomics:get(Counters, index(Which)).
+
+%% @doc Raises that number, unless it is higher already.
+-spec raise(counters(), begun | acknowledged, non_neg_integer()) -> ok.
+raise(Counters, Which, Seq) ->
+    Last = writes(Counters, Which),
+    case Last >= Seq orelse atomics:compare_exchange(Counters, index(Which), Last, Seq) =:= ok of
+        true -> ok;
+        false -> raise(Counters, Which, Seq)
+    end.
+
+%% @doc Sets whether a sandbox would lose changes if it stopped without a final checkpoint.
+-spec put_unsaved(quorate:id(), boolean()) -> ok.
+put_unsaved(Id, IsUnsaved) ->
+    case counters(Id) of
+        {ok, Counters} when IsUnsaved -> atomics:put(Counters, ?UNSAVED, 1);
+        {ok, Counters} -> atomics:put(Counters, ?UNSAVED, 0);
+        error -> ok
+    end.
+
+-spec is_unsaved(quorate:id()) -> boolean().
+is_unsaved(Id) ->
+    case counters(Id) of
+        {ok, Counters} -> atomics:get(Counters, ?UNSAVED) =:= 1;
+        error -> false
     end.
 
 %% @doc Returns the counters of a sandbox of this node.
@@ -218,8 +261,8 @@ take(Key) ->
         [] -> none
     end.
 
-next([{_, Epoch, _, _, Counters}], Epoch) -> {ok, atomics:add_get(Counters, ?WRITES, 1)};
-next(_, _) -> error.
+index(begun) -> ?WRITES;
+index(acknowledged) -> ?ACKNOWLEDGED.
 
 id(Id) when is_binary(Id) -> {ok, Id};
 id(Id) when is_atom(Id) -> {ok, atom_to_binary(Id)};

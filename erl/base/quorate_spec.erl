@@ -50,7 +50,9 @@ parse(Other) ->
     {error, {bad_spec, Other}}.
 
 %% @doc Returns the checkpoint settings in the options of a sandbox.
--spec checkpoint(term()) -> {ok, checkpoint() | none} | {error, reason()}.
+-spec checkpoint(term()) -> {ok, checkpoint() | manual | none} | {error, reason()}.
+checkpoint(#{checkpoint := manual}) ->
+    {ok, manual};
 checkpoint(#{checkpoint := #{} = Checkpoint}) ->
     Defaults = #{interval => ?CHECKPOINT_INTERVAL_MS, callback => get_state},
     check_checkpoint(Checkpoint, maps:merge(Defaults, Checkpoint));
@@ -100,10 +102,19 @@ restarts(unless_stopped, shutdown) -> true;
 restarts(unless_stopped, Reason) -> restarts(transient, Reason);
 restarts(transient, normal) -> false;
 restarts(transient, shutdown) -> false;
-restarts(transient, {shutdown, _}) -> false;
+restarts(transient, {shutdown, Why}) -> is_failed_call(Why);
 restarts(transient, _) -> true.
 
 %% Internals
+
+%% A call to a process that shuts down exits with `{shutdown, {Module, Function, Args}}'. The
+%% caller has crashed; it has not finished its work.
+is_failed_call({Module, Function, Args}) when is_atom(Module), is_atom(Function), is_list(Args) ->
+    true;
+is_failed_call({shutdown, Why}) ->
+    is_failed_call(Why);
+is_failed_call(_) ->
+    false.
 
 restart(supervisor) -> unless_stopped;
 restart(_) -> transient.

@@ -6,7 +6,7 @@
 -compile({no_auto_import, [whereis/1]}).
 
 -export([read/3, read/4, repeatable/4, once/4, timeout/1, no_member/0]).
--export([sandbox/2, sandboxes/1, sleep/1, wake/2, replicate_state/4, recover_state/2]).
+-export([sandbox/2, sandboxes/1, sleep/1, wake/2, recover_state/2]).
 -export([whereis/1, whereis/2, names/1, token/1]).
 
 -define(TIMEOUT_MS, 5000).
@@ -59,22 +59,6 @@ sleep(Id) -> repeatable(quorate, sleep, [Id], ?TIMEOUT_MS).
 wake(Id, Options) when is_map(Options) ->
     repeatable(quorate, wake, [Id, Options], timeout(Options));
 wake(_, _) ->
-    {error, {badarg, options}}.
-
-%% @doc See {@link quorate:replicate_state/4}.
--spec replicate_state(quorate:any_id(), quorate:epoch(), term(), map()) -> quorate:result(map()).
-replicate_state(Id, Epoch, State, #{seq := _} = Options) ->
-    repeatable(state_replicator, replicate_state, [Id, Epoch, State, Options],
-               timeout(Options));
-replicate_state(Id, Epoch, State, Options) when is_map(Options) ->
-    case quorate_node_table:next_seq(Id, Epoch) of
-        {ok, Seq} ->
-            replicate_state(Id, Epoch, State, Options#{seq => Seq});
-        error ->
-            once(state_replicator, replicate_state, [Id, Epoch, State, Options],
-                 timeout(Options))
-    end;
-replicate_state(_, _, _, _) ->
     {error, {badarg, options}}.
 
 %% @doc See {@link quorate:recover_state/2}.

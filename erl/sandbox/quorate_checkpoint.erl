@@ -1,90 +1,134 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc The default callback of checkpoints: reads the state of a sandbox's process. A new
-%% owner's start function gets the result.
+%% @doc The default callback of checkpoints: reads the state of a sandbox's process. The start
+%% function of the next owner gets the result.
 %%
 %% ```
-%%   gen_server   its state
-%%   gen_statem   {State, Data}
-%%   gen_event    [{Handler, Id, State}]
-%%   supervisor   #{ChildId => the child's state}; a list if the children have no ids
+%%   gen_server, Agent    its state
+%%   gen_statem           {State, Data}
+%%   gen_event            [{Handler, Id, State}]
+%%   supervisor           #{ChildId => the child's state}
+%%   DynamicSupervisor    a list of the children's states; also for Task.Supervisor, and for
+%%                        the strategy simple_one_for_one
 %% '''
 %%
-%% The state of the supervisor itself is left out, since it is about processes that will be
-%% gone. So is a child without a state, for example a task. A child that is being restarted
-%% makes the checkpoint fail: a checkpoint without it would replace an older one that has its
-%% state.
+%% The supervisor's own state is left out, since it is about processes that will be gone. So is
+%% a `Task', and a child that doesn't answer system messages. A child that is being restarted
+%% makes the checkpoint fail: a checkpoint without the child would replace an older checkpoint
+%% that has its state.
 -module(quorate_checkpoint).
 
 -export([take/2, can_suspend/1]).
+-export([tree/2, tree/3, servers/1, omitted/1, read/2]).
+
+-export_type([tree/0]).
+
+-type tree() :: {server, pid()} | {named | nameless, pid(), [{Id :: term(), tree()}]}
+              | task | plain | restarting.
+
+-type call() :: fun((Supervisor :: pid(), Request :: term(), Ms :: timeout()) -> term()).
 
 %% @doc Returns the state of a process. Exits after `Timeout' ms.
 -spec take(pid(), pos_integer()) -> term().
 take(Pid, Timeout) ->
-    take_until(Pid, erlang:monotonic_time(millisecond) + Timeout).
+    Until = erlang:monotonic_time(millisecond) + Timeout,
+    read(tree(Pid, Until), Until).
 
 %% @doc Returns whether {@link take/2} works while this process is suspended.
 -spec can_suspend(pid()) -> boolean().
 can_suspend(Pid) ->
-    kind(Pid) =:= generic.
+    quorate_process_kind:of_process(Pid) =:= server.
 
-%% Internals
-
-take_until(Pid, Until) ->
-    case kind(Pid) of
-        supervisor ->
-            %% The strategy is the second field of a supervisor's state in all releases of
-            %% OTP.
-            case element(3, sys:get_state(Pid, left(Until))) of
-                simple_one_for_one -> nameless(children(Pid, Until), Until);
-                _ -> named(children(Pid, Until), Until)
-            end;
-        dynamic_supervisor ->
-            nameless(children(Pid, Until), Until);
-        _ ->
-            sys:get_state(Pid, left(Until))
+%% @private Lists the processes of a supervision tree. The root is always asked for its state.
+-spec tree(pid(), Until :: integer()) -> tree().
+tree(Root, Until) ->
+    case tree(Root, fun gen_server:call/3, Until) of
+        Stateless when is_atom(Stateless) -> {server, Root};
+        Tree -> Tree
     end.
 
-children(Pid, Until) ->
-    [{Id, Child} || {Id, Child, _, _} <- gen_server:call(Pid, which_children, left(Until))].
+%% @private
+-spec tree(pid(), call(), Until :: integer()) -> tree().
+tree(Pid, Call, Until) ->
+    case quorate_process_kind:of_process(Pid) of
+        supervisor -> supervisor(Pid, Call, Until);
+        server -> {server, Pid};
+        ended -> restarting;
+        Kind -> Kind
+    end.
+
+%% @private Returns the processes that answer system messages.
+-spec servers(tree()) -> [pid()].
+servers({server, Pid}) -> [Pid];
+servers({_, Pid, Children}) -> [Pid | [Server || {_, Tree} <- Children, Server <- servers(Tree)]];
+servers(_) -> [].
+
+%% @private Returns the paths of the children that may have a state, but can't be asked for it.
+-spec omitted(tree()) -> [[term()]].
+omitted(plain) -> [[]];
+omitted({_, _, Children}) -> [[Id | Path] || {Id, Tree} <- Children, Path <- omitted(Tree)];
+omitted(_) -> [].
+
+%% @private
+-spec read(tree(), Until :: integer()) -> term().
+read({server, Pid}, Until) ->
+    sys:get_state(Pid, left(Until));
+read({named, _, Children}, Until) ->
+    maps:from_list([{Id, State} || {Id, Tree} <- Children, State <- child(Id, Tree, Until)]);
+read({nameless, _, Children}, Until) ->
+    [State || {Id, Tree} <- Children,
+              State <- unless_ended(root(Tree), fun() -> child(Id, Tree, Until) end)];
+read(Stateless, _) ->
+    exit({no_state, Stateless}).
+
+%% Internals
 
 left(Until) ->
     max(0, Until - erlang:monotonic_time(millisecond)).
 
-%% Finds the behaviour by the initial call. A process of kind `other' may not answer system
-%% messages.
-kind(Pid) ->
-    case proc_lib:initial_call(Pid) of
-        {supervisor, _, _} -> supervisor;
-        {'Elixir.DynamicSupervisor', init, _} -> dynamic_supervisor;
-        {gen_event, init_it, _} -> generic;
-        {_, init, [_]} -> generic;
-        _ -> other
+supervisor(Pid, Call, Until) ->
+    Listed = Call(Pid, which_children, left(Until)),
+    case has_ids(Pid, Listed, Until) of
+        true ->
+            {named, Pid, [{Id, subtree(Child, Call, Until)}
+                          || {Id, Child, _, _} <- Listed, Child =/= undefined]};
+        false ->
+            {nameless, Pid, [{Id, Tree} || {Id, Child, _, _} <- Listed,
+                                           Tree <- nameless(Child, Call, Until)]}
     end.
 
-named(Children, Until) ->
-    maps:from_list([{Id, State} || {Id, Pid} <- Children, {ok, State} <- [state(Id, Pid, Until)]]).
+has_ids(_, [{Id, _, _, _} | _], _) when Id =/= undefined ->
+    true;
+has_ids(_, [_, _ | _] = Listed, _) ->
+    lists:any(fun({Id, _, _, _}) -> Id =/= undefined end, Listed);
+has_ids(Pid, _, Until) ->
+    %% The state of a DynamicSupervisor is a map. That of a supervisor is a record with the
+    %% strategy as its second field, in all releases of OTP.
+    State = sys:get_state(Pid, left(Until)),
+    is_tuple(State) andalso element(3, State) =/= simple_one_for_one.
 
-state(_, undefined, _) ->
-    none;
-state(Id, restarting, _) ->
-    exit({restarting, Id});
-state(_, Pid, Until) ->
-    case kind(Pid) of
-        other -> none;
-        _ -> {ok, take_until(Pid, Until)}
-    end.
+subtree(Child, Call, Until) when is_pid(Child) -> tree(Child, Call, Until);
+subtree(_, _, _) -> restarting.
 
-%% Children without ids come and go, so one that has just ended is left out.
-nameless(Children, Until) ->
-    [State || {_, Pid} <- Children, is_pid(Pid), {ok, State} <- [state_or_gone(Pid, Until)]].
+%% Children without ids come and go, so a child that has just exited is left out.
+nameless(Child, Call, Until) when is_pid(Child) ->
+    unless_ended(Child, fun() -> [tree(Child, Call, Until)] -- [restarting] end);
+nameless(_, _, _) ->
+    [restarting].
 
-state_or_gone(Pid, Until) ->
+child(Id, restarting, _) -> exit({restarting, Id});
+child(_, Stateless, _) when is_atom(Stateless) -> [];
+child(_, Tree, Until) -> [read(Tree, Until)].
+
+root(Tree) when is_tuple(Tree) -> element(2, Tree);
+root(_) -> undefined.
+
+unless_ended(Pid, Fun) ->
     try
-        state(undefined, Pid, Until)
+        Fun()
     catch
         exit:Reason ->
-            case is_process_alive(Pid) of
-                true -> exit(Reason);
-                false -> none
+            case is_pid(Pid) andalso not is_process_alive(Pid) of
+                true -> [];
+                false -> exit(Reason)
             end
     end.

@@ -244,9 +244,7 @@ write(registered, #{recovered := Recovered}) ->
 write({value, {ok, State}}, #{id := Id, epoch := Epoch}) ->
     %% Continues the numbering of the writes from this node.
     {ok, #{version := Version}} =
-        carry(fun(Ms) ->
-                  quorate_client:replicate_state(Id, Epoch, State, #{timeout => Ms})
-              end,
+        carry(fun(Ms) -> quorate_writer:write(Id, Epoch, State, #{timeout => Ms}) end,
               until(?RESTORE_MS)),
     {{ok, State}, Version}.
 

@@ -130,11 +130,15 @@ looked({used, Seen}, Watch) -> Watch#watch{seen = Seen, since = now_ms()};
 looked(_, Watch) -> Watch#watch{since = now_ms()}.
 
 %% Whatever the answer is, it asks again after a while, if the sandbox still runs and is idle.
-sleep_if_due(#watch{id = Id, 'after' = After, since = Since} = Watch) ->
+%% A sandbox that owes a caller a reply is in use.
+sleep_if_due(#watch{id = Id, 'after' = After, since = Since, seen = Seen} = Watch) ->
     Now = now_ms(),
     case Now - Since >= After of
         true ->
-            _ = spawn(quorate_client, sleep, [Id]),
+            _ = spawn(fun() ->
+                              quorate_callers:are_waiting(maps:keys(Seen))
+                                  orelse quorate_client:sleep(Id)
+                      end),
             Watch#watch{since = Now - After + min(After, ?LOOK_MAX_MS)};
         false ->
             Watch

@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Runs one sandbox on this node, under one epoch: starts the user's child, restarts it
-%% a few times if it fails, takes checkpoints, and stops it.
+%% a few times if it fails, and stops it. {@link quorate_checkpoints} takes its checkpoints, and
+%% {@link quorate_handover} prepares a graceful stop.
 %%
 %% After each start of the child it sends the agent `{sandbox, self(), {started, Child}}'.
 %% Its own exit reason tells how the sandbox ended: `{shutdown, End}', or
@@ -17,9 +18,8 @@
 -module(quorate_sandbox).
 -behaviour(gen_server).
 
--export([start_link/1, start/2, stop/2, hand_over/1, move/2, surrender/3, take_over/2,
-         change/2]).
--export([save/2, give/2]).
+-export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
+         change/2, checkpoint/1, checkpoint/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -37,9 +37,7 @@
 -define(RECOVER_MS, 2000).
 -define(RECOVER_MAX_MS, 128000).
 -define(RECOVER_RETRY_MS, 500).
--define(CHECKPOINT_MS, 5000).
--define(LAST_CHECKPOINT_MS, 2000).
-%% A move can be tried again, so the child gets more time to finish what it does.
+%% Time for the child to finish its work and for its final checkpoint, before a move or a sleep.
 -define(MOVE_MS, 10000).
 %% Limits the shutdown time of a specification, because a caller waits for the stop.
 -define(SHUTDOWN_MAX_MS, 30000).
@@ -56,11 +54,8 @@
          last = [] :: [pid()],                  % the last child, alive or not
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it
          restarts = [] :: [integer()],          % when, newest first
-         checkpoint = none :: quorate_spec:checkpoint() | none,
-         timer :: reference() | undefined,      % until the next checkpoint
-         saver :: {pid(), reference()} | undefined,
+         checkpoints :: quorate_checkpoints:checkpoints(),
          recover_ms = ?RECOVER_MS :: pos_integer(),
-         saved :: binary() | undefined,         % digest of the last checkpoint
          idleness = none :: quorate_idleness:watch(),
          complaint :: term()}).                 % the last logged error
 
@@ -81,13 +76,13 @@ start(Sandbox, Order) ->
 stop(Sandbox, Reason) ->
     gen_server:cast(Sandbox, {stop, Reason}).
 
-%% @doc As {@link stop/2}, after a last checkpoint if the sandbox has checkpoints, and after the
-%% child has answered its callers.
--spec hand_over(pid()) -> ok.
-hand_over(Sandbox) ->
-    gen_server:cast(Sandbox, hand_over).
+%% @doc As {@link stop/2}, after the child has answered its callers, and after a final checkpoint
+%% if the sandbox has checkpoints. At `Until' the child is stopped in any case.
+-spec hand_over(pid(), leave | quiesced, Until :: integer()) -> ok.
+hand_over(Sandbox, Purpose, Until) ->
+    gen_server:cast(Sandbox, {hand_over, Purpose, Until}).
 
-%% @doc As {@link hand_over/1}. But if a module of the user's forbids it, or the state can't be
+%% @doc As {@link hand_over/3}. But if a module of the user's forbids it, or the state can't be
 %% saved, the child goes on, and the agent gets `{sandbox, Sandbox, {stays, Why}}'. `nowhere': it
 %% sleeps, and goes on when somebody calls it.
 -spec move(pid(), node() | undefined | nowhere) -> ok.
@@ -110,14 +105,34 @@ take_over(Sandbox, Epoch) ->
 change(Sandbox, Options) ->
     gen_server:cast(Sandbox, {change, Options}).
 
+%% @doc Starts a checkpoint, if the sandbox has checkpoints.
+-spec checkpoint(pid()) -> ok.
+checkpoint(Sandbox) ->
+    gen_server:cast(Sandbox, checkpoint).
+
+%% @doc Takes a checkpoint, and returns once it is acknowledged.
+-spec checkpoint(pid(), pos_integer()) -> ok | {error, term()}.
+checkpoint(Sandbox, Timeout) ->
+    try
+        gen_server:call(Sandbox, {checkpoint, until(Timeout)}, Timeout)
+    catch
+        exit:{timeout, _} -> {error, timeout};
+        exit:_ -> {error, busy} % it has just stopped
+    end.
+
 -spec init(arguments()) -> no_return().
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
     _ = process_flag(trap_exit, true),
     true = group_leader(Leader, self()),
     gen_server:enter_loop(?MODULE, [], #state{id = Id, epoch = Epoch, mode = Mode, agent = Agent,
-                                              leader = Leader}).
+                                              leader = Leader,
+                                              checkpoints = quorate_checkpoints:new(Id, Epoch)}).
 
--spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+          {reply, {error, unknown}, #state{}} | {noreply, #state{}}
+        | {stop, {shutdown, term()}, #state{}}.
+handle_call({checkpoint, Until}, From, State) ->
+    request_checkpoint({From, Until}, State);
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
@@ -134,29 +149,27 @@ handle_cast({start, Order}, State) ->
 handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     ok = quorate_telemetry:taken_over(Id, Epoch, Before),
     %% A checkpoint that is under way is of the epoch before, and refused.
-    {noreply, (without_saver(State))#state{epoch = Epoch}};
+    #state{checkpoints = Checkpoints} = State1 = without_saver(State),
+    Checkpoints1 = quorate_checkpoints:take_over(Epoch, Checkpoints),
+    {noreply, note_unsaved(State1#state{epoch = Epoch, checkpoints = Checkpoints1})};
+handle_cast(checkpoint, State) ->
+    request_checkpoint(nobody, State);
 handle_cast({change, Options}, State) ->
     {noreply, changed(binary_to_term(Options), State)};
 handle_cast({stop, restore}, State) ->
-    ok = last_checkpoint(State),
-    ok = stop_child(State),
-    finish({stopped, restore}, State);
+    stop_gracefully(leave, until(?MOVE_MS), restore, State);
 handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->
     give_up(OwnerEpoch, OwnerMode, State);
 handle_cast({stop, Reason}, State) ->
     ok = stop_child(State),
     finish({stopped, Reason}, State);
-handle_cast(hand_over, #state{id = Id, leader = Leader} = State) ->
-    %% From now on callers of this node wait for the next owner.
-    ok = quorate_node_table:delete_child(Id, Leader),
-    Settled = settle(?LAST_CHECKPOINT_MS, State),
-    _ = is_atom(Settled) orelse complain({last_checkpoint, Settled}, State),
-    hand_over_now(Settled, handed_over, State);
+handle_cast({hand_over, Purpose, Until}, State) ->
+    stop_gracefully(Purpose, Until, handed_over, State);
 handle_cast({move, nowhere}, State) ->
-    move_now(settle(?MOVE_MS, State), asleep, State);
+    move_now(sleep, asleep, State);
 handle_cast({move, To}, #state{id = Id, options = Options} = State) ->
     case quorate_move_policy:ask(Options, Id, To) of
-        ok -> move_now(settle(?MOVE_MS, State), handed_over, State);
+        ok -> move_now(move, handed_over, State);
         {error, forbidden} -> stay(forbidden, State);
         {error, Reason} -> stay(forbidden, complain({allow_move, Reason}, State))
     end;
@@ -170,13 +183,11 @@ handle_info({'EXIT', Pid, Reason}, #state{pid = Pid} = State) ->
     ended(Reason, State#state{pid = undefined});
 handle_info(restart, State) ->
     restart(State);
-handle_info({timeout, Timer, checkpoint}, #state{timer = Timer} = State) ->
-    {noreply, schedule(save(State))};
-handle_info({'DOWN', Ref, process, Pid, Result}, #state{saver = {Pid, Ref}} = State) ->
-    {Outcome, Watch} = quorate_idleness:saved(Result, State#state.idleness),
-    saved(Outcome, State#state{saver = undefined, idleness = Watch});
-handle_info(Message, #state{idleness = Watch} = State) ->
-    {noreply, State#state{idleness = quorate_idleness:handle(Message, Watch)}}.
+handle_info(Message, #state{pid = Pid, idleness = Watch, checkpoints = Checkpoints} = State) ->
+    case quorate_checkpoints:handle(Message, Pid, Watch, Checkpoints) of
+        unknown -> {noreply, State#state{idleness = quorate_idleness:handle(Message, Watch)}};
+        Step -> checkpoint_step(Step, State)
+    end.
 
 %% Internals: the child
 
@@ -192,8 +203,7 @@ start(Spec, Options, From, State) ->
           quorate_spec:restarts(Options), From, State#state{options = Options}).
 
 start({ok, Child}, {ok, Checkpoint}, {ok, Limit}, From, State) ->
-    start_from(From, schedule(State#state{child = Child, checkpoint = Checkpoint,
-                                          limit = Limit}));
+    start_from(From, configure(Checkpoint, State#state{child = Child, limit = Limit}));
 start(Child, Checkpoint, Limit, _, State) ->
     [Reason | _] = [Reason || {error, Reason} <- [Child, Checkpoint, Limit]],
     {stop, {shutdown, {failed, Reason}}, State}.
@@ -229,7 +239,7 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     true = link(Pid),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
-    {noreply, watch(State#state{pid = Pid, last = [Pid]}), hibernate}.
+    {noreply, note_unsaved(watch(State#state{pid = Pid, last = [Pid]})), hibernate}.
 
 %% The members have checked the option.
 watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
@@ -245,6 +255,7 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     Recent = [At || At <- State#state.restarts, Now - At < Period],
     case {quorate_spec:restarts(Restart, Reason), length(Recent) < Max} of
         {false, _} ->
+            ok = log_deletion(Reason, State),
             finish({stopped, final(Restart, Reason)}, State);
         {true, true} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, restart),
@@ -253,6 +264,10 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
             failed(Reason, State)
     end.
+
+log_deletion(Reason, #state{id = Id, epoch = Epoch, child = #{restart := Restart}}) ->
+    logger:notice("quorate: sandbox ~ts, epoch ~b, is deleted with its state: its child exited "
+                  "with reason ~0tP, and has restart => ~ts", [Id, Epoch, Reason, 30, Restart]).
 
 %% The agent waits for processes that have not ended after this.
 finish(End, State) ->
@@ -273,7 +288,7 @@ final(_, Reason) -> Reason.
 %% Restarts the child once the last process of the previous one has ended, so that there are
 %% never two.
 restart(State) ->
-    State1 = without_saver(State),
+    State1 = note_unsaved(without_saver(State)),
     case sweep(State1) of
         ok ->
             recover(State1);
@@ -282,18 +297,11 @@ restart(State) ->
             {noreply, complain({restart, processes_left}, State1)}
     end.
 
-without_saver(#state{saver = undefined} = State) ->
-    State;
-without_saver(#state{saver = {_, Ref}} = State) ->
-    true = erlang:demonitor(Ref, [flush]),
-    {_, Watch} = quorate_idleness:saved(undefined, State#state.idleness),
-    State#state{saver = undefined, idleness = Watch}.
-
 %% A provisional sandbox has no acknowledged state.
 recover(#state{epoch = 0} = State) ->
     start_child({undefined, undefined}, State);
-recover(#state{id = Id, recover_ms = Ms} = State) ->
-    case quorate_client:recover_state(Id, Ms) of
+recover(#state{id = Id, epoch = Epoch, recover_ms = Ms} = State) ->
+    case quorate_writer:recover(Id, Epoch, Ms) of
         {ok, Value, Version} ->
             start_child({{ok, Value}, Version}, State#state{recover_ms = ?RECOVER_MS});
         {error, not_found} ->
@@ -306,160 +314,111 @@ recover(#state{id = Id, recover_ms = Ms} = State) ->
 longer(timeout, Ms) -> min(2 * Ms, ?RECOVER_MAX_MS);
 longer(_, _) -> ?RECOVER_MS.
 
-stop_child(#state{pid = Pid, child = #{shutdown := Shutdown}})
+stop_child(State) ->
+    stop_child(quorate_freeze:new(), State).
+
+%% Without automatic checkpoints nothing is lost if the servers keep running while they terminate.
+stop_child(Freeze, #state{pid = Pid, child = #{shutdown := Shutdown}, checkpoints = Checkpoints})
   when is_pid(Pid), Shutdown =/= brutal_kill ->
     true = exit(Pid, shutdown),
-    receive
-        {'EXIT', Pid, _} -> ok
-    after min(Shutdown, ?SHUTDOWN_MAX_MS) ->
-        ok
-    end;
-stop_child(_) ->
+    Held = case quorate_checkpoints:is_automatic(Checkpoints) of
+               true -> Freeze;
+               false -> ok = quorate_freeze:thaw(Freeze), quorate_freeze:new()
+           end,
+    quorate_handover:await_exit(Pid, Held, until(min(Shutdown, ?SHUTDOWN_MAX_MS)));
+stop_child(_, _) ->
     ok.
 
-%% Internals: checkpoints
+until(Ms) ->
+    erlang:monotonic_time(millisecond) + Ms.
 
-schedule(#state{checkpoint = none} = State) ->
-    State;
-schedule(#state{checkpoint = #{interval := Interval}} = State) ->
-    State#state{timer = erlang:start_timer(Interval, self(), checkpoint)}.
+%% Internals: checkpoints
 
 %% Options that can't be read leave the earlier ones in force; the next start fails with them.
 changed(Options, State) ->
     case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options)} of
         {{ok, Checkpoint}, {ok, Limit}} ->
-            checkpoints(Checkpoint, watch(State#state{options = Options, limit = Limit}));
+            configure(Checkpoint, watch(State#state{options = Options, limit = Limit}));
         {Checkpoint, Limit} ->
             complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
     end.
 
-checkpoints(Checkpoint, #state{checkpoint = Checkpoint} = State) ->
-    State;
-checkpoints(Checkpoint, #state{timer = Timer} = State) ->
-    _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
-    schedule(State#state{checkpoint = Checkpoint}).
+configure(Checkpoint, #state{checkpoints = Checkpoints} = State) ->
+    note_unsaved(State#state{checkpoints = quorate_checkpoints:configure(Checkpoint, Checkpoints)}).
 
-%% Saves in a process of its own, so that a child that doesn't answer delays no stop. A
-%% provisional sandbox has no replicas to save to.
-save(#state{epoch = 0} = State) ->
-    State;
-save(#state{pid = Pid, saver = undefined, idleness = Watch} = State) when is_pid(Pid) ->
-    {Saver, Watch1} = quorate_idleness:start_save(fun() -> replicate(?CHECKPOINT_MS, State) end,
-                                                  Watch),
-    State#state{saver = Saver, idleness = Watch1};
-save(State) ->
+%% The agent reports a sandbox that is handed over while this is set.
+note_unsaved(#state{id = Id, pid = Pid, checkpoints = Checkpoints} = State) ->
+    ok = quorate_node_table:put_unsaved(
+           Id, is_pid(Pid) andalso quorate_checkpoints:is_automatic(Checkpoints)),
     State.
 
-%% @private
--spec save(pos_integer(), #state{}) -> no_return().
-save(Timeout, State) ->
-    exit(replicate(Timeout, State)).
+request_checkpoint(Caller, #state{pid = Pid, checkpoints = Checkpoints} = State) ->
+    #state{idleness = Watch} = State,
+    checkpoint_step(quorate_checkpoints:request(Caller, Pid, Watch, Checkpoints), State).
 
-replicate(Timeout, #state{id = Id, epoch = Epoch, pid = Pid} = State) ->
-    #state{checkpoint = Checkpoint, saved = Saved} = State,
-    Value = take(Pid, Checkpoint, Timeout),
-    case erlang:md5(term_to_binary(Value)) of
-        Saved ->
-            unchanged;
-        Digest ->
-            case quorate_client:replicate_state(Id, Epoch, Value, #{timeout => Timeout}) of
-                {ok, _} -> {saved, Digest};
-                {error, Reason} -> {error, Reason}
-            end
-    end.
+checkpoint_step({ok, Watch, Checkpoints}, State) ->
+    {noreply, State#state{idleness = Watch, checkpoints = Checkpoints}};
+checkpoint_step({stale, Watch, Checkpoints}, State) ->
+    stale(State#state{idleness = Watch, checkpoints = Checkpoints}).
 
-take(Pid, #{callback := get_state}, Timeout) -> quorate_checkpoint:take(Pid, Timeout);
-take(Pid, #{callback := {Module, Function}}, _) -> Module:Function(Pid).
-
-saved(unchanged, State) ->
-    {noreply, State#state{complaint = undefined}};
-saved({saved, Digest}, State) ->
-    {noreply, State#state{saved = Digest, complaint = undefined}};
-saved({error, {stale_epoch, _}}, #state{mode = available, agent = Agent} = State) ->
+stale(#state{mode = available, agent = Agent} = State) ->
     Agent ! {sandbox, self(), stale},
-    {noreply, complain({checkpoint, stale_epoch}, State)};
-saved({error, {stale_epoch, _}}, #state{pid = Pid} = State) when is_pid(Pid) ->
-    finish({stopped, stale_epoch}, State);
-saved({error, Reason}, State) ->
-    {noreply, complain({checkpoint, Reason}, State)};
-saved(_, #state{pid = undefined} = State) ->
     {noreply, State};
-saved(Crash, State) ->
-    {noreply, complain({checkpoint, Crash}, State)}.
+stale(#state{pid = undefined} = State) ->
+    {noreply, State};
+stale(State) ->
+    finish({stopped, stale_epoch}, State).
 
-last_checkpoint(#state{checkpoint = none}) ->
-    ok;
-last_checkpoint(#state{epoch = 0}) ->
-    ok;
-last_checkpoint(#state{pid = undefined}) ->
-    ok;
-last_checkpoint(State) ->
-    {Pid, Ref} = spawn_monitor(?MODULE, save, [?LAST_CHECKPOINT_MS, State]),
-    receive
-        {'DOWN', Ref, process, Pid, Outcome} ->
-            case Outcome of
-                unchanged -> ok;
-                {saved, _} -> ok;
-                Other -> _ = complain({last_checkpoint, Other}, State), ok
-            end
-    after ?LAST_CHECKPOINT_MS ->
-        true = exit(Pid, kill),
-        _ = complain({last_checkpoint, timeout}, State),
-        ok
+without_saver(#state{idleness = Watch, checkpoints = Checkpoints} = State) ->
+    {Watch1, Checkpoints1} = quorate_checkpoints:cancel(Watch, Checkpoints),
+    State#state{idleness = Watch1, checkpoints = Checkpoints1}.
+
+%% Internals: graceful stops
+
+%% From now on callers of this node wait for the next owner.
+stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    State1 = without_saver(State),
+    case settle(Purpose, Until, State1) of
+        {ok, Freeze} ->
+            stop_settled(Freeze, End, State1);
+        {error, Reason} ->
+            State2 = complain({not_settled, Reason}, State1),
+            ok = stop_child(State2),
+            finish({stopped, End}, State2)
     end.
 
-%% Internals: moving
+move_now(Purpose, End, State) ->
+    State1 = without_saver(State),
+    case settle(Purpose, until(?MOVE_MS), State1) of
+        {ok, Freeze} ->
+            stop_settled(Freeze, End, State1);
+        {error, {stale_epoch, _}} ->
+            {noreply, _} = stay(not_saved, State1),
+            stale(State1);
+        {error, Reason} ->
+            stay(not_saved, complain({Purpose, Reason}, State1))
+    end.
 
-%% Saves the last state, and lets the child finish its work, in a process of its own. After an
-%% error the child goes on.
-settle(_, #state{pid = undefined}) ->
-    running;
-settle(Timeout, #state{pid = Pid, saved = Saved} = State) ->
-    {Settler, Ref} = spawn_monitor(quorate_handover, settle,
-                                   [Pid, {can_suspend(State), Saved}, saver(Timeout, State)]),
-    Result = receive
-                 {'DOWN', Ref, process, Settler, {settled, Settled}} -> Settled;
-                 {'DOWN', Ref, process, Settler, Crash} -> {error, Crash}
-             after Timeout ->
-                 true = exit(Settler, kill),
-                 true = erlang:demonitor(Ref, [flush]),
-                 {error, timeout}
-             end,
-    _ = is_atom(Result) orelse quorate_handover:resume(Pid),
-    Result.
+settle(_, _, #state{pid = undefined}) ->
+    {ok, quorate_freeze:new()};
+settle(Purpose, Until, #state{id = Id, pid = Pid, checkpoints = Checkpoints}) ->
+    quorate_handover:settle(Pid, #{id => Id, purpose => Purpose, until => Until,
+                                   checkpoints => Checkpoints}).
 
-move_now({error, Reason}, _, State) ->
-    {noreply, _} = stay(not_saved, State),
-    saved({error, Reason}, State);
-move_now(Settled, End, State) ->
-    hand_over_now(Settled, End, State).
+stop_settled(Freeze, End, #state{id = Id} = State) ->
+    ok = quorate_node_table:put_unsaved(Id, false),
+    ok = stop_child(Freeze, State),
+    finish({stopped, End}, State).
 
 stay(Why, #state{agent = Agent} = State) ->
     Agent ! {sandbox, self(), {stays, Why}},
     {noreply, State}.
 
-%% A callback of the user's may call the child.
-can_suspend(#state{checkpoint = #{callback := {_, _}}}) -> false;
-can_suspend(_) -> true.
-
-saver(_, #state{checkpoint = none}) -> fun(_) -> unchanged end;
-saver(_, #state{epoch = 0}) -> fun(_) -> unchanged end;
-saver(Timeout, State) -> fun(Saved) -> replicate(Timeout, State#state{saved = Saved}) end.
-
-%% A suspended child stops when its parent says so. One that another process has started has
-%% to be resumed for that.
-hand_over_now(suspended, End, #state{pid = Pid} = State) ->
-    true = exit(Pid, shutdown),
-    ok = quorate_handover:resume(Pid),
-    hand_over_now(running, End, State);
-hand_over_now(_, End, State) ->
-    ok = stop_child(State),
-    finish({stopped, End}, State).
-
 %% Internals: giving up
 
 give_up(OwnerEpoch, OwnerMode, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
-    Given = given(State),
+    Given = quorate_checkpoints:take(State#state.pid, State#state.checkpoints),
     Finished = finish({stopped, not_owner}, State),
     {group_leader, Leader} = process_info(Agent, group_leader),
     ok = quorate_conflict:surrender(
@@ -472,29 +431,18 @@ give_up(OwnerEpoch, OwnerMode, #state{id = Id, epoch = Epoch, agent = Agent} = S
 policy(strong, #state{epoch = 0}) -> registered;
 policy(_, #state{options = Options}) -> quorate_conflict:policy(Options).
 
-given(#state{checkpoint = none}) ->
-    #{state => undefined, why => no_checkpoint};
-given(#state{pid = undefined}) ->
-    #{state => undefined, why => not_running};
-given(#state{pid = Child, checkpoint = Checkpoint}) ->
-    {Pid, Ref} = spawn_monitor(?MODULE, give, [Child, Checkpoint]),
-    receive
-        {'DOWN', Ref, process, Pid, {given, Value}} -> #{state => {ok, Value}};
-        {'DOWN', Ref, process, Pid, _} -> #{state => undefined, why => checkpoint_failed}
-    after ?LAST_CHECKPOINT_MS ->
-        true = erlang:demonitor(Ref, [flush]),
-        true = exit(Pid, kill),
-        #{state => undefined, why => checkpoint_timeout}
-    end.
-
-%% @private
--spec give(pid(), quorate_spec:checkpoint()) -> no_return().
-give(Child, Checkpoint) ->
-    exit({given, take(Child, Checkpoint, ?LAST_CHECKPOINT_MS)}).
-
 %% Logs a complaint only when it changes.
 complain(Complaint, #state{complaint = Complaint} = State) ->
     State;
-complain(Complaint, #state{id = Id, epoch = Epoch} = State) ->
-    logger:warning("quorate: sandbox ~ts, epoch ~b: ~0tp", [Id, Epoch, Complaint]),
+complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
+    logger:warning("quorate: sandbox ~ts, epoch ~b: ~ts: ~0tP",
+                   [Id, Epoch, explain(What), Reason, 30]),
     State#state{complaint = Complaint}.
+
+explain(move) -> "not moved, because its calls or its final checkpoint did not finish";
+explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
+explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
+explain(allow_move) -> "not moved, because its allow_move callback failed";
+explain(options) -> "keeps its options, because the new options are invalid";
+explain(recovery) -> "its restart waits until its state can be read";
+explain(restart) -> "its restart waits until the processes of the crashed child have exited".

@@ -52,6 +52,9 @@ loop(#{test := Test, node := Node, tells_keepalives := Tells} = State) ->
         {set, From, Settings} ->
             From ! {set, self()},
             loop(maps:merge(State, Settings));
+        {'$gen_call', From, {quorate, workers, []}} -> % asked by a node that stops
+            gen_server:reply(From, []),
+            loop(State);
         {'$gen_call', From, {M, F, Args}} ->
             gen_server:reply(From, (maps:get(answer, State))(M, F, Args)),
             loop(State)

@@ -1,0 +1,67 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Lets the sandboxes of a stopping node finish their calls to each other, before the agent
+%% hands them over one by one. A sandbox whose callee is gone would crash, and lose its changes
+%% since the last checkpoint.
+%%
+%% ```
+%%   1. all sandboxes finish the messages that they have now; the node works as usual
+%%   2. the agent stops accepting sandboxes
+%%   3. if no other worker accepts sandboxes, no callee would get a next owner: so all
+%%      sandboxes are suspended together
+%%   4. the agent hands over each sandbox
+%% '''
+%%
+%% This runs in a process of its own, linked to the agent.
+-module(quorate_node_drain).
+
+-export([start_link/2]).
+-export([run/3]).
+
+%% If a sandbox is still busy after this time, the others take a checkpoint, so that little is
+%% left to save when the wait ends.
+-define(QUICK_MS, 250).
+-define(ASK_MS, 1000).
+
+%% @doc Sends the agent `{drain, Pid, stop_accepting}', which the agent answers with
+%% `{accepts_none, Boxes}'. Then the process exits, with `quiesced' if all children are suspended.
+-spec start_link([quorate_sandbox_table:box()], Until :: integer()) -> pid().
+start_link(Boxes, Until) ->
+    spawn_link(?MODULE, run, [self(), Boxes, Until]).
+
+-spec run(pid(), [quorate_sandbox_table:box()], integer()) -> ok.
+run(Agent, Boxes, Until) ->
+    Since = erlang:monotonic_time(millisecond),
+    ok = await_current_work(Boxes, Since + ?QUICK_MS, Since + (Until - Since) div 3),
+    Agent ! {drain, self(), stop_accepting},
+    Children = receive {accepts_none, Rest} -> children(Rest) end,
+    case length(Children) > 1 andalso is_last_worker()
+        andalso quorate_handover:quiesce(Children, Since + 3 * (Until - Since) div 4) of
+        ok -> exit(quiesced);
+        _ -> ok
+    end.
+
+%% Internals
+
+children(Boxes) ->
+    [Child || #{child := Child, stopping := false} <- Boxes, is_pid(Child)].
+
+await_current_work(Boxes, Quick, Until) ->
+    case quorate_handover:await_current_work(children(Boxes), min(Quick, Until)) of
+        ok ->
+            ok;
+        timeout ->
+            lists:foreach(fun(#{sandbox := Pid}) -> quorate_sandbox:checkpoint(Pid) end, Boxes),
+            _ = quorate_handover:await_current_work(children(Boxes), Until),
+            ok
+    end.
+
+is_last_worker() ->
+    case quorate_client:repeatable(quorate, workers, [], ?ASK_MS) of
+        Workers when is_list(Workers) -> not lists:any(fun accepts/1, Workers);
+        _ -> false
+    end.
+
+accepts(#{name := Name, up := Up} = Worker) ->
+    Name =/= node() andalso Up andalso maps:get(serves, Worker, all) =:= all
+        andalso maps:get(standing, Worker, open) =:= open.

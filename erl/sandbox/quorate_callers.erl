@@ -1,0 +1,62 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Finds the callers that wait for a reply from the processes of a sandbox. An empty mailbox
+%% doesn't show that there are none: a server may return `noreply' and reply later.
+%%
+%% A caller monitors the process that it calls. Other processes have monitors, too, so only a
+%% process that is inside a call counts. Processes of the same sandbox don't count: a pool of
+%% workers may wait for jobs permanently.
+%%
+%% A process can also say that it has unfinished work, by `true' under the key `$quorate_busy' in
+%% its dictionary.
+-module(quorate_callers).
+
+-export([are_waiting/1, waiting/1]).
+
+%% The modules in which callers wait.
+-define(CALLS(Module), (Module =:= gen orelse Module =:= quorate_owner_call)).
+%% A caller on a node that doesn't answer within this time can't get its reply either.
+-define(ASK_MS, 500).
+
+-spec are_waiting([pid()]) -> boolean().
+are_waiting(Pids) ->
+    waiting(Pids) =/= [].
+
+%% @doc Returns the waiting callers, and the processes with unfinished work. Asks the nodes of
+%% remote callers.
+-spec waiting([pid()]) -> [pid()].
+waiting(Pids) ->
+    Infos = [{Pid, Info} || Pid <- Pids,
+                            [_ | _] = Info <- [process_info(Pid, [monitored_by, group_leader,
+                                                                  dictionary])]],
+    Busy = [Pid || {Pid, [_, _, {_, Dictionary}]} <- Infos,
+                   lists:member({'$quorate_busy', true}, Dictionary)],
+    Watchers = [{Watcher, Leader} || {_, [{_, Monitors}, {_, Leader}, _]} <- Infos,
+                                     Watcher <- Monitors, is_pid(Watcher), Watcher =/= self()],
+    Asked = maps:from_list([{Watcher, ask(Watcher)} || Watcher <- lists:usort(keys(Watchers))]),
+    Until = erlang:monotonic_time(millisecond) + ?ASK_MS,
+    Known = maps:map(fun(_, Request) -> answer(Request, Until) end, Asked),
+    lists:usort(Busy ++ [Watcher || {Watcher, Leader} <- Watchers,
+                                    is_caller(maps:get(Watcher, Known), Leader)]).
+
+%% Internals
+
+keys(Pairs) -> [Key || {Key, _} <- Pairs].
+
+ask(Pid) when node(Pid) =:= node() ->
+    {known, process_info(Pid, [current_function, group_leader])};
+ask(Pid) ->
+    {asked, erpc:send_request(node(Pid), erlang, process_info,
+                              [Pid, [current_function, group_leader]])}.
+
+answer({known, Info}, _) ->
+    Info;
+answer({asked, Request}, Until) ->
+    try
+        erpc:receive_response(Request, max(0, Until - erlang:monotonic_time(millisecond)))
+    catch
+        _:_ -> undefined
+    end.
+
+is_caller([{_, {Module, _, _}}, {_, Own}], Leader) when ?CALLS(Module) -> Own =/= Leader;
+is_caller(_, _) -> false.

@@ -1,0 +1,69 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Logs the problems of checkpoints, and remembers which sandboxes of this node have one.
+%% The agent sends a summary with its keep-alives, from which the member makes the findings
+%% `checkpoints_failing' and `checkpoints_incomplete'. A problem is logged when it changes.
+-module(quorate_checkpoint_health).
+
+-export([new/0, failed/3, succeeded/1, omitted/3, forget/1, summary/0]).
+
+-define(FAILING, quorate_checkpoints_failing).
+-define(INCOMPLETE, quorate_checkpoints_incomplete).
+
+%% @doc Creates the tables. The calling process owns them.
+-spec new() -> ok.
+new() ->
+    lists:foreach(fun(Table) -> Table = ets:new(Table, [named_table, public, ordered_set]) end,
+                  [?FAILING, ?INCOMPLETE]).
+
+-spec failed(quorate:id(), quorate:epoch(), term()) -> ok.
+failed(Id, Epoch, Reason) ->
+    case is_new(?FAILING, Id, Reason) of
+        true ->
+            logger:warning("quorate: sandbox ~ts, epoch ~b: checkpoint failed: ~0tP; changes since "
+                           "the last checkpoint are only in memory", [Id, Epoch, Reason, 30]);
+        false ->
+            ok
+    end.
+
+-spec succeeded(quorate:id()) -> ok.
+succeeded(Id) ->
+    delete(?FAILING, Id).
+
+%% @doc Notes the paths of the children that a checkpoint has left out.
+-spec omitted(quorate:id(), quorate:epoch(), [[term()]]) -> ok.
+omitted(Id, _, []) ->
+    delete(?INCOMPLETE, Id);
+omitted(Id, Epoch, Paths) ->
+    case is_new(?INCOMPLETE, Id, Paths) of
+        true ->
+            logger:warning("quorate: sandbox ~ts, epoch ~b: checkpoints omit the children ~0tP, "
+                           "which don't answer system messages; use a gen_server or an Agent for "
+                           "a state, a Task for none, or set a checkpoint callback",
+                           [Id, Epoch, Paths, 30]);
+        false ->
+            ok
+    end.
+
+-spec forget(quorate:id()) -> ok.
+forget(Id) ->
+    ok = delete(?FAILING, Id),
+    delete(?INCOMPLETE, Id).
+
+%% @doc Returns the keys for a keep-alive: for each problem the number of sandboxes, and one id.
+-spec summary() -> #{checkpoints_failing | checkpoints_incomplete => {integer(), quorate:id()}}.
+summary() ->
+    maps:from_list([{Key, {ets:info(Table, size), Id}}
+                    || {Key, Table} <- [{checkpoints_failing, ?FAILING},
+                                        {checkpoints_incomplete, ?INCOMPLETE}],
+                       Id <- [ets:first(Table)], is_binary(Id)]).
+
+%% Internals
+
+is_new(Table, Id, Problem) ->
+    Row = {Id, erlang:phash2(Problem)},
+    ets:lookup(Table, Id) =/= [Row] andalso ets:insert(Table, Row).
+
+delete(Table, Id) ->
+    true = ets:delete(Table, Id),
+    ok.
