@@ -1,20 +1,24 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc The API of Quorate: sandboxes with one owner and a state that survives.
+%% @doc The API of Quorate: processes with at most one owner in the cluster, and durable state.
 %%
-%% A sandbox is a child specification under an id. Quorate runs it on one of
-%% the worker nodes, never on two at once. When that node is lost, Quorate starts
-%% the sandbox on another one with its last acknowledged state:
+%% A <em>sandbox</em> is a child specification with an id. Quorate runs it on one worker node,
+%% never on two at once. If that node fails, Quorate restarts the sandbox on another worker with
+%% its last acknowledged state:
 %%
 %% ```
-%%   {ok, _} = quorate:create_sandbox(<<"alice">>, {counter, start_link, [1]}).
+%%   {ok, _} = quorate:create_sandbox(<<"alice">>, {counter, start_link, [1]}),
+%%   {ok, Count} = quorate:call(<<"alice">>, next).
 %% '''
 %%
-%% `counter:start_link(1, Context)' is called on the chosen node, with
-%% `Context' as {@link context()}. From inside, `quorate:replicate_state(State)'
-%% saves the state; the answer `{ok, _}' means that a majority has it on disk.
+%% The chosen worker calls `counter:start_link(1, Context)', where `Context' is a {@link
+%% context()}. The sandbox saves its state with {@link replicate_state/1}, or Quorate saves it
+%% periodically (option `checkpoint').
 %%
-%% Every function answers within its deadline: 5 seconds, or `timeout' in the
-%% options. Errors are `{error, Reason}' with the reasons of {@link reason()}.
+%% Every function returns within its deadline: 5 seconds, or the option `timeout'. Options are a
+%% map or a list of pairs. Errors are `{error, Reason}'. Besides the errors listed for it, any
+%% function may return `no_quorum' (no majority; nothing was changed), `timeout' (the outcome is
+%% unknown), `no_member', `not_distributed', `busy', `forbidden', `unsupported' and `{badarg,
+%% What}'. docs/reference/errors.md says what to do about each.
 -module(quorate).
 -compile({no_auto_import, [whereis/1]}).
 
@@ -52,46 +56,52 @@
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
-              checkpoint/0, log_levels/0, plan/0, plan_result/0]).
+              checkpoint/0, log_levels/0, plan/0, plan_result/0, time_limit/0, opts/1]).
 
 -import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
+-import(quorate_input, [id/1, options/1]).
 
 -define(TIMEOUT_MS, 5000).
 -define(MEMBERS_TIMEOUT_MS, 60000).
 
 -type id() :: <<_:8, _:_*8>>.
 %% 1 to 255 bytes.
--type any_id() :: id() | atom() | string().
-%% Ids may be given as atoms or strings, and come back as binaries.
+-type any_id() :: id() | atom() | string() | integer().
+%% Atoms, strings and integers are converted to binaries: `42', `"42"' and `<<"42">>' are the same
+%% id.
 -type epoch() :: non_neg_integer().
-%% The fencing token of one ownership: it grows and never repeats.
+%% The fencing token of one ownership. Epochs increase and are never reused.
 -type version() :: {epoch(), Seq :: non_neg_integer()}.
 -type context() :: #{id := id(), epoch := epoch(),
                      state := undefined | {ok, term()},
                      version := version() | undefined}.
-%% The last argument of a sandbox's start function. `version' is the version of the
-%% state, or undefined without a state. A new owner gets the state under its own epoch,
-%% as version `{Epoch, 0}', whichever epoch wrote it.
--type read_options() :: #{consistency => local | linearizable, timeout => pos_integer()}.
+%% The last argument of a sandbox's start function. `version' is the version of the state, or
+%% `undefined' without a state. A new owner gets the state as version `{Epoch, 0}' of its own
+%% epoch, whichever epoch wrote it.
+-type time_limit() :: pos_integer() | infinity.
+%% Milliseconds, at most one hour. `infinity' means one hour.
+-type opts(Map) :: Map | [{atom(), term()}].
+%% Options as a map, or as a list of the same pairs. Nested options may be lists, too.
+-type read_options() :: opts(#{consistency => local | linearizable, timeout => time_limit()}).
 -type status() :: starting | running | unplaced | stopping | sleeping | {failed, term()}
                 | provisional.
 -type sandbox() :: #{id := id(), epoch := epoch(), status := status(),
                      worker := node() | undefined, pid := pid() | undefined,
                      moving => true, pinned => true}.
-%% `moving': it is about to end there, and to go on elsewhere. `pinned': see {@link pin/1}.
+%% `moving': the sandbox is about to move to another worker. `pinned': see {@link pin/1}.
 -type resources() :: #{cpu => non_neg_integer(), memory => non_neg_integer(),
                        custom => #{atom() => non_neg_integer()}}.
-%% Thousandths of a core, MiB, and up to four other resources. Of these a worker has as much as
-%% its label of that name says.
+%% Millicores, MiB, and up to four custom resources. A worker's capacity for a custom resource is
+%% the value of its label with that name.
 -type labels() :: #{atom() | binary() => atom() | binary()}.
 -type placement() :: #{required => labels(), forbidden => labels(), preferred => labels(),
                        group => atom() | binary(), max_per_worker => pos_integer(),
                        domain => atom() | binary(), max_skew => pos_integer(),
                        max_unavailable => pos_integer(),
                        near => atom() | binary(), apart => atom() | binary()}.
-%% What a sandbox demands of each worker that gets it: labels ({@link label_worker/2}), how many
-%% of its group may run there, how even the group is spread over the values of a label, and a
-%% group beside which it runs, or never does.
+%% Placement constraints: labels that the worker must, must not or should have ({@link
+%% label_worker/2}); how the sandboxes of a group are spread over workers and failure domains;
+%% affinity (`near') and anti-affinity (`apart') to another group. See docs/guides/placement.md.
 -type checkpoint() :: #{interval => pos_integer(), callback => {module(), atom()}} | manual.
 %% Every `interval' ms (30,000), and before a graceful stop, Quorate calls the callback with the
 %% sandbox's pid and saves the result as its state. The default callback is
@@ -99,22 +109,17 @@
 %% {@link replicate_state/1}; Quorate never reads its state, but lets it sleep and move.
 -type options() :: #{resources => resources(), rf => 1..7, mode => strong | available,
                      durability => majority_disk, profile => spread | balanced | pack | random,
-                     priority => 0..9, timeout => pos_integer(),
+                     priority => 0..9, timeout => time_limit(),
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(),
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
                      sleep_after => pos_integer() | infinity, placement => placement()}.
-%% `restarts': a failed child is restarted on its worker at most `max' times within `period'
-%% ms; after that another worker gets the sandbox. The default is 3 in 5000.
-%% `sleep_after': after as many ms without use the sandbox sleeps, see {@link sleep/1}. It needs
-%% `checkpoint'.
+%% See {@link create_sandbox/3}.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(), restarts => map(),
                      sleep_after => pos_integer() | infinity, placement => placement()}.
-%% Those of {@link options()} that {@link change_sandbox/2} takes.
-%% Which sandboxes would move for an even load. The load of a worker is what is committed, in
-%% percent of its processors plus percent of its memory; or the number of its sandboxes.
+%% The options that {@link change_sandbox/2} accepts.
 -type plan() :: #{plan := pos_integer(),
                   moves := [#{id := id(), epoch := epoch(), from := node(), to := node(),
                               cpu := non_neg_integer(), memory := non_neg_integer(),
@@ -122,6 +127,8 @@
                   whole := boolean(), mean := float(), most := float(),
                   workers := [#{node := node(), load := float(), load_after := float()}],
                   left_out := #{pinned | resting | moving := non_neg_integer()}}.
+%% The moves that would rebalance the cluster. The load of a worker is its committed CPU plus its
+%% committed memory, both in percent; or else its number of sandboxes.
 -type plan_result() :: #{'end' := done | aborted | timeout, moved := non_neg_integer(),
                          outdated := [id()], left := [id()]}.
 -type spec() :: supervisor:child_spec() | #{start := mfargs(), _ => _} | mfargs().
@@ -149,30 +156,32 @@
                 | already_member | last_member | limit | unreachable | stalled | too_slow
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
                 | {holds_states, pos_integer()}
+                | unsupported | io | corrupt | nomem
                 | {ended, term()}.
 -type result(Value) :: {ok, Value} | {error, reason()}.
 
-%% @doc Returns the version of the member.
+%% @doc Returns the release of the member that this node is attached to, such as `<<"0.1.0">>'.
 -spec version() -> binary() | {error, reason()}.
 version() -> read(quorate, version, []).
 
-%% @doc Returns the status of the member, and of the cluster as this member sees it. With a
-%% majority the read is linearizable: it sees everything acknowledged before the call, and
-%% the answer has `consistency => linearizable'. Without one the answer comes from this
-%% member's copy and has `consistency => local'.
+%% @doc Returns the status of the member and the cluster. With a majority the read is
+%% linearizable, and the result has `consistency => linearizable'. Without a majority the result
+%% comes from the member's local copy, and has `consistency => local'.
 -spec status() -> map() | {error, reason()}.
 status() -> read(quorate, status, []).
 
-%% @doc As {@link status/0}, with options. `#{consistency => local}' reads this member's
-%% copy, without asking the others.
+%% @doc As {@link status/0}. With `consistency => local' the member answers from its local copy,
+%% without contacting other members.
 -spec status(read_options()) -> map() | {error, reason()}.
-status(Options) -> read(quorate, status, [Options], Options).
+status(Options) -> read_with(quorate, status, [], Options).
 
-%% @doc Lists the members, and whether each is up.
+%% @doc Lists the members with their name, address, role, membership status (`standing'), and
+%% whether they are up.
 -spec members() -> [map()] | {error, reason()}.
 members() -> read(quorate, members, []).
 
-%% @doc Lists the worker nodes with their capacity and load.
+%% @doc Lists the worker nodes with their capacity, load, labels and scheduling status
+%% (`standing').
 -spec workers() -> [map()] | {error, reason()}.
 workers() -> read(quorate, workers, []).
 
@@ -180,148 +189,208 @@ workers() -> read(quorate, workers, []).
 -spec create_sandbox(any_id(), spec()) -> result(sandbox()).
 create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 
-%% @doc Creates a sandbox and waits until it runs. If the cluster has one under this id,
-%% the answer is `{error, {already_exists, Sandbox}}'. After `{error, timeout}' the outcome
-%% is unknown: ask {@link sandbox/1}. Without a majority the answer is
-%% `{error, no_quorum}', except for a sandbox of mode `available': it starts if a worker has
-%% room, and has `status => provisional' and `epoch => 0' until the cluster heals.
--spec create_sandbox(any_id(), spec(), options()) -> result(sandbox()).
+%% @doc Creates a sandbox and waits until it runs. The start function in `Spec' gets a {@link
+%% context()} as an extra last argument.
+%%
+%% ```
+%%   {ok, #{pid := Pid, epoch := Epoch}} =
+%%       quorate:create_sandbox("user-42", {cart, start_link, []},
+%%                              #{checkpoint => #{interval => 1000}}).
+%% '''
+%%
+%% Options:
+%% <ul>
+%% <li>`checkpoint': `#{interval => Ms, callback => {M, F}}'. Saves the state every `interval'
+%% (30,000) ms if it has changed. Or `manual'; see {@link checkpoint()}.</li>
+%% <li>`sleep_after': the sandbox sleeps after this many ms without use; see {@link sleep/1}.
+%% Requires `checkpoint'.</li>
+%% <li>`restarts': `#{max => N, period => Ms}'. A crashed child is restarted on its worker at most
+%% `max' (3) times within `period' (5,000) ms, and then on another worker.</li>
+%% <li>`resources', `placement': see {@link resources()} and {@link placement()}.</li>
+%% <li>`profile': how the first worker is chosen; `spread' (default), `balanced', `pack' or
+%% `random'.</li>
+%% <li>`priority': 0 to 9. Sandboxes with a higher priority are restarted first.</li>
+%% <li>`rf': the number of replicas of the state, 1 to 7; default 3.</li>
+%% <li>`mode': `strong' (default) or `available'. An available sandbox keeps running without a
+%% majority, and may run twice during a partition. If it is created without a majority, it has
+%% `status => provisional' and `epoch => 0' until the partition heals.</li>
+%% <li>`conflict': the policy for a sandbox that ran twice; see {@link quorate_conflict}.</li>
+%% <li>`allow_move': a module that may veto moves; see {@link quorate_move_policy}.</li>
+%% <li>`timeout': the deadline of this call.</li>
+%% </ul>
+%%
+%% Errors: `{already_exists, Sandbox}', `no_capacity', `{no_capacity, Reasons}', `{start_failed,
+%% Reason}'. After `timeout', {@link sandbox/1} tells whether the sandbox was created.
+-spec create_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 create_sandbox(Id, Spec, Options) ->
-    create(create_sandbox, Id, Spec, Options).
+    with_options(Options, fun(Map) -> create(create_sandbox, id(Id), Spec, Map) end).
 
 %% @equiv ensure_sandbox(Id, Spec, #{})
 -spec ensure_sandbox(any_id(), spec()) -> result(sandbox()).
 ensure_sandbox(Id, Spec) -> ensure_sandbox(Id, Spec, #{}).
 
-%% @doc Creates the sandbox if there is none under this id, and returns it once it runs.
-%% An existing one keeps its own specification and options.
--spec ensure_sandbox(any_id(), spec(), options()) -> result(sandbox()).
+%% @doc Creates a sandbox unless it exists, and returns it once it runs. An existing sandbox keeps
+%% its specification and options. Options and errors are those of {@link create_sandbox/3}, except
+%% `already_exists'.
+-spec ensure_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 ensure_sandbox(Id, Spec, Options) ->
     Asked = erlang:monotonic_time(millisecond),
-    case create(ensure_sandbox, Id, Spec, Options) of
-        {ok, Sandbox} -> quorate_locator:await(Id, Sandbox, Asked + timeout(Options));
-        Error -> Error
-    end.
+    with_options(Options, fun(Map) ->
+        case create(ensure_sandbox, id(Id), Spec, Map) of
+            {ok, Sandbox} -> quorate_locator:await(id(Id), Sandbox, Asked + timeout(Map));
+            Error -> Error
+        end
+    end).
 
 %% @equiv await_sandbox(Id, #{})
 -spec await_sandbox(any_id()) -> result(sandbox()).
 await_sandbox(Id) -> await_sandbox(Id, #{}).
 
-%% @doc Returns the sandbox once its process can be called. Waits while the sandbox starts,
-%% or moves away from a lost worker.
--spec await_sandbox(any_id(), #{timeout => pos_integer()}) -> result(sandbox()).
-await_sandbox(Id, Options) when is_map(Options) ->
-    quorate_locator:await(Id, timeout(Options));
-await_sandbox(_, _) ->
-    {error, {badarg, options}}.
+%% @doc Returns a sandbox once its process can be called. Waits while the sandbox starts, moves or
+%% fails over, and wakes it if it sleeps. Errors: `not_found', `{start_failed, Reason}',
+%% `no_capacity'.
+-spec await_sandbox(any_id(), opts(#{timeout => time_limit()})) -> result(sandbox()).
+await_sandbox(Id, Options) ->
+    with_options(Options, fun(Map) ->
+        quorate_locator:await(id(Id), timeout(Map))
+    end).
 
 %% @equiv via(Id, 5000)
 -spec via(any_id()) -> {via, ?MODULE, sandbox_name()}.
 via(Id) -> via(Id, ?TIMEOUT_MS).
 
-%% @doc Returns a name for calls to a sandbox, wherever it runs:
-%% `gen_server:call(quorate:via(cart), get)'. Each use finds the current owner, as
-%% {@link await_sandbox/2} does, and waits at most `Timeout' ms for it. A call in the moment of
-%% its end exits, as with any process; see {@link call/3}.
--spec via(any_id(), pos_integer()) -> {via, ?MODULE, sandbox_name()}.
+%% @doc Returns a name that resolves to the process of a sandbox, wherever it runs:
+%%
+%% ```
+%%   gen_server:call(quorate:via(cart), get).
+%% '''
+%%
+%% Each use waits at most `Timeout' ms for the sandbox, as {@link await_sandbox/2} does. If the
+%% process dies during the call, the caller exits; {@link call/3} returns an error instead.
+-spec via(any_id(), time_limit()) -> {via, ?MODULE, sandbox_name()}.
+via(Id, infinity) ->
+    via(Id, quorate_input:timeout(infinity));
 via(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
-    {via, ?MODULE, {quorate_sandbox, Id, Timeout}}.
+    {via, ?MODULE, {quorate_sandbox, id(Id), Timeout}}.
 
 %% @equiv call(Target, Request, 5000)
 -spec call(quorate_owner_call:target(), term()) -> result(term()).
 call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 
-%% @doc Calls the process of a sandbox, as {@link gen_server:call/3} does, and returns
-%% `{ok, Reply}'. For a registered process `Target' is its `{via, Module, Name}'. Waits while
-%% the sandbox starts, or moves away from a lost worker, and asks the cluster who owns it unless
-%% this node does. Answers within `Timeout' ms. The request is sent only once: after
-%% `{error, timeout}', and after `{error, {ended, Reason}}' if the process ended before it
-%% answered, it may have been carried out.
--spec call(quorate_owner_call:target(), term(), pos_integer()) -> result(term()).
-call(Target, Request, Timeout) -> quorate_owner_call:call(Target, Request, Timeout).
+%% @doc Calls the process of a sandbox, like `gen_server:call/3', and returns `{ok, Reply}'.
+%% `Target' is an id, or the `{via, Module, Name}' of a registered process. Waits while the
+%% sandbox starts, moves or fails over, and wakes it if it sleeps.
+%%
+%% ```
+%%   {ok, Items} = quorate:call("user-42", get, 2000).
+%% '''
+%%
+%% The request is delivered at most once. It may have been processed after `{error, timeout}', and
+%% after `{error, {ended, Reason}}', which means that the process exited before it replied. Other
+%% errors: `not_found', `{start_failed, Reason}', `no_capacity', `unreachable'.
+-spec call(quorate_owner_call:target(), term(), time_limit()) -> result(term()).
+call(Target, Request, Timeout) ->
+    quorate_owner_call:call(id(Target), Request, quorate_input:timeout(Timeout)).
 
-create(Function, Id, Spec, Options) when is_map(Options) ->
-    %% Members don't read these terms: an error in them must be found here, before the
-    %% sandbox exists.
-    case [Reason || {error, Reason} <- [quorate_spec:parse(Spec), quorate_spec:checkpoint(Options),
+create(Function, Id, Spec, Options) ->
+    case check(Function, Spec, Options) of
+        ok ->
+            ok = quorate_node_table:creating(Id),
+            once(quorate, Function, [Id, Spec, Options], timeout(Options));
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Members don't read these terms, so errors in them must be found here, before the sandbox
+%% exists.
+check(Function, Spec, Options) ->
+    Parsed = quorate_spec:parse(Spec),
+    case [Reason || {error, Reason} <- [Parsed, quorate_spec:checkpoint(Options),
                                         quorate_spec:restarts(Options),
                                         quorate_spec:sleep_after(Options)]] of
         [] ->
-            ok = quorate_node_table:creating(Id),
-            once(quorate, Function, [Id, Spec, Options], timeout(Options));
+            {ok, #{start := {Module, _, _} = Start}} = Parsed,
+            %% Searching the code path is too slow for ensure_sandbox, which may precede each call.
+            _ = Function =:= create_sandbox andalso code:ensure_loaded(Module),
+            quorate_input:check_start(Start);
         [Reason | _] ->
             {error, {badarg, Reason}}
-    end;
-create(_, _, _, _) ->
-    {error, {badarg, options}}.
+    end.
 
-%% @doc Stops a sandbox, and deletes it with its state.
+%% @doc Stops a sandbox, and <em>deletes it with its state</em>. To free its memory and keep the
+%% state, use {@link sleep/1}. Errors: `not_found'.
 -spec stop_sandbox(any_id()) -> ok | {error, reason()}.
-stop_sandbox(Id) -> once(quorate, stop_sandbox, [Id], ?TIMEOUT_MS).
+stop_sandbox(Id) -> once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS).
 
-%% @doc Starts a failed sandbox again, with its state. Has no effect on a running one.
+%% @doc Restarts a failed sandbox with its state. Has no effect on a running sandbox. Errors:
+%% `not_found'.
 -spec retry_sandbox(any_id()) -> ok | {error, reason()}.
-retry_sandbox(Id) -> once(quorate, retry_sandbox, [Id], ?TIMEOUT_MS).
+retry_sandbox(Id) -> once(quorate, retry_sandbox, [id(Id)], ?TIMEOUT_MS).
 
 %% @equiv move_sandbox(Id, Worker, #{})
 -spec move_sandbox(any_id(), node()) -> result(sandbox()).
 move_sandbox(Id, Worker) -> move_sandbox(Id, Worker, #{}).
 
-%% @doc Moves a sandbox to another worker, with its state, and returns it once it runs there.
-%% Callers that use {@link via/2} or {@link await_sandbox/2} wait meanwhile. If the worker is
-%% lost during the move, the answer has another one. If the last state can't be saved, the
-%% sandbox stays where it is: `{error, not_moved}'.
--spec move_sandbox(any_id(), node(), #{timeout => pos_integer()}) -> result(sandbox()).
-move_sandbox(Id, Worker, Options) when is_map(Options) ->
-    repeatable(quorate, move_sandbox, [Id, Worker, Options], timeout(Options));
-move_sandbox(_, _, _) ->
-    {error, {badarg, options}}.
+%% @doc Moves a sandbox with its state to another worker, and returns it once it runs there.
+%% Callers that use {@link call/3} or {@link via/2} wait during the move. If `Worker' fails during
+%% the move, another worker is chosen, and the result names it.
+%%
+%% Errors: `not_moved' (the final state could not be saved, or `allow_move' vetoed; the sandbox
+%% keeps running where it is), `not_found', `unknown_worker', `worker_not_ready', `no_capacity',
+%% `moving', `sleeping'.
+-spec move_sandbox(any_id(), node(), opts(#{timeout => time_limit()})) -> result(sandbox()).
+move_sandbox(Id, Worker, Options) ->
+    with_options(Options, fun(Map) ->
+        repeatable(quorate, move_sandbox, [id(Id), Worker, Map], timeout(Map))
+    end).
 
-%% @doc Changes options of a sandbox while it exists; those that are not given stay. It goes on
-%% running, and uses them from now on. A lower `rf' counts once the state gets other replicas.
--spec change_sandbox(any_id(), changes()) -> ok | {error, reason()}.
-change_sandbox(Id, Options) when is_map(Options) ->
-    case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options),
-          quorate_spec:sleep_after(Options)} of
-        {{error, _}, _, _} -> {error, {badarg, checkpoint}};
-        {_, {error, _}, _} -> {error, {badarg, restarts}};
-        {_, _, {error, {bad_spec, _}}} -> {error, {badarg, sleep_after}};
-        %% It may have checkpoints already, which the members know.
-        _ -> repeatable(quorate, change_sandbox, [Id, Options], ?TIMEOUT_MS)
-    end;
-change_sandbox(_, _) ->
-    {error, {badarg, options}}.
+%% @doc Changes options of a sandbox without restarting it. Options that are not given keep their
+%% values. A lower `rf' takes effect at the next re-replication of the state. Errors: `not_found',
+%% `no_capacity' (its worker can't provide the new `resources'), `{badarg, no_checkpoint}'.
+-spec change_sandbox(any_id(), opts(changes())) -> ok | {error, reason()}.
+change_sandbox(Id, Options) ->
+    with_options(Options, fun(Map) ->
+        case {quorate_spec:checkpoint(Map), quorate_spec:restarts(Map),
+              quorate_spec:sleep_after(Map)} of
+            {{error, _}, _, _} -> {error, {badarg, checkpoint}};
+            {_, {error, _}, _} -> {error, {badarg, restarts}};
+            {_, _, {error, {bad_spec, _}}} -> {error, {badarg, sleep_after}};
+            %% It may have checkpoints already, which the members know.
+            _ -> repeatable(quorate, change_sandbox, [id(Id), Map], ?TIMEOUT_MS)
+        end
+    end).
 
-%% @doc Puts a sandbox to sleep, and doesn't wait for that: its last state is saved, and its
-%% processes end. It needs no room on a worker until somebody calls it, by {@link call/3} or
-%% {@link via/2}, or wakes it. It must have checkpoints, and not be pinned.
+%% @doc Puts a sandbox to sleep, without waiting: its state is saved and its processes are
+%% stopped. A sleeping sandbox uses no capacity on any worker. {@link call/3}, {@link via/2} and
+%% {@link wake/2} restart it. Errors: `not_found', `{badarg, no_checkpoint}', `pinned', `busy' (it
+%% is starting or moving).
 -spec sleep(any_id()) -> ok | {error, reason()}.
-sleep(Id) -> quorate_client:sleep(Id).
+sleep(Id) -> quorate_client:sleep(id(Id)).
 
 %% @equiv wake(Id, #{})
 -spec wake(any_id()) -> result(sandbox()).
 wake(Id) -> wake(Id, #{}).
 
-%% @doc Wakes a sandbox, on any worker, and returns it once it runs. Has no effect on one that is
-%% awake.
--spec wake(any_id(), #{timeout => pos_integer()}) -> result(sandbox()).
-wake(Id, Options) -> quorate_client:wake(Id, Options).
+%% @doc Wakes a sleeping sandbox on any worker, and returns it once it runs. Has no effect on a
+%% running sandbox. Errors: `not_found', `no_capacity', `{start_failed, Reason}'.
+-spec wake(any_id(), opts(#{timeout => time_limit()})) -> result(sandbox()).
+wake(Id, Options) -> quorate_client:wake(id(Id), options(Options)).
 
-%% @doc Pins a sandbox to its worker: it moves only by {@link move_sandbox/2}, and as the last one
-%% from a drained worker. If its worker is lost, another one gets it.
+%% @doc Pins a sandbox to its worker. The rebalancer leaves it there, and a drain moves it last.
+%% It still moves by {@link move_sandbox/2}, and if its worker fails. Errors: `not_found'.
 -spec pin(any_id()) -> ok | {error, reason()}.
-pin(Id) -> repeatable(quorate, pin, [Id], ?TIMEOUT_MS).
+pin(Id) -> repeatable(quorate, pin, [id(Id)], ?TIMEOUT_MS).
 
-%% @doc Takes {@link pin/1} back.
+%% @doc Unpins a sandbox, so that the rebalancer may move it. Errors: `not_found'.
 -spec unpin(any_id()) -> ok | {error, reason()}.
-unpin(Id) -> repeatable(quorate, unpin, [Id], ?TIMEOUT_MS).
+unpin(Id) -> repeatable(quorate, unpin, [id(Id)], ?TIMEOUT_MS).
 
-%% @doc Gives a worker no more sandboxes. Those that it has stay. This lasts until
-%% {@link uncordon/1}, also when the node is restarted.
+%% @doc Stops placing sandboxes on a worker. Its current sandboxes stay. The cordon survives
+%% restarts of the node, until {@link uncordon/1}. Errors: `unknown_worker'.
 -spec cordon(node()) -> ok | {error, reason()}.
 cordon(Worker) -> repeatable(quorate, cordon, [Worker], ?TIMEOUT_MS).
 
-%% @doc Gives a worker sandboxes again, and ends a drain.
+%% @doc Lets a worker accept sandboxes again, and cancels a drain. Errors: `unknown_worker'.
 -spec uncordon(node()) -> ok | {error, reason()}.
 uncordon(Worker) -> repeatable(quorate, uncordon, [Worker], ?TIMEOUT_MS).
 
@@ -329,31 +398,37 @@ uncordon(Worker) -> repeatable(quorate, uncordon, [Worker], ?TIMEOUT_MS).
 -spec drain(node()) -> ok | {error, reason()}.
 drain(Worker) -> drain(Worker, #{}).
 
-%% @doc Cordons a worker, moves its sandboxes to others, and returns once none is left, so that
-%% the node can be stopped. After `timeout' ms (60,000) the rest stays there, and the answer is
-%% `{error, {left, Ids}}' with the first 100.
--spec drain(node(), #{timeout => pos_integer()}) -> ok | {error, reason()}.
-drain(Worker, #{} = Options) ->
-    repeatable(quorate, drain, [Worker, Options],
-               maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
-drain(_, _) ->
-    {error, {badarg, options}}.
+%% @doc Cordons a worker, moves its sandboxes to other workers, and returns once none is left, so
+%% that the node can be stopped. Errors: `unknown_worker'; `{left, Ids}' after `timeout' (60,000
+%% ms), with the first 100 sandboxes that are still there.
+-spec drain(node(), opts(#{timeout => time_limit()})) -> ok | {error, reason()}.
+drain(Worker, Options) ->
+    with_options(Options, fun(Map) ->
+        repeatable(quorate, drain, [Worker, Map],
+                   maps:get(timeout, Map, ?MEMBERS_TIMEOUT_MS))
+    end).
 
-%% @doc Sets the labels of a worker, in place of earlier ones. {@link workers/0} returns them, with
-%% binaries as keys and values.
--spec label_worker(node(), labels()) -> ok | {error, reason()}.
-label_worker(Worker, Labels) -> repeatable(quorate, label_worker, [Worker, Labels], ?TIMEOUT_MS).
+%% @doc Replaces all labels of a worker. Placement constraints refer to labels, and {@link
+%% workers/0} returns them as binaries.
+%%
+%% ```
+%%   ok = quorate:label_worker(node(), #{zone => a, gpu => <<"2">>}).
+%% '''
+%%
+%% Errors: `unknown_worker', `{badarg, labels}'.
+-spec label_worker(node(), opts(labels())) -> ok | {error, reason()}.
+label_worker(Worker, Labels) ->
+    repeatable(quorate, label_worker, [Worker, quorate_input:map(Labels)], ?TIMEOUT_MS).
 
-%% @doc Returns a sandbox: its epoch, status, worker and process. The read is
-%% linearizable: it sees everything acknowledged before the call.
+%% @doc Returns the epoch, status, worker and pid of a sandbox, without waking it. The read is
+%% linearizable. Errors: `not_found'.
 -spec sandbox(any_id()) -> result(sandbox()).
-sandbox(Id) -> read(quorate, sandbox, [Id]).
+sandbox(Id) -> read(quorate, sandbox, [id(Id)]).
 
-%% @doc As {@link sandbox/1}, with options. `#{consistency => local}' reads this member's
-%% copy, without asking the others. The answer then has `consistency => local' and
-%% `applied_index', the last log entry that the copy includes.
+%% @doc As {@link sandbox/1}. With `consistency => local' the member answers from its local copy,
+%% and the result has `applied_index', the last log entry that the copy includes.
 -spec sandbox(any_id(), read_options()) -> result(sandbox()).
-sandbox(Id, Options) -> quorate_client:sandbox(Id, Options).
+sandbox(Id, Options) -> quorate_client:sandbox(id(Id), options(Options)).
 
 %% @doc Lists the first 10,000 sandboxes, sorted by id.
 -spec sandboxes() -> [sandbox()] | {error, reason()}.
@@ -362,63 +437,78 @@ sandboxes() -> read(quorate, sandboxes, []).
 %% @doc Lists sandboxes, sorted by id: at most `limit', only ids after `after', only those
 %% on `worker'. Reads this member's copy, unless `consistency' is `linearizable'.
 -spec sandboxes(#{limit => pos_integer(), 'after' => any_id(), worker => node(),
-                  consistency => local | linearizable, timeout => pos_integer()}) ->
+                  consistency => local | linearizable, timeout => time_limit()}) ->
           [sandbox()] | {error, reason()}.
-sandboxes(Options) -> quorate_client:sandboxes(Options).
+sandboxes(Options) -> quorate_client:sandboxes(options(Options)).
 
-%% @doc Saves the state of the sandbox that the calling process belongs to.
+%% @doc Saves the state of the sandbox that the calling process belongs to; see {@link
+%% replicate_state/4}. Outside a sandbox it returns `{error, {badarg, not_in_sandbox}}'.
+%%
+%% ```
+%%   handle_call({add, Item}, _From, Items) ->
+%%       {ok, _} = quorate:replicate_state([Item | Items]),
+%%       {reply, ok, [Item | Items]}.
+%% '''
 -spec replicate_state(term()) -> result(map()).
 replicate_state(State) -> replicate_state(State, #{}).
 
-%% @doc As {@link replicate_state/1}, with options.
--spec replicate_state(term(), #{timeout => pos_integer()}) -> result(map()).
-replicate_state(State, Options) when is_map(Options) ->
-    case quorate_node_table:context(group_leader()) of
-        {ok, Id, Epoch} -> replicate_state(Id, Epoch, State, Options);
-        error ->
-            case quorate_client:no_member() of
-                not_distributed -> {error, not_distributed};
-                no_member -> {error, {badarg, not_in_sandbox}}
-            end
-    end;
-replicate_state(_, _) ->
-    {error, {badarg, options}}.
+%% @doc As {@link replicate_state/1}, with the option `timeout'.
+-spec replicate_state(term(), opts(#{timeout => time_limit()})) -> result(map()).
+replicate_state(State, Options) ->
+    with_options(Options, fun(Map) ->
+        case quorate_node_table:context(group_leader()) of
+            {ok, Id, Epoch} -> replicate_state(Id, Epoch, State, Map);
+            error ->
+                case quorate_client:no_member() of
+                    not_distributed -> {error, not_distributed};
+                    no_member -> {error, {badarg, not_in_sandbox}}
+                end
+        end
+    end).
 
 %% @equiv replicate_state(Id, Epoch, State, #{})
 -spec replicate_state(any_id(), epoch(), term()) -> result(map()).
 replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 
-%% @doc Saves the state of a sandbox. `{ok, _}' means that a majority of its replicas
-%% has the state on disk. The owner's node numbers the writes of an epoch in the order of
-%% the calls, and an older write never replaces a newer one.
+%% @doc Saves the state of a sandbox. `{ok, _}' means that a majority of its replicas has the
+%% state on disk. The owner's node numbers the writes of an epoch in call order, and an older
+%% write never replaces a newer write. Option `seq' sets that number, to repeat a write after a
+%% timeout.
+%%
+%% Errors: `{stale_epoch, Current}' (the sandbox has a newer owner), `{stale_version, Version}',
+%% `not_found', `no_space', `io', `{badarg, _}' for a state above 64 MiB.
 -spec replicate_state(any_id(), epoch(), term(),
-                      #{seq => pos_integer(), timeout => pos_integer()}) -> result(map()).
+                      #{seq => pos_integer(), timeout => time_limit()}) -> result(map()).
 replicate_state(Id, Epoch, State, Options) ->
-    quorate_writer:write(Id, Epoch, State, Options).
+    quorate_writer:write(id(Id), Epoch, State, options(Options)).
 
-%% @doc Returns the newest acknowledged state, from a majority of the replicas.
+%% @doc Reads the last acknowledged state from a majority of the replicas. Errors: `not_found',
+%% `io', `corrupt'.
 -spec recover_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
 recover_state(Id) -> recover_state(Id, ?TIMEOUT_MS).
 
 %% @doc As {@link recover_state/1}, within `Timeout' ms.
--spec recover_state(any_id(), pos_integer()) -> {ok, term(), version()} | {error, reason()}.
-recover_state(Id, Timeout) -> quorate_client:recover_state(Id, Timeout).
+-spec recover_state(any_id(), time_limit()) -> {ok, term(), version()} | {error, reason()}.
+recover_state(Id, Timeout) ->
+    quorate_client:recover_state(id(Id), quorate_input:timeout(Timeout)).
 
-%% @doc Returns the state in this member's own replica, which may be out of date.
+%% @doc Reads the state from the member's local replica, which may be stale. Errors: `not_found',
+%% also if this member is not a replica of the state.
 -spec get_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
-get_state(Id) -> read(state_replicator, get_state, [Id]).
+get_state(Id) -> read(state_replicator, get_state, [id(Id)]).
 
-%% @doc Deletes the state of a sandbox, unless the sandbox has a newer epoch.
+%% @doc Deletes the state of a sandbox, but not the sandbox. Errors: `{stale_epoch, Current}'.
 -spec delete_state(any_id(), epoch()) -> ok | {error, reason()}.
-delete_state(Id, Epoch) -> quorate_writer:delete(Id, Epoch).
+delete_state(Id, Epoch) -> quorate_writer:delete(id(Id), Epoch).
 
-%% @doc Returns how many states have all of their replicas, with a map for each member.
+%% @doc Returns, for each member, how many states it stores, and how many of these are fully
+%% replicated.
 -spec replicas() -> [map()] | {error, reason()}.
 replicas() -> read(quorate, replicas, []).
 
-%% @doc Lists the members that hold the state of a sandbox.
+%% @doc Lists the members that store the state of a sandbox. Errors: `not_found'.
 -spec replicas(any_id()) -> result([node()]).
-replicas(Id) -> read(state_replicator, replicas, [Id]).
+replicas(Id) -> read(state_replicator, replicas, [id(Id)]).
 
 %% @doc Returns the epoch of the sandbox that the calling process belongs to. Raises the
 %% error `not_in_sandbox' in any other process.
@@ -434,8 +524,9 @@ sandbox_id() ->
     {Id, _} = own_context(),
     Id.
 
-%% @doc Checks whether an epoch is the current owner's. Code that guards a resource uses it
-%% to refuse a former owner; docs/fencing.md says when this is enough.
+%% @doc Checks that an epoch belongs to the current owner of a sandbox. Code that guards a
+%% resource uses it to reject a former owner; docs/fencing.md says when that is sufficient.
+%% Errors: `{stale_epoch, Current}', `not_found'.
 -spec check_epoch(any_id(), epoch()) -> {ok, current} | {error, reason()}.
 check_epoch(Id, Epoch) ->
     case sandbox(Id) of
@@ -457,17 +548,16 @@ register_name(Name, Pid) when is_pid(Pid) ->
         {error, _} -> no
     end.
 
-%% @doc Returns the process with this name, or `undefined'. With a name from {@link via/2} it
-%% returns the process of the sandbox. It is for calls and messages: it looks in the memory of
-%% this node first, so the answer may be as old as a lease (docs/guarantees.md, Names).
-%% {@link whereis/1} always asks the cluster.
+%% @doc Returns the process with this name, or `undefined'. For a name from {@link via/2} it
+%% returns the process of the sandbox. Lookups are cached on this node, so the result may be up to
+%% one lease period old (docs/guarantees.md). {@link whereis/1} always asks the cluster.
 -spec whereis_name(name()) -> pid() | undefined.
 whereis_name({quorate_sandbox, Id, Timeout}) ->
     quorate_lookup:sandbox(Id, fun() -> await_process(Id, Timeout) end);
 whereis_name(Name) ->
     quorate_lookup:name(Name).
 
-%% @doc Frees a name.
+%% @doc Unregisters a name, whichever process has it.
 -spec unregister_name(name()) -> ok.
 unregister_name({quorate_sandbox, _, _}) ->
     ok;
@@ -486,38 +576,38 @@ send(Name, Message) ->
         Pid -> Pid ! Message, Pid
     end.
 
-%% @doc Registers a process under a name, and returns its epoch, the fencing token. The
-%% process must run on a worker node, and is killed when that node loses its lease. `Meta'
-%% has at most 16 KiB; {@link lookup/1} returns it. The name of a dead process can be
-%% registered again at once.
+%% @doc Registers a process under a cluster-wide unique name, and returns its epoch, the fencing
+%% token. The process must run on a worker node, and is killed if that node loses its lease.
+%% `Meta' has at most 16 KiB; {@link lookup/1} returns it. The name of a dead process can be
+%% registered again at once. Errors: `{already_exists, Pid}', `{badarg, not_a_worker}', `{badarg,
+%% not_alive}'.
 -spec register(name(), pid(), map()) ->
           result(epoch()) | {error, {badarg, not_a_worker | not_alive}}.
 register(Name, Pid, Meta) when is_pid(Pid) -> quorate_name_client:register(Name, Pid, Meta);
 register(_, _, _) -> {error, {badarg, pid}}.
 
-%% @doc Frees a name, if it belongs to the process `Pid'.
+%% @doc Unregisters a name if `Pid' has it. Errors: `not_found'.
 -spec unregister(name(), pid()) -> ok | {error, reason()}.
 unregister(Name, Pid) when is_pid(Pid) -> quorate_name_client:unregister(Name, Pid);
 unregister(_, _) -> {error, {badarg, pid}}.
 
-%% @doc Returns the process with this name, and its epoch, by a linearizable read.
+%% @doc Returns the process with this name and its epoch. The read is linearizable. Errors:
+%% `not_found'.
 -spec whereis(name()) -> {ok, pid(), epoch()} | {error, reason()}.
 whereis(Name) -> quorate_client:whereis(Name).
 
-%% @doc As {@link whereis/1}, with options. `#{consistency => local}' reads this member's
-%% copy, without asking the others.
+%% @doc As {@link whereis/1}. With `consistency => local' the member answers from its local copy.
 -spec whereis(name(), read_options()) -> {ok, pid(), epoch()} | {error, reason()}.
-whereis(Name, Options) -> quorate_client:whereis(Name, Options).
+whereis(Name, Options) -> quorate_client:whereis(Name, options(Options)).
 
-%% @doc Returns the process with this name, its epoch, and the `Meta' of its registration,
-%% by a linearizable read.
+%% @doc Returns the process with this name, its epoch, and the `Meta' of its registration. The
+%% read is linearizable. Errors: `not_found'.
 -spec lookup(name()) -> result(entry()).
 lookup(Name) -> read(consistency_manager, lookup, [Name]).
 
-%% @doc As {@link lookup/1}, with options. `#{consistency => local}' reads this member's
-%% copy, without asking the others.
+%% @doc As {@link lookup/1}. With `consistency => local' the member answers from its local copy.
 -spec lookup(name(), read_options()) -> result(entry()).
-lookup(Name, Options) -> read(consistency_manager, lookup, [Name, Options], Options).
+lookup(Name, Options) -> read_with(consistency_manager, lookup, [Name], Options).
 
 %% @doc Lists the first 10,000 names, sorted by external term format.
 -spec names() -> [entry()] | {error, reason()}.
@@ -526,11 +616,11 @@ names() -> read(consistency_manager, names, []).
 %% @doc Lists names, sorted by external term format: at most `limit', only names after
 %% `after', only those of processes on `worker'.
 -spec names(#{limit => pos_integer(), 'after' => name(), worker => node(),
-              consistency => local | linearizable, timeout => pos_integer()}) ->
+              consistency => local | linearizable, timeout => time_limit()}) ->
           [entry()] | {error, reason()}.
-names(Options) -> quorate_client:names(Options).
+names(Options) -> quorate_client:names(options(Options)).
 
-%% @doc Returns whether the member that this node talks to can reach a majority.
+%% @doc Returns whether the member that this node is attached to can reach a majority.
 -spec has_quorum() -> boolean().
 has_quorum() -> read(quorum_manager, has_quorum, []) =:= true.
 
@@ -541,9 +631,9 @@ token() -> read(quorum_manager, token, []).
 %% @doc As {@link token/0}, with options. `#{required => K}': the answer is
 %% `{error, {too_few_members, Up}}' if the member reaches fewer than K members, itself
 %% included.
--spec token(#{required => pos_integer(), timeout => pos_integer()}) ->
+-spec token(#{required => pos_integer(), timeout => time_limit()}) ->
           result(non_neg_integer()) | {error, quorate_execute:failure()}.
-token(Options) -> quorate_client:token(Options).
+token(Options) -> quorate_client:token(options(Options)).
 
 %% @equiv execute_with_quorum(Work, #{})
 -spec execute_with_quorum(quorate_execute:work()) ->
@@ -551,26 +641,27 @@ token(Options) -> quorate_client:token(Options).
         | {error, reason() | quorate_execute:failure()}.
 execute_with_quorum(Work) -> execute_with_quorum(Work, #{}).
 
-%% @doc Runs a function, `{M, F, Args}' or a fun, only if a majority of the members
-%% answers. The function runs in a process of its own, on this node or on `node', and is
-%% not stopped if the majority is lost meanwhile. Its effects can carry the token of the
-%% answer, so that a late one is told from a newer one. After `{error, timeout}' the
-%% function may have run, or still be running. If it fails, the answer is
-%% `{error, {exception, error | exit | throw, Reason}}'.
+%% @doc Runs `{M, F, Args}' or a fun, but only if a majority of the members responds first. The
+%% function runs in a new process, and is not stopped if the majority is lost while it runs. The
+%% returned token can fence its effects.
+%%
+%% Options: `node', where it runs (default: this node); `required', as in {@link token/1};
+%% `timeout'. Errors: `{exception, error | exit | throw, Reason}' if the function fails. After
+%% `timeout' the function may have run, or may still be running.
 -spec execute_with_quorum(quorate_execute:work(), quorate_execute:options()) ->
           {ok, term(), Token :: non_neg_integer()}
         | {error, reason() | quorate_execute:failure()}.
-execute_with_quorum(Work, Options) -> quorate_execute:execute(Work, Options).
+execute_with_quorum(Work, Options) -> quorate_execute:execute(Work, options(Options)).
 
-%% @doc Returns whether expected members and workers are unreachable, and how many: fewer
-%% than half (`minor_partition') or more.
+%% @doc Returns whether expected members and workers are unreachable: none (`no_partition'), fewer
+%% than half (`minor_partition'), or at least half (`major_partition').
 -spec detect_partition() ->
           no_partition | minor_partition | major_partition | {error, reason()}.
 detect_partition() -> read(partition_detector, detect_partition, []).
 
-%% @doc Returns the result of {@link detect_partition/0} with its details: the expected and
-%% the missing nodes, the groups of members that reach one another, round-trip times, and
-%% how long sandboxes go on without a majority. docs/operations.md explains each key.
+%% @doc Returns the details behind {@link detect_partition/0}: the expected and missing nodes, the
+%% groups of members that reach each other, round-trip times, and how long sandboxes keep running
+%% without a majority. docs/guides/partitions.md explains each key.
 -spec partition_report() -> map() | {error, reason()}.
 partition_report() -> read(partition_detector, partition_report, []).
 
@@ -579,24 +670,25 @@ partition_report() -> read(partition_detector, partition_report, []).
 -spec expected_nodes() -> [node()] | {error, reason()}.
 expected_nodes() -> read(partition_detector, expected_nodes, []).
 
-%% @doc Sets further expected nodes, besides the members and the workers with a lease. They
-%% count as missing while they are unreachable. The list replaces the previous one. Only the
-%% member that this node talks to has it, until that member restarts.
+%% @doc Sets the nodes that are expected in addition to the members and the workers with a lease.
+%% They count as missing while they are unreachable. The list replaces the previous list. Only the
+%% member that this node is attached to stores it, until that member restarts.
 -spec set_expected_nodes([node()]) -> ok | {error, reason()}.
 set_expected_nodes(Nodes) ->
     repeatable(partition_detector, set_expected_nodes, [Nodes], ?TIMEOUT_MS).
 
-%% @doc Returns the problems in the cluster as seen by the connected member, with or without a
-%% majority. docs/observability.md lists all checks.
+%% @doc Returns the problems in the cluster as the attached member sees them, with or without a
+%% majority. docs/reference/health-checks.md lists all checks.
 -spec perform_health_check() -> map() | {error, reason()}.
 perform_health_check() -> read(health_checker, perform_health_check, []).
 
-%% @doc Returns whether the load of the workers is uneven, or about to become even.
+%% @doc Returns whether the load of the workers is uneven, or rebalancing is in progress.
 -spec needs_rebalancing() -> boolean() | {error, reason()}.
 needs_rebalancing() -> read(load_rebalancer, needs_rebalancing, []).
 
-%% @doc Evens out the load now, also by sandboxes that don't move by themselves (see
-%% docs/placement.md). Doesn't wait for that. Pinned ones stay.
+%% @doc Starts rebalancing, and does not wait for it. Unlike automatic rebalancing it also moves
+%% sandboxes without checkpoints, which restart with their last saved state. Pinned sandboxes
+%% stay.
 -spec rebalance_cluster() -> ok | {error, reason()}.
 rebalance_cluster() ->
     repeatable(load_rebalancer, rebalance_cluster, [], ?TIMEOUT_MS).
@@ -605,62 +697,66 @@ rebalance_cluster() ->
 -spec plan_moves() -> result(plan()).
 plan_moves() -> plan_moves(#{}).
 
-%% @doc Returns what {@link rebalance_cluster/0} would move, at most `limit' (1000) sandboxes,
-%% and moves nothing. {@link execute_plan/1} does, also if you have deleted some of the `moves'.
--spec plan_moves(#{limit => pos_integer(), timeout => pos_integer()}) -> result(plan()).
-plan_moves(#{} = Options) ->
-    repeatable(load_rebalancer, plan, [Options], timeout(Options));
-plan_moves(_) ->
-    {error, {badarg, options}}.
+%% @doc Returns the moves that {@link rebalance_cluster/0} would make, at most `limit' (1,000),
+%% without moving anything. You may delete entries from `moves' before you pass the plan to {@link
+%% execute_plan/1}.
+-spec plan_moves(#{limit => pos_integer(), timeout => time_limit()}) -> result(plan()).
+plan_moves(Options) ->
+    with_options(Options, fun(Map) ->
+        repeatable(load_rebalancer, plan, [Map], timeout(Map))
+    end).
 
 %% @equiv execute_plan(Plan, #{})
 -spec execute_plan(plan()) -> result(plan_result()).
 execute_plan(Plan) -> execute_plan(Plan, #{}).
 
-%% @doc Carries out a plan, and returns when it has ended, or after `timeout' (60,000 ms).
-%% Sandboxes that have ended or got another owner since the plan are `outdated'. Those that
-%% could not move are `left'.
--spec execute_plan(plan(), #{timeout => pos_integer()}) -> result(plan_result()).
-execute_plan(Plan, #{} = Options) ->
-    repeatable(load_rebalancer, execute, [Plan, Options],
-               maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
-execute_plan(_, _) ->
-    {error, {badarg, options}}.
+%% @doc Executes a plan from {@link plan_moves/1}, and returns when it has finished, or after
+%% `timeout' (60,000 ms). The result lists sandboxes that were stopped or changed their owner
+%% since the plan as `outdated', and sandboxes that could not move as `left'.
+-spec execute_plan(plan(), opts(#{timeout => time_limit()})) -> result(plan_result()).
+execute_plan(Plan, Options) ->
+    with_options(Options, fun(Map) ->
+        repeatable(load_rebalancer, execute, [Plan, Map],
+                   maps:get(timeout, Map, ?MEMBERS_TIMEOUT_MS))
+    end).
 
-%% @doc Ends a plan that is being carried out: no further sandbox moves. `not_found': there is
-%% no such plan any more.
+%% @doc Aborts a running plan, so that it starts no further moves. Errors: `not_found'.
 -spec abort_plan(plan()) -> ok | {error, reason()}.
 abort_plan(Plan) ->
     repeatable(load_rebalancer, abort, [Plan], ?TIMEOUT_MS).
 
-%% @doc For this time, in ms, no sandbox moves for an even load, and plans wait. Sandboxes can
-%% still be moved by hand, and leave drained workers.
+%% @doc Pauses rebalancing and running plans for `Period' ms, at most 7 days. Manual moves and
+%% drains still work.
 -spec pause_moves(pos_integer()) -> ok | {error, reason()}.
 pause_moves(Period) ->
     repeatable(load_rebalancer, pause, [Period], ?TIMEOUT_MS).
 
-%% @doc Ends a pause.
+%% @doc Resumes rebalancing after {@link pause_moves/1}.
 -spec resume_moves() -> ok | {error, reason()}.
 resume_moves() ->
     repeatable(load_rebalancer, resume, [], ?TIMEOUT_MS).
 
-%% @doc Returns the problems of the connected member only.
+%% @doc As {@link perform_health_check/0}, but only for the attached member itself.
 -spec node_health_check() -> map() | {error, reason()}.
 node_health_check() -> read(health_checker, node_health_check, []).
 
-%% @doc Sends `Pid' the message `{quorate, partition, Report}' when an expected node is
-%% missing, at once if one is missing now, and again at each change; then
-%% `{quorate, healed, Report}' when none is missing any more. The subscription is kept by
-%% the member `node(Reference)'. It ends with the process, and with the connection to that
-%% member; `erlang:monitor(process, {quorate, node(Reference)})' notices the latter.
+%% @doc Subscribes a process to events.
 %%
-%% With `clusters' it gets `{quorate, clusters_apart, [Cluster]}' every minute while connected
-%% nodes belong to another cluster that can't become one with this one, and once with `[]'
-%% when that is over.
+%% With `partition', `Pid' gets `{quorate, partition, Report}' when an expected node is missing
+%% (immediately if a node is missing now) and at each change, and `{quorate, healed, Report}' when
+%% no node is missing any more.
+%%
+%% With `clusters', it gets `{quorate, clusters_apart, [Cluster]}' every minute while connected
+%% nodes belong to a cluster that can't be merged with this cluster, and once with `[]'
+%% afterwards.
+%%
+%% The member `node(Reference)' stores the subscription. It is removed when the process exits or
+%% the connection to that member is lost; `erlang:monitor(process, {quorate, node(Reference)})'
+%% detects the latter. Errors: `limit' (256 subscribers).
 -spec subscribe(partition | clusters, pid()) -> result(reference()).
 subscribe(Topic, Pid) -> once(quorate, subscribe, [Topic, Pid], ?TIMEOUT_MS).
 
-%% @doc Ends a subscription.
+%% @doc Cancels a subscription. Errors: `not_found'.
 -spec unsubscribe(reference()) -> ok | {error, reason()}.
 unsubscribe(Reference) when is_reference(Reference) ->
     quorate_call:at(node(Reference), quorate, unsubscribe, [Reference], ?TIMEOUT_MS);
@@ -680,21 +776,20 @@ heaviest() -> read(quorate, heaviest, []).
 -spec history() -> history() | {error, reason()}.
 history() -> history(#{}).
 
-%% @doc Returns the main metrics of the connected member for the last 15 minutes: one point
-%% per second, the newest first, at most `limit' points. `names' has the metric of each
-%% figure. Counters and histograms only grow, so the difference of two points gives a rate.
--spec history(#{limit => pos_integer(), timeout => pos_integer()}) ->
+%% @doc Returns the main metrics of the attached member for the last 15 minutes: one point per
+%% second, the newest first, at most `limit' points. `names' lists the metric of each value in a
+%% point. Counters and histograms only increase, so the difference between two points is a rate.
+-spec history(#{limit => pos_integer(), timeout => time_limit()}) ->
           history() | {error, reason()}.
-history(Options) -> read(quorate, history, [Options], Options).
+history(Options) -> read_with(quorate, history, [], Options).
 
-%% @doc Returns the log level of the connected member, and the `parts' with a level of their
-%% own.
+%% @doc Returns the log level of the attached member, and the subsystems (`parts') with a
+%% different level.
 -spec log_level() -> log_levels() | {error, reason()}.
 log_level() -> read(quorate, log_level, []).
 
-%% @doc Sets the log level of the connected member until its next start, for `all' or for one
-%% part (docs/operations.md lists them). `default' restores the level of the settings, and for
-%% a part the general level.
+%% @doc Sets the log level of the attached member until it restarts, for `all' or for one
+%% subsystem (docs/reference/log-events.md lists them). `default' restores the configured level.
 -spec set_log_level(all | atom(), error | warn | info | debug | default) ->
           log_levels() | {error, reason()}.
 set_log_level(Part, Level) ->
@@ -707,93 +802,108 @@ conflicts() -> read(conflict_resolver, conflicts, []).
 
 %% @doc Lists the conflict copies of one sandbox.
 -spec copies(any_id()) -> [conflict()] | {error, reason()}.
-copies(Id) -> read(conflict_resolver, copies, [Id]).
+copies(Id) -> read(conflict_resolver, copies, [id(Id)]).
 
-%% @doc Returns the state in a conflict copy. It is `undefined' if the duplicate ended
-%% without giving one.
+%% @doc Returns the state in a conflict copy, which is `undefined' if the duplicate was killed
+%% without providing its state. Errors: `not_found'.
 -spec copy(any_id(), pos_integer()) -> {ok, term(), version()} | {error, reason()}.
-copy(Id, Copy) -> repeatable(conflict_resolver, copy, [Id, Copy], ?TIMEOUT_MS).
+copy(Id, Copy) -> repeatable(conflict_resolver, copy, [id(Id), Copy], ?TIMEOUT_MS).
 
-%% @doc Restarts a sandbox with the state of a conflict copy, under a new epoch, and
-%% returns once it runs. The replaced state becomes a conflict copy.
+%% @doc Restarts a sandbox with the state of a conflict copy, under a new epoch, and returns it
+%% once it runs. The replaced state becomes a conflict copy. Errors: `not_found', `{start_failed,
+%% Reason}'.
 -spec restore_copy(any_id(), pos_integer()) -> result(sandbox()).
 restore_copy(Id, Copy) -> restore_copy(Id, Copy, #{}).
 
 %% @doc As {@link restore_copy/2}, with options. With `#{how => resolve}' the callback of
 %% the sandbox's conflict policy chooses the state.
 -spec restore_copy(any_id(), pos_integer(),
-                   #{how => take | resolve, timeout => pos_integer()}) -> result(sandbox()).
-restore_copy(Id, Copy, Options) when is_map(Options) ->
-    once(conflict_resolver, restore_copy, [Id, Copy, Options], timeout(Options));
-restore_copy(_, _, _) ->
-    {error, {badarg, options}}.
+                   #{how => take | resolve, timeout => time_limit()}) -> result(sandbox()).
+restore_copy(Id, Copy, Options) ->
+    with_options(Options, fun(Map) ->
+        once(conflict_resolver, restore_copy, [id(Id), Copy, Map], timeout(Map))
+    end).
 
-%% @doc Deletes a conflict copy.
+%% @doc Deletes a conflict copy. Errors: `not_found', `busy' (it is being restored).
 -spec discard_copy(any_id(), pos_integer()) -> ok | {error, reason()}.
-discard_copy(Id, Copy) -> once(conflict_resolver, discard_copy, [Id, Copy], ?TIMEOUT_MS).
+discard_copy(Id, Copy) ->
+    once(conflict_resolver, discard_copy, [id(Id), Copy], ?TIMEOUT_MS).
 
-%% @doc Deletes all conflict copies of a sandbox, except one that is being restored.
+%% @doc Deletes all conflict copies of a sandbox, except a copy that is being restored. Errors:
+%% `not_found', `busy' (only that copy is left).
 -spec discard_copies(any_id()) -> ok | {error, reason()}.
-discard_copies(Id) -> once(conflict_resolver, discard_copies, [Id], ?TIMEOUT_MS).
+discard_copies(Id) -> once(conflict_resolver, discard_copies, [id(Id)], ?TIMEOUT_MS).
 
-%% @doc Ends duplicates of a sandbox: asks every attached worker whether it runs the sandbox
-%% without owning it. The last state of a duplicate becomes a conflict copy. Returns before
-%% the duplicates have ended.
+%% @doc Asks every attached worker to stop the sandbox if it runs it without owning it. The last
+%% state of each duplicate becomes a conflict copy. Does not wait for the duplicates to stop.
+%% Errors: `not_found'.
 -spec resolve_duplicate_sandboxes(any_id()) -> ok | {error, reason()}.
 resolve_duplicate_sandboxes(Id) ->
-    repeatable(conflict_resolver, resolve_duplicate_sandboxes, [Id], ?TIMEOUT_MS).
+    repeatable(conflict_resolver, resolve_duplicate_sandboxes, [id(Id)], ?TIMEOUT_MS).
 
-%% @doc Returns the worker on which a sandbox with these needs would start.
+%% @doc Returns the worker on which a sandbox with these resources would be placed. Errors:
+%% `no_capacity'.
 -spec select_optimal_node(resources()) -> result(node()).
-select_optimal_node(Resources) -> read(node_selector, select_optimal_node, [Resources]).
+select_optimal_node(Resources) ->
+    read(node_selector, select_optimal_node, [options(Resources)]).
 
-%% @doc As {@link select_optimal_node/1}, with the score of every candidate.
+%% @doc As {@link select_optimal_node/1}, with the score of every candidate. Options: `profile'
+%% and `placement', as in {@link create_sandbox/3}. Errors: `{no_capacity, #{Reason => Count}}'.
 -spec select(resources(), #{profile => atom(), placement => placement(),
-                            timeout => pos_integer()}) -> result(map()).
-select(Resources, Options) -> read(node_selector, select, [Resources, Options], Options).
+                            timeout => time_limit()}) -> result(map()).
+select(Resources, Options) -> read_with(node_selector, select, [options(Resources)], Options).
 
-%% @doc Returns why a sandbox got its worker: all workers as they were known then, with their
-%% scores and verdicts; or why none can take it now. `not_found': that was too long ago, or
-%% another member led then.
+%% @doc Explains why a sandbox was placed on its worker, or why no worker accepts it now: returns
+%% every candidate with its score and verdict. Errors: `not_found', also if the placement is too
+%% old or was made by an earlier leader.
 -spec explain(any_id()) -> result(map()).
-explain(Id) -> read(node_selector, explain, [Id]).
+explain(Id) -> read(node_selector, explain, [id(Id)]).
 
-%% @doc Adds a member that was started with `--join', and returns all voters. The new member
-%% gets the log, then a vote; the cluster works on meanwhile. After `{error, timeout}' the
-%% outcome is unknown: ask {@link members/0}.
--spec add_member(node(), #{address := string() | binary(), timeout => pos_integer()}) ->
+%% @doc Adds a member that was started with `--join', and returns all voters. The new member first
+%% catches up with the log and then becomes a voter, while the cluster keeps working.
+%%
+%% ```
+%%   {ok, Voters} = quorate:add_member('q2@10.0.0.2', #{address => "10.0.0.2:4370"}).
+%% '''
+%%
+%% The default `timeout' is 60,000 ms; after a timeout, check {@link members/0}. Errors:
+%% `already_member', `unreachable', `{refused, Why}', `stalled', `too_slow', `limit' (7 voters),
+%% `busy' (another membership change is in progress).
+-spec add_member(node(), #{address := string() | binary(), timeout => time_limit()}) ->
           result([node()]).
-add_member(Member, #{} = Options) ->
-    once(quorum_manager, add_member, [Member, Options],
-         maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
-add_member(_, _) ->
-    {error, {badarg, options}}.
+add_member(Member, Options) ->
+    with_options(Options, fun(Map) ->
+        once(quorum_manager, add_member, [Member, Map],
+             maps:get(timeout, Map, ?MEMBERS_TIMEOUT_MS))
+    end).
 
 %% @equiv transfer_leadership(Member, #{})
 -spec transfer_leadership(node()) -> result(node()).
 transfer_leadership(Member) -> transfer_leadership(Member, #{}).
 
-%% @doc Makes a voter the leader, and waits until it is. No acknowledged change is lost;
-%% calls wait a moment. After `{error, not_taken_over}' another member leads, mostly the
-%% previous leader.
--spec transfer_leadership(node(), #{timeout => pos_integer()}) -> result(node()).
-transfer_leadership(Member, #{} = Options) ->
-    once(quorum_manager, transfer_leadership, [Member, Options],
-         maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
-transfer_leadership(_, _) ->
-    {error, {badarg, options}}.
+%% @doc Makes a voter the leader, and waits until it leads. Calls are delayed briefly, and no
+%% acknowledged change is lost. Errors: `not_found', `not_a_voter', `not_up', `not_taken_over'
+%% (another member leads, usually the previous leader).
+-spec transfer_leadership(node(), opts(#{timeout => time_limit()})) -> result(node()).
+transfer_leadership(Member, Options) ->
+    with_options(Options, fun(Map) ->
+        once(quorum_manager, transfer_leadership, [Member, Map],
+             maps:get(timeout, Map, ?MEMBERS_TIMEOUT_MS))
+    end).
 
 %% @equiv remove_member(Member, #{})
 -spec remove_member(node()) -> result([node()]).
 remove_member(Member) -> remove_member(Member, #{}).
 
-%% @doc Removes a member, running or lost, and returns the remaining voters.
--spec remove_member(node(), #{timeout => pos_integer()}) -> result([node()]).
-remove_member(Member, #{} = Options) ->
-    once(quorum_manager, remove_member, [Member, Options],
-         maps:get(timeout, Options, ?MEMBERS_TIMEOUT_MS));
-remove_member(_, _) ->
-    {error, {badarg, options}}.
+%% @doc Removes a running or failed member, and returns the remaining voters. The default
+%% `timeout' is 60,000 ms. Errors: `not_found', `last_member', `{holds_states, Count}' (states
+%% that need this member could not be re-replicated), `busy'.
+-spec remove_member(node(), opts(#{timeout => time_limit()})) -> result([node()]).
+remove_member(Member, Options) ->
+    with_options(Options, fun(Map) ->
+        once(quorum_manager, remove_member, [Member, Map],
+             maps:get(timeout, Map, ?MEMBERS_TIMEOUT_MS))
+    end).
 
 %% @doc Returns a child specification for a supervisor of your own, if the application
 %% `quorate' has `autostart' set to `false'. The settings are those of its environment.
@@ -802,18 +912,27 @@ child_spec(Settings) ->
     #{id => ?MODULE, start => {?MODULE, start_link, [Settings]}, type => supervisor,
       shutdown => infinity}.
 
-%% @doc Starts a member as configured, and attaches this node as a worker. What `Settings'
-%% don't have comes from the environment of the application.
+%% @doc Starts the embedded member, if one is configured, and attaches this node as a worker.
+%% `Settings' override the application environment; see docs/reference/settings.md.
 -spec start_link([{atom(), term()}]) -> {ok, pid()} | {error, term()}.
 start_link(Settings) -> quorate_sup:start_link(quorate_app:settings(Settings)).
 
 %% Internals
 
+with_options(Options, Fun) ->
+    case options(Options) of
+        #{} = Map -> Fun(Map);
+        _ -> {error, {badarg, options}}
+    end.
+
+read_with(Module, Function, Args, Options) ->
+    with_options(Options, fun(Map) -> read(Module, Function, Args ++ [Map], Map) end).
+
 receiver({quorate_sandbox, _, _} = Name) -> whereis_name(Name);
 receiver(Name) -> quorate_lookup:receiver(Name).
 
 await_process(Id, Timeout) ->
-    case quorate_locator:await(Id, Timeout) of
+    case quorate_locator:await(id(Id), Timeout) of
         {ok, #{pid := Pid, epoch := Epoch}} -> {ok, Pid, Epoch};
         {error, Reason} -> {error, Reason}
     end.

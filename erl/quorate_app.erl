@@ -10,9 +10,10 @@
 -spec start(application:start_type(), term()) -> {ok, pid()} | {error, term()}.
 start(_, _) ->
     Settings = settings([]),
-    case proplists:get_value(autostart, Settings, true) of
+    case autostart(Settings) of
         true -> quorate_sup:start_link(Settings);
-        false -> quorate_sup:start_empty()
+        false -> quorate_sup:start_empty();
+        {error, Text} -> {error, Text}
     end.
 
 -spec stop(term()) -> ok.
@@ -26,12 +27,23 @@ settings(Given) ->
     Environment = [Setting || {Key, _} = Setting <- application:get_all_env(quorate),
                               Key =/= included_applications, not is_epmd_flag(Key)],
     try maps:from_list(pairs(Given)) of
-        Map -> maps:to_list(maps:merge(maps:from_list(Environment), Map))
+        Map ->
+            Set = maps:filter(fun(_, Value) -> Value =/= nil end, Map),
+            maps:to_list(maps:merge(maps:from_list(Environment), Set))
     catch
         error:_ -> Given % quorate_config says what is wrong with it
     end.
 
 %% Internals
+
+autostart(Settings) ->
+    Given = proplists:get_value(autostart, Settings, true),
+    case quorate_setting:normalize([{autostart, Given}]) of
+        {ok, []} -> true;
+        {ok, [{autostart, Start}]} when is_boolean(Start) -> Start;
+        _ -> {error, lists:flatten(io_lib:format("quorate: autostart is true or false, not ~0tp",
+                                                 [Given]))}
+    end.
 
 pairs(Given) when is_map(Given) -> maps:to_list(Given);
 pairs(Given) -> Given.

@@ -181,8 +181,7 @@ start_without_context(Module, Function, Args, _) -> apply(Module, Function, Args
 
 %% Internals: options
 
-to_map(Options) when is_list(Options) -> maps:from_list(Options);
-to_map(Options) -> Options.
+to_map(Options) -> quorate_input:options(Options).
 
 check([]) -> ok;
 check([{Key, Value} | Rest]) ->

@@ -9,6 +9,10 @@
 #include "registry/custom.h"
 #include "registry/options.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
 enum {
     RESOURCE_MAX = INT32_MAX, /* so that two of them can be added */
     KEY_SHOWN_MAX = 1024,     /* bytes; longer keys are not sent back */
@@ -95,6 +99,28 @@ static int read_string(struct etf_reader *reader,
     return rv;
 }
 
+/* An integer stands for its decimal digits. */
+static int read_integer(struct etf_reader *reader,
+                        uint8_t text[REGISTRY_ID_SIZE_MAX],
+                        struct bytes *ret_id)
+{
+    char digits[sizeof("-9223372036854775808")];
+    uint64_t positive;
+    int64_t negative;
+    int size;
+
+    if (etf_read_u64(reader, &positive) == 0) {
+        size = snprintf(digits, sizeof(digits), "%" PRIu64, positive);
+    } else if (etf_read_i64(reader, &negative) == 0) {
+        size = snprintf(digits, sizeof(digits), "%" PRId64, negative);
+    } else {
+        return ERR_BADARG;
+    }
+    memcpy(text, digits, (size_t)size);
+    *ret_id = bytes_of(text, (size_t)size);
+    return 0;
+}
+
 int arguments_id(struct bytes raw, const char *what,
                  uint8_t text[REGISTRY_ID_SIZE_MAX], struct bytes *ret_id,
                  struct buf *reason)
@@ -104,6 +130,7 @@ int arguments_id(struct bytes raw, const char *what,
 
     if (etf_read_binary(&reader, &id) != 0 &&
         etf_read_atom(&reader, &id) != 0 &&
+        read_integer(&reader, text, &id) != 0 &&
         read_string(&reader, text, &id) != 0) {
         return arguments_fail(reason, what);
     }

@@ -5,10 +5,90 @@
 #include "cli/arguments.h"
 #include "config/text.h"
 #include "config/value.h"
+#include "registry/registry.h"
 
+#include <ctype.h>
 #include <string.h>
 
 enum { TIMEOUT_MAX_MS = 3600000 };
+
+int arguments_copy(struct options_local *local, struct bytes text,
+                   const char **ret_text, struct buf *error)
+{
+    char *copy = local->copies + local->copies_size;
+
+    if (text.size >= sizeof(local->copies) - local->copies_size) {
+        buf_printf(error, "the arguments are longer than %zu bytes",
+                   sizeof(local->copies));
+        return ERR_LIMIT;
+    }
+    if (text.size > 0) {
+        memcpy(copy, text.data, text.size);
+    }
+    copy[text.size] = '\0';
+    local->copies_size += text.size + 1;
+    *ret_text = copy;
+    return 0;
+}
+
+int arguments_lower(struct options_local *local, const char **text,
+                    struct buf *error)
+{
+    size_t i = local->copies_size;
+    int rv = arguments_copy(local, text_trimmed(bytes_of_string(*text)), text,
+                            error);
+
+    for (; i < local->copies_size; i++) {
+        local->copies[i] = (char)tolower((unsigned char)local->copies[i]);
+    }
+    return rv;
+}
+
+static int trim(struct options_local *local, const char **text,
+                struct buf *error)
+{
+    struct bytes trimmed = text_trimmed(bytes_of_string(*text));
+
+    return trimmed.size == strlen(*text)
+               ? 0
+               : arguments_copy(local, trimmed, text, error);
+}
+
+static int check_id(const char *id, struct buf *error)
+{
+    size_t size = strlen(id);
+
+    if (size == 0 || size > REGISTRY_ID_SIZE_MAX) {
+        buf_printf(error, "a sandbox id has 1 to %d bytes; this one has %zu",
+                   (int)REGISTRY_ID_SIZE_MAX, size);
+        return ERR_BADARG;
+    }
+    return 0;
+}
+
+/* The command's placeholders in the help, "ID NAME@HOST", say what each word
+ * is. An id is taken as it is, since it may contain any byte. */
+int arguments_check_words(struct options *options, struct buf *error)
+{
+    struct options_local *local = &options->local;
+    const char *operand = cli_command(options->command)->operand;
+    int rv = 0;
+
+    for (size_t i = 0; rv == 0 && operand != NULL && i < local->word_count;
+         i++) {
+        struct bytes kind = bytes_of(operand, strcspn(operand, " "));
+
+        if (bytes_is(kind, "ID")) {
+            rv = check_id(local->words[i], error);
+        } else if (memchr(kind.data, '@', kind.size) != NULL) {
+            rv = trim(local, &local->words[i], error);
+            rv = rv != 0 ? rv
+                         : text_check(bytes_of_string(local->words[i]), error);
+        }
+        operand += operand[kind.size] == ' ' ? kind.size + 1 : 0;
+    }
+    return rv;
+}
 
 static int parse_output(struct bytes value, enum options_output *ret_output,
                         struct buf *error)
@@ -147,9 +227,11 @@ static int set_field(struct options_local *local,
         return 0;
     }
     if (option->kind == CLI_KIND_TEXT || option->kind == CLI_KIND_WORD) {
-        rv = option->kind == CLI_KIND_TEXT
-                 ? 0
-                 : check_word(bytes_of_string(text), option, error);
+        if (option->kind == CLI_KIND_WORD) {
+            rv = arguments_lower(local, &text, error);
+            rv =
+                rv != 0 ? rv : check_word(bytes_of_string(text), option, error);
+        }
         *(const char **)field = text;
         return rv;
     }
@@ -171,6 +253,7 @@ int arguments_set_option(struct options *options, enum cli_option_id id,
     uint64_t timeout_ms;
     int rv = text_check(value, error);
 
+    rv = rv != 0 ? rv : trim(local, &text, error);
     if (rv != 0) {
         return rv;
     }
@@ -196,9 +279,11 @@ int arguments_set_option(struct options *options, enum cli_option_id id,
     case CLI_KIND_TARGET:
         return parse_target(value, &options->target, error);
     case CLI_KIND_TIMEOUT:
-        rv = value_number(value, 1, TIMEOUT_MAX_MS, &timeout_ms, error);
+        rv = value_duration(value, VALUE_MS, 1, TIMEOUT_MAX_MS, &timeout_ms,
+                            error);
         if (rv == 0) {
             options->timeout_ms = (uint32_t)timeout_ms;
+            options->timeout_has_unit = !value_is_digits(value);
         }
         return rv;
     case CLI_KIND_NONE:

@@ -261,6 +261,14 @@ static bool is_meant(const struct reader *reader, enum cli_option_id id)
             cli_command(reader->options->command)->needs[id] != CLI_REFUSED);
 }
 
+static bool awaits_id(const struct reader *reader)
+{
+    const char *operand = cli_command(reader->options->command)->operand;
+
+    return reader->has_command && reader->options->local.word_count == 0 &&
+           operand != NULL && strncmp(operand, "ID", 2) == 0;
+}
+
 static int read_flag(struct reader *reader)
 {
     struct flag flag = split_flag(*reader->next++);
@@ -283,6 +291,12 @@ static int read_flag(struct reader *reader)
         if (bytes_is(flag.name, name)) {
             return read_setting(reader, &flag, &schema[i]);
         }
+    }
+    if (!is_long && awaits_id(reader)) {
+        buf_printf(reader->error, "unknown option ");
+        value_put_quoted(reader->error, bytes_of_string(flag.text));
+        buf_printf(reader->error, "; if it is a sandbox id, put -- before it");
+        return ERR_NOT_FOUND;
     }
     return unknown_flag(&flag, reader->error);
 }
@@ -362,11 +376,20 @@ static int lone_group(const struct cli_group *group, struct buf *error)
 
 static int read_all(struct reader *reader)
 {
+    bool has_options = true; /* until `--` */
+
     while (*reader->next != NULL) {
         const char *text = *reader->next;
-        int rv = text[0] == '-' && text[1] != '\0' ? read_flag(reader)
-                                                   : read_word(reader);
+        int rv = 0;
 
+        if (has_options && strcmp(text, "--") == 0) {
+            has_options = false;
+            reader->next++;
+        } else if (has_options && text[0] == '-' && text[1] != '\0') {
+            rv = read_flag(reader);
+        } else {
+            rv = read_word(reader);
+        }
         if (rv != 0) {
             return rv;
         }

@@ -26,4 +26,16 @@ int arguments_read(struct options *options, const char *const *argv,
 int arguments_set_option(struct options *options, enum cli_option_id id,
                          const char *text, struct buf *error) MUST_USE;
 
+/* Points *ret_text to a NUL-terminated copy of `text` that lives as long as
+ * `local`. ERR_LIMIT, with a sentence in `error`. */
+int arguments_copy(struct options_local *local, struct bytes text,
+                   const char **ret_text, struct buf *error) MUST_USE;
+
+/* Replaces *text by a trimmed copy in lower case. */
+int arguments_lower(struct options_local *local, const char **text,
+                    struct buf *error) MUST_USE;
+
+/* Checks the sandbox ids after the command, and trims the node names. */
+int arguments_check_words(struct options *options, struct buf *error) MUST_USE;
+
 #endif

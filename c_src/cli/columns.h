@@ -9,7 +9,7 @@
 #include <stddef.h>
 
 enum {
-    COLUMNS_MAX = 10,
+    COLUMNS_MAX = 12,
     COLUMNS_WIDTH = 80, /* if the terminal doesn't tell its width */
     COLUMNS_SIZE_MAX = 512 * 1024 * 1024, /* bytes of all cells */
 };

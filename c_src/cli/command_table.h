@@ -95,7 +95,7 @@
         "why a sandbox got its worker",                                        \
         "quorate explain user-42 -t q1@10.0.0.1")                              \
     ASK(REBALANCE, "rebalance", client_run, rebalance_question,                \
-        "plan|run|pause MS|resume", 2, ASKS, "moves for an even load",         \
+        "plan|run|pause TIME|resume", 2, ASKS, "moves for an even load",         \
         "quorate rebalance plan -t q1@10.0.0.1")                               \
     ASK(SANDBOX_MOVE, "sandbox move", client_run, sandbox_move_question,       \
         "ID NAME@HOST", 2, ASKS, "move a sandbox to another worker",           \
@@ -261,11 +261,12 @@
     OPTION(OUTPUT, output, 'o', OUTPUT, "table|json", "QUORATE_OUTPUT", 0,     \
            "for people, or for programs (default table)",                      \
            "`table` for people (default) or `json` for programs")              \
-    OPTION(TIMEOUT, timeout, 0, TIMEOUT, "MS", "QUORATE_TIMEOUT", 0,           \
-           "give up after this time",                                          \
-           "time limit of the whole command in milliseconds, 1 to 3600000; "   \
-           "default 5000, for `member` 60000. `wait`: in seconds, 1 to 3600; " \
-           "default 60; in the environment, in milliseconds like the others")  \
+    OPTION(TIMEOUT, timeout, 0, TIMEOUT, "TIME", "QUORATE_TIMEOUT", 0,           \
+           "time limit",                                        \
+           "time limit of the whole command, such as `30s`; at most `1h`. "    \
+           "Default `5s`; `60s` for `wait`, `member` and `worker drain`. A "   \
+           "number without a unit is milliseconds, but seconds in "            \
+           "`wait --timeout`")                                                 \
     OPTION(CONFIG, config, 'c', CONFIG, "FILE", "QUORATE_CONFIG", 0,           \
            "a file with settings, `name = value` per line",                    \
            "a file with settings")                                             \

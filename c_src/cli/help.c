@@ -44,11 +44,11 @@ static void put_timeout(struct buf *text, enum options_command command)
     bool is_in_seconds = cli_command(command)->question->is_in_seconds;
     char right[CLI_FLAG_SIZE_MAX * 2];
 
-    (void)snprintf(right, sizeof(right), "%s (default %u)",
+    (void)snprintf(right, sizeof(right), "%s (default %us; no unit: %s)",
                    cli_option(CLI_OPTION_TIMEOUT)->help,
-                   (unsigned)options_default_timeout_ms(command) /
-                       (is_in_seconds ? 1000 : 1));
-    put_line(text, is_in_seconds ? "--timeout SECONDS" : "--timeout MS", right);
+                   (unsigned)options_default_timeout_ms(command) / 1000,
+                   is_in_seconds ? "s" : "ms");
+    put_line(text, "--timeout TIME", right);
 }
 
 static const char *argument_of(enum setting_type type)

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate log level`: shows or changes the log level of a member. */
 #include "base/err.h"
+#include "cli/arguments.h"
 #include "cli/commands.h"
 #include "etf/writer.h"
 #include "io/log_levels.h"
 
 static int read_words(struct options *options, struct buf *error)
 {
-    const struct options_local *local = &options->local;
+    struct options_local *local = &options->local;
     struct bytes level;
 
     if (local->word_count == 0) {
@@ -17,6 +18,11 @@ static int read_words(struct options *options, struct buf *error)
             return ERR_BADARG;
         }
         return 0;
+    }
+    if (arguments_lower(local, &local->words[0], error) != 0 ||
+        (local->part != NULL &&
+         arguments_lower(local, &local->part, error) != 0)) {
+        return ERR_LIMIT;
     }
     level = bytes_of_string(local->words[0]);
     if (log_level_of(level) == LOG_LEVEL_UNKNOWN &&

@@ -208,6 +208,8 @@ static const struct advice {
     {"badarg", "cluster", CLI_EXIT_CONFIG,
      "give the 16 digits that `quorate cluster merge plan` shows under "
      "`apart`"},
+    {"badarg", "", CLI_EXIT_USAGE,
+     "an argument is invalid; see `quorate help COMMAND`"},
     {"holds_states", "", CLI_EXIT_CONFIG,
      "too few replicas of so many sandboxes would be left; add members and "
      "create those sandboxes anew, or stop them, first"},

@@ -163,7 +163,7 @@ uint32_t options_default_timeout_ms(enum options_command command)
                                                  : TIMEOUT_DEFAULT_MS;
 }
 
-/* Sets the timeout. `quorate wait` takes seconds, like other tools.
+/* Sets the timeout. For `quorate wait` a number without a unit is seconds.
  * QUORATE_TIMEOUT is in milliseconds for all commands. */
 static int read_timeout(struct options *options,
                         const struct arguments *arguments, struct buf *error)
@@ -173,6 +173,7 @@ static int read_timeout(struct options *options,
     if (options->timeout_ms == 0) {
         options->timeout_ms = options_default_timeout_ms(options->command);
     } else if (question != NULL && question->is_in_seconds &&
+               !options->timeout_has_unit &&
                arguments->is_set[CLI_OPTION_TIMEOUT]) {
         if (options->timeout_ms > TIMEOUT_MAX_MS / SECOND_MS) {
             buf_printf(error, "--timeout: %u is too long; give 1 to %d seconds",
@@ -188,9 +189,10 @@ static int read_timeout(struct options *options,
 static int read_words(struct options *options, struct buf *error)
 {
     const struct question *question = cli_command(options->command)->question;
+    int rv = arguments_check_words(options, error);
 
-    return question == NULL || question->read_words == NULL
-               ? 0
+    return rv != 0 || question == NULL || question->read_words == NULL
+               ? rv
                : question->read_words(options, error);
 }
 

@@ -59,6 +59,7 @@ enum {
     OPTIONS_WORDS_MAX = 1024, /* names or paths after a command */
     OPTIONS_SANS_MAX = 32,    /* --san */
     OPTIONS_LIMIT_MAX = 100000,
+    OPTIONS_COPIES_SIZE_MAX = 64 * 1024,
 };
 
 /* The types of options, and their fields in struct options_local. Options of
@@ -91,6 +92,10 @@ struct options_local {
     uint32_t flag_count;                  /* number of flags given */
     const char *words[OPTIONS_WORDS_MAX]; /* after the command; also --name */
     size_t word_count;
+    /* Texts that were trimmed, split or lower-cased; the pointers above refer
+     * to these instead of the arguments. */
+    char copies[OPTIONS_COPIES_SIZE_MAX];
+    size_t copies_size;
 };
 
 struct options {
@@ -99,7 +104,8 @@ struct options {
     const char *help_group;          /* such as "pki"; or NULL */
     enum options_output output;
     enum options_wait wait;
-    uint32_t timeout_ms;                          /* for the whole command */
+    uint32_t timeout_ms; /* for the whole command */
+    bool timeout_has_unit;
     struct options_target target;                 /* the member to ask */
     struct settings_member subject;               /* of `member ...` */
     char config_file[SETTINGS_PATH_SIZE_MAX + 1]; /* "": none */

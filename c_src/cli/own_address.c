@@ -57,16 +57,17 @@ static bool is_out_of_reach(const struct settings *settings,
             has_others(settings, settings->joins, settings->join_count));
 }
 
-enum cli_exit own_address_find(struct settings *settings, struct buf *error)
+/* Replaces the host of an address by its numeric form. */
+static enum cli_exit resolve(struct settings_address *listen, const char *flag,
+                             struct buf *error)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-    struct settings_address *listen = &settings->listen;
     struct addrinfo *addresses = NULL;
     const struct addrinfo *chosen;
     char address[sizeof(listen->host)];
     int rv;
 
-    if (is_numeric(listen->host)) {
+    if (listen->text[0] == '\0' || is_numeric(listen->host)) {
         return CLI_EXIT_OK;
     }
     rv = getaddrinfo(listen->host, NULL, &hints, &addresses);
@@ -81,18 +82,30 @@ enum cli_exit own_address_find(struct settings *settings, struct buf *error)
         /* A container can start before its name is known. */
         buf_printf(error,
                    "cannot listen on %s: the host has no address yet (%s); try "
-                   "again, or give --listen ADDR:PORT",
-                   listen->text, gai_strerror(rv));
+                   "again, or give --%s ADDR:PORT",
+                   listen->text, gai_strerror(rv), flag);
         return CLI_EXIT_TEMPFAIL;
     }
-    if (is_out_of_reach(settings, address)) {
+    memcpy(listen->host, address, sizeof(address));
+    return CLI_EXIT_OK;
+}
+
+enum cli_exit own_address_find(struct settings *settings, struct buf *error)
+{
+    struct settings_address listen = settings->listen;
+    enum cli_exit code = resolve(&listen, "listen", error);
+
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    if (is_out_of_reach(settings, listen.host)) {
         buf_printf(error,
                    "nobody else reaches %s: here its host is %s, the loopback "
                    "(see /etc/hosts); give --listen ADDR:PORT with an address "
                    "of the network, or 0.0.0.0:PORT",
-                   listen->text, address);
+                   listen.text, listen.host);
         return CLI_EXIT_CONFIG;
     }
-    memcpy(listen->host, address, sizeof(address));
-    return CLI_EXIT_OK;
+    settings->listen = listen;
+    return resolve(&settings->http_listen, "http-listen", error);
 }

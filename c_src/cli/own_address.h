@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Resolves the listen address of a member, if it is given as a host name.
+ * Resolves the listen addresses of a member that are given as host names.
  * Private to cli/. */
 #ifndef QUORATE_CLI_OWN_ADDRESS_H
 #define QUORATE_CLI_OWN_ADDRESS_H
@@ -8,9 +8,9 @@
 #include "base/buf.h"
 #include "cli/options.h"
 
-/* Replaces the listen host by its numeric address. Can block until the name
- * server answers. Returns CLI_EXIT_OK, or the program's exit code with a
- * sentence appended to `error`. */
+/* Replaces the hosts of `listen` and `http_listen` by numeric addresses. Can
+ * block until the name server answers. Returns CLI_EXIT_OK, or the program's
+ * exit code with a sentence appended to `error`. */
 enum cli_exit own_address_find(struct settings *settings,
                                struct buf *error) MUST_USE;
 

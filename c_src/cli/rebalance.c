@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate rebalance`: shows which sandboxes would move for an even load, moves
  * them, or pauses all such moves. */
+#include "api/request.h"
 #include "base/err.h"
 #include "cli/commands.h"
 #include "cli/fields.h"
 #include "cli/render.h"
+#include "config/text.h"
 #include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
-
-#include <string.h>
 
 static const struct ask_column columns[] = {
     {"ID", "id", NULL, NULL},
@@ -40,7 +40,9 @@ static size_t call_of(const struct options *options)
 {
     size_t i = 0;
 
-    while (i < CALLS && strcmp(options->local.words[0], calls[i].word) != 0) {
+    while (i < CALLS &&
+           !text_is(text_trimmed(bytes_of_string(options->local.words[0])),
+                    calls[i].word)) {
         i++;
     }
     return i;
@@ -49,8 +51,9 @@ static size_t call_of(const struct options *options)
 static int read_period(const struct options *options, uint64_t *ret_ms,
                        struct buf *error)
 {
-    return value_number(bytes_of_string(options->local.words[1]), 1, UINT32_MAX,
-                        ret_ms, error);
+    return value_duration(
+        text_trimmed(bytes_of_string(options->local.words[1])), VALUE_MS, 1,
+        API_PERIOD_MS_MAX, ret_ms, error);
 }
 
 static int read_words(struct options *options, struct buf *error)
@@ -60,8 +63,8 @@ static int read_words(struct options *options, struct buf *error)
 
     if (call == CALLS ||
         options->local.word_count != (calls[call].has_period ? 2U : 1U)) {
-        buf_printf(error, "give `plan`, `run`, `resume`, or `pause` and a time "
-                          "in milliseconds");
+        buf_printf(error, "give `plan`, `run`, `resume`, or `pause` and a "
+                          "duration such as 10m");
         return ERR_BADARG;
     }
     return calls[call].has_period ? read_period(options, &period_ms, error) : 0;

@@ -64,6 +64,25 @@ static int put_silence(struct buf *text, struct bytes raw)
     return 0;
 }
 
+/* Appends a map as `quorate worker label` takes it: "rack=7,zone=a". */
+static int put_labels(struct buf *text, struct bytes raw)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    uint32_t pairs = 0;
+    int rv = etf_read_map(&reader, &pairs);
+
+    if (pairs == 0) {
+        buf_put_u8(text, '-');
+    }
+    for (; rv == 0 && pairs > 0; pairs--) {
+        rv = json_put_plain(text, &reader);
+        buf_put_u8(text, '=');
+        rv = rv != 0 ? rv : json_put_plain(text, &reader);
+        buf_printf(text, pairs > 1 ? "," : "");
+    }
+    return rv;
+}
+
 static int put_cell(struct columns *columns, const struct ask_column *column,
                     struct bytes map)
 {
@@ -72,6 +91,8 @@ static int put_cell(struct columns *columns, const struct ask_column *column,
 
     if (rv == 0 && strcmp(column->key, "silent_ms") == 0) {
         rv = put_silence(&columns->text, value);
+    } else if (rv == 0 && strcmp(column->key, "labels") == 0) {
+        rv = put_labels(&columns->text, value);
     } else if (rv == 0) {
         rv = put_value(&columns->text, value);
     }

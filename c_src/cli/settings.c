@@ -4,6 +4,10 @@
  * names. */
 #include "cli/columns.h"
 #include "cli/commands.h"
+#include "cli/own_address.h"
+#include "io/sys.h"
+#include "io/tls.h"
+#include "node/monitoring/monitoring.h"
 
 #include "json/json.h"
 #include <inttypes.h>
@@ -145,6 +149,55 @@ static void put_settings(struct buf *text, struct columns *columns,
     buf_close(&value);
 }
 
+static int check_cookie(const char *path, struct buf *error)
+{
+    struct buf cookie;
+    int rv;
+
+    buf_init(&cookie, 0);
+    rv = sys_read_cookie(path, &cookie, error);
+    buf_wipe(&cookie);
+    return rv;
+}
+
+/* Reads the files that the settings name, with the member's own functions. */
+static int check_files(const struct settings *settings, struct buf *error)
+{
+    struct tls *tls = NULL;
+    int rv =
+        settings->supervised ? 0 : check_cookie(settings->cookie_file, error);
+
+    for (uint32_t i = 0; rv == 0 && i < settings->peer_cookie_count; i++) {
+        rv = check_cookie(settings->peer_cookies[i].file, error);
+    }
+    rv = rv != 0 ? rv : tls_open(settings, &tls, error);
+    rv = rv != 0 ? rv : monitoring_check(settings, tls, error);
+    tls_free(tls);
+    return rv;
+}
+
+/* Reports what `quorate start` would refuse. Ports and the data directory are
+ * left alone, since a member may be running with these settings. */
+static int check(const struct options *options)
+{
+    static struct settings settings; /* big, so it is static */
+    struct buf error;
+    enum cli_exit code;
+
+    settings = options->settings;
+    buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
+    code = own_address_find(&settings, &error);
+    if (code == CLI_EXIT_OK && check_files(&settings, &error) != 0) {
+        code = CLI_EXIT_CONFIG;
+    }
+    if (code != CLI_EXIT_OK) {
+        (void)fprintf(stderr, "quorate: %.*s\n", (int)error.size,
+                      (const char *)error.data);
+    }
+    buf_close(&error);
+    return (int)code;
+}
+
 int settings_run(const struct options *options)
 {
     struct columns columns;
@@ -172,5 +225,5 @@ int settings_run(const struct options *options)
     }
     columns_close(&columns);
     buf_close(&text);
-    return code;
+    return code != CLI_EXIT_OK ? code : check(options);
 }

@@ -2,11 +2,15 @@
  * `quorate worker cordon`, `uncordon`, `drain` and `label`: what a person wants
  * of a worker. Nothing goes to standard output. */
 #include "base/err.h"
+#include "cli/arguments.h"
 #include "cli/commands.h"
 #include "cli/fields.h"
 #include "cli/render.h"
+#include "config/text.h"
+#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "registry/registry.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -91,30 +95,130 @@ static const struct ask_progress drain_progress = {.module = "quorate",
                                                    .count = count_left,
                                                    .tell = tell_left};
 
-/* Checks that all words after the first are KEY=VALUE. */
-static int read_labels(struct options *options, struct buf *error)
+static int refuse_label(struct bytes label, const char *why, struct buf *error)
 {
-    for (size_t i = 1; i < options->local.word_count; i++) {
-        if (strchr(options->local.words[i], '=') == NULL) {
-            buf_printf(error, "%s is no label; give KEY=VALUE",
-                       options->local.words[i]);
-            return ERR_BADARG;
+    buf_printf(error, "the label ");
+    value_put_quoted(error, label);
+    buf_printf(error, " %s", why);
+    return ERR_BADARG;
+}
+
+static size_t count_of(struct bytes text, char character)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < text.size; i++) {
+        count += text.data[i] == (uint8_t)character;
+    }
+    return count;
+}
+
+/* Adds KEY=VALUE to the words, without the blanks around KEY and VALUE. */
+static int add_label(struct options_local *local, struct bytes label,
+                     struct buf *error)
+{
+    const uint8_t *equals = memchr(label.data, '=', label.size);
+    size_t at = equals == NULL ? 0 : (size_t)(equals - label.data);
+    struct bytes key = text_trimmed(bytes_of(label.data, at));
+    struct bytes value =
+        text_trimmed(bytes_of(label.data + at + 1, label.size - at - 1));
+    char text[REGISTRY_LABELS_SIZE_MAX];
+    int size;
+
+    if (key.size == 0 || count_of(key, ',') > 0) {
+        return refuse_label(label, "is invalid; give KEY=VALUE", error);
+    }
+    if (count_of(value, '=') > 0 && count_of(value, ' ') > 0) {
+        return refuse_label(
+            label, "looks like several; separate them by commas", error);
+    }
+    if (text_check(key, error) != 0 || text_check(value, error) != 0) {
+        return ERR_BADARG;
+    }
+    size = snprintf(text, sizeof(text), "%.*s=%.*s", (int)key.size,
+                    (const char *)key.data, (int)value.size,
+                    (const char *)value.data);
+    if (size < 0 || local->word_count == OPTIONS_WORDS_MAX) {
+        return refuse_label(label, "is one too many", error);
+    }
+    for (size_t i = 1; i < local->word_count; i++) {
+        if (key.size < sizeof(text) &&
+            strncmp(local->words[i], text, key.size + 1) == 0) {
+            return refuse_label(key, "is given twice", error);
         }
     }
-    return 0;
+    /* A truncated label is still too big for read_labels(). */
+    return arguments_copy(local, bytes_of_string(text),
+                          &local->words[local->word_count++], error);
+}
+
+/* Adds the labels of one argument. "a=1,b=2" is two labels; "a=1,2" is one. */
+static int add_labels(struct options_local *local, struct bytes rest,
+                      struct buf *error)
+{
+    struct bytes label;
+    int rv = 0;
+
+    while (rest.size > 0 && rest.data[rest.size - 1] == ',') {
+        rest.size--;
+    }
+    /* An empty shell variable must not remove all labels. */
+    if (rest.size == 0) {
+        return refuse_label(rest, "is invalid; give KEY=VALUE", error);
+    }
+    if (count_of(rest, '=') < 2) {
+        return add_label(local, rest, error);
+    }
+    while (rv == 0 && text_next_part(&rest, &label)) {
+        rv = add_label(local, label, error);
+    }
+    return rv;
+}
+
+static void put_labels(struct buf *out, const struct options_local *local)
+{
+    etf_put_map(out, (uint32_t)local->word_count - 1);
+    for (size_t i = 1; i < local->word_count; i++) {
+        const char *key = local->words[i];
+        size_t key_size = strcspn(key, "=");
+
+        etf_put_binary(out, bytes_of(key, key_size));
+        etf_put_string_binary(out, key + key_size + 1);
+    }
+}
+
+/* Replaces the words after the worker by one KEY=VALUE for each label. */
+static int read_labels(struct options *options, struct buf *error)
+{
+    struct options_local *local = &options->local;
+    const char *given[OPTIONS_WORDS_MAX];
+    size_t count = local->word_count;
+    struct buf encoded;
+    int rv = 0;
+
+    memcpy(given, local->words, sizeof(given));
+    local->word_count = 1;
+    for (size_t i = 1; rv == 0 && i < count; i++) {
+        rv = add_labels(local, text_trimmed(bytes_of_string(given[i])), error);
+    }
+    if (rv != 0) {
+        return rv;
+    }
+    buf_init(&encoded, REGISTRY_LABELS_SIZE_MAX);
+    put_labels(&encoded, local);
+    rv = buf_error(&encoded);
+    buf_close(&encoded);
+    if (rv != 0) {
+        buf_printf(error, "the labels of a worker may take at most %d bytes",
+                   (int)REGISTRY_LABELS_SIZE_MAX);
+    }
+    return rv;
 }
 
 static void put_label(struct buf *out, const struct options *options)
 {
     begin_call(out, options, "label_worker", 2);
-    etf_put_map(out, (uint32_t)options->local.word_count - 1);
-    for (size_t i = 1; i < options->local.word_count; i++) {
-        const char *key = options->local.words[i];
-        const char *value = strchr(key, '=');
-
-        etf_put_binary(out, bytes_of(key, (size_t)(value - key)));
-        etf_put_string_binary(out, value + 1);
-    }
+    put_labels(out, &options->local);
     etf_put_nil(out);
 }
 

@@ -14,6 +14,7 @@ static const struct ask_column columns[] = {
     {"MEM%", "load", "memory", NULL},
     {"SILENT", "silent_ms", NULL, NULL},
     {"STANDING", "standing", NULL, NULL},
+    {"LABELS", "labels", NULL, NULL},
 };
 
 const struct question workers_question = {

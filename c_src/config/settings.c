@@ -185,6 +185,20 @@ static int set_list(struct settings *settings, const struct setting *setting,
     return add_entry(&list, &entry, count, error);
 }
 
+/* A number is a duration if the name of its setting ends with a time unit. */
+static int parse_number(const struct setting *setting, struct bytes value,
+                        uint64_t *ret_number, struct buf *error)
+{
+    const char *suffix = strrchr(setting->name, '_');
+    bool is_ms = suffix != NULL && strcmp(suffix, "_ms") == 0;
+
+    if (is_ms || (suffix != NULL && strcmp(suffix, "_us") == 0)) {
+        return value_duration(value, is_ms ? VALUE_MS : VALUE_US, setting->min,
+                              setting->max, ret_number, error);
+    }
+    return value_number(value, setting->min, setting->max, ret_number, error);
+}
+
 /* Parses a value into its field of `target`. */
 static int set_scalar(struct settings *target, const struct setting *setting,
                       struct bytes value, struct buf *error)
@@ -212,7 +226,7 @@ static int set_scalar(struct settings *target, const struct setting *setting,
     case SETTING_SIZE:
         return value_size(value, setting->min, setting->max, field, error);
     case SETTING_NUMBER:
-        rv = value_number(value, setting->min, setting->max, &number, error);
+        rv = parse_number(setting, value, &number, error);
         if (rv == 0) {
             *(uint32_t *)field = (uint32_t)number;
         }

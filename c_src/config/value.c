@@ -12,6 +12,7 @@
 enum {
     QUOTED_SIZE_MAX = 64, /* bytes of a text quoted in a message */
     PORT_MAX = 65535,
+    FRACTION_DIGITS_MAX = 6,
     SIZE_GRAIN = 4096 /* bytes; sizes are multiples of it */
 };
 
@@ -126,30 +127,102 @@ int value_number(struct bytes text, uint64_t min, uint64_t max,
     return 0;
 }
 
-/* Returns the shift for a suffix, in bits; -1: unknown. */
-static int suffix_shift(struct bytes suffix)
-{
-    static const char *const names[] = {"", "KiB", "MiB", "GiB", "TiB"};
+/* --- Amounts with units --------------------------------------------------- */
 
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        if (text_is(suffix, names[i])) {
-            return (int)i * 10;
+struct unit {
+    const char *name; /* NULL ends a list */
+    uint64_t factor;
+};
+
+/* Takes the leading letters of a text, and returns their factor; 0: unknown. */
+static uint64_t take_unit(struct bytes *text, const struct unit *units)
+{
+    size_t size = 0;
+
+    while (size < text->size && is_letter(text->data[size])) {
+        size++;
+    }
+    while (units->name != NULL && !text_is(head_of(*text, size), units->name)) {
+        units++;
+    }
+    *text = text_trimmed(tail_of(*text, size));
+    return units->factor;
+}
+
+/* Takes "64GiB" or "1.5 s" from the beginning of a text, and adds it to *sum.
+ * False also if it overflows, or is not a whole number of the smallest unit. */
+static bool take_amount(struct bytes *text, const struct unit *units,
+                        uint64_t *sum)
+{
+    uint64_t whole = 0;
+    uint64_t fraction = 0;
+    uint64_t divisor = 1;
+    uint64_t factor;
+    size_t digits = leading_number(*text, &whole);
+
+    if (digits == 0) {
+        return false;
+    }
+    *text = tail_of(*text, digits);
+    if (text->size > 0 && text->data[0] == '.') {
+        digits = leading_number(tail_of(*text, 1), &fraction);
+        if (digits == 0 || digits > FRACTION_DIGITS_MAX) {
+            return false;
+        }
+        *text = tail_of(*text, digits + 1);
+        for (; digits > 0; digits--) {
+            divisor *= 10;
         }
     }
-    return -1;
+    *text = text_trimmed(*text);
+    factor = take_unit(text, units);
+    if (factor == 0 || whole >= (UINT64_MAX - *sum) / factor ||
+        fraction * factor % divisor != 0) {
+        return false;
+    }
+    *sum += whole * factor + fraction * factor / divisor;
+    return true;
+}
+
+/* Parses one or more amounts, such as "1h30m". */
+static bool parse_amounts(struct bytes text, const struct unit *units,
+                          uint64_t *ret_sum)
+{
+    bool is_valid;
+
+    *ret_sum = 0;
+    do {
+        is_valid = take_amount(&text, units, ret_sum);
+    } while (is_valid && text.size > 0);
+    return is_valid;
+}
+
+bool value_is_digits(struct bytes text)
+{
+    uint64_t number;
+
+    return text.size > 0 && leading_number(text, &number) == text.size;
 }
 
 int value_size(struct bytes text, uint64_t min, uint64_t max,
                uint64_t *ret_size, struct buf *error)
 {
-    uint64_t number = 0;
-    size_t digits = leading_number(text, &number);
-    int shift = suffix_shift(tail_of(text, digits));
-    bool is_size = digits > 0 && shift >= 0;
+#define UNIT(letter, shift)                                                 \
+    {letter, UINT64_C(1) << (shift)}, {letter "B", UINT64_C(1) << (shift)}, \
+        {letter "i", UINT64_C(1) << (shift)},                               \
+    {                                                                       \
+        letter "iB", UINT64_C(1) << (shift)                                 \
+    }
+    static const struct unit units[] = {{"B", 1},      UNIT("K", 10),
+                                        UNIT("M", 20), UNIT("G", 30),
+                                        UNIT("T", 40), {NULL, 0}};
+#undef UNIT
+    uint64_t size = 0;
+    bool is_size = value_is_digits(text) ? leading_number(text, &size) > 0
+                                         : parse_amounts(text, units, &size);
 
-    if (is_size && number <= max >> shift && number << shift >= min &&
-        (number << shift) % SIZE_GRAIN == 0) {
-        *ret_size = number << shift;
+    if (is_size && size >= min && size <= max && size % SIZE_GRAIN == 0) {
+        *ret_size = size;
         return 0;
     }
     value_put_quoted(error, text);
@@ -159,6 +232,61 @@ int value_size(struct bytes text, uint64_t min, uint64_t max,
                min >> 20, max >> 20, (int)SIZE_GRAIN);
     return ERR_BADARG;
 }
+
+#define SECOND_US UINT64_C(1000000)
+
+/* The first name of each factor is used in messages. */
+static const struct unit time_units[] = {{"d", 86400 * SECOND_US},
+                                         {"h", 3600 * SECOND_US},
+                                         {"m", 60 * SECOND_US},
+                                         {"min", 60 * SECOND_US},
+                                         {"s", SECOND_US},
+                                         {"sec", SECOND_US},
+                                         {"ms", 1000},
+                                         {"us", 1},
+                                         {NULL, 0}};
+
+/* Appends a duration in the largest unit that makes it a whole number. */
+static void put_duration(struct buf *buf, uint64_t us)
+{
+    const struct unit *unit = time_units;
+
+    while (us % unit->factor != 0) {
+        unit++;
+    }
+    buf_printf(buf, "%" PRIu64 "%s", us / unit->factor,
+               us == 0 ? "" : unit->name);
+}
+
+int value_duration(struct bytes text, enum value_time_unit unit, uint64_t min,
+                   uint64_t max, uint64_t *ret_count, struct buf *error)
+{
+    uint64_t unit_us = unit == VALUE_MS ? 1000 : 1;
+    uint64_t count = 0;
+    bool is_duration;
+
+    if (value_is_digits(text)) {
+        is_duration = leading_number(text, &count) > 0;
+    } else {
+        is_duration =
+            parse_amounts(text, time_units, &count) && count % unit_us == 0;
+        count /= unit_us;
+    }
+    if (is_duration && count >= min && count <= max) {
+        *ret_count = count;
+        return 0;
+    }
+    value_put_quoted(error, text);
+    buf_printf(error, " is invalid; give a duration from ");
+    put_duration(error, min * unit_us);
+    buf_printf(error, " to ");
+    put_duration(error, max * unit_us);
+    buf_printf(error, " (units: %sms, s, m, h, d)",
+               unit == VALUE_MS ? "" : "us, ");
+    return ERR_BADARG;
+}
+
+/* --- Words, names, addresses ---------------------------------------------- */
 
 int value_bool(struct bytes text, bool *ret_bool, struct buf *error)
 {

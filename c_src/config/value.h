@@ -20,9 +20,19 @@ void value_put_quoted(struct buf *buf, struct bytes text);
 int value_number(struct bytes text, uint64_t min, uint64_t max,
                  uint64_t *ret_number, struct buf *error) MUST_USE;
 
-/* Parses decimal digits, followed by nothing, KiB, MiB, GiB or TiB; the result
- * must be a multiple of 4096. Upper and lower case are equal, here and in all
- * words below. */
+/* Returns whether the text is a number without a unit. */
+bool value_is_digits(struct bytes text);
+
+/* Parses a duration such as "30s", "1.5h" or "1h30m". `unit` is that of `min`,
+ * `max`, the result, and a number without a unit. Upper and lower case are
+ * equal, here and in all words below. */
+enum value_time_unit { VALUE_US, VALUE_MS };
+int value_duration(struct bytes text, enum value_time_unit unit, uint64_t min,
+                   uint64_t max, uint64_t *ret_count,
+                   struct buf *error) MUST_USE;
+
+/* Parses a number of bytes, or a size such as "64GiB" or "1.5G". K, KB, Ki and
+ * KiB all mean 1024, and so on. The result must be a multiple of 4096. */
 int value_size(struct bytes text, uint64_t min, uint64_t max,
                uint64_t *ret_size, struct buf *error) MUST_USE;
 

@@ -1,25 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/health.h"
 
-#include <string.h>
-
 enum { WHY_SIZE_MAX = 256 };
-
-/* Returns whether a list, separated by commas, includes a name. */
-static bool has_name(struct bytes list, const char *name)
-{
-    while (list.size > 0) {
-        const uint8_t *comma = memchr(list.data, ',', list.size);
-        size_t size = comma == NULL ? list.size : (size_t)(comma - list.data);
-
-        if (bytes_is(bytes_of(list.data, size), name)) {
-            return true;
-        }
-        size += comma != NULL;
-        list = bytes_of(list.data + size, list.size - size);
-    }
-    return false;
-}
 
 /* Runs a check, and appends its line if it fails or `is_verbose` is set. */
 static bool put_check(const struct health_check *check, const void *source,
@@ -45,12 +27,10 @@ void health_answer(const struct health_check *checks, const void *source,
                    struct http_answer *answer)
 {
     bool is_verbose = http_request_query(request, "verbose", NULL);
-    struct bytes excluded = {0};
     bool is_well = true;
 
-    (void)http_request_query(request, "exclude", &excluded);
     for (; checks->name != NULL; checks++) {
-        if (!has_name(excluded, checks->name) &&
+        if (!http_request_lists(request, "exclude", checks->name) &&
             !put_check(checks, source, is_verbose, &answer->body)) {
             is_well = false;
         }

@@ -197,27 +197,89 @@ struct bytes http_request_path(const struct http_request *request)
     return bytes_of(begin, query == NULL ? size : (size_t)(query - begin));
 }
 
-bool http_request_query(const struct http_request *request, const char *name,
-                        struct bytes *ret_value)
+/* Finds the next parameter of this name after *at, which is at a separator, or
+ * NULL at the end. */
+static bool next_parameter(const struct http_request *request, const char **at,
+                           const char *name, struct bytes *ret_value)
 {
     const char *end = request->target + request->target_size;
-    const char *at = memchr(request->target, '?', request->target_size);
 
-    while (at != NULL) {
-        const char *begin = at + 1;
+    while (*at != NULL) {
+        const char *begin = *at + 1;
         const char *equals;
         const char *stop;
 
-        at = memchr(begin, '&', (size_t)(end - begin));
-        stop = at == NULL ? end : at;
+        *at = memchr(begin, '&', (size_t)(end - begin));
+        stop = *at == NULL ? end : *at;
         equals = memchr(begin, '=', (size_t)(stop - begin));
         equals = equals == NULL ? stop : equals;
         if (bytes_is(bytes_of(begin, (size_t)(equals - begin)), name)) {
-            if (ret_value != NULL) {
-                equals += equals != stop;
-                *ret_value = bytes_of(equals, (size_t)(stop - equals));
-            }
+            equals += equals != stop;
+            *ret_value = bytes_of(equals, (size_t)(stop - equals));
             return true;
+        }
+    }
+    return false;
+}
+
+bool http_request_query(const struct http_request *request, const char *name,
+                        struct bytes *ret_value)
+{
+    const char *at = memchr(request->target, '?', request->target_size);
+    struct bytes unused;
+
+    return next_parameter(request, &at, name,
+                          ret_value == NULL ? &unused : ret_value);
+}
+
+static int hex_value(uint8_t digit)
+{
+    if (digit >= '0' && digit <= '9') {
+        return digit - '0';
+    }
+    digit |= 'a' - 'A';
+    return digit >= 'a' && digit <= 'f' ? digit - 'a' + 10 : -1;
+}
+
+/* Decodes %XX and `+`. Returns the size, which is at most that of `value`. */
+static size_t decode(struct bytes value, char *ret_text)
+{
+    size_t size = 0;
+
+    for (size_t i = 0; i < value.size; i++) {
+        int byte = value.data[i] == '+' ? ' ' : value.data[i];
+
+        if (byte == '%' && i + 2 < value.size &&
+            hex_value(value.data[i + 1]) >= 0 &&
+            hex_value(value.data[i + 2]) >= 0) {
+            byte = hex_value(value.data[i + 1]) * 16 +
+                   hex_value(value.data[i + 2]);
+            i += 2;
+        }
+        ret_text[size++] = (char)byte;
+    }
+    return size;
+}
+
+bool http_request_lists(const struct http_request *request, const char *name,
+                        const char *item)
+{
+    const char *at = memchr(request->target, '?', request->target_size);
+    char text[HTTP_TARGET_SIZE_MAX];
+    struct bytes value;
+
+    while (next_parameter(request, &at, name, &value)) {
+        size_t size = decode(value, text);
+        size_t begin = 0;
+
+        for (size_t i = 0; i <= size; i++) {
+            if (i < size && text[i] != ',' && text[i] != ' ') {
+                continue;
+            }
+            if (bytes_is(bytes_of(text + begin, i - begin), item)) {
+                return true;
+            }
+            begin = i + 1;
         }
     }
     return false;

@@ -52,6 +52,12 @@ struct bytes http_request_path(const struct http_request *request);
 bool http_request_query(const struct http_request *request, const char *name,
                         struct bytes *ret_value);
 
+/* Returns whether any parameter of this name has `item` in its list, which is
+ * separated by commas and may be percent-encoded: "?exclude=a%2Cb&exclude=c".
+ */
+bool http_request_lists(const struct http_request *request, const char *name,
+                        const char *item);
+
 /* Returns the token after "Bearer" in the field Authorization; empty: none. */
 struct bytes http_request_token(const struct http_request *request);
 

@@ -76,7 +76,13 @@
 %% @doc Returns the configuration of this node, or an error in one line. `Defaults' has
 %% functions that find a data directory, its owner, and the address of a host.
 -spec read(settings(), node(), defaults()) -> {ok, config()} | {error, string()}.
-read(Settings, Node, Defaults) ->
+read(Given, Node, Defaults) ->
+    case quorate_setting:normalize(Given) of
+        {ok, Settings} -> check(Settings, Node, Defaults);
+        {error, Text} -> {error, Text}
+    end.
+
+check(Settings, Node, Defaults) ->
     try
         Known = known(Settings, ?SETTINGS),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
@@ -286,7 +292,7 @@ check_join(_, _, _) ->
             "give one of the two", []).
 
 %% Values from the environment are strings.
-node_name(_, Name) when is_atom(Name), Name =/= undefined ->
+node_name(_, Name) when is_atom(Name), Name =/= undefined, Name =/= nil ->
     Name;
 node_name(Key, Given) ->
     try unicode:characters_to_binary(Given) of

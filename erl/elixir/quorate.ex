@@ -1,12 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate do
   @moduledoc """
-  Sandboxes with one owner and a state that survives.
+  Processes with at most one owner in the cluster, and durable state.
 
-  A *sandbox* is a child specification under an id: the supervision tree of one
-  user, tenant or session. Quorate runs it on one of the worker nodes, never on
-  two at once. When that node is lost, Quorate starts the sandbox on another one
-  with its last acknowledged state.
+  A *sandbox* is a child specification with an id: the process or supervision tree
+  of one user, tenant or session. Quorate runs it on one worker node, never on two
+  at once. If that node fails, Quorate restarts the sandbox on another worker with
+  its last acknowledged state.
 
       defmodule MyApp.Counter do
         use GenServer
@@ -43,14 +43,27 @@ defmodule Quorate do
       iex> Agent.stop(pid)
       :ok
 
-  Every function answers within its deadline: 5 seconds, or `:timeout` in its
-  options, which may be a map or a keyword list. Without a majority the answer
-  is `{:error, :no_quorum}`, and nothing was changed.
+  ## Ids, options and errors
+
+  An id is a binary, an atom or an integer, and is returned as a binary: `42` and
+  `"42"` are the same id. `nil` is refused with `{:error, {:badarg, :id}}`.
+
+  Options, nested options included, are keyword lists or maps. An option set to
+  `nil` counts as not given.
+
+  Every function returns within its deadline: 5 seconds, or the option `:timeout`
+  in milliseconds (`:infinity` means the maximum, one hour). Besides the errors
+  listed for it, any function may return `{:error, :no_quorum}` (no majority;
+  nothing was changed), `{:error, :timeout}` (the outcome is unknown), and the other
+  [general errors](errors.md).
+
+  ## Starting
 
   Without configuration the application starts a member beside a distributed
   node. To start it under a supervisor of your own, set
   `config :quorate, autostart: false` and see `child_spec/1`.
   """
+  alias Quorate.Options
   import Kernel, except: [send: 2]
 
   @type id :: :quorate.any_id()
@@ -62,6 +75,7 @@ defmodule Quorate do
   @type context :: :quorate.context()
   @typedoc "A child specification in any form that supervisors take, or an MFA."
   @type spec :: :quorate.spec() | Supervisor.child_spec() | module() | {module(), term()}
+  @typedoc "A keyword list or a map."
   @type options :: map() | keyword()
 
   @doc """
@@ -81,18 +95,20 @@ defmodule Quorate do
     }
   end
 
-  @doc "Starts a member as configured, and attaches this node as a worker."
+  @doc """
+  Starts the embedded member, if one is configured, and attaches this node as a worker. `settings`
+  override the [application environment](settings.md).
+  """
   @spec start_link(keyword()) :: {:ok, pid()} | {:error, term()}
   defdelegate start_link(settings \\ []), to: :quorate
 
   @doc """
-  Returns a child specification for a process that runs once in the cluster, under its
-  registered name.
+  Returns a child specification for a process that runs once in the cluster, under its registered
+  name.
 
-  All nodes may have it in their supervision trees. The child runs on one of them; on each
-  of the others a process waits to take its place. A child that is killed because its node
-  lost its lease is started again once the name is free, and the supervisor does not count
-  that as a failure.
+  Every node may have it in its supervision tree. The child runs on one node, and the other nodes
+  stand by to take over. A child that is killed because its node lost its lease is restarted once
+  the name is free, and the supervisor does not count that as a failure.
 
       iex> name = {:via, Quorate, :clock}
       iex> clock = %{id: :clock, start: {Agent, :start_link, [fn -> 12 end, [name: name]]}}
@@ -107,7 +123,7 @@ defmodule Quorate do
   def singleton(child), do: :quorate_singleton.child_spec(Supervisor.child_spec(child, []))
 
   @doc """
-  Returns the version of the member.
+  Returns the release of the member that this node is attached to.
 
       iex> Quorate.version() =~ ~r/^\\d+\\.\\d+\\.\\d+$/
       true
@@ -133,10 +149,11 @@ defmodule Quorate do
 
   @doc "As `status/0`, with the options `:consistency` and `:timeout`."
   @spec status(options()) :: map() | {:error, reason()}
-  def status(options), do: :quorate.status(Map.new(options))
+  def status(options), do: :quorate.status(Options.to_map(options))
 
   @doc """
-  Lists the members, and whether each is up.
+  Lists the members with their name, address, role, membership status (`:standing`), and whether
+  they are up.
 
       iex> Enum.map(Quorate.members(), & &1.role)
       [:leader]
@@ -145,7 +162,7 @@ defmodule Quorate do
   defdelegate members(), to: :quorate
 
   @doc """
-  Lists the worker nodes with their capacity and load.
+  Lists the worker nodes with their capacity, load, labels and scheduling status (`:standing`).
 
       iex> node() in Enum.map(Quorate.workers(), & &1.name)
       true
@@ -156,27 +173,37 @@ defmodule Quorate do
   @doc """
   Creates a sandbox and waits until it runs.
 
-  Options:
+  The start function in `spec` gets the `t:context/0` as an extra last argument. So `{MyApp.Cart,
+  arg}` usually calls `MyApp.Cart.start_link(arg, context)`.
 
-    * `:resources`: the needs of the sandbox, `%{cpu: millicores, memory: mib}`, and others
-      as in `%{custom: %{gpu: 1}}`
-    * `:rf`: the number of replicas of its state, 1 to 7, by default 3
-    * `:priority`: 0 to 9; the highest is started first
-    * `:timeout`: milliseconds
-    * `:checkpoint`: Quorate saves the state every `interval` if it has changed;
-      `%{interval: ms, callback: {module, function}}`, both optional
-    * `:restarts`: how often a failed child is restarted on its worker, before another
-      worker gets the sandbox; `%{max: n, period: ms}`, by default 3 in 5000
-    * `:placement`: what it demands of its worker, such as
-      `%{required: %{disk: :ssd}, group: :shop, max_per_worker: 1}`
-      (docs/placement.md, What a sandbox demands)
-    * `:mode`: `:strong` (default), or `:available`: the sandbox goes on without a majority,
-      and may run twice until the cluster heals
-    * `:conflict`: the policy for a sandbox that ran twice, see `Quorate.ConflictResolver`
+  ## Options
 
-  Without a majority the answer is `{:error, :no_quorum}`, except with `mode: :available`:
-  such a sandbox starts if a worker has room, and has the status `:provisional` and the
-  epoch 0 until the cluster heals.
+    * `:checkpoint` - `[interval: ms, callback: {module, function}]`, both optional. Saves the
+      state every `:interval` (30,000) ms if it has changed.
+    * `:sleep_after` - the sandbox sleeps after this many ms without use; see `sleep/1`. Requires
+      `:checkpoint`.
+    * `:restarts` - `[max: 3, period: 5000]`: how often a crashed child is restarted on its worker
+      before it moves to another worker.
+    * `:resources` - `[cpu: millicores, memory: mib, custom: [gpu: 1]]`.
+    * `:placement` - [constraints](placement.md), such as `[required: [disk: :ssd], group: :shop,
+      max_per_worker: 1]`.
+    * `:profile` - how the first worker is chosen: `:spread` (default), `:balanced`, `:pack` or
+      `:random`.
+    * `:priority` - 0 to 9. Sandboxes with a higher priority are restarted first.
+    * `:rf` - the number of replicas of the state, 1 to 7; default 3.
+    * `:mode` - `:strong` (default) or `:available`. An available sandbox keeps running without a
+      majority, and may run twice during a partition. If it is created without a majority, it has
+      the status `:provisional` and epoch 0 until the partition heals.
+    * `:conflict` - the policy for a sandbox that ran twice; see `Quorate.ConflictResolver`.
+    * `:allow_move` - a module that may veto moves; see `:quorate_move_policy`.
+    * `:timeout` - the deadline of this call.
+
+  ## Errors
+
+  `{:already_exists, sandbox}`, `:no_capacity`, `{:no_capacity, reasons}`, `{:start_failed,
+  reason}`. After `:timeout`, `sandbox/2` tells whether the sandbox was created.
+
+  ## Examples
 
       iex> {:ok, sandbox} = Quorate.create_sandbox("bob", {MyApp.Counter, 0}, timeout: 2000)
       iex> {sandbox.id, sandbox.status, sandbox.worker == node()}
@@ -186,23 +213,28 @@ defmodule Quorate do
   """
   @spec create_sandbox(id(), spec(), options()) :: {:ok, sandbox()} | {:error, reason()}
   def create_sandbox(id, spec, options \\ %{}) do
-    :quorate.create_sandbox(id, child(spec), Map.new(options))
+    with :ok <- Options.check_id(id),
+         do: :quorate.create_sandbox(id, child(spec), Options.to_map(options))
   end
 
   @doc """
-  Stops a sandbox, and deletes it with its state.
+  Stops a sandbox, and **deletes it with its state**.
+
+  To free its memory and keep the state, use `sleep/1`.
 
       iex> Quorate.stop_sandbox("nobody")
       {:error, :not_found}
   """
   @spec stop_sandbox(id()) :: :ok | {:error, reason()}
-  defdelegate stop_sandbox(id), to: :quorate
+  def stop_sandbox(id) do
+    with :ok <- Options.check_id(id), do: :quorate.stop_sandbox(id)
+  end
 
   @doc """
-  Creates the sandbox if there is none under this id, and returns it once it runs.
+  Creates a sandbox unless it exists, and returns it once it runs.
 
-  Takes the options of `create_sandbox/3`. An existing sandbox keeps its own specification
-  and options.
+  An existing sandbox keeps its specification and options. Options and errors are those of
+  `create_sandbox/3`, except `:already_exists`.
 
       iex> {:ok, created} = Quorate.ensure_sandbox("erin", {MyApp.Counter, 41})
       iex> {:ok, found} = Quorate.ensure_sandbox("erin", {MyApp.Counter, 0})
@@ -213,27 +245,33 @@ defmodule Quorate do
   """
   @spec ensure_sandbox(id(), spec(), options()) :: {:ok, sandbox()} | {:error, reason()}
   def ensure_sandbox(id, spec, options \\ %{}) do
-    :quorate.ensure_sandbox(id, child(spec), Map.new(options))
+    with :ok <- Options.check_id(id),
+         do: :quorate.ensure_sandbox(id, child(spec), Options.to_map(options))
   end
 
   @doc """
-  Returns the sandbox once its process can be called.
+  Returns a sandbox once its process can be called.
 
-  Waits, 5 seconds or `:timeout`, while the sandbox starts, or moves away from a lost
-  worker.
+  Waits up to `:timeout` while the sandbox starts, moves or fails over, and wakes it if it sleeps.
+  Errors: `:not_found`, `{:start_failed, reason}`, `:no_capacity`.
 
       iex> Quorate.await_sandbox("nobody")
       {:error, :not_found}
   """
   @spec await_sandbox(id(), options()) :: {:ok, sandbox()} | {:error, reason()}
-  def await_sandbox(id, options \\ %{}), do: :quorate.await_sandbox(id, Map.new(options))
+  def await_sandbox(id, options \\ %{}) do
+    with :ok <- Options.check_id(id),
+         do: :quorate.await_sandbox(id, Options.to_map(options))
+  end
 
   @doc """
   Calls the process of a sandbox, or of a `:via` name, and returns `{:ok, reply}`.
 
-  Waits while the sandbox starts, or moves away from a lost worker. The request is sent
-  only once: after `{:error, :timeout}` and `{:error, {:ended, reason}}` it may have been
-  carried out.
+  Waits while the sandbox starts, moves or fails over, and wakes it if it sleeps.
+
+  The request is delivered at most once. It may have been processed after `{:error, :timeout}`,
+  and after `{:error, {:ended, reason}}`, which means that the process exited before it replied.
+  Other errors: `:not_found`, `{:start_failed, reason}`, `:no_capacity`, `:unreachable`.
 
       iex> {:ok, _} = Quorate.create_sandbox("grace", {MyApp.Counter, 41})
       iex> Quorate.call("grace", :next)
@@ -243,15 +281,19 @@ defmodule Quorate do
       iex> Quorate.call("grace", :next)
       {:error, :not_found}
   """
-  @spec call(id() | {:via, module(), term()}, term(), pos_integer()) ::
+  @spec call(id() | {:via, module(), term()}, term(), timeout()) ::
           {:ok, term()} | {:error, reason()}
-  def call(target, request, timeout \\ 5000), do: :quorate.call(target, request, timeout)
+  def call(target, request, timeout \\ 5000) do
+    with :ok <- Options.check_id(target),
+         do: :quorate.call(target, request, timeout)
+  end
 
   @doc """
-  Returns a name for calls to a sandbox, wherever it runs.
+  Returns a name that resolves to the process of a sandbox, wherever it runs.
 
-  Each use finds the current owner, as `await_sandbox/2` does, and waits at most
-  `timeout` ms for it. A call in the moment of its end exits, as with any process.
+  Each use waits at most `timeout` ms for the sandbox, as `await_sandbox/2` does. If the process
+  dies during the call, the caller exits; `call/3` returns an error instead. Raises
+  `ArgumentError` if `id` is `nil`.
 
       iex> {:ok, _} = Quorate.create_sandbox("frank", {MyApp.Counter, 41})
       iex> GenServer.call(Quorate.via("frank"), :next)
@@ -259,49 +301,64 @@ defmodule Quorate do
       iex> Quorate.stop_sandbox("frank")
       :ok
   """
-  @spec via(id(), pos_integer()) :: {:via, module(), :quorate.sandbox_name()}
+  @spec via(id(), timeout()) :: {:via, module(), :quorate.sandbox_name()}
   def via(id, timeout \\ 5000) do
+    if id == nil, do: raise(ArgumentError, "nil is not a sandbox id")
     {:via, :quorate, name} = :quorate.via(id, timeout)
     {:via, __MODULE__, name}
   end
 
   @doc """
-  Starts a failed sandbox again, with its state. Has no effect on a running one.
+  Restarts a failed sandbox with its state. Has no effect on a running sandbox.
 
       iex> Quorate.retry_sandbox("nobody")
       {:error, :not_found}
   """
   @spec retry_sandbox(id()) :: :ok | {:error, reason()}
-  defdelegate retry_sandbox(id), to: :quorate
+  def retry_sandbox(id) do
+    with :ok <- Options.check_id(id), do: :quorate.retry_sandbox(id)
+  end
 
   @doc """
-  Moves a sandbox to another worker, with its state, and returns it once it runs there.
+  Moves a sandbox with its state to another worker, and returns it once it runs there.
 
-  Callers that use `via/2` or `await_sandbox/2` wait meanwhile. If the last state can't be
-  saved, the sandbox stays where it is: `{:error, :not_moved}`. The option is `:timeout`.
+  Callers that use `call/3` or `via/2` wait during the move. The only option is `:timeout`.
+
+  Errors: `:not_moved` (the final state could not be saved, or `:allow_move` vetoed; the sandbox
+  keeps running where it is), `:not_found`, `:unknown_worker`, `:worker_not_ready`,
+  `:no_capacity`, `:moving`, `:sleeping`.
 
       iex> Quorate.move_sandbox("nobody", node())
       {:error, :not_found}
   """
-  @spec move_sandbox(id(), node(), Enumerable.t()) :: {:ok, map()} | {:error, reason()}
-  def move_sandbox(id, worker, options \\ %{}),
-    do: :quorate.move_sandbox(id, worker, Map.new(options))
+  @spec move_sandbox(id(), node(), options()) :: {:ok, map()} | {:error, reason()}
+  def move_sandbox(id, worker, options \\ %{}) do
+    with :ok <- Options.check_id(id),
+         do: :quorate.move_sandbox(id, worker, Options.to_map(options))
+  end
 
   @doc """
-  Changes options of a sandbox while it exists: `:resources`, `:rf`, `:priority`, `:conflict`,
-  `:checkpoint`, `:restarts`, `:sleep_after`, `:placement`. Those that are not given stay.
+  Changes options of a sandbox without restarting it.
+
+  Accepts `:resources`, `:rf`, `:priority`, `:conflict`, `:allow_move`, `:checkpoint`,
+  `:restarts`, `:sleep_after` and `:placement`; see `create_sandbox/3`. Options that are not given
+  keep their values. Errors: `:not_found`, `:no_capacity`, `{:badarg, :no_checkpoint}`.
 
       iex> Quorate.change_sandbox("nobody", priority: 7)
       {:error, :not_found}
   """
-  @spec change_sandbox(id(), Enumerable.t()) :: :ok | {:error, reason()}
-  def change_sandbox(id, options), do: :quorate.change_sandbox(id, Map.new(options))
+  @spec change_sandbox(id(), options()) :: :ok | {:error, reason()}
+  def change_sandbox(id, options) do
+    with :ok <- Options.check_id(id),
+         do: :quorate.change_sandbox(id, Options.to_map(options))
+  end
 
   @doc """
-  Puts a sandbox to sleep, and doesn't wait for that.
+  Puts a sandbox to sleep, without waiting.
 
-  Its last state is saved, and its processes end. It needs no room on a worker until somebody
-  calls it, by `call/3` or `via/2`, or wakes it. It must have checkpoints, and not be pinned.
+  Its state is saved and its processes are stopped. It uses no capacity on any worker until
+  `call/3`, `via/2` or `wake/2` restarts it. Errors: `:not_found`, `{:badarg, :no_checkpoint}`,
+  `:pinned`, `:busy` (it is starting or moving).
 
       iex> {:ok, _} = Quorate.create_sandbox("heidi", {MyApp.Counter, 41}, checkpoint: %{})
       iex> Quorate.sleep("heidi")
@@ -312,34 +369,48 @@ defmodule Quorate do
       :ok
   """
   @spec sleep(id()) :: :ok | {:error, reason()}
-  defdelegate sleep(id), to: :quorate
+  def sleep(id) do
+    with :ok <- Options.check_id(id), do: :quorate.sleep(id)
+  end
 
   @doc """
-  Wakes a sandbox, on any worker, and returns it once it runs. The option is `:timeout`.
+  Wakes a sleeping sandbox on any worker, and returns it once it runs.
+
+  The only option is `:timeout`. Errors: `:not_found`, `:no_capacity`, `{:start_failed, reason}`.
 
       iex> Quorate.wake("nobody")
       {:error, :not_found}
   """
-  @spec wake(id(), Enumerable.t()) :: {:ok, map()} | {:error, reason()}
-  def wake(id, options \\ %{}), do: :quorate.wake(id, Map.new(options))
+  @spec wake(id(), options()) :: {:ok, map()} | {:error, reason()}
+  def wake(id, options \\ %{}) do
+    with :ok <- Options.check_id(id),
+         do: :quorate.wake(id, Options.to_map(options))
+  end
 
   @doc """
-  Pins a sandbox to its worker: it moves only by `move_sandbox/3`, and as the last one from a
-  drained worker. `unpin/1` takes it back.
+  Pins a sandbox to its worker.
+
+  The rebalancer leaves it there, and a drain moves it last. It still moves by `move_sandbox/3`,
+  and if its worker fails.
 
       iex> Quorate.pin("nobody")
       {:error, :not_found}
   """
   @spec pin(id()) :: :ok | {:error, reason()}
-  defdelegate pin(id), to: :quorate
+  def pin(id) do
+    with :ok <- Options.check_id(id), do: :quorate.pin(id)
+  end
 
-  @doc "Takes `pin/1` back."
+  @doc "Unpins a sandbox, so that the rebalancer may move it."
   @spec unpin(id()) :: :ok | {:error, reason()}
-  defdelegate unpin(id), to: :quorate
+  def unpin(id) do
+    with :ok <- Options.check_id(id), do: :quorate.unpin(id)
+  end
 
   @doc """
-  Gives a worker no more sandboxes. Those that it has stay. This lasts until `uncordon/1`, also
-  when the node is restarted.
+  Stops placing sandboxes on a worker.
+
+  Its current sandboxes stay. The cordon survives restarts of the node, until `uncordon/1`.
 
       iex> Quorate.cordon(:nobody@nowhere)
       {:error, :unknown_worker}
@@ -347,25 +418,32 @@ defmodule Quorate do
   @spec cordon(node()) :: :ok | {:error, reason()}
   defdelegate cordon(worker), to: :quorate
 
-  @doc "Gives a worker sandboxes again, and ends a drain."
+  @doc "Lets a worker accept sandboxes again, and cancels a drain."
   @spec uncordon(node()) :: :ok | {:error, reason()}
   defdelegate uncordon(worker), to: :quorate
 
   @doc """
-  Cordons a worker, moves its sandboxes to others, and returns once none is left, so that the
-  node can be stopped.
+  Cordons a worker, moves its sandboxes to other workers, and returns once none is left, so that
+  the node can be stopped.
 
-  After `:timeout` ms (60,000) the rest stays there, and the answer is
-  `{:error, {:left, ids}}` with the first 100.
+  Errors: `:unknown_worker`; `{:left, ids}` after `:timeout` (60,000 ms), with the first 100
+  sandboxes that are still there.
   """
-  @spec drain(node(), Enumerable.t()) :: :ok | {:error, reason()}
-  def drain(worker, options \\ %{}), do: :quorate.drain(worker, Map.new(options))
+  @spec drain(node(), options()) :: :ok | {:error, reason()}
+  def drain(worker, options \\ %{}), do: :quorate.drain(worker, Options.to_map(options))
 
   @doc """
-  Sets the labels of a worker, in place of earlier ones. `workers/0` returns them, with binaries
-  as keys and values.
+  Replaces all labels of a worker.
+
+  Placement constraints refer to labels, and `workers/0` returns them as binaries. Errors:
+  `:unknown_worker`, `{:badarg, :labels}`.
+
+      iex> Quorate.label_worker(node(), zone: :a, gpu: "2")
+      :ok
+      iex> Quorate.label_worker(node(), [])
+      :ok
   """
-  @spec label_worker(node(), map()) :: :ok | {:error, reason()}
+  @spec label_worker(node(), options()) :: :ok | {:error, reason()}
   defdelegate label_worker(worker, labels), to: :quorate
 
   @doc """
@@ -381,7 +459,10 @@ defmodule Quorate do
       {:error, :not_found}
   """
   @spec sandbox(id(), options()) :: {:ok, sandbox()} | {:error, reason()}
-  def sandbox(id, options \\ %{}), do: :quorate.sandbox(id, Map.new(options))
+  def sandbox(id, options \\ %{}) do
+    with :ok <- Options.check_id(id),
+         do: :quorate.sandbox(id, Options.to_map(options))
+  end
 
   @doc """
   Lists sandboxes, sorted by id.
@@ -395,12 +476,14 @@ defmodule Quorate do
       :ok
   """
   @spec sandboxes(options()) :: [sandbox()] | {:error, reason()}
-  def sandboxes(options \\ %{}), do: :quorate.sandboxes(Map.new(options))
+  def sandboxes(options \\ %{}), do: :quorate.sandboxes(Options.to_map(options))
 
   @doc """
   Saves the state of the sandbox that the calling process belongs to.
 
-  `{:ok, _}` means that a majority of its replicas has the state on disk.
+  `{:ok, _}` means that a majority of its replicas has the state on disk. Errors: `{:stale_epoch,
+  current}` (the sandbox has a newer owner), `:no_space`, `:io`, and `{:badarg, _}` outside a
+  sandbox or for a state above 64 MiB.
 
       iex> Quorate.replicate_state(:nowhere)
       {:error, {:badarg, :not_in_sandbox}}
@@ -410,26 +493,32 @@ defmodule Quorate do
 
   @doc "As `replicate_state/1`, with the option `:timeout`."
   @spec replicate_state(term(), options()) :: {:ok, map()} | {:error, reason()}
-  def replicate_state(state, options), do: :quorate.replicate_state(state, Map.new(options))
+  def replicate_state(state, options),
+    do: :quorate.replicate_state(state, Options.to_map(options))
 
   @doc "Saves the state of a sandbox; see `Quorate.StateReplicator.replicate_state/4`."
   @spec replicate_state(id(), epoch(), term(), options()) :: {:ok, map()} | {:error, reason()}
   def replicate_state(id, epoch, state, options \\ %{}) do
-    :quorate.replicate_state(id, epoch, state, Map.new(options))
+    with :ok <- Options.check_id(id),
+         do: :quorate.replicate_state(id, epoch, state, Options.to_map(options))
   end
 
   @doc """
-  Returns the newest acknowledged state, from a majority of the replicas.
+  Reads the last acknowledged state from a majority of the replicas.
 
       iex> Quorate.recover_state("nobody")
       {:error, :not_found}
   """
   @spec recover_state(id()) :: {:ok, term(), version()} | {:error, reason()}
-  defdelegate recover_state(id), to: :quorate
+  def recover_state(id) do
+    with :ok <- Options.check_id(id), do: :quorate.recover_state(id)
+  end
 
-  @doc "Returns the state in this member's own replica, which may be out of date."
+  @doc "Reads the state from the member's local replica, which may be stale or missing."
   @spec get_state(id()) :: {:ok, term(), version()} | {:error, reason()}
-  defdelegate get_state(id), to: :quorate
+  def get_state(id) do
+    with :ok <- Options.check_id(id), do: :quorate.get_state(id)
+  end
 
   @doc """
   Returns the epoch of the sandbox that the calling process belongs to.
@@ -451,7 +540,7 @@ defmodule Quorate do
   defdelegate sandbox_id(), to: :quorate
 
   @doc """
-  Checks whether an epoch is the current owner's.
+  Checks that an epoch belongs to the current owner of a sandbox; see [fencing](fencing.md).
 
       iex> {:ok, %{epoch: epoch}} = Quorate.create_sandbox("dave", {MyApp.Counter, 0})
       iex> Quorate.check_epoch("dave", epoch)
@@ -462,9 +551,11 @@ defmodule Quorate do
       :ok
   """
   @spec check_epoch(id(), epoch()) :: {:ok, :current} | {:error, reason()}
-  defdelegate check_epoch(id, epoch), to: :quorate
+  def check_epoch(id, epoch) do
+    with :ok <- Options.check_id(id), do: :quorate.check_epoch(id, epoch)
+  end
 
-  @doc "Returns whether the member that this node talks to can reach a majority."
+  @doc "Returns whether the member that this node is attached to can reach a majority."
   @spec has_quorum() :: boolean()
   defdelegate has_quorum(), to: :quorate
 
@@ -472,10 +563,10 @@ defmodule Quorate do
   @spec execute_with_quorum({module(), atom(), [term()]} | (() -> term()), options()) ::
           {:ok, term(), non_neg_integer()} | {:error, term()}
   def execute_with_quorum(work, options \\ %{}),
-    do: :quorate.execute_with_quorum(work, Map.new(options))
+    do: :quorate.execute_with_quorum(work, Options.to_map(options))
 
-  @doc "Returns the worker on which a sandbox with these needs would start."
-  @spec select_optimal_node(map()) :: {:ok, node()} | {:error, reason()}
+  @doc "Returns the worker on which a sandbox with these resources would be placed."
+  @spec select_optimal_node(options()) :: {:ok, node()} | {:error, reason()}
   def select_optimal_node(resources \\ %{}), do: :quorate.select_optimal_node(resources)
 
   @doc """
@@ -496,7 +587,7 @@ defmodule Quorate do
       true
   """
   @spec history(options()) :: map() | {:error, reason()}
-  def history(options \\ %{}), do: :quorate.history(Map.new(options))
+  def history(options \\ %{}), do: :quorate.history(Options.to_map(options))
 
   @doc """
   Returns the log level of the connected member.
@@ -522,25 +613,36 @@ defmodule Quorate do
   @doc """
   Adds a member that was started with `--join`, and returns all voters.
 
-  The option `:address` is the string `"HOST:PORT"` under which the others reach it.
+  Options: `:address` (required), the `"HOST:PORT"` at which the other members reach it;
+  `:timeout` (60,000 ms). Errors: `:already_member`, `:unreachable`, `{:refused, why}`,
+  `:stalled`, `:too_slow`, `:limit` (7 voters), `:busy` (another membership change is in
+  progress).
   """
   @spec add_member(node(), options()) :: {:ok, [node()]} | {:error, reason()}
-  def add_member(member, options), do: :quorate.add_member(member, Map.new(options))
-
-  @doc "Removes a member, running or lost, and returns the remaining voters."
-  @spec remove_member(node(), options()) :: {:ok, [node()]} | {:error, reason()}
-  def remove_member(member, options \\ %{}),
-    do: :quorate.remove_member(member, Map.new(options))
+  def add_member(member, options), do: :quorate.add_member(member, Options.to_map(options))
 
   @doc """
-  Makes a voter the leader, and waits until it is.
+  Removes a running or failed member, and returns the remaining voters.
+
+  The only option is `:timeout` (60,000 ms). Errors: `:not_found`, `:last_member`,
+  `{:holds_states, count}`, `:busy`.
+  """
+  @spec remove_member(node(), options()) :: {:ok, [node()]} | {:error, reason()}
+  def remove_member(member, options \\ %{}),
+    do: :quorate.remove_member(member, Options.to_map(options))
+
+  @doc """
+  Makes a voter the leader, and waits until it leads.
+
+  The only option is `:timeout`. Errors: `:not_found`, `:not_a_voter`, `:not_up`,
+  `:not_taken_over`.
 
       iex> Quorate.transfer_leadership(:"nobody@127.0.0.1")
       {:error, :not_found}
   """
   @spec transfer_leadership(node(), options()) :: {:ok, node()} | {:error, reason()}
   def transfer_leadership(member, options \\ %{}),
-    do: :quorate.transfer_leadership(member, Map.new(options))
+    do: :quorate.transfer_leadership(member, Options.to_map(options))
 
   @doc """
   Registers a process under a name that is unique in the cluster, for
@@ -567,13 +669,13 @@ defmodule Quorate do
   @doc """
   Returns the process with this name, for calls and messages.
 
-  It looks in the memory of this node first, so the answer may be as old as a lease
-  (docs/guarantees.md, Names). `Quorate.ConsistencyManager.whereis/1` always asks the cluster.
+  Lookups are cached on this node, so the result may be up to one lease period old; see the
+  [guarantees](guarantees.md). `Quorate.ConsistencyManager.whereis/1` always asks the cluster.
   """
   @spec whereis_name(term()) :: pid() | :undefined
   defdelegate whereis_name(name), to: :quorate
 
-  @doc "Frees a name."
+  @doc "Unregisters a name, whichever process has it."
   @spec unregister_name(term()) :: :ok
   defdelegate unregister_name(name), to: :quorate
 
@@ -592,13 +694,14 @@ defmodule Quorate do
   defp child(spec), do: spec
 
   @doc """
-  Subscribes a process to partitions.
+  Subscribes a process to events.
 
-  The process gets `{:quorate, :partition, report}` and `{:quorate, :healed, report}`. The
-  member `node(reference)` keeps the subscription until the process ends or the connection
-  to the member is lost. With `:clusters` the process gets
-  `{:quorate, :clusters_apart, [cluster]}` while connected nodes belong to another cluster that
-  can't become one with this one.
+  With `:partition` the process gets `{:quorate, :partition, report}` and `{:quorate, :healed,
+  report}`. With `:clusters` it gets `{:quorate, :clusters_apart, [cluster]}` while connected
+  nodes belong to a cluster that can't be merged with this cluster.
+
+  The member `node(reference)` stores the subscription until the process exits or the connection
+  to that member is lost.
 
       iex> {:ok, reference} = Quorate.subscribe(:partition, self())
       iex> Quorate.unsubscribe(reference)
@@ -607,7 +710,7 @@ defmodule Quorate do
   @spec subscribe(:partition | :clusters, pid()) :: {:ok, reference()} | {:error, reason()}
   defdelegate subscribe(topic, pid), to: :quorate
 
-  @doc "Ends a subscription."
+  @doc "Cancels a subscription."
   @spec unsubscribe(reference()) :: :ok | {:error, reason()}
   defdelegate unsubscribe(reference), to: :quorate
 end

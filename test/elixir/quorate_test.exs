@@ -33,6 +33,64 @@ defmodule QuorateTest do
     end
   end
 
+  test "an integer is an id, and nil is not" do
+    assert {:ok, %{id: "42", epoch: epoch}} = Quorate.ensure_sandbox(42, {MyApp.Counter, 0})
+    assert Quorate.call(42, :next, :infinity) == {:ok, 1}
+    assert GenServer.call(Quorate.via(42, :infinity), :next) == 2
+    assert {:ok, _} = Quorate.replicate_state(42, epoch, 7)
+    assert {:ok, 7, _} = Quorate.recover_state("42")
+    assert Quorate.stop_sandbox(42) == :ok
+
+    for result <- [
+          Quorate.create_sandbox(nil, {MyApp.Counter, 0}),
+          Quorate.ensure_sandbox(nil, {MyApp.Counter, 0}),
+          Quorate.call(nil, :next),
+          Quorate.sandbox(nil),
+          Quorate.stop_sandbox(nil),
+          Quorate.StateReplicator.recover_state(nil)
+        ],
+        do: assert(result == {:error, {:badarg, :id}})
+
+    assert_raise ArgumentError, fn -> Quorate.via(nil) end
+  end
+
+  test "nested options are keyword lists or maps, and nil is not given" do
+    sandbox =
+      sandbox({MyApp.Counter, 0},
+        checkpoint: [interval: 1000, callback: nil],
+        resources: [cpu: 1, custom: []],
+        restarts: [max: 1],
+        placement: [group: :shop, forbidden: [disk: :tape]],
+        priority: nil,
+        timeout: :infinity
+      )
+
+    assert Quorate.change_sandbox(sandbox.id, restarts: [max: 2], checkpoint: []) == :ok
+    assert {:ok, _} = Quorate.await_sandbox(sandbox.id, timeout: :infinity)
+    assert Quorate.select_optimal_node(cpu: 1) == {:ok, node()}
+    assert {:ok, %{moves: []}} = Quorate.LoadRebalancer.plan(limit: 1)
+
+    start_supervised!(
+      {Quorate.Supervisor, name: Keywords, context: false, checkpoint: [interval: 1000]}
+    )
+
+    child = %{id: 1, start: {Agent, :start_link, [fn -> 1 end]}}
+    assert {:ok, _} = Quorate.Supervisor.start_child(Keywords, child, restarts: [max: 1])
+    assert Quorate.Supervisor.terminate_child(Keywords, 1) == :ok
+  end
+
+  defmodule Plain do
+    @moduledoc false
+    use Agent
+    def start_link(_arg), do: Agent.start_link(fn -> :plain end)
+  end
+
+  test "a start function without the context gets a hint, and leaves the id free" do
+    assert {:error, {:start_failed, {:undef, hint}}} = Quorate.create_sandbox("plain", Plain)
+    assert hint =~ "QuorateTest.Plain.start_link/2 is not exported"
+    assert Quorate.sandbox("plain") == {:error, :not_found}
+  end
+
   test "a wrong specification is refused at once" do
     assert {:error, {:badarg, {:bad_spec, _}}} = Quorate.create_sandbox("bad", %{start: :x})
   end

@@ -12,7 +12,8 @@ suite() ->
 all() ->
     [version, help, status_as_json, status_as_table, members, workers, sandboxes,
      many_sandboxes, by_name_alone, settings_from_file_and_environment, stronger_origin_wins,
-     settings_in_effect,
+     settings_in_effect, settings_are_checked_as_by_start, labels_as_typed, ids_as_typed,
+     words_and_units_as_typed,
      unknown_command, unknown_option, bad_values, no_target, no_cookie, wrong_cookie,
      nobody_there, silent_target, restarted_target, without_quorum, variables_by_other_names,
      clean_stop].
@@ -194,6 +195,84 @@ settings_in_effect(Config) ->
     ?assertEqual(nomatch, binary:match(Table, string:trim(Cookie))),
     {78, <<>>, Error} = run(Config, Args ++ ["--ttl-owner-ms", "20000"]),
     one_line(Error, "ttl_owner_ms").
+
+settings_are_checked_as_by_start(Config) ->
+    #{work := Work} = ?config(context, Config),
+    Common = ["--name", "s@127.0.0.1", "--data-dir", filename:join(Work, "s"), "--epmd=false"],
+    Missing = filename:join(Work, "missing"),
+    [begin
+         {78, _, Error} = run(Config, ["settings" | Common ++ Args]),
+         one_line(Error, About),
+         {78, _, Log} = run(Config, ["start" | Common ++ Args]),
+         ?assertNotEqual(nomatch, string:find(Log, About))
+     end || {About, Args} <-
+        [{"missing", ["--cookie-file", Missing]},
+         {"missing", ["--peer-cookie", "a@*=" ++ Missing | cookie(Config)]},
+         {"missing", ["--http-listen", "localhost:0", "--http-token-file", Missing
+                      | cookie(Config)]},
+         {"missing", ["--tls-cert-file", Missing, "--tls-key-file", Missing,
+                      "--tls-ca-file", Missing | cookie(Config)]}]],
+    {0, Table, <<>>} = run(Config, ["settings", "--http-listen", "localhost:0", "--state-map-size",
+                                    "8Gi", "--replace-after-ms", "2m" | Common ++ cookie(Config)]),
+    ?assertMatch({match, _}, re:run(Table, "replace_after_ms .* 120000\n(?s).* 8GiB\n")).
+
+labels_as_typed(Config) ->
+    #{node := Node} = Worker = ?config(worker, Config),
+    Label = fun(Words) -> ask(Config, ["worker", "label", atom_to_list(Node) ++ "\r" | Words]) end,
+    Labels = fun() -> [L || #{labels := L} <- quorate_ct:call(Worker, quorate, workers, [])] end,
+    Meant = #{<<"zone">> => <<"a">>, <<"rack">> => <<"7">>},
+    [begin
+         {0, <<>>, <<>>} = Label(Words),
+         quorate_ct:await({labels, Words}, fun() -> Labels() =:= [Expected] end)
+     end || {Words, Expected} <- [{["zone=a,rack=7"], Meant},
+                                  {["zones=a,b"], #{<<"zones">> => <<"a,b">>}},
+                                  {["zone = a,", "rack=7 \r"], Meant}]],
+    [begin
+         {64, <<>>, Error} = Label(Words),
+         one_line(Error, About)
+     end || {Words, About} <- [{["=a"], "KEY=VALUE"}, {[""], "KEY=VALUE"}, {[","], "KEY=VALUE"},
+                               {["zone=\"a\""], "quotes"}, {["zone=a", "zone=b"], "twice"},
+                               {["zone=a rack=7"], "commas"}, {["zone=a,b,rack=7"], "KEY=VALUE"},
+                               {["a=" ++ lists:duplicate(5000, $x)], "4096"}]],
+    quorate_ct:await(shown, fun() ->
+        {0, Table, <<>>} = ask(Config, ["workers"]),
+        re:run(Table, "LABELS\n.* (rack=7,zone=a|zone=a,rack=7)\n", [{capture, none}]) =:= match
+    end),
+    {0, <<>>, <<>>} = Label([]).
+
+ids_as_typed(Config) ->
+    [Member | _] = ?config(members, Config),
+    Ask = fun(Function, Args) ->
+        quorate_ct:ask(?config(client, Config), Member, {quorate, Function}, Args)
+    end,
+    {ok, #{id := <<"-7">>}} = Ask(create_sandbox, [-7, ct_counter:spec()]),
+    {0, <<>>, <<>>} = run(Config, ["sandbox", "pin", "-t", target(Member) | cookie(Config)]
+                                  ++ ["--", "-7"]),
+    ?assertMatch({ok, #{pinned := true}}, Ask(sandbox, [<<"-7">>])),
+    ok = Ask(stop_sandbox, [-7]),
+    [begin
+         {64, <<>>, Error} = ask(Config, Args),
+         one_line(Error, About)
+     end || {Args, About} <- [{["sandbox", "pin", "-7"], "put --"}, {["explain", ""], "255"},
+                              {["sandbox", "wake", lists:duplicate(256, $x)], "255"},
+                              {["worker", "cordon", ""], "badarg"}]].
+
+words_and_units_as_typed(Config) ->
+    [?assertMatch({_, {0, _, <<>>}}, {Args, ask(Config, Args)})
+     || Args <- [["log", "level", "DEBUG", "--part", "Links"],
+                 ["log", "level", "Default", "--part", "links"],
+                 ["top", "--once", "--sort", "Memory"], ["status", "--timeout", "30s"],
+                 ["wait", "--timeout", "15000ms"], ["rebalance", "PAUSE", "10m"]]],
+    quorate_ct:await(paused, fun() ->
+        {0, Json, <<>>} = ask(Config, ["status", "-o", "json"]),
+        #{<<"rebalancing_paused_s">> := Left} = ct_json:decode(Json),
+        Left > 500 andalso Left =< 601
+    end),
+    {0, _, <<>>} = ask(Config, ["rebalance", "resume"]),
+    [begin
+         {64, <<>>, Error} = ask(Config, ["rebalance", "pause", Time]),
+         one_line(Error, "7d")
+     end || Time <- ["30d", "2592000000"]].
 
 unknown_command(Config) ->
     {64, <<>>, Error} = run(Config, ["statsu"]),

@@ -101,10 +101,11 @@ a_token_from_a_file(Config) ->
     Context = ?config(context, Config),
     [Port] = quorate_ct:free_ports(1),
     File = filename:join(?config(priv_dir, Config), "token"),
-    ok = file:write_file(File, "of-ours\n"),
+    ok = file:write_file(File, "of-ours \n"),
     ok = file:change_mode(File, 8#600),
     M = quorate_ct:member(Context, "alone", [{"alone", hd(quorate_ct:free_ports(1))}],
-                          listen(Port) ++ ["--http-token-file", File]),
+                          ["--http-listen", "localhost:" ++ integer_to_list(Port),
+                           "--http-token-file", File]),
     _ = quorate_ct:start_member(Context, M),
     quorate_ct:await(serves, fun() ->
         case catch get(Port, "/livez") of
@@ -114,7 +115,7 @@ a_token_from_a_file(Config) ->
     end),
     ?assertMatch({401, _}, get(Port, "/metrics")),
     ?assertMatch({200, _}, get(Port, "/metrics", [{"Authorization", "Bearer of-ours"}])),
-    ok = file:write_file(File, "newer\n"),
+    ok = file:write_file(File, " newer \r\n"),
     ok = quorate_ct:signal(quorate_ct:os_pid(Context, "alone"), "HUP"),
     quorate_ct:await(new_token, fun() ->
         get(Port, "/livez", [{"Authorization", "Bearer newer"}]) =:= {200, <<"ok\n">>}

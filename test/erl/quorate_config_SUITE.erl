@@ -11,7 +11,8 @@
          certificates_become_arguments/1, members_to_join_become_arguments/1,
          addresses_are_written_as_the_member_reads_them/1, mistakes_are_one_line/1,
          without_a_home_a_directory_must_be_given/1, a_cluster_grows_by_itself/1,
-         other_settings_are_passed_on/1]).
+         other_settings_are_passed_on/1, values_as_people_type_them/1,
+         misleading_values_are_refused/1, autostart_may_be_a_string/1]).
 
 -define(NODE, 'w1@127.0.0.1').
 -define(JOURNAL, #{dir => {dir_of, ?NODE}, size => 16777216}).
@@ -146,6 +147,53 @@ addresses_are_written_as_the_member_reads_them(_) ->
 arguments(Address) ->
     {ok, #{own := Own}} = read([{listen, Address}, {data_dir, "/d"}]),
     quorate_config:arguments(Own).
+
+values_as_people_type_them(_) ->
+    [begin
+         {ok, _} = Expected = read(Plain),
+         ?assertEqual({Typed, Expected}, {Typed, read(Typed)})
+     end || {Plain, Typed} <-
+        [{[], [{Key, nil} || Key <- [member, name, data_dir, listen, tls, cluster, capacity]]},
+         {[], [{member, {supervised, [{data_dir, nil}]}}, {settings, [{log_level, nil}]}]},
+         {[{data_dir, <<"/q">>}], [{data_dir, <<" /q\r\n">>}]},
+         {[{data_dir, "/q"}, {cluster, blue}], [{data_dir, "/q\n"}, {cluster, <<"blue\n">>}]},
+         {[{capacity, #{cpu => 5}}, {max_load, #{memory => 90}}],
+          [{capacity, [{cpu, 5}]}, {max_load, [{memory, <<"90">>}, {cpu, nil}]}]},
+         {[{cluster_size, 3}, {found, false}, {on_stop, leave}, {lookups, cluster}],
+          [{cluster_size, <<"3">>}, {found, "No"}, {on_stop, <<"LEAVE">>}, {lookups, "cluster"}]},
+         {[{member, {existing, ['a@h', 'b@h']}}], [{member, {existing, <<"a@h, b@h\n">>}}]},
+         {[{join, [{'a@h', {"h", 1}}]}], [{join, <<"a@h=h:1">>}]},
+         {[{ownership_journal, #{size => 1048576}}], [{ownership_journal, [{size, "1MiB"}]}]},
+         {[{ownership_journal, off}], [{ownership_journal, <<"off">>}]}]],
+    [?assertEqual("[::1]:2", lists:nth(8, arguments(Address)))
+     || Address <- [{"::1", 2}, {<<"::1">>, <<"2">>}, {"[::1]", 2}, <<"[::1]:2">>]].
+
+misleading_values_are_refused(_) ->
+    [begin
+         {error, Text} = read(Settings),
+         ?assertNotEqual({Text, nomatch}, {Text, string:find(Text, Hint)})
+     end || {Hint, Settings} <- [{"expands ~", [{data_dir, "~/q"}]},
+                                 {"expands ~", [{ownership_journal, #{dir => <<"~/q">>}}]},
+                                 {"expands ~", [{settings, #{ownership_journal_dir => "~/q"}}]},
+                                 {"quotes", [{data_dir, "\"/q\""}]},
+                                 {"control", [{data_dir, "/q\n/r"}]},
+                                 {"empty", [{data_dir, <<>>}]},
+                                 {"host name", [{listen, {"a b", 1}}]},
+                                 {"NAME@HOST", [{member, {existing, [nil]}}]}]].
+
+autostart_may_be_a_string(_) ->
+    _ = application:load(quorate),
+    try
+        ok = application:set_env(quorate, autostart, <<"False\n">>),
+        {ok, Empty} = quorate_app:start(normal, []),
+        ?assertEqual([], supervisor:which_children(Empty)),
+        ok = gen_server:stop(Empty),
+        ok = application:set_env(quorate, autostart, "never"),
+        ?assertMatch({error, "quorate: autostart is true or false" ++ _},
+                     quorate_app:start(normal, []))
+    after
+        application:unset_env(quorate, autostart)
+    end.
 
 mistakes_are_one_line(_) ->
     [begin

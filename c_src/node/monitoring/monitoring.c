@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "config/text.h"
 #include "io/http_server.h"
 #include "node/links/links.h"
 #include "node/monitoring/internal.h"
@@ -51,6 +52,36 @@ static const struct http_page pages[] = {
     {0},
 };
 
+/* Reads the token file. HTTP drops the blanks around a field's value, so no
+ * client could send a token that includes them. */
+static int read_token(const char *path, struct buf *file,
+                      struct bytes *ret_token, struct buf *error)
+{
+    int rv = path[0] == '\0' ? 0 : sys_read_cookie(path, file, error);
+
+    *ret_token = text_trimmed(buf_bytes(file));
+    return rv;
+}
+
+int monitoring_check(const struct settings *settings, struct tls *tls,
+                     struct buf *error)
+{
+    struct http_server_config config = {.address = settings->http_listen.host,
+                                        .tls = tls};
+    struct buf token;
+    int rv;
+
+    if (settings->http_listen.text[0] == '\0') {
+        return 0;
+    }
+    buf_init(&token, TOKEN_SIZE_MAX);
+    rv = read_token(settings->http_token_file, &token, &config.site.token,
+                    error);
+    rv = rv != 0 ? rv : http_server_check(&config, error);
+    buf_wipe(&token);
+    return rv;
+}
+
 int monitoring_listen(struct node *node, struct buf *error)
 {
     const struct settings *settings = node->settings;
@@ -66,10 +97,8 @@ int monitoring_listen(struct node *node, struct buf *error)
         return rv;
     }
     buf_init(&token, TOKEN_SIZE_MAX);
-    if (settings->http_token_file[0] != '\0') {
-        rv = sys_read_cookie(settings->http_token_file, &token, error);
-        config.site.token = buf_bytes(&token);
-    }
+    rv = read_token(settings->http_token_file, &token, &config.site.token,
+                    error);
     if (rv == 0) {
         rv = http_server_new(node->loop, &config, error, &monitoring->http);
     }
@@ -85,6 +114,7 @@ void monitoring_reload_token(struct node *node)
 {
     const char *path = node->settings->http_token_file;
     struct buf token;
+    struct bytes trimmed;
     struct buf error;
     int rv;
 
@@ -93,9 +123,9 @@ void monitoring_reload_token(struct node *node)
     }
     buf_init(&token, TOKEN_SIZE_MAX);
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
-    rv = sys_read_cookie(path, &token, &error);
+    rv = read_token(path, &token, &trimmed, &error);
     if (rv == 0) {
-        rv = http_server_set_token(node->monitoring->http, buf_bytes(&token));
+        rv = http_server_set_token(node->monitoring->http, trimmed);
         if (rv != 0) {
             buf_printf(&error, "%s", err_text(rv));
         }

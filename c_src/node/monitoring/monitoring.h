@@ -30,4 +30,11 @@ void monitoring_reload_token(struct node *node);
 /* Returns the metrics of all parts. */
 const struct metric *const *monitoring_rows(const struct node *node);
 
+struct settings;
+struct tls;
+
+/* Checks the HTTP settings as monitoring_listen() does, without listening. */
+int monitoring_check(const struct settings *settings, struct tls *tls,
+                     struct buf *error) MUST_USE;
+
 #endif

@@ -29,6 +29,7 @@ defmodule Quorate.ConflictResolver do
       iex> Quorate.stop_sandbox("frank")
       :ok
   """
+  alias Quorate.Options
 
   @type conflict :: :quorate.conflict()
 
@@ -38,12 +39,16 @@ defmodule Quorate.ConflictResolver do
 
   @doc "Lists the conflict copies of one sandbox."
   @spec copies(Quorate.id()) :: [conflict()] | {:error, Quorate.reason()}
-  defdelegate copies(id), to: :quorate
+  def copies(id) do
+    with :ok <- Options.check_id(id), do: :quorate.copies(id)
+  end
 
   @doc "Returns the state in a conflict copy; `:undefined` if the duplicate ended without giving one."
   @spec copy(Quorate.id(), pos_integer()) ::
           {:ok, term(), Quorate.version()} | {:error, Quorate.reason()}
-  defdelegate copy(id, copy), to: :quorate
+  def copy(id, copy) do
+    with :ok <- Options.check_id(id), do: :quorate.copy(id, copy)
+  end
 
   @doc """
   Restarts a sandbox with the state of a conflict copy, and returns once it runs.
@@ -54,12 +59,15 @@ defmodule Quorate.ConflictResolver do
   @spec restore_copy(Quorate.id(), pos_integer(), Quorate.options()) ::
           {:ok, Quorate.sandbox()} | {:error, Quorate.reason()}
   def restore_copy(id, copy, options \\ %{}) do
-    :quorate.restore_copy(id, copy, Map.new(options))
+    with :ok <- Options.check_id(id),
+         do: :quorate.restore_copy(id, copy, Options.to_map(options))
   end
 
   @doc "Deletes a conflict copy with its state."
   @spec discard_copy(Quorate.id(), pos_integer()) :: :ok | {:error, Quorate.reason()}
-  defdelegate discard_copy(id, copy), to: :quorate
+  def discard_copy(id, copy) do
+    with :ok <- Options.check_id(id), do: :quorate.discard_copy(id, copy)
+  end
 
   @doc """
   Asks every worker whether it runs this sandbox, and ends duplicates.
@@ -67,5 +75,7 @@ defmodule Quorate.ConflictResolver do
   Returns before the duplicates have ended.
   """
   @spec resolve_duplicate_sandboxes(Quorate.id()) :: :ok | {:error, Quorate.reason()}
-  defdelegate resolve_duplicate_sandboxes(id), to: :quorate
+  def resolve_duplicate_sandboxes(id) do
+    with :ok <- Options.check_id(id), do: :quorate.resolve_duplicate_sandboxes(id)
+  end
 end

@@ -14,6 +14,7 @@ defmodule Quorate.ConsistencyManager do
       iex> Quorate.ConsistencyManager.whereis(:printer)
       {:error, :not_found}
   """
+  alias Quorate.Options
 
   @doc "Registers a process of a worker node, and returns its epoch, the fencing token."
   @spec register(term(), pid(), map()) ::
@@ -35,7 +36,7 @@ defmodule Quorate.ConsistencyManager do
   """
   @spec whereis(term(), Quorate.options()) ::
           {:ok, pid(), Quorate.epoch()} | {:error, Quorate.reason()}
-  def whereis(name, options), do: :quorate.whereis(name, Map.new(options))
+  def whereis(name, options), do: :quorate.whereis(name, Options.to_map(options))
 
   @doc """
   Returns the process with this name, its epoch, and the metadata of its registration.
@@ -49,7 +50,7 @@ defmodule Quorate.ConsistencyManager do
   """
   @spec lookup(term(), Quorate.options()) ::
           {:ok, :quorate.entry()} | {:error, Quorate.reason()}
-  def lookup(name, options \\ %{}), do: :quorate.lookup(name, Map.new(options))
+  def lookup(name, options \\ %{}), do: :quorate.lookup(name, Options.to_map(options))
 
   @doc """
   Lists names, sorted by external term format, at most 10,000 at once.
@@ -58,5 +59,5 @@ defmodule Quorate.ConsistencyManager do
   `:worker`; `:consistency`.
   """
   @spec names(Quorate.options()) :: [:quorate.entry()] | {:error, Quorate.reason()}
-  def names(options \\ %{}), do: :quorate.names(Map.new(options))
+  def names(options \\ %{}), do: :quorate.names(Options.to_map(options))
 end

@@ -5,6 +5,7 @@ defmodule Quorate.NodeSelector do
 
   A member offers the same functions as its module `node_selector`.
   """
+  alias Quorate.Options
 
   @doc """
   Returns the worker on which a sandbox with these needs would start.
@@ -25,7 +26,7 @@ defmodule Quorate.NodeSelector do
       {true, :chosen}
   """
   @spec select(map(), Quorate.options()) :: {:ok, map()} | {:error, Quorate.reason()}
-  def select(resources, options \\ %{}), do: :quorate.select(resources, Map.new(options))
+  def select(resources, options \\ %{}), do: :quorate.select(resources, Options.to_map(options))
 
   @doc """
   Returns why a sandbox got its worker.
@@ -34,5 +35,7 @@ defmodule Quorate.NodeSelector do
       {:error, :not_found}
   """
   @spec explain(Quorate.any_id()) :: {:ok, map()} | {:error, Quorate.reason()}
-  defdelegate explain(id), to: :quorate
+  def explain(id) do
+    with :ok <- Options.check_id(id), do: :quorate.explain(id)
+  end
 end

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.Options do
   @moduledoc false
-  # Checks the options of a registry or a supervisor, and raises an ArgumentError that says
+  # Converts options and checks ids. For a registry or a supervisor it raises an ArgumentError that says
   # what is wrong. For options of Elixir's and Horde's modules that don't exist here, the
   # message names the replacement.
 
@@ -24,6 +24,21 @@ defmodule Quorate.Options do
     restarts: "expected a map %{max: n, period: ms}",
     context: "expected a boolean"
   }
+
+  # An option whose value is nil counts as not given.
+  @spec to_map(Enumerable.t()) :: map()
+  def to_map(options) do
+    for {key, value} <- :quorate_input.options(Map.new(options)), value != nil, into: %{} do
+      if key in [:checkpoint, :restarts, :resources, :placement] and is_map(value),
+        do: {key, Map.reject(value, &(elem(&1, 1) == nil))},
+        else: {key, value}
+    end
+  end
+
+  # As an id, nil would be the sandbox "nil", shared by all callers that lack an id.
+  @spec check_id(term()) :: :ok | {:error, {:badarg, :id}}
+  def check_id(nil), do: {:error, {:badarg, :id}}
+  def check_id(_id), do: :ok
 
   @spec check_registry(keyword()) :: :ok
   def check_registry(options) do

@@ -5,6 +5,7 @@ defmodule Quorate.QuorumManager do
 
   A member offers the same functions as its module `quorum_manager`.
   """
+  alias Quorate.Options
 
   @doc """
   Returns whether the member that this node talks to can reach a majority.
@@ -49,7 +50,7 @@ defmodule Quorate.QuorumManager do
       {:error, {:too_few_members, 1}}
   """
   @spec token(Quorate.options()) :: {:ok, non_neg_integer()} | {:error, term()}
-  def token(options), do: :quorate.token(Map.new(options))
+  def token(options), do: :quorate.token(Options.to_map(options))
 
   @doc """
   Runs a function only if a majority of the members answers.
@@ -76,5 +77,5 @@ defmodule Quorate.QuorumManager do
           {:ok, term(), non_neg_integer()} | {:error, term()}
         when mfa_or_fun: {module(), atom(), [term()]} | (() -> term())
   def execute_with_quorum(work, options \\ %{}),
-    do: :quorate.execute_with_quorum(work, Map.new(options))
+    do: :quorate.execute_with_quorum(work, Options.to_map(options))
 end

@@ -18,6 +18,7 @@ defmodule Quorate.StateReplicator do
       iex> Quorate.stop_sandbox("erin")
       :ok
   """
+  alias Quorate.Options
 
   @doc """
   Saves the state of a sandbox. `{:ok, _}` means that a majority of its replicas has the
@@ -29,23 +30,32 @@ defmodule Quorate.StateReplicator do
   @spec replicate_state(Quorate.id(), Quorate.epoch(), term(), Quorate.options()) ::
           {:ok, map()} | {:error, Quorate.reason()}
   def replicate_state(id, epoch, state, options \\ %{}) do
-    :quorate.replicate_state(id, epoch, state, Map.new(options))
+    with :ok <- Options.check_id(id),
+         do: :quorate.replicate_state(id, epoch, state, Options.to_map(options))
   end
 
   @doc "Returns the newest acknowledged state, from a majority of the replicas."
   @spec recover_state(Quorate.id()) ::
           {:ok, term(), Quorate.version()} | {:error, Quorate.reason()}
-  defdelegate recover_state(id), to: :quorate
+  def recover_state(id) do
+    with :ok <- Options.check_id(id), do: :quorate.recover_state(id)
+  end
 
   @doc "Returns the state in this member's own replica, which may be out of date."
   @spec get_state(Quorate.id()) :: {:ok, term(), Quorate.version()} | {:error, Quorate.reason()}
-  defdelegate get_state(id), to: :quorate
+  def get_state(id) do
+    with :ok <- Options.check_id(id), do: :quorate.get_state(id)
+  end
 
   @doc "Deletes the state of a sandbox, unless the sandbox has a newer epoch."
   @spec delete_state(Quorate.id(), Quorate.epoch()) :: :ok | {:error, Quorate.reason()}
-  defdelegate delete_state(id, epoch), to: :quorate
+  def delete_state(id, epoch) do
+    with :ok <- Options.check_id(id), do: :quorate.delete_state(id, epoch)
+  end
 
   @doc "Lists the members that hold the state of a sandbox."
   @spec replicas(Quorate.id()) :: {:ok, [node()]} | {:error, Quorate.reason()}
-  defdelegate replicas(id), to: :quorate
+  def replicas(id) do
+    with :ok <- Options.check_id(id), do: :quorate.replicas(id)
+  end
 end

@@ -131,7 +131,7 @@ defmodule Quorate.Supervisor do
   @spec start_child(name(), spec(), Quorate.options()) ::
           {:ok, pid()} | {:error, {:already_started, pid()} | :already_present | reason()}
   def start_child(supervisor, spec, options \\ %{}) do
-    :quorate_supervisor.start_child(supervisor, child(spec), Map.new(options))
+    :quorate_supervisor.start_child(supervisor, child(spec), Options.to_map(options))
   end
 
   @doc """

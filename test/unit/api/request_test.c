@@ -212,8 +212,8 @@ static void small_numbers_are_arguments_too(void **state)
     assert_ok(decode(&fixture, "consistency_manager", "whereis", 1));
     assert_bytes(fixture.request.name, "a\5", 2);
     assert_true(fixture.request.name.data == fixture.request.small[0]);
-    assert_err(decode(&fixture, "quorate", "sandbox", 1), ERR_BADARG);
-    assert_bytes(buf_bytes(&fixture.reason), "w\2id", 4);
+    assert_ok(decode(&fixture, "quorate", "sandbox", 1));
+    assert_bytes(fixture.request.id, "5", 1);
     fixture_close(&fixture);
 }
 

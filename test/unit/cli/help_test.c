@@ -93,10 +93,10 @@ static void timeout_is_that_of_the_command(void **state)
 {
     (void)state;
     assert_non_null(strstr(help_of(OPTIONS_STATUS),
-                           "give up after this time (default 5000)"));
-    assert_non_null(strstr(help_of(OPTIONS_MEMBER_ADD), "(default 60000)"));
-    assert_non_null(strstr(help_of(OPTIONS_WAIT), "--timeout SECONDS"));
-    assert_non_null(strstr(help_of(OPTIONS_WAIT), "(default 60)"));
+                           "time limit (default 5s; no unit: ms)"));
+    assert_non_null(strstr(help_of(OPTIONS_MEMBER_ADD), "60s; no unit: ms"));
+    assert_non_null(strstr(help_of(OPTIONS_WAIT), "--timeout TIME"));
+    assert_non_null(strstr(help_of(OPTIONS_WAIT), "(default 60s; no unit: s)"));
 }
 
 static void group_lists_its_commands_alone(void **state)

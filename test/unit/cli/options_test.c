@@ -427,8 +427,8 @@ static void bad_output_and_timeout_are_refused(void **state)
     assert_error(fixture, "--output: 'xml' is no form of output; give table "
                           "or json");
     assert_int_equal(READ(fixture, "status", "--timeout", "0"), CLI_EXIT_USAGE);
-    assert_error(fixture, "--timeout: '0' will not do; give a whole number "
-                          "from 1 to 3600000");
+    assert_error(fixture, "--timeout: '0' is invalid; give a duration from "
+                          "1ms to 1h (units: ms, s, m, h, d)");
 }
 
 static void who_waits_counts_in_seconds(void **state)

@@ -140,9 +140,9 @@ static void workers_show_what_is_committed_of_what_there_is(void **state)
     etf_put_nil(&fixture->term);
     assert_rendered(fixture, OPTIONS_WORKERS, OPTIONS_TABLE,
                     "NAME    UP   MEMBER   SANDBOXES  CPU       MEMORY    CPU% "
-                    " MEM%  SILENT  STANDING\n"
+                    " MEM%  SILENT  STANDING  LABELS\n"
                     "w@host  yes  m1@host  3          300/4000  512/8192  12   "
-                    " 34    12 s    open\n");
+                    " 34    12 s    open      -\n");
 }
 
 /* `status` NULL: {failed, noproc}; what is missing comes out as a dash. */

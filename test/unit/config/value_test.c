@@ -92,6 +92,39 @@ static void number_error_has_the_bounds(void **state)
                  "'10x' will not do; give a whole number from 10 to 20");
 }
 
+static void duration_takes_units(void **state)
+{
+    static const struct {
+        const char *text;
+        uint64_t ms;
+    } cases[] = {{"30", 30},        {"30ms", 30},       {"30s", 30000},
+                 {"30 S", 30000},   {"1.5s", 1500},     {"10m", 600000},
+                 {"10min", 600000}, {"1h30m", 5400000}, {"7d", 604800000}};
+    static const char *const refused[] = {"",        "s",
+                                          "0",       "0s",
+                                          "8d",      "1.5",
+                                          "1,5s",    "1.s",
+                                          "-1s",     "1m30",
+                                          "500us",   "3 w",
+                                          "1.0001s", "18446744073709551615d"};
+    struct fixture *fixture = *state;
+    uint64_t ms = 0;
+
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_ok(value_duration(bytes_of_string(cases[i].text), VALUE_MS, 1,
+                                 604800000, &ms, &fixture->error));
+        assert_int_equal(ms, cases[i].ms);
+    }
+    for (size_t i = 0; i < sizeof(refused) / sizeof(refused[0]); i++) {
+        buf_clear(&fixture->error);
+        assert_err(value_duration(bytes_of_string(refused[i]), VALUE_MS, 1,
+                                  604800000, &ms, &fixture->error),
+                   ERR_BADARG);
+    }
+    assert_non_null(
+        memmem(fixture->error.data, fixture->error.size, "from 1ms to 7d", 14));
+}
+
 static void size_takes_bytes_and_suffixes(void **state)
 {
     static const struct {
@@ -102,6 +135,10 @@ static void size_takes_bytes_and_suffixes(void **state)
                  {"3MiB", UINT64_C(3) << 20},
                  {"64GiB", UINT64_C(64) << 30},
                  {"64gib", UINT64_C(64) << 30},
+                 {"64G", UINT64_C(64) << 30},
+                 {"64Gi", UINT64_C(64) << 30},
+                 {"64 GB", UINT64_C(64) << 30},
+                 {"1.5GiB", UINT64_C(3) << 29},
                  {"1TiB", UINT64_C(1) << 40}};
     struct fixture *fixture = *state;
 
@@ -117,8 +154,8 @@ static void size_takes_bytes_and_suffixes(void **state)
 static void size_refuses_what_is_no_size_or_out_of_bounds(void **state)
 {
     static const char *const texts[] = {
-        "",       "GiB",    "64GB",           "64 GiB",
-        "64GiBs", "1.5GiB", "-1GiB",          "4095",
+        "",       "GiB",    "64,5G",          "64G 1",
+        "64GiBs", "1.3GiB", "-1GiB",          "4095",
         "4097",   "2TiB",   "17179869184GiB", "18446744073709551615TiB"};
     struct fixture *fixture = *state;
 
@@ -382,6 +419,7 @@ int main(void)
         TEST(number_takes_what_is_in_bounds),
         TEST(number_refuses_all_else),
         TEST(number_error_has_the_bounds),
+        TEST(duration_takes_units),
         TEST(size_takes_bytes_and_suffixes),
         TEST(size_refuses_what_is_no_size_or_out_of_bounds),
         TEST(bool_is_one_of_the_usual_words),

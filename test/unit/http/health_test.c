@@ -71,6 +71,11 @@ static void checks_can_be_left_out(void **state)
     (void)state;
     assert_health("full", "?exclude=disk", 200, "ok\n");
     assert_health("full", "?exclude=leader,disk&verbose", 200, "ok\n");
+    assert_health("full", "?exclude=leader&exclude=disk&verbose", 200, "ok\n");
+    assert_health("full", "?exclude=leader%2Cdisk&verbose", 200, "ok\n");
+    assert_health("full", "?exclude=leader%2c+disk&verbose", 200, "ok\n");
+    assert_health("full", "?exclude=disk%&exclude=disk%2&other=disk", 503,
+                  "[-] disk: full\nnot ok\n");
     assert_health("full", "?exclude=dis,disks,,", 503,
                   "[-] disk: full\nnot ok\n");
 }

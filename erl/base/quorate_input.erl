@@ -1,0 +1,76 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Converts the arguments of the API from the forms that callers write to the one form that
+%% the rest of the application and members of all releases expect. What can't be converted is
+%% passed on unchanged, and is refused where it is checked.
+-module(quorate_input).
+
+-export([id/1, options/1, map/1, timeout/1, check_start/1]).
+
+%% The longest deadline that a member accepts.
+-define(TIMEOUT_MAX_MS, 3600000).
+
+%% @doc Converts an integer id to its decimal digits.
+-spec id(Id) -> Id | binary() when Id :: term().
+id(Id) when is_integer(Id) -> integer_to_binary(Id);
+id(Id) -> Id.
+
+%% @doc Converts lists of pairs to maps, also in the options that have options of their own, and
+%% `timeout => infinity' to the longest deadline.
+-spec options(term()) -> term().
+options(Options) ->
+    case map(Options) of
+        #{} = Map -> maps:map(fun option/2, Map);
+        Other -> Other
+    end.
+
+%% @doc Converts a list of pairs to a map. As in Elixir's `Map.new/1', the last pair wins.
+-spec map(term()) -> term().
+map(Pairs) when is_list(Pairs) ->
+    try maps:from_list(Pairs)
+    catch error:badarg -> Pairs
+    end;
+map(Other) ->
+    Other.
+
+%% @doc Converts `infinity' to the longest deadline, one hour.
+-spec timeout(Timeout) -> Timeout | pos_integer() when Timeout :: term().
+timeout(infinity) -> ?TIMEOUT_MAX_MS;
+timeout(Timeout) -> Timeout.
+
+%% @doc Detects a start function that lacks the argument for the context, before a sandbox with
+%% that specification is created. It only looks at loaded modules, since this node may not have
+%% the code at all.
+-spec check_start({module(), atom(), [term()]}) -> ok | {error, {start_failed, term()}}.
+check_start({Module, Function, Args}) when length(Args) >= 0 ->
+    Arity = length(Args) + 1,
+    case not erlang:function_exported(Module, Function, Arity)
+        andalso (erlang:function_exported(Module, Function, Arity - 1)
+                 orelse (Function =:= start_link andalso erlang:module_loaded(Module))) of
+        true -> {error, {start_failed, {undef, hint(Module, Function, Arity)}}};
+        false -> ok
+    end;
+check_start(_) ->
+    ok.
+
+%% Internals
+
+option(timeout, Timeout) -> timeout(Timeout);
+option(Key, Value)
+  when Key =:= resources; Key =:= placement; Key =:= checkpoint; Key =:= restarts ->
+    options(Value);
+option(Key, Value)
+  when Key =:= custom; Key =:= required; Key =:= forbidden; Key =:= preferred ->
+    map(Value);
+option(_, Value) ->
+    Value.
+
+hint(Module, Function, Arity) ->
+    Name = case atom_to_list(Module) of
+               "Elixir." ++ Alias -> Alias ++ ".";
+               Plain -> Plain ++ ":"
+           end,
+    unicode:characters_to_binary(
+      io_lib:format("~ts~ts/~b is not exported; a sandbox's start function takes the context "
+                    "(id, epoch, state, version) as an extra last argument. Nothing was created",
+                    [Name, Function, Arity])).

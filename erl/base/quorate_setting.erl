@@ -1,0 +1,185 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Converts the application's settings from the forms that people type to the forms that
+%% {@link quorate_config} checks. Values often come from environment variables, so the rules are
+%% those of a member's settings: blanks and line ends around a value are ignored; quotes around
+%% it and `~' at the start of a path are refused; words, booleans, numbers and addresses may be
+%% strings. Elixir's `nil' means unset. A value of any other type is passed on unchanged.
+-module(quorate_setting).
+
+-export([normalize/1]).
+
+-type kind() :: text | path | boolean | integer | size | address | member | named_address
+              | {word, [atom()]} | {list, kind()} | {map, fun((term()) -> kind())}
+              | settings | any.
+
+%% @doc Returns the settings as a list of pairs, or an error in one line.
+-spec normalize(term()) -> {ok, [{atom(), term()}] | term()} | {error, string()}.
+normalize(Settings) ->
+    try value(settings, {map, fun kind/1}, Settings) of
+        #{} = Map -> {ok, maps:to_list(Map)};
+        Other -> {ok, Other}
+    catch
+        throw:{invalid, Text} -> {error, Text}
+    end.
+
+%% Internals
+
+-spec kind(term()) -> kind().
+kind(Key) when Key =:= autostart; Key =:= found -> boolean;
+kind(Key) when Key =:= name; Key =:= cluster -> text;
+kind(Key) when Key =:= data_dir; Key =:= daemon_path; Key =:= dir;
+               Key =:= cert_file; Key =:= key_file; Key =:= ca_file -> path;
+kind(Key) when Key =:= members; Key =:= join -> {list, named_address};
+kind(Key) when Key =:= capacity; Key =:= max_load -> {map, fun(_) -> integer end};
+kind(Key) when Key =:= tls; Key =:= ownership_journal -> {map, fun kind/1};
+kind(member) -> member;
+kind(listen) -> address;
+kind(cluster_size) -> integer;
+kind(size) -> size;
+kind(on_stop) -> {word, [stay, leave]};
+kind(lookups) -> {word, [memory, cluster]};
+kind(verify_name) -> {word, [strict, off]};
+kind(settings) -> settings;
+kind(_) -> any.
+
+value(_, any, Value) ->
+    Value;
+value(Key, settings, Value) ->
+    value(Key, {map, fun member_kind/1}, Value);
+value(Key, {map, Kind}, Pairs) when is_list(Pairs) ->
+    try maps:from_list(Pairs) of
+        Map -> value(Key, {map, Kind}, Map)
+    catch
+        error:badarg -> off(Key, Pairs)
+    end;
+value(_, {map, Kind}, #{} = Map) ->
+    maps:from_list([{Key, value(Key, Kind(Key), Value)}
+                    || {Key, Value} <- maps:to_list(Map), Value =/= nil]);
+value(Key, {map, _}, Other) ->
+    off(Key, Other);
+value(Key, {list, Kind}, Value) ->
+    case text(Key, Value) of
+        {ok, Text} -> [value(Key, Kind, Part) || Part <- string:lexemes(Text, ", ")];
+        error when length(Value) >= 0 -> [value(Key, Kind, Part) || Part <- Value];
+        error -> Value
+    end;
+value(Key, member, {existing, Nodes}) ->
+    {existing, value(Key, {list, text}, Nodes)};
+value(Key, member, {supervised, Own}) ->
+    {supervised, value(Key, {map, fun kind/1}, Own)};
+value(Key, member, Other) ->
+    value(Key, {word, [embedded, local]}, Other);
+value(Key, named_address, {Name, Address}) ->
+    {value(Key, text, Name), value(Key, address, Address)};
+value(Key, address, {Host, Port}) ->
+    {host(Key, value(Key, text, Host)), value(Key, integer, Port)};
+value(_, boolean, Value) when Value =:= 0; Value =:= 1 ->
+    Value =:= 1;
+value(Key, Kind, Value) ->
+    case text(Key, Value) of
+        {ok, Text} -> parse(Key, Kind, Text, Value);
+        error -> Value
+    end.
+
+%% The member parses its own settings, but only after its data directory has been created.
+member_kind(Key) when is_atom(Key) ->
+    Name = atom_to_list(Key),
+    case lists:suffix("_dir", Name) orelse lists:suffix("_file", Name) of
+        true -> path;
+        false -> any
+    end;
+member_kind(_) ->
+    any.
+
+off(ownership_journal, Value) -> value(ownership_journal, {word, [off]}, Value);
+off(_, Value) -> Value.
+
+parse(_, text, Text, Given) ->
+    as_given(Text, Given);
+parse(Key, path, "", _) ->
+    invalid("~0tp is empty; give a path", [Key]);
+parse(Key, path, "~" ++ _ = Text, _) ->
+    invalid("~0tp is ~0tp, but only a shell expands ~~; give the full path (Path.expand/1)",
+            [Key, Text]);
+parse(_, path, Text, Given) ->
+    as_given(Text, Given);
+parse(_, boolean, Text, Given) ->
+    case string:lowercase(Text) of
+        Word when Word =:= "true"; Word =:= "yes"; Word =:= "on"; Word =:= "1" -> true;
+        Word when Word =:= "false"; Word =:= "no"; Word =:= "off"; Word =:= "0" -> false;
+        _ -> Given
+    end;
+parse(_, {word, Words}, Text, Given) ->
+    hd([Word || Word <- Words, string:equal(atom_to_list(Word), Text, true)] ++ [Given]);
+parse(_, integer, Text, Given) ->
+    case string:to_integer(Text) of
+        {Integer, ""} -> Integer;
+        _ -> Given
+    end;
+parse(_, size, Text, Given) ->
+    case re:run(Text, "^([0-9]+) ?(?:([kmgt])i?)?b?$", [caseless, unicode, {capture, [1, 2], list}])
+    of
+        {match, [Digits, Unit]} -> list_to_integer(Digits) bsl shift(string:lowercase(Unit));
+        nomatch -> Given
+    end;
+parse(Key, address, Text, Given) ->
+    case string:split(Text, ":", trailing) of
+        [Host, Port] -> value(Key, address, {Host, Port});
+        _ -> Given
+    end;
+parse(Key, named_address, Text, Given) ->
+    case string:split(Text, "=") of
+        [Name, Address] -> value(Key, named_address, {Name, Address});
+        _ -> Given
+    end.
+
+shift("") -> 0;
+shift("k") -> 10;
+shift("m") -> 20;
+shift("g") -> 30;
+shift("t") -> 40.
+
+as_given(Text, Given) when is_binary(Given) -> unicode:characters_to_binary(Text);
+as_given(Text, _) -> Text.
+
+%% An IPv6 address becomes a tuple, which is written in brackets for the member.
+host(Key, Host) ->
+    case text(Key, Host) of
+        {ok, Text} ->
+            case {inet:parse_ipv6strict_address(string:trim(Text, both, "[]")),
+                  re:run(Text, "^([\\w.-]+|\\[[\\w:.%]+\\])$", [unicode, {capture, none}])} of
+                {{ok, Address}, nomatch} -> Address;
+                {_, match} -> Host;
+                _ -> invalid("~0tp in ~0tp is not a host name or an IP address", [Text, Key])
+            end;
+        error ->
+            Host
+    end.
+
+%% Returns a string or a binary as a trimmed string. A list of strings is not one.
+text(Key, Value) when is_binary(Value); is_integer(hd(Value)); Value =:= [] ->
+    try unicode:characters_to_list(Value) of
+        Text when is_list(Text) -> {ok, checked(Key, trimmed(Text))};
+        _ -> error
+    catch
+        error:badarg -> error
+    end;
+text(_, _) ->
+    error.
+
+trimmed(Text) ->
+    string:trim(Text, both, [$\s, $\t, $\r, $\n, "\r\n", 16#a0, 16#feff]).
+
+checked(Key, [First | _] = Text)
+  when First =:= $"; First =:= $'; First >= 16#2018, First =< 16#201f ->
+    invalid("~0tp is ~0tp; remove the quotes inside the value", [Key, Text]);
+checked(Key, Text) ->
+    case [C || C <- Text, C < $\s orelse C =:= 16#7f, C =/= $\t] of
+        [] -> Text;
+        _ -> invalid("~0tp is ~0tp; remove the control character", [Key, Text])
+    end.
+
+-spec invalid(string(), [term()]) -> no_return().
+invalid(Format, Args) ->
+    throw({invalid, lists:flatten(io_lib:format("quorate: " ++ Format, Args))}).
