@@ -179,7 +179,8 @@ defmodule Quorate do
   ## Options
 
     * `:checkpoint` - `[interval: ms, callback: {module, function}]`, both optional. Saves the
-      state every `:interval` (30,000) ms if it has changed.
+      state every `:interval` (30,000) ms if it has changed. Or `:manual`: the sandbox saves every
+      change itself with `replicate_state/1`, and may still sleep and move.
     * `:sleep_after` - the sandbox sleeps after this many ms without use; see `sleep/1`. Requires
       `:checkpoint`.
     * `:restarts` - `[max: 3, period: 5000]`: how often a crashed child is restarted on its worker
