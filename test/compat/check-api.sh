@@ -6,4 +6,4 @@ set -eu
 # shellcheck source-path=SCRIPTDIR source=lib/common.sh
 . "$(dirname "$0")/lib/common.sh"
 begin "$@"
-drive compat_api compat_shape compat_exports
+drive compat_api compat_shape compat_exports compat_moves

@@ -38,6 +38,7 @@ main() ->
                     {"quorate_supervisor", fun() -> Answers(on(Worker, fun supervisor/0)) end},
                     {"quorate_registry", fun() -> Answers(on(Worker, fun registry/0)) end},
                     {"Elixir", fun() -> Answers(elixir(Worker)) end},
+                    {"moves and sleep", fun() -> Answers(compat_moves:answers()) end},
                     {"members", fun() -> membership('api1@127.0.0.1') end},
                     {"nodes without a port mapper", fun() -> tables('api1@127.0.0.1') end},
                     {"settings", fun settings/0}]],
@@ -334,21 +335,12 @@ registry() ->
 
 %% The Elixir modules, by a program in Elixir.
 elixir(Worker) ->
-    Lib = string:trim(os:cmd("elixir -e 'IO.write(:code.lib_dir(:elixir))' 2>/dev/null")),
-    case filelib:is_dir(filename:join(Lib, "ebin")) of
-        false ->
-            io:format("left out: calls from Elixir, which is not here~n"),
-            true = ets:insert(tally, {broken, elixir}),
-            [];
-        true ->
-            {ok, Source} = file:read_file(compat:here("lib/compat.exs")),
-            on(Worker, fun() ->
-                true = code:add_path(filename:join(Lib, "ebin")),
-                {ok, _} = application:ensure_all_started(elixir),
-                {Answers, _} = 'Elixir.Code':eval_string(Source),
-                Answers
-            end)
-    end.
+    {ok, Source} = file:read_file(compat:here("lib/compat.exs")),
+    on(Worker, fun() ->
+        ok = compat:start_elixir(),
+        {Answers, _} = 'Elixir.Code':eval_string(Source),
+        Answers
+    end).
 
 %% Another member is added, gets the lead, and goes.
 membership(First) ->
@@ -412,6 +404,11 @@ settings() ->
          end || {Label, Name, Settings} <-
                     [{"settings of the application", "s1",
                       [{member, embedded}, {data_dir, work("s1")} | Common]},
+                     {"settings for forming a cluster", "s4",
+                      [{data_dir, temporary}, {cluster, <<"blue">>}, {cluster_size, 1},
+                       {found, true}, {on_stop, stay}, {lookups, cluster},
+                       {settings, #{log_level => warn, replace_after_ms => 90000}},
+                       {capacity, #{cpu => 1, memory => 2, sandboxes => 3}}]},
                      {"settings in {supervised, _}", "s2",
                       [{member, {supervised,
                                  #{name => Own, data_dir => work("s2"), listen => Address,

@@ -46,16 +46,20 @@ write() -> os:getenv("COMPAT_WRITE", "") =/= "".
 %% Runs a command; the label is the command without what is different each time.
 tell(Label, Arguments) -> tell(Label, Arguments, []).
 
-tell(Words, Arguments, Env) ->
-    Label = lists:flatten(Words),
+tell(Label, Arguments, Env) ->
     {Code, Text} = Result = command(Arguments, Env),
     Shape = {list_to_atom(lists:concat(["exit_", Code])),
              case compat_json:decode(Text) of
                  {ok, #{schema := Schema} = Json} ->
-                     (compat_shape:of_term(Json))#{schema => binary_to_atom(Schema)};
+                     (compat_shape:of_term(rounded(Json)))#{schema => binary_to_atom(Schema)};
                  _ when Code =:= 0 -> words(Text);
                  _ -> one_line(Text)
              end},
+    _ = compare(Label, Shape),
+    Result.
+
+compare(Words, Shape) ->
+    Label = unicode:characters_to_list(Words),
     true = ets:insert(answers, {{Label}, Shape}),
     case ets:lookup(answers, expected) of
         [{_, none}] -> ok;
@@ -63,8 +67,13 @@ tell(Words, Arguments, Env) ->
             Fits = compat_shape:fits(Expected, Shape),
             holds(Fits, ["quorate ", Label], Fits orelse compat_shape:why(Expected, Shape));
         [_] -> holds(false, Label, no_such_label)
-    end,
-    Result.
+    end.
+
+%% JSON has one type of number: a load may be 0 now and 0.5 next time.
+rounded(Json) when is_float(Json) -> round(Json);
+rounded(Json) when is_list(Json) -> [rounded(Element) || Element <- Json];
+rounded(Json) when is_map(Json) -> maps:map(fun(_, Value) -> rounded(Value) end, Json);
+rounded(Json) -> Json.
 
 %% Errors are one line.
 one_line(Text) ->
@@ -86,10 +95,10 @@ words(Text) ->
 
 %% Each option of each command: `quorate COMMAND OPTION VALUE --help' is 64 for one that is none.
 options(true) ->
-    Commands = ["start", "status", "members", "workers", "sandboxes", "partitions", "member add",
-                "member remove", "member transfer", "pki init", "pki issue", "pki show",
-                "cookie new",
-                "log inspect", "log verify", "recover plan", "recover apply", "verify", "version"],
+    {0, All} = command(["help"]),
+    {match, Listed} = re:run(All, "^  ([a-z]+(?: [a-z]+(?= |$))?)",
+                             [global, multiline, {capture, all_but_first, list}]),
+    Commands = lists:append(Listed) -- ["help"],
     Lines = [begin
                  {0, Help} = command(["help" | string:lexemes(Command, " ")]),
                  {match, Found} = re:run(Help, "^  (?:-([a-z]), )?--([a-z-]+)(?:[ =\\[]|$)",
@@ -103,7 +112,8 @@ options(true) ->
 options(false) ->
     Values = values(),
     Given = fun(Command, Option) ->
-        case lists:member(Option, ["--help", "-h", "--force", "--behind"]) of
+        case lists:member(Option, ["--help", "-h", "--force", "--behind", "--once", "--hold",
+                                   "--release", "--found"]) of
             true -> [Option];
             false -> [Option, maps:get({Command, Option}, Values, maps:get(Option, Values, "x"))]
         end
@@ -135,6 +145,7 @@ values() ->
                #{"--timeout" => "9", "--days" => "9", "--limit" => "9", "--from" => "9",
                  "--output" => "json", "-o" => "json", "--target" => "a@b", "-t" => "a@b",
                  "--position" => "1:2", "--san" => "DNS:x", "--config" => "/dev/null",
+                 "--for" => "ready", "--sort" => "memory", "--part" => "links",
                  "-c" => "/dev/null", {"pki issue", "--role"} => "worker",
                  {"pki issue", "--name"} => "a@b", "--cluster" => "0123456789abcdef"}).
 
@@ -250,7 +261,7 @@ commands() ->
     Common = ["--cookie-file", work("cookie"), "--snapshot-log-size", "1MiB", "--log-level",
               "debug"],
     One = start("one", ["--name", First, "--data-dir", work("one"),
-                        "--listen", Address(1) | Common], []),
+                        "--listen", Address(1), "--http-listen", Address(10) | Common], []),
     true = ready(One),
     logs(One, "epmd_registered"),
     Worker = compat:worker("cliworker", [{member, {existing, [list_to_atom(First)]}},
@@ -268,6 +279,8 @@ commands() ->
          end || Command <- ["status", "members", "workers", "sandboxes", "partitions"]]
     end,
     _ = Show(""),
+    _ = [compare(Label, Shape) || {Label, Shape} <- compat_http:answers(compat:base() + 10)],
+    operate(Live, Worker, First),
     Target = First ++ "=" ++ Address(1),
     Cookie = {"QUORATE_COOKIE_FILE", work("cookie")},
     tell("status with --target, --timeout and --output",
@@ -350,6 +363,41 @@ commands() ->
     tell("cookie new", ["cookie", "new"]),
     tell("cookie new --file", ["cookie", "new", "--file", work("new cookie")]),
     tell("cookie new --file, there already", ["cookie", "new", "--file", work("new cookie")]).
+
+%% The commands for sandboxes, workers and monitoring.
+operate(Live, #{node := Node} = Worker, First) ->
+    {ok, _} = on(Worker, fun() ->
+        quorate:create_sandbox(<<"sleeper">>, {compat_box, start_link, [x]},
+                               #{checkpoint => #{interval => 60000}})
+    end),
+    Arguments = fun(Command) ->
+        [case Word of "WORKER" -> atom_to_list(Node); _ -> Word end
+         || Word <- string:lexemes(Command, " ")]
+    end,
+    _ = [tell(Command, Arguments(Command) ++ Live)
+         || Command <- ["wait", "wait --for quorum --timeout 9", "wait --for replicas",
+                        "sandbox pin box", "sandbox unpin box", "sandbox retry box",
+                        "sandbox sleep sleeper", "sandbox wake sleeper", "sandbox wake nobody",
+                        "sandbox move box nobody@127.0.0.1", "explain nobody", "rebalance run",
+                        "rebalance pause 60000", "rebalance resume", "worker label WORKER zone=a",
+                        "worker label WORKER", "worker cordon WORKER", "worker uncordon WORKER",
+                        "worker drain nobody@127.0.0.1", "cluster version --hold",
+                        "log level loud"]],
+    _ = [tell(Command ++ Output, Arguments(Command ++ Output) ++ Live)
+         || Output <- ["", " -o json"],
+            Command <- ["replicas", "cluster version", "cluster version --release",
+                        "cluster merge plan", "explain box", "rebalance plan",
+                        "log level debug --part links", "log level debug", "log level"]],
+    %% What these show depends on the moment and on the machine.
+    _ = [begin
+             {_, Text} = command(Command ++ ["-o", "json" | Live]),
+             {ok, Json} = compat_json:decode(Text),
+             compare(["keys of ", hd(Command)], {words, lists:sort(maps:keys(Json))})
+         end || Command <- [["health"], ["top", "--once", "--sort", "memory"]]],
+    Settings = ["settings", "--name", First, "--data-dir", work("one"), "--cookie-file",
+                work("cookie")],
+    tell("settings", Settings),
+    ok = on(Worker, fun() -> quorate:stop_sandbox(<<"sleeper">>) end).
 
 fill_log(Count) ->
     Meta = #{fill => binary:copy(<<"fill">>, 3000)},

@@ -4,7 +4,8 @@
 -module(compat_exports).
 -export([check/0, write/0]).
 
--define(MODULES, [quorate, quorate_supervisor, quorate_registry, quorate_epmd, quorate_conflict]).
+-define(MODULES, [quorate, quorate_supervisor, quorate_registry, quorate_epmd, quorate_conflict,
+                  quorate_singleton, quorate_move_policy, quorate_checkpoint]).
 
 check() ->
     Now = found(),
@@ -35,7 +36,7 @@ lines(File) ->
     Name = atom_to_list(Module),
     Own = [{F, A} || {F, A} <- lists:sort(Exports),
                      not lists:member(F, [module_info, '__info__', behaviour_info, handle_call,
-                                          handle_cast, handle_info])],
+                                          handle_cast, handle_info, name_of])],
     Functions = [format("function ~s:~s/~b", [Name, F, A]) || {F, A} <- Own],
     Functions ++ types(File, Name).
 
