@@ -4,8 +4,8 @@
 -module(ct_nodes).
 -include_lib("stdlib/include/assert.hrl").
 
--export([start/2, start/3, boot/2, run_application/2, connect/1, await_one/1, await_one/2,
-         await_member/2, own_member/1, look/1, in_order/1]).
+-export([start/2, start/3, boot/2, boot/3, run_application/2, connect/1, await_one/1,
+         await_one/2, await_member/2, own_member/1, look/1, in_order/1]).
 -export([id/1, create/2, kept/2, owner/2]).
 
 -export_type([ct_node/0]).
@@ -27,10 +27,16 @@ start(Context, Name, Settings) ->
 %% Without the application. Each has a home of its own, where its data will be, also when it
 %% is started again.
 -spec boot(quorate_ct:context(), string()) -> ct_node().
-boot(#{work := Work} = Context, Name) ->
+boot(Context, Name) ->
+    boot(Context, Name, #{}).
+
+%% With options of quorate_ct:node/3.
+-spec boot(quorate_ct:context(), string(), map()) -> ct_node().
+boot(#{work := Work} = Context, Name, Options) ->
     Home = filename:join(Work, Name ++ "-home"),
     ok = filelib:ensure_dir(filename:join(Home, "x")),
-    Node = quorate_ct:node(Context, Name, #{env => [{"HOME", Home}, {"XDG_DATA_HOME", ""}]}),
+    Node = quorate_ct:node(Context, Name,
+                           Options#{env => [{"HOME", Home}, {"XDG_DATA_HOME", ""}]}),
     Node#{name => Name}.
 
 -spec run_application(ct_node(), [{atom(), term()}]) -> ct_node().

@@ -81,7 +81,7 @@ ebin(old) -> #{ebin => filename:join(first_release(), "ebin")};
 ebin(new) -> #{}.
 
 first_release() ->
-    os:getenv("QUORATE_FIRST_RELEASE").
+    filename:join(quorate_ct:top(), "_build/upgrade/first/quorate").
 
 worker(Context, Name, Version, Members, Capacity) ->
     Worker = quorate_ct:node(Context, Name, ebin(Version)),
@@ -193,7 +193,7 @@ raise({[First, Second, Third] = Members, _}, Config) ->
     ?assertEqual([1, 1, 1], Versions()),
     ok = cluster_version(First, "--release", Config),
     {Ms, true} = quorate_ct:take_time(fun() ->
-        quorate_ct:await(raised, fun() -> Versions() =:= [3, 3, 3] end)
+        quorate_ct:await(raised, fun() -> Versions() =:= [4, 4, 4] end)
     end),
     ct:pal("the version of the cluster is raised ~b ms after its release", [Ms]),
     ?assertEqual(0, quorate_ct:stop_member(Context, Third, "TERM")),
