@@ -13,6 +13,8 @@
 -type exit() :: #{status := integer(), wall := float(), cpu := float(), log := string()}.
 
 -define(NAMESPACES, ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]).
+%% Ticks of CPU time in a second, as /proc counts them.
+-define(HZ, 100).
 -define(JOBS_PER_CPU, 6).
 -define(JOBS_WITHOUT_NAMESPACES, 2).
 %% These are for the runner, and must mean nothing inside a job.
@@ -77,15 +79,20 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
                       {env, Env}, exit_status, stderr_to_stdout]),
     Output = output(Port),
     Wall = (erlang:monotonic_time(millisecond) - Start) / 1000,
-    case io_lib:fread("~d ~*dm~*fs ~*dm~*fs ~dm~fs ~dm~fs",
-                      lists:flatten(string:replace(Output, ",", ".", all))) of
-        {ok, [Status, UserMinutes, User, SystemMinutes, System], _} ->
+    Lines = [string:lexemes(Line, " ") || Line <- string:lexemes(Output, "\n")],
+    case [list_to_integer(Code) || ["exit", Code] <- Lines] of
+        [Status] ->
             _ = Status =:= 0 andalso file:del_dir_r(Tmp),
             {ok, #{status => Status, wall => Wall, log => Log,
-                   cpu => (UserMinutes + SystemMinutes) * 60 + User + System}};
-        _ ->
+                   cpu => growth([list_to_integer(Ticks) || ["cpu", Ticks] <- Lines]) / ?HZ}};
+        [] ->
             {failed, "test/runner/job printed: " ++ Output}
     end.
+
+%% A sample falls when a process exits and nobody inherits its CPU time.
+growth(Samples) ->
+    lists:sum([max(0, Now - Before)
+               || {Before, Now} <- lists:zip(lists:droplast([0 | Samples]), Samples)]).
 
 %% A make in a job gets the variables of the make that started the runner, but not its job server.
 make_variables() ->
