@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A cluster of five hosts on a bad day, and what must hold on it: `make chaos'. See
-%% docs/testing.md.
+%% docs/internals/chaos.md.
 -module(chaos).
 
 -export([main/1]).
