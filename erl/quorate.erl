@@ -434,9 +434,11 @@ sandbox(Id, Options) -> quorate_client:sandbox(id(Id), options(Options)).
 -spec sandboxes() -> [sandbox()] | {error, reason()}.
 sandboxes() -> read(quorate, sandboxes, []).
 
-%% @doc Lists sandboxes, sorted by id: at most `limit', only ids after `after', only those
-%% on `worker'. Reads this member's copy, unless `consistency' is `linearizable'.
+%% @doc Lists sandboxes, sorted by id: at most `limit', only ids after `after', only ids that
+%% begin with `prefix', only those on `worker'. Reads this member's copy, unless `consistency'
+%% is `linearizable'.
 -spec sandboxes(#{limit => pos_integer(), 'after' => any_id(), worker => node(),
+                  prefix => binary() | atom() | string(),
                   consistency => local | linearizable, timeout => time_limit()}) ->
           [sandbox()] | {error, reason()}.
 sandboxes(Options) -> quorate_client:sandboxes(options(Options)).

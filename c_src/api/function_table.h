@@ -65,7 +65,7 @@
     BOTH(SANDBOX, 1, QUORATE, "sandbox", 1, READ, READ, A(ID), READ_OPTIONS,   \
          A(ID, OPTIONS))                                                       \
     BOTH(SANDBOXES, 1, QUORATE, "sandboxes", 0, LOCAL, READ, A(0),             \
-         LIST_OPTIONS, A(OPTIONS))                                             \
+         LIST_OPTIONS | API_OPTION_PREFIX, A(OPTIONS))                         \
     ONE(HAS_QUORUM, 1, MANAGER, "has_quorum", 0, LOCAL, READ, A(0), 0)         \
     ALSO(STATUS, 1, MANAGER, "status", 0, READ, READ, A(0), READ_OPTIONS,      \
          A(OPTIONS))                                                           \

@@ -230,6 +230,23 @@ static int read_after(struct bytes raw, struct api_request *request,
     return 0;
 }
 
+/* Reads the beginning of an id. All ids begin with an empty prefix. */
+static int read_prefix(struct bytes raw, struct api_request *request)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    enum etf_type type = ETF_TUPLE;
+    struct bytes text;
+    struct buf no_text;
+
+    if ((etf_type_of(raw, &type) == 0 && type == ETF_NIL) ||
+        (etf_read_binary(&reader, &text) == 0 && text.size == 0)) {
+        return 0;
+    }
+    buf_init(&no_text, 0);
+    return arguments_id(raw, "prefix", request->text[0], &request->prefix,
+                        &no_text);
+}
+
 /* The option `placement` is kept with the others; here it is only checked. */
 static int read_placement(struct bytes raw, struct api_request *request,
                           struct buf *reason)
@@ -270,6 +287,7 @@ static const struct option {
     {"consistency", API_OPTION_CONSISTENCY, read_consistency},
     {"limit", API_OPTION_LIMIT, read_limit},
     {"after", API_OPTION_AFTER, NULL},
+    {"prefix", API_OPTION_PREFIX, read_prefix},
     {"worker", API_OPTION_WORKER, read_worker},
     {"seq", API_OPTION_SEQ, read_seq},
     {"address", API_OPTION_ADDRESS, NULL},

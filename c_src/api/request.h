@@ -73,8 +73,9 @@ struct api_request {
     uint64_t copy;         /* COPY, RESTORE_COPY, DISCARD_COPY, RESTORED */
     enum copy_restore how; /* RESTORE_COPY */
 
-    uint32_t limit;     /* SANDBOXES, NAMES, 1..10000 */
-    struct bytes after; /* SANDBOXES: an id, or empty */
+    uint32_t limit;      /* SANDBOXES, NAMES, 1..10000 */
+    struct bytes after;  /* SANDBOXES: an id, or empty */
+    struct bytes prefix; /* SANDBOXES: of their ids, or empty */
     /* Node name; SANDBOXES, NAMES: filter, or empty; REGISTER, UNREGISTER,
      * SUBSCRIBE: the node of `pid`; MOVE_SANDBOX: the target */
     struct bytes worker;
@@ -111,7 +112,8 @@ struct api_request {
         struct bytes args;     /* a raw proper list */
     } mfa;                     /* EXECUTE */
 
-    /* Converted strings: `id` or `node`; `after`, `address` or `worker`. */
+    /* Converted strings: `id`, `node` or `prefix`; `after`, `address` or
+     * `worker`. */
     uint8_t text[2][REGISTRY_ID_SIZE_MAX];
     uint8_t small[API_ARITY_MAX][2]; /* raw integers from a STRING */
 };

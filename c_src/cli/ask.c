@@ -417,6 +417,7 @@ static enum cli_exit run(struct client *client, uint32_t timeout_ms)
     buf_init(&client->tag, REASON_SIZE_MAX);
     buf_init(&client->progress_tag, REASON_SIZE_MAX);
     pages_init(&client->pages);
+    client->pages.prefix = client->options->local.prefix;
     client->exit_code = CLI_EXIT_SOFTWARE;
     if (loop_new(&config, &client->loop) == 0) {
         client->exit_code = open_peers(client);

@@ -38,8 +38,8 @@
     ASK(WORKERS, "workers", client_run, workers_question, NULL, 0, ASKS,       \
         "the nodes that run sandboxes, and their load",                        \
         "quorate workers   --config /etc/quorate/quorate.conf")                \
-    ASK(SANDBOXES, "sandboxes", client_run, sandboxes_question, NULL, 0, ASKS, \
-        "the sandboxes and their owners",                                      \
+    ASK(SANDBOXES, "sandboxes", client_run, sandboxes_question, NULL, 0,       \
+        ASKS TAKES(PREFIX), "the sandboxes and their owners",                  \
         "quorate sandboxes -t q1@10.0.0.1 --timeout 30000")                    \
     ASK(REPLICAS, "replicas", client_run, replicas_question, NULL, 0, ASKS,    \
         "the states that have all of their replicas",                          \
@@ -71,6 +71,13 @@
     ASK(CLUSTER_MERGE, "cluster merge", client_run, cluster_merge_question,    \
         "plan | apply CLUSTER", 2, ASKS, "show clusters met, or join one",     \
         "quorate cluster merge apply 0123456789abcdef -t q1@10.0.0.1")         \
+    ASK(SANDBOX_SHOW, "sandbox show", client_run, sandbox_show_question, "ID", \
+        1, ASKS, "show the status and owner of a sandbox",                     \
+        "quorate sandbox show user-42 -t q1@10.0.0.1")                         \
+    ASK(SANDBOX_STOP, "sandbox stop", client_run, sandbox_stop_question, "ID", \
+        1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                         \
+        "stop a sandbox and delete its state",                                 \
+        "quorate sandbox stop user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_RETRY, "sandbox retry", client_run, sandbox_retry_question,    \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "restart a failed sandbox",                                            \
@@ -254,6 +261,9 @@
     OPTION(PART, part, 0, TEXT, "PART", NULL, 0,                               \
            "of one part only, such as links",                                  \
            "`log level`: of [one part](log-events.md) only")                   \
+    OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
+           "only ids that begin with this text",                               \
+           "`sandboxes`: only those whose ids begin with this text")           \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

@@ -18,4 +18,8 @@ CLI_COMMANDS(RUN, ASK)
 #undef RUN
 #undef ASK
 
+/* Shows the map in the answer {ok, Sandbox}. */
+int sandbox_render(struct buf *text, enum options_output output,
+                   struct bytes answer);
+
 #endif

@@ -12,6 +12,7 @@ enum { ID_SIZE_MAX = 1024 }; /* bytes */
 
 void pages_init(struct pages *pages)
 {
+    pages->prefix = NULL;
     pages->count = 0;
     buf_init(&pages->rows, ASK_RESULT_SIZE_MAX);
     buf_init(&pages->last, ID_SIZE_MAX);
@@ -31,9 +32,13 @@ void pages_put_call(const struct pages *pages, struct buf *out)
     etf_put_atom(out, "quorate");
     etf_put_atom(out, "sandboxes");
     etf_put_list(out, 1);
-    etf_put_map(out, is_first ? 1 : 2);
+    etf_put_map(out, (is_first ? 1U : 2U) + (pages->prefix != NULL ? 1U : 0U));
     etf_put_atom(out, "limit");
     etf_put_u64(out, API_LIMIT_MAX);
+    if (pages->prefix != NULL) {
+        etf_put_atom(out, "prefix");
+        etf_put_string_binary(out, pages->prefix);
+    }
     if (!is_first) {
         etf_put_atom(out, "after");
         etf_put_raw(out, buf_bytes(&pages->last));

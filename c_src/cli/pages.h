@@ -12,9 +12,10 @@
 #include <stdint.h>
 
 struct pages {
-    struct buf rows; /* raw terms */
-    uint32_t count;  /* number of rows */
-    struct buf last; /* last id, as a raw term */
+    const char *prefix; /* of the ids; NULL: all sandboxes */
+    struct buf rows;    /* raw terms */
+    uint32_t count;     /* number of rows */
+    struct buf last;    /* last id, as a raw term */
 };
 
 void pages_init(struct pages *pages);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate sandbox sleep` and `wake`: a sandbox ends until it is called; or
- * runs before it is. `pin` and `unpin`: it stays where it is; or may move. */
+ * The commands of `quorate sandbox` that take only an id: show, stop, sleep,
+ * wake, pin and unpin. */
 #include "cli/commands.h"
 #include "cli/render.h"
 #include "etf/writer.h"
@@ -14,6 +14,16 @@ static void put_call_of(struct buf *out, const char *function,
     etf_put_list(out, 1);
     etf_put_string_binary(out, options->local.words[0]);
     etf_put_nil(out);
+}
+
+static void put_show(struct buf *out, const struct options *options)
+{
+    put_call_of(out, "sandbox", options);
+}
+
+static void put_stop(struct buf *out, const struct options *options)
+{
+    put_call_of(out, "stop_sandbox", options);
 }
 
 static void put_sleep(struct buf *out, const struct options *options)
@@ -35,6 +45,16 @@ static void put_unpin(struct buf *out, const struct options *options)
 {
     put_call_of(out, "unpin", options);
 }
+
+const struct question sandbox_show_question = {
+    .put_call = put_show,
+    .render = sandbox_render,
+};
+
+const struct question sandbox_stop_question = {
+    .put_call = put_stop,
+    .render = render_nothing,
+};
 
 const struct question sandbox_sleep_question = {
     .put_call = put_sleep,

@@ -30,9 +30,8 @@ static void put_call(struct buf *out, const struct options *options)
     etf_put_nil(out);
 }
 
-/* Shows the map in {ok, Sandbox}. */
-static int render_sandbox(struct buf *text, enum options_output output,
-                          struct bytes answer)
+int sandbox_render(struct buf *text, enum options_output output,
+                   struct bytes answer)
 {
     static const struct question shown = {.name = "sandbox"};
     struct etf_reader reader = etf_reader_of(answer);
@@ -48,5 +47,5 @@ static int render_sandbox(struct buf *text, enum options_output output,
 const struct question sandbox_move_question = {
     .put_call = put_call,
     .read_words = read_words,
-    .render = render_sandbox,
+    .render = sandbox_render,
 };

@@ -27,7 +27,7 @@
          put_child/4, delete_child/2, child/1]).
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
 -export([put_unsaved/2, is_unsaved/1]).
--export([counters/1, count_callers/2, callers/1]).
+-export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, creating/1, is_created_here/1]).
 -export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
 -export([put_heaviest/1, take_heaviest/0, put_load/1, take_load/0]).
@@ -253,17 +253,8 @@ put_load(Load) ->
 take_load() ->
     take(load).
 
-%% Internals
-
-take(Key) ->
-    case ets:take(?TABLE, Key) of
-        [{_, Value}] -> {ok, Value};
-        [] -> none
-    end.
-
-index(begun) -> ?WRITES;
-index(acknowledged) -> ?ACKNOWLEDGED.
-
+%% @doc Returns an id as the binary that the members store.
+-spec id(term()) -> {ok, binary()} | error.
 id(Id) when is_binary(Id) -> {ok, Id};
 id(Id) when is_atom(Id) -> {ok, atom_to_binary(Id)};
 id(Id) when is_list(Id) ->
@@ -274,6 +265,20 @@ id(Id) when is_list(Id) ->
         error:badarg -> error
     end;
 id(_) -> error.
+
+%% Internals
+
+take(Key) ->
+    case ets:take(?TABLE, Key) of
+        [{_, Value}] -> {ok, Value};
+        [] -> none
+    end.
+
+next([{_, Epoch, _, _, Counters}], Epoch) -> {ok, atomics:add_get(Counters, ?WRITES, 1)};
+next(_, _) -> error.
+
+index(begun) -> ?WRITES;
+index(acknowledged) -> ?ACKNOWLEDGED.
 
 %% As in lookup/2.
 insert(Row) ->

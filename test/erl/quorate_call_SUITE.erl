@@ -12,7 +12,8 @@
 
 all() ->
     [a_lost_request_is_not_sent_again, an_older_member_gets_each_call_alone,
-     a_name_of_an_earlier_lease_is_refused, an_older_member_gets_no_timeout].
+     a_name_of_an_earlier_lease_is_refused, an_older_member_gets_no_timeout,
+     an_older_member_lists_by_prefix].
 
 init_per_suite(Config) ->
     Config.
@@ -63,6 +64,23 @@ an_older_member_gets_no_timeout(Config) ->
     Older = fun(M, F, [_, _]) -> {error, {undef, {M, F, 2}}}; (_, _, Args) -> Args end,
     ok = quorate_member_double:set(First, #{answer => Older}),
     ?assertEqual([<<"a">>], quorate:recover_state(<<"a">>, 9000)).
+
+an_older_member_lists_by_prefix(Config) ->
+    [First, _] = ?config(doubles, Config),
+    Ids = [<<"a">>, <<"a", 0>>, <<"a.", 255, 255>>, <<"a/">>, <<"a/1">>, <<"a/2">>, <<"a0">>],
+    Older = fun(_, sandboxes, [#{prefix := _}]) -> {error, {badarg, {unknown_option, prefix}}};
+               (_, sandboxes, [Options]) ->
+                    After = maps:get('after', Options, <<>>),
+                    lists:sublist([#{id => Id} || Id <- Ids, Id > After], maps:get(limit, Options))
+            end,
+    ok = quorate_member_double:set(First, #{answer => Older}),
+    List = fun(Options) -> [Id || #{id := Id} <- quorate:sandboxes(Options)] end,
+    ?assertEqual([<<"a/">>, <<"a/1">>, <<"a/2">>], List(#{prefix => "a/", limit => 9})),
+    ?assertEqual([<<"a/">>], List(#{prefix => <<"a/">>, limit => 1, 'after' => <<"a">>})),
+    ?assertEqual([<<"a/2">>], List(#{prefix => <<"a/">>, limit => 9, 'after' => <<"a/1">>})),
+    ?assertEqual([<<"a", 0>>], List(#{prefix => <<"a", 0>>, limit => 1})),
+    ?assertEqual(Ids, List(#{prefix => <<>>, limit => 9})),
+    ?assertEqual({error, {badarg, prefix}}, quorate:sandboxes(#{prefix => 1.5})).
 
 %% The cluster has freed it with that lease.
 a_name_of_an_earlier_lease_is_refused(Config) ->

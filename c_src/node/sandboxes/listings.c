@@ -30,6 +30,12 @@ static bool is_listed(struct bytes key, struct bytes after,
            (worker.size == 0 || (of != NULL && bytes_equal(of->name, worker)));
 }
 
+static bool has_prefix(struct bytes id, struct bytes prefix)
+{
+    return id.size >= prefix.size &&
+           bytes_equal(bytes_of(id.data, prefix.size), prefix);
+}
+
 /* Allocates room for up to `limit` entries of `all`. */
 static bool open_list(struct smallest *found, const struct map *all,
                       uint32_t limit, struct buf *result)
@@ -66,7 +72,8 @@ static void put_sandboxes(const struct node *node,
         return;
     }
     while ((sandbox = map_next(sandboxes, &position)) != NULL) {
-        if (is_listed(sandbox->id, api->after, sandbox->worker, api->worker)) {
+        if (has_prefix(sandbox->id, api->prefix) &&
+            is_listed(sandbox->id, api->after, sandbox->worker, api->worker)) {
             smallest_add(&found, sandbox->id, sandbox);
         }
     }
