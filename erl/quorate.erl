@@ -555,7 +555,7 @@ register_name(Name, Pid) when is_pid(Pid) ->
 %% one lease period old (docs/guarantees.md). {@link whereis/1} always asks the cluster.
 -spec whereis_name(name()) -> pid() | undefined.
 whereis_name({quorate_sandbox, Id, Timeout}) ->
-    quorate_lookup:sandbox(Id, fun() -> await_process(Id, Timeout) end);
+    quorate_locator:process(id(Id), Timeout);
 whereis_name(Name) ->
     quorate_lookup:name(Name).
 
@@ -932,12 +932,6 @@ read_with(Module, Function, Args, Options) ->
 
 receiver({quorate_sandbox, _, _} = Name) -> whereis_name(Name);
 receiver(Name) -> quorate_lookup:receiver(Name).
-
-await_process(Id, Timeout) ->
-    case quorate_locator:await(id(Id), Timeout) of
-        {ok, #{pid := Pid, epoch := Epoch}} -> {ok, Pid, Epoch};
-        {error, Reason} -> {error, Reason}
-    end.
 
 own_context() ->
     case quorate_node_table:context(group_leader()) of

@@ -35,6 +35,7 @@
 -type reason() :: quorate:reason()
                 | {badarg, supervisor | no_id | {id, quorate_term_key:reason()}}.
 
+-define(LOOKUP_MS, 5000).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
          restarts, sleep_after, placement]).
@@ -162,7 +163,10 @@ sandbox_id(Supervisor, Id) -> quorate_keys:child_sandbox(Supervisor, Id).
 whereis_name({Supervisor, Id}) ->
     case sandbox_id(Supervisor, Id) of
         {ok, SandboxId} ->
-            quorate_lookup:sandbox(SandboxId, fun() -> whereis(Supervisor, Id) end);
+            case quorate_locator:known(SandboxId, ?LOOKUP_MS) of
+                undefined -> cached(SandboxId, whereis(Supervisor, Id));
+                Pid -> Pid
+            end;
         {error, Reason} ->
             error(Reason)
     end.
@@ -205,6 +209,9 @@ is_option(restarts, Value) -> is_map(Value);
 is_option(_, _) -> true.
 
 %% Internals: children
+
+cached(SandboxId, {ok, Pid, _}) -> ok = quorate_routes:prefetch(SandboxId, Pid), Pid;
+cached(_, {error, _}) -> undefined.
 
 id(#{id := Id}) -> {ok, Id};
 id({Id, _, _, _, _, _}) -> {ok, Id};

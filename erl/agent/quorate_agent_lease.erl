@@ -100,6 +100,7 @@ effect({kill_all, Why}, State) ->
     ok = quorate_lease_end:clear(),
     ok = quorate_name_cache:clear(),
     #state{table = Table} = State1 = quorate_agent_ends:end_leased(Why, State),
+    ok = quorate_routes:clear(),
     outlived(quorate_sandbox_table:size(Table), State1);
 effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),

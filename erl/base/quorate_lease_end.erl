@@ -9,7 +9,7 @@
 %% never that something may run: the fence ends what may not.
 -module(quorate_lease_end).
 
--export([new/0, put/2, clear/0, is_ahead/0, has_granted/1]).
+-export([new/0, put/2, clear/0, is_ahead/0, left/0, has_granted/1]).
 
 -define(END, 1).
 -define(FIRST, 2).
@@ -45,6 +45,15 @@ is_ahead() ->
     case persistent_term:get(?MODULE, undefined) of
         undefined -> false;
         Ref -> erlang:monotonic_time(millisecond) < atomics:get(Ref, ?END)
+    end.
+
+%% @doc Returns how many ms of the lease are left, and a number that differs between leases.
+-spec left() -> {pos_integer(), quorate:epoch()} | none.
+left() ->
+    Ref = persistent_term:get(?MODULE),
+    case atomics:get(Ref, ?END) - erlang:monotonic_time(millisecond) of
+        Left when Left > 0 -> {Left, atomics:get(Ref, ?FIRST)};
+        _ -> none
     end.
 
 %% @doc Returns whether this node has the lease under which this epoch was granted.

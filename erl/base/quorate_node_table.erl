@@ -274,9 +274,6 @@ take(Key) ->
         [] -> none
     end.
 
-next([{_, Epoch, _, _, Counters}], Epoch) -> {ok, atomics:add_get(Counters, ?WRITES, 1)};
-next(_, _) -> error.
-
 index(begun) -> ?WRITES;
 index(acknowledged) -> ?ACKNOWLEDGED.
 

@@ -19,17 +19,20 @@
 %% '''
 -module(quorate_lookup).
 
--export([set/1, name/1, receiver/1, sandbox/2, own_sandbox/1]).
+-export([set/1, is_in_memory/0, name/1, receiver/1, own_sandbox/1]).
 
 -export_type([where/0]).
 
 -type where() :: memory | cluster.
--type found() :: {ok, pid(), quorate:epoch()} | {error, term()}.
 
 %% @doc Sets where to look: `cluster' means never in memory.
 -spec set(where()) -> ok.
 set(Where) ->
     persistent_term:put(?MODULE, Where).
+
+%% @doc Returns whether lookups may use the memory of this node.
+-spec is_in_memory() -> boolean().
+is_in_memory() -> persistent_term:get(?MODULE, cluster) =:= memory.
 
 %% @doc See {@link quorate:whereis_name/1}.
 -spec name(quorate:name()) -> pid() | undefined.
@@ -45,20 +48,6 @@ receiver(Name) ->
     case in_memory(Name) of
         undefined -> ask(Name);
         Pid -> Pid
-    end.
-
-%% @doc Returns the process of a sandbox. `Ask' asks the cluster for it. Sandboxes of other
-%% nodes are not remembered: when one moves, callers have to stop at once.
--spec sandbox(quorate:any_id(), fun(() -> found())) -> pid() | undefined.
-sandbox(Id, Ask) ->
-    case own_sandbox(Id) of
-        undefined ->
-            case Ask() of
-                {ok, Pid, _} -> Pid;
-                {error, _} -> undefined
-            end;
-        Pid ->
-            Pid
     end.
 
 %% @doc Returns the process of a sandbox that this node owns, if it lives now. An available one
@@ -78,8 +67,6 @@ own_sandbox(Id) ->
     end.
 
 %% Internals
-
-is_in_memory() -> persistent_term:get(?MODULE, cluster) =:= memory.
 
 in_memory(Name) ->
     case is_in_memory() andalso quorate_name_monitor:find(Name) of

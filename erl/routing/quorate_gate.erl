@@ -5,8 +5,9 @@
 %%
 %% A caller enters once it knows the process, and leaves when the request is in its mailbox.
 %% When a sandbox is about to move, the agent first hides the process, and then nobody enters
-%% any more. The handover waits until all have left. On another node than the caller's a
-%% porter stands for the caller:
+%% any more. The handover waits until all have left. A caller on another node enters its
+%% cached route instead ({@link quorate_routes}). Without a route, a proxy process (`porter') on
+%% the owner's node enters for the caller:
 %%
 %% ```
 %%   caller --- admit ------> enter, start a porter
@@ -15,20 +16,38 @@
 %% '''
 -module(quorate_gate).
 
--export([look/2, send/3, await_callers/1]).
+-export([known/2, look/2, send/3, leave/1, was_dead/3, close/2, await_callers/1]).
 -export([admit/3, porter/3]).
 
 -export_type([way/0]).
 
 %% `direct': nobody counts it, since the node of the process is of an older release, or can't be
 %% asked.
--type way() :: direct | {here, quorate_node_table:counters()} | {porter, pid()}.
+-type way() :: direct | {here, quorate_node_table:counters()} | {route, quorate_routes:route()}
+             | {porter, pid()}.
 
 %% The longest time for which a move waits for callers. One may be frozen, or was killed.
 -define(CALLERS_MAX_MS, 1000).
 -define(LOOK_MS, 1).
 %% A caller that was too late for the answer of admit/3 never uses its porter.
 -define(PORTER_MS, 5000).
+
+%% @doc Enters for a call, if this node owns the sandbox or has a route to it. Then
+%% {@link send/3} has to follow at once.
+-spec known(quorate:any_id(), pos_integer()) -> {ok, pid(), way()} | none.
+known(Id, Timeout) ->
+    case quorate_lookup:own_sandbox(Id) of
+        undefined ->
+            case quorate_routes:enter(Id, Timeout) of
+                {ok, Pid, Route} -> {ok, Pid, {route, Route}};
+                none -> none
+            end;
+        Pid ->
+            case enter(Id, Pid) of
+                {ok, Counters} -> {ok, Pid, {here, Counters}};
+                closed -> none
+            end
+    end.
 
 %% @doc Enters for a call to this process, if it is the one of the sandbox and lives. Then
 %% {@link send/3} has to follow at once.
@@ -39,25 +58,45 @@ look(Id, Pid) when node(Pid) =:= node() ->
         closed -> ended
     end;
 look(Id, Pid) ->
-    case quorate_name_client:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of
-        {ok, {ok, Porter}} -> {alive, {porter, Porter}};
-        {ok, closed} -> ended;
-        not_ours_to_connect -> {alive, direct};
-        undefined -> alive(quorate_name_client:life(Pid));
-        unknown -> unknown
+    case quorate_routes:fetch(Id, Pid) of
+        granted ->
+            case quorate_routes:enter(Id, 1) of
+                {ok, Pid, Route} -> {alive, {route, Route}};
+                {ok, _, Route} -> ok = quorate_routes:leave(Route), ended;
+                none -> by_porter(Id, Pid)
+            end;
+        closed -> ended;
+        unknown -> unknown;
+        uncached -> by_porter(Id, Pid)
     end.
 
 %% @doc Sends a message to the process, and leaves.
 -spec send(way(), pid(), term()) -> ok.
-send({here, Counters}, Pid, Message) ->
-    _ = Pid ! Message,
-    leave(Counters);
 send({porter, Porter}, _, Message) ->
     _ = Porter ! {pass, Message},
     ok;
-send(direct, Pid, Message) ->
+send(Way, Pid, Message) ->
     _ = erlang:send(Pid, Message, [noconnect]),
-    ok.
+    leave(Way).
+
+%% @doc Leaves without sending. A porter leaves when it is not used.
+-spec leave(way()) -> ok.
+leave({here, Counters}) -> quorate_node_table:count_callers(Counters, -1);
+leave({route, Route}) -> quorate_routes:leave(Route);
+leave(_) -> ok.
+
+%% @doc Returns true if a request provably was not delivered, although the monitor that was set
+%% before it has reported this reason. Only a cached route leads to a process that is long dead.
+-spec was_dead(way(), Reason :: term(), pos_integer()) -> boolean().
+was_dead({route, Route}, noproc, Timeout) -> quorate_routes:was_dead(Route, Timeout);
+was_dead(_, _, _) -> false.
+
+%% @doc Hides the child of a sandbox of this node from new callers, and revokes the routes to it.
+%% Takes at most a second.
+-spec close(quorate:id(), GroupLeader :: pid()) -> ok.
+close(Id, Leader) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    quorate_route_grants:revoke(Id).
 
 %% @doc Waits until all callers of a sandbox of this node have left.
 -spec await_callers(quorate:id()) -> ok.
@@ -83,12 +122,21 @@ porter(Counters, Pid, Caller) ->
     Ref = erlang:monitor(process, Caller),
     receive
         {pass, Message} -> send({here, Counters}, Pid, Message);
-        {'DOWN', Ref, process, Caller, _} -> leave(Counters)
+        {'DOWN', Ref, process, Caller, _} -> leave({here, Counters})
     after ?PORTER_MS ->
-        leave(Counters)
+        leave({here, Counters})
     end.
 
 %% Internals
+
+by_porter(Id, Pid) ->
+    case quorate_name_client:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of
+        {ok, {ok, Porter}} -> {alive, {porter, Porter}};
+        {ok, closed} -> ended;
+        not_ours_to_connect -> {alive, direct};
+        undefined -> alive(quorate_name_client:life(Pid));
+        unknown -> unknown
+    end.
 
 alive(alive) -> {alive, direct};
 alive(Other) -> Other.
@@ -109,11 +157,8 @@ enter(Id, Pid) ->
 enter_if(true, Counters) ->
     {ok, Counters};
 enter_if(false, Counters) ->
-    ok = leave(Counters),
+    ok = leave({here, Counters}),
     closed.
-
-leave(Counters) ->
-    quorate_node_table:count_callers(Counters, -1).
 
 await_callers(Counters, Until) ->
     case quorate_node_table:callers(Counters) > 0

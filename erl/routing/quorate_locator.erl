@@ -3,20 +3,48 @@
 %% @doc Finds the process of a sandbox for a call, and waits while the sandbox starts or
 %% moves away from a lost worker. Wakes one that sleeps.
 %%
-%% The members return the current owner, so a former owner is never found. They learn of the
-%% end of a worker later than nodes that can't reach it. So if the owner has ended or can't
-%% be reached, they are asked again until the owner changes.
+%% A former owner is never found: the members return the current owner, and a cached route
+%% ({@link quorate_routes}) ends before its owner's lease. The members learn of the loss of a
+%% worker later than nodes that can't reach it. So if the owner has exited or can't be reached,
+%% they are asked again until the owner changes.
 -module(quorate_locator).
 
--export([await/2, await/3, await_way/3]).
+-export([known/2, process/2, await/2, await/3, await_way/4]).
 
 %% The first pause between two questions. It is short, since most starts and moves take
 %% milliseconds.
 -define(PAUSE_MIN_MS, 4).
 -define(PAUSE_MAX_MS, 200).
+%% How long a node may take to confirm a guess; it may be a former owner that is frozen.
+-define(GUESS_MS, 100).
 
 %% How to find out whether a process can be called, and by which way.
 -type look() :: fun((pid()) -> {alive, Way :: term()} | ended | unknown).
+
+%% @doc Returns the process of a sandbox if no member has to be asked for it: this node owns the
+%% sandbox, or has a route to it.
+-spec known(quorate:any_id(), pos_integer()) -> pid() | undefined.
+known(Id, Timeout) ->
+    case quorate_lookup:own_sandbox(Id) of
+        undefined -> quorate_routes:find(Id, Timeout);
+        Pid -> Pid
+    end.
+
+%% @doc Returns the process of a sandbox for a `via' name, and waits for it as {@link await/2}.
+-spec process(quorate:any_id(), term()) -> pid() | undefined.
+process(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
+    Known = fun() ->
+                    case known(Id, Timeout) of
+                        undefined -> none;
+                        Pid -> {ok, Pid, direct}
+                    end
+            end,
+    case await_way(Id, Timeout, Known, fun(Pid) -> look_and_cache(Id, Pid) end) of
+        {ok, Pid, _} -> Pid;
+        {error, _} -> undefined
+    end;
+process(_, _) ->
+    undefined.
 
 %% @doc Returns the sandbox once it runs and its process can be called.
 -spec await(quorate:any_id(), pos_integer()) -> quorate:result(quorate:sandbox()).
@@ -31,14 +59,15 @@ await(_, _) ->
 await(Id, Sandbox, Until) ->
     sandbox(consider(Sandbox, {Id, Until, fun look/1}, ?PAUSE_MIN_MS)).
 
-%% @doc As {@link await/2}, and returns the process, and the way that `Look' has found to it;
-%% `direct' if its node doesn't answer.
--spec await_way(quorate:any_id(), pos_integer(), look()) ->
-          {ok, pid(), Way :: term()} | {error, quorate:reason()}.
-await_way(Id, Timeout, Look) ->
-    case ask({Id, until(Timeout), Look}, ?PAUSE_MIN_MS) of
-        {ok, #{pid := Pid}, Way} -> {ok, Pid, Way};
-        {error, Reason} -> {error, Reason}
+%% @doc As {@link await/2}, and returns the process and a way to it: the way that `Known' has
+%% without the members, or that `Look' finds; `direct' if the process's node doesn't answer.
+-spec await_way(quorate:any_id(), pos_integer(), fun(() -> {ok, pid(), Way} | none), look()) ->
+          {ok, pid(), Way} | {error, quorate:reason()}.
+await_way(Id, Timeout, Known, Look) ->
+    Until = until(Timeout),
+    case Known() of
+        none -> way(guess(Id, Until), Known, {Id, Until, Look});
+        Found -> Found
     end.
 
 %% Internals
@@ -51,6 +80,43 @@ look(Pid) ->
     case quorate_name_client:life(Pid) of
         alive -> {alive, direct};
         Other -> Other
+    end.
+
+%% Asks the nearest member for its own copy, which needs no round trip to the leader. The copy
+%% may be old, but the leader checks a wake-up, and the owner a route.
+guess(Id, Until) ->
+    Ms = min(?GUESS_MS, left(Until) div 4),
+    case Ms > 0 andalso quorate_lookup:is_in_memory()
+        andalso quorate_client:sandbox(Id, #{consistency => local, timeout => max(1, left(Until))})
+    of
+        {ok, #{status := sleeping} = Sandbox} -> {sleeping, Sandbox};
+        {ok, #{moving := true}} -> unknown;
+        {ok, #{status := running, pid := Pid}} -> quorate_routes:fetch(Id, Pid, Ms);
+        {error, Reason} when Reason =:= timeout; Reason =:= no_member -> {error, Reason};
+        _ -> unknown
+    end.
+
+way({sleeping, Sandbox}, _, Wanted) ->
+    process_and_way(consider(Sandbox, Wanted, ?PAUSE_MIN_MS));
+way(granted, Known, Wanted) ->
+    case Known() of
+        none -> way(unknown, Known, Wanted);
+        Found -> Found
+    end;
+way({error, Reason}, _, _) ->
+    {error, Reason};
+way(_, _, Wanted) ->
+    process_and_way(ask(Wanted, ?PAUSE_MIN_MS)).
+
+process_and_way({ok, #{pid := Pid}, Way}) -> {ok, Pid, Way};
+process_and_way({error, Reason}) -> {error, Reason}.
+
+look_and_cache(Id, Pid) ->
+    case quorate_routes:fetch(Id, Pid) of
+        granted -> {alive, direct};
+        closed -> ended;
+        unknown -> unknown;
+        uncached -> look(Pid)
     end.
 
 sandbox({ok, Sandbox, _}) -> {ok, Sandbox};

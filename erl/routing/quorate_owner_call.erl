@@ -2,9 +2,9 @@
 %% @private
 %% @doc Calls the process of a sandbox or of a name, whoever owns it now.
 %%
-%% The request is sent once, to a process that was alive just before. If that process ends
-%% without an answer, nobody knows whether it has carried the request out, so the request
-%% does not go to its successor.
+%% The request is delivered at most once. If the process exits without an answer, nobody knows
+%% whether it has carried the request out, so the request does not go to its successor. It is
+%% sent again only if a cached route led to a process that was dead already.
 -module(quorate_owner_call).
 
 -export([call/3]).
@@ -23,17 +23,24 @@
 %% @doc See {@link quorate:call/3}.
 -spec call(target(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
 call(Target, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
-    Until = erlang:monotonic_time(millisecond) + Timeout,
-    case owner(Target, Until) of
-        {ok, Pid, Way} -> send(Pid, Way, Request, Until);
-        {error, Reason} -> {error, Reason}
-    end;
+    deliver(Target, Request, erlang:monotonic_time(millisecond) + Timeout);
 call(_, _, _) ->
     {error, {badarg, timeout}}.
 
 %% Internals
 
 left(Until) -> max(1, Until - erlang:monotonic_time(millisecond)).
+
+deliver(Target, Request, Until) ->
+    case owner(Target, Until) of
+        {ok, Pid, Way} ->
+            case send(Pid, Way, Request, Until) of
+                undelivered -> deliver(Target, Request, Until);
+                Answer -> Answer
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
 
 owner({via, Module, Name}, Until) ->
     case subject(Module, Name) of
@@ -60,14 +67,10 @@ subject(Module, {Supervisor, Id})
 subject(_, _) ->
     {error, {badarg, via}}.
 
-%% A process of this node owns its sandbox while the lease lasts.
 owner_of(Id, Until) ->
-    Look = fun(Pid) -> quorate_gate:look(Id, Pid) end,
-    Own = quorate_lookup:own_sandbox(Id),
-    case is_pid(Own) andalso Look(Own) of
-        {alive, Way} -> {ok, Own, Way};
-        _ -> quorate_locator:await_way(Id, left(Until), Look)
-    end.
+    Timeout = left(Until),
+    quorate_locator:await_way(Id, Timeout, fun() -> quorate_gate:known(Id, Timeout) end,
+                              fun(Pid) -> quorate_gate:look(Id, Pid) end).
 
 %% The name of a process that has ended is about to be freed, or taken over.
 holder(Name, Until, Pause) ->
@@ -88,7 +91,8 @@ holder(Name, Until, Pause) ->
     end.
 
 %% As gen_server:call/3.
-send(Pid, _, _, _) when Pid =:= self() ->
+send(Pid, Way, _, _) when Pid =:= self() ->
+    ok = quorate_gate:leave(Way),
     {error, {ended, calling_self}};
 send(Pid, Way, Request, Until) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
@@ -99,7 +103,10 @@ send(Pid, Way, Request, Until) ->
         {'DOWN', Ref, process, _, noconnection} ->
             {error, {ended, {nodedown, node(Pid)}}};
         {'DOWN', Ref, process, _, Reason} ->
-            {error, {ended, quorate_reason:short(Reason)}}
+            case quorate_gate:was_dead(Way, Reason, left(Until)) of
+                true -> undelivered;
+                false -> {error, {ended, quorate_reason:short(Reason)}}
+            end
     after left(Until) ->
         true = erlang:demonitor(Ref, [flush]),
         receive

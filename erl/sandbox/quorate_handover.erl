@@ -4,7 +4,7 @@
 %% state, and as far as possible every caller has its reply.
 %%
 %% ```
-%%   wait for the calls in transit (quorate_gate)
+%%   revoke cached routes, and wait for the calls in transit (quorate_gate)
 %%   suspend all servers of the supervision tree (quorate_freeze)
 %%   +-> turns, until the mailboxes are empty
 %%   |   save the state
@@ -60,6 +60,7 @@
 %% to stop it. After an error they keep running.
 -spec settle(pid(), options()) -> {ok, quorate_freeze:freeze()} | {error, term()}.
 settle(Child, #{id := Id, until := Until, purpose := Purpose, checkpoints := Checkpoints}) ->
+    ok = quorate_route_grants:revoke(Id),
     ok = let_callers_arrive(),
     ok = quorate_gate:await_callers(Id),
     run(#handover{roots = [Child], purpose = Purpose, checkpoints = Checkpoints,

@@ -160,7 +160,8 @@ handle_cast({stop, restore}, State) ->
     stop_gracefully(leave, until(?MOVE_MS), restore, State);
 handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->
     give_up(OwnerEpoch, OwnerMode, State);
-handle_cast({stop, Reason}, State) ->
+handle_cast({stop, Reason}, #state{id = Id, leader = Leader} = State) ->
+    ok = quorate_gate:close(Id, Leader),
     ok = stop_child(State),
     finish({stopped, Reason}, State);
 handle_cast({hand_over, Purpose, Until}, State) ->

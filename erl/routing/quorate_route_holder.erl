@@ -1,0 +1,249 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The calling side of the route cache ({@link quorate_routes}): a process for each node that
+%% owns called sandboxes. It fetches routes from {@link quorate_route_grants} there, keeps the
+%% session, monitors the sandboxes' processes, and exits when the connection is lost.
+-module(quorate_route_holder).
+-behaviour(gen_server).
+
+-export([start_link/1]).
+-export([init/1, handle_continue/2, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+
+-include("quorate_routes.hrl").
+
+%% Of this node, about 1 KB each. A further route replaces a random one.
+-define(ROUTES_MAX, 100000).
+%% Exits are remembered in two generations of this size.
+-define(EXITS_MAX, 1000).
+%% When a node that grants no routes is asked again.
+-define(RETRY_MS, 10000).
+-define(DRAIN_LOOK_MS, 1).
+
+%% `route' is undefined until it is granted. `fetching' is `false' unless a request is on its way.
+-record(entry, {id :: quorate:id(),
+                monitor :: reference(),
+                route :: #route{} | undefined,
+                fetching = false :: false | [gen_server:from()],
+                awaiting_exit = [] :: [gen_server:from()]}).
+
+-record(state, {grants :: pid() | undefined, % undefined: the node grants no routes
+                session :: atomics:atomics_ref(),
+                renewing = false :: false | {Since :: integer(), [gen_server:from()]},
+                entries = #{} :: #{pid() => #entry{}},
+                exits = {#{}, #{}} :: {#{pid() => true}, #{pid() => true}}}).
+
+-type reply() :: {reply, term(), #state{}} | {noreply, #state{}}.
+
+-spec start_link(node()) -> gen_server:start_ret().
+start_link(Node) ->
+    gen_server:start_link(?MODULE, Node, []).
+
+-spec init(node()) -> {ok, #state{}, {continue, node()}}.
+init(Node) ->
+    Session = atomics:new(2, [{signed, true}]),
+    ok = atomics:put(Session, ?UNTIL, ?NEVER),
+    {ok, #state{session = Session}, {continue, Node}}.
+
+-spec handle_continue(node(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
+handle_continue(Node, State) ->
+    try erpc:call(Node, quorate_route_grants, start, [self()]) of
+        {ok, Grants} ->
+            _ = erlang:monitor(process, Grants, [{tag, stop}]),
+            {noreply, State#state{grants = Grants}};
+        error ->
+            {stop, normal, State}
+    catch
+        error:{exception, undef, _} ->
+            true = erlang:monitor_node(Node, true),
+            _ = erlang:send_after(?RETRY_MS, self(), retry),
+            {noreply, State};
+        _:_ ->
+            {stop, normal, State}
+    end.
+
+-spec handle_call(term(), gen_server:from(), #state{}) -> reply().
+handle_call({fetch, _, _}, _, #state{grants = undefined} = State) ->
+    {reply, uncached, State};
+handle_call({fetch, Id, Pid}, From, State) ->
+    {noreply, fetch(Id, Pid, [From], State)};
+handle_call(renew, From, #state{renewing = {Since, Callers}} = State) ->
+    case now_ms() - Since < ?SESSION_MS of
+        true -> {noreply, State#state{renewing = {Since, [From | Callers]}}};
+        false -> {reply, false, State} % the answer will be too late for a session
+    end;
+handle_call(renew, From, State) ->
+    {noreply, renew([From], State)};
+handle_call(sync, _, State) ->
+    {reply, true, State};
+handle_call({was_dead, Pid}, From, #state{entries = Entries, exits = {New, Old}} = State) ->
+    case Entries of
+        #{Pid := #entry{awaiting_exit = Callers} = Entry} ->
+            {noreply, put_entry(Pid, Entry#entry{awaiting_exit = [From | Callers]}, State)};
+        #{} ->
+            {reply, is_map_key(Pid, New) orelse is_map_key(Pid, Old), State}
+    end.
+
+-spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+handle_cast({fetch, Id, Pid}, #state{grants = Grants} = State) when is_pid(Grants) ->
+    {noreply, fetch(Id, Pid, [], State)};
+handle_cast(renew, #state{renewing = false} = State) ->
+    {noreply, renew([], State)};
+handle_cast({evict, Pid}, #state{entries = Entries} = State) when is_map_key(Pid, Entries) ->
+    {noreply, evict(Pid, map_get(Pid, Entries), State)};
+handle_cast(_, State) ->
+    {noreply, State}.
+
+-spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
+handle_info({renewed, SentAt, Ms}, #state{session = Session} = State) ->
+    ok = atomics:put(Session, ?UNTIL, SentAt + Ms),
+    ok = atomics:put(Session, ?RENEW_AT, SentAt + Ms div 2),
+    {noreply, renewed(State)};
+handle_info({granted, Id, Pid, IsGranted}, #state{entries = Entries} = State) ->
+    case Entries of
+        #{Pid := Entry} -> {noreply, granted(IsGranted, Pid, Entry, State)};
+        #{} -> ok = tell({release, Id, Pid}, State), {noreply, State}
+    end;
+handle_info({revoke, Pid, Ref}, #state{entries = Entries} = State) ->
+    Route = case Entries of
+                #{Pid := Entry} -> Entry#entry.route;
+                #{} -> undefined
+            end,
+    State1 = remove(Pid, false, State),
+    %% Callers that have just found the process by a `via' name get their turn to send.
+    true = erlang:yield(),
+    handle_info({drain, Route, Ref, now_ms() + ?SESSION_MS + ?IN_FLIGHT_MS}, State1);
+handle_info({drain, Route, Ref, Until} = Drain, State) ->
+    %% A caller that was killed never leaves.
+    _ = case has_senders(Route) andalso now_ms() < Until of
+            true -> erlang:send_after(?DRAIN_LOOK_MS, self(), Drain);
+            false -> tell({revoked, Ref}, State)
+        end,
+    {noreply, State};
+handle_info({'DOWN', _, process, Pid, Reason}, #state{entries = Entries} = State)
+  when is_map_key(Pid, Entries) ->
+    ok = tell({release, (map_get(Pid, Entries))#entry.id, Pid}, State),
+    %% With these two a caller's `noproc' may be the exit reason.
+    WasDead = Reason =/= noproc andalso Reason =/= noconnection,
+    {noreply, remove(Pid, WasDead, State)};
+handle_info({stop, _, process, _, _}, State) ->
+    {stop, normal, State};
+handle_info({nodedown, _}, State) ->
+    {stop, normal, State};
+handle_info(retry, State) ->
+    {stop, normal, State};
+handle_info(_, State) ->
+    {noreply, State}.
+
+-spec terminate(term(), #state{}) -> ok.
+terminate(_, #state{session = Session, entries = Entries}) ->
+    ok = atomics:put(Session, ?UNTIL, ?NEVER),
+    maps:foreach(fun(_, #entry{route = Route}) -> close(Route) end, Entries).
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+renew(Callers, State) ->
+    Now = now_ms(),
+    ok = tell({renew, Now}, State),
+    State#state{renewing = {Now, Callers}}.
+
+renewed(#state{renewing = false} = State) ->
+    State;
+renewed(#state{renewing = {_, Callers}} = State) ->
+    ok = reply(Callers, true),
+    State#state{renewing = false}.
+
+%% The monitor comes first, so the exit reason of a process with a route is always known.
+fetch(Id, Pid, Callers, #state{entries = Entries} = State) ->
+    case Entries of
+        #{Pid := #entry{fetching = false} = Entry} ->
+            ok = tell({grant, Id, Pid, now_ms()}, State),
+            put_entry(Pid, Entry#entry{fetching = Callers}, State);
+        #{Pid := #entry{fetching = Earlier} = Entry} ->
+            put_entry(Pid, Entry#entry{fetching = Callers ++ Earlier}, State);
+        #{} ->
+            Entry = #entry{id = binary:copy(Id), monitor = erlang:monitor(process, Pid)},
+            fetch(Id, Pid, Callers, put_entry(Pid, Entry, State))
+    end.
+
+granted(true, Pid, #entry{id = Id, route = undefined} = Entry, State) ->
+    Route = #route{id = Id, pid = Pid, senders = atomics:new(1, [{signed, true}]),
+                   holder = self(), session = State#state.session},
+    granted(true, Pid, Entry#entry{route = Route}, State);
+granted(true, Pid, #entry{id = Id, route = Route, fetching = Callers} = Entry, State) ->
+    true = ets:insert(?ROUTES, Route),
+    ok = make_room(Id),
+    ok = reply(Callers, granted),
+    put_entry(Pid, Entry#entry{fetching = false}, State);
+granted(false, Pid, #entry{route = undefined}, State) ->
+    remove(Pid, false, State);
+%% The revocation of the earlier grant follows, or the exit.
+granted(false, Pid, #entry{fetching = Callers} = Entry, State) ->
+    ok = reply(Callers, closed),
+    put_entry(Pid, Entry#entry{fetching = false}, State).
+
+%% The order of the table is that of a hash, so the next route is a random one.
+make_room(Id) ->
+    try ets:info(?ROUTES, size) > ?ROUTES_MAX andalso ets:lookup(?ROUTES, after_or_first(Id)) of
+        [#route{pid = Pid, holder = Holder}] -> gen_server:cast(Holder, {evict, Pid});
+        _ -> ok
+    catch
+        error:badarg -> ok % the table has just been cleared
+    end.
+
+after_or_first(Id) ->
+    case ets:next(?ROUTES, Id) of
+        '$end_of_table' -> ets:first(?ROUTES);
+        Next -> Next
+    end.
+
+%% The owner doesn't wait for the senders of a released route, so a route in use stays.
+evict(Pid, #entry{id = Id, route = #route{senders = Senders}, fetching = false,
+                  awaiting_exit = []}, State) ->
+    case atomics:compare_exchange(Senders, 1, 0, ?CLOSED) of
+        ok ->
+            ok = tell({release, Id, Pid}, State),
+            remove(Pid, false, State);
+        _ ->
+            State
+    end;
+evict(_, _, State) ->
+    State.
+
+remove(Pid, WasDead, #state{entries = Entries, exits = Exits} = State) ->
+    case maps:take(Pid, Entries) of
+        {#entry{monitor = Monitor, route = Route} = Entry, Entries1} ->
+            ok = close(Route),
+            true = erlang:demonitor(Monitor),
+            ok = reply(Entry#entry.fetching, closed),
+            ok = reply(Entry#entry.awaiting_exit, WasDead),
+            State#state{entries = Entries1, exits = note_exit(WasDead, Pid, Exits)};
+        error ->
+            State
+    end.
+
+note_exit(false, _, Exits) -> Exits;
+note_exit(true, Pid, {New, _}) when map_size(New) >= ?EXITS_MAX -> {#{Pid => true}, New};
+note_exit(true, Pid, {New, Old}) -> {New#{Pid => true}, Old}.
+
+%% The table may already have the route to the next owner, which stays.
+close(undefined) ->
+    ok;
+close(#route{senders = Senders} = Route) ->
+    ok = atomics:add(Senders, 1, ?CLOSED),
+    true = ets:delete_object(?ROUTES, Route),
+    ok.
+
+has_senders(undefined) -> false;
+has_senders(#route{senders = Senders}) -> atomics:get(Senders, 1) > ?CLOSED.
+
+put_entry(Pid, Entry, #state{entries = Entries} = State) ->
+    State#state{entries = Entries#{Pid => Entry}}.
+
+reply(false, _) -> ok;
+reply(Callers, Reply) -> lists:foreach(fun(From) -> gen_server:reply(From, Reply) end, Callers).
+
+tell(Message, #state{grants = Grants}) ->
+    _ = erlang:send(Grants, Message, [noconnect]),
+    ok.

@@ -1,0 +1,165 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The route cache: which process of another node runs a sandbox. A call by id that finds a
+%% route here costs the messages of a call by pid, and none to a member.
+%%
+%% ```
+%%   calling node                                     owner's node
+%%   caller -> this table <- quorate_route_holder <-> quorate_route_grants <- move, sleep, stop
+%% '''
+%%
+%% The members say who the owner is; the owner's node then grants the route. All routes to a node
+%% are valid during one session, which that node extends on request by at most 500 ms, and never
+%% beyond its lease. So no route leads to a former owner. A node that makes no calls sends nothing.
+%%
+%% Before a graceful move, sleep or stop the owner revokes the route. The holder closes it, waits
+%% until the callers that have entered it have sent their requests, and confirms.
+-module(quorate_routes).
+
+-export([find/2, enter/2, leave/1, fetch/2, fetch/3, prefetch/2, was_dead/2, clear/0]).
+
+-export_type([route/0]).
+
+-include("quorate_routes.hrl").
+
+-opaque route() :: #route{}.
+
+%% A node that takes longer to extend a session may be frozen; the members know its successor.
+-define(RENEW_MS, 100).
+-define(FETCH_MS, 500).
+
+%% @doc Returns the process of a sandbox, if this node has a valid route. Takes at most a half of
+%% `Timeout' ms.
+-spec find(quorate:any_id(), pos_integer()) -> pid() | undefined.
+find(Id, Timeout) ->
+    case valid(Id, Timeout) of
+        #route{pid = Pid, senders = Senders, holder = Holder} ->
+            case has_caught_up(Holder, Timeout) andalso atomics:get(Senders, 1) >= 0 of
+                true -> Pid;
+                false -> undefined
+            end;
+        none ->
+            undefined
+    end.
+
+%% @doc As {@link find/2}, and makes a revocation wait for {@link leave/1}.
+-spec enter(quorate:any_id(), pos_integer()) -> {ok, pid(), route()} | none.
+enter(Id, Timeout) ->
+    case valid(Id, Timeout) of
+        #route{pid = Pid, senders = Senders} = Route ->
+            case atomics:add_get(Senders, 1, 1) > 0 of
+                true -> {ok, Pid, Route};
+                false -> ok = leave(Route), none
+            end;
+        none ->
+            none
+    end.
+
+%% @doc Notes that the caller has sent its request.
+-spec leave(route()) -> ok.
+leave(#route{senders = Senders}) ->
+    atomics:sub(Senders, 1, 1).
+
+%% @doc Asks the node of the process that the members have named for a route. `closed': the process
+%% has exited, or is about to. `unknown': its node doesn't answer. `uncached': the cache is off,
+%% the node is not connected, or it runs an earlier release.
+-spec fetch(quorate:any_id(), pid()) -> granted | closed | unknown | uncached.
+fetch(Id, Pid) ->
+    fetch(Id, Pid, ?FETCH_MS).
+
+%% @doc As {@link fetch/2}, within `Timeout' ms.
+-spec fetch(quorate:any_id(), pid(), timeout()) -> granted | closed | unknown | uncached.
+fetch(AnyId, Pid, Timeout) ->
+    case holder(AnyId, Pid) of
+        {ok, Holder, Id} -> ask(Holder, {fetch, Id, Pid}, Timeout, unknown);
+        none -> uncached
+    end.
+
+%% @doc As {@link fetch/2}, without waiting.
+-spec prefetch(quorate:any_id(), pid()) -> ok.
+prefetch(AnyId, Pid) ->
+    case holder(AnyId, Pid) of
+        {ok, Holder, Id} -> gen_server:cast(Holder, {fetch, Id, Pid});
+        none -> ok
+    end.
+
+%% @doc For a caller whose monitor has reported `noproc': returns true if that proves that the
+%% process was dead before the request arrived. It doesn't if `noproc' may be the exit reason.
+-spec was_dead(route(), pos_integer()) -> boolean().
+was_dead(#route{pid = Pid, holder = Holder}, Timeout) ->
+    ask(Holder, {was_dead, Pid}, Timeout, false).
+
+%% @doc Forgets all routes, because this node may now belong to another cluster.
+-spec clear() -> ok.
+clear() ->
+    try
+        true = ets:delete_all_objects(?ROUTES),
+        ok
+    catch
+        error:badarg -> ok
+    end.
+
+%% Internals
+
+%% The caller looks whether the route is closed after this: a revocation comes before the answer
+%% that extends the session.
+valid(AnyId, Timeout) ->
+    case lookup(quorate_node_table:id(AnyId)) of
+        [#route{pid = Pid} = Route] ->
+            case is_connected(Pid) andalso has_session(Route, Timeout) of
+                true -> Route;
+                false -> none
+            end;
+        [] ->
+            none
+    end.
+
+lookup({ok, Id}) ->
+    try
+        ets:lookup(?ROUTES, Id)
+    catch
+        error:badarg -> [] % Quorate doesn't run here
+    end;
+lookup(error) ->
+    [].
+
+%% The caller may learn of a lost connection before the holder does.
+is_connected(Pid) ->
+    lists:member(node(Pid), nodes(connected)).
+
+has_session(#route{session = Session, holder = Holder}, Timeout) ->
+    Now = erlang:monotonic_time(millisecond),
+    RenewAt = atomics:get(Session, ?RENEW_AT),
+    case Now < atomics:get(Session, ?UNTIL) of
+        true when Now < RenewAt ->
+            true;
+        true ->
+            _ = RenewAt =/= ?FOREVER
+                andalso atomics:compare_exchange(Session, ?RENEW_AT, RenewAt, ?FOREVER) =:= ok
+                andalso gen_server:cast(Holder, renew),
+            true;
+        false ->
+            ask(Holder, renew, min(?RENEW_MS, Timeout div 4), false)
+                andalso erlang:monotonic_time(millisecond) < atomics:get(Session, ?UNTIL)
+    end.
+
+%% A caller that has just seen the process crash wants its successor, but the holder may not have
+%% read its own 'DOWN' yet.
+has_caught_up(Holder, Timeout) ->
+    process_info(Holder, status) =:= {status, waiting}
+        orelse ask(Holder, sync, min(?RENEW_MS, Timeout div 4), false).
+
+holder(AnyId, Pid) ->
+    case node(Pid) =/= node() andalso quorate_lookup:is_in_memory() andalso is_connected(Pid)
+        andalso {quorate_node_table:id(AnyId),
+                 quorate_route_sup:start_child(quorate_route_holder, node(Pid))} of
+        {{ok, Id}, {ok, Holder}} -> {ok, Holder, Id};
+        _ -> none
+    end.
+
+ask(Holder, Request, Timeout, Otherwise) ->
+    try
+        gen_server:call(Holder, Request, Timeout)
+    catch
+        exit:_ -> Otherwise
+    end.

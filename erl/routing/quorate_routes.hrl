@@ -1,0 +1,27 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The tables of the route cache (quorate_routes).
+
+%% On the calling node: a #route{} for each cached sandbox.
+-define(ROUTES, quorate_routes).
+%% On the owner's node: {{Id, GrantingProcess, Pid}} for each route that another node holds.
+-define(GRANTS, quorate_route_grants).
+
+%% `senders': how many callers are about to send, plus ?CLOSED once the route is closed.
+%% `session': ?UNTIL and ?RENEW_AT, in monotonic ms, shared by all routes to one node.
+-record(route, {id :: quorate:id(),
+                pid :: pid(),
+                senders :: atomics:atomics_ref(),
+                holder :: pid(),
+                session :: atomics:atomics_ref()}).
+
+-define(CLOSED, (-(1 bsl 32))).
+-define(UNTIL, 1).
+-define(RENEW_AT, 2).
+%% Before and after all values of the clock.
+-define(NEVER, (-(1 bsl 58))).
+-define(FOREVER, (1 bsl 58)).
+
+%% The longest session.
+-define(SESSION_MS, 500).
+%% How long after the end of a session its requests may still be on their way.
+-define(IN_FLIGHT_MS, 500).
