@@ -299,9 +299,10 @@ void results_put_worker(struct buf *buf, const struct results_worker *worker)
 {
     const struct worker *record = worker->worker;
 
-    etf_put_map(buf, 12);
+    etf_put_map(buf, 13);
     put_key_node(buf, "name", record->name);
     put_key_u64(buf, "lease", record->lease);
+    put_key_u64(buf, "stop_extension_ms", record->extension_ms);
     put_key_node(buf, "member", worker->member);
     put_key_bool(buf, "up", worker->is_up);
     put_key_atom(buf, "serves", registry_serves_name(record->serves));

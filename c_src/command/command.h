@@ -91,6 +91,11 @@ uint32_t command_since(enum command_type type);
  * name there, so that it may change the worker's lease. */
 bool command_is_about_worker(enum command_type type);
 
+static inline bool command_is_renewal(enum command_type type)
+{
+    return type == COMMAND_RENEW || type == COMMAND_EXTEND;
+}
+
 /* In lower case, for people. */
 const char *command_name(enum command_type type);
 

@@ -47,10 +47,11 @@ struct field {
 #define INCARNATION                                     \
     BYTES(agent.incarnation, REGISTRY_INCARNATION_SIZE, \
           REGISTRY_INCARNATION_SIZE)
-#define CLOCK   U64(agent.clock, 0, UINT64_MAX)
-#define TERM    U32(agent.term_ms, 0, REGISTRY_TERM_MS_MAX)
-#define RENEWED U64(agent.renewed_index, 0, UINT64_MAX)
-#define MEMBER  U64(agent.member, 1, UINT64_MAX)
+#define CLOCK     U64(agent.clock, 0, UINT64_MAX)
+#define TERM      U32(agent.term_ms, 0, REGISTRY_TERM_MS_MAX)
+#define RENEWED   U64(agent.renewed_index, 0, UINT64_MAX)
+#define MEMBER    U64(agent.member, 1, UINT64_MAX)
+#define EXTENSION U32(agent.extension_ms, 0, REGISTRY_EXTENSION_MS_MAX)
 #define CAPACITY                                   \
     U32(agent.capacity.cpu, 0, UINT32_MAX),        \
         U32(agent.capacity.memory, 0, UINT32_MAX), \

@@ -334,7 +334,7 @@ static enum effect effect_of(enum command_type type)
 static bool is_for_leaver(const struct apply *apply)
 {
     const struct worker *worker =
-        apply->command->type == COMMAND_RENEW &&
+        command_is_renewal(apply->command->type) &&
                 apply->machine->going.phase == GOING_STOPS
             ? registry_worker(&apply->machine->registry, apply->command->worker)
             : NULL;

@@ -189,6 +189,7 @@ static int begin_run(struct apply *apply, struct worker *worker)
            REGISTRY_INCARNATION_SIZE);
     worker->lease = apply->index;
     worker->term_ms = 0;
+    worker->extension_ms = 0;
     put_attached(apply, worker);
     return 0;
 }
@@ -301,6 +302,18 @@ int apply_renew(struct apply *apply)
     }
     apply_emit_worker(apply, EVENT_LEASE_RENEWED, worker);
     return 0;
+}
+
+int apply_extend(struct apply *apply)
+{
+    const struct command_agent *agent = &apply->command->agent;
+    struct worker *worker = apply_leased_worker(apply);
+
+    /* The worker may rely on the extension of a newer renewal. */
+    if (worker != NULL && agent->clock >= worker->renewed_clock) {
+        worker->extension_ms = agent->extension_ms;
+    }
+    return apply_renew(apply);
 }
 
 int apply_expire(struct apply *apply)

@@ -8,13 +8,14 @@
 
 #include <stdint.h>
 
-/* ATTACH ATTACH_PROCESS RENEW EXPIRE SERVE */
+/* ATTACH ATTACH_PROCESS RENEW EXTEND EXPIRE SERVE */
 struct command_agent {
     struct bytes incarnation; /* 16 bytes */
     uint64_t clock;           /* the agent's clock, ms */
     uint64_t renewed_index;   /* EXPIRE: the last known renewal */
     uint64_t member;          /* id of the worker's member */
     uint32_t term_ms; /* how long the member waits before another worker owns */
+    uint32_t extension_ms; /* see struct worker */
     struct resources capacity;
     uint32_t sandboxes_max;
     struct bytes process; /* see struct worker */

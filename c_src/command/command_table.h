@@ -127,6 +127,9 @@
     ROW(PAUSE, 49, 3, pause, (PAUSED_UNTIL), NOTHING, CHANGES)                 \
     /* A sandbox is to end, and to keep its state until somebody wakes it. */  \
     ROW(SLEEP, 50, 3, sleep, (ID, EPOCH), SANDBOX, CHANGES)                    \
-    ROW(WAKE, 51, 3, wake, (ID), SANDBOX, CHANGES)
+    ROW(WAKE, 51, 3, wake, (ID), SANDBOX, CHANGES)                             \
+    /* RENEW, with the time that the worker needs beyond stop_budget_ms. */    \
+    ROW(EXTEND, 52, 4, extend, (WORKER, LEASE, CLOCK, EXTENSION), WORKER,      \
+        CHANGES)
 
 #endif

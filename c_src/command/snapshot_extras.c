@@ -9,7 +9,27 @@ const struct extra machine_extras[] = {
 
 /* --- Workers -------------------------------------------------------------- */
 
+static void put_extension(struct buf *bytes, const void *item)
+{
+    const struct worker *worker = (const struct worker *)item;
+
+    if (worker->extension_ms != 0) {
+        buf_put_u32(bytes, worker->extension_ms);
+    }
+}
+
+static int take_extension(struct command_machine *machine, struct fields *value,
+                          void *item)
+{
+    uint32_t ms = take_u32(value);
+
+    (void)machine;
+    ((struct worker *)item)->extension_ms = ms;
+    return ms > 0 && ms <= REGISTRY_EXTENSION_MS_MAX ? 0 : ERR_MALFORMED;
+}
+
 const struct extra worker_extras[] = {
+    {1, put_extension, take_extension},
     {0},
 };
 

@@ -36,6 +36,7 @@ enum {
     REGISTRY_REPLICAS_MAX = 7,
     REGISTRY_PRIORITY_MAX = 9,
     REGISTRY_TERM_MS_MAX = 30 * 60 * 1000,
+    REGISTRY_EXTENSION_MS_MAX = 60 * 1000,
     REGISTRY_INCARNATION_SIZE = 16,
     REGISTRY_PROCESS_SIZE_MAX = 1024,
     REGISTRY_LABELS_SIZE_MAX = 4096,
@@ -70,8 +71,10 @@ struct worker {
     uint64_t member;        /* id of the member it is attached to */
     uint32_t term_ms; /* longest time before expiry that a member has asked for
                          during this lease */
-    struct bytes process; /* the process with the lease, in the form of
-                             cluster/process.h; owned; empty: unknown */
+    uint32_t extension_ms; /* added to stop_budget_ms and to the term, for a
+                              node with many processes */
+    struct bytes process;  /* the process with the lease, in the form of
+                              cluster/process.h; owned; empty: unknown */
     enum worker_serves serves;
     enum worker_standing standing; /* this and the next three outlive the
                                       lease */

@@ -21,6 +21,7 @@
 -record(admission,
         {max_load :: max_load(),
          sandboxes_max :: non_neg_integer(),
+         processes_max :: pos_integer(),
          groups :: [quorate_cgroup:group()],
          memory = 0 :: 0..100,
          read_at :: integer() | undefined, % the time of that reading
@@ -28,10 +29,12 @@
 
 -opaque admission() :: #admission{}.
 
--spec new(max_load(), non_neg_integer(), [quorate_cgroup:group()]) -> admission().
-new(MaxLoad, SandboxesMax, Groups) ->
+-spec new(max_load(), {SandboxesMax :: non_neg_integer(), ProcessesMax :: pos_integer()},
+          [quorate_cgroup:group()]) -> admission().
+new(MaxLoad, {SandboxesMax, ProcessesMax}, Groups) ->
     #admission{max_load = maps:merge(#{memory => ?MEMORY_MAX}, MaxLoad),
-               sandboxes_max = SandboxesMax, groups = Groups}.
+               sandboxes_max = SandboxesMax, groups = Groups,
+               processes_max = min(ProcessesMax, quorate_os:processes_max())}.
 
 %% @doc Notes the load of the processors. It is measured between two reports to the member.
 -spec put_cpu(0..100, admission()) -> admission().
@@ -42,7 +45,7 @@ put_cpu(Percent, Admission) ->
 -spec check(non_neg_integer(), admission()) -> {ok | {lacks, lack()}, admission()}.
 check(Count, Admission) ->
     Fresh = refresh(erlang:monotonic_time(millisecond), Admission),
-    {judge(Count, Fresh), Fresh}.
+    {judge({Count, erlang:system_info(process_count)}, Fresh), Fresh}.
 
 %% Internals
 
@@ -53,7 +56,9 @@ refresh(Now, #admission{read_at = At, memory = Memory, max_load = #{memory := Ma
 refresh(Now, #admission{groups = Groups} = Admission) ->
     Admission#admission{memory = quorate_os:memory_percent(Groups), read_at = Now}.
 
-judge(Count, #admission{sandboxes_max = Max}) when Count >= Max ->
+judge({Count, _}, #admission{sandboxes_max = Max}) when Count >= Max ->
+    {lacks, sandboxes};
+judge({_, Processes}, #admission{processes_max = Max}) when Processes >= Max ->
     {lacks, sandboxes};
 judge(_, #admission{max_load = #{memory := Max}, memory = Memory}) when Memory >= Max ->
     {lacks, memory};

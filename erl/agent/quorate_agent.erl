@@ -124,7 +124,9 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
                                               release => fun quorate_fence:release/2}),
     Serves = quorate_boot:serves(),
     ok = quorate_node_table:put_booting(Serves =:= own),
-    Admission = quorate_admission:new(MaxLoad, maps:get(sandboxes, Capacity),
+    Budget = quorate_stop_budget:new(maps:get(cpu, quorate_os:capacity())),
+    Admission = quorate_admission:new(MaxLoad, {maps:get(sandboxes, Capacity),
+                                                quorate_stop_budget:processes_max(Budget)},
                                       quorate_cgroup:find(memory)),
     State = #state{lease = Lease, capacity = Capacity, os = quorate_os:identity(),
                    serves = Serves,
@@ -132,7 +134,7 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
                               own -> quorate_boot:watch();
                               _ -> undefined
                           end,
-                   admission = Admission,
+                   admission = Admission, budget = Budget,
                    restarts = quorate_restarts:new(erlang:system_info(schedulers_online)),
                    fence = Fence,
                    namekeeper = Names,
@@ -213,7 +215,8 @@ from_member(stop, #{id := Id, epoch := Epoch, moves := true, sleeps := true}, St
 from_member(stop, #{id := Id, epoch := Epoch, moves := true} = Order, State) ->
     quorate_agent_stops:move(Id, Epoch, maps:get(to, Order, undefined), State);
 from_member(stop, #{id := Id, epoch := Epoch} = Order, State) ->
-    quorate_agent_stops:stop(Id, Epoch, maps:get(reason, Order, shutdown), State);
+    quorate_agent_stops:stop(Id, Epoch, maps:get(reason, Order, shutdown),
+                             quorate_agent_lease:on_time(State));
 from_member(options, #{id := Id, epoch := Epoch, options := Options}, State) ->
     _ = case quorate_sandbox_table:current(Id, Epoch, State#state.table) of
             {ok, #{sandbox := Sandbox}} -> quorate_sandbox:change(Sandbox, Options);
@@ -227,7 +230,7 @@ from_member(confirm, #{id := Id, epoch := Epoch}, State) ->
 from_member(Kind, Body, State)
   when Kind =:= attached; Kind =:= renewed; Kind =:= members; Kind =:= lease_lost;
        Kind =:= refused; Kind =:= probe ->
-    quorate_agent_lease:step({Kind, Body}, State);
+    quorate_agent_starts:release_held(quorate_agent_lease:step({Kind, Body}, State));
 from_member(Kind, _, State) ->
     unknown(?VERSION, Kind, State).
 
@@ -248,7 +251,7 @@ from_node({sandbox, Sandbox, {stays, Why}}, State) ->
 from_node({'DOWN', Ref, process, _, _}, #state{watched = {Ref, Member}} = State) ->
     quorate_agent_lease:step({down, Member}, State#state{watched = undefined});
 from_node({'DOWN', _, process, Pid, Reason}, State) ->
-    quorate_agent_ends:ended(Pid, Reason, State);
+    quorate_agent_ends:ended(Pid, Reason, quorate_agent_lease:on_time(State));
 from_node({stop_overdue, Sandbox}, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of
         {ok, #{lingers := false} = Box} -> quorate_agent_ends:kill(Box, killed, State);

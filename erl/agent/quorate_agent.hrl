@@ -13,6 +13,7 @@
          capacity :: map(),
          os :: quorate_os:identity(),
          admission :: quorate_admission:admission(),
+         budget :: quorate_stop_budget:budget(),
          sender :: pid(),
          fence :: pid(),
          fenced_until :: term(),                       % the last lease that it was told
@@ -26,7 +27,8 @@
          serves :: quorate_boot:serves(),
          is_serves_due = false :: boolean(),           % to be sent to the member
          boot :: pid() | undefined,                    % ends when this node has started
-         held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot'
+         held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot', or
+                                                       % for a longer budget
          restarts :: quorate_restarts:restarts(),
          turn_timer :: reference() | undefined,        % runs unless `restarts' is idle
          unsent :: {node(), [term(), ...]} | undefined, % reports of restarts, newest first

@@ -28,9 +28,9 @@ kill(Box, Reason, State) ->
 kill_late(#state{table = Table} = State) ->
     {Boxes, _} = quorate_sandbox_table:take_all(Table),
     Late = [Box || #{lingers := false} = Box <- Boxes],
-    End = case quorate_process_tree:reap([target(Box) || Box <- Late], [], ?KILL_MS) of
+    End = case quorate_process_tree:reap([target(Box) || Box <- Late], #{timeout => ?KILL_MS}) of
               ok -> fun gone/4;
-              left -> fun await_end/4
+              {left, _} -> fun await_end/4
           end,
     lists:foldl(fun(Box, S) -> End(Box, killed, {handed_over, killed}, S) end, State, Late).
 
@@ -72,8 +72,8 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
 -spec end_rest() -> ok.
 end_rest() ->
     Rows = quorate_node_table:list(),
-    ok = quorate_process_tree:reap([{[Sandbox], Leader}
-                                    || #{sandbox := Sandbox, leader := Leader} <- Rows], []),
+    ok = quorate_process_tree:reap_all([{[Sandbox], Leader}
+                                        || #{sandbox := Sandbox, leader := Leader} <- Rows], []),
     delete(Rows).
 
 %% @doc Ends everything that runs here. The fence does it, and waits for the ends.
@@ -99,9 +99,9 @@ cause({Kind, _}) -> Kind.
 %% Kills a sandbox. Doesn't wait long for processes in native code, because the lease needs
 %% the agent.
 kill_box(Box, Cause, End, State) ->
-    case quorate_process_tree:reap([target(Box)], [], ?KILL_MS) of
+    case quorate_process_tree:reap([target(Box)], #{timeout => ?KILL_MS}) of
         ok -> gone(Box, Cause, End, State);
-        left -> await_end(Box, Cause, End, State)
+        {left, _} -> await_end(Box, Cause, End, State)
     end.
 
 tell_end(Kind, Reason, #{id := Id, epoch := Epoch}) ->
@@ -137,9 +137,9 @@ ending(End, _, _) -> End.
 %% ended.
 await_end(#{id := Id, epoch := Epoch, sandbox := Sandbox} = Box, Cause, End, State) ->
     ok = quorate_fence:bind(State#state.fence, maps:get(leader, Box)),
-    logger:warning("quorate: sandbox ~ts, epoch ~b: killed, and a process of it runs on in "
-                   "native code", [Id, Epoch]),
-    _ = quorate_process_tree:await_end(target(Box), {processes_ended, Sandbox, Cause, End}),
+    logger:warning("quorate: sandbox ~ts, epoch ~b: killed, waiting for its last processes to "
+                   "exit; look for native code that doesn't return", [Id, Epoch]),
+    _ = quorate_cleanup:await_end(target(Box), {processes_ended, Sandbox, Cause, End}),
     State#state{table = quorate_sandbox_table:lingering(Box, State#state.table)}.
 
 target(#{sandbox := Sandbox, child := Child, leader := Leader}) ->

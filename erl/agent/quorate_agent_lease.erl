@@ -6,7 +6,7 @@
 
 -include("quorate_agent.hrl").
 
--export([step/2, arm/1, on_time/1]).
+-export([step/2, arm/1, on_time/1, extend_budget/1]).
 
 -define(COMPLAIN_AGAIN_MS, 60000).
 %% The number of remembered incarnations that available sandboxes have outlived.
@@ -16,7 +16,20 @@
 -spec step(term(), #state{}) -> #state{}.
 step(Event, #state{lease = Lease} = State) ->
     {Effects, Lease1} = quorate_lease:step(Event, quorate_os:clock(), Lease),
-    arm(fence(lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects))).
+    State1 = lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects),
+    arm(fence(note_budget(Event, State1))).
+
+%% @doc Asks for a longer stop budget at once, if the number of processes has grown.
+-spec extend_budget(#state{}) -> #state{}.
+extend_budget(#state{lease = Lease} = State) ->
+    #state{budget = Budget} = State1 = follow_processes(State),
+    case {quorate_stop_budget:is_request_due(Budget), quorate_lease:member(Lease)} of
+        {true, Member} when Member =/= undefined ->
+            effect({keepalive, Member, quorate_lease:incarnation(Lease), quorate_os:clock()},
+                   State1);
+        _ ->
+            State1
+    end.
 
 %% @doc Sets the one timer to the lease's next deadline.
 -spec arm(#state{}) -> #state{}.
@@ -40,6 +53,28 @@ on_time(State) ->
     State.
 
 %% Internals
+
+note_budget({Kind, #{lease := Id} = Body}, #state{lease = Lease, budget = Budget} = State)
+  when Kind =:= attached; Kind =:= renewed ->
+    Incarnation = quorate_lease:incarnation(Lease),
+    case {Kind, Body, quorate_lease:id(Lease)} of
+        {attached, #{incarnation := Incarnation}, Id} ->
+            put_budget(quorate_stop_budget:attached(Body, Budget), State);
+        {renewed, _, Id} ->
+            put_budget(quorate_stop_budget:renewed(Body, Budget), State);
+        _ ->
+            State
+    end;
+note_budget(_, State) ->
+    State.
+
+follow_processes(#state{budget = Budget} = State) ->
+    put_budget(quorate_stop_budget:follow(erlang:system_info(process_count), Budget), State).
+
+put_budget(Budget, #state{budget = Before, fence = Fence} = State) ->
+    Limit = quorate_stop_budget:limit(Budget),
+    _ = Limit =:= quorate_stop_budget:limit(Before) orelse quorate_fence:budget(Fence, Limit),
+    State#state{budget = Budget}.
 
 %% Tells the fence and everybody else when the lease ends, if that has changed.
 fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
@@ -72,7 +107,8 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              serves => State#state.serves},
     quorate_agent_reports:say(Member, attach, Body, State);
 effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) ->
-    {Measured, State1} = take_load(State),
+    {Measured, #state{budget = Budget} = State1} = take_load(follow_processes(State)),
+    {Request, Budget1} = quorate_stop_budget:request(Clock, Budget),
     Load = Measured#{sandboxes => quorate_sandbox_table:size(Table)},
     Heaviest = case quorate_node_table:take_heaviest() of
                    {ok, Lists} -> #{heaviest => Lists};
@@ -84,7 +120,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
             end,
     Extra = maps:merge(maps:merge(Heaviest, Names), quorate_checkpoint_health:summary()),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
-    quorate_agent_reports:say(Member, keepalive, Body, State1);
+    quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Request),
+                              State1#state{budget = Budget1});
 effect({names, News, Until}, State) ->
     ok = quorate_name_cache:news(News, left(Until)),
     State;

@@ -6,7 +6,7 @@
 
 -include("quorate_agent.hrl").
 
--export([ordered/2, provisional/2, has_booted/1, started/3, next_turn/1]).
+-export([ordered/2, provisional/2, has_booted/1, release_held/1, started/3, next_turn/1]).
 
 %% The longest turn of restarts (quorate_restarts).
 -define(TURN_MS, 5).
@@ -35,10 +35,20 @@ provisional(Order, #state{serves = Serves, lease = Lease, table = Table} = State
 has_booted(#state{serves = own, held = Held} = State) ->
     ok = quorate_node_table:put_booting(false),
     logger:info("quorate: the system has started, ~b sandboxes have waited", [map_size(Held)]),
-    lists:foldl(fun(Order, S) -> carry_out(Order, quorate_agent_lease:on_time(S)) end,
-                quorate_agent_reports:serve(all, State#state{held = #{}}), maps:values(Held));
+    release_held(quorate_agent_reports:serve(all, State));
 has_booted(State) ->
     State.
+
+%% @doc Carries out the orders that have waited, if nothing holds them any more.
+-spec release_held(#state{}) -> #state{}.
+release_held(#state{held = Held, serves = Serves} = State) ->
+    case map_size(Held) > 0 andalso Serves =/= own andalso is_covered(State) of
+        true ->
+            lists:foldl(fun(Order, S) -> carry_out(Order, quorate_agent_lease:on_time(S)) end,
+                        State#state{held = #{}}, maps:values(Held));
+        false ->
+            State
+    end.
 
 %% @doc Notes and reports that the child of a sandbox runs.
 -spec started(pid(), pid(), #state{}) -> #state{}.
@@ -112,16 +122,21 @@ admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
             quorate_agent_reports:report(Report, State#state{admission = Admission, table = Table1})
     end.
 
-%% Older members ignore `serves' and send all orders at once. An order for a sandbox of
-%% another node waits here until this node has started.
-start_or_hold(#{id := Id, epoch := Epoch} = Order, #state{serves = own, held = Held} = State) ->
-    case {quorate_node_table:is_created_here(Id), Held} of
-        {true, _} -> start(Order, State#state{held = maps:remove(Id, Held)});
-        {false, #{Id := #{epoch := Later}}} when Later > Epoch -> State;
-        {false, _} -> State#state{held = Held#{Id => Order}}
-    end;
-start_or_hold(Order, State) ->
-    start(Order, State).
+%% An order waits here until the stop budget covers this node's processes. Older members ignore
+%% `serves' and send all orders at once, so an order for a sandbox of another node also waits until
+%% this node has started.
+start_or_hold(#{id := Id, epoch := Epoch} = Order, State) ->
+    #state{serves = Serves, held = Held} = State1 = quorate_agent_lease:extend_budget(State),
+    MayStart = is_covered(State1)
+        andalso (Serves =/= own orelse quorate_node_table:is_created_here(Id)),
+    case Held of
+        #{Id := #{epoch := Later}} when Later > Epoch -> State1;
+        #{} when MayStart -> start(Order, State1#state{held = maps:remove(Id, Held)});
+        #{} -> State1#state{held = Held#{Id => Order}}
+    end.
+
+is_covered(#state{budget = Budget}) ->
+    quorate_stop_budget:covers(erlang:system_info(process_count), Budget).
 
 %% A provisional sandbox goes on as the new one if both have the same specification and
 %% options.

@@ -15,8 +15,8 @@
 %% '''
 %%
 %% When the last sandbox has ended, it tells the member itself (`detach'), because the agent
-%% may be hanging. If a process does not end, it sends nothing, and the member on this host
-%% kills the virtual machine.
+%% may be hanging. If a process does not end within the stop budget, it sends nothing:
+%% {@link quorate_overrun} halts the virtual machine, or the member on this host kills it.
 %%
 %% Running sandboxes of mode `available' go on. The message is `fenced' then: all others have
 %% ended. Available ones that are starting or stopping end like strong ones.
@@ -29,7 +29,7 @@
 -module(quorate_fence).
 
 -export([start_link/0, guard/3, sandbox/3, child/3, bind/2, name/2, release/2, lease/3,
-         has_names/1, end_leased/1, end_all/1]).
+         budget/2, has_names/1, end_leased/1, end_all/1]).
 -export([init/1]).
 
 -define(VERSION, 1).
@@ -48,9 +48,12 @@
 
 -record(state,
         {agent :: pid(),
+         overrun :: quorate_overrun:watchers(),
+         budget = none :: quorate_stop_budget:limit(),
          lease :: lease() | undefined,
          over :: quorate_lease:incarnation() | undefined, % the last one that the fence ended
          until = infinity :: integer() | infinity,  % on the clock of leases
+         due = infinity :: integer() | infinity,    % on the monotonic clock
          timer :: reference() | undefined,
          boxes = #{} :: #{pid() => #box{}},         % by group leader
          names = #{} :: #{pid() => true}}).
@@ -94,6 +97,10 @@ lease(Fence, Lease, Left) ->
     tell(Fence, {lease, Lease, quorate_os:clock() + Left,
                  erlang:monotonic_time(millisecond) + max(0, Left - ?CLOCK_STEP_MS)}).
 
+%% @doc Sets the time for killing after the end of the lease.
+-spec budget(pid(), quorate_stop_budget:limit()) -> ok.
+budget(Fence, Limit) -> tell(Fence, {budget, Limit}).
+
 %% @doc Returns whether there are processes with registered names.
 -spec has_names(pid()) -> boolean().
 has_names(Fence) -> ask(Fence, has_names).
@@ -113,7 +120,9 @@ end_all(Fence) -> ask(Fence, end_all).
 init(Agent) ->
     _ = process_flag(trap_exit, true),
     ok = quorate_os:hold_clock(),
-    loop(#state{agent = Agent}).
+    %% Now, since the code server may not get to run later.
+    ok = code:ensure_modules_loaded([quorate_process_tree]),
+    loop(#state{agent = Agent, overrun = quorate_overrun:start_link()}).
 
 %% Internals
 
@@ -136,7 +145,7 @@ loop(#state{timer = Timer, agent = Agent} = State) ->
     receive
         {timeout, Timer, over} -> loop(over(State#state{timer = undefined}));
         {?MODULE, Message} -> loop(on(Message, State));
-        {'EXIT', Agent, _} -> _ = finish(killed, State#state.boxes, State), exit(normal);
+        {'EXIT', Agent, _} -> _ = finish(killed, State#state.boxes, State), exit(shutdown);
         _ -> loop(State)
     end.
 
@@ -150,19 +159,24 @@ on({sandbox, Leader, Sandbox}, #state{boxes = Boxes} = State) ->
     %% The fence may have ended this sandbox before its process started; then the process
     %% must end too.
     Box = maps:get(Leader, Boxes, #box{mode = strong}),
-    late(State#state{boxes = Boxes#{Leader => Box#box{sandbox = Sandbox}}});
+    late(Leader, State#state{boxes = Boxes#{Leader => Box#box{sandbox = Sandbox}}});
 on({child, Leader, Child}, State) ->
-    late(change(Leader, fun(Box) -> Box#box{child = Child} end, State));
+    late(Leader, change(Leader, fun(Box) -> Box#box{child = Child} end, State));
 on({bind, Leader}, State) ->
-    late(change(Leader, fun(Box) -> Box#box{mode = strong} end, State));
+    late(Leader, change(Leader, fun(Box) -> Box#box{mode = strong} end, State));
 on({name, Pid}, #state{names = Names} = State) ->
-    late(State#state{names = Names#{Pid => true}});
+    late(Pid, State#state{names = Names#{Pid => true}});
 on({release, Pid}, #state{boxes = Boxes, names = Names} = State) ->
     State#state{boxes = maps:remove(Pid, Boxes), names = maps:remove(Pid, Names)};
 on({lease, {Over, _}, _, _}, #state{over = Over} = State) ->
     State;
 on({lease, Lease, Clock, Until}, State) ->
-    arm(Until, State#state{lease = Lease, over = undefined, until = Clock});
+    ok = watch(Until, State),
+    arm(Until, State#state{lease = Lease, over = undefined, until = Clock, due = Until});
+on({budget, Limit}, #state{timer = Timer, due = Due} = State) ->
+    State1 = State#state{budget = Limit},
+    _ = Timer =:= undefined orelse watch(Due, State1),
+    State1;
 on({has_names, From, Ref}, #state{names = Names} = State) ->
     From ! {Ref, map_size(Names) > 0},
     State;
@@ -185,8 +199,14 @@ change(Leader, Change, #state{boxes = Boxes} = State) ->
     end.
 
 %% Ends what the agent started before it knew of the end of the lease.
-late(#state{over = undefined} = State) -> State;
-late(State) -> finish_leased(State).
+late(_, #state{over = undefined} = State) ->
+    State;
+late(Pid, #state{boxes = Boxes, names = Names} = State) ->
+    case is_map_key(Pid, Names)
+        orelse is_map_key(Pid, Boxes) andalso not goes_on(map_get(Pid, Boxes)) of
+        true -> finish_leased(State);
+        false -> State
+    end.
 
 arm(Until, #state{timer = Timer} = State) ->
     _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
@@ -219,17 +239,24 @@ goes_on(#box{mode = available, child = Child}) -> is_pid(Child);
 goes_on(#box{mode = strong}) -> false.
 
 finish(Why, Bound, #state{boxes = Boxes, names = Names} = State) ->
-    Refs = [{Pid, erlang:monitor(process, Pid)} || Pid <- maps:keys(Names)],
-    lists:foreach(fun({Pid, _}) -> true = exit(Pid, kill) end, Refs),
-    ok = quorate_process_tree:reap([{[Pid || Pid <- [Sandbox, Child], is_pid(Pid)], Leader}
-                              || {Leader, #box{sandbox = Sandbox, child = Child}}
-                                     <- maps:to_list(Bound)], []),
-    lists:foreach(fun({Pid, Ref}) ->
-                          receive {'DOWN', Ref, process, Pid, _} -> ok end
-                  end, Refs),
+    ok = watch(budget_begins(Why, State), State),
+    ok = quorate_process_tree:reap_all(lists:map(fun target/1, maps:to_list(Bound)),
+                                       maps:keys(Names)),
+    ok = watch(infinity, State),
     lists:foreach(fun(Leader) -> true = exit(Leader, kill) end, maps:keys(Bound)),
     ok = record(Why, map_size(Bound), State),
     State#state{boxes = maps:without(maps:keys(Bound), Boxes), names = #{}}.
+
+target({Leader, #box{sandbox = Sandbox, child = Child}}) ->
+    {[Pid || Pid <- [Sandbox, Child], is_pid(Pid)], Leader}.
+
+%% If the agent has stopped, the lease may have time left. Otherwise it may have ended early.
+budget_begins(_, #state{due = infinity}) -> infinity;
+budget_begins(Why, #state{due = Due}) when Why =:= stopped; Why =:= killed -> Due;
+budget_begins(_, #state{due = Due}) -> min(Due, erlang:monotonic_time(millisecond)).
+
+watch(Begin, #state{overrun = Watchers, budget = Budget}) ->
+    quorate_overrun:watch(Watchers, Begin, Budget).
 
 record(_, 0, _) ->
     ok;

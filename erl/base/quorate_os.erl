@@ -10,8 +10,8 @@
 %% start of the virtual machine.
 -module(quorate_os).
 
--export([clock/0, hold_clock/0, identity/0, capacity/0, cpu_sample/1, cpu_percent/2,
-         memory_percent/1, is_alive/1, is_process/2]).
+-export([clock/0, hold_clock/0, identity/0, capacity/0, processes_max/0, cpu_sample/1,
+         cpu_percent/2, memory_percent/1, is_alive/1, is_process/2]).
 
 -export_type([identity/0, cpu_sample/0]).
 
@@ -21,7 +21,10 @@
 -opaque cpu_sample() :: {Machine :: {Busy :: non_neg_integer(), Total :: non_neg_integer()},
                          quorate_cgroup:cpu() | none, Microseconds :: integer()}.
 
--define(SANDBOXES_DEFAULT, 100000).
+%% A sandbox has three processes, and a fourth while it takes a checkpoint or moves.
+-define(PROCESSES_A_SANDBOX, 4).
+%% The most that a member accepts in the list of a worker.
+-define(SANDBOXES_MAX, 1000000).
 -define(UPTIME, "/proc/uptime").
 -define(UPTIME_SIZE, 64).
 -define(HELD_US, 50000).
@@ -70,14 +73,19 @@ identity() ->
                     {host, unicode:characters_to_binary(Host)}
                     | [{Key, Value} || {Key, {ok, Value}} <- Read]]).
 
-%% @doc Returns the default capacity of this node. (The virtual machine has as many
-%% schedulers as its control group has processors.)
+%% @doc Returns the default capacity of this node.
 -spec capacity() -> #{cpu := pos_integer(), memory := non_neg_integer(),
                       sandboxes := pos_integer()}.
 capacity() ->
-    #{cpu => 1000 * erlang:system_info(schedulers_online),
+    #{cpu => cpu_total(),
       memory => memory_total() div (1024 * 1024),
-      sandboxes => ?SANDBOXES_DEFAULT}.
+      sandboxes => min(?SANDBOXES_MAX, processes_max() div ?PROCESSES_A_SANDBOX)}.
+
+%% @doc Returns the number of processes at which this node accepts no more sandboxes. The rest of
+%% the virtual machine's limit is for those that run.
+-spec processes_max() -> pos_integer().
+processes_max() ->
+    erlang:system_info(process_limit) * 9 div 10.
 
 %% @doc Returns a sample for {@link cpu_percent/2}.
 -spec cpu_sample([quorate_cgroup:group()]) -> cpu_sample().
@@ -139,6 +147,14 @@ machine_ticks() ->
             {Total - Idle, Total};
         _ ->
             {0, 0}
+    end.
+
+%% In thousandths of a core. The virtual machine rounds a CPU limit to whole schedulers.
+cpu_total() ->
+    Schedulers = 1000 * erlang:system_info(schedulers_online),
+    case quorate_cgroup:cpu(quorate_cgroup:find(cpu)) of
+        {Limit, _} -> min(Limit, Schedulers);
+        none -> Schedulers
     end.
 
 %% In bytes.

@@ -4,206 +4,234 @@
 %% shutdown times.
 %%
 %% A process belongs to a sandbox if it has the sandbox's group leader, or if its parent
-%% belongs to the sandbox. So parents are remembered after their end. A process whose parent
-%% ended before the search, and which has changed its group leader, is not found.
+%% belongs to the sandbox. So parents are remembered after their exit. A process whose parent
+%% exited before the search, and which has changed its group leader, is not found.
 %%
-%% Asking for the group leader of a process may block while that process runs native code. So
-%% helper processes ask. When one of them is stuck, another one continues behind it, and the
-%% stuck one finishes its part when it can.
+%% The search is repeated until it finds nothing, and no process of the sandboxes was alive when
+%% it began. It examines the candidates of {@link quorate_process_index}, or else all processes.
+%% It runs in a process of its own, whose mailbox has only `DOWN' messages, so that its cost is
+%% linear in the number of processes.
+%%
+%% Asking for the group leader of a process blocks while that process runs native code. So helper
+%% processes ask. When a helper is stuck, a new helper takes its other processes.
 -module(quorate_process_tree).
 
--export([reap/2, reap/3, await_end/2]).
--export([await_end/3, look/4]).
+-export([reap/2, reap_all/2]).
+-export([reaper/2, helper/2]).
 
 -export_type([target/0]).
 
 -type target() :: {Roots :: [pid()], Leader :: pid()}.
 %% The known processes of a sandbox, alive or not, and its group leader.
+-type options() :: #{spare => [pid()], patience => timeout(), timeout => timeout(),
+                     is_urgent => boolean()}.
+-type result() :: ok | {left, Leaders :: [pid()]}.
+-type seen() :: {pid(), GroupLeader :: pid(), Parent :: pid() | undefined}.
 
--define(LOOKERS, 4).
--define(LOOKERS_MAX, 64).
+%% Processes for one helper.
+-define(BATCH, 1000).
 -define(STUCK_MS, 20).
 %% New processes can appear while the old ones are being killed.
--define(ROUNDS_MAX, 100).
--define(AGAIN_MS, 500).
+-define(SEARCHES_MAX, 100).
 
-%% Indices of the counters that a helper shares: its position, and whether it is to end.
--define(PLACE, 1).
--define(DISMISSED, 2).
+-record(reap,
+        {leaders :: #{pid() => true},
+         spared :: #{pid() => true},
+         known :: #{pid() => Leader :: pid()},      % killed
+         alive :: #{pid() => Leader :: pid()},      % killed, and not exited yet
+         helpers = #{} :: #{pid() => {[pid()], atomics:atomics_ref(), integer()} | stuck},
+         is_last = false :: boolean(),              % so far this search may be the last one
+         searches = 0 :: non_neg_integer(),
+         patience :: timeout(),
+         is_urgent :: boolean()}).
 
-%% @equiv reap(Targets, Spare, infinity)
--spec reap([target()], [pid()]) -> ok | left.
-reap(Targets, Spare) -> reap(Targets, Spare, infinity).
-
-%% @doc Kills all processes of the targets, except `Spare' and the group leaders. `ok' means
-%% that all of them have ended. `left' means that some could not be examined, or had not
-%% ended, within `Patience' ms; they die as soon as they can be reached.
--spec reap([target()], [pid()], timeout()) -> ok | left.
-reap([], _, _) ->
+%% @doc Kills all processes of the targets, except the caller and the group leaders. `ok' means
+%% that all of them have exited. Otherwise any target may have processes left, and the caller has
+%% to try again. The result names the targets whose killed processes have not exited.
+%%
+%% ```
+%%   spare       further processes that stay
+%%   patience    gives up after this many ms without progress
+%%   timeout     gives up after this many ms in all
+%%   is_urgent   runs at priority max, and examines all processes without asking the index
+%% '''
+-spec reap([target()], options()) -> result().
+reap([], _) ->
     ok;
-reap(Targets, Spare, Patience) ->
-    Leaders = maps:from_keys([Leader || {_, Leader} <- Targets], true),
-    Spared = maps:from_keys([self() | Spare] ++ maps:keys(Leaders), true),
-    Roots = [Root || {Some, _} <- Targets, Root <- Some, not is_map_key(Root, Spared)],
-    Known = maps:map(fun if_alive/2, kill(Roots, #{})),
-    rounds(Leaders, Spared, Known, until(Patience), ?ROUNDS_MAX).
+reap(Targets, Options) ->
+    Spare = [self() | maps:get(spare, Options, [])],
+    Spared = maps:from_keys(Spare, true),
+    Roots = [{Root, Leader} || {Some, Leader} <- Targets, Root <- Some,
+                               not is_map_key(Root, Spared)],
+    lists:foreach(fun({Root, _}) -> true = exit(Root, kill) end, Roots),
+    Work = {Roots, [Leader || {_, Leader} <- Targets]},
+    try spawn_opt(?MODULE, reaper, [Work, Options#{spare => Spare}],
+                  [priority(maps:get(is_urgent, Options, false)),
+                   {message_queue_data, off_heap}]) of
+        Reaper -> await(Reaper, maps:get(timeout, Options, infinity))
+    catch
+        error:system_limit -> run(Work, Options#{spare => Spare})
+    end.
 
-%% @doc Kills all processes of one target, however long that takes, in a process of its own
-%% that is linked to the caller. Sends the caller `Message' once all have ended.
--spec await_end(target(), term()) -> pid().
-await_end(Target, Message) ->
-    proc_lib:spawn_link(?MODULE, await_end, [self(), Target, Message]).
+%% @doc Kills all processes of the targets urgently, and single processes without their children.
+%% Waits until all have exited.
+-spec reap_all([target()], [pid()]) -> ok.
+reap_all(Targets, Singles) ->
+    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Singles),
+    case reap(Targets, #{is_urgent => true}) of
+        ok -> lists:foreach(fun await_exit/1, Singles);
+        {left, _} -> reap_all(Targets, Singles)
+    end.
 
 %% @private
--spec await_end(pid(), target(), term()) -> ok.
-await_end(Caller, Target, Message) ->
-    case reap([Target], []) of
-        ok ->
-            Caller ! Message,
-            ok;
-        left ->
-            receive after ?AGAIN_MS -> await_end(Caller, Target, Message) end
-    end.
+-spec reaper({[{pid(), pid()}], [pid()]}, options()) -> no_return().
+reaper(Work, Options) ->
+    %% The caller may belong to a target. Then the helpers must not inherit its group leader.
+    _ = lists:member(group_leader(), element(2, Work))
+        andalso group_leader(whereis(init), self()),
+    receive monitored -> exit({reaped, run(Work, Options)}) end.
+
+%% @private
+-spec helper([pid()], atomics:atomics_ref()) -> no_return().
+helper(Pids, Position) ->
+    exit({seen, examine(Pids, Position)}).
 
 %% Internals
 
-until(infinity) -> infinity;
-until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
+priority(true) -> {priority, max};
+priority(false) -> {priority, high}.
 
-left(infinity) -> infinity;
-left(Until) -> max(0, Until - erlang:monotonic_time(millisecond)).
+%% One at a time: the receive of a new reference skips the older messages.
+await_exit(Pid) ->
+    Ref = erlang:monitor(process, Pid),
+    receive {'DOWN', Ref, process, _, _} -> ok end.
 
-%% Monitors each process, because only its end counts.
-kill(Pids, Known) ->
-    lists:foldl(fun(Pid, All) ->
-                        true = exit(Pid, kill),
-                        All#{Pid => erlang:monitor(process, Pid)}
-                end, Known, Pids).
-
-%% What has ended before the search can't start anything during it, so one search is enough.
-if_alive(Pid, Ref) ->
+await(Reaper, Timeout) ->
+    Ref = erlang:monitor(process, Reaper),
+    Reaper ! monitored,
     receive
-        {'DOWN', Ref, process, Pid, _} -> ended
+        {'DOWN', Ref, process, _, {reaped, Result}} -> Result;
+        {'DOWN', Ref, process, _, _} -> {left, []}
+    after Timeout ->
+        true = erlang:demonitor(Ref, [flush]),
+        true = exit(Reaper, kill),
+        {left, []}
+    end.
+
+run({Roots, Leaders}, #{spare := Spare} = Options) ->
+    lists:foreach(fun({Root, _}) -> watch(Root) end, Roots),
+    Known = maps:from_list(Roots),
+    search(without_exited(#reap{leaders = maps:from_keys(Leaders, true),
+                                spared = maps:from_keys([self() | Spare], true),
+                                known = Known, alive = Known,
+                                patience = maps:get(patience, Options, infinity),
+                                is_urgent = maps:get(is_urgent, Options, false)})).
+
+watch(Pid) ->
+    erlang:monitor(process, Pid, [{tag, {?MODULE, exited}}]).
+
+without_exited(#reap{alive = Alive} = Reap) ->
+    receive
+        {{?MODULE, exited}, _, process, Pid, _} ->
+            without_exited(Reap#reap{alive = maps:remove(Pid, Alive)})
     after 0 ->
-        Ref
+        Reap
     end.
 
-rounds(_, _, Known, _, 0) ->
-    forget(Known),
-    left;
-rounds(Leaders, Spared, Known, Until, Rounds) ->
-    Pids = [Pid || Pid <- processes(), not is_map_key(Pid, Known), not is_map_key(Pid, Spared)],
-    Lookers = [start(Part, Leaders, Known) || Part <- parts(Pids)],
-    case {gather(maps:from_list(Lookers), [], {Leaders, Known}, Until), Until} of
-        {{Seen, []}, _} -> ended(Leaders, Spared, kill([], Known), Until, Rounds, Seen);
-        {{Seen, Found}, _} -> rounds(Leaders, Spared, kill(Found, Known), Until,
-                                     rounds_left(Seen, Rounds))
-    end.
+search(#reap{searches = ?SEARCHES_MAX, patience = Patience}) when Patience =/= infinity ->
+    {left, []};
+search(#reap{leaders = Leaders, spared = Spared, known = Known, alive = Alive} = Reap) ->
+    Pids = [Pid || Pid <- candidates(Reap), not is_map_key(Pid, Leaders),
+                   not is_map_key(Pid, Known), not is_map_key(Pid, Spared)],
+    loop(start_helpers(Pids, Reap#reap{is_last = map_size(Alive) =:= 0,
+                                       searches = Reap#reap.searches + 1}), 0).
 
-rounds_left(all, Rounds) -> Rounds - 1;
-rounds_left(some, _) -> 0.
+candidates(#reap{is_urgent = true}) ->
+    processes();
+candidates(#reap{leaders = Leaders, known = Known}) ->
+    quorate_process_index:candidates(maps:keys(Leaders) ++ maps:keys(Known)).
 
-%% Without new processes it waits for the known ones, then searches once more if any of them
-%% was alive and could have started others.
-ended(Leaders, Spared, Known, Until, Rounds, Seen) ->
-    Alive = maps:filter(fun(_, Ref) -> is_reference(Ref) end, Known),
-    case {map_size(Alive), Seen} of
-        {0, all} ->
-            ok;
-        {0, some} ->
-            left;
-        _ ->
-            case await(maps:to_list(Alive), Until) of
-                ok -> rounds(Leaders, Spared, maps:map(fun(_, _) -> ended end, Known), Until,
-                             rounds_left(Seen, Rounds));
-                left -> forget(Known), left
-            end
-    end.
-
-await([], _) ->
-    ok;
-await([{Pid, Ref} | More], Until) ->
+%% `Quiet' is the time since the last progress.
+loop(#reap{helpers = Helpers, alive = Alive} = Reap, _)
+  when map_size(Helpers) =:= 0, map_size(Alive) =:= 0 ->
+    case Reap#reap.is_last of
+        true -> ok;
+        false -> search(Reap)
+    end;
+loop(#reap{patience = Patience} = Reap, Quiet) when is_integer(Patience), Quiet >= Patience ->
+    give_up(Reap);
+loop(#reap{helpers = Helpers, alive = Alive} = Reap, Quiet) ->
     receive
-        {'DOWN', Ref, process, Pid, _} -> await(More, Until)
-    after left(Until) ->
-        left
+        {{?MODULE, exited}, _, process, Pid, _} ->
+            loop(Reap#reap{alive = maps:remove(Pid, Alive)}, 0);
+        {{?MODULE, helper}, _, process, Pid, {seen, Seen}} ->
+            loop(kill(Seen, Reap#reap{helpers = maps:remove(Pid, Helpers)}), 0);
+        {{?MODULE, helper}, _, process, Pid, _} ->
+            loop(Reap#reap{helpers = maps:remove(Pid, Helpers), is_last = false}, 0)
+    after ?STUCK_MS ->
+        loop(unblock(Reap), Quiet + ?STUCK_MS)
     end.
 
-forget(Known) ->
-    maps:foreach(fun(_, Ref) ->
-                         _ = is_reference(Ref) andalso erlang:demonitor(Ref, [flush])
-                 end, Known).
+give_up(#reap{helpers = Helpers, alive = Alive}) ->
+    lists:foreach(fun(Helper) -> true = exit(Helper, kill) end, maps:keys(Helpers)),
+    {left, lists:usort(maps:values(Alive))}.
 
-parts(Pids) ->
-    Size = max(1, (length(Pids) + ?LOOKERS - 1) div ?LOOKERS),
-    split(Pids, Size).
+kill(Seen, Reap) ->
+    lists:foldl(fun kill_if_member/2, Reap, Seen).
 
-split([], _) -> [];
-split(Pids, Size) when length(Pids) =< Size -> [Pids];
-split(Pids, Size) ->
-    {Part, Rest} = lists:split(Size, Pids),
-    [Part | split(Rest, Size)].
-
-%% Internals: searching
-
-start(Pids, Leaders, Known) ->
-    Shared = atomics:new(2, []),
-    {_, Ref} = spawn_opt(?MODULE, look, [Pids, Leaders, Known, Shared],
-                         [monitor, {priority, max}]),
-    {Ref, {Pids, Shared, -1}}.
-
-%% @private
--spec look([pid()], #{pid() => true}, #{pid() => term()}, atomics:atomics_ref()) -> no_return().
-look(Pids, Leaders, Known, Shared) ->
-    look(Pids, Leaders, Known, Shared, []).
-
-look([], _, _, _, Found) ->
-    exit({found, Found});
-look([Pid | More], Leaders, Known, Shared, Found) ->
-    Is = is_of(Pid, Leaders, Known),
-    _ = Is andalso exit(Pid, kill),
-    ok = atomics:add(Shared, ?PLACE, 1),
-    Found1 = [Pid || Is] ++ Found,
-    case atomics:get(Shared, ?DISMISSED) of
-        0 -> look(More, Leaders, Known, Shared, Found1);
-        _ -> exit({found, Found1})
+kill_if_member({Pid, Leader, Parent}, #reap{leaders = Leaders, known = Known} = Reap) ->
+    case Known of
+        #{Pid := _} -> Reap;
+        #{} when is_map_key(Leader, Leaders) -> kill(Pid, Leader, Reap);
+        #{Parent := OfParent} -> kill(Pid, OfParent, Reap);
+        #{} -> Reap
     end.
 
-is_of(Pid, Leaders, Known) ->
-    case process_info(Pid, [group_leader, parent]) of
-        [{group_leader, Leader}, {parent, Parent}] ->
-            is_map_key(Leader, Leaders) orelse is_map_key(Parent, Known);
-        undefined ->
-            false
+kill(Pid, Leader, #reap{known = Known, alive = Alive} = Reap) ->
+    true = exit(Pid, kill),
+    _ = watch(Pid),
+    Reap#reap{known = Known#{Pid => Leader}, alive = Alive#{Pid => Leader}, is_last = false}.
+
+%% Internals: helpers
+
+start_helpers([], Reap) ->
+    Reap;
+start_helpers(Pids, Reap) ->
+    {Batch, Rest} = take(?BATCH, Pids, []),
+    start_helpers(Rest, start_helper(Batch, Reap)).
+
+take(Count, [Pid | Rest], Taken) when Count > 0 -> take(Count - 1, Rest, [Pid | Taken]);
+take(_, Rest, Taken) -> {Taken, Rest}.
+
+start_helper(Pids, #reap{helpers = Helpers, is_urgent = IsUrgent} = Reap) ->
+    Position = atomics:new(1, []),
+    try spawn_opt(?MODULE, helper, [Pids, Position],
+                  [{monitor, [{tag, {?MODULE, helper}}]}, priority(IsUrgent)]) of
+        {Helper, _} -> Reap#reap{helpers = Helpers#{Helper => {Pids, Position, -1}}}
+    catch
+        error:system_limit -> kill(examine(Pids, Position), Reap)
     end.
 
-%% Waits until all processes have been examined or, at the deadline, all but the stuck ones.
-gather(Lookers, Found, _, _) when map_size(Lookers) =:= 0 ->
-    {all, Found};
-gather(Lookers, Found, Where, Until) ->
-    receive
-        {'DOWN', Ref, process, _, {found, More}} when is_map_key(Ref, Lookers) ->
-            gather(maps:remove(Ref, Lookers), More ++ Found, Where, Until)
-    after min(?STUCK_MS, left(Until)) ->
-        case left(Until) of
-            0 ->
-                maps:foreach(fun(Ref, _) -> true = erlang:demonitor(Ref, [flush]) end, Lookers),
-                {some, Found};
-            _ ->
-                gather(maps:fold(fun(Ref, Looker, All) ->
-                                         go_on(Ref, Looker, Where, All)
-                                 end, Lookers, Lookers), Found, Where, Until)
-        end
-    end.
+-spec examine([pid()], atomics:atomics_ref()) -> [seen()].
+examine(Pids, Position) ->
+    [{Pid, Leader, Parent}
+     || Pid <- Pids, Info <- [process_info(Pid, [group_leader, parent])],
+        atomics:add(Position, 1, 1) =:= ok, [{_, Leader}, {_, Parent}] <- [Info]].
 
-%% A helper without progress is stuck at its position. Another one takes the rest.
-go_on(Ref, {Pids, Shared, Before}, {Leaders, Known}, Lookers) ->
-    case {atomics:get(Shared, ?PLACE), Pids} of
-        {Before, [_, _ | _]} when map_size(Lookers) < ?LOOKERS_MAX ->
-            ok = atomics:put(Shared, ?DISMISSED, 1),
-            {Other, Looker} = start(lists:nthtail(min(Before + 1, length(Pids)), Pids),
-                                    Leaders, Known),
-            Lookers#{Ref := {[], Shared, Before}, Other => Looker};
-        {Place, _} ->
-            Lookers#{Ref := {Pids, Shared, Place}}
+%% A killed process exits when it is scheduled, which busy processes of a higher priority may
+%% prevent. A process that is being examined is scheduled with the priority of the helper.
+unblock(#reap{helpers = Helpers, alive = Alive} = Reap) when map_size(Helpers) =:= 0 ->
+    start_helpers(maps:keys(Alive), Reap);
+unblock(#reap{helpers = Helpers} = Reap) ->
+    maps:fold(fun unblock/3, Reap, Helpers).
+
+unblock(_, stuck, Reap) ->
+    Reap;
+unblock(Helper, {Pids, Position, Before}, #reap{helpers = Helpers} = Reap) ->
+    case atomics:get(Position, 1) of
+        Before when Before < length(Pids) ->
+            {Examined, [_ | Rest]} = lists:split(Before, Pids),
+            start_helpers(Examined ++ Rest, Reap#reap{helpers = Helpers#{Helper := stuck}});
+        Now ->
+            Reap#reap{helpers = Helpers#{Helper := {Pids, Position, Now}}}
     end.

@@ -2,16 +2,19 @@
 %% @private
 %% @doc Kills the processes that sandboxes leave behind when their child has ended.
 %%
-%% Finding them takes a look at every process of the node. If thousands of sandboxes end at
-%% once, one search for each would keep the node busy for minutes. So sandboxes that end
-%% during a search, or soon after it, share the next one.
+%% Without {@link quorate_process_index} a search examines every process of the node. If
+%% thousands of sandboxes stop at once, one search for each would keep the node busy for minutes.
+%% So sandboxes that stop during a search, or soon after it, share the next search.
 -module(quorate_cleanup).
 -behaviour(gen_server).
 
--export([start_link/0, sweep/2]).
+-export([start_link/0, sweep/2, await_end/2]).
+-export([await_end/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
+%% A search that makes no progress for this long is given up.
 -define(PATIENCE_MS, 500).
+-define(AGAIN_MS, 500).
 %% After a search for a few sandboxes the node does other work for this many times as long.
 %% If many end slowly, what they wait for would get no time otherwise.
 -define(FEW, 32).
@@ -34,7 +37,25 @@ sweep(Leader, Roots) ->
     try
         gen_server:call(?MODULE, {sweep, {Roots, Leader}}, infinity)
     catch
-        exit:_ -> quorate_process_tree:reap([{Roots, Leader}], [], ?PATIENCE_MS)
+        exit:_ ->
+            outcome(quorate_process_tree:reap([{Roots, Leader}], #{patience => ?PATIENCE_MS}))
+    end.
+
+%% @doc Sweeps until all processes have exited, however long that takes, in a process that is
+%% linked to the caller. Then sends the caller `Message'.
+-spec await_end(quorate_process_tree:target(), term()) -> pid().
+await_end(Target, Message) ->
+    proc_lib:spawn_link(?MODULE, await_end, [self(), Target, Message]).
+
+%% @private
+-spec await_end(pid(), quorate_process_tree:target(), term()) -> ok.
+await_end(Caller, {Roots, Leader} = Target, Message) ->
+    case sweep(Leader, Roots) of
+        ok ->
+            Caller ! Message,
+            ok;
+        left ->
+            receive after ?AGAIN_MS -> await_end(Caller, Target, Message) end
     end.
 
 -spec init([]) -> {ok, #state{}}.
@@ -70,18 +91,26 @@ handle_info(_, State) ->
 
 %% Internals
 
+%% The sandboxes whose processes hang don't delay the other sandboxes.
 look(Asked) ->
-    case {reap(Asked), Asked} of
-        {left, [_, _ | _]} ->
-            %% Handles each alone, so that one that hangs doesn't delay the others.
-            lists:foreach(fun(One) -> answer([One], reap([One])) end, Asked);
-        {Result, _} ->
-            answer(Asked, Result)
+    case reap(Asked) of
+        {left, [_ | _] = Leaders} ->
+            Hung = maps:from_keys(Leaders, true),
+            {Left, Others} = lists:partition(fun({_, {_, Leader}}) -> is_map_key(Leader, Hung) end,
+                                             Asked),
+            ok = answer(Left, left),
+            look(Others);
+        Result ->
+            answer(Asked, outcome(Result))
     end.
 
 reap(Asked) ->
-    Callers = [Pid || {{Pid, _}, _} <- Asked],
-    quorate_process_tree:reap([Target || {_, Target} <- Asked], Callers, ?PATIENCE_MS).
+    quorate_process_tree:reap([Target || {_, Target} <- Asked],
+                              #{spare => [Pid || {{Pid, _}, _} <- Asked],
+                                patience => ?PATIENCE_MS}).
+
+outcome(ok) -> ok;
+outcome({left, _}) -> left.
 
 answer(Asked, Result) ->
     lists:foreach(fun({From, _}) -> gen_server:reply(From, Result) end, Asked).

@@ -2,16 +2,18 @@
 %% @private
 %% @doc The group leader of one sandbox. It identifies the sandbox's processes, see
 %% {@link quorate_node_table}, and passes their output on to the group leader under which it
-%% was started.
+%% was started. Most sandboxes print nothing, so it hibernates.
 -module(quorate_group_leader).
 
 -export([start/0]).
 -export([loop/1]).
 
+-define(HIBERNATE_MS, 1000).
+
 %% @doc Starts a group leader. It is not linked: the caller has to end it.
 -spec start() -> pid().
 start() ->
-    proc_lib:spawn(?MODULE, loop, [group_leader()]).
+    spawn(erlang, hibernate, [?MODULE, loop, [group_leader()]]).
 
 -spec loop(pid()) -> no_return().
 loop(Above) ->
@@ -21,4 +23,6 @@ loop(Above) ->
             ?MODULE:loop(Above);
         _ ->
             ?MODULE:loop(Above)
+    after ?HIBERNATE_MS ->
+        erlang:hibernate(?MODULE, loop, [Above])
     end.

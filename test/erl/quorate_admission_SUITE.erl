@@ -19,6 +19,6 @@ processors_count_only_if_set(_) ->
     ?assertEqual({lacks, cpu}, check(0, #{memory => 100, cpu => 90}, 90)).
 
 check(Count, MaxLoad, Cpu) ->
-    Admission = quorate_admission:new(MaxLoad, 5, quorate_cgroup:find(memory)),
+    Admission = quorate_admission:new(MaxLoad, {5, 1000000}, quorate_cgroup:find(memory)),
     {Answer, _} = quorate_admission:check(Count, quorate_admission:put_cpu(Cpu, Admission)),
     Answer.

@@ -9,12 +9,13 @@
 #include "node/scheduling/internal.h"
 
 /* Returns the term of a lease: the longer one of the settings of its member and
- * of this one. */
+ * of this one, plus the worker's extension with 3 % for the rates of clocks. */
 static uint32_t term_of(const struct node *node, const struct worker *worker)
 {
     uint32_t own = node->settings->ttl_leader_ms;
 
-    return worker->term_ms > own ? worker->term_ms : own;
+    return (worker->term_ms > own ? worker->term_ms : own) +
+           worker->extension_ms * 103 / 100;
 }
 
 static void expire_leases(struct node *node)

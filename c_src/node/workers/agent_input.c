@@ -24,6 +24,23 @@ static int read_heaviest(struct etf_reader *reader, struct agent *agent)
     return rv;
 }
 
+/* `ms` is UINT64_MAX if the keep-alive asks for none. */
+static void note_extension(struct node *node, struct agent *agent, uint64_t ms)
+{
+    uint32_t before_ms = agent->extension_ms;
+
+    agent->asks_extension = ms != UINT64_MAX;
+    if (!agent->asks_extension) {
+        return;
+    }
+    agent->extension_ms = ms < REGISTRY_EXTENSION_MS_MAX
+                              ? (uint32_t)ms
+                              : REGISTRY_EXTENSION_MS_MAX;
+    if (agent->extension_ms > before_ms) {
+        node->workers->renew_due_ms = node->now_ms; /* starts wait for it */
+    }
+}
+
 static void receive_keepalive(struct node *node, struct link *link,
                               struct bytes body)
 {
@@ -31,6 +48,7 @@ static void receive_keepalive(struct node *node, struct link *link,
     struct etf_reader reader = etf_reader_of(body);
     struct bytes incarnation = bytes_of(NULL, 0);
     uint64_t clock = 0;
+    uint64_t extension_ms = UINT64_MAX;
     uint32_t pairs;
     int rv = etf_read_map(&reader, &pairs);
 
@@ -45,6 +63,8 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = etf_read_binary(&reader, &incarnation);
         } else if (rv == 0 && bytes_is(key, "clock")) {
             rv = etf_read_u64(&reader, &clock);
+        } else if (rv == 0 && bytes_is(key, "stop_extension")) {
+            rv = etf_read_u64(&reader, &extension_ms);
         } else if (rv == 0 && bytes_is(key, "load")) {
             rv = loads_read(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "heaviest")) {
@@ -59,7 +79,10 @@ static void receive_keepalive(struct node *node, struct link *link,
     if (rv != 0) {
         node->counters.unknown_messages++;
     } else if (agent_is_incarnation(agent, incarnation)) {
-        agent->clock = clock > agent->clock ? clock : agent->clock;
+        if (clock >= agent->clock) {
+            agent->clock = clock;
+            note_extension(node, agent, extension_ms);
+        }
         agent->heard_ms = node->now_ms;
         agent->sign_ms = node->now_ms;
         agent->is_renew_due = true;

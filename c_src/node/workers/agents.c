@@ -194,8 +194,17 @@ static void put_member_names(const struct node *node, struct buf *body)
 
 static void send_attached(struct node *node, const struct agent *agent)
 {
-    struct buf *body = agent_body(node, agent, 7);
+    struct buf *body = agent_body(node, agent, 9U + agents_can_extend(node));
 
+    if (agents_can_extend(node)) {
+        agent_put_extension(node, agent, body);
+    }
+    etf_put_atom(body, "stop_budget");
+    etf_put_u64(body, node->settings->stop_budget_ms);
+    etf_put_atom(body, "on_hung_worker");
+    etf_put_atom(body, node->settings->on_hung_worker == SETTINGS_HUNG_KILL
+                           ? "kill"
+                           : "report");
     etf_put_atom(body, "lease");
     etf_put_u64(body, agent->lease);
     etf_put_atom(body, "clock");
@@ -332,7 +341,7 @@ void agents_command_refused(struct node *node, const struct command *command,
     bool is_attach = command->type == COMMAND_ATTACH ||
                      command->type == COMMAND_ATTACH_PROCESS;
 
-    if (!is_attach && command->type != COMMAND_RENEW) {
+    if (!is_attach && !command_is_renewal(command->type)) {
         return;
     }
     agent = agents_find(node, command->worker);
@@ -368,16 +377,26 @@ void agents_command_refused(struct node *node, const struct command *command,
     }
 }
 
+/* Returns whether the agent asks for another extension than the log has. */
+static bool wants_extension(const struct node *node, const struct agent *agent)
+{
+    return agent->asks_extension && agents_can_extend(node) &&
+           agent->extension_ms != agent_extension_ms(node, agent);
+}
+
 static void send_renewals(struct node *node)
 {
     struct agent *agent;
     size_t position = 0;
 
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
-        const struct command command = {.type = COMMAND_RENEW,
-                                        .worker = agent->worker,
-                                        .lease = agent->lease,
-                                        .agent.clock = agent->clock};
+        const struct command command = {
+            .type =
+                wants_extension(node, agent) ? COMMAND_EXTEND : COMMAND_RENEW,
+            .worker = agent->worker,
+            .lease = agent->lease,
+            .agent.clock = agent->clock,
+            .agent.extension_ms = agent->extension_ms};
 
         if (agent->link == NULL && agent->lease != 0 &&
             !agent->is_proven_dead) {

@@ -39,14 +39,16 @@ struct agent {
     uint64_t probed_ms;     /* first unanswered probe; 0: none */
     uint64_t probe_sent_ms; /* last probe */
     struct silence_watch silence;
-    uint64_t sign_ms;     /* last sign of life, without pauses of this member */
-    uint64_t acked;       /* bytes acknowledged by its TCP */
-    uint64_t acked_ms;    /* last growth of `acked` */
-    bool is_fenced;       /* its lease is over; available sandboxes may run */
-    bool is_hung;         /* reported as hung, until renewed */
-    bool is_renew_due;    /* kept alive since the last renewal */
-    bool asks_names;      /* which were freed; see name_news.c */
-    uint64_t names_index; /* it knows those of entries until here */
+    uint64_t sign_ms;    /* last sign of life, without pauses of this member */
+    uint64_t acked;      /* bytes acknowledged by its TCP */
+    uint64_t acked_ms;   /* last growth of `acked` */
+    bool is_fenced;      /* its lease is over; available sandboxes may run */
+    bool is_hung;        /* reported as hung, until renewed */
+    bool is_renew_due;   /* kept alive since the last renewal */
+    bool asks_extension; /* the keep-alive with `clock` has asked for: */
+    uint32_t extension_ms;
+    bool asks_names;        /* which were freed; see name_news.c */
+    uint64_t names_index;   /* it knows those of entries until here */
     uint64_t renewed_ahead; /* last entry that renews it; see renewals.c */
     bool may_end_ahead;     /* an entry not yet applied may end its lease */
     bool is_proven_dead;    /* its run is over; RELEASE follows */

@@ -319,6 +319,7 @@ static void attach(struct node *node, struct link *link,
     agent->link = link;
     agent->lease = 0;
     agent->clock = message->clock;
+    agent->asks_extension = false;
     agent->heard_ms = node->now_ms;
     agent->sign_ms = node->now_ms;
     agent->asked_clock = agent->clock;

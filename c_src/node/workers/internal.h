@@ -120,6 +120,13 @@ void name_news_put(struct node *node, const struct agent *agent,
                    struct buf *body, uint64_t index);
 
 /* renewals.c */
+/* Returns whether the cluster's version has extensions of the stop budget. */
+bool agents_can_extend(const struct node *node);
+/* Returns the committed extension; agent_put_extension() appends it as a pair.
+ */
+uint32_t agent_extension_ms(const struct node *node, const struct agent *agent);
+void agent_put_extension(const struct node *node, const struct agent *agent,
+                         struct buf *body);
 /* Does what agent_renewed() does, and informs the agent. `index`: the entry
  * that renews it, if all entries before are applied; else 0. */
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,

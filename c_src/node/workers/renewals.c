@@ -15,14 +15,40 @@
 
 enum { LOOKED_AT_A_TURN = 64 }; /* entries */
 
+bool agents_can_extend(const struct node *node)
+{
+    return node->machine.version >= COMMAND_VERSION_4;
+}
+
+uint32_t agent_extension_ms(const struct node *node, const struct agent *agent)
+{
+    const struct worker *worker =
+        registry_worker(&node->machine.registry, agent->worker);
+
+    return worker != NULL && worker->lease == agent->lease
+               ? worker->extension_ms
+               : 0;
+}
+
+void agent_put_extension(const struct node *node, const struct agent *agent,
+                         struct buf *body)
+{
+    etf_put_atom(body, "stop_extension");
+    etf_put_u64(body, agent_extension_ms(node, agent));
+}
+
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
                         uint64_t index)
 {
     struct buf *body = result_begin(node);
     bool has_names = agent->asks_names && index != 0;
+    bool has_extension = agents_can_extend(node) && index != 0;
 
     agent_renewed(agent, clock);
-    etf_put_map(body, has_names ? 3 : 2);
+    etf_put_map(body, 2U + has_names + has_extension);
+    if (has_extension) {
+        agent_put_extension(node, agent, body);
+    }
     if (has_names) {
         name_news_put(node, agent, body, index);
     }
@@ -62,7 +88,7 @@ static void look_at(struct node *node, const struct command *command,
     if (agent == NULL || worker == NULL) {
         return;
     }
-    if (command->type != COMMAND_RENEW) {
+    if (!command_is_renewal(command->type)) {
         agent->may_end_ahead |= !is_expiry_in_vain(agent, worker, command);
     } else if (!agent->may_end_ahead && agent->lease != 0 &&
                agent->lease == command->lease &&

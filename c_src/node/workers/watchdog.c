@@ -4,7 +4,7 @@
  * would continue when it wakes up. So its member kills the process, if it is on
  * this host. A pidfd makes sure that it is the process that attached.
  *
- *   renewed_ms          + ttl_owner               + stop_budget
+ *   renewed_ms          + ttl_owner               + stop_budget + extension
  *      |---- lease ---------|------ probe, wait ------|  SIGKILL
  *
  * Two situations look similar, but the worker is healthy:
@@ -123,13 +123,16 @@ static void end_process(struct node *node, const struct agent *agent)
 static bool is_overdue(const struct node *node, const struct agent *agent)
 {
     uint64_t end_ms = agent->renewed_ms + node->settings->ttl_owner_ms;
+    uint64_t extension_ms = agent_extension_ms(node, agent);
 
     if (agent->probed_ms > end_ms + PROMPT_PROBE_MS) {
         /* This member was late, or the link is new. The worker may have its
          * lease from another member, and gets a full lease to say so. */
-        return node->now_ms - agent->probed_ms >= node->settings->ttl_owner_ms;
+        return node->now_ms - agent->probed_ms >=
+               node->settings->ttl_owner_ms + extension_ms;
     }
-    return node->now_ms >= end_ms + node->settings->stop_budget_ms;
+    return node->now_ms >=
+           end_ms + node->settings->stop_budget_ms + extension_ms;
 }
 
 static void look_at(struct node *node, struct agent *agent)

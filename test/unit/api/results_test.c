@@ -173,7 +173,8 @@ static void members_and_workers_are_maps(void **state)
                       "silent_ms=>0,lost=>false}");
     results_put_worker(&buf, &worker);
     assert_term(&buf,
-                "#{name=>w@h,lease=>3,member=>q@h,up=>true,serves=>all,"
+                "#{name=>w@h,lease=>3,stop_extension_ms=>0,"
+                "member=>q@h,up=>true,serves=>all,"
                 "sandboxes=>2,"
                 "capacity=>#{cpu=>4000,memory=>8192,sandboxes=>10},"
                 "committed=>#{cpu=>500,memory=>64},"

@@ -26,6 +26,7 @@ static struct command_agent full_agent(void)
     return (struct command_agent){.incarnation = text("0123456789abcdef"),
                                   .clock = CLOCK,
                                   .term_ms = 6000,
+                                  .extension_ms = 7000,
                                   .renewed_index = 0x33445566778899aa,
                                   .member = MEMBER,
                                   .capacity = {.cpu = 1000, .memory = 2000},
@@ -71,7 +72,7 @@ static struct command full_command(enum command_type t)
                         .replica_count = 7,
                         .replicas = {1, 2, 3, 4, 5, 6, 7}};
 
-    if (is_one_of(t, " attach attach_process renew expire serve ")) {
+    if (is_one_of(t, " attach attach_process renew extend expire serve ")) {
         c.agent = full_agent();
     } else if (is_one_of(t, " cordon label ")) {
         c.standing = (struct command_standing){.value = WORKER_DRAINING,

@@ -71,6 +71,37 @@ static void a_lease_has_the_longest_term_of_its_members(void **state)
     assert_int_equal(f->result.worker->term_ms, 1500);
 }
 
+static void the_newest_renewal_sets_the_extension(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t lease = given_worker(f, "a");
+    struct command extend = lease_of(COMMAND_EXTEND, "a", lease);
+    struct command expire = lease_of(COMMAND_EXPIRE, "a", lease);
+    struct command attach = attach_of("a", INCARNATION_1);
+
+    extend.agent.clock = 200;
+    extend.agent.extension_ms = 5000;
+    assert_err(apply(f, extend), ERR_UNSUPPORTED);
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_4}));
+    expire.agent.renewed_index = worker_of(f, "a")->renewed_index;
+    assert_ok(apply(f, extend));
+    assert_err(apply(f, expire), ERR_STALE_EPOCH);
+    extend.agent.clock = 199;
+    extend.agent.extension_ms = 0;
+    assert_ok(apply(f, extend));
+    attach.agent.clock = 300;
+    assert_ok(apply(f, attach));
+    assert_int_equal(worker_of(f, "a")->extension_ms, 5000);
+    extend.agent.clock = 301;
+    extend.agent.extension_ms = 1000;
+    assert_ok(apply(f, extend));
+    assert_int_equal(worker_of(f, "a")->extension_ms, 1000);
+    assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", lease)));
+    assert_ok(apply(f, attach_of("a", INCARNATION_2)));
+    assert_int_equal(worker_of(f, "a")->extension_ms, 0);
+}
+
 /* Else its member would act by what the worker ran long ago. */
 static void an_attach_that_comes_late_is_refused(void **state)
 {
@@ -416,6 +447,7 @@ int main(void)
         MACHINE_TEST(first_attach_grants_a_lease),
         MACHINE_TEST(attach_of_the_same_run_keeps_the_lease_and_moves),
         MACHINE_TEST(a_lease_has_the_longest_term_of_its_members),
+        MACHINE_TEST(the_newest_renewal_sets_the_extension),
         MACHINE_TEST(an_attach_that_comes_late_is_refused),
         MACHINE_TEST(attach_of_a_new_run_ends_the_old_lease_first),
         MACHINE_TEST(a_new_run_waits_for_the_lease_of_the_old_one),

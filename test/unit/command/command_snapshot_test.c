@@ -72,6 +72,11 @@ static struct command random_one(struct fixture *f)
         command.member.address = bytes_of_string("host:4369");
         command.member.instance = rng_below(&f->rng, 9);
     }
+    if (command.type == COMMAND_RENEW &&
+        f->machine.version >= COMMAND_VERSION_4) {
+        command.type = COMMAND_EXTEND;
+        command.agent.extension_ms = command.agent.term_ms;
+    }
     if (rng_below(&f->rng, 2000) == 0) {
         command.type = COMMAND_RAISE;
         command.cluster.version =

@@ -55,11 +55,11 @@ static inline void dump_worker(struct buf *out, const struct worker *worker)
     buf_printf(
         out,
         " lease=%" PRIu64 " renewed=%" PRIu64 "@%" PRIu64 " member=%" PRIu64
-        " term=%u capacity=%u/%u/%u committed=%u/%u/%u\n",
+        " term=%u+%u capacity=%u/%u/%u committed=%u/%u/%u\n",
         worker->lease, worker->renewed_index, worker->renewed_clock,
-        worker->member, worker->term_ms, worker->capacity.cpu,
-        worker->capacity.memory, worker->sandboxes_max, worker->committed.cpu,
-        worker->committed.memory, worker->sandbox_count);
+        worker->member, worker->term_ms, worker->extension_ms,
+        worker->capacity.cpu, worker->capacity.memory, worker->sandboxes_max,
+        worker->committed.cpu, worker->committed.memory, worker->sandbox_count);
     dump_bytes(out, "process", worker->process);
     dump_bytes(out, "labels", worker->labels);
     buf_printf(out, " serves=%d standing=%d@%" PRIu64 "-%" PRIu64 "\n",

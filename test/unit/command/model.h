@@ -20,6 +20,7 @@ struct model_worker {
     uint64_t lease;
     uint64_t renewed_index;
     uint64_t renewed_clock;
+    uint32_t extension_ms;
     struct resources capacity;
     uint32_t sandboxes_max;
 };
@@ -143,6 +144,7 @@ static inline int model_attach(struct model *m, const struct command *c, int w)
         worker->is_known = true;
         worker->incarnation = incarnation;
         worker->lease = m->index;
+        worker->extension_ms = 0;
     }
     worker->renewed_index = m->index;
     worker->renewed_clock = c->agent.clock;
@@ -448,7 +450,10 @@ static inline int model_lease(struct model *m, const struct command *c, int w)
     if (c->lease == 0 || worker->lease != c->lease) {
         return ERR_CLOSED;
     }
-    if (c->type == COMMAND_RENEW) {
+    if (c->type == COMMAND_EXTEND && c->agent.clock >= worker->renewed_clock) {
+        worker->extension_ms = c->agent.extension_ms;
+    }
+    if (c->type == COMMAND_RENEW || c->type == COMMAND_EXTEND) {
         worker->renewed_index = m->index;
         if (c->agent.clock > worker->renewed_clock) {
             worker->renewed_clock = c->agent.clock;
@@ -588,6 +593,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_ATTACH_PROCESS:
         return model_attach(m, c, w);
     case COMMAND_RENEW:
+    case COMMAND_EXTEND:
     case COMMAND_EXPIRE:
     case COMMAND_RELEASE:
         return model_lease(m, c, w);
@@ -672,6 +678,7 @@ static inline void model_compare_worker(const struct model_worker *want,
         assert_int_equal(worker->lease, want->lease);
         assert_int_equal(worker->renewed_index, want->renewed_index);
         assert_int_equal(worker->renewed_clock, want->renewed_clock);
+        assert_int_equal(worker->extension_ms, want->extension_ms);
         assert_int_equal(worker->standing, want->standing);
         assert_int_equal(worker->standing_since, want->standing_since);
     }

@@ -155,6 +155,27 @@ static void a_lease_has_its_full_term(void **state)
     assert_int_equal(worker->lease, 0);
 }
 
+static void the_leader_waits_for_the_extension(void **state)
+{
+    struct fixture *f = *state;
+    uint32_t term_ms = f->members[0].settings.ttl_leader_ms + 5150;
+    struct remote *remote = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    const struct worker *worker = worker_of(f, "w@127.0.0.1");
+    const struct worker_note *note = worker->user_data;
+
+    remote_tell(
+        remote, "quorate", "keepalive",
+        "#{incarnation => \"%s\", clock => 2000, stop_extension => 5000}",
+        WORKER_RUN);
+    await(f, remote_heard(remote, "renewed") != NULL);
+    f->node->now_ms = note->renewed_ms + term_ms - 1;
+    controller_turn(f->node);
+    assert_int_equal(note->expire_index, 0);
+    f->node->now_ms++;
+    controller_turn(f->node);
+    assert_int_equal(note->expire_index, worker->renewed_index);
+}
+
 /* The leader hears of it late: what it has proposed is in vain then. */
 static void a_renewal_is_in_time_until_the_end_is_applied(void **state)
 {
@@ -187,6 +208,7 @@ int main(void)
         TEST(a_start_that_fails_is_tried_ever_later),
         TEST(code_that_nobody_has_is_told),
         TEST(a_lease_has_its_full_term),
+        TEST(the_leader_waits_for_the_extension),
         TEST(a_renewal_is_in_time_until_the_end_is_applied),
     };
 

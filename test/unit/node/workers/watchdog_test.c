@@ -84,6 +84,26 @@ static void expect_mercy(struct stage *s)
     assert_int_equal(process_signal(s->process), 0);
 }
 
+static void the_extension_is_waited_for(void **state)
+{
+    struct stage *s = *state;
+
+    remote_tell(
+        s->worker, "quorate", "keepalive",
+        "#{incarnation => \"%s\", clock => 2000, stop_extension => 5000}",
+        WORKER_RUN);
+    await(s->f, remote_heard(s->worker, "renewed") != NULL);
+    s->end_ms = s->agent->renewed_ms + s->node->settings->ttl_owner_ms;
+    s->agent->silence =
+        (struct silence_watch){.link = s->agent->link, .has_answered = true};
+    s->node->workers->smooth_turns = 100;
+    look(s, s->end_ms);
+    look(s, s->end_ms + s->budget_ms + 4999);
+    assert_int_equal(s->node->counters.workers_hung, 0);
+    look(s, s->end_ms + s->budget_ms + 5000);
+    assert_int_equal(s->node->counters.workers_hung, 1);
+}
+
 static void a_member_that_stood_still_judges_nobody(void **state)
 {
     struct stage *s = *state;
@@ -165,6 +185,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
         TEST(who_hangs_is_killed_when_its_time_is_over),
+        TEST(the_extension_is_waited_for),
         TEST(a_member_that_stood_still_judges_nobody),
         TEST(who_is_asked_late_has_a_lease_longer),
         TEST(the_network_is_not_its_fault),

@@ -1,0 +1,76 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Halts the virtual machine if the fence has not killed all sandboxes within the stop budget.
+%% This is the last resort: the sandboxes are about to start on other workers, and there may be no
+%% member on this host to kill the node. With `on_hung_worker = report' it only logs an error.
+%%
+%% Native code that blocks a scheduler also blocks the timers and processes there, which may include
+%% the fence. So two watchers, bound to different schedulers, have timers of their own.
+-module(quorate_overrun).
+
+-export([start_link/0, watch/3]).
+-export([loop/2]).
+
+-export_type([watchers/0]).
+
+-opaque watchers() :: [pid()].
+
+%% EX_SOFTWARE
+-define(EXIT_STATUS, 70).
+%% Time for the last message to reach standard error.
+-define(PRINT_MS, 20).
+
+%% The option `scheduler' exists in all supported releases, but not in their specifications.
+-dialyzer({nowarn_function, start_link/0}).
+-spec start_link() -> watchers().
+start_link() ->
+    [spawn_opt(?MODULE, loop, [Scheduler, {infinity, none}],
+               [link, {priority, max}, {scheduler, Scheduler}])
+     || Scheduler <- lists:seq(1, min(2, erlang:system_info(schedulers_online)))].
+
+%% @doc Sets the monotonic time at which the budget begins. `infinity': nothing has to be killed.
+-spec watch(watchers(), integer() | infinity, quorate_stop_budget:limit()) -> ok.
+watch(Watchers, Begin, Limit) ->
+    lists:foreach(fun(Watcher) -> Watcher ! {watch, Begin, Limit} end, Watchers).
+
+%% @private
+-spec loop(pos_integer(), {integer() | infinity, quorate_stop_budget:limit()}) -> no_return().
+loop(Scheduler, {Begin, {Budget, Action}}) when is_integer(Begin) ->
+    wait(Scheduler, Begin - now_ms(), fun() ->
+        %% A node that was paused for most of the budget still gets half of it.
+        Left = max(Begin + Budget - now_ms(), Budget div 2),
+        wait(Scheduler, Left - ?PRINT_MS, fun() ->
+            ok = overrun(Action, Budget, Scheduler),
+            loop(Scheduler, {infinity, none})
+        end)
+    end);
+loop(Scheduler, _) ->
+    receive {watch, Begin, Limit} -> ?MODULE:loop(Scheduler, {Begin, Limit}) end.
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+wait(Scheduler, Ms, Then) ->
+    receive {watch, Begin, Limit} -> ?MODULE:loop(Scheduler, {Begin, Limit})
+    after max(0, Ms) -> Then()
+    end.
+
+overrun(report, Budget, 1) ->
+    logger:error("~ts", [text(Budget, "they may be running beside their new owners")]);
+overrun(report, _, _) ->
+    ok;
+overrun(kill, Budget, _) ->
+    %% The logger would need more time, and processes of normal priority.
+    _ = try
+            port_command(open_port({fd, 2, 2}, [out]),
+                         [text(Budget, "halting, so that they don't run twice"), $\n], [nosuspend])
+        catch
+            error:_ -> not_printed
+        end,
+    receive after ?PRINT_MS -> erlang:halt(?EXIT_STATUS, [{flush, false}]) end.
+
+text(Budget, Consequence) ->
+    ["quorate: the lease has expired, and sandboxes were not killed within ",
+     integer_to_list(Budget), " ms; ", Consequence,
+     "; look for native code that doesn't return, or raise stop_budget_ms"].

@@ -1,0 +1,266 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc An index of this node's processes by group leader and parent, so that stopping a sandbox
+%% doesn't have to examine all of them. It only names candidates for {@link quorate_process_tree},
+%% and answers with all processes whenever it might be incomplete.
+%%
+%% A meta trace of the functions that spawn reports each new process. Unlike the tracing of a
+%% process, it needs no trace flags, so users can trace any process with any tracer, on OTP 25
+%% too. Helpers examine the new processes in batches; until then they are candidates for every key.
+%%
+%% Small nodes have no index, since a scan is cheap there. The index is dropped when
+%%
+%% ```
+%%   a user changes or clears one of these trace patterns (users' patterns are never replaced)
+%%   spawn_request starts a local process: its result doesn't tell the pid
+%%   a process becomes sensitive: it is not traced any more
+%%   processes are spawned faster than this server can follow
+%% '''
+%%
+%% A later stop builds it again, at most once in 5 s.
+-module(quorate_process_index).
+-behaviour(gen_server).
+
+-export([start_link/0, candidates/1]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+-export([examine/3]).
+
+-define(PROCESSES_MIN, 2000).
+-define(CHECK_SIZE_MS, 1000).
+-define(REBUILD_MS, 5000).
+-define(BATCH, 250).
+-define(BATCH_MS, 20).
+-define(BACKLOG_MAX, 50000).
+-define(ANSWER_MS, 1000).
+%% The index is built again when it has this many rows more than twice the number of processes.
+-define(EXITED_MAX, 10000).
+
+%% Reports only the result. The arguments may be large, and would be copied.
+-define(RESULT, [{'_', [], [{message, false}, {return_trace}]}]).
+-define(CALL, []).
+-define(SPAWNS, [{{erlang, spawn, 3}, ?RESULT},
+                 {{erlang, spawn_link, 3}, ?RESULT},
+                 {{erlang, spawn_opt, 4}, ?RESULT},
+                 {{erts_internal, spawn_request, 4}, ?RESULT},
+                 %% The first function of a process that another node has spawned.
+                 {{erts_internal, dist_spawn_init, 1}, ?CALL},
+                 {{erlang, group_leader, 2}, ?CALL}]).
+-define(SENSITIVE, [{{erlang, process_flag, 2}, [{[sensitive, true], [], []}]}]).
+
+%% The rows are `{{Key, Pid}}'. The key is the group leader for a process of a sandbox, else the
+%% parent. `{{Leader, untraced}}': the sandbox may have a sensitive process.
+-record(state,
+        {table :: ets:table(),
+         is_complete = false :: boolean(),
+         built :: integer() | undefined,
+         may_be_sensitive :: boolean(),         % a process of some sandbox
+         new = [] :: [pid()],
+         new_count = 0 :: non_neg_integer(),
+         batches = #{} :: #{Helper :: pid() => [pid()]}}).
+
+-spec start_link() -> gen_server:start_ret().
+start_link() ->
+    %% An off-heap mailbox may reorder messages of different senders.
+    gen_server:start_link({local, ?MODULE}, ?MODULE, [],
+                          [{spawn_opt, [{priority, high}, {message_queue_data, on_heap}]}]).
+
+%% @doc Returns at least the processes whose group leader or parent is one of the keys.
+-spec candidates([pid()]) -> [pid()].
+candidates(Keys) ->
+    case erlang:system_info(process_count) >= ?PROCESSES_MIN andalso ask(Keys) of
+        {ok, Pids} -> Pids;
+        _ -> processes()
+    end.
+
+-spec init([]) -> {ok, #state{}}.
+init([]) ->
+    _ = process_flag(trap_exit, true),
+    self() ! check_size,
+    {ok, #state{table = ets:new(?MODULE, [ordered_set, public]),
+                may_be_sensitive = not trace(?SENSITIVE) orelse quorate_node_table:list() =/= []}}.
+
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+          {reply, term(), #state{}} | {noreply, #state{}}.
+handle_call({candidates, Keys}, _, #state{is_complete = true} = State) ->
+    case is_traced(?SPAWNS ++ ?SENSITIVE) of
+        true -> {reply, lookup(Keys, State), State};
+        false -> {reply, all, drop(State)}
+    end;
+handle_call({candidates, _}, From, #state{built = Built} = State) ->
+    case Built =:= undefined orelse now_ms() - Built >= ?REBUILD_MS of
+        true ->
+            gen_server:reply(From, all),
+            {noreply, build(State)};
+        false ->
+            {reply, all, State}
+    end;
+handle_call(_, _, State) ->
+    {reply, {error, unknown}, State}.
+
+-spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+handle_cast(_, State) ->
+    {noreply, State}.
+
+-spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+handle_info({trace_ts, _, call, {erlang, process_flag, _}, _}, State) ->
+    {noreply, drop(State#state{may_be_sensitive = true})};
+handle_info(check_size, #state{built = undefined} = State) ->
+    case erlang:system_info(process_count) >= ?PROCESSES_MIN of
+        true ->
+            {noreply, build(State)};
+        false ->
+            _ = erlang:send_after(?CHECK_SIZE_MS, self(), check_size),
+            {noreply, State}
+    end;
+handle_info(_, #state{is_complete = false} = State) ->
+    {noreply, State};
+handle_info({trace_ts, Parent, return_from, _, Result, _}, State) when Parent =/= self() ->
+    {noreply, case Result of
+                  {Pid, _Monitor} -> add(Pid, State);
+                  Pid when is_pid(Pid) -> add(Pid, State);
+                  _Request -> drop(State)
+              end};
+handle_info({trace_ts, Pid, call, {erts_internal, dist_spawn_init, _}, _}, State) ->
+    {noreply, add(Pid, State)};
+handle_info({trace_ts, _, call, {erlang, group_leader, [Leader, Pid]}, _}, State)
+  when is_pid(Pid), node(Pid) =:= node() ->
+    true = ets:insert(State#state.table, {{Leader, Pid}}),
+    {noreply, State};
+handle_info(examine, State) ->
+    {noreply, examine_new(State)};
+handle_info({'EXIT', Helper, Reason}, #state{batches = Batches} = State)
+  when is_map_key(Helper, Batches) ->
+    case Reason of
+        normal -> {noreply, State#state{batches = maps:remove(Helper, Batches)}};
+        _ -> {noreply, drop(State)}
+    end;
+handle_info(_, State) ->
+    {noreply, State}.
+
+-spec terminate(term(), #state{}) -> ok.
+terminate(_, _) ->
+    untrace(?SPAWNS ++ ?SENSITIVE).
+
+%% @private
+-spec examine([pid()], ets:table(), boolean()) -> ok.
+examine(Pids, Table, MayBeSensitive) ->
+    true = ets:insert(Table, [Row || Pid <- Pids, Row <- rows(Pid, MayBeSensitive)]),
+    ok.
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+%% Trace messages may be under way. A scheduler in native code delays them.
+ask(Keys) ->
+    Ref = erlang:trace_delivered(all),
+    receive
+        {trace_delivered, all, Ref} ->
+            try gen_server:call(?MODULE, {candidates, Keys}, ?ANSWER_MS)
+            catch exit:_ -> all
+            end
+    after ?ANSWER_MS ->
+        all
+    end.
+
+lookup(Keys, #state{table = Table, new = New, batches = Batches}) ->
+    Found = [Pid || Key <- Keys, Pid <- under(Key, ets:next(Table, {Key, 0}), Table)],
+    case lists:member(untraced, Found) of
+        true -> all;
+        false -> {ok, lists:append([Found, New | maps:values(Batches)])}
+    end.
+
+under(Key, {Key, Pid} = Row, Table) -> [Pid | under(Key, ets:next(Table, Row), Table)];
+under(_, _, _) -> [].
+
+rows(Pid, MayBeSensitive) ->
+    case process_info(Pid, [group_leader, parent]) of
+        [{_, Leader}, {_, Parent}] ->
+            case quorate_node_table:context(Leader) of
+                {ok, _, _} ->
+                    %% The dictionary of a sensitive process appears to be empty.
+                    [{{Leader, Pid}}
+                     | [{{Leader, untraced}}
+                        || MayBeSensitive, process_info(Pid, dictionary) =:= {dictionary, []}]];
+                error ->
+                    [{{Parent, Pid}}]
+            end;
+        undefined ->
+            []
+    end.
+
+add(Pid, #state{new = New, new_count = Count} = State) ->
+    _ = Count =:= 0 andalso erlang:send_after(?BATCH_MS, self(), examine),
+    State1 = State#state{new = [Pid | New], new_count = Count + 1},
+    case Count + 1 < ?BATCH of
+        true -> State1;
+        false -> examine_new(State1)
+    end.
+
+examine_new(#state{table = Table, new = New, batches = Batches} = State) ->
+    {_, Backlog} = process_info(self(), message_queue_len),
+    Rows = ets:info(Table, size) + ?BATCH * map_size(Batches),
+    RowsMax = 2 * erlang:system_info(process_count) + ?EXITED_MAX,
+    if
+        Backlog > ?BACKLOG_MAX -> drop(State);
+        Rows > RowsMax -> build(State);
+        true -> start_helpers(New, false, State#state{new = [], new_count = 0})
+    end.
+
+%% The processes are listed after the trace has begun, so that none is missed.
+build(#state{may_be_sensitive = Before} = State) ->
+    MayBeSensitive = Before orelse not is_traced(?SENSITIVE),
+    State1 = (clear(State))#state{built = now_ms(), may_be_sensitive = MayBeSensitive},
+    case trace(?SENSITIVE ++ ?SPAWNS) of
+        true -> start_helpers(processes(), MayBeSensitive, State1#state{is_complete = true});
+        false -> drop(State1)
+    end.
+
+drop(State) ->
+    ok = untrace(?SPAWNS),
+    (clear(State))#state{is_complete = false}.
+
+clear(#state{table = Table, batches = Batches} = State) ->
+    lists:foreach(fun(Helper) -> true = exit(Helper, kill) end, maps:keys(Batches)),
+    true = ets:delete_all_objects(Table),
+    State#state{new = [], new_count = 0, batches = #{}}.
+
+start_helpers([], _, State) ->
+    State;
+start_helpers(Pids, MayBeSensitive, #state{table = Table, batches = Batches} = State) ->
+    {Batch, Rest} = take(?BATCH, Pids, []),
+    try spawn_link(?MODULE, examine, [Batch, Table, MayBeSensitive]) of
+        Helper ->
+            start_helpers(Rest, MayBeSensitive, State#state{batches = Batches#{Helper => Batch}})
+    catch
+        error:system_limit -> drop(State)
+    end.
+
+take(Count, [Pid | Rest], Taken) when Count > 0 -> take(Count - 1, Rest, [Pid | Taken]);
+take(_, Rest, Taken) -> {Taken, Rest}.
+
+%% Internals: trace patterns
+
+%% Returns false, and changes nothing, if a user traces one of the functions in a way that excludes
+%% this meta trace.
+trace(Patterns) ->
+    Missing = [Pattern || Pattern <- Patterns, not is_traced([Pattern])],
+    lists:all(fun({Function, _}) -> is_free(Function) end, Missing)
+        andalso lists:all(fun({Function, Match}) ->
+                                  erlang:trace_pattern(Function, Match, [{meta, self()}]) =:= 1
+                          end, Missing).
+
+untrace(Patterns) ->
+    lists:foreach(fun({Function, _}) -> erlang:trace_pattern(Function, false, [meta]) end,
+                  [Pattern || Pattern <- Patterns, is_traced([Pattern])]).
+
+is_traced(Patterns) ->
+    lists:all(fun({Function, _}) -> erlang:trace_info(Function, meta) =:= {meta, self()} end,
+              Patterns).
+
+is_free(Function) ->
+    erlang:trace_info(Function, traced) =/= {traced, global}
+        andalso case erlang:trace_info(Function, meta) of
+                    {meta, Tracer} when is_pid(Tracer) -> not is_process_alive(Tracer);
+                    {meta, Tracer} -> Tracer =:= false orelse Tracer =:= []
+                end.
