@@ -299,8 +299,7 @@ one_of_two_is_left(Config) ->
      #{about := #{decision := replaced}, copy := Copy}] = await_copies(Config, <<"two">>, 2),
     ended(A, First),
     ended(B, Second),
-    {ok, #{pid := Pid, worker := Node, epoch := Epoch}} =
-        ask(Config, quorate, sandbox, [<<"two">>]),
+    #{pid := Pid, worker := Node, epoch := Epoch} = later(Config, <<"two">>, 0),
     [Worker] = [W || #{node := N} = W <- [A, B], N =:= Node],
     ?assertEqual([{Node, Epoch}], running([A, B], <<"two">>)),
     ?assertEqual(5, quorate_ct:call(Worker, ct_counter, get, [Pid])),
@@ -310,8 +309,7 @@ two_are_merged(Config) ->
     {A, B, _, _} = twice(Config, <<"merge">>, #{conflict => ct_conflict}),
     ok = heal(Config),
     [#{outcome := #{kept := merged, by := ct_conflict}}, _] = await_copies(Config, <<"merge">>, 2),
-    {ok, #{pid := Pid, worker := Node, epoch := Epoch}} =
-        ask(Config, quorate, sandbox, [<<"merge">>]),
+    #{pid := Pid, worker := Node, epoch := Epoch} = later(Config, <<"merge">>, 0),
     [Worker] = [W || #{node := N} = W <- [A, B], N =:= Node],
     ?assertEqual([{Node, Epoch}], running([A, B], <<"merge">>)),
     ?assertEqual(5 + 7, quorate_ct:call(Worker, ct_counter, get, [Pid])).
