@@ -8,31 +8,31 @@
 #include "base/attr.h"
 
 /* name, atom as seen by Erlang callers, sentence for people */
-#define ERR_LIST(X)                                                       \
-    X(NOMEM, "nomem", "out of memory")                                    \
-    X(LIMIT, "limit", "a limit was reached")                              \
-    X(MALFORMED, "malformed", "the bytes do not follow the format")       \
-    X(TRUNCATED, "truncated", "the bytes end too early")                  \
-    X(BADARG, "badarg", "an argument is not of the required form")        \
-    X(NOT_FOUND, "not_found", "there is no such thing")                   \
-    X(EXISTS, "already_exists", "it exists already")                      \
-    X(NO_QUORUM, "no_quorum", "no majority of the voters can be reached") \
-    X(NOT_LEADER, "not_leader", "this member is not the leader")          \
-    X(TIMEOUT, "timeout", "no answer in time; the outcome is unknown")    \
-    X(STALE_EPOCH, "stale_epoch", "a newer epoch owns this sandbox")      \
-    X(STALE_VERSION, "stale_version", "a newer version is stored")        \
-    X(STALE_REQUEST, "stale_request", "nobody knows if it was applied")   \
-    X(NO_CAPACITY, "no_capacity", "no worker can take this sandbox")      \
-    X(BUSY, "busy", "too much work is under way; try again later")        \
-    X(NO_SPACE, "no_space", "the disk or the store is full")              \
-    X(FORBIDDEN, "forbidden", "the caller may not do this")               \
-    X(UNDEF, "undef", "there is no such function")                        \
-    X(CORRUPT, "corrupt", "stored data is damaged")                       \
-    X(IN_USE, "in_use", "another process uses it")                        \
-    X(IO, "io", "the operating system reported an input/output error")    \
-    X(CLOSED, "closed", "the connection or object is closed")             \
-    X(AUTH, "auth", "the peer could not prove that it knows the cookie")  \
-    X(REFUSED, "refused", "the other side refused")                       \
+#define ERR_LIST(X)                                                           \
+    X(NOMEM, "nomem", "out of memory")                                        \
+    X(LIMIT, "limit", "a limit was reached")                                  \
+    X(MALFORMED, "malformed", "malformed data")                               \
+    X(TRUNCATED, "truncated", "truncated data")                               \
+    X(BADARG, "badarg", "invalid argument")                                   \
+    X(NOT_FOUND, "not_found", "not found")                                    \
+    X(EXISTS, "already_exists", "it exists already")                          \
+    X(NO_QUORUM, "no_quorum", "no majority of the voters can be reached")     \
+    X(NOT_LEADER, "not_leader", "this member is not the leader")              \
+    X(TIMEOUT, "timeout", "no answer in time; the outcome is unknown")        \
+    X(STALE_EPOCH, "stale_epoch", "a newer epoch owns this sandbox")          \
+    X(STALE_VERSION, "stale_version", "a newer version is stored")            \
+    X(STALE_REQUEST, "stale_request", "it is unknown whether it was applied") \
+    X(NO_CAPACITY, "no_capacity", "no worker can take this sandbox")          \
+    X(BUSY, "busy", "too many requests are in progress; try again later")     \
+    X(NO_SPACE, "no_space", "the disk or the store is full")                  \
+    X(FORBIDDEN, "forbidden", "the caller may not do this")                   \
+    X(UNDEF, "undef", "there is no such function")                            \
+    X(CORRUPT, "corrupt", "stored data is damaged")                           \
+    X(IN_USE, "in_use", "another process uses it")                            \
+    X(IO, "io", "the operating system reported an input/output error")        \
+    X(CLOSED, "closed", "the connection or object is closed")                 \
+    X(AUTH, "auth", "the peer could not prove that it knows the cookie")      \
+    X(REFUSED, "refused", "the other side refused")                           \
     X(UNSUPPORTED, "unsupported", "this version or feature is not supported")
 
 enum err {

@@ -99,7 +99,7 @@ static int parse_output(struct bytes value, enum options_output *ret_output,
         *ret_output = OPTIONS_JSON;
     } else {
         value_put_quoted(error, value);
-        buf_printf(error, " is no form of output; give table or json");
+        buf_printf(error, " is not an output format; give table or json");
         return ERR_BADARG;
     }
     return 0;
@@ -119,8 +119,7 @@ static int parse_wait(struct bytes value, enum options_wait *ret_wait,
         }
     }
     value_put_quoted(error, value);
-    buf_printf(error,
-               " is nothing to wait for; give ready, quorum or replicas");
+    buf_printf(error, " is not a condition; give ready, quorum or replicas");
     return ERR_BADARG;
 }
 
@@ -156,7 +155,7 @@ static int check_word(struct bytes value, const struct cli_option *option,
     size_t error_size = error->size;
 
     value_put_quoted(error, value);
-    buf_printf(error, " is no %s; give ", option->name);
+    buf_printf(error, " is not a %s; give ", option->name);
     for (;;) {
         size_t size = strcspn(word, "|");
         const char *next = word + size + 1;
@@ -179,7 +178,7 @@ static int add_text(const char *text, const char **texts, size_t texts_max,
                     size_t *count, struct buf *error)
 {
     if (*count == texts_max) {
-        buf_printf(error, "it is given too often; %zu are the most", texts_max);
+        buf_printf(error, "given too often; the maximum is %zu", texts_max);
         return ERR_LIMIT;
     }
     texts[(*count)++] = text;

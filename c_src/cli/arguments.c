@@ -322,7 +322,8 @@ static int read_word(struct reader *reader)
         return 0;
     }
     value_put_quoted(reader->error, bytes_of_string(word));
-    buf_printf(reader->error, " is one word too many; options begin with --");
+    buf_printf(reader->error,
+               " is an unexpected argument; options begin with --");
     return ERR_BADARG;
 }
 
@@ -349,7 +350,7 @@ static int check_placement(const struct reader *reader)
     }
     if (line->operands_max > 0 && reader->options->local.word_count == 0 &&
         (line->question == NULL || !line->question->may_lack_words)) {
-        buf_printf(reader->error, "`quorate %s` needs a name; give %s",
+        buf_printf(reader->error, "`quorate %s` needs an argument; give %s",
                    line->name, line->operand);
         return ERR_BADARG;
     }
@@ -361,7 +362,7 @@ static int lone_group(const struct cli_group *group, struct buf *error)
 {
     size_t begin;
 
-    buf_printf(error, "`quorate %s` is half a command; give ", group->name);
+    buf_printf(error, "`quorate %s` needs a subcommand; give ", group->name);
     begin = error->size;
     for (int i = 0; i < OPTIONS_COMMANDS; i++) {
         enum options_command command = (enum options_command)i;
@@ -432,7 +433,7 @@ int arguments_read(struct options *options, const char *const *argv,
         return lone_group(reader.group, error);
     }
     if (!reader.has_command) {
-        buf_printf(error, "there is no command; `quorate help` lists them all");
+        buf_printf(error, "no command given; `quorate help` lists them all");
         return ERR_BADARG;
     }
     return check_placement(&reader);

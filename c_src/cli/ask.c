@@ -92,8 +92,8 @@ static void on_deadline(void *arg)
         return;
     }
     fail(client, CLI_EXIT_TEMPFAIL,
-         client->is_up ? "it took too long to answer"
-                       : "it took too long to connect");
+         client->is_up ? "timed out waiting for the reply"
+                       : "timed out connecting");
 }
 
 /* --- The call ------------------------------------------------------------- */
@@ -338,8 +338,8 @@ static enum cli_exit open_peers(struct client *client)
     if (rv == 0) {
         client_name_make(client->tls, client->name);
         if (cookie_file(client)[0] == '\0') {
-            buf_printf(&client->reply->why, "no cookie is known; give one with "
-                                            "--cookie-file FILE");
+            buf_printf(&client->reply->why,
+                       "no cookie found; give --cookie-file FILE");
             return CLI_EXIT_CONFIG;
         }
         rv = sys_read_cookie(cookie_file(client), &cookie, &client->reply->why);

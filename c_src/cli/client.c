@@ -78,8 +78,8 @@ static enum cli_exit print(const struct options *options, struct bytes result)
                 result);
     if (rv != 0) {
         (void)fprintf(stderr,
-                      "quorate: the answer of %s is not understood (%s); is it "
-                      "a member of this version?\n",
+                      "quorate: the answer of %s is not understood (%s); does "
+                      "it run the same release?\n",
                       options->target.name, err_text(rv));
     } else if (fwrite(text.data, 1, text.size, stdout) != text.size ||
                fflush(stdout) != 0) {
@@ -98,8 +98,8 @@ static enum cli_exit look_closer(const struct options *options,
 
     if (reply->cut_after > 0) {
         (void)fprintf(stderr,
-                      "quorate: these are the first %u, and there are more: "
-                      "%.*s; try again with a longer --timeout\n",
+                      "quorate: the list is cut off after %u rows: %.*s; try "
+                      "again with a longer --timeout\n",
                       (unsigned)reply->cut_after, (int)reply->why.size,
                       (const char *)reply->why.data);
         return CLI_EXIT_TEMPFAIL;

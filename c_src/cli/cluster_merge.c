@@ -50,9 +50,10 @@ static int render_answer(struct buf *text, enum options_output output,
         return render(text, &plan, output, answer);
     }
     if (output != OPTIONS_JSON) {
-        buf_printf(text, "This cluster goes over into that one as soon as "
-                         "their nodes are connected.\nThen `quorate cluster "
-                         "merge plan` shows that one as `cluster`.\n");
+        buf_printf(text, "This cluster merges into the target cluster once "
+                         "their nodes are connected.\n"
+                         "`quorate cluster merge plan` then shows the target "
+                         "as `cluster`.\n");
     }
     return buf_error(text);
 }

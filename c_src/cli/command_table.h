@@ -26,39 +26,38 @@
         "run a member in the foreground",                                      \
         "quorate start [--config FILE] [--SETTING VALUE ...]")                 \
     ASK(STATUS, "status", client_run, status_question, NULL, 0, ASKS,          \
-        "what a member knows of the cluster",                                  \
+        "show the status of a member and its cluster",                         \
         "quorate status    -t q1@10.0.0.1")                                    \
     ASK(WAIT, "wait", wait_run, wait_question, NULL, 0,                        \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(FOR),                 \
         "wait until a member is ready",                                        \
         "quorate wait      -t q1@10.0.0.1 --for ready --timeout 60")           \
     ASK(MEMBERS, "members", client_run, members_question, NULL, 0, ASKS,       \
-        "the members and their roles",                                         \
+        "list the members and their roles",                                    \
         "quorate members   -t q1@10.0.0.1=10.0.0.1:4370 -o json")              \
     ASK(WORKERS, "workers", client_run, workers_question, NULL, 0, ASKS,       \
-        "the nodes that run sandboxes, and their load",                        \
+        "list the workers, their load and labels",                             \
         "quorate workers   --config /etc/quorate/quorate.conf")                \
     ASK(SANDBOXES, "sandboxes", client_run, sandboxes_question, NULL, 0,       \
-        ASKS TAKES(PREFIX), "the sandboxes and their owners",                  \
+        ASKS TAKES(PREFIX), "list the sandboxes and their owners",             \
         "quorate sandboxes -t q1@10.0.0.1 --timeout 30000")                    \
     ASK(REPLICAS, "replicas", client_run, replicas_question, NULL, 0, ASKS,    \
-        "the states that have all of their replicas",                          \
+        "show how many states are fully replicated",                           \
         "quorate replicas  -t q1@10.0.0.1")                                    \
     ASK(PARTITIONS, "partitions", client_run, partitions_question, NULL, 0,    \
-        ASKS, "the nodes that a member reaches or misses",                     \
+        ASKS, "show which nodes a member can reach",                           \
         "quorate partitions -t q1@10.0.0.1")                                   \
     ASK(HEALTH, "health", client_run, health_question, NULL, 0, ASKS,          \
-        "what is wrong, and what to do about it",                              \
+        "list problems and their remedies",                                    \
         "quorate health    -t q1@10.0.0.1 -o json")                            \
     ASK(TOP, "top", top_run, top_question, NULL, 0,                            \
-        ASKS TAKES(ONCE) TAKES(SORT),                                          \
-        "the cluster and its heaviest sandboxes, live",                        \
+        ASKS TAKES(ONCE) TAKES(SORT), "show the cluster and its load, live",   \
         "quorate top -t q1@10.0.0.1")                                          \
     ASK(MEMBER_ADD, "member add", client_run, member_add_question,             \
         "NAME@HOST=ADDR:PORT", 1, ASKS, "add a member started with --join",    \
         "quorate member add q2@10.0.0.2=10.0.0.2:4370 -t q1@10.0.0.1")         \
     ASK(MEMBER_REMOVE, "member remove", client_run, member_remove_question,    \
-        "NAME@HOST", 1, ASKS, "remove a member, running or lost",              \
+        "NAME@HOST", 1, ASKS, "remove a running or failed member",             \
         "quorate member remove q2@10.0.0.2 -t q1@10.0.0.1")                    \
     ASK(MEMBER_TRANSFER, "member transfer", client_run,                        \
         member_transfer_question, "NAME@HOST", 1, ASKS,                        \
@@ -66,10 +65,10 @@
         "quorate member transfer q2@10.0.0.2 -t q1@10.0.0.1")                  \
     ASK(CLUSTER_VERSION, "cluster version", client_run,                        \
         cluster_version_question, NULL, 0, ASKS TAKES(HOLD) TAKES(RELEASE),    \
-        "the version of the cluster; hold or release it",                      \
+        "show, hold or release the cluster version",                           \
         "quorate cluster version [--hold | --release] -t q1@10.0.0.1")         \
     ASK(CLUSTER_MERGE, "cluster merge", client_run, cluster_merge_question,    \
-        "plan | apply CLUSTER", 2, ASKS, "show clusters met, or join one",     \
+        "plan | apply CLUSTER", 2, ASKS, "list discovered clusters; merge",    \
         "quorate cluster merge apply 0123456789abcdef -t q1@10.0.0.1")         \
     ASK(SANDBOX_SHOW, "sandbox show", client_run, sandbox_show_question, "ID", \
         1, ASKS, "show the status and owner of a sandbox",                     \
@@ -84,11 +83,11 @@
         "quorate sandbox retry user-42 -t q1@10.0.0.1")                        \
     ASK(SANDBOX_SLEEP, "sandbox sleep", client_run, sandbox_sleep_question,    \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
-        "end a sandbox until it is called",                                    \
+        "put a sandbox to sleep until it is called",                           \
         "quorate sandbox sleep user-42 -t q1@10.0.0.1")                        \
     ASK(SANDBOX_WAKE, "sandbox wake", client_run, sandbox_wake_question, "ID", \
         1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                         \
-        "start a sandbox that sleeps",                                         \
+        "wake a sleeping sandbox",                                             \
         "quorate sandbox wake user-42 -t q1@10.0.0.1")                         \
     ASK(SANDBOX_PIN, "sandbox pin", client_run, sandbox_pin_question, "ID", 1, \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
@@ -96,37 +95,39 @@
         "quorate sandbox pin user-42 -t q1@10.0.0.1")                          \
     ASK(SANDBOX_UNPIN, "sandbox unpin", client_run, sandbox_unpin_question,    \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
-        "let it move for an even load again",                                  \
+        "let the rebalancer move a sandbox",                                   \
         "quorate sandbox unpin user-42 -t q1@10.0.0.1")                        \
     ASK(EXPLAIN, "explain", client_run, explain_question, "ID", 1, ASKS,       \
-        "why a sandbox got its worker",                                        \
+        "explain the placement of a sandbox",                                  \
         "quorate explain user-42 -t q1@10.0.0.1")                              \
     ASK(REBALANCE, "rebalance", client_run, rebalance_question,                \
-        "plan|run|pause TIME|resume", 2, ASKS, "moves for an even load",         \
+        "plan|run|pause TIME|resume", 2, ASKS,                                 \
+        "plan, run or pause "                                                  \
+        "rebalancing",                                                         \
         "quorate rebalance plan -t q1@10.0.0.1")                               \
     ASK(SANDBOX_MOVE, "sandbox move", client_run, sandbox_move_question,       \
         "ID NAME@HOST", 2, ASKS, "move a sandbox to another worker",           \
         "quorate sandbox move user-42 app2@10.0.0.2 -t q1@10.0.0.1")           \
     ASK(WORKER_CORDON, "worker cordon", client_run, worker_cordon_question,    \
         "NAME@HOST", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),            \
-        "give a worker no more sandboxes",                                     \
+        "stop placing sandboxes on a worker",                                  \
         "quorate worker cordon app1@10.0.0.1 -t q1@10.0.0.1")                  \
     ASK(WORKER_UNCORDON, "worker uncordon", client_run,                        \
         worker_uncordon_question, "NAME@HOST", 1,                              \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
-        "give it sandboxes again; ends a drain",                               \
+        "undo a cordon or a drain",                                            \
         "quorate worker uncordon app1@10.0.0.1 -t q1@10.0.0.1")                \
     ASK(WORKER_DRAIN, "worker drain", client_run, worker_drain_question,       \
         "NAME@HOST", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),            \
-        "cordon it, and move its sandboxes away",                              \
+        "move all sandboxes off a worker",                                     \
         "quorate worker drain app1@10.0.0.1 --timeout 600000")                 \
     ASK(WORKER_LABEL, "worker label", client_run, worker_label_question,       \
         "NAME@HOST [KEY=VALUE...]", OPTIONS_WORDS_MAX,                         \
-        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG), "set all of its labels",   \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG), "replace its labels",      \
         "quorate worker label app1@10.0.0.1 zone=a rack=7")                    \
     RUN(PKI_INIT, "pki init", pki_init_run, NULL, 0,                           \
         NEEDS(DIR) TAKES(CLUSTER) TAKES(DAYS),                                 \
-        "create the TLS authority of a cluster",                               \
+        "create a certificate authority (CA)",                                 \
         "quorate pki init  --dir pki --cluster blue")                          \
     RUN(PKI_ISSUE, "pki issue", pki_issue_run, "[NAME@HOST...]",               \
         OPTIONS_WORDS_MAX,                                                     \
@@ -148,10 +149,10 @@
         "check the log in a data directory",                                   \
         "quorate log verify /var/lib/quorate")                                 \
     ASK(LOG_LEVEL, "log level", client_run, log_level_question, "[LEVEL]", 1,  \
-        ASKS TAKES(PART), "what a member logs, and how to change it",          \
+        ASKS TAKES(PART), "show or change a member's log level",               \
         "quorate log level debug --part links -t q1@10.0.0.1")                 \
     RUN(RECOVER_PLAN, "recover plan", recover_plan_run, "DIR...", 7,           \
-        TAKES(OUTPUT), "show what remains, and what may be lost",              \
+        TAKES(OUTPUT), "show what a recovery would keep and lose",             \
         "quorate recover plan /var/lib/quorate")                               \
     RUN(RECOVER_APPLY, "recover apply", recover_apply_run, "DIR [OTHER...]",   \
         7, NEEDS(CLUSTER) TAKES(POSITION) TAKES(BEHIND),                       \
@@ -163,23 +164,23 @@
         "quorate verify /var/lib/quorate journals/host2 journals/host3")       \
     RUN(SETTINGS, "settings", settings_run, NULL, 0,                           \
         TAKES(CONFIG) TAKES(OUTPUT),                                           \
-        "the settings of a member, and their origin",                          \
+        "show and check the settings of a member",                             \
         "quorate settings --config /etc/quorate/quorate.conf")                 \
     RUN(VERSION, "version", version_run, NULL, 0, TAKES(OUTPUT),               \
-        "the version of this program", "quorate version")                      \
+        "show the version of this program", "quorate version")                 \
     RUN(HELP, "help", help_run, "[COMMAND]", 0, /* none */,                    \
-        "this text, or the help of a command", "quorate help [COMMAND]")
+        "show this text, or the help of a command", "quorate help [COMMAND]")
 
 /* The first words of commands that have two: word, help. */
 #define CLI_GROUPS(GROUP)                                             \
-    GROUP("member", "the members of a cluster, and its leader")       \
-    GROUP("cluster", "the cluster as a whole")                        \
+    GROUP("member", "add and remove members, change the leader")      \
+    GROUP("cluster", "cluster version and merging")                   \
     GROUP("sandbox", "one sandbox")                                   \
-    GROUP("worker", "one worker: what it gets, and what leaves it")   \
+    GROUP("worker", "cordon, drain and label a worker")               \
     GROUP("pki", "certificates for TLS between the nodes")            \
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
-    GROUP("recover", "what to do when most voters are lost for good") \
-    GROUP("log", "the replicated log in a directory; what a member logs")
+    GROUP("recover", "recover from the permanent loss of a majority") \
+    GROUP("log", "inspect the replicated log; set the log level")
 
 /* The options that are not settings. An option can have the name of a setting:
  * after a command that takes the option, the option is meant.
@@ -189,9 +190,8 @@
  *   environment variable or NULL; highest number; help (one line); text of the
  *   manual */
 #define CLI_OPTIONS(OPTION)                                                    \
-    OPTION(DIR, dir, 0, PATH, "DIR", NULL, 0,                                  \
-           "the directory of the authority",                                   \
-           "`pki`: the directory of the authority")                            \
+    OPTION(DIR, dir, 0, PATH, "DIR", NULL, 0, "the directory of the CA",       \
+           "`pki`: the directory of the CA")                                   \
     OPTION(NAME, name, 0, NODE, "NAME@HOST", NULL, 0,                          \
            "a node; can be repeated",                                          \
            "`pki issue`: a node, NAME@HOST; can be repeated; `--name` can be " \
@@ -206,7 +206,7 @@
            "separated by commas; can be repeated")                             \
     OPTION(                                                                    \
         CLUSTER, cluster, 0, TEXT, "NAME", NULL, 0,                            \
-        "its name; recover: the one that plan shows",                          \
+        "a name; for recover, the id that plan shows",                         \
         "`pki init`: a name to recognize the cluster by; default `cluster`. "  \
         "`recover apply`: the cluster that `recover plan` shows")              \
     OPTION(DAYS, days, 0, NUMBER, "N", NULL, PKI_DAYS_MAX,                     \
@@ -237,30 +237,30 @@
            "`recover apply`: the most advanced position of all survivors, as " \
            "the plans show it")                                                \
     OPTION(BEHIND, behind, 0, FLAG, NULL, NULL, 0,                             \
-           "also if another survivor has more entries",                        \
-           "`recover apply`: also if another survivor has entries that this "  \
-           "one lacks, which are then lost")                                   \
+           "accept losing entries of other survivors",                         \
+           "`recover apply`: proceed even if another survivor has more log "   \
+           "entries, which are then lost")                                     \
     OPTION(FOR, for, 0, WAIT, "ready|quorum|replicas", NULL, 0,                    \
         "what to wait for (default ready)",                                    \
-        "`wait`: `quorum`: a majority is reachable; `ready` (default): also, "\
+        "`wait`: `quorum`: a majority is reachable; `ready` (default): also, " \
         "the member has applied all committed entries; `replicas`: also, all " \
-        "states have all of their replicas")                                   \
+        "states are fully replicated")                                         \
     OPTION(HOLD, hold, 0, FLAG, NULL, NULL, 0,                                 \
-           "keep the version, to be able to go back",                          \
-           "`cluster version`: keep the version, to be able to [go "           \
-           "back](upgrading.md)")                                              \
+           "hold the version, to allow a rollback",                            \
+           "`cluster version`: hold the version, to allow a "                  \
+           "[rollback](upgrading.md)")                                         \
     OPTION(RELEASE, release, 0, FLAG, NULL, NULL, 0,                           \
-           "let the cluster have the next version",                            \
-           "`cluster version`: it may be raised again")                        \
-    OPTION(ONCE, once, 0, FLAG, NULL, NULL, 0, "show one page, and end",       \
-           "`top`: one page, as if the output were no terminal")               \
+           "let the cluster version be raised",                                \
+           "`cluster version`: let the version be raised again")               \
+    OPTION(ONCE, once, 0, FLAG, NULL, NULL, 0, "print one page and exit",      \
+           "`top`: print one page and exit")                                   \
     OPTION(SORT, sort, 0, WORD, "memory|reductions|messages|state", NULL, 0,   \
            "which sandboxes come first (default memory)",                      \
            "`top`: which sandboxes come first: by `memory` (default), "        \
            "`reductions`, `messages` or `state`")                              \
     OPTION(PART, part, 0, TEXT, "PART", NULL, 0,                               \
-           "of one part only, such as links",                                  \
-           "`log level`: of [one part](log-events.md) only")                   \
+           "only this subsystem, such as links",                               \
+           "`log level`: only this [subsystem](log-events.md)")                \
     OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
            "only ids that begin with this text",                               \
            "`sandboxes`: only those whose ids begin with this text")           \
@@ -269,10 +269,9 @@
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \
            "NAME@HOST=ADDR:PORT; default: the member of the settings")         \
     OPTION(OUTPUT, output, 'o', OUTPUT, "table|json", "QUORATE_OUTPUT", 0,     \
-           "for people, or for programs (default table)",                      \
-           "`table` for people (default) or `json` for programs")              \
-    OPTION(TIMEOUT, timeout, 0, TIMEOUT, "TIME", "QUORATE_TIMEOUT", 0,           \
-           "time limit",                                        \
+           "the output format (default table)", "`table` (default) or `json`") \
+    OPTION(TIMEOUT, timeout, 0, TIMEOUT, "TIME", "QUORATE_TIMEOUT", 0,         \
+           "time limit",                                                       \
            "time limit of the whole command, such as `30s`; at most `1h`. "    \
            "Default `5s`; `60s` for `wait`, `member` and `worker drain`. A "   \
            "number without a unit is milliseconds, but seconds in "            \

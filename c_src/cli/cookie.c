@@ -36,8 +36,8 @@ static void tell_failure(const char *path, int err, int reason)
 {
     if (err == ERR_EXISTS) {
         (void)fprintf(stderr,
-                      "quorate: %s is there already, and a cookie in use is "
-                      "never replaced; give another --file\n",
+                      "quorate: %s exists already, and is not overwritten; "
+                      "give another --file\n",
                       path);
     } else {
         (void)fprintf(

@@ -134,13 +134,16 @@ static void put_command(struct buf *text, const struct cli_command *command)
 
 static void put_exit_codes(struct buf *text)
 {
-    buf_printf(text, "\n`quorate help COMMAND` has the options of a command.\n"
-                     "Exit codes: 0 done, 64 usage, 65 data is damaged, "
-                     "69 no member answers,\n70 internal error, "
-                     "74 input or output failed, 75 try again: no answer in\n"
-                     "time, or no quorum, 78 a setting is wrong. `verify` has "
-                     "three more:\n1 a violation, 2 the journals do not tell "
-                     "all, 3 a sandbox ended too late.\n");
+    buf_printf(text, "\n"
+                     "`quorate help COMMAND` shows the options of a command.\n"
+                     "Exit codes: 0 done, 64 usage, 65 data is damaged, 69 no "
+                     "member answers,\n"
+                     "70 internal error, 74 I/O error, 75 timeout or no quorum "
+                     "(try again),\n"
+                     "78 invalid configuration. `health`: 1 warning, 2 "
+                     "critical. `verify`:\n"
+                     "1 violation, 2 incomplete journals, 3 a sandbox stopped "
+                     "too late.\n");
 }
 
 static void put_overview(struct buf *text)

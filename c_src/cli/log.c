@@ -81,8 +81,8 @@ static int walk_log(struct log_show *show, struct wal_walk *walk)
     }
     if (rv == 0 && show->bad_index != 0) {
         buf_printf(walk->error,
-                   "%s: entry %llu is whole, but not of a form that this "
-                   "release knows; use the release that wrote it",
+                   "%s: entry %llu is intact, but its format is unknown to "
+                   "this release; use the release that wrote it",
                    walk->dir, (unsigned long long)show->bad_index);
         return ERR_UNSUPPORTED;
     }
@@ -138,7 +138,8 @@ static int run_locked(const struct options *options, bool is_verify,
     }
     if (rv == 0 && shown == 0 && is_verify &&
         options->output == OPTIONS_TABLE) {
-        (void)printf("\nall of it is whole\n");
+        (void)printf("\n"
+                     "the log is intact\n");
     }
     log_show_close(&show);
     return rv != 0 ? rv : shown;

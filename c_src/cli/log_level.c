@@ -13,7 +13,7 @@ static int read_words(struct options *options, struct buf *error)
 
     if (local->word_count == 0) {
         if (local->part != NULL) {
-            buf_printf(error, "--part: to which level? give error, warn, info, "
+            buf_printf(error, "--part needs a level; give error, warn, info, "
                               "debug or default");
             return ERR_BADARG;
         }
@@ -27,8 +27,9 @@ static int read_words(struct options *options, struct buf *error)
     level = bytes_of_string(local->words[0]);
     if (log_level_of(level) == LOG_LEVEL_UNKNOWN &&
         !bytes_is(level, "default")) {
-        buf_printf(error, "that is no log level; give error, warn, info, debug "
-                          "or default");
+        buf_printf(
+            error,
+            "unknown log level; give error, warn, info, debug or default");
         return ERR_BADARG;
     }
     return 0;

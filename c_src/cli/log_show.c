@@ -140,7 +140,7 @@ static void describe_commands(struct log_show *show,
     if (!is_good) {
         show->bad_index = show->bad_index != 0 ? show->bad_index : entry->index;
         buf_printf(detail, is_json ? ",\"understood\":false"
-                                   : " (not all is understood)");
+                                   : " (partly unknown format)");
     }
 }
 

@@ -141,78 +141,78 @@ static const struct advice {
     const char *text;
 } advices[] = {
     {"already_member", NULL, CLI_EXIT_CONFIG,
-     "it is a voter already; see `quorate members`"},
+     "the member is already a voter; see `quorate members`"},
     {"not_found", NULL, CLI_EXIT_CONFIG,
      "there is no such member, or sandbox; see `quorate members` and "
      "`quorate sandboxes`"},
     {"last_member", NULL, CLI_EXIT_CONFIG,
-     "it is the only voter; add another one first"},
+     "it is the only voter; add another member first"},
     {"limit", NULL, CLI_EXIT_CONFIG,
-     "there are 7 voters, the most; remove one first"},
+     "a limit was reached (a cluster has at most 7 voters); see "
+     "docs/reference/limits.md"},
     {"forbidden", NULL, CLI_EXIT_CONFIG,
      "a `role` setting or the certificate does not allow it; use the settings "
      "of a member"},
     {"unreachable", NULL, CLI_EXIT_TEMPFAIL,
-     "nobody of that name answers there; start it with --join, and see that "
-     "the leader can reach its address with the same cookie"},
+     "no member with that name answers there; start it with --join, and check "
+     "that the leader can reach its address with the same cookie"},
     {"stalled", NULL, CLI_EXIT_TEMPFAIL,
-     "it stopped taking the log; see whether it runs and what it logs, then "
-     "try again"},
+     "it stopped accepting the log; check that it runs, and its log output, "
+     "then try again"},
     {"too_slow", NULL, CLI_EXIT_TEMPFAIL,
-     "it cannot keep up with the log; see its disk and network, then try "
-     "again at a quieter time"},
+     "it cannot keep up with the log; check its disk and network, then try "
+     "again under less load"},
     {"busy", NULL, CLI_EXIT_TEMPFAIL,
-     "another change of members is under way, or a leader has just been "
-     "elected; try again"},
+     "another change is in progress, or a leader was just elected; try again"},
     {"no_quorum", NULL, CLI_EXIT_TEMPFAIL,
      "no majority can be reached, nothing was changed; try again"},
     {"timeout", NULL, CLI_EXIT_TEMPFAIL,
-     "nobody knows whether it was done; see `quorate members`, then try "
-     "again"},
+     "the outcome is unknown; check `quorate members` or `quorate sandboxes`, "
+     "then try again"},
     {"not_a_voter", NULL, CLI_EXIT_CONFIG,
      "only a voter can lead; see `quorate members`"},
     {"not_up", NULL, CLI_EXIT_TEMPFAIL,
-     "the leader has no link to it; see whether it runs, then try again"},
+     "the leader is not connected to it; check that it runs, then try again"},
     {"not_taken_over", NULL, CLI_EXIT_TEMPFAIL,
-     "it did not take over in time, and another one leads; nothing was lost; "
-     "see whether it keeps up, then try again"},
+     "it did not become the leader in time; nothing was lost; check that it "
+     "keeps up with the log, then try again"},
     {"unknown_worker", NULL, CLI_EXIT_CONFIG,
      "no worker has had this name; see `quorate workers`"},
     {"worker_not_ready", NULL, CLI_EXIT_TEMPFAIL,
-     "it is not attached, is starting, or leaves; see `quorate workers`"},
+     "the worker is not attached, is starting, or is shutting down; see "
+     "`quorate workers`"},
     {"no_capacity", NULL, CLI_EXIT_TEMPFAIL,
-     "the worker has no room for it; see `quorate workers`"},
+     "no worker has the capacity for it; see `quorate workers`"},
     {"left", "", CLI_EXIT_TEMPFAIL,
-     "these are still there, and go on; no other worker has room for them, or "
-     "there was too little time; see `quorate workers`, then try again"},
+     "these sandboxes keep running there, because no other worker has capacity "
+     "or the time ran out; see `quorate workers`, then try again"},
     {"moving", NULL, CLI_EXIT_TEMPFAIL,
-     "it is moving to another worker already; wait for that"},
+     "the sandbox is already moving to another worker; wait for that"},
     {"not_moved", NULL, CLI_EXIT_TEMPFAIL,
-     "its last state could not be saved, so it goes on where it was; see the "
-     "log of that node"},
+     "its final state could not be saved, so it keeps running on its worker; "
+     "see the log of that node"},
     {"sleeping", NULL, CLI_EXIT_TEMPFAIL,
-     "it sleeps, and has no worker; whoever calls it next wakes it"},
+     "the sandbox is sleeping; the next call wakes it"},
     {"pinned", NULL, CLI_EXIT_CONFIG, "it is pinned to its worker"},
     {"already_raised", NULL, CLI_EXIT_CONFIG,
      "the cluster has the highest version that this member knows, and older "
-     "programs do not start on its data any more"},
+     "releases can no longer start on its data"},
     {"unsupported", NULL, CLI_EXIT_CONFIG,
-     "not all members know this yet; see `quorate cluster version`"},
+     "not all members support this yet; see `quorate cluster version`"},
     {"undef", "", CLI_EXIT_CONFIG,
-     "it is a member of an older version; start a newer program there"},
+     "the member runs an older release; upgrade it"},
     {"refused", "too_old", CLI_EXIT_CONFIG,
-     "its program does not know the version of the cluster; start it with that "
-     "of the other members"},
+     "its release does not support the cluster version; upgrade it"},
     {"badarg", "part", CLI_EXIT_CONFIG,
-     "there is no such part; docs/operations.md lists them"},
+     "unknown subsystem; docs/reference/log-events.md lists them"},
     {"badarg", "cluster", CLI_EXIT_CONFIG,
      "give the 16 digits that `quorate cluster merge plan` shows under "
      "`apart`"},
     {"badarg", "", CLI_EXIT_USAGE,
      "an argument is invalid; see `quorate help COMMAND`"},
     {"holds_states", "", CLI_EXIT_CONFIG,
-     "too few replicas of so many sandboxes would be left; add members and "
-     "create those sandboxes anew, or stop them, first"},
+     "this many states need the member and could not be re-replicated; see "
+     "`quorate replicas`, and start the missing members"},
     {"refused", "other_cluster", CLI_EXIT_CONFIG,
      "it is a member of another cluster; start it with an empty --data-dir "
      "and --join"},
@@ -223,7 +223,7 @@ static const struct advice {
      "it runs on an old copy of its data directory; remove it, then start it "
      "with an empty --data-dir and --join, and add it"},
     {"refused", "unknown_member", CLI_EXIT_CONFIG,
-     "it waits for another cluster, or for none; start it with an empty "
+     "it is not waiting to join this cluster; start it with an empty "
      "--data-dir and --join naming a member that runs"},
 };
 

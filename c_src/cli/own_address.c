@@ -81,8 +81,8 @@ static enum cli_exit resolve(struct settings_address *listen, const char *flag,
     if (rv != 0) {
         /* A container can start before its name is known. */
         buf_printf(error,
-                   "cannot listen on %s: the host has no address yet (%s); try "
-                   "again, or give --%s ADDR:PORT",
+                   "cannot listen on %s: the host name does not resolve yet "
+                   "(%s); try again, or give --%s ADDR:PORT",
                    listen->text, gai_strerror(rv), flag);
         return CLI_EXIT_TEMPFAIL;
     }
@@ -100,9 +100,9 @@ enum cli_exit own_address_find(struct settings *settings, struct buf *error)
     }
     if (is_out_of_reach(settings, listen.host)) {
         buf_printf(error,
-                   "nobody else reaches %s: here its host is %s, the loopback "
-                   "(see /etc/hosts); give --listen ADDR:PORT with an address "
-                   "of the network, or 0.0.0.0:PORT",
+                   "other hosts cannot reach %s: the name resolves to the "
+                   "loopback address %s (see /etc/hosts); give --listen "
+                   "ADDR:PORT with an address of the network, or 0.0.0.0:PORT",
                    listen.text, listen.host);
         return CLI_EXIT_CONFIG;
     }

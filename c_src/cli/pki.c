@@ -50,8 +50,8 @@ static int init(const struct options_local *local, struct buf *error)
     int rv = pki_init(&authority, error);
 
     if (rv == 0) {
-        (void)printf("made %s/ca.pem and %s/ca-key.pem; who has the key can "
-                     "make nodes of this cluster\n",
+        (void)printf("made %s/ca.pem and %s/ca-key.pem; keep the key secret: "
+                     "it can issue certificates for this cluster\n",
                      local->dir, local->dir);
     }
     return tell(rv, error);
@@ -79,9 +79,9 @@ static int issue_one(const struct options_local *local, const char *name,
                      (const char *)conf.data);
         if (pki_is_ip_name(name)) {
             (void)fprintf(stderr,
-                          "quorate: %s ends with an IP address: Erlang/OTP 25 "
-                          "connects over TLS to no such node; if one is to, "
-                          "name the node by a DNS name\n",
+                          "quorate: %s ends with an IP address; Erlang/OTP 25 "
+                          "cannot connect to such a node over TLS, so use a "
+                          "DNS name with that release\n",
                           name);
         }
     }

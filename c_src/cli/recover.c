@@ -28,9 +28,10 @@ static int apply(struct recover *recover, const struct options *options,
     if (rv != 0) {
         return rv;
     }
-    (void)printf("%s is now cluster %016" PRIx64 ", with %s as its only "
-                 "member; what was replaced is in %s/before-%016" PRIx64
-                 "\nstart it, then add others that begin with an empty data "
+    (void)printf("%s is now cluster %016" PRIx64
+                 ", with %s as its only member; the replaced files are in "
+                 "%s/before-%016" PRIx64 "\n"
+                 "start it, then add other members, started with an empty data "
                  "directory and --join\n",
                  target->dir, target->next.cluster, target->descriptor.name,
                  target->dir, target->next.cluster);
@@ -51,12 +52,12 @@ static int open_and(struct recover *recover, const struct options *options,
     }
     /* A recovery that has begun must be completed. */
     if (recover->survivors[0].next.id == 0 && recover_has_quorum(recover)) {
-        buf_printf(error,
-                   "these %" PRIu32 " of %" PRIu32
-                   " voters are a majority, and "
-                   "nothing is to be recovered; start them",
-                   recover->left,
-                   recover->survivors[recover->newest].membership.voter_count);
+        buf_printf(
+            error,
+            "these %" PRIu32 " of %" PRIu32
+            " voters are a majority, so no recovery is needed; start them",
+            recover->left,
+            recover->survivors[recover->newest].membership.voter_count);
         return ERR_FORBIDDEN;
     }
     return work(recover, options, error);

@@ -137,30 +137,39 @@ static void put_losses(const struct plan *plan, struct buf *text)
 {
     const struct survivor *newest = plan->newest;
 
-    buf_printf(
-        text,
-        "\nThe most advanced here is %s. Entries behind %" PRIu64 ":%" PRIu64
-        " that only\nthe lost members had are lost, if there were any; those "
-        "up to there count from\nnow on, also such as were never acknowledged."
-        "\n\nsandboxes                    %" PRIu32
-        "\n  state here                 %" PRIu64
-        "\n  state here, maybe older    %" PRIu64
-        "\n  nothing saved here         %" PRIu64
-        "\n  state lost                 %" PRIu64 "\n",
-        newest->dir, newest->last_term, newest->last_index,
-        (uint32_t)newest->machine.registry.sandboxes.count,
-        plan->counts[RECOVER_KEPT], plan->counts[RECOVER_BEHIND],
-        plan->counts[RECOVER_NONE], plan->counts[RECOVER_LOST]);
+    buf_printf(text,
+               "\n"
+               "The most advanced here is %s. Entries after %" PRIu64
+               ":%" PRIu64 " that only\n"
+               "the lost members had are lost. All entries up to that position "
+               "become\n"
+               "committed, including any that were never acknowledged.\n"
+               "\n"
+               "sandboxes                    %" PRIu32
+               "\n  state here                 %" PRIu64
+               "\n  state here, maybe older    %" PRIu64
+               "\n  nothing saved here         %" PRIu64
+               "\n  state lost                 %" PRIu64 "\n",
+               newest->dir, newest->last_term, newest->last_index,
+               (uint32_t)newest->machine.registry.sandboxes.count,
+               plan->counts[RECOVER_KEPT], plan->counts[RECOVER_BEHIND],
+               plan->counts[RECOVER_NONE], plan->counts[RECOVER_LOST]);
     if (plan->lost_shown > 0) {
-        buf_printf(text, "\nwithout any state (to be failed, `state_lost`):\n");
+        buf_printf(text, "\n"
+                         "without any state (they will fail with "
+                         "`state_lost`):\n");
         buf_put_bytes(text, buf_bytes(&plan->lost));
     }
     buf_printf(
         text,
-        "\nNobody can see from here whether the other voters are really lost: "
-        "if a\nmajority of them can still be started, start them instead. "
-        "Compare the\npositions of all survivors on all hosts; then, for the "
-        "most advanced one:\n\n  quorate recover apply %s --cluster %016" PRIx64
+        "\n"
+        "This command cannot tell whether the other voters are really lost: if "
+        "a\n"
+        "majority can still be started, start it instead. Compare the\n"
+        "positions of all survivors on all hosts; then, for the most advanced "
+        "one:\n"
+        "\n"
+        "  quorate recover apply %s --cluster %016" PRIx64
         " \\\n      --position %" PRIu64 ":%" PRIu64 "\n",
         newest->dir, newest->descriptor.cluster, newest->last_term,
         newest->last_index);

@@ -11,8 +11,8 @@ static enum cli_exit judge(const struct options *options, struct bytes answer)
         return CLI_EXIT_OK;
     }
     (void)fprintf(stderr,
-                  "quorate: %s has no quorum, so nothing can be changed by it; "
-                  "see `quorate partitions`, or `quorate wait`\n",
+                  "quorate: %s has no quorum and cannot accept changes; see "
+                  "`quorate partitions`, or `quorate wait`\n",
                   options->target.name);
     return CLI_EXIT_TEMPFAIL;
 }

@@ -88,8 +88,8 @@ static enum cli_exit print_once(const struct top *top)
     }
     if (rv != 0) {
         (void)fprintf(stderr,
-                      "quorate: the answers of %s are not understood "
-                      "(%s); is it a member of this version?\n",
+                      "quorate: the answers of %s are not understood (%s); "
+                      "does it run the same release?\n",
                       page.target, err_text(rv));
     } else if (fwrite(text.data, 1, text.size, stdout) != text.size ||
                fflush(stdout) != 0) {

@@ -131,7 +131,7 @@ bool variables_misspelt(const char *const environment[], struct buf *text)
             continue;
         }
         value_put_quoted(text, bytes_of(*environment, size));
-        buf_printf(text, " in the environment is not known; did you mean '%s",
+        buf_printf(text, " in the environment is unknown; did you mean '%s",
                    prefix);
         for (; *meant != '\0'; meant++) {
             buf_put_u8(text, (uint8_t)(*meant >= 'a' && *meant <= 'z'

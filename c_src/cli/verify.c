@@ -91,9 +91,8 @@ static int read_head(struct verify *verify, const char *path,
     }
     if (rv != 0) {
         buf_printf(verify->error,
-                   rv == ERR_UNSUPPORTED
-                       ? "%s is of another version of the format"
-                       : "%s is no ownership journal",
+                   rv == ERR_UNSUPPORTED ? "%s has an unknown format version"
+                                         : "%s is not an ownership journal",
                    path);
         return rv == ERR_UNSUPPORTED ? rv : ERR_CORRUPT;
     }
@@ -178,7 +177,8 @@ static int add_dir(struct verify *verify, const char *path)
     }
     (void)closedir(dir); /* only used for reading */
     if (rv == 0 && verify->count == before) {
-        buf_printf(verify->error, "there is no ownership journal in %s", path);
+        buf_printf(verify->error, "there is not an ownership journal in %s",
+                   path);
         return ERR_NOT_FOUND;
     }
     return rv;
@@ -344,7 +344,7 @@ static int run(const struct options *options, struct verify *verify,
         return rv;
     }
     if (verify->count == 0) {
-        buf_printf(verify->error, "there is no record in what was given");
+        buf_printf(verify->error, "the given journals contain no records");
         return ERR_NOT_FOUND;
     }
     qsort(verify->files, verify->count, sizeof(*verify->files), compare);

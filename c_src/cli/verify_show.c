@@ -297,14 +297,15 @@ static void put_people(const struct verify_show *show,
     if (counts->clusters > 1) {
         buf_printf(text,
                    "%" PRIu64 " clusters, of which %" PRIu64
-                   " went over into another one\n",
+                   " merged into another cluster\n",
                    counts->clusters, counts->taken_over);
     }
     if (counts->kept > 0) {
         buf_printf(text, "%" PRIu64 " states are on a majority of disks\n",
                    counts->kept);
     }
-    buf_printf(text, "%" PRIu64 " owners ended before the next one began:",
+    buf_printf(text,
+               "%" PRIu64 " owners stopped before the next owner started:",
                successions(counts));
     for (int i = 0; i < PROOF_BASES; i++) {
         buf_printf(text, "%s %" PRIu64 " by %s", i > 0 ? "," : "",
@@ -313,8 +314,9 @@ static void put_people(const struct verify_show *show,
     buf_put_u8(text, '\n');
     if (counts->together + counts->maybe_together > 0) {
         buf_printf(text,
-                   "available sandboxes: %" PRIu64 " owners went on beside the "
-                   "next one, %" PRIu64 " may have\n",
+                   "available sandboxes: %" PRIu64
+                   " owners overlapped with the next owner, %" PRIu64
+                   " may have\n",
                    counts->together, counts->maybe_together);
     }
     if (counts->provisional > 0) {
@@ -324,7 +326,7 @@ static void put_people(const struct verify_show *show,
     }
     if (counts->unseen + counts->unread > 0) {
         buf_printf(text,
-                   "not looked at: %" PRIu64 " ownerships from before the "
+                   "not checked: %" PRIu64 " ownerships from before the "
                    "journals of their workers, %" PRIu64
                    " grants from before those of members\n",
                    counts->unseen, counts->unread);

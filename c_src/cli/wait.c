@@ -58,15 +58,14 @@ static const char *missing_replicas(struct bytes status)
     struct bytes states;
 
     if (fields_find(status, "states", &states) != 0) {
-        return "its program is too old to know about replicas";
+        return "its release is too old to report replicas";
     }
     if (fields_number(status, "states_complete") >=
         fields_number(status, "states")) {
         return NULL;
     }
     return fields_number(status, "cluster_version") < COMMAND_VERSION_3
-               ? "states keep their replicas until all members have been "
-                 "upgraded"
+               ? "re-replication is off until all members have been upgraded"
                : "some states lack replicas; `quorate replicas` shows how many";
 }
 

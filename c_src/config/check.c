@@ -69,8 +69,8 @@ static int check_members(const struct settings *settings, struct buf *error)
     }
     if (settings->member_count % 2 == 0) {
         buf_printf(error,
-                   "there are %" PRIu32 " members; an even number bears no "
-                   "more losses than one fewer: give 1, 3, 5 or 7",
+                   "there are %" PRIu32 " members; an even number adds no "
+                                        "fault tolerance: give 1, 3, 5 or 7",
                    settings->member_count);
         return ERR_BADARG;
     }
@@ -80,10 +80,11 @@ static int check_members(const struct settings *settings, struct buf *error)
 static int check_voters(const struct settings *settings, struct buf *error)
 {
     if (settings->voters > 0 && settings->voters % 2 == 0) {
-        buf_printf(error,
-                   "voters is %" PRIu32 "; an even number bears no more losses "
-                   "than one fewer: give 1, 3, 5 or 7",
-                   settings->voters);
+        buf_printf(
+            error,
+            "voters is %" PRIu32
+            "; an even number adds no fault tolerance: give 1, 3, 5 or 7",
+            settings->voters);
         return ERR_BADARG;
     }
     return 0;
@@ -92,9 +93,9 @@ static int check_voters(const struct settings *settings, struct buf *error)
 static int check_joins(const struct settings *settings, struct buf *error)
 {
     if (settings->join_count > 0 && settings->member_count > 0) {
-        buf_printf(error, "--member names the first voters of a new cluster, "
-                          "--join members of one that is there; give one of "
-                          "the two");
+        buf_printf(error,
+                   "give either --member (the initial voters of a new cluster) "
+                   "or --join (members of an existing cluster), not both");
         return ERR_BADARG;
     }
     for (uint32_t i = 0; i < settings->join_count; i++) {
@@ -157,8 +158,8 @@ int settings_check_tls(const struct settings *settings, bool *ret_is_on,
     }
     if (set > 0 && missing != NULL) {
         buf_printf(error,
-                   "TLS needs a certificate, its key and the authorities; give "
-                   "--%s PATH too",
+                   "TLS needs a certificate, its key and the CA certificates; "
+                   "give --%s PATH too",
                    missing);
         return ERR_BADARG;
     }

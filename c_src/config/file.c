@@ -193,8 +193,7 @@ int settings_parse_file(struct settings *settings, const char *file_name,
         rv = take_lines(settings, file_name, text, error);
     } else {
         buf_printf(error, "%s: %s; save the file as UTF-8", file_name,
-                   rv == ERR_MALFORMED ? "it is no whole UTF-16"
-                                       : err_text(rv));
+                   rv == ERR_MALFORMED ? "incomplete UTF-16" : err_text(rv));
     }
     buf_close(&decoded);
     return rv;

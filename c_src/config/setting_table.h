@@ -49,40 +49,38 @@
           "the file with the token for HTTP requests",                         \
           "file with the token that HTTP requests must have; the rules for a " \
           "cookie file apply")                                                 \
-    LIST(                                                                      \
-        MEMBER, member, START, "one of the first voters; repeated",            \
-        "one of the first voters, NAME@HOST=ADDR:PORT; 1, 3, 5 or 7 of them, " \
-        "including this member; if not given, this member is the only one")    \
-    LIST(MEMBER, join, START, "a member of the cluster to join; repeated",     \
+    LIST(MEMBER, member, START, "an initial voter; can be repeated",           \
+         "an initial voter, NAME@HOST=ADDR:PORT; 1, 3, 5 or 7 of them, "       \
+         "including this member; if not given, this member is the only one")   \
+    LIST(MEMBER, join, START, "a member of the cluster to join; repeatable",   \
          "instead of `member`: a member of the cluster to join, "              \
-         "NAME@HOST=ADDR:PORT; a few of them are enough")                      \
+         "NAME@HOST=ADDR:PORT; a few members are enough")                      \
     VALUE(NUMBER, voters, START, "0", 0, 7,                                    \
-          "how many voters the cluster aims for by itself",                    \
-          "how many voters the cluster aims for by itself: 1, 3, 5 or 7; it "  \
-          "takes in members that `join`, and replaces lost ones; 0: members "  \
-          "change only by `quorate member`; see "                              \
-          "[replacing.md](replacing.md)")                                      \
+          "the target number of voters; 0: manual",                            \
+          "target number of voters: 1, 3, 5 or 7. The cluster automatically "  \
+          "adds members that `join`, and replaces failed voters. 0: members "  \
+          "change only by `quorate member`; see [replacing.md](replacing.md)") \
     VALUE(NUMBER, cluster_size, START, "0", 0, 7,                              \
           "how many members a new cluster waits for",                          \
           "how many members a new cluster must have before it creates "        \
           "anything; 0 or 1: it needs no others")                              \
-    VALUE(BOOL, found, START, "true", 0, 0, "may found a cluster",             \
+    VALUE(BOOL, found, START, "true", 0, 0, "may bootstrap a new cluster",     \
           "`false`: with an empty data directory this member only joins a "    \
-          "cluster, and never founds one")                                     \
+          "cluster, and never bootstraps a new cluster")                       \
     VALUE(NUMBER, replace_after_ms, START, NULL, 0, 604800000,                 \
-          "how long a voter is silent before it is replaced",                  \
-          "how long no voter must hear a member before it counts as lost and " \
-          "is replaced; 0: never; if not given, 60000 with `voters`, and "     \
-          "never in a cluster that was founded by several `member`s")          \
+          "when an unresponsive voter is replaced",                            \
+          "how long a voter must be unreachable for all other voters before "  \
+          "it is replaced; 0: never; if not given, 60000 with `voters`, and "  \
+          "never in a cluster that was bootstrapped with several `member`s")   \
     VALUE(NUMBER, replace_well_ms, START, "10000", 0, 604800000,               \
-          "how long a new voter must have been there",                         \
-          "how long a member must have been heard before it gets a vote")      \
-    WORDS(on_stop, START, "stay", "stay|leave", "will not do",                 \
+          "how long a member is up before it may vote",                        \
+          "how long a member must be reachable before it becomes a voter")     \
+    WORDS(on_stop, START, "stay", "stay|leave", "is invalid",                  \
           WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave"),                   \
-          "keep the vote or give it away before the end",                      \
-          "what a member does before it ends: `stay`: it keeps its vote and "  \
-          "comes back; `leave`: with `voters`, it first gives its vote to "    \
-          "another member; see [replacing.md](replacing.md)")                  \
+          "keep or hand over the vote at shutdown",                            \
+          "what a member does at shutdown. `stay`: it remains a voter; "       \
+          "`leave`: with `voters`, it first hands its vote to another "        \
+          "member; see [replacing.md](replacing.md)")                          \
     LIST(PEER_COOKIE, peer_cookie, START,                                      \
          "another cookie for some peers; repeated",                            \
          "PATTERN=PATH: another cookie for peers whose names match; `*` "      \
@@ -92,14 +90,14 @@
          "`member`, `worker` or `client`; the first match counts; at most "    \
          "64; see [security.md](security.md)")                                 \
     VALUE(PATH, tls_cert_file, ASKING, NULL, 0, 0,                             \
-          "the own certificate (PEM); turns TLS on",                           \
-          "own certificate, PEM; turns TLS on")                                \
+          "this node's certificate (PEM); turns TLS on",                       \
+          "this node's certificate, PEM; turns TLS on")                        \
     VALUE(PATH, tls_key_file, ASKING, NULL, 0, 0, "its private key (PEM)",     \
           "its private key, PEM, mode 600")                                    \
     VALUE(PATH, tls_ca_file, ASKING, NULL, 0, 0,                               \
-          "the authorities that sign peers (PEM)",                             \
-          "certificates of the authorities that may sign those of peers, PEM") \
-    WORDS(verify_name, ASKING, "strict", "strict|off", "will not do",          \
+          "the trusted CA certificates (PEM)",                                 \
+          "CA certificates for verifying peers, PEM")                          \
+    WORDS(verify_name, ASKING, "strict", "strict|off", "is invalid",           \
           WORD(VERIFY_STRICT, "strict") WORD(VERIFY_OFF, "off"),               \
           "a peer's name must be in its certificate",                          \
           "`strict`: a peer's name must be in its certificate; `off`: any "    \
@@ -107,31 +105,31 @@
     VALUE(BOOL, epmd, START, "true", 0, 0,                                     \
           "register with the port mapper (epmd)",                              \
           "register with the port mapper (epmd) of this host")                 \
-    WORDS(log_level, START, "info", "LEVEL", "is no log level",                \
+    WORDS(log_level, START, "info", "LEVEL", "is not a log level",             \
           WORD(LOG_ERROR, "error") WORD(LOG_WARN, "warn")                      \
               WORD(LOG_INFO, "info") WORD(LOG_DEBUG, "debug"),                 \
           "error, warn, info or debug", "`error`, `warn`, `info` or `debug`")  \
-    WORDS(log_format, START, "text", "text|json", "will not do",               \
-          WORD(LOG_TEXT, "text") WORD(LOG_JSON, "json"),                       \
-          "the form of the log",                                               \
+    WORDS(log_format, START, "text", "text|json", "is invalid",                \
+          WORD(LOG_TEXT, "text") WORD(LOG_JSON, "json"), "the log format",     \
           "`text`: `key=value`, for people; `json`: one object per line, for " \
           "programs; see [log](log-events.md)")                                \
-    WORDS(lease_profile, START, "default", "PROFILE", "is no profile",         \
+    WORDS(lease_profile, START, "default", "PROFILE",                          \
+          "is not a lease profile",                                            \
           WORD(LEASE_FAST, "fast") WORD(LEASE_DEFAULT, "default")              \
               WORD(LEASE_PATIENT, "patient"),                                  \
-          "fast, default or patient: times of leases",                         \
-          "`fast`, `default` or `patient`: sets those of the next five times " \
-          "that are not given; see [leases](leases.md)")                       \
+          "lease timing: fast, default or patient",                            \
+          "`fast`, `default` or `patient`: sets the defaults of the next "     \
+          "five settings; see [leases](leases.md)")                            \
     /* When a leader dies, workers live on their last renewal, which is up to  \
      * 0.75 s old. An election takes up to twice this timeout. The sum must    \
      * stay below ttl_owner_ms, or the death of a member would end sandboxes.  \
      */                                                                        \
     VALUE(NUMBER, election_timeout_ms, START, "500", 50, 60000,                \
-          "how long a leader may be silent",                                   \
-          "how long a leader may be silent before another one is elected; up " \
-          "to four times as long if the network itself has such gaps; an "     \
-          "election takes up to twice this time, which together with 0.75 s "  \
-          "for a renewal should stay below `ttl_owner_ms`")                    \
+          "how long followers wait for a heartbeat",                           \
+          "how long followers wait for a heartbeat before they start an "      \
+          "election; up to four times as long on a network with such delays; " \
+          "an election takes up to twice this time, which together with 0.75 " \
+          "s for a renewal should stay below `ttl_owner_ms`")                  \
     VALUE(NUMBER, heartbeat_interval_ms, START, "100", 10, 10000,              \
           "the interval of the leader's heartbeats",                           \
           "interval of the leader's heartbeats; less than half of "            \
@@ -144,10 +142,10 @@
           "how long it may then take to stop",                                 \
           "how long a worker may then take to kill its sandboxes")             \
     VALUE(NUMBER, ttl_leader_ms, START, "4000", 150, 1800000,                  \
-          "when others may get its sandboxes",                                 \
+          "when its sandboxes fail over",                                      \
           "how long the leader waits after a renewal before it gives the "     \
           "sandboxes to other workers")                                        \
-    WORDS(on_hung_worker, START, "kill", "kill|report", "will not do",         \
+    WORDS(on_hung_worker, START, "kill", "kill|report", "is invalid",          \
           WORD(HUNG_KILL, "kill") WORD(HUNG_REPORT, "report"),                 \
           "kill or report a hung worker on this host",                         \
           "what to do with a worker on this host that has not given up its "   \
@@ -157,19 +155,16 @@
         rebalance, START, "checkpoint", "none|checkpoint|all", "is not known", \
         WORD(REBALANCE_NONE, "none") WORD(REBALANCE_CHECKPOINT, "checkpoint")  \
             WORD(REBALANCE_ALL, "all"),                                        \
-        "which sandboxes move for an even load",                               \
-        "which sandboxes [move to other workers by "                           \
-        "themselves](placement.md#moving-for-an-even-load): those with "       \
-        "checkpoints (`checkpoint`), `all`, or `none`")                        \
+        "which sandboxes the rebalancer moves",                                \
+        "which sandboxes are [rebalanced automatically](placement.md): those " \
+        "with checkpoints (`checkpoint`), `all`, or `none`")                   \
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
           16 * SETTING_TIB, "the size limit of all states on disk",            \
-          "size limit of all states on disk; a multiple of 4 KiB; units: "     \
-          "`KiB`, `MiB`, `GiB`, `TiB`")                                        \
+          "size limit of all states on disk; a multiple of 4 KiB")             \
     VALUE(SIZE, snapshot_log_size, START, "64MiB", 1 * SETTING_MIB,            \
-          16384 * SETTING_MIB,                                                 \
-          "the least size of the log between two snapshots",                   \
-          "least size of the log between two snapshots; never less than the "  \
-          "size of the last snapshot; a multiple of 4 KiB")                    \
+          16384 * SETTING_MIB, "the minimum log size between two snapshots",   \
+          "minimum size of the log between two snapshots; never less than "    \
+          "the size of the last snapshot; a multiple of 4 KiB")                \
     VALUE(SIZE, ownership_journal_size, START, "64MiB", 0,                     \
           16384 * SETTING_MIB,                                                 \
           "the size limit of the ownership journal; 0: off",                   \
@@ -182,14 +177,14 @@
           "another disk than the log, the journal continues when the log's "   \
           "disk is full")                                                      \
     VALUE(NUMBER, requests_max, START, "65536", 1, 1000000,                    \
-          "the most calls that wait for an answer",                            \
-          "the most calls that wait for an answer; further ones get `busy`")   \
+          "the maximum number of pending calls",                               \
+          "maximum number of pending calls; further calls get `busy`")         \
     VALUE(NUMBER, busy_poll_us, START, "100", 0, 1000,                         \
           "how long to poll before sleeping",                                  \
-          "how long the member polls for the next message before it "          \
-          "sleeps, while messages follow each other that closely; reads "      \
-          "of few callers then take half the time, and the member up to "      \
-          "one processor; 0: never")                                           \
+          "how long the member polls for the next message before it sleeps, "  \
+          "while messages follow each other that closely; reads of few "       \
+          "callers then take half the time, and the member uses up to one "    \
+          "CPU core; 0: never")                                                \
     VALUE(BOOL, supervised, START, "false", 0, 0,                              \
           "run as a port program, controlled by its input",                    \
           "run as a port program: standard input begins with a line `cookie "  \

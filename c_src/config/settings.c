@@ -124,7 +124,7 @@ static int add_entry(const struct list_of *list, const void *entry,
 
     for (char *at = list->entries; at < end; at += list->size) {
         if (strcmp(at, entry) == 0) {
-            buf_printf(error, "'%s' is there twice; give it once", at);
+            buf_printf(error, "'%s' is given twice", at);
             return ERR_EXISTS;
         }
     }

@@ -118,7 +118,7 @@ int value_number(struct bytes text, uint64_t min, uint64_t max,
     if (digits == 0 || digits != text.size || number < min || number > max) {
         value_put_quoted(error, text);
         buf_printf(error,
-                   " will not do; give a whole number from %" PRIu64
+                   " is invalid; give a whole number from %" PRIu64
                    " to %" PRIu64,
                    min, max);
         return ERR_BADARG;
@@ -227,8 +227,8 @@ int value_size(struct bytes text, uint64_t min, uint64_t max,
     }
     value_put_quoted(error, text);
     buf_printf(error,
-               " will not do; give a size such as 64GiB, from %" PRIu64
-               "MiB to %" PRIu64 "MiB, in whole pages of %d bytes",
+               " is invalid; give a size such as 64GiB, from %" PRIu64
+               "MiB to %" PRIu64 "MiB, a multiple of %d bytes",
                min >> 20, max >> 20, (int)SIZE_GRAIN);
     return ERR_BADARG;
 }
@@ -299,7 +299,7 @@ int value_bool(struct bytes text, bool *ret_bool, struct buf *error)
             return 0;
         }
     }
-    return refuse(error, text, "will not do; give true or false");
+    return refuse(error, text, "is invalid; give true or false");
 }
 
 /* Returns the index of a text among names; `count`: none of them. */
@@ -361,9 +361,9 @@ int value_name(struct bytes text, char *ret_name, struct buf *error)
     if (text.size > SETTINGS_NAME_SIZE_MAX || at == text.size ||
         !is_word(head_of(text, at), "_-.") ||
         !is_word(tail_of(text, at + 1), "_-.:")) {
-        return refuse(error, text,
-                      "is no node name; give NAME@HOST, such as "
-                      "q1@127.0.0.1");
+        return refuse(
+            error, text,
+            "is not a node name; give NAME@HOST, such as q1@127.0.0.1");
     }
     copy_text(ret_name, text);
     return 0;
@@ -373,12 +373,11 @@ int value_path(struct bytes text, char *ret_path, struct buf *error)
 {
     if (text.size == 0 || text.size > SETTINGS_PATH_SIZE_MAX ||
         first_of(text, '\0') != text.size) {
-        return refuse(error, text, "is no path; give the name of a file");
+        return refuse(error, text, "is not a path; give a file name");
     }
     if (text.data[0] == '~') {
         return refuse(error, text,
-                      "will not do: only a shell knows what ~ is, and it has "
-                      "left it as it is; give the whole path");
+                      "is invalid: only a shell expands ~; give the full path");
     }
     copy_text(ret_path, text);
     return 0;
@@ -399,8 +398,8 @@ static bool address_host(struct bytes text, struct bytes *ret_host)
 int value_address(struct bytes text, uint16_t port_min,
                   struct settings_address *ret_address, struct buf *error)
 {
-    static const char advice[] =
-        "is no address; give ADDR:PORT, such as 127.0.0.1:4370 or [::1]:4370";
+    static const char advice[] = "is not an address; give ADDR:PORT, such as "
+                                 "127.0.0.1:4370 or [::1]:4370";
     size_t colon = last_of(text, ':');
     struct bytes host;
     struct bytes digits;
@@ -416,7 +415,7 @@ int value_address(struct bytes text, uint16_t port_min,
     }
     if (port < port_min || port > PORT_MAX) {
         value_put_quoted(error, text);
-        buf_printf(error, " has no such port; give one from %d to %d",
+        buf_printf(error, " has an invalid port; give one from %d to %d",
                    (int)port_min, (int)PORT_MAX);
         return ERR_BADARG;
     }
@@ -435,8 +434,8 @@ int value_member(struct bytes text, struct settings_member *ret_member,
 
     if (equals == text.size) {
         return refuse(error, text,
-                      "is no member; give NAME@HOST=ADDR:PORT, such as "
-                      "q1@127.0.0.1=127.0.0.1:4370");
+                      "is not a member address; give NAME@HOST=ADDR:PORT, such "
+                      "as q1@127.0.0.1=127.0.0.1:4370");
     }
     rv = value_name(head_of(text, equals), member.name, error);
     if (rv != 0) {
@@ -475,7 +474,7 @@ int value_peer_cookie(struct bytes text,
                       struct buf *error)
 {
     static const char advice[] =
-        "will not do; give PATTERN=PATH, such as app*@*=/etc/quorate/app";
+        "is invalid; give PATTERN=PATH, such as app*@*=/etc/quorate/app";
     struct bytes path;
     int rv = split_rule(text, ret_cookie->pattern, &path, advice, error);
 
@@ -486,7 +485,7 @@ int value_role(struct bytes text, struct settings_role_rule *ret_rule,
                struct buf *error)
 {
     static const char advice[] =
-        "will not do; give PATTERN=ROLE, such as app*@*=client; a role is "
+        "is invalid; give PATTERN=ROLE, such as app*@*=client; a role is "
         "member, worker or client";
     static const char *const names[] = {
         [SETTINGS_ROLE_CLIENT] = "client",

@@ -7,16 +7,16 @@ static const struct {
     const char *text; /* advice for the client */
 } statuses[] = {
     {200, "OK", ""},
-    {400, "Bad Request", "this is no request of HTTP/1.1"},
+    {400, "Bad Request", "not an HTTP/1.1 request"},
     {401, "Unauthorized", "send `Authorization: Bearer TOKEN`"},
     {404, "Not Found", "there is"},
     {405, "Method Not Allowed", "use GET or HEAD"},
-    {408, "Request Timeout", "the request took too long to come"},
+    {408, "Request Timeout", "the request timed out"},
     {413, "Content Too Large", "a request has no body here"},
     {414, "URI Too Long", "the address is too long"},
     {431, "Request Header Fields Too Large", "the head is too large"},
-    {500, "Internal Server Error", "this is a fault of ours"},
-    {503, "Service Unavailable", "there is no room now; try again"},
+    {500, "Internal Server Error", "internal error"},
+    {503, "Service Unavailable", "too many connections; try again"},
     {505, "HTTP Version Not Supported", "use HTTP/1.1"},
 };
 

@@ -157,7 +157,7 @@ static void refuse(struct peers *peers)
         return;
     }
     log_line(LOG_WARN, "accept_failed",
-             "reason=\"%zu connections are open, and there may be no more: see "
+             "reason=\"%zu connections are open, which is the maximum: raise "
              "the limit on file descriptors (ulimit -n)\"",
              peers->connection_count);
     /* Closed at once, even if the peer has left. */

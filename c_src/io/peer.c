@@ -104,7 +104,7 @@ void peer_cut_for_memory(struct peer *peer)
 void peer_cut_for_silence(struct peer *peer)
 {
     if (peer->stage == PEER_UP) {
-        peer_end(peer, PEERS_END_SILENT, "the peer is silent");
+        peer_end(peer, PEERS_END_SILENT, "the peer is unresponsive");
     }
 }
 

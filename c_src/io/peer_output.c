@@ -190,7 +190,7 @@ void peer_tick(struct peer *peer, uint64_t now_ms)
     uint64_t silence_ms = silence_of(peer, now_ms);
 
     if (silence_ms > (is_askable ? timing->silence_ms : timing->quiet_ms)) {
-        peer_end(peer, PEERS_END_SILENT, "the peer is silent");
+        peer_end(peer, PEERS_END_SILENT, "the peer is unresponsive");
         return;
     }
     if (peer->is_writing || peer->staged.size > 0 || peer_has_unstaged(peer) ||

@@ -99,7 +99,7 @@ int sys_check_secret(int fd, const char *what, const char *path,
     bool is_changeable;
 
     if (fstat(fd, &status) != 0) {
-        buf_printf(error, "cannot look at the %s %s: %s", what, path,
+        buf_printf(error, "cannot stat the %s %s: %s", what, path,
                    strerror(errno));
         return ERR_IO;
     }
@@ -150,8 +150,8 @@ static const char *find_cookie(struct buf *content)
     }
     if (end < content->size) {
         return end > size && data[end] > ' ' && data[end] <= '~'
-                   ? "has more than one line; a cookie is one"
-                   : "has characters that no cookie of Erlang has; take "
+                   ? "has more than one line"
+                   : "has characters that an Erlang cookie cannot have; use "
                      "letters and digits";
     }
     content->size = size;

@@ -69,14 +69,13 @@ static void tell_holder(int fd, const char *dir, struct buf *error)
         digits++;
     }
     if (digits == 0) {
-        buf_printf(
-            error,
-            "the data directory %s is in use; end the process that has it, "
-            "or give another --data-dir",
-            dir);
+        buf_printf(error,
+                   "the data directory %s is in use; stop the process that "
+                   "uses it, or give another --data-dir",
+                   dir);
     } else {
         buf_printf(error,
-                   "the data directory %s is in use by process %.*s; end that "
+                   "the data directory %s is in use by process %.*s; stop that "
                    "process, or give another --data-dir",
                    dir, (int)digits, text);
     }
@@ -187,7 +186,7 @@ int sys_lock_dir_to_read(const char *dir, struct sys_lock *ret_lock,
         return ERR_BADARG;
     }
     if (stat(dir, &status) != 0 || !S_ISDIR(status.st_mode)) {
-        buf_printf(error, "%s is no directory that can be read", dir);
+        buf_printf(error, "%s is not a readable directory", dir);
         return ERR_NOT_FOUND;
     }
     fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -103,7 +103,7 @@ static const char *certificate_failure(const SSL *ssl)
     case X509_V_ERR_CERT_HAS_EXPIRED:
         return "the peer's certificate has expired";
     case X509_V_ERR_CERT_NOT_YET_VALID:
-        return "the peer's certificate is not valid yet: see the clocks";
+        return "the peer's certificate is not valid yet: check the clocks";
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
     case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
@@ -124,9 +124,10 @@ static const struct {
     {SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE, "the peer has no certificate"},
     {SSL_R_WRONG_VERSION_NUMBER, "the peer does not speak TLS"},
     {SSL_R_HTTP_REQUEST, "the peer does not speak TLS"},
-    {SSL_R_UNSUPPORTED_PROTOCOL, "the peer speaks no version of TLS we do"},
+    {SSL_R_UNSUPPORTED_PROTOCOL,
+     "the peer has no TLS version in common with us"},
     {SSL_R_TLSV1_ALERT_PROTOCOL_VERSION,
-     "the peer speaks no version of TLS we do"},
+     "the peer has no TLS version in common with us"},
     {SSL_R_NO_SHARED_CIPHER, "the peer has no cipher in common with us"},
     {SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED,
      "the peer says that our certificate has expired"},

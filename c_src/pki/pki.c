@@ -83,10 +83,11 @@ int pki_init(const struct pki_authority *authority, struct buf *error)
     }
     for (int i = 0; rv == 0 && i < AUTHORITY_FILES; i++) {
         if (is_there(paths[i])) {
-            buf_printf(error,
-                       "%s is there already, and what it has issued depends "
-                       "on it; give another --dir, or issue with this one",
-                       paths[i]);
+            buf_printf(
+                error,
+                "%s exists already, and issued certificates depend on it; give "
+                "another --dir, or issue certificates with this authority",
+                paths[i]);
             rv = ERR_EXISTS;
         }
     }
@@ -178,7 +179,7 @@ static int put_string(struct buf *text, const char *path, struct buf *error)
     buf_put_u8(text, '"');
     for (; *path != '\0'; path++) {
         if ((uint8_t)*path < ' ' || *path == 0x7f) {
-            buf_printf(error, "a path with control characters will not do; "
+            buf_printf(error, "a path must not contain control characters; "
                               "give another --dir or --out");
             return ERR_BADARG;
         }
@@ -357,8 +358,7 @@ static int check_old(const struct issue *issue)
         return 0;
     }
     buf_printf(issue->error,
-               "%s is there already; --force replaces it and its key, which "
-               "takes effect when the node starts again",
+               "%s exists already; --force replaces it and its key",
                issue->paths[NODE_CERTIFICATE]);
     return ERR_EXISTS;
 }

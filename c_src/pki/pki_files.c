@@ -158,10 +158,10 @@ static int check_key_mode(const char *path, struct buf *error)
                         path);
     }
     if ((status.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
-        buf_printf(error,
-                   "the key %s is open to others (mode %04o); run: chmod 600 "
-                   "%s",
-                   path, (unsigned)(status.st_mode & 07777), path);
+        buf_printf(
+            error,
+            "the key %s is open to others (mode %04o); run: chmod 600 %s", path,
+            (unsigned)(status.st_mode & 07777), path);
         return ERR_FORBIDDEN;
     }
     return 0;

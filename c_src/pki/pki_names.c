@@ -27,7 +27,7 @@ static bool is_word_character(uint8_t c)
 static int refuse(struct buf *error, struct bytes name, const char *advice)
 {
     value_put_quoted(error, name);
-    buf_printf(error, " will not do; %s", advice);
+    buf_printf(error, " is invalid; %s", advice);
     return ERR_BADARG;
 }
 

@@ -16,7 +16,7 @@ static int check_together(const struct recover *recover,
 
     for (size_t i = 0; i < recover->count; i++) {
         if (recover->survivors[i].descriptor.id == added->descriptor.id) {
-            buf_printf(error, "%s and %s are of the same member, %s",
+            buf_printf(error, "%s and %s belong to the same member, %s",
                        recover->survivors[i].dir, added->dir,
                        added->descriptor.name);
             return ERR_BADARG;
@@ -24,7 +24,7 @@ static int check_together(const struct recover *recover,
     }
     if (recover->count > 0 &&
         first->descriptor.cluster != added->descriptor.cluster) {
-        buf_printf(error, "%s and %s are of different clusters", first->dir,
+        buf_printf(error, "%s and %s belong to different clusters", first->dir,
                    added->dir);
         return ERR_BADARG;
     }

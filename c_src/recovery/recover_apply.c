@@ -76,8 +76,8 @@ static int check_position(const struct recover *recover,
     }
     if (survivor_compare(target, newest) < 0) {
         buf_printf(error,
-                   "%s lacks entries that %s has; give that one first, or "
-                   "--behind if they are to be lost",
+                   "%s lacks entries that %s has; give that directory first, "
+                   "or --behind to discard the entries",
                    target->dir, newest->dir);
         return ERR_FORBIDDEN;
     }
@@ -86,16 +86,16 @@ static int check_position(const struct recover *recover,
     }
     if (!parse_position(request->position, &elsewhere)) {
         buf_printf(error,
-                   "--position %s is none; give TERM:INDEX as `quorate "
+                   "--position %s is invalid; give TERM:INDEX as `quorate "
                    "recover plan` shows it",
                    request->position);
         return ERR_BADARG;
     }
     if (survivor_compare(target, &elsewhere) < 0) {
         buf_printf(error,
-                   "%s is at %" PRIu64 ":%" PRIu64 " and lacks entries up to "
-                   "%s; recover the member that has them, or give --behind if "
-                   "they are to be lost",
+                   "%s is at %" PRIu64 ":%" PRIu64
+                   " and lacks entries up to %s; recover the member that has "
+                   "them, or give --behind to discard them",
                    target->dir, target->last_term, target->last_index,
                    request->position);
         return ERR_FORBIDDEN;

@@ -240,8 +240,8 @@ static int read_log(struct survivor *survivor, struct buf *error)
     wal_recovery_close(&recovery);
     if (rv == ERR_UNSUPPORTED) {
         buf_printf(error,
-                   "%s: entry %llu is not of a form that this release knows; "
-                   "use the release that wrote it",
+                   "%s: entry %llu has a format that is unknown to this "
+                   "release; use the release that wrote it",
                    survivor->dir, (unsigned long long)survivor->last_index);
     }
     return rv;
@@ -386,7 +386,7 @@ static int open_locked(struct survivor *survivor, struct buf *error)
     }
     if (rv == 0 && survivor->membership.voter_count == 0) {
         buf_printf(error,
-                   "%s waited to be added to a cluster and knows nothing of it",
+                   "%s never joined a cluster, and has no data to recover",
                    survivor->dir);
         rv = ERR_BADARG;
     }

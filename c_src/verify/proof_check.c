@@ -116,8 +116,8 @@ static void check_claims(struct proof *proof,
         }
         if (departure != 0 && claim->index > departure) {
             violate(proof, subject, "cluster",
-                    "it was granted after its cluster had gone over into "
-                    "another one",
+                    "it was granted after its cluster had merged into another "
+                    "cluster",
                     (struct proof_place[2]){claim->place, claim->place});
         } else if (claim->prior != 0 && claim->prior >= claim->epoch) {
             violate(proof, subject, "epoch",
@@ -176,7 +176,8 @@ static void check_worker(struct proof *proof,
         finding.reason = "no journal of its worker was given";
         proof_find(proof, &finding);
     } else if (worker->is_worker && claim->epoch > reach_of(worker, cluster)) {
-        finding.reason = "it was started, and its worker's journal has not";
+        finding.reason =
+            "it was started, but its worker's journal has no record of that";
         proof_find(proof, &finding);
     } else {
         proof->counts.unseen++;
@@ -208,7 +209,7 @@ static void check_grant(struct proof *proof,
         } else if (span->mode == JOURNAL_AVAILABLE &&
                    claim->mode != JOURNAL_AVAILABLE) {
             violate(proof, subject, "grant",
-                    "it ran as an available one, and the log has it as strong",
+                    "it ran in mode available, but the log has mode strong",
                     places);
         }
     } else if (proof_is_covered(proof, subject->cluster, span->epoch)) {
@@ -309,7 +310,7 @@ static void check_provisional(struct proof *proof,
         if (span->epoch == 0 && span->mode != JOURNAL_AVAILABLE) {
             violate(
                 proof, subject, "grant",
-                "a strong one was started without a grant",
+                "a strong sandbox was started without a grant",
                 (struct proof_place[2]){span->begin_place, span->begin_place});
         }
         if (last != NULL && last->run == span->run &&

@@ -342,8 +342,8 @@ static bool judge_clock(const struct proof *proof,
     }
     if (until != 0 && until <= begin) {
         put(judgement, PROOF_OVERDUE,
-            "its lease was over, and its processes ended only after another "
-            "one had begun",
+            "its lease was over, and its processes stopped only after the next "
+            "owner had started",
             before->end_place);
     } else {
         put(judgement, PROOF_UNORDERED, "two owners ran at the same time",
@@ -414,8 +414,8 @@ void proof_judge(const struct proof *proof, const struct proof_span *before,
             before->begin_place);
     } else if (is_one_clock && is_overdue(proof, before, after)) {
         put(ret_judgement, PROOF_OVERDUE,
-            "its lease was over, and its processes ended when another one "
-            "began, as far as that clock tells",
+            "its lease was over, and its processes stopped when the next owner "
+            "started, within the clock's precision",
             before->end_place);
     } else if (is_one_clock) {
         put(ret_judgement, PROOF_UNKNOWN,
@@ -455,9 +455,9 @@ bool proof_outlived(const struct proof *proof, const struct proof_span *span,
             is_there_at(span, admission->clock)) {
             put(ret_judgement, was_free ? PROOF_OVERDUE : PROOF_UNORDERED,
                 was_free ? "its lease was over, and its processes ended only "
-                           "after its cluster had gone over into another one"
-                         : "it ran on after its cluster had gone over into "
-                           "another one",
+                           "after its cluster had merged into another cluster"
+                         : "it ran on after its cluster had merged into "
+                           "another cluster",
                 span->has_end ? span->end_place : span->begin_place);
             *ret_admission = admission->place;
             return true;

@@ -76,8 +76,8 @@ await_attached(Timeout) ->
         gen_server:call(?MODULE, await_attached, Timeout)
     catch
         exit:{timeout, _} ->
-            logger:notice("quorate: this node is not attached yet; "
-                          "it goes on trying (members ~0tp)", [quorate_node_table:members()])
+            logger:notice("quorate: this node is not attached to a member yet; retrying (members "
+                          "~0tp)", [quorate_node_table:members()])
     end.
 
 %% @doc Hands over all sandboxes before the node stops. Returns when they have ended; after
@@ -235,7 +235,7 @@ from_member(Kind, _, State) ->
     unknown(?VERSION, Kind, State).
 
 unknown(Version, Kind, State) ->
-    logger:debug("quorate: a message that this version does not know: ~0tp ~0tp", [Version, Kind]),
+    logger:debug("quorate: ignored an unknown message: ~0tp ~0tp", [Version, Kind]),
     State.
 
 from_node({timeout, Timer, tick}, #state{timer = Timer} = State) ->

@@ -150,7 +150,7 @@ effect({members, Member, Members}, State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
     State;
 effect({moving, From, Why}, State) ->
-    logger:warning("quorate: member ~ts is ~ts; asking another one", [From, Why]),
+    logger:warning("quorate: member ~ts is ~ts; trying another member", [From, Why]),
     State;
 effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
   when is_binary(Holder), is_binary(Refused) ->
@@ -176,8 +176,8 @@ refused(Reason, Now, #state{refusal = {Reason, At}} = State) when Now - At < ?CO
     State;
 refused({name_in_use, Holder, Refused} = Reason, Now, State) ->
     logger:warning("quorate: another running node is named ~ts as well, and has the lease: it is "
-                   "on the host ~0tp, this one on ~0tp; this one gets no work before that one has "
-                   "ended", [node(), text(Holder), text(Refused)]),
+                   "on host ~0tp, this node on ~0tp; rename one of them, since this node gets no "
+                   "sandboxes until the other node stops", [node(), text(Holder), text(Refused)]),
     State#state{refusal = {Reason, Now}}.
 
 text(Binary) ->

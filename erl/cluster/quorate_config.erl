@@ -125,7 +125,7 @@ known(Settings, Allowed) when is_list(Settings) ->
 known(#{} = Settings, Allowed) ->
     case maps:keys(Settings) -- Allowed of
         [] -> Settings;
-        [Unknown | _] -> invalid("there is no setting ~0tp; there are ~0tp", [Unknown, Allowed])
+        [Unknown | _] -> invalid("unknown setting ~0tp; the settings are ~0tp", [Unknown, Allowed])
     end;
 known(Other, _) ->
     invalid("settings are a list of pairs or a map, not ~0tp", [Other]).
@@ -166,7 +166,8 @@ formed(Settings, #{members := [], join := []} = Own) ->
 formed(Settings, Own) ->
     case [Key || Key <- [cluster_size, found, on_stop], is_map_key(Key, Settings)] of
         [] -> Own;
-        [Key | _] -> invalid("~0tp is for a cluster that forms by itself, without members and join",
+        [Key | _] -> invalid("~0tp can't be combined with members or join; it applies to clusters "
+                             "that form automatically",
                              [Key])
     end.
 
@@ -207,8 +208,8 @@ options(Key, Value) ->
 option(Key, Value) when is_atom(Key) ->
     Option = "--" ++ [case C of $_ -> $-; _ -> C end || C <- atom_to_list(Key)],
     case lists:member(Option, own_options()) of
-        true -> invalid("~0tp is not for settings: the application gives it to the member itself, "
-                        "from a setting of its own", [Key]);
+        true -> invalid("~0tp is not allowed in settings; the application sets it from its own "
+                        "setting of that purpose", [Key]);
         false -> {Option, option_text(Key, Value)}
     end;
 option(Key, _) ->
@@ -277,19 +278,20 @@ check_voter(_, []) ->
 check_voter(Name, Voters) ->
     case lists:keymember(Name, 1, Voters) of
         true -> ok;
-        false -> invalid("members must name the own member ~0tp too", [Name])
+        false -> invalid("members must include the embedded member ~0tp", [Name])
     end.
 
 check_join(_, _, []) ->
     ok;
 check_join(Name, [], Join) ->
     case lists:keymember(Name, 1, Join) of
-        true -> invalid("join names the own member ~0tp; it is for those that are there", [Name]);
+        true -> invalid("join includes the embedded member ~0tp; list only existing "
+                        "members", [Name]);
         false -> ok
     end;
 check_join(_, _, _) ->
-    invalid("members are the first voters of a new cluster, join is for one that is there; "
-            "give one of the two", []).
+    invalid("give either members (the initial voters of a new cluster) or join (members of an "
+            "existing cluster), not both", []).
 
 %% Values from the environment are strings.
 node_name(_, Name) when is_atom(Name), Name =/= undefined, Name =/= nil ->

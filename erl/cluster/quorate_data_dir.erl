@@ -118,9 +118,8 @@ is_run(Name) ->
 warn(Dir) ->
     case owner(Dir) =:= none andalso newest(left_behind(filename:dirname(Dir))) of
         {_, Other, Name} ->
-            logger:warning("quorate: the own member begins without data in ~ts; ~ts has those of "
-                           "~ts, which does not run; if they are to go on here, set data_dir to "
-                           "that directory",
+            logger:warning("quorate: data directory ~ts is empty, but ~ts has the data of the "
+                           "stopped member ~ts; set data_dir to that directory to use it",
                            [Dir, Other, Name]);
         _ ->
             ok

@@ -197,8 +197,8 @@ environment() ->
     end.
 
 complaint(Place, What) ->
-    lists:flatten(io_lib:format("~ts: ~ts; left out. Without its address a node can only be "
-                                "reached by one that it connected to", [Place, What])).
+    lists:flatten(io_lib:format("~ts: ~ts; ignored. Other nodes can't connect to a node without an "
+                                "address", [Place, What])).
 
 %% Returns the term of the last such flag, `undefined', or an error.
 flag(Key) ->

@@ -137,7 +137,7 @@ restore(Id, Copy, How, Until) ->
         {ok, _} -> ok
     catch
         throw:Reason ->
-            logger:warning("quorate: sandbox ~ts goes on without conflict copy ~b: ~0tp",
+            logger:warning("quorate: sandbox ~ts starts without conflict copy ~b: ~0tp",
                            [Id, Copy, Reason])
     end.
 

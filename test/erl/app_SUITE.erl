@@ -132,7 +132,7 @@ data_of_another_name_are_named(Config) ->
         {ok, _} = start(Node),
         ok = quorate_ct:call(Node, logger_std_h, filesync, [log]),
         {ok, Text} = file:read_file(Log),
-        {Node, string:find(Text, "begins without data") =/= nomatch andalso Text}
+        {Node, string:find(Text, "is empty, but") =/= nomatch andalso Text}
     end,
     {First, false} = Start("june"),
     %% One that runs has its data.

@@ -51,7 +51,7 @@ damaged_log(Config) ->
     ?assertNotEqual(nomatch, binary:match(Busy, <<"a member runs on">>)),
     ok = quorate_ct:kill_member(Context, Member),
     {0, Whole} = log(Config, ["verify", Dir]),
-    ?assertNotEqual(nomatch, binary:match(Whole, <<"all of it is whole">>)),
+    ?assertNotEqual(nomatch, binary:match(Whole, <<"the log is intact">>)),
     {0, Json} = log(Config, ["inspect", "-o", "json", "--limit", "1000", Dir]),
     #{<<"schema">> := <<"quorate.log/1">>, <<"rows">> := Rows} = ct_json:decode(Json),
     ?assertEqual(20, lists:sum([maps:get(<<"claim">>, C, 0) || #{<<"commands">> := C} <- Rows])),

@@ -170,7 +170,7 @@ the_command_says_what_is_left(Config) ->
     [Progress, End] = string:split(string:trim(Text), "\n"),
     ?assertEqual(iolist_to_binary(["quorate: sandboxes left on ", atom_to_list(Node), ": 2"]),
                  Progress),
-    ?assertMatch({match, _}, re:run(End, "bound-1.*bound-2.*these are still there")).
+    ?assertMatch({match, _}, re:run(End, "bound-1.*bound-2.*these sandboxes keep running there")).
 
 %% The next one goes on with the drain.
 leader_is_killed(Config) ->

@@ -230,7 +230,7 @@ states_keep_a_member(Config) ->
     %% Both sandboxes have their only replica there.
     ?assertEqual({error, {holds_states, 2}}, remove(Config, Second, First)),
     {78, <<>>, Text} = command(Config, First, ["member", "remove", atom_to_list(node_of(First))]),
-    ?assertMatch({_, _}, binary:match(Text, <<"too few replicas">>)),
+    ?assertMatch({_, _}, binary:match(Text, <<"could not be re-replicated">>)),
     #{held := false} = quorate_ct:ask(Client, First, {quorum_manager, release_cluster_version}, []),
     true = quorate_ct:await(raised, fun() ->
         4 =:= maps:get(cluster_version, quorate_ct:ask(Client, First, {quorate, status}, []))
@@ -462,7 +462,7 @@ by_command(Config) ->
     ?assertEqual(lists:sort([atom_to_binary(node_of(M)) || M <- [First, New]]),
                  lists:sort(tl(binary:split(Table, <<"\n">>, [global, trim])))),
     {78, <<>>, Again} = command(Config, First, ["member", "add", Whom]),
-    ?assertMatch({_, _}, binary:match(Again, <<"it is a voter already">>)),
+    ?assertMatch({_, _}, binary:match(Again, <<"is already a voter">>)),
     {0, Rows, <<>>} = command(Config, New, ["members"]),
     [Title | Lines] = binary:split(Rows, <<"\n">>, [global, trim]),
     ?assertMatch({_, _}, binary:match(Title, <<"STANDING  ADDRESS">>)),

@@ -66,10 +66,10 @@ init_replaces_nothing(Config) ->
     Dir = init(Config),
     Before = contents(Dir),
     {78, <<>>, Error} = run(Config, ["pki", "init", "--dir", Dir]),
-    one_line(Error, "ca.pem is there already"),
+    one_line(Error, "ca.pem exists already"),
     ok = file:delete(filename:join(Dir, "ca.pem")),
     {78, <<>>, KeyError} = run(Config, ["pki", "init", "--dir", Dir]),
-    one_line(KeyError, "ca-key.pem is there already"),
+    one_line(KeyError, "ca-key.pem exists already"),
     ?assertEqual(maps:remove("ca.pem", Before), contents(Dir)).
 
 init_refuses_an_open_directory(Config) ->
@@ -168,7 +168,7 @@ issue_refuses_odd_names(Config) ->
     Dir = init(Config),
     [begin
          {64, <<>>, Error} = issue(Config, Dir, ["good@localhost" | Args]),
-         one_line(Error, "will not do")
+         one_line(Error, "is invalid")
      end || Args <- [[Name] || Name <- odd_names()] ++ [["--san", San] || San <- odd_sans()]],
     {64, <<>>, Role} = issue(Config, Dir, ["a@localhost", "--role", "king"]),
     one_line(Role, "member, worker or client"),
@@ -297,7 +297,7 @@ cookie_goes_to_a_file(Config) ->
     {ok, Cookie} = file:read_file(File),
     ?assertMatch({match, _}, re:run(Cookie, "^[a-z][a-z2-7]{52}\n$")),
     {78, <<>>, Error} = run(Config, ["cookie", "new", "--file", File]),
-    one_line(Error, "is there already"),
+    one_line(Error, "exists already"),
     ?assertEqual({ok, Cookie}, file:read_file(File)),
     ok = file:make_symlink(File ++ ".gone", File ++ ".link"),
     {78, <<>>, _} = run(Config, ["cookie", "new", "--file", File ++ ".link"]),
@@ -320,7 +320,7 @@ usage(Config) ->
                 [{["pki"], "`pki init`"}, {["pki", "isue"], "did you mean 'pki issue'"},
                  {["pik"], "did you mean 'pki'"}, {["cookie"], "`cookie new`"},
                  {["pki", "init"], "needs --dir"}, {["pki", "issue", "--dir", Dir], "NAME@HOST"},
-                 {["pki", "show"], "FILE|DIR"}, {["pki", "show", "a", "b"], "one word too many"},
+                 {["pki", "show"], "FILE|DIR"}, {["pki", "show", "a", "b"], "an unexpected argument"},
                  {["pki", "init", "--dir", Dir, "--days", "0"], "--days"},
                  {["pki", "init", "--dir", Dir, "--days", "36501"], "--days"},
                  {["pki", "init", "--dir", Dir, "--cluster", "a/b"], "a/b"},

@@ -83,9 +83,9 @@ members_to_join_become_arguments(_) ->
     ?assertEqual(["start", "--supervised", "--name", "q9@h", "--data-dir", "/d",
                   "--listen", "h9:4370", "--join", "q1@h=h1:4370"],
                  quorate_config:arguments(Member)),
-    ?assertMatch({error, "quorate: join names the own member" ++ _},
+    ?assertMatch({error, "quorate: join includes the embedded member" ++ _},
                  read([{join, [{'q9@h', {"h", 1}}]} | Own])),
-    ?assertMatch({error, "quorate: members are the first voters" ++ _},
+    ?assertMatch({error, "quorate: give either members" ++ _},
                  read([{join, Join}, {members, [{'q9@h', {"h", 1}}]} | Own])),
     ?assertMatch({error, "quorate: join has {Name, {Address, Port}}" ++ _},
                  read([{join, [q1]} | Own])).

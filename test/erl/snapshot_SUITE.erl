@@ -223,7 +223,7 @@ damaged_snapshot_and_cut_log(Config) ->
     {74, Log} = quorate_ct:failed_start(Context, A),
     ok = quorate_ct:says(Log, "start_failed",
                          [filename:basename(Newest), "damaged", "the log begins with entry",
-                          "no whole snapshot covers", "docs/operations.md"]),
+                          "no complete snapshot covers", "troubleshooting.md"]),
     ?assertEqual(Before, content(A)).
 
 %% Flips a bit in the middle of each.

@@ -108,7 +108,7 @@ log_level_by_command(Config) ->
     ?assertMatch({64, <<>>, _}, run(Config, ["log", "level", "loud"])),
     ?assertMatch({64, <<>>, _}, run(Config, ["log", "level", "--part", "links"])),
     {78, <<>>, Error} = run(Config, ["log", "level", "debug", "--part", "engine"]),
-    ?assertMatch({match, _}, re:run(Error, "no such part")).
+    ?assertMatch({match, _}, re:run(Error, "unknown subsystem")).
 
 one_page(Config) ->
     {0, Page, <<>>} = run(Config, ["top", "--sort", "messages"]),

@@ -32,7 +32,7 @@ raised_when_all_are_there(Config) ->
     ?assertMatch(#{cluster_version := 4}, quorate_ct:ask(Client, C, {quorate, status}, [])),
     {error, already_raised} = quorate_ct:ask(Client, A, {quorum_manager, hold_cluster_version}, []),
     {78, _, Why} = cluster_version(Config, A, ["--hold"]),
-    ?assertNotEqual(nomatch, binary:match(Why, <<"older programs do not start">>)),
+    ?assertNotEqual(nomatch, binary:match(Why, <<"older releases can no longer start">>)),
     {0, Json, _} = cluster_version(Config, A, ["-o", "json"]),
     ?assertMatch(#{<<"schema">> := <<"quorate.cluster_version/1">>, <<"version">> := 4},
                  ct_json:decode(Json)),

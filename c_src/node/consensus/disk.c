@@ -73,7 +73,7 @@ static int check_owner(const struct node *node, bool is_begun,
         return 0;
     }
     buf_printf(error,
-               "%s has a log, but the file identity is missing: bring back the "
+               "%s has a log, but the file identity is missing: restore the "
                "whole directory, or give an empty --data-dir",
                node->settings->data_dir);
     return ERR_CORRUPT;

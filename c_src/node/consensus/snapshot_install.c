@@ -52,8 +52,7 @@ static int read_state(struct snapshot_reader *reader,
                        dir, (unsigned long long)reader->meta.index);
             buf_printf(error,
                        rv == ERR_UNSUPPORTED
-                           ? "is of a later version. Use the release that "
-                             "wrote it"
+                           ? "has a newer format. Use the release that wrote it"
                            : "cannot be read: %s",
                        err_text(rv));
             return rv;
@@ -68,10 +67,10 @@ static int read_state(struct snapshot_reader *reader,
         rv = ERR_MALFORMED;
     }
     if (rv != 0) {
-        buf_printf(error,
-                   "%s: the state in the snapshot of entry %llu is not whole: "
-                   "%s",
-                   dir, (unsigned long long)reader->meta.index, err_text(rv));
+        buf_printf(
+            error,
+            "%s: the state in the snapshot of entry %llu is incomplete: %s",
+            dir, (unsigned long long)reader->meta.index, err_text(rv));
     }
     return rv;
 }

@@ -434,7 +434,7 @@ int links_listen(struct node *node, struct buf *error)
                    err_text(rv),
                    rv == ERR_IN_USE
                        ? "; choose another port with --listen ADDR:PORT, or "
-                         "end the process that has it"
+                         "stop the process that uses it"
                        : "");
         return rv;
     }

@@ -105,7 +105,7 @@ void directory_adopt(struct node *node, const struct directory *directory)
         rv = adopt_entry(node, &directory->entries[i]);
     }
     if (rv != 0) {
-        node_fail(node, EXIT_SOFTWARE, "out_of_memory", "no room for members");
+        node_fail(node, EXIT_SOFTWARE, "out_of_memory", "too many members");
     }
     node->membership->descriptor.directory.index = directory->index;
 }

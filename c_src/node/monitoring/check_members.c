@@ -43,7 +43,8 @@ static uint32_t count_voters(const struct node *node)
 void check_no_quorum(const struct node *node, struct findings *findings)
 {
     if (!consensus_can_write(node) && !membership_is_waiting(node)) {
-        findings_add(findings, node->self->name, "%u of %u voters are heard",
+        findings_add(findings, node->self->name,
+                     "%u of %u voters are reachable",
                      (unsigned)count_voters(node),
                      (unsigned)consensus_membership(node)->voter_count);
     }
@@ -56,7 +57,7 @@ void check_no_failure_tolerance(const struct node *node,
     uint32_t there = count_voters(node);
 
     if (consensus_can_write(node) && count > 2 && there <= count / 2 + 1) {
-        findings_add(findings, THE_CLUSTER, "%u of %u voters are heard",
+        findings_add(findings, THE_CLUSTER, "%u of %u voters are reachable",
                      (unsigned)there, (unsigned)count);
     }
 }
@@ -135,7 +136,7 @@ static void find_absent(const struct node *node, struct findings *findings,
             neighbour->reason[0] != '\0') {
             findings_add(findings, member->name, "%s", neighbour->reason);
         } else if (absence != REFUSED && silent_ms != RESULTS_NEVER_HEARD) {
-            findings_add(findings, member->name, "not heard for %llu s",
+            findings_add(findings, member->name, "no heartbeat for %llu s",
                          (unsigned long long)silent_ms / 1000);
         } else {
             findings_add(findings, member->name, "%s", "");

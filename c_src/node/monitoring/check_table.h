@@ -16,189 +16,188 @@
 
 /* Its preprocessor expands arguments too early. */
 /* cppcheck-suppress preprocessorErrorDirective */
-#define CHECK_TABLE(CHECK)                                                    \
-    CHECK(no_quorum, BOTH, CRITICAL, 0,                                       \
-          "This member can't reach a majority that accepts changes.",         \
-          "Calls return `no_quorum`. Workers stop their sandboxes at "        \
-          "the end of their lease, except available ones. Service "           \
-          "resumes by itself once there is a majority.",                      \
-          "Start the missing members on their own data directories. "         \
-          "If they are lost for good, run `quorate recover plan`.")           \
-    CHECK(member_down, CLUSTER, WARNING, 0,                                   \
-          "The host of this member answers, but no member listens "           \
-          "there.",                                                           \
-          "The majority keeps working. The member is dialled again "          \
-          "every second.",                                                    \
-          "Start the member on its own data directory. `journalctl "          \
-          "-u quorate` on its host shows why it ended.")                      \
-    CHECK(member_silent, CLUSTER, WARNING, 0,                                 \
-          "This member doesn't answer: its host is down, unreachable "        \
-          "or frozen, or its cookie or certificate differs.",                 \
-          "The majority keeps working. The member is dialled again "          \
-          "every second.",                                                    \
-          "Check that its host runs, and the network to it: `quorate "        \
-          "partitions`.")                                                     \
-    CHECK(member_refused, CLUSTER, WARNING, 2000,                             \
-          "This node is connected, but not accepted as a member.",            \
-          "Its messages are ignored, so that it can't damage the "            \
-          "cluster.",                                                         \
-          "`member_refused` or `refused_by_member` in the log has "           \
-          "the reason and the remedy.")                                       \
-    CHECK(member_outdated, CLUSTER, CRITICAL, 0,                              \
-          "The data directory of this member is an old copy, or its "         \
-          "disk lost acknowledged data.",                                     \
-          "The member no longer votes or counts.",                            \
-          "Remove it with `quorate member remove`, start it with an "         \
-          "empty directory and --join, and add it again.")                    \
-    CHECK(members_apart, CLUSTER, WARNING, 1000,                              \
-          "This member and another one can't reach each other, but "          \
-          "both are reachable from here.",                                    \
-          "Members that reach a majority keep working.",                      \
-          "Check the network between the two: `quorate partitions`.")         \
-    CHECK(no_failure_tolerance, CLUSTER, WARNING, 0,                          \
-          "There is a majority, but the loss of one more member "             \
-          "would end it.",                                                    \
-          "The cluster keeps working.",                                       \
-          "Bring back the missing members before any other work on "          \
-          "the cluster.")                                                     \
-    CHECK(clusters_apart, MEMBER, CRITICAL, 0,                                \
-          "Connected nodes belong to another cluster, and both clusters "     \
-          "have several voters. Each may run a sandbox of the same id.",      \
-          "The clusters stay as they are. Only clusters with one voter go "   \
-          "over into others by themselves.",                                  \
-          "Decide which one is to stay: \"Two clusters by mistake\" in "      \
-          "docs/operations.md. If you want both, give them names.")           \
-    CHECK(few_voters, CLUSTER, WARNING, 30000,                                \
-          "There are fewer voters than `voters` asks for. One or two "        \
-          "members have no failover: the loss of one can end all service.",   \
-          "Further members get a vote by themselves once they have been "     \
-          "there for a moment.",                                              \
-          "Start more members: three bear the loss of one.")                  \
-    CHECK(leader_changes, CLUSTER, WARNING, 0,                                \
-          "The leader changed more than 4 times in 15 minutes, "              \
-          "because its heartbeats arrive too late.",                          \
-          "Each change delays calls for the time of an election. "            \
-          "Nothing is lost.",                                                 \
-          "Look for slow disks, slow networks and overloaded hosts. "         \
-          "If there are none, raise `election_timeout_ms` on all "            \
-          "members.")                                                         \
-    CHECK(log_full, MEMBER, CRITICAL, 0,                                      \
-          "There is no space on the disk for the log.",                       \
-          "The member acknowledges nothing until there is space.",            \
-          "Free space on the disk of its data directory.")                    \
-    CHECK(disk_filling, MEMBER, WARNING, 0,                                   \
-          "The disk of the data directory has less than 10 % and less than "  \
-          "2 GiB of free space.",                                             \
-          "Nothing yet. On a full disk the member acknowledges nothing.",     \
-          "Free space on the disk, or enlarge it.")                           \
-    CHECK(states_failing, MEMBER, CRITICAL, 0,                                \
-          "Writing states of sandboxes to disk fails or is delayed.",         \
-          "The member retries. If the disk is at fault, another "             \
-          "member becomes the leader.",                                       \
-          "`states_failing` in its log has the reason. Free space on "        \
-          "a full disk; replace a broken one.")                               \
-    CHECK(states_unreadable, MEMBER, CRITICAL, 0,                             \
-          "Some blocks of the state store can't be read.",                    \
-          "The lost states are copied from other members.",                   \
-          "Replace the disk, then the member.")                               \
-    CHECK(states_full, MEMBER, CRITICAL, 0,                                   \
-          "States take more than 95 % of `state_map_size`.",                  \
-          "At 100 %, new states are refused with `no_space`.",                \
-          "Raise the setting, and restart the member.")                       \
-    CHECK(states_filling, MEMBER, WARNING, 0,                                 \
-          "States take more than 80 % of `state_map_size`.",                  \
-          "Freed space in the file is reused.",                               \
-          "Raise the setting, and restart the member.")                       \
-    CHECK(snapshots_failing, MEMBER, WARNING, 0,                              \
-          "The last snapshot could not be written, so the log keeps "         \
-          "growing.",                                                         \
-          "The member retries at growing intervals.",                         \
-          "`snapshot_failed` in its log has the reason.")                     \
-    CHECK(certificate_ends_soon, MEMBER, CRITICAL, 0,                         \
-          "The certificate of this member expires within 3 days, or "         \
-          "has expired. After that no node can connect to it.",               \
-          "Existing links stay.",                                             \
-          "Run `quorate pki issue --force`, install the new "                 \
-          "certificate, and run `systemctl reload quorate`.")                 \
-    CHECK(certificate_ends, MEMBER, WARNING, 0,                               \
-          "The certificate of this member expires within 3 weeks.",           \
-          "Nothing yet.",                                                     \
-          "Run `quorate pki issue --force`, install the new "                 \
-          "certificate, and run `systemctl reload quorate`.")                 \
-    CHECK(clock_differs, CLUSTER, WARNING, 0,                                 \
-          "The clocks of this member and the answering one differ by "        \
-          "a second or more.",                                                \
-          "Leases and elections don't depend on these clocks. Log "           \
-          "times and the expiry of certificates do.",                         \
-          "Check the time synchronization of both hosts: "                    \
-          "`timedatectl`.")                                                   \
-    CHECK(worker_silent, CLUSTER, WARNING, 0,                                 \
-          "This worker has a lease, but doesn't answer.",                     \
-          "At the end of the lease its sandboxes start on other "             \
-          "workers.",                                                         \
-          "Check that its host runs and reaches the members.")                \
-    CHECK(worker_hung, MEMBER, WARNING, 0,                                    \
-          "This worker didn't end its lease in time, and may still "          \
-          "be running.",                                                      \
-          "The worker is killed if it runs on the host of its "               \
-          "member, unless `on_hung_worker` forbids it. Its sandboxes "        \
-          "start elsewhere.",                                                 \
-          "End the worker, and look for native code that blocks "             \
-          "schedulers.")                                                      \
-    CHECK(worker_name_in_use, CLUSTER, WARNING, 0,                            \
-          "Two running nodes have this name.",                                \
-          "Only one of them gets a lease.",                                   \
-          "`name_in_use` in the log has both addresses. Rename one "          \
-          "of the nodes.")                                                    \
-    CHECK(drain_stuck, CLUSTER, WARNING, 10000,                               \
-          "This worker is drained, and no other worker has room for what is " \
-          "left on it, or its last state can't be saved.",                    \
-          "What is left keeps running there, and is tried again.",            \
-          "`quorate workers` shows who has room. Start workers, or run "      \
-          "`quorate worker uncordon`.")                                       \
-    CHECK(node_missing, CLUSTER, WARNING, 0,                                  \
-          "`set_expected_nodes` names this node, but it is not "              \
-          "connected.",                                                       \
-          "Nothing, because the node is no worker.",                          \
-          "Start the node, or remove it from the expected nodes.")            \
-    CHECK(replicas_missing, CLUSTER, CRITICAL, 0,                             \
-          "Most replicas of the states of these sandboxes are "               \
-          "unreachable.",                                                     \
-          "Running sandboxes go on, but their states can't be saved. "        \
-          "A sandbox that ends starts again only once its state is "          \
-          "reachable.",                                                       \
-          "Bring back the missing members.")                                  \
-    CHECK(sandboxes_unplaced, CLUSTER, WARNING, 5000,                         \
-          "Sandboxes wait for a worker, because none has capacity "           \
-          "left or none is attached.",                                        \
-          "They start as soon as a worker has capacity.",                     \
-          "Start workers, or raise their capacity: `quorate workers`.")       \
-    CHECK(sandboxes_failed, CLUSTER, WARNING, 0,                              \
-          "Sandboxes failed to start several times in a row.",                \
-          "They are not started again, but keep their states.",               \
-          "`sandbox_failed` in the log of the leader has the reason. "        \
-          "After fixing it, run `quorate sandbox retry`.")                    \
-    CHECK(conflict_copies, CLUSTER, WARNING, 0,                               \
-          "Sandboxes ran twice, and their second states wait for a "          \
-          "decision.",                                                        \
-          "One state of each is in use. The others are kept for a "           \
-          "while.",                                                           \
-          "Compare the states, and restore or discard them: "                 \
-          "docs/conflicts.md.")                                               \
-    CHECK(not_ready, MEMBER, WARNING, 0,                                      \
-          "This member is still applying the log, or has not been "           \
-          "added to the cluster.",                                            \
-          "It catches up by itself.",                                         \
-          "Wait. Add a new member with `quorate member add`.")                \
-    CHECK(releases_differ, CLUSTER, WARNING, 5000,                            \
-          "This member runs another release than the answering one.",         \
-          "Both work together. The cluster keeps the version that "           \
-          "all members support.",                                             \
-          "Finish the upgrade.")                                              \
-    CHECK(version_held, MEMBER, WARNING, 0,                                   \
-          "The cluster is held at this version.",                             \
-          "Features of the next version are not used.",                       \
-          "When you no longer want to go back, run `quorate cluster "         \
-          "version --release`.")
+#define CHECK_TABLE(CHECK)                                                     \
+    CHECK(no_quorum, BOTH, CRITICAL, 0,                                        \
+          "This member can't reach a majority that accepts changes.",          \
+          "Calls return `no_quorum`. Workers stop their sandboxes when their " \
+          "lease expires, except in mode `available`. Service resumes "        \
+          "automatically once there is a majority.",                           \
+          "Start the missing members on their own data directories. If they "  \
+          "are permanently lost, run `quorate recover plan`.")                 \
+    CHECK(member_down, CLUSTER, WARNING, 0,                                    \
+          "The host of this member answers, but no member listens "            \
+          "there.",                                                            \
+          "The majority keeps working. The member is dialled again "           \
+          "every second.",                                                     \
+          "Start the member on its own data directory. `journalctl -u "        \
+          "quorate` on its host shows why it exited.")                         \
+    CHECK(member_silent, CLUSTER, WARNING, 0,                                  \
+          "This member doesn't answer: its host is down, unreachable "         \
+          "or frozen, or its cookie or certificate differs.",                  \
+          "The majority keeps working. The member is dialled again "           \
+          "every second.",                                                     \
+          "Check that its host runs, and the network to it: `quorate "         \
+          "partitions`.")                                                      \
+    CHECK(member_refused, CLUSTER, WARNING, 2000,                              \
+          "This node is connected, but not accepted as a member.",             \
+          "Its messages are ignored, so that it can't damage the "             \
+          "cluster.",                                                          \
+          "`member_refused` or `refused_by_member` in the log has "            \
+          "the reason and the remedy.")                                        \
+    CHECK(member_outdated, CLUSTER, CRITICAL, 0,                               \
+          "The data directory of this member is an old copy, or its "          \
+          "disk lost acknowledged data.",                                      \
+          "The member no longer votes or counts.",                             \
+          "Remove it with `quorate member remove`, start it with an "          \
+          "empty directory and --join, and add it again.")                     \
+    CHECK(members_apart, CLUSTER, WARNING, 1000,                               \
+          "This member and another member can't reach each other, but both "   \
+          "are reachable from here.",                                          \
+          "Members that reach a majority keep working.",                       \
+          "Check the network between the two: `quorate partitions`.")          \
+    CHECK(no_failure_tolerance, CLUSTER, WARNING, 0,                           \
+          "There is a majority, but it would not survive the loss of one "     \
+          "more member.",                                                      \
+          "The cluster keeps working.",                                        \
+          "Bring back the missing members before any other work on "           \
+          "the cluster.")                                                      \
+    CHECK(clusters_apart, MEMBER, CRITICAL, 0,                                 \
+          "Connected nodes belong to another cluster, and both clusters "      \
+          "have several voters. Each may run a sandbox of the same id.",       \
+          "The clusters stay as they are. Only clusters with one voter are "   \
+          "merged automatically.",                                             \
+          "Choose the cluster to keep, and run `quorate cluster merge apply` " \
+          "on the other cluster. To keep both, give them different `cluster` " \
+          "names.")                                                            \
+    CHECK(few_voters, CLUSTER, WARNING, 30000,                                 \
+          "There are fewer voters than `voters` asks for. One or two members " \
+          "have no failover: losing one member can stop the cluster.",         \
+          "New members become voters automatically after `replace_well_ms`.",  \
+          "Start more members: three voters tolerate one failure.")            \
+    CHECK(leader_changes, CLUSTER, WARNING, 0,                                 \
+          "The leader changed more than 4 times in 15 minutes, "               \
+          "because its heartbeats arrive too late.",                           \
+          "Each change delays calls for the time of an election. "             \
+          "Nothing is lost.",                                                  \
+          "Look for slow disks, slow networks and overloaded hosts. "          \
+          "If there are none, raise `election_timeout_ms` on all "             \
+          "members.")                                                          \
+    CHECK(log_full, MEMBER, CRITICAL, 0,                                       \
+          "There is no space on the disk for the log.",                        \
+          "The member acknowledges nothing until there is space.",             \
+          "Free space on the disk of its data directory.")                     \
+    CHECK(disk_filling, MEMBER, WARNING, 0,                                    \
+          "The disk of the data directory has less than 10 % and less than "   \
+          "2 GiB of free space.",                                              \
+          "Nothing yet. On a full disk the member acknowledges nothing.",      \
+          "Free space on the disk, or enlarge it.")                            \
+    CHECK(states_failing, MEMBER, CRITICAL, 0,                                 \
+          "Writing states of sandboxes to disk fails or is delayed.",          \
+          "The member retries. If the disk is at fault, another "              \
+          "member becomes the leader.",                                        \
+          "`states_failing` in its log has the reason. Free space on a full "  \
+          "disk; replace a broken disk.")                                      \
+    CHECK(states_unreadable, MEMBER, CRITICAL, 0,                              \
+          "Some blocks of the state store can't be read.",                     \
+          "The lost states are copied from other members.",                    \
+          "Replace the disk, then the member.")                                \
+    CHECK(states_full, MEMBER, CRITICAL, 0,                                    \
+          "States take more than 95 % of `state_map_size`.",                   \
+          "At 100 %, new states are refused with `no_space`.",                 \
+          "Raise the setting, and restart the member.")                        \
+    CHECK(states_filling, MEMBER, WARNING, 0,                                  \
+          "States take more than 80 % of `state_map_size`.",                   \
+          "Freed space in the file is reused.",                                \
+          "Raise the setting, and restart the member.")                        \
+    CHECK(snapshots_failing, MEMBER, WARNING, 0,                               \
+          "The last snapshot could not be written, so the log keeps "          \
+          "growing.",                                                          \
+          "The member retries at growing intervals.",                          \
+          "`snapshot_failed` in its log has the reason.")                      \
+    CHECK(certificate_ends_soon, MEMBER, CRITICAL, 0,                          \
+          "The certificate of this member expires within 3 days, or "          \
+          "has expired. After that no node can connect to it.",                \
+          "Existing links stay.",                                              \
+          "Run `quorate pki issue --force`, install the new "                  \
+          "certificate, and run `systemctl reload quorate`.")                  \
+    CHECK(certificate_ends, MEMBER, WARNING, 0,                                \
+          "The certificate of this member expires within 3 weeks.",            \
+          "Nothing yet.",                                                      \
+          "Run `quorate pki issue --force`, install the new "                  \
+          "certificate, and run `systemctl reload quorate`.")                  \
+    CHECK(clock_differs, CLUSTER, WARNING, 0,                                  \
+          "The clocks of this member and the queried member differ by a "      \
+          "second or more.",                                                   \
+          "Leases and elections don't depend on these clocks. Log "            \
+          "times and the expiry of certificates do.",                          \
+          "Check the time synchronization of both hosts: "                     \
+          "`timedatectl`.")                                                    \
+    CHECK(worker_silent, CLUSTER, WARNING, 0,                                  \
+          "This worker has a lease, but doesn't answer.",                      \
+          "When the lease expires, its sandboxes start on other workers.",     \
+          "Check that its host runs and reaches the members.")                 \
+    CHECK(worker_hung, MEMBER, WARNING, 0,                                     \
+          "This worker didn't stop its sandboxes when its lease expired, and " \
+          "may still be running.",                                             \
+          "The worker is killed if it runs on the host of its "                \
+          "member, unless `on_hung_worker` forbids it. Its sandboxes "         \
+          "start elsewhere.",                                                  \
+          "Kill the worker, and look for native code that blocks schedulers.") \
+    CHECK(worker_name_in_use, CLUSTER, WARNING, 0,                             \
+          "Two running nodes have this name.",                                 \
+          "Only one of them gets a lease.",                                    \
+          "`name_in_use` in the log has both addresses. Rename one "           \
+          "of the nodes.")                                                     \
+    CHECK(drain_stuck, CLUSTER, WARNING, 10000,                                \
+          "This worker is draining, but no other worker has capacity for its " \
+          "remaining sandboxes, or their final states can't be saved.",        \
+          "These sandboxes keep running there, and the moves are retried.",    \
+          "`quorate workers` shows the free capacity. Start workers, or run "  \
+          "`quorate worker uncordon`.")                                        \
+    CHECK(node_missing, CLUSTER, WARNING, 0,                                   \
+          "`set_expected_nodes` names this node, but it is not "               \
+          "connected.",                                                        \
+          "Nothing, because the node is not a worker.",                        \
+          "Start the node, or remove it from the expected nodes.")             \
+    CHECK(replicas_missing, CLUSTER, CRITICAL, 0,                              \
+          "Most replicas of the states of these sandboxes are "                \
+          "unreachable.",                                                      \
+          "Running sandboxes keep running, but their states can't be saved. "  \
+          "A sandbox that stops is restarted only once its state is "          \
+          "reachable.",                                                        \
+          "Bring back the missing members.")                                   \
+    CHECK(sandboxes_unplaced, CLUSTER, WARNING, 5000,                          \
+          "Sandboxes wait for a worker, because none has capacity "            \
+          "left or none is attached.",                                         \
+          "They start as soon as a worker has capacity.",                      \
+          "`quorate explain ID` shows why. Start workers, or raise their "     \
+          "capacity.")                                                         \
+    CHECK(sandboxes_failed, CLUSTER, WARNING, 0,                               \
+          "Sandboxes failed to start several times in a row.",                 \
+          "They are not restarted, but keep their states.",                    \
+          "`sandbox_failed` in the log of the leader has the reason. "         \
+          "After fixing it, run `quorate sandbox retry`.")                     \
+    CHECK(conflict_copies, CLUSTER, WARNING, 0,                                \
+          "Sandboxes ran twice, and their second states wait for a "           \
+          "decision.",                                                         \
+          "One state of each is in use. The others are kept for a "            \
+          "while.",                                                            \
+          "Compare the states, and restore or discard them: "                  \
+          "docs/guides/conflicts.md.")                                         \
+    CHECK(not_ready, MEMBER, WARNING, 0,                                       \
+          "This member is still applying the log, or has not been "            \
+          "added to the cluster.",                                             \
+          "It catches up automatically.",                                      \
+          "Wait. Add a new member with `quorate member add`.")                 \
+    CHECK(releases_differ, CLUSTER, WARNING, 5000,                             \
+          "This member runs a different release than the queried member.",     \
+          "Both work together. The cluster keeps the version that "            \
+          "all members support.",                                              \
+          "Finish the upgrade.")                                               \
+    CHECK(version_held, MEMBER, WARNING, 0,                                    \
+          "The cluster is held at this version.",                              \
+          "Features of the next version are not used.",                        \
+          "When you no longer need a rollback, run `quorate cluster version "  \
+          "--release`.")
 
 #endif

@@ -34,7 +34,7 @@ static bool has_log(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
 
-    buf_printf(why, "the log finds no room on the disk");
+    buf_printf(why, "the disk has no space for the log");
     return !consensus_is_full(node);
 }
 

@@ -75,7 +75,7 @@ const struct metric scheduling_metrics[] = {
      "Sandboxes that are about to move to another worker.", .read = read_moving,
      .status = "moving"},
     {"quorate_rebalancing_paused_seconds", METRIC_GAUGE, METRIC_COUNT,
-     "Time for which no sandbox moves for an even load, by "
+     "Time for which no sandbox plan, run or pause rebalancing, by "
      "`load_rebalancer:pause/1`; 0: no pause.",
      .read = read_paused_s, .status = "rebalancing_paused_s"},
     {0},

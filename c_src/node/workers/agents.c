@@ -229,7 +229,8 @@ void agents_leave(struct node *node)
 
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
         if (agent->link != NULL) {
-            peer_cut(agent->link->peer, "this member has no say any more");
+            peer_cut(agent->link->peer,
+                     "this member was removed or is outdated");
         }
     }
 }
@@ -281,7 +282,7 @@ void agents_restored(struct node *node)
      * affected. */
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
         if (agent->link != NULL) {
-            peer_cut(agent->link->peer, "this member took over a snapshot");
+            peer_cut(agent->link->peer, "this member installed a snapshot");
         }
     }
     while ((agent = find_stray(node)) != NULL) {

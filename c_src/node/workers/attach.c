@@ -182,8 +182,8 @@ static void warn_name_in_use(struct node *node, struct worker *worker,
         note->refused_ms = node->now_ms;
         log_line(LOG_WARN, "name_in_use",
                  "worker=%.*s holder=\"%.*s\" refused=\"%.*s\" why=\"two nodes "
-                 "have this name; the first one has its lease until it gives "
-                 "it back, ends or is not heard any more\"",
+                 "have this name; the holder keeps the lease until it stops or "
+                 "becomes unresponsive; rename one of them\"",
                  (int)worker->name.size, worker->name.data, (int)holder.size,
                  holder.data, (int)host.size, host.data);
     }

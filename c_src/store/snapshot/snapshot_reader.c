@@ -15,9 +15,9 @@
 
 enum { CHUNK_SIZE_MAX = SNAPSHOT_CHUNK_HEADER_SIZE + SNAPSHOT_CHUNK_SIZE };
 
-#define REMEDY                                                            \
-    "Nothing was changed. Check the disk; in a set, the others have the " \
-    "state: docs/operations.md says what can be done"
+#define REMEDY                                                                \
+    "Nothing was changed. Check the disk; other members have the same data: " \
+    "see docs/operations/troubleshooting.md"
 
 static void PRINTF_LIKE(4, 5) tell(const char *dir, uint64_t index,
                                    struct buf *error, const char *format, ...)
@@ -92,8 +92,7 @@ static int read_header(struct snapshot_reader *reader, const char *dir,
     }
     if (rv == ERR_MALFORMED || rv == ERR_TRUNCATED) {
         tell(dir, index, error,
-             "the header of this snapshot is damaged, or it is none. %s",
-             REMEDY);
+             "this is not a snapshot, or its header is damaged. %s", REMEDY);
         return ERR_CORRUPT;
     }
     if (rv == 0 && reader->meta.index != index) {
@@ -118,8 +117,8 @@ static int read_footer(struct snapshot_reader *reader, const char *dir,
     }
     if ((uint64_t)status.st_size != expected) {
         tell(dir, reader->meta.index, error,
-             "this snapshot has %llu bytes, and should have %llu: it was "
-             "copied in part. %s",
+             "this snapshot has %llu bytes, and should have %llu: the copy is "
+             "incomplete. %s",
              (unsigned long long)status.st_size, (unsigned long long)expected,
              REMEDY);
         return ERR_CORRUPT;

@@ -219,11 +219,11 @@ static void explain(struct buf *error, const char *dir, int rv)
 
     if (rv == ERR_CORRUPT) {
         remedy = "check the disk, and do not start this member on an empty or "
-                 "older directory; docs/operations.md says what can be done";
+                 "older directory; see docs/operations/troubleshooting.md";
     } else if (rv == ERR_UNSUPPORTED) {
         remedy = "it was written by another version of Quorate";
     } else if (rv == ERR_NO_SPACE) {
-        remedy = "make room on the disk or enlarge the state map";
+        remedy = "free disk space, or raise state_map_size";
     }
     if (error != NULL) {
         buf_printf(error, "%s/state.mdb: %s; %s", dir, err_text(rv), remedy);

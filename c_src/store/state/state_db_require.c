@@ -26,9 +26,9 @@ int state_db_require(const char *dir, struct buf *error)
         }
         if (stat(path, &file) != 0 || file.st_size < files[i].size_min) {
             buf_printf(error,
-                       "%s is missing, or its end is: acknowledged states may "
-                       "have been in it. Bring back the whole directory, or "
-                       "see docs/operations.md",
+                       "%s is missing or truncated: acknowledged states may "
+                       "have been in it. Restore the whole directory, or see "
+                       "docs/operations/troubleshooting.md",
                        path);
             return ERR_CORRUPT;
         }

@@ -296,8 +296,8 @@ int state_writer_open(struct state_writer *writer, const char *dir,
         if (error != NULL) {
             buf_printf(error,
                        "%s/state.journal: %s; check the disk, and do not start "
-                       "this member on an empty or older directory; "
-                       "docs/operations.md says what can be done",
+                       "this member on an empty or older directory; see "
+                       "docs/operations/troubleshooting.md",
                        dir, err_text(rv));
         }
         close_files(writer);

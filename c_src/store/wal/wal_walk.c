@@ -24,10 +24,10 @@ enum {
 enum wal_mutation wal_mutation;
 #endif
 
-#define REMEDY                                                              \
-    "Nothing was changed: acknowledged entries may be in what is damaged. " \
-    "Check the disk, and do not start this member on an empty or older "    \
-    "directory; docs/operations.md says what can be done"
+#define REMEDY                                                                 \
+    "Nothing was changed: the damaged part may contain acknowledged entries. " \
+    "Check the disk, and do not start this member on an empty or older "       \
+    "directory; see docs/operations/troubleshooting.md"
 
 /* The numbers of the files, in order. */
 struct numbers {
@@ -78,13 +78,13 @@ static int fail_mark(const struct wal_walk *walk, int rv)
         buf_printf(walk->error,
                    "%s/" WAL_MARK_NAME
                    ": the file %s, so newer files of the log may be missing. "
-                   "Nothing was changed. Bring back the whole directory; only "
-                   "if you know that all files are there, write the line "
-                   "'newest N' to it, with the sixteen digits of the newest "
-                   "one that has begun (quorate log inspect %s)",
+                   "Nothing was changed. Restore the whole directory; only if "
+                   "you know that all files are there, write the line 'newest "
+                   "N' to it, with the sixteen digits of the newest one that "
+                   "has begun (quorate log inspect %s)",
                    walk->dir,
                    rv == ERR_NOT_FOUND ? "is missing"
-                                       : "does not go with the others",
+                                       : "does not match the other files",
                    walk->dir);
     }
     return ERR_CORRUPT;
@@ -170,7 +170,7 @@ static int judge_tail(const struct wal_walk *walk, const struct wal_scan *scan,
         return 0;
     }
     return fail(walk, scan->number, scan->end,
-                "record %llu is not good (%s), but good records follow it",
+                "record %llu is invalid (%s), but valid records follow it",
                 (unsigned long long)walk->sequence, what);
 }
 
@@ -374,8 +374,8 @@ static int check_cover(const struct wal_walk *walk)
         return 0;
     }
     return fail(walk, walk->first_number, 0,
-                "the log begins with entry %llu, and no whole snapshot covers "
-                "what was before (the newest one: up to %llu)",
+                "the log begins with entry %llu, and no complete snapshot "
+                "covers the earlier entries (the newest snapshot ends at %llu)",
                 (unsigned long long)walk->first_index,
                 (unsigned long long)walk->covered);
 }

@@ -116,11 +116,11 @@ static void half_a_command_is_completed(void **state)
     struct fixture *fixture = *state;
 
     assert_err(READ(fixture, "pki"), ERR_BADARG);
-    assert_error(fixture, "`quorate pki` is half a command; give `pki init` or "
-                          "`pki issue` or `pki show`");
+    assert_error(fixture, "`quorate pki` needs a subcommand; give `pki init` "
+                          "or `pki issue` or `pki show`");
     assert_err(READ(fixture, "cookie", "--file", "f"), ERR_BADARG);
     assert_error(fixture,
-                 "`quorate cookie` is half a command; give `cookie new`");
+                 "`quorate cookie` needs a subcommand; give `cookie new`");
 }
 
 static void unknown_word_gets_a_suggestion(void **state)
@@ -149,9 +149,10 @@ static void what_a_command_needs_is_asked_for(void **state)
     assert_error(fixture, "`quorate pki init` needs --dir DIR");
     assert_err(READ(fixture, "pki", "issue", "--dir", "d"), ERR_BADARG);
     assert_error(fixture,
-                 "`quorate pki issue` needs a name; give [NAME@HOST...]");
+                 "`quorate pki issue` needs an argument; give [NAME@HOST...]");
     assert_err(READ(fixture, "pki", "show"), ERR_BADARG);
-    assert_error(fixture, "`quorate pki show` needs a name; give FILE|DIR");
+    assert_error(fixture,
+                 "`quorate pki show` needs an argument; give FILE|DIR");
 }
 
 static void what_no_command_takes_is_refused(void **state)
@@ -165,7 +166,8 @@ static void what_no_command_takes_is_refused(void **state)
     assert_error(fixture, "--cookie-file is an option of `quorate start`, not "
                           "of `quorate cookie new`");
     assert_err(READ(fixture, "pki", "show", "a", "b"), ERR_BADARG);
-    assert_error(fixture, "'b' is one word too many; options begin with --");
+    assert_error(fixture,
+                 "'b' is an unexpected argument; options begin with --");
     assert_err(READ(fixture, "version", "--target", "q@h"), ERR_BADARG);
 }
 
@@ -186,7 +188,7 @@ static void bad_values_are_refused(void **state)
         many[i + 1] = "DNS:x";
     }
     assert_err(read_words(fixture, many), ERR_LIMIT);
-    assert_error(fixture, "--san: it is given too often; 32 are the most");
+    assert_error(fixture, "--san: given too often; the maximum is 32");
 }
 
 static void so_many_words_are_taken_and_no_more(void **state)

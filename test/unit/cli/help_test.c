@@ -51,10 +51,17 @@ static void overview_names_every_command(void **state)
 
 static void overview_has_the_exit_codes(void **state)
 {
-    static const char *const codes[] = {
-        "0 done",   "1 a violation", "2 the journals", "3 a sandbox ended",
-        "64 usage", "65 data",       "69 no member",   "70 internal",
-        "74 input", "75 try again",  "78 a setting"};
+    static const char *const codes[] = {"0 done",
+                                        "1 violation",
+                                        "2 incomplete journals",
+                                        "3 a sandbox stopped",
+                                        "64 usage",
+                                        "65 data",
+                                        "69 no member",
+                                        "70 internal",
+                                        "74 I/O",
+                                        "75 timeout",
+                                        "78 invalid"};
 
     (void)state;
     for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {

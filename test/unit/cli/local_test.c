@@ -190,7 +190,7 @@ static void cookie_in_a_file_is_one_that_members_take(void **state)
     assert_ok(sys_read_cookie(fixture->paths[0], &cookie, &error));
     assert_int_equal(cookie.size, COOKIE_SIZE);
     assert_int_equal(run(fixture, 0), CLI_EXIT_CONFIG);
-    assert_output(fixture, "never replaced");
+    assert_output(fixture, "not overwritten");
     buf_close(&cookie);
     buf_close(&error);
 }

@@ -208,8 +208,8 @@ static void rows_begin_and_end_where_asked(void **state)
     assert_false(has(&output, "\n23     "));
     assert_true(has(&output, "\n128 more rows"));
     /* Its data is no batch of commands. */
-    assert_true(has(&output, "(not all is understood)"));
-    assert_true(has(&output, "entry 1 is whole, but not of a form"));
+    assert_true(has(&output, "(partly unknown format)"));
+    assert_true(has(&output, "entry 1 is intact, but its format"));
     assert_int_equal(output.code, CLI_EXIT_DATAERR);
     buf_close(&output.text);
     output = inspect(fixture, 0, 0, OPTIONS_TABLE);
@@ -227,7 +227,8 @@ static void verify_tells_a_torn_tail_from_damage(void **state)
     write_some(fixture);
     output = verify(fixture);
     assert_int_equal(output.code, CLI_EXIT_OK);
-    assert_true(has(&output, "\nall of it is whole\n"));
+    assert_true(has(&output, "\n"
+                             "the log is intact\n"));
     assert_false(has(&output, "torn_bytes"));
     assert_false(has(&output, "INDEX"));
     buf_close(&output.text);
@@ -242,8 +243,8 @@ static void verify_tells_a_torn_tail_from_damage(void **state)
     assert_int_equal(output.code, CLI_EXIT_DATAERR);
     assert_true(has(&output, "0000000000000001.wal: offset 136: record 2 is "
                              "not good"));
-    assert_true(has(&output, "operations.md"));
-    assert_false(has(&output, "all of it is whole"));
+    assert_true(has(&output, "troubleshooting.md"));
+    assert_false(has(&output, "the log is intact"));
     buf_close(&output.text);
     free(data);
 }
@@ -309,7 +310,7 @@ static void a_snapshot_is_looked_at_too(void **state)
     assert_int_equal(unlink(path), 0);
     output = verify(fixture);
     assert_int_equal(output.code, CLI_EXIT_DATAERR);
-    assert_true(has(&output, "no whole snapshot covers"));
+    assert_true(has(&output, "no complete snapshot covers"));
     buf_close(&output.text);
     snapshot_writer_init(&writer);
     meta.index = 50;

@@ -139,7 +139,7 @@ static void an_older_member_is_named_as_one(void **state)
     etf_put_atom(&term, "perform_health_check");
     etf_put_u64(&term, 0);
     assert_non_null(
-        strstr(member_advice(buf_bytes(&term), &code), "older version"));
+        strstr(member_advice(buf_bytes(&term), &code), "older release"));
     assert_int_equal(code, CLI_EXIT_CONFIG);
     buf_close(&term);
 }

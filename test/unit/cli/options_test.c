@@ -124,9 +124,9 @@ static void bool_flag_may_have_a_value_or_none(void **state)
     assert_true(settings->supervised);
     assert_false(settings->epmd);
     assert_int_equal(READ(fixture, START, "--epmd=maybe"), CLI_EXIT_USAGE);
-    assert_error(fixture, "epmd: 'maybe' will not do; give true or false");
+    assert_error(fixture, "epmd: 'maybe' is invalid; give true or false");
     assert_int_equal(READ(fixture, START, "--epmd", "maybe"), CLI_EXIT_USAGE);
-    assert_error(fixture, "epmd: 'maybe' will not do; give true or false");
+    assert_error(fixture, "epmd: 'maybe' is invalid; give true or false");
 }
 
 static void options_may_stand_before_the_command(void **state)
@@ -173,7 +173,7 @@ static void target_may_have_an_address(void **state)
     assert_true(fixture->options.target.has_address);
     assert_int_equal(fixture->options.target.address.port, 4001);
     assert_int_equal(READ(fixture, "status", "--target", "q1"), CLI_EXIT_USAGE);
-    assert_error(fixture, "--target: 'q1' is no node name; give NAME@HOST, "
+    assert_error(fixture, "--target: 'q1' is not a node name; give NAME@HOST, "
                           "such as q1@127.0.0.1");
 }
 
@@ -249,8 +249,8 @@ static void bad_environment_is_a_configuration_error(void **state)
 
     with_variable(fixture, "QUORATE_EPMD=maybe");
     assert_int_equal(READ(fixture, START), CLI_EXIT_CONFIG);
-    assert_error(fixture, "QUORATE_EPMD: epmd: 'maybe' will not do; give true "
-                          "or false");
+    assert_error(fixture,
+                 "QUORATE_EPMD: epmd: 'maybe' is invalid; give true or false");
 }
 
 static void misspelt_variable_is_named_where_a_setting_is_missing(void **state)
@@ -262,10 +262,9 @@ static void misspelt_variable_is_named_where_a_setting_is_missing(void **state)
     assert_int_equal(
         READ(fixture, "start", "--name", "q1@127.0.0.1", "--cookie-file", "/c"),
         CLI_EXIT_CONFIG);
-    assert_error(fixture,
-                 "the data directory is not set; give --data-dir PATH; "
-                 "'QUORATE_DATADIR' in the environment is not known; did you "
-                 "mean 'QUORATE_DATA_DIR'?");
+    assert_error(fixture, "the data directory is not set; give --data-dir "
+                          "PATH; 'QUORATE_DATADIR' in the environment is "
+                          "unknown; did you mean 'QUORATE_DATA_DIR'?");
 }
 
 static void port_of_epmd_is_checked_where_it_counts(void **state)
@@ -274,8 +273,9 @@ static void port_of_epmd_is_checked_where_it_counts(void **state)
 
     with_variable(fixture, "ERL_EPMD_PORT=abc");
     assert_int_equal(READ(fixture, START), CLI_EXIT_CONFIG);
-    assert_error(fixture, "ERL_EPMD_PORT: 'abc' will not do; give a whole "
-                          "number from 1 to 65535");
+    assert_error(
+        fixture,
+        "ERL_EPMD_PORT: 'abc' is invalid; give a whole number from 1 to 65535");
     assert_int_equal(READ(fixture, "status", "-t", "q@h"), CLI_EXIT_CONFIG);
     assert_int_equal(READ(fixture, START, "--epmd", "no"), CLI_EXIT_OK);
     assert_int_equal(READ(fixture, "status", "-t", "q@h=h:1"), CLI_EXIT_OK);
@@ -380,7 +380,7 @@ static void no_command_is_a_usage_error(void **state)
     const char *const program[] = {"quorate", NULL};
 
     assert_int_equal(read_words(fixture, program), CLI_EXIT_USAGE);
-    assert_error(fixture, "there is no command; `quorate help` lists them all");
+    assert_error(fixture, "no command given; `quorate help` lists them all");
     assert_int_equal(read_words(fixture, nothing), CLI_EXIT_USAGE);
 }
 
@@ -401,8 +401,8 @@ static void word_too_many_is_refused(void **state)
     struct fixture *fixture = *state;
 
     assert_int_equal(READ(fixture, "status", "q1@h"), CLI_EXIT_USAGE);
-    assert_error(fixture, "'q1@h' is one word too many; options begin with "
-                          "--");
+    assert_error(fixture,
+                 "'q1@h' is an unexpected argument; options begin with --");
 }
 
 static void missing_or_empty_value_is_refused(void **state)
@@ -424,8 +424,8 @@ static void bad_output_and_timeout_are_refused(void **state)
     struct fixture *fixture = *state;
 
     assert_int_equal(READ(fixture, "status", "-o", "xml"), CLI_EXIT_USAGE);
-    assert_error(fixture, "--output: 'xml' is no form of output; give table "
-                          "or json");
+    assert_error(fixture,
+                 "--output: 'xml' is not an output format; give table or json");
     assert_int_equal(READ(fixture, "status", "--timeout", "0"), CLI_EXIT_USAGE);
     assert_error(fixture, "--timeout: '0' is invalid; give a duration from "
                           "1ms to 1h (units: ms, s, m, h, d)");
@@ -452,8 +452,9 @@ static void who_waits_counts_in_seconds(void **state)
                      CLI_EXIT_OK);
     assert_int_equal(options->wait, OPTIONS_WAIT_REPLICAS);
     assert_int_equal(READ(fixture, "wait", "--for", "godot"), CLI_EXIT_USAGE);
-    assert_error(fixture, "--for: 'godot' is nothing to wait for; give ready, "
-                          "quorum or replicas");
+    assert_error(
+        fixture,
+        "--for: 'godot' is not a condition; give ready, quorum or replicas");
     with_variable(fixture, "QUORATE_TIMEOUT=1500");
     assert_int_equal(READ(fixture, "wait", "-t", "q@h"), CLI_EXIT_OK);
     assert_int_equal(options->timeout_ms, 1500);

@@ -240,8 +240,8 @@ static void honest_journals_are_ok(void **state)
     run_dir(fixture, OPTIONS_TABLE);
     assert_int_equal(fixture->code, CLI_EXIT_OK);
     says(fixture, "3 files of 3 runs, 6 records");
-    says(fixture, "1 owners ended before the next one began: 0 by order, 1 by "
-                  "clock");
+    says(fixture, "1 owners stopped before the next owner started: 0 by order, "
+                  "1 by clock");
     says(fixture, "\nverdict: ok\n");
     run_dir(fixture, OPTIONS_JSON);
     assert_int_equal(fixture->code, CLI_EXIT_OK);
@@ -295,8 +295,8 @@ static void available_owners_are_counted(void **state)
     make(fixture, 150);
     run_dir(fixture, OPTIONS_TABLE);
     assert_int_equal(fixture->code, CLI_EXIT_OK);
-    says(fixture, "available sandboxes: 1 owners went on beside the next one, "
-                  "0 may have\n");
+    says(fixture, "available sandboxes: 1 owners overlapped with the next "
+                  "owner, 0 may have\n");
     run_dir(fixture, OPTIONS_JSON);
     says(fixture, "\"together\":1,\"maybe_together\":0,\"provisional\":0,");
     /* The log has them as strong. */
@@ -307,8 +307,9 @@ static void available_owners_are_counted(void **state)
     save(fixture, "member-00000001.ownership");
     run_dir(fixture, OPTIONS_JSON);
     assert_int_equal(fixture->code, CLI_EXIT_VIOLATION);
-    says(fixture, "\"reason\":\"it ran as an available one, and the log has it "
-                  "as strong\"");
+    says(
+        fixture,
+        "\"reason\":\"it ran in mode available, but the log has mode strong\"");
     says(fixture, "\"mode\":\"available\"");
     says(fixture, "\"together\":0,\"maybe_together\":0,");
 }
@@ -400,13 +401,13 @@ static void damaged_and_foreign_files_are_refused(void **state)
     save(fixture, "worker-00000002.ownership");
     run_dir(fixture, OPTIONS_TABLE);
     assert_int_equal(fixture->code, CLI_EXIT_DATAERR);
-    says(fixture, "is of another version of the format");
+    says(fixture, "has an unknown format version");
     buf_clear(&fixture->bytes);
     buf_printf(&fixture->bytes, "something else altogether");
     save(fixture, "worker-00000002.ownership");
     run_dir(fixture, OPTIONS_TABLE);
     assert_int_equal(fixture->code, CLI_EXIT_DATAERR);
-    says(fixture, "is no ownership journal");
+    says(fixture, "is not an ownership journal");
     /* A record of a member in the journal of a worker. */
     begin(fixture, SECOND, 1);
     claim(fixture, 12, 9, "w2@h");
@@ -423,7 +424,7 @@ static void nothing_is_not_ok(void **state)
 
     run_dir(fixture, OPTIONS_TABLE);
     assert_int_equal(fixture->code, CLI_EXIT_CONFIG);
-    says(fixture, "there is no ownership journal in ");
+    says(fixture, "there is not an ownership journal in ");
     buf_clear(&fixture->bytes);
     save(fixture, "worker-00000001.ownership");
     run_dir(fixture, OPTIONS_TABLE);

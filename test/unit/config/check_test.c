@@ -180,9 +180,8 @@ static void even_number_of_members_is_refused(void **state)
 
     set(fixture, "member", "q1@127.0.0.1=127.0.0.1:4001");
     set(fixture, "member", "q2@127.0.0.1=127.0.0.1:4002");
-    assert_refused(fixture,
-                   "there are 2 members; an even number bears no more losses "
-                   "than one fewer: give 1, 3, 5 or 7");
+    assert_refused(fixture, "there are 2 members; an even number adds no fault "
+                            "tolerance: give 1, 3, 5 or 7");
 }
 
 static void address_that_nobody_can_reach_is_refused(void **state)
@@ -204,9 +203,9 @@ static void joining_and_founding_exclude_each_other(void **state)
     set(fixture, "join", "q2@127.0.0.1=127.0.0.1:4002");
     assert_accepted(fixture);
     set(fixture, "member", "q1@127.0.0.1=127.0.0.1:4001");
-    assert_refused(fixture, "--member names the first voters of a new cluster, "
-                            "--join members of one that is there; give one of "
-                            "the two");
+    assert_refused(fixture,
+                   "give either --member (the initial voters of a new cluster) "
+                   "or --join (members of an existing cluster), not both");
 }
 
 static void nobody_joins_itself(void **state)

@@ -84,8 +84,7 @@ static void unknown_name_is_an_error_with_its_place(void **state)
 static void bad_value_is_an_error_at_the_value(void **state)
 {
     assert_refused(*state, "\n\nepmd = maybe\n", ERR_BADARG,
-                   "q.conf:3:8: epmd: 'maybe' will not do; give true or "
-                   "false");
+                   "q.conf:3:8: epmd: 'maybe' is invalid; give true or false");
 }
 
 static void line_without_equals_is_refused(void **state)
@@ -148,7 +147,7 @@ static void utf16_that_cannot_be_read_is_named(void **state)
     struct fixture *fixture = *state;
 
     assert_refused(fixture, "\xff\xfen", ERR_MALFORMED,
-                   "q.conf: it is no whole UTF-16; save the file as UTF-8");
+                   "q.conf: incomplete UTF-16; save the file as UTF-8");
     assert_err(settings_parse_file(&fixture->settings, "q.conf",
                                    bytes_of("n\0a\0", 4), &fixture->error),
                ERR_MALFORMED);

@@ -107,10 +107,12 @@ static void words_land_in_their_fields(void **state)
         const char *name;
         const char *error;
     } rows[] = {
-        {"verify_name", "'x' will not do; give strict or off"},
-        {"on_hung_worker", "'x' will not do; give kill or report"},
-        {"lease_profile", "'x' is no profile; give fast, default or patient"},
-        {"log_level", "'x' is no log level; give error, warn, info or debug"},
+        {"verify_name", "'x' is invalid; give strict or off"},
+        {"on_hung_worker", "'x' is invalid; give kill or report"},
+        {"lease_profile",
+         "'x' is not a lease profile; give fast, default or patient"},
+        {"log_level",
+         "'x' is not a log level; give error, warn, info or debug"},
     };
     struct fixture *fixture = *state;
     const struct settings *settings = &fixture->settings;
@@ -182,7 +184,7 @@ static void member_named_twice_is_refused(void **state)
 
     assert_ok(set(fixture, SETTINGS_FLAG, "member", "a@h=h:1"));
     assert_err(set(fixture, SETTINGS_FLAG, "member", "a@h=h:2"), ERR_EXISTS);
-    assert_error(fixture, "member: 'a@h' is there twice; give it once");
+    assert_error(fixture, "member: 'a@h' is given twice");
     assert_int_equal(fixture->settings.member_count, 1);
     assert_int_equal(fixture->settings.members[0].address.port, 1);
 }
@@ -236,7 +238,7 @@ static void a_pattern_given_twice_is_refused(void **state)
 
     assert_ok(set(fixture, SETTINGS_FLAG, "role", "a@h=client"));
     assert_err(set(fixture, SETTINGS_FLAG, "role", "a@h=member"), ERR_EXISTS);
-    assert_error(fixture, "role: 'a@h' is there twice; give it once");
+    assert_error(fixture, "role: 'a@h' is given twice");
     assert_int_equal(fixture->settings.roles[0].role, SETTINGS_ROLE_CLIENT);
     assert_ok(set(fixture, SETTINGS_FLAG, "peer_cookie", "a@h=/1"));
     assert_err(set(fixture, SETTINGS_FLAG, "peer_cookie", "a@h=/2"),
@@ -281,7 +283,7 @@ static void error_names_the_setting_and_changes_nothing(void **state)
     struct fixture *fixture = *state;
 
     assert_err(set(fixture, SETTINGS_FLAG, "epmd", "maybe"), ERR_BADARG);
-    assert_error(fixture, "epmd: 'maybe' will not do; give true or false");
+    assert_error(fixture, "epmd: 'maybe' is invalid; give true or false");
     assert_true(fixture->settings.epmd);
     assert_ok(set(fixture, SETTINGS_FILE, "epmd", "false"));
     assert_false(fixture->settings.epmd);
@@ -310,9 +312,8 @@ static void path_to_the_letter_is_refused(void **state)
                ERR_BADARG);
     assert_error(fixture, "data_dir: values are written without quotes");
     assert_err(set(fixture, SETTINGS_FLAG, "data_dir", "~/q"), ERR_BADARG);
-    assert_error(fixture,
-                 "data_dir: '~/q' will not do: only a shell knows what ~ is, "
-                 "and it has left it as it is; give the whole path");
+    assert_error(fixture, "data_dir: '~/q' is invalid: only a shell expands ~; "
+                          "give the full path");
     assert_err(set(fixture, SETTINGS_FLAG, "peer_cookie", "*=~/c"), ERR_BADARG);
     assert_err(set(fixture, SETTINGS_FLAG, "data_dir", "/a\nb"), ERR_BADARG);
     assert_error(fixture, "data_dir: '/a?b' has a control character (0x0a); "
@@ -338,8 +339,9 @@ static void lists_have_commas_wherever_they_come_from(void **state)
     }
     assert_err(set(fixture, SETTINGS_FLAG, "join", ","), ERR_BADARG);
     assert_err(set(fixture, SETTINGS_FLAG, "join", "a@h=h:1,b"), ERR_BADARG);
-    assert_error(fixture, "join: 'b' is no member; give NAME@HOST=ADDR:PORT, "
-                          "such as q1@127.0.0.1=127.0.0.1:4370");
+    assert_error(fixture,
+                 "join: 'b' is not a member address; give NAME@HOST=ADDR:PORT, "
+                 "such as q1@127.0.0.1=127.0.0.1:4370");
     /* A path may have a comma where another way to give several is there. */
     assert_ok(set(fixture, SETTINGS_FILE, "peer_cookie", "a@h=/c,1"));
     assert_string_equal(settings->peer_cookies[0].file, "/c,1");

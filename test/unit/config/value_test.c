@@ -89,7 +89,7 @@ static void number_error_has_the_bounds(void **state)
         value_number(bytes_of_string("10x"), 10, 20, &number, &fixture->error),
         ERR_BADARG);
     assert_error(fixture,
-                 "'10x' will not do; give a whole number from 10 to 20");
+                 "'10x' is invalid; give a whole number from 10 to 20");
 }
 
 static void duration_takes_units(void **state)
@@ -190,7 +190,7 @@ static void bool_is_one_of_the_usual_words(void **state)
     }
     assert_err(value_bool(bytes_of_string("maybe"), &value, &fixture->error),
                ERR_BADARG);
-    assert_error(fixture, "'maybe' will not do; give true or false");
+    assert_error(fixture, "'maybe' is invalid; give true or false");
 }
 
 static void word_is_one_of_those_that_there_are(void **state)
@@ -199,20 +199,21 @@ static void word_is_one_of_those_that_there_are(void **state)
     struct fixture *fixture = *state;
     uint32_t place = 9;
 
-    assert_ok(value_word(bytes_of_string("Patient"), words, "is no profile",
-                         &place, &fixture->error));
+    assert_ok(value_word(bytes_of_string("Patient"), words,
+                         "is not a lease profile", &place, &fixture->error));
     assert_int_equal(place, 2);
-    assert_err(value_word(bytes_of_string("slow"), words, "is no profile",
-                          &place, &fixture->error),
+    assert_err(value_word(bytes_of_string("slow"), words,
+                          "is not a lease profile", &place, &fixture->error),
                ERR_BADARG);
-    assert_error(fixture,
-                 "'slow' is no profile; give fast, default or patient");
+    assert_error(
+        fixture,
+        "'slow' is not a lease profile; give fast, default or patient");
     assert_int_equal(place, 2);
     buf_clear(&fixture->error);
-    assert_err(value_word(bytes_of_string(""), words + 1, "will not do", &place,
+    assert_err(value_word(bytes_of_string(""), words + 1, "is invalid", &place,
                           &fixture->error),
                ERR_BADARG);
-    assert_error(fixture, "'' will not do; give default or patient");
+    assert_error(fixture, "'' is invalid; give default or patient");
 }
 
 static void name_has_something_on_both_sides(void **state)
@@ -339,7 +340,8 @@ static void member_is_a_name_and_a_real_port(void **state)
     assert_err(
         value_member(bytes_of_string("q2@h=h:0"), &member, &fixture->error),
         ERR_BADARG);
-    assert_error(fixture, "'h:0' has no such port; give one from 1 to 65535");
+    assert_error(fixture,
+                 "'h:0' has an invalid port; give one from 1 to 65535");
     assert_string_equal(member.name, "q1@h");
 }
 

@@ -89,7 +89,7 @@ static void a_page_that_is_too_long_is_no_half_page(void **state)
 {
     (void)state;
     assert_answer("", "/much", "", 503,
-                  "503 Service Unavailable: there is no room now; try again\n");
+                  "503 Service Unavailable: too many connections; try again\n");
 }
 
 static void the_head_says_what_to_do(void **state)

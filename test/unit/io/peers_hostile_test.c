@@ -292,7 +292,7 @@ static void an_announced_length_claims_no_memory(void **state)
     /* And then it says nothing any more. */
     hurry(a->peers);
     wait_for(fixture, first_was_down);
-    assert_string_equal(a->down_reason, "the peer is silent");
+    assert_string_equal(a->down_reason, "the peer is unresponsive");
     assert_int_equal(peers_counters(a->peers)->ended[PEERS_END_SILENT], 1);
     assert_int_equal(peers_counters(a->peers)->cut, 0);
     assert_int_equal(a->frames, 0);

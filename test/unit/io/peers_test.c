@@ -435,7 +435,7 @@ static void a_silent_peer_must_answer(void **state)
     assert_int_equal(a->downs, 0);
     assert_true(loop_now_ms(fixture->loop) >= a->peer->started_ms + 300);
     wait_for(fixture, puppet_is_done_and_first_down);
-    assert_string_equal(a->down_reason, "the peer is silent");
+    assert_string_equal(a->down_reason, "the peer is unresponsive");
     assert_int_equal(a->frames, 0);
 }
 

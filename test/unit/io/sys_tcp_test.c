@@ -52,7 +52,8 @@ static void silence_ends_a_link_and_is_counted(void **state)
     counters = peers_counters(fixture->sides[0].peers);
     assert_int_equal(counters->ended[PEERS_END_SILENT], 1);
     assert_int_equal(counters->cut, 0);
-    assert_string_equal(fixture->sides[0].down_reason, "the peer is silent");
+    assert_string_equal(fixture->sides[0].down_reason,
+                        "the peer is unresponsive");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)

@@ -171,9 +171,9 @@ static void a_cookie_that_erlang_refuses_is_refused_by_its_cause(void **state)
         {"\xef\xbb\xbf"
          "abc",
          "byte-order mark"},
-        {"b\xc3\xa4r", "characters that no cookie"},
-        {"abc\t\n", "characters that no cookie"},
-        {"abc\x7f", "characters that no cookie"}};
+        {"b\xc3\xa4r", "characters that an Erlang cookie"},
+        {"abc\t\n", "characters that an Erlang cookie"},
+        {"abc\x7f", "characters that an Erlang cookie"}};
     struct fixture *fixture = (struct fixture *)*state;
 
     for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {

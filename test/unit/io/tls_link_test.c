@@ -229,7 +229,7 @@ static void a_certificate_of_tomorrow_is_refused(void **state)
 
     certificates_redate(all, "b@127.0.0.1", 86400, 186400);
     refused(fixture, &a, &b, 0,
-            "the peer's certificate is not valid yet: see the clocks");
+            "the peer's certificate is not valid yet: check the clocks");
 }
 
 static void another_authority_is_refused(void **state)

@@ -76,10 +76,10 @@ static void init_never_replaces_an_authority(void **state)
     assert_ok(
         sys_read_file(path_of(fixture, "ca-key.pem"), FILE_SIZE_MAX, &before));
     assert_err(init(fixture, 30), ERR_EXISTS);
-    assert_true(error_has(fixture, "ca.pem is there already"));
+    assert_true(error_has(fixture, "ca.pem exists already"));
     assert_int_equal(unlink(path_of(fixture, "ca.pem")), 0);
     assert_err(init(fixture, 30), ERR_EXISTS);
-    assert_true(error_has(fixture, "ca-key.pem is there already"));
+    assert_true(error_has(fixture, "ca-key.pem exists already"));
     assert_ok(
         sys_read_file(path_of(fixture, "ca-key.pem"), FILE_SIZE_MAX, &after));
     assert_bytes(buf_bytes(&after), before.data, before.size);
@@ -373,7 +373,7 @@ static void odd_names_and_roles_leave_nothing(void **state)
     assert_ok(init(fixture, 30));
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         assert_err(issue(fixture, names[i]), ERR_BADARG);
-        assert_true(error_has(fixture, "will not do"));
+        assert_true(error_has(fixture, "is invalid"));
     }
     assert_err(pki_issue(&node, &fixture->conf, &fixture->error), ERR_BADARG);
     /* ".", "..", ca.pem and ca-key.pem. */
@@ -406,7 +406,7 @@ static void odd_alternative_names_leave_nothing(void **state)
         buf_clear(&fixture->error);
         assert_err(pki_issue(&node, &fixture->conf, &fixture->error),
                    ERR_BADARG);
-        assert_true(error_has(fixture, "will not do"));
+        assert_true(error_has(fixture, "is invalid"));
     }
     for (int i = 1; i < PKI_SANS_MAX; i++) {
         size +=

@@ -127,7 +127,7 @@ static void owner_that_ran_on_is_a_violation(void **state)
     /* Also if the next one began later than that. */
     take_over(world, 3050, 3500);
     expect(world, PROOF_VIOLATION, "cluster",
-           "it ran on after its cluster had gone over into another one");
+           "it ran on after its cluster had merged into another cluster");
 }
 
 static void owner_without_an_end_is_a_violation(void **state)
@@ -136,7 +136,7 @@ static void owner_without_an_end_is_a_violation(void **state)
 
     take_over(world, 0, 3001);
     expect(world, PROOF_VIOLATION, "cluster",
-           "it ran on after its cluster had gone over into another one");
+           "it ran on after its cluster had merged into another cluster");
 }
 
 static void owner_that_woke_up_is_late(void **state)
@@ -146,7 +146,7 @@ static void owner_that_woke_up_is_late(void **state)
     take_over(world, 3050, 2950);
     expect(world, PROOF_LATE, "cluster",
            "its lease was over, and its processes ended only after its cluster "
-           "had gone over into another one");
+           "had merged into another cluster");
 }
 
 static void grant_after_the_departure_is_a_violation(void **state)
@@ -159,7 +159,7 @@ static void grant_after_the_departure_is_a_violation(void **state)
     host_log(world);
     going(world, JOURNAL_ADMITTED, 300, GUEST);
     expect(world, PROOF_VIOLATION, "cluster",
-           "it was granted after its cluster had gone over into another one");
+           "it was granted after its cluster had merged into another cluster");
 }
 
 /* It departed twice, and the record of the second time is lost. */

@@ -102,7 +102,7 @@ static void nothing_strong_starts_without_a_grant(void **state)
     file(world, M1, "m1", "host1");
     provisional(world, W1, "w1", 1000);
     expect(world, PROOF_VIOLATION, "grant",
-           "a strong one was started without a grant");
+           "a strong sandbox was started without a grant");
 }
 
 static void provisional_one_is_not_twice_on_a_worker(void **state)
@@ -149,7 +149,7 @@ static void false_modes_are_seen(void **state)
     assert_string_equal(world->found[0].rule, "grant");
     assert_string_equal(
         world->found[0].reason,
-        "it ran as an available one, and the log has it as strong");
+        "it ran in mode available, but the log has mode strong");
     assert_int_equal(world->counts.together, 0);
 }
 

@@ -272,7 +272,7 @@ static void worker_that_says_less_than_the_log(void **state_)
     file(world, W1, "w1", "host1");
     of_run(world, JOURNAL_LEASE, A1, 3, 900);
     expect(world, PROOF_INCOMPLETE, "worker",
-           "it was started, and its worker's journal has not");
+           "it was started, but its worker's journal has no record of that");
 }
 
 /* Its journal begins later. */

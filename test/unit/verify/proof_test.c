@@ -367,8 +367,8 @@ static void end_behind_the_end_of_its_lease(void **state)
     file(world, W2, "w2", "host1");
     starting(world, 9, A2, 4, 5000);
     expect(world, PROOF_LATE, "overlap",
-           "its lease was over, and its processes ended only after another "
-           "one had begun");
+           "its lease was over, and its processes stopped only after the next "
+           "owner had started");
 }
 
 static void start_by_another_worker(void **state)
@@ -555,8 +555,8 @@ static void too_close_after_the_lease(void **state)
     file(world, W2, "w2", "host1");
     starting(world, 9, A2, 4, 3990);
     expect(world, PROOF_LATE, "overlap",
-           "its lease was over, and its processes ended when another one "
-           "began, as far as that clock tells");
+           "its lease was over, and its processes stopped when the next owner "
+           "started, within the clock's precision");
 }
 
 /* Another run took its lease; that the first one had ended nobody says. */

@@ -136,7 +136,7 @@ static void nothing_may_be_missing_behind_the_snapshot(void **state)
     assert_err(fixture_open(fixture), ERR_CORRUPT);
     memcpy(text, fixture->error.data, fixture->error.size);
     text[fixture->error.size] = '\0';
-    assert_non_null(strstr(text, "no whole snapshot covers"));
+    assert_non_null(strstr(text, "no complete snapshot covers"));
     assert_non_null(strstr(text, "up to 20"));
     fixture->covered = 0;
     assert_err(fixture_open(fixture), ERR_CORRUPT);

@@ -143,7 +143,7 @@ static void a_mark_of_another_time_is_damage(void **state)
 
     for (uint64_t number = 1; number < newest - 1; number++) {
         mark(fixture, number);
-        assert_refused(fixture, "does not go with the others");
+        assert_refused(fixture, "does not match the other files");
     }
     mark(fixture, newest + 1);
     assert_refused(fixture, "is missing");

@@ -179,7 +179,7 @@ static void a_refusal_names_file_offset_and_remedy(void **state)
                    record_offset(1));
     assert_ptr_equal(strstr(text, expected), text);
     assert_non_null(strstr(text, "record 2 "));
-    assert_non_null(strstr(text, "docs/operations.md"));
+    assert_non_null(strstr(text, "troubleshooting.md"));
 }
 
 static void a_flip_inside_one_write_is_damage_too(void **state)
