@@ -99,7 +99,6 @@ static int read_string(struct etf_reader *reader,
     return rv;
 }
 
-/* An integer stands for its decimal digits. */
 static int read_integer(struct etf_reader *reader,
                         uint8_t text[REGISTRY_ID_SIZE_MAX],
                         struct bytes *ret_id)
@@ -130,7 +129,6 @@ int arguments_id(struct bytes raw, const char *what,
 
     if (etf_read_binary(&reader, &id) != 0 &&
         etf_read_atom(&reader, &id) != 0 &&
-        read_integer(&reader, text, &id) != 0 &&
         read_string(&reader, text, &id) != 0) {
         return arguments_fail(reason, what);
     }
@@ -139,6 +137,17 @@ int arguments_id(struct bytes raw, const char *what,
     }
     *ret_id = id;
     return 0;
+}
+
+int arguments_sandbox_id(struct bytes raw, const char *what,
+                         uint8_t text[REGISTRY_ID_SIZE_MAX],
+                         struct bytes *ret_id, struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    return read_integer(&reader, text, ret_id) == 0
+               ? 0
+               : arguments_id(raw, what, text, ret_id, reason);
 }
 
 int arguments_node(struct bytes raw, struct api_request *request,

@@ -34,6 +34,11 @@ int arguments_id(struct bytes raw, const char *what,
                  uint8_t text[REGISTRY_ID_SIZE_MAX], struct bytes *ret_id,
                  struct buf *reason) MUST_USE;
 
+/* As arguments_id(), and an integer stands for its decimal digits. */
+int arguments_sandbox_id(struct bytes raw, const char *what,
+                         uint8_t text[REGISTRY_ID_SIZE_MAX],
+                         struct bytes *ret_id, struct buf *reason) MUST_USE;
+
 /* Reads a list of different node names (atoms), at most API_NODES_MAX. */
 int arguments_nodes(struct bytes raw, struct bytes *ret_nodes,
                     struct buf *reason) MUST_USE;

@@ -220,8 +220,8 @@ static int read_after(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
     if (request->type != API_NAMES) {
-        return arguments_id(raw, "after", request->text[1], &request->after,
-                            reason);
+        return arguments_sandbox_id(raw, "after", request->text[1],
+                                    &request->after, reason);
     }
     if (raw.size > REGISTRY_NAME_SIZE_MAX) {
         return arguments_fail(reason, "after");

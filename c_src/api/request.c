@@ -54,7 +54,8 @@ static int take_pid(struct bytes raw, struct api_request *request,
 static int take_id(struct bytes raw, struct api_request *request,
                    struct buf *reason)
 {
-    int rv = arguments_id(raw, "id", request->text[0], &request->id, reason);
+    int rv =
+        arguments_sandbox_id(raw, "id", request->text[0], &request->id, reason);
 
     if (rv == 0 && registry_id_is_reserved(request->id)) {
         rv = arguments_fail(reason, "id");

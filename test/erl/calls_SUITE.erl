@@ -61,7 +61,7 @@ what_does_not_run_has_no_process(Config) ->
         catch quorate:send(Name, hello)
     end)),
     [?assertEqual({error, {badarg, What}}, quorate_ct:call(W, quorate, await_sandbox, [a, Options]))
-     || {What, Options} <- [{timeout, #{timeout => 0}}, {options, []}]].
+     || {What, Options} <- [{timeout, #{timeout => 0}}, {options, none}]].
 
 a_start_is_waited_for(Config) ->
     [W1, W2] = ?config(workers, Config),

@@ -337,7 +337,7 @@ badarg_is_an_answer(Config) ->
              ?assertEqual(Shape, gen_server:call({quorate, M}, {Mod, Fun, Args}))
          end || {Mod, Fun, Args} <- [{quorate, sandbox, [<<>>]}, {quorate, sandbox, [{1}]},
                                      {quorate, sandbox, [<<"a">>, not_a_map]},
-                                     {quorate, stop_sandbox, [42]},
+                                     {quorate, stop_sandbox, [4.2]},
                                      {state_replicator, replicate_state, [<<"a">>, -1, x]},
                                      {state_replicator, replicate_state, [<<"a">>, 1 bsl 63, x]},
                                      {consistency_manager, register, [n, not_a_pid, #{}]},

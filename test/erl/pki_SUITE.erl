@@ -320,7 +320,7 @@ usage(Config) ->
                 [{["pki"], "`pki init`"}, {["pki", "isue"], "did you mean 'pki issue'"},
                  {["pik"], "did you mean 'pki'"}, {["cookie"], "`cookie new`"},
                  {["pki", "init"], "needs --dir"}, {["pki", "issue", "--dir", Dir], "NAME@HOST"},
-                 {["pki", "show"], "FILE|DIR"}, {["pki", "show", "a", "b"], "an unexpected argument"},
+                 {["pki", "show"], "FILE|DIR"}, {["pki", "show", "a", "b"], "unexpected argument"},
                  {["pki", "init", "--dir", Dir, "--days", "0"], "--days"},
                  {["pki", "init", "--dir", Dir, "--days", "36501"], "--days"},
                  {["pki", "init", "--dir", Dir, "--cluster", "a/b"], "a/b"},

@@ -21,7 +21,7 @@ const struct metric calls_metrics[] = {
      "Calls forwarded to the leader.", .read = read_forwarded},
     {"quorate_calls_badarg_total", METRIC_COUNTER, METRIC_COUNT,
      "Calls refused for a wrong argument or option, such as an unknown "
-     "resource, or demands that contradict each other.",
+     "resource, or contradictory placement constraints.",
      .read = read_bad_calls},
     {0},
 };

@@ -47,7 +47,7 @@ const struct metric consensus_metrics[] = {
      "Time from the proposal of an entry to its application, on the leader.",
      .read = read_commits, .is_main = true},
     {"quorate_log_flush_duration_seconds", METRIC_HISTOGRAM,
-     METRIC_MICROSECONDS, "Time to write and flush entries to disk.",
+     METRIC_MICROSECONDS, "Time to write and fsync entries to disk.",
      .read = read_flushes, .is_main = true},
     {"quorate_log_full", METRIC_GAUGE, METRIC_COUNT,
      "1 if there is no disk space for the log, so that writes wait.",

@@ -250,8 +250,8 @@ METRIC_READ(clusters_apart, merging_count_apart(node))
 
 const struct metric merging_metrics[] = {
     {"quorate_clusters_apart", METRIC_GAUGE, METRIC_COUNT,
-     "Other clusters of connected nodes that can't become one with this one by "
-     "themselves.",
+     "Clusters of connected nodes that can't be merged with this cluster "
+     "automatically.",
      .read = read_clusters_apart, .status = "clusters_apart"},
     {0},
 };

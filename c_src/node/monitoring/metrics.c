@@ -89,7 +89,7 @@ const struct metric monitoring_metrics[] = {
      "Resident memory of this process.", .read = read_memory,
      .status = "memory_bytes", .is_main = true},
     {"quorate_cpu_seconds_total", METRIC_COUNTER, METRIC_MICROSECONDS,
-     "Processor time used by this process.", .read = read_cpu, .is_main = true},
+     "CPU time used by this process.", .read = read_cpu, .is_main = true},
     {"quorate_certificate_expiry_timestamp_seconds", METRIC_GAUGE,
      METRIC_SECONDS,
      "Unix time at which the certificate of this member expires.",

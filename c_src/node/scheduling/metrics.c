@@ -53,30 +53,29 @@ const struct metric scheduling_metrics[] = {
      "Failed starts of sandboxes, counted by the leader.",
      .read = read_start_failures},
     {"quorate_sandbox_starts_refused_total", METRIC_COUNTER, METRIC_COUNT,
-     "Starts that a worker refused, since it had no memory, processor or slot "
-     "left, counted by the leader.",
+     "Starts that a worker refused, since it had no memory, CPU or slot left, "
+     "counted by the leader.",
      .read = read_refusals},
     {"quorate_calls_no_capacity_total", METRIC_COUNTER, METRIC_COUNT,
-     "Calls for which no worker had room, or what the sandbox demands, "
-     "counted by the leader.",
+     "Calls for which no worker had the capacity or met the placement "
+     "constraints, counted by the leader.",
      .read = read_no_capacity},
     {"quorate_clock_jumps_total", METRIC_COUNTER, METRIC_COUNT,
      "Times that the clock of this host was set by more than a second.",
      .read = read_clock_jumps},
     {"quorate_sandbox_moves_total", METRIC_COUNTER, METRIC_COUNT,
-     "Sandboxes that moved to another worker, by hand, from a drained one, or "
-     "for an even load, counted by the leader.",
+     "Sandboxes that moved to another worker, manually, in a drain or by "
+     "rebalancing, counted by the leader.",
      .read = read_moves},
     {"quorate_sandbox_moves_failed_total", METRIC_COUNTER, METRIC_COUNT,
-     "Sandboxes that were to move, and stayed, since their last state could "
-     "not be saved, counted by the leader.",
+     "Moves that were canceled because the final state could not be saved, "
+     "counted by the leader.",
      .read = read_moves_failed},
     {"quorate_sandboxes_moving", METRIC_GAUGE, METRIC_COUNT,
      "Sandboxes that are about to move to another worker.", .read = read_moving,
      .status = "moving"},
     {"quorate_rebalancing_paused_seconds", METRIC_GAUGE, METRIC_COUNT,
-     "Time for which no sandbox plan, run or pause rebalancing, by "
-     "`load_rebalancer:pause/1`; 0: no pause.",
+     "Time until paused rebalancing resumes; 0: not paused.",
      .read = read_paused_s, .status = "rebalancing_paused_s"},
     {0},
 };

@@ -37,7 +37,7 @@ const struct metric states_metrics[] = {
      "States that this member, as leader, has moved to other replicas.",
      .read = read_states_moved},
     {"quorate_states_flush_duration_seconds", METRIC_HISTOGRAM,
-     METRIC_MICROSECONDS, "Time to write and flush a batch of states to disk.",
+     METRIC_MICROSECONDS, "Time to write and fsync a batch of states to disk.",
      .read = read_flushes, .is_main = true},
     {"quorate_states_written_total", METRIC_COUNTER, METRIC_COUNT,
      "State requests in flushed batches.", .read = read_requests},

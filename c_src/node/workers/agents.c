@@ -230,7 +230,7 @@ void agents_leave(struct node *node)
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
         if (agent->link != NULL) {
             peer_cut(agent->link->peer,
-                     "this member was removed or is outdated");
+                     "this member can no longer serve workers");
         }
     }
 }

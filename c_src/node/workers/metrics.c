@@ -28,9 +28,8 @@ METRIC_READ(provisional, workers_count_provisional(node))
 
 const struct metric workers_metrics[] = {
     {"quorate_sandbox_moves_forbidden_total", METRIC_COUNTER, METRIC_COUNT,
-     "Sandboxes of workers of this member that were to move, and stayed, since "
-     "the module in their option `allow_move` said no, crashed or was too "
-     "slow.",
+     "Moves on this member's workers that an `allow_move` callback vetoed, or "
+     "canceled by crashing or timing out.",
      .read = read_moves_forbidden, .status = "moves_forbidden"},
     {"quorate_workers", METRIC_GAUGE, METRIC_COUNT, "Workers with a lease.",
      .read = read_workers, .status = "workers", .is_main = true},
@@ -39,18 +38,19 @@ const struct metric workers_metrics[] = {
      "name.",
      .read = read_workers_refused, .status = "workers_refused"},
     {"quorate_workers_hung_total", METRIC_COUNTER, METRIC_COUNT,
-     "Workers of this member that did not end their lease in time.",
+     "Workers of this member that did not stop their sandboxes when their "
+     "lease expired.",
      .read = read_workers_hung, .status = "workers_hung"},
     {"quorate_workers_killed_total", METRIC_COUNTER, METRIC_COUNT,
      "Hung workers killed by this member.", .read = read_workers_killed,
      .status = "workers_killed"},
     {"quorate_load_reports_wrong_total", METRIC_COUNTER, METRIC_COUNT,
-     "Reports of workers of this member that were ignored, since a figure was "
-     "missing or not between 0 and 100.",
+     "Load reports of this member's workers that were ignored, because a value "
+     "was missing or not between 0 and 100.",
      .read = read_loads_wrong},
     {"quorate_load_reports_jumped_total", METRIC_COUNTER, METRIC_COUNT,
-     "Reports of workers of this member with a figure that was 50 points away "
-     "from those before and after it, and so had no effect.",
+     "Load reports of this member's workers that were ignored as outliers (50 "
+     "points from the reports before and after).",
      .read = read_loads_jumped},
     {"quorate_workers_without_load", METRIC_GAUGE, METRIC_COUNT,
      "Workers with a lease that have not reported their load for 15 s. They "

@@ -177,8 +177,9 @@ static void bad_values_are_refused(void **state)
     const char *many[2 * (OPTIONS_SANS_MAX + 1) + 1] = {NULL};
 
     assert_err(READ(fixture, "pki", "issue", "--role", "king"), ERR_BADARG);
-    assert_error(fixture, "--role: 'king' is no role; give member, worker or "
-                          "client");
+    assert_error(fixture,
+                 "--role: 'king' is not a role; give member, worker or "
+                 "client");
     assert_err(READ(fixture, "pki", "issue", "--name", "king"), ERR_BADARG);
     assert_err(READ(fixture, "pki", "issue", "--days", "36501"), ERR_BADARG);
     assert_err(READ(fixture, "pki", "issue", "--force=x"), ERR_BADARG);

@@ -242,7 +242,7 @@ static void verify_tells_a_torn_tail_from_damage(void **state)
     output = verify(fixture);
     assert_int_equal(output.code, CLI_EXIT_DATAERR);
     assert_true(has(&output, "0000000000000001.wal: offset 136: record 2 is "
-                             "not good"));
+                             "invalid"));
     assert_true(has(&output, "troubleshooting.md"));
     assert_false(has(&output, "the log is intact"));
     buf_close(&output.text);

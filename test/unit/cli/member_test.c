@@ -155,7 +155,7 @@ static void a_failure_says_what_to_do(void **state)
     etf_put_atom(&term, "error");
     etf_put_atom(&term, "busy");
     assert_non_null(
-        strstr(member_advice(buf_bytes(&term), &code), "under way"));
+        strstr(member_advice(buf_bytes(&term), &code), "in progress"));
     assert_int_equal(code, CLI_EXIT_TEMPFAIL);
     buf_clear(&term);
     etf_put_tuple(&term, 2);

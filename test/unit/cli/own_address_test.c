@@ -67,7 +67,7 @@ static void name_that_leads_to_the_loopback_serves_this_host_alone(void **state)
     assert_int_equal(own_address_find(&fixture->settings, &fixture->error),
                      CLI_EXIT_CONFIG);
     assert_non_null(memmem(fixture->error.data, fixture->error.size,
-                           "nobody else reaches 2130706433:1", 32));
+                           "other hosts cannot reach 2130706433:1", 37));
 }
 
 int main(void)
