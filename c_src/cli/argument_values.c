@@ -80,7 +80,7 @@ int arguments_check_words(struct options *options, struct buf *error)
 
         if (bytes_is(kind, "ID")) {
             rv = check_id(local->words[i], error);
-        } else if (memchr(kind.data, '@', kind.size) != NULL) {
+        } else if (strncmp(operand, "NAME@", 5) == 0) {
             rv = trim(local, &local->words[i], error);
             rv = rv != 0 ? rv
                          : text_check(bytes_of_string(local->words[i]), error);

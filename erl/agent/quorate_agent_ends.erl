@@ -64,7 +64,7 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
                                  quorate_agent_reports:tell_asked(failed, killed, Box, S)
                          end, State, Boxes),
     ok = delete(Boxes),
-    logger:warning("quorate: lease over (~0tp), ~b sandboxes killed, ~b go on",
+    logger:warning("quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
                    [Why, length(Boxes), quorate_sandbox_table:size(Table1)]),
     State1#state{table = Table1}.
 

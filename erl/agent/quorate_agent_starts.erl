@@ -34,7 +34,8 @@ provisional(Order, #state{serves = Serves, lease = Lease, table = Table} = State
 -spec has_booted(#state{}) -> #state{}.
 has_booted(#state{serves = own, held = Held} = State) ->
     ok = quorate_node_table:put_booting(false),
-    logger:info("quorate: the system has started, ~b sandboxes have waited", [map_size(Held)]),
+    logger:info("quorate: the system has started, starting ~b sandboxes that were "
+                "waiting", [map_size(Held)]),
     release_held(quorate_agent_reports:serve(all, State));
 has_booted(State) ->
     State.
@@ -200,7 +201,8 @@ take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
     ok = quorate_sandbox:take_over(Sandbox, Epoch),
     {Report, Table} = quorate_sandbox_table:take_over(Box, Epoch, State#state.table),
     ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
-    logger:notice("quorate: sandbox ~ts goes on under epoch ~b, after ~b", [Id, Epoch, Before]),
+    logger:notice("quorate: sandbox ~ts keeps running under epoch ~b (previously "
+                  "~b)", [Id, Epoch, Before]),
     quorate_agent_reports:report(Report, State#state{table = Table}).
 
 %% Reports a provisional start to the members that asked for it, and offers the sandbox if
