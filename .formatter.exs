@@ -1,2 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-[inputs: ["mix.exs", ".formatter.exs", "erl/elixir/**/*.ex", "test/**/*.{ex,exs}"]]
+[
+  inputs:
+    ["mix.exs", ".formatter.exs", "erl/elixir/**/*.ex", "test/**/*.{ex,exs}"] ++
+      ["examples/*/mix.exs", "examples/*/{lib,test}/**/*.{ex,exs}"]
+]

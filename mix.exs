@@ -48,6 +48,8 @@ defmodule Quorate.MixProject do
       erlc_options: [:debug_info] ++ if(strict?(), do: [:warnings_as_errors], else: []),
       elixirc_paths: ["erl/elixir"],
       elixirc_options: [warnings_as_errors: strict?()],
+      # Mix tasks run where Mix is; a release must not depend on it.
+      xref: [exclude: [Mix, Mix.Generator, Mix.Project, Mix.Task]],
       test_paths: ["test/elixir"],
       deps: [],
       package: package()
@@ -71,7 +73,7 @@ defmodule Quorate.MixProject do
       build_tools: ["rebar3", "mix"],
       files:
         ~w(erl c_src priv packaging Makefile .ci rebar.config mix.exs) ++
-          ~w(README.md CHANGELOG.md LICENSE),
+          ~w(README.md CHANGELOG.md usage-rules.md LICENSE),
       exclude_patterns: ["priv/quorate"]
     ]
   end

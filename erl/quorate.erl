@@ -916,8 +916,9 @@ child_spec(Settings) ->
 
 %% @doc Starts the embedded member, if one is configured, and attaches this node as a worker.
 %% `Settings' override the application environment; see docs/reference/settings.md.
--spec start_link([{atom(), term()}]) -> {ok, pid()} | {error, term()}.
-start_link(Settings) -> quorate_sup:start_link(quorate_app:settings(Settings)).
+%% Returns `ignore' if the application has already started Quorate with the same settings.
+-spec start_link([{atom(), term()}]) -> {ok, pid()} | ignore | {error, term()}.
+start_link(Settings) -> quorate_app:start_link(Settings).
 
 %% Internals
 

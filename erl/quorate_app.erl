@@ -5,7 +5,7 @@
 -module(quorate_app).
 -behaviour(application).
 
--export([start/2, stop/1, settings/1]).
+-export([start/2, stop/1, start_link/1, settings/1]).
 
 -spec start(application:start_type(), term()) -> {ok, pid()} | {error, term()}.
 start(_, _) ->
@@ -19,6 +19,15 @@ start(_, _) ->
 -spec stop(term()) -> ok.
 stop(_) ->
     ok.
+
+%% @doc See {@link quorate:start_link/1}.
+-spec start_link(quorate_config:settings() | map()) -> {ok, pid()} | ignore | {error, term()}.
+start_link(Given) ->
+    Settings = settings(Given),
+    case lists:any(fun is_of_application/1, [whereis(quorate_sup), whereis(quorate_starter)]) of
+        true -> already_started(Settings =:= settings([]));
+        false -> quorate_sup:start_link(Settings)
+    end.
 
 %% @doc Returns the settings of the application's environment, with these in their place.
 -spec settings(quorate_config:settings() | map()) -> quorate_config:settings() | term().
@@ -43,6 +52,20 @@ autostart(Settings) ->
         {ok, [{autostart, Start}]} when is_boolean(Start) -> Start;
         _ -> {error, lists:flatten(io_lib:format("quorate: autostart is true or false, not ~0tp",
                                                  [Given]))}
+    end.
+
+is_of_application(Pid) ->
+    is_pid(Pid) andalso application:get_application(Pid) =:= {ok, quorate}.
+
+already_started(true) ->
+    ignore;
+already_started(false) ->
+    Text = "quorate: the application quorate has started Quorate already, with other settings; "
+           "set its autostart to false (config :quorate, autostart: false), or move the settings "
+           "to its environment",
+    case is_alive() of
+        true -> {error, Text};
+        false -> logger:warning(Text), ignore % Tests and tasks keep running.
     end.
 
 pairs(Given) when is_map(Given) -> maps:to_list(Given);

@@ -6,7 +6,7 @@
 -module(quorate_sup).
 -behaviour(supervisor).
 
--export([start_link/1, start_empty/0]).
+-export([start_link/1, start_empty/0, start_member/1, start_local/2]).
 -export([init/1]).
 
 %% How long the start waits for a lease. Voters of a new cluster may start in any order, so a
@@ -14,26 +14,58 @@
 -define(ATTACH_MS, 5000).
 %% Time for the last checkpoints and the ends of the sandboxes.
 -define(HANDOVER_MS, 15000).
+-define(CLUSTER_ONLY, [quorate_neighbours, quorate_load, quorate_heaviest]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
 %% lease. An error is one line that says what to do.
 %%
-%% A node without a name can't be a worker. Its applications start all the same, since it may
-%% only run tests or a migration.
+%% A node without a name can't be a worker of a cluster. Its applications start all the same,
+%% since it may only run tests or a migration, or get its name later.
 -spec start_link(quorate_config:settings()) -> {ok, pid()} | {error, term()}.
 start_link(Settings) ->
-    case is_alive() of
-        true ->
-            case prepare(Settings) of
-                {ok, Config} -> start_checked(Config);
-                {error, Text} -> {error, Text}
+    case quorate_mode:choose(setting(member, Settings, embedded), quorate_mode:facts()) of
+        member ->
+            start_member(Settings);
+        {local, no_name} ->
+            case start_unnamed(Settings, child(start_local, [Settings, no_name])) of
+                {error, [_ | _] = Text} ->
+                    logger:warning("~ts; until then Quorate is idle on this node", [Text]),
+                    start_unnamed(Settings, none);
+                Started ->
+                    Started
             end;
-        false ->
+        {local, Why} ->
+            start_local(Settings, Why);
+        idle ->
             logger:notice("quorate: this node is not distributed, so Quorate is idle here; to "
                           "change that start the node with a name and a cookie (erl -sname NAME "
                           "-setcookie COOKIE, iex --sname NAME --cookie COOKIE), to silence this "
                           "set autostart to false"),
-            start_empty()
+            start_unnamed(Settings, none);
+        unsupported ->
+            {error, "quorate: a member runs only on Linux; on this system set member to local "
+                    "for a single node, or to {existing, Nodes}"}
+    end.
+
+%% @doc Starts the parts of a worker in a cluster.
+-spec start_member(quorate_config:settings()) -> {ok, pid()} | {error, term()}.
+start_member(Settings) ->
+    case prepare(Settings) of
+        {ok, Config} -> start_checked(Config);
+        {error, Text} -> {error, Text}
+    end.
+
+%% @doc Starts the parts of a worker in local mode.
+-spec start_local(quorate_config:settings(), setting | no_name | no_linux) ->
+          {ok, pid()} | {error, term()}.
+start_local(Settings, Why) ->
+    case prepare_local(Settings) of
+        {ok, #{local := Place} = Config} ->
+            Started = start_checked(Config),
+            _ = element(1, Started) =:= ok andalso log_local(Why, Place),
+            Started;
+        {error, Text} ->
+            {error, Text}
     end.
 
 %% @doc Starts an empty supervisor, for `autostart => false'.
@@ -41,15 +73,24 @@ start_link(Settings) ->
 start_empty() ->
     started(supervisor:start_link(?MODULE, empty)).
 
--spec init(quorate_config:config() | empty) ->
+-spec init(map() | empty | {unnamed, [supervisor:child_spec()]}) ->
           {ok, {supervisor:sup_flags(), [supervisor:child_spec()]}}.
 init(empty) ->
     {ok, {#{}, []}};
+init({unnamed, Children}) ->
+    {ok, {#{intensity => 0}, Children}};
+%% Local mode keeps names and owners in memory, so its parts can only restart together.
+init(#{local := Place} = Config) ->
+    {ok, {Flags, Children}} = init(maps:remove(local, Config)),
+    {ok, {Flags#{strategy => one_for_all},
+          [#{id => quorate_local, start => {quorate_local, start_link, [Place]}}
+           | [Child || #{id := Id} = Child <- Children, not lists:member(Id, ?CLUSTER_ONLY)]]}};
 init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
        cluster := Cluster, lookups := Lookups, max_load := MaxLoad}) ->
     ok = quorate_node_table:new(),
     ok = quorate_checkpoint_health:new(),
     ok = quorate_lease_end:new(),
+    ok = quorate_server_table:new(),
     ok = quorate_name_cache:new(),
     ok = quorate_lookup:set(Lookups),
     _ = quorate_telemetry:find(),
@@ -78,11 +119,71 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
 
 %% Internals
 
+setting(Key, Settings, Default) ->
+    case is_list(Settings) andalso lists:keyfind(Key, 1, Settings) of
+        {Key, Given} ->
+            case quorate_setting:normalize([{Key, Given}]) of
+                {ok, Pairs} -> proplists:get_value(Key, Pairs, Default);
+                {error, _} -> Given % quorate_config says what is wrong with it
+            end;
+        _ ->
+            Default
+    end.
+
+start_unnamed(Settings, Local) ->
+    Children = #{member => child(start_member, [Settings]), local => Local},
+    Starter = #{id => quorate_starter, start => {quorate_starter, start_link, [Children]}},
+    started(supervisor:start_link(?MODULE, {unnamed, [Local || Local =/= none] ++ [Starter]})).
+
+child(Function, Args) ->
+    #{id => ?MODULE, start => {?MODULE, Function, Args}, type => supervisor}.
+
+defaults() ->
+    #{data_dir => fun quorate_data_dir:default/1, host => fun host_address/1,
+      temporary => fun quorate_data_dir:temporary/0, owner => fun quorate_data_dir:owner/1}.
+
 prepare(Settings) ->
-    Defaults = #{data_dir => fun quorate_data_dir:default/1, host => fun host_address/1,
-                 temporary => fun quorate_data_dir:temporary/0,
-                 owner => fun quorate_data_dir:owner/1},
-    find_program(check_tls(quorate_config:read(Settings, node(), Defaults))).
+    find_program(check_tls(quorate_config:read(Settings, node(), defaults()))).
+
+%% For the agent, local mode is an existing member named `local'.
+prepare_local(Settings) when is_list(Settings) ->
+    Worker = Settings ++ [{member, {existing, [local]}}, {ownership_journal, off}],
+    case {quorate_config:read(Worker, node(), defaults()), local_dir(Settings)} of
+        {{ok, #{max_load := MaxLoad} = Config}, {ok, Place}} ->
+            {ok, Config#{local => Place, max_load := maps:merge(#{memory => 100}, MaxLoad)}};
+        {{ok, _}, Error} -> Error;
+        {Error, _} -> Error
+    end;
+prepare_local(Settings) ->
+    quorate_config:read(Settings, node(), defaults()).
+
+local_dir(Settings) ->
+    try
+        case setting(data_dir, Settings, default) of
+            Named when Named =:= default; Named =:= temporary ->
+                {ok, quorate_data_dir:local(Named)};
+            Given ->
+                Defaults = (defaults())#{host := fun(_) -> "127.0.0.1" end},
+                case quorate_config:read([{data_dir, Given}], node(), Defaults) of
+                    {ok, #{own := #{data_dir := Dir}}} -> {ok, quorate_data_dir:local(Dir)};
+                    {error, Text} -> {error, Text}
+                end
+        end
+    catch
+        error:_ -> {error, "quorate: HOME is not set, so no data directory is known; set data_dir"}
+    end.
+
+%% Tests print nothing.
+log_local(_, {temporary, _}) ->
+    ok;
+log_local(Why, {durable, Dir}) ->
+    {Level, Text} = case Why of
+                        setting -> {info, "member is local"};
+                        no_name -> {notice, "this node has no name"};
+                        no_linux -> {notice, "a member runs only on Linux"}
+                    end,
+    logger:log(Level, "quorate: local mode, because ~ts; states are not replicated, and are kept "
+                      "in ~ts", [Text, Dir]).
 
 %% A node with TLS can't connect to a member without it.
 check_tls({ok, #{own := #{tls := none, name := Name}}} = Result) ->
@@ -124,6 +225,7 @@ prepare_dir(#{own := none}) -> ok.
 
 started({ok, Pid}) -> {ok, Pid};
 started({error, {shutdown, {failed_to_start_child, _, {shutdown, Text}}}}) -> {error, Text};
+started({error, {shutdown, {failed_to_start_child, ?MODULE, Reason}}}) -> {error, Reason};
 started({error, Reason}) -> {error, Reason};
 started(ignore) -> {error, ignore}.
 

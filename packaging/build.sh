@@ -30,6 +30,13 @@ none)
     ;;
 esac
 
+system=$(uname -s)
+if [ "$system" != Linux ]; then
+    echo "quorate: the member's program runs only on Linux, and is not built on" \
+        "$system; under Mix and rebar3 this node uses local mode"
+    exit 0
+fi
+
 # The caller may itself be run by make, or by a service that builds, and
 # have variables of these names that mean something else.
 unset MAKEFLAGS MAKELEVEL MFLAGS BUILD MODE SAN FOLDERS V WERROR

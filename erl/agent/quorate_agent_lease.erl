@@ -98,7 +98,7 @@ left(Until) -> max(0, Until - quorate_os:clock()).
 effect({monitor, Member}, State) ->
     ok = unwatch(State),
     State1 = connect(Member, State),
-    State1#state{watched = {erlang:monitor(process, {quorate, Member}), Member}};
+    State1#state{watched = {erlang:monitor(process, quorate_mode:address(Member)), Member}};
 effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     Body = #{pid => self(), incarnation => Incarnation, clock => Clock,
              capacity => State#state.capacity, os => State#state.os,
@@ -200,7 +200,7 @@ start_timer(Delay) -> erlang:start_timer(Delay, self(), tick).
 %% does it. Connecting may take long. Messages sent meanwhile are lost, and sent again.
 connect(Member, #state{connecting = Connecting} = State) ->
     case application:get_env(kernel, dist_auto_connect) =:= undefined
-        orelse lists:member(Member, nodes(connected))
+        orelse lists:member(Member, [local | nodes(connected)])
         orelse is_under_way(maps:get(Member, Connecting, undefined)) of
         true ->
             State;

@@ -11,7 +11,7 @@
 %% @doc Sends a message to a member, after all earlier reports. Never blocks.
 -spec say(node(), atom(), term(), #state{}) -> #state{}.
 say(Member, Kind, Body, #state{unsent = undefined, sender = Sender} = State) ->
-    ok = quorate_sender:say(Sender, {quorate, Member}, {quorate, ?VERSION, Kind, Body}),
+    ok = quorate_sender:say(Sender, quorate_mode:address(Member), {quorate, ?VERSION, Kind, Body}),
     State;
 say(Member, started, Body, #state{unsent = {Member, Bodies}} = State) ->
     flush(State#state{unsent = {Member, [Body | Bodies]}});

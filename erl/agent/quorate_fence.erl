@@ -272,7 +272,7 @@ say(_, _, _, 0) ->
     ok;
 say(Kind, Member, Incarnation, Tries) ->
     Body = #{incarnation => Incarnation},
-    case erlang:send({quorate, Member}, {quorate, ?VERSION, Kind, Body},
+    case erlang:send(quorate_mode:address(Member), {quorate, ?VERSION, Kind, Body},
                      [nosuspend, noconnect]) of
         nosuspend ->
             receive after ?SAY_AGAIN_MS -> ok end,

@@ -15,7 +15,7 @@ start_link() ->
     proc_lib:spawn_opt(?MODULE, init, [], [link, {priority, high}]).
 
 %% @doc Sends a message to a registered process of another node, in the order of the calls.
--spec say(pid(), {atom(), node()}, term()) -> ok.
+-spec say(pid(), {atom(), node()} | atom(), term()) -> ok.
 say(Sender, To, Message) ->
     Sender ! {to, To, Message},
     ok.

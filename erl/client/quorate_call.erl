@@ -63,6 +63,7 @@ untimed(repeatable, Module, Function, Args, Timeout) -> repeatable(Module, Funct
 untimed(once, Module, Function, Args, Timeout) -> once(Module, Function, Args, Timeout).
 
 call(Mode, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
+    ok = quorate_mode:await_member(Timeout),
     told(Mode, Request, quorate_node_table:members(), Timeout);
 call(_, _, _) ->
     {error, {badarg, timeout}}.
@@ -92,6 +93,13 @@ answer(lost, once, _, _, _) -> {error, timeout};
 answer(lost, {_, First}, Request, Others, Until) -> next({repeated, First}, Request, Others, Until);
 answer(late, _, _, _, _) -> {error, timeout}.
 
+attempt(Request, local, Left) ->
+    try
+        {answer, gen_server:call(quorate_mode:address(local), Request, Left)}
+    catch
+        exit:{noproc, _} -> unsent;
+        exit:_ -> late
+    end;
 attempt(Request, Member, Left) ->
     case quorate_connection:call(Member, Request, Left) of
         closed -> connect_and_send(Request, Member, Left);

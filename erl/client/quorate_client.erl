@@ -38,7 +38,7 @@ timeout(_) -> ?TIMEOUT_MS.
 %% @doc Returns why this node has no member to ask.
 -spec no_member() -> no_member | not_distributed.
 no_member() ->
-    case is_alive() of
+    case quorate_mode:can_call() of
         true -> no_member;
         false -> not_distributed
     end.

@@ -9,6 +9,7 @@
 %%   member       embedded (default): a member beside this node
 %%                {supervised, #{name, data_dir, listen, members, join, daemon_path}}
 %%                {existing, [Node]}: members that run by themselves
+%%                local: none; this node alone keeps the states (quorate_local)
 %%   name         node name of the own member; that of the one that data_dir belongs
 %%                to, else quorate-<this node's name>
 %%   members      [{Name, {Address, Port}}], the first voters, the own one too
@@ -137,7 +138,8 @@ member(embedded, Settings, Node, Defaults) ->
 member({supervised, Own}, Settings, Node, Defaults) ->
     own(maps:merge(Settings, known(Own, ?MEMBER_SETTINGS)), Node, Defaults);
 member(Other, _, _, _) ->
-    invalid("member is embedded, {supervised, Settings} or {existing, Nodes}, not ~0tp", [Other]).
+    invalid("member is embedded, local, {supervised, Settings} or {existing, Nodes}, not ~0tp",
+            [Other]).
 
 own(#{data_dir := temporary} = Settings, Node, #{temporary := Temporary} = Defaults) ->
     own(Settings#{data_dir := default_dir(fun(_) -> Temporary() end, Node)}, Node, Defaults);

@@ -12,6 +12,7 @@
 -module(quorate_data_dir).
 
 -export([default/1, temporary/0, prepare/1, owner/1, is_alone/1, begins_anew/1, is_in_use/1]).
+-export([local/1]).
 
 %% @doc Returns the default directory: below the user's data directory, or a temporary one
 %% under `mix test'.
@@ -26,6 +27,20 @@ default(Node) ->
 -spec temporary() -> file:filename_all().
 temporary() ->
     filename:join([user_dir(), "temporary", os:getpid() ++ "-" ++ run()]).
+
+%% @doc Returns the directory of local mode for the setting `data_dir'. By default a node without
+%% a name has one for each working directory, that is for each project.
+-spec local(default | temporary | file:filename_all()) ->
+          {durable | temporary, file:filename_all()}.
+local(temporary) ->
+    {temporary, filename:join([user_dir(), "local", "temporary", os:getpid() ++ "-" ++ run()])};
+local(default) ->
+    case is_mix_test() of
+        true -> local(temporary);
+        false -> {durable, filename:join([user_dir(), "local", local_name(node())])}
+    end;
+local(Dir) ->
+    {durable, filename:join(Dir, "local")}.
 
 %% @doc Prepares the directory before the own member starts. Warns of unused data beside it,
 %% unless the user chose the directory.
@@ -82,6 +97,12 @@ is_in_use(Dir) ->
 %% Internals
 
 user_dir() -> filename:basedir(user_data, "quorate").
+
+local_name(nonode@nohost) ->
+    {ok, Cwd} = file:get_cwd(),
+    filename:basename(Cwd) ++ "-" ++ integer_to_list(erlang:phash2(Cwd, 1 bsl 32), 36);
+local_name(Node) ->
+    atom_to_list(Node).
 
 %% Mix is loaded where it runs tests, and in no release.
 is_mix_test() ->

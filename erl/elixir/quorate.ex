@@ -97,9 +97,10 @@ defmodule Quorate do
 
   @doc """
   Starts the embedded member, if one is configured, and attaches this node as a worker. `settings`
-  override the [application environment](settings.md).
+  override the [application environment](settings.md). Returns `:ignore` if the application
+  has already started Quorate with the same settings.
   """
-  @spec start_link(keyword()) :: {:ok, pid()} | {:error, term()}
+  @spec start_link(keyword()) :: {:ok, pid()} | :ignore | {:error, term()}
   defdelegate start_link(settings \\ []), to: :quorate
 
   @doc """

@@ -17,7 +17,8 @@
 register(Name, Pid, Meta) ->
     %% All calls of one registration share a deadline.
     Until = erlang:monotonic_time(millisecond) + ?TIMEOUT_MS,
-    case is_alive() andalso register_once(Name, Pid, Meta, Until) of
+    ok = quorate_mode:await_member(?TIMEOUT_MS),
+    case quorate_mode:can_call() andalso register_once(Name, Pid, Meta, Until) of
         false ->
             {error, not_distributed};
         {error, {already_exists, Other}} ->

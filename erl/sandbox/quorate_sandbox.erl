@@ -250,6 +250,9 @@ watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) 
 failed(Reason, State) ->
     finish({failed, Reason}, State).
 
+%% A server that has no state any more (quorate_server.hrl).
+ended({shutdown, quorate_delete} = Reason, State) ->
+    finish({stopped, Reason}, State);
 ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
     #state{id = Id, epoch = Epoch} = State,
     Now = erlang:monotonic_time(millisecond),

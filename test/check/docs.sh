@@ -273,7 +273,7 @@ same proofs "$(proofs <<<"$promised")" "$promised"
 # of a data directory are not ours.
 while IFS=: read -r document path; do
     case $path in
-    priv/* | *_build/* | */NODE | [A-Za-z]*.*/[0-9]) continue ;;
+    priv/* | *_build/* | */NODE | [A-Za-z]*/[0-9]) continue ;;
     esac
     # A pattern names something if it matches something.
     # shellcheck disable=SC2086

@@ -1,0 +1,137 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc What other processes may know of the servers on this node without calling them, and the
+%% scopes of tests. The supervisor owns the table.
+%%
+%% A scope is a prefix of ids that gives a test keys of its own. It belongs to the test's process,
+%% to the processes that have that process in `$callers' or `$ancestors', and to the servers that
+%% they start.
+-module(quorate_server_table).
+
+-export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
+-export([scope/0, adopt_scope/1, put_scope/2, delete_scope/1]).
+
+-export_type([wait/0]).
+
+%% A call from a callback to another server.
+-type wait() :: {reference(), Target :: quorate:id()} | none.
+
+-record(row, {id :: quorate:id() | '_', pid :: pid() | '_',
+              leader :: pid() | '_',           % the group leader: the same after a restart
+              is_empty :: boolean() | '_',     % it has no saved state
+              wait = none :: wait() | '_'}).
+
+-define(TABLE, ?MODULE).
+-define(SCOPES, quorate_server_scopes).
+-define(SCOPE, '$quorate_scope').
+
+-spec new() -> ok.
+new() ->
+    ?TABLE = ets:new(?TABLE, [named_table, public, {keypos, #row.id}, {write_concurrency, true}]),
+    ?SCOPES = ets:new(?SCOPES, [named_table, public, {read_concurrency, true}]),
+    ok.
+
+%% @doc Adds the calling server. `restarted': an earlier process of this ownership has crashed.
+-spec add(quorate:id(), boolean()) -> first | restarted.
+add(Id, IsEmpty) ->
+    Leader = group_leader(),
+    Before = ets:lookup(?TABLE, Id),
+    true = ets:insert(?TABLE, #row{id = Id, pid = self(), leader = Leader, is_empty = IsEmpty}),
+    ok = sweep(),
+    case Before of
+        [#row{leader = Leader}] -> restarted;
+        _ -> first
+    end.
+
+-spec delete(quorate:id()) -> ok.
+delete(Id) ->
+    true = ets:match_delete(?TABLE, #row{id = Id, pid = self(), _ = '_'}),
+    ok.
+
+-spec put_empty(quorate:id(), boolean()) -> ok.
+put_empty(Id, IsEmpty) ->
+    _ = ets:update_element(?TABLE, Id, {#row.is_empty, IsEmpty}),
+    ok.
+
+%% @doc Returns those of the ids whose servers run here without a saved state.
+-spec empty([quorate:id()]) -> [quorate:id()].
+empty(Ids) ->
+    [Id || Id <- Ids, #row{is_empty = true} <- ets:lookup(?TABLE, Id)].
+
+-spec put_wait(quorate:id(), wait()) -> ok.
+put_wait(Id, Wait) ->
+    _ = ets:update_element(?TABLE, Id, {#row.wait, Wait}),
+    ok.
+
+%% @doc Returns the call that a server is making, and whether the server is blocked right now.
+-spec wait(quorate:id()) -> {wait(), IsBlocked :: boolean()}.
+wait(Id) ->
+    case ets:lookup(?TABLE, Id) of
+        [#row{wait = {_, _} = Wait, pid = Pid}] ->
+            case process_info(Pid, status) of
+                {status, Status} -> {Wait, Status =:= waiting};
+                undefined -> {none, false}
+            end;
+        _ ->
+            {none, false}
+    end.
+
+%% @doc Returns the scope of the calling process; `<<>>' outside of tests.
+-spec scope() -> binary().
+scope() ->
+    case get(?SCOPE) of
+        undefined ->
+            case persistent_term:get(?SCOPES, false) of
+                true -> inherited([self() | related('$callers') ++ related('$ancestors')]);
+                false -> <<>>
+            end;
+        Scope ->
+            Scope
+    end.
+
+%% @doc Sets the scope of the calling process.
+-spec adopt_scope(binary()) -> ok.
+adopt_scope(Scope) ->
+    _ = put(?SCOPE, Scope),
+    ok.
+
+%% @doc Gives a scope to a process and its descendants.
+-spec put_scope(pid(), binary()) -> ok.
+put_scope(Pid, Scope) ->
+    ok = persistent_term:put(?SCOPES, true),
+    true = ets:insert(?SCOPES, {Pid, Scope}),
+    ok.
+
+-spec delete_scope(binary()) -> ok.
+delete_scope(Scope) ->
+    true = ets:match_delete(?SCOPES, {'_', Scope}),
+    ok.
+
+%% Internals
+
+%% A killed server leaves its row behind. On average each start checks one row.
+sweep() ->
+    case erlang:phash2(make_ref(), max(1, ets:info(?TABLE, size))) of
+        0 -> lists:foreach(fun(Row) -> true = ets:delete_object(?TABLE, Row) end,
+                           [Row || #row{leader = Leader} = Row <- ets:tab2list(?TABLE),
+                                   not is_process_alive(Leader)]);
+        _ -> ok
+    end.
+
+related(Key) ->
+    case get(Key) of
+        Related when is_list(Related) -> Related;
+        _ -> []
+    end.
+
+inherited([]) ->
+    <<>>;
+inherited([Name | Rest]) when is_atom(Name) ->
+    inherited([Pid || Pid <- [whereis(Name)], is_pid(Pid)] ++ Rest);
+inherited([Pid | Rest]) ->
+    try ets:lookup(?SCOPES, Pid) of
+        [{_, Scope}] -> Scope;
+        [] -> inherited(Rest)
+    catch
+        error:badarg -> <<>> % The application has stopped.
+    end.

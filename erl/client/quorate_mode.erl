@@ -1,0 +1,68 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Chooses between a member and local mode, and makes callers wait for the member that
+%% starts after `net_kernel:start' (quorate_starter).
+-module(quorate_mode).
+
+-export([facts/0, choose/2, can_call/0, address/1]).
+-export([expect_name/1, await_member/1]).
+
+-export_type([facts/0]).
+
+-type facts() :: #{has_name := boolean(), is_linux := boolean(), is_development := boolean()}.
+
+-define(STARTER, quorate_starter).
+
+%% @doc `is_development': Mix or rebar3 runs this node. A release may contain Mix, too.
+-spec facts() -> facts().
+facts() ->
+    IsTool = whereis('Elixir.Mix.State') =/= undefined orelse erlang:module_loaded(rebar3),
+    IsRelease = code:get_mode() =:= embedded orelse init:get_argument(boot_var) =/= error,
+    #{has_name => is_alive(), is_linux => os:type() =:= {unix, linux},
+      is_development => IsTool andalso not IsRelease}.
+
+%% @doc Returns the mode for the setting `member'. Whoever has configured members gets local mode
+%% only by asking for it.
+-spec choose(term(), facts()) ->
+          member | {local, setting | no_name | no_linux} | idle | unsupported.
+choose(local, _) -> {local, setting};
+choose(embedded, #{is_development := true, is_linux := false}) -> {local, no_linux};
+choose(embedded, #{is_development := true, has_name := false}) -> {local, no_name};
+choose(_, #{has_name := false}) -> idle;
+choose(embedded, #{is_linux := false}) -> unsupported;
+choose(_, _) -> member.
+
+%% @doc Returns whether this node can have a member at all.
+-spec can_call() -> boolean().
+can_call() ->
+    is_alive() orelse quorate_node_table:members() =:= [local].
+
+%% @doc Returns where messages to a member go.
+-spec address(node() | local) -> {quorate, node()} | quorate_local.
+address(local) -> quorate_local;
+address(Member) -> {quorate, Member}.
+
+%% @doc Sets whether a member is going to start when this node gets a name.
+-spec expect_name(boolean()) -> ok.
+expect_name(Expects) ->
+    persistent_term:put(?MODULE, Expects).
+
+%% @doc Waits while that member starts. Quorate's own processes take part in the start.
+-spec await_member(timeout()) -> ok.
+await_member(Timeout) ->
+    case persistent_term:get(?MODULE, false) andalso is_alive() andalso not is_own() of
+        true ->
+            try gen_server:call(?STARTER, named, Timeout)
+            catch exit:_ -> ok
+            end;
+        false ->
+            ok
+    end.
+
+%% Internals
+
+is_own() ->
+    case get('$ancestors') of
+        Ancestors when is_list(Ancestors) -> lists:member(quorate_sup, Ancestors);
+        _ -> false
+    end.

@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.Error do
+  @moduledoc """
+  Raised by `Quorate.Server.call!/3`.
+
+  `:server` is `{module, key}`. `:reason` is what `Quorate.Server.call/3` returns in
+  `{:error, reason}`, and `:outcome` says whether the call has changed the state:
+
+  | reason | outcome | meaning |
+  |---|---|---|
+  | `{:exception, kind, reason, stacktrace}` | `:no_effect` | a callback failed |
+  | `{:not_saved, why}` | `:no_effect` | the new state can't be stored, and was rolled back |
+  | `:busy` | `:no_effect` | the mailbox or the table of request ids is full |
+  | `:not_found` | `:no_effect` | no saved state, and `create: false` |
+  | `{:deadlock, ids}` | `:no_effect` | servers would wait for each other |
+  | `{:newer_state, saved, code}` | `:no_effect` | no worker has code for the saved `:vsn` |
+  | `{:older_state, saved, code}` | `:no_effect` | `:vsn` was raised without a `load/2` |
+  | `{:no_code, module}` | `:no_effect` | no worker has the module |
+  | `:no_quorum`, `:no_member`, ... | `:no_effect` | see [Errors](errors.md) |
+  | `:timeout`, `{:ended, why}` | `:unknown` | the call may have run; use `:request_id` |
+  | `:expired` | `:unknown` | this attempt didn't run, but an earlier one may have |
+  | `:reply_lost` | `:took_effect` | this request id has run, and its reply is gone |
+
+      iex> error = Quorate.Error.exception(reason: :timeout, server: {Shop.Cart, 42})
+      iex> error.outcome
+      :unknown
+  """
+  defexception [:reason, :outcome, :server]
+
+  @type t :: %__MODULE__{
+          reason: Quorate.Server.reason(),
+          outcome: :no_effect | :unknown | :took_effect,
+          server: Quorate.Server.server()
+        }
+
+  @impl true
+  def exception(fields) do
+    reason = Keyword.fetch!(fields, :reason)
+    %__MODULE__{reason: reason, outcome: :quorate_server.outcome(reason), server: fields[:server]}
+  end
+
+  @impl true
+  def message(%{server: {module, key}, reason: reason, outcome: outcome}) do
+    "call to #{inspect(module)} #{inspect(key)} failed #{outcome(outcome)}: #{explain(reason)}"
+  end
+
+  @doc false
+  @spec bad_argument(term()) :: String.t()
+  def bad_argument({:unknown_option, :mode}),
+    do: "unknown option :mode; a server is always strong, since its replies have to be durable"
+
+  def bad_argument({:unknown_option, key}), do: "unknown option #{inspect(key)}"
+  def bad_argument({:no_module, module}), do: "module #{inspect(module)} is not available"
+  def bad_argument(:name), do: ":name is a string or an atom without a slash"
+  def bad_argument(:timeout), do: ":timeout is a positive number of milliseconds, or :infinity"
+  def bad_argument(:sleep_after), do: ":sleep_after is at least 100 milliseconds, or :infinity"
+  def bad_argument(:request_id), do: ":request_id is true, or a term of at most 255 bytes"
+  def bad_argument(:options), do: "options are a keyword list"
+  def bad_argument(what), do: "invalid value for #{inspect(what)}"
+
+  defp outcome(:no_effect), do: "without effect"
+  defp outcome(:unknown), do: "and may have taken effect"
+  defp outcome(:took_effect), do: "after it took effect"
+
+  defp explain({:exception, :error, {:bad_return, {_, callback, value}}, _}),
+    do: "#{callback} returned an invalid value: #{inspect(value)}"
+
+  defp explain({:exception, kind, reason, stack}),
+    do: "the server raised\n" <> String.trim_trailing(Exception.format(kind, reason, stack))
+
+  defp explain({:not_saved, {:limit, limit}}),
+    do: "the new state can't be saved, since it exceeds the #{limit} limit"
+
+  defp explain({:not_saved, {:exception, _, _, _} = exception}),
+    do: "the new state can't be saved; in save/1 #{explain(exception)}"
+
+  defp explain({:not_saved, why}), do: "the new state can't be saved: #{inspect(why)}"
+  defp explain(:busy), do: "too many waiting messages or kept request ids; try again later"
+  defp explain(:not_found), do: "the key has no saved state"
+
+  defp explain({:deadlock, ids}),
+    do: "deadlock: #{Enum.join(ids, " calls ")}; make one of the calls in an :async action"
+
+  defp explain({:newer_state, saved, code}),
+    do:
+      "the state has version #{inspect(saved)}, the code only #{inspect(code)}; deploy newer code"
+
+  defp explain({:older_state, saved, code}),
+    do: "the state has version #{saved}, the code #{code}; define load(#{saved}, saved)"
+
+  defp explain({:no_code, module}), do: "no worker has #{inspect(module)} with a handle_call/3"
+  defp explain(:timeout), do: "no reply in time; a call with :request_id is safe to repeat"
+
+  defp explain({:ended, why}),
+    do: "the server exited with #{inspect(why)}; a call with :request_id is safe to repeat"
+
+  defp explain(:expired), do: "the request id is older than :keep_request_ids"
+  defp explain(:reply_lost), do: "the reply for this request id no longer exists"
+  defp explain(:no_quorum), do: "the cluster has no majority"
+
+  defp explain(:no_member),
+    do: "this node reaches no member; is the application :quorate started?"
+
+  defp explain(:not_distributed),
+    do: "Quorate is idle on this node; give the node a name, or set `member: :local`"
+
+  defp explain(reason), do: inspect(reason)
+end

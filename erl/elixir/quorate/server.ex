@@ -1,0 +1,271 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.Server do
+  @moduledoc """
+  A durable process for each key: started by the first call, on one node of the cluster at a
+  time, with a state that survives crashes, deployments and the loss of that node.
+
+      defmodule Shop.Cart do
+        use Quorate.Server
+        def add(user, item), do: call!(user, {:add, item})
+        def items(user), do: call!(user, :items)
+        def init(_user), do: {:ok, []}
+        def handle_call({:add, item}, _from, items), do: {:reply, :ok, [item | items]}
+        def handle_call(:items, _from, items), do: {:reply, items, items}
+      end
+
+      iex> Shop.Cart.add("alice", :apples)
+      :ok
+      iex> Shop.Cart.items("alice")
+      [:apples]
+      iex> Shop.Cart.keys()
+      {:ok, ["alice"]}
+      iex> Shop.Cart.delete("alice")
+      :ok
+
+  There is nothing to add to a supervision tree. The rules:
+
+    * **A changed state is durable before any later reply leaves.** Waiting calls share one write.
+    * An exception fails that call only, and the state stays as it was.
+    * An idle server sleeps, and the next call wakes it.
+    * No exit reason deletes a state; only `delete/2` and `{:delete, reply}` do.
+    * A call with `:request_id` is retried across a failover, and takes effect once.
+
+  [The guide](servers.md) explains them, and `Quorate.Case` helps with tests.
+
+  ## Functions
+
+  `use Quorate.Server` defines `call/2,3`, `call!/2,3`, `cast/2,3`, `delete/1,2` and `keys/0,1`.
+  They are the functions of this module with a key in place of `{module, key}`, and can be
+  overridden. A key is a string or an integer; `42` and `"42"` are the same key.
+
+  ## Options
+
+    * `:name`: the first part of the sandbox ids, by default the name of the module. Set it to
+      the old name when you rename the module.
+    * `:vsn`: the version of the state, by default 1; see `c:load/2`
+    * `:sleep_after`: idle milliseconds until the server sleeps, by default 300,000, or `:infinity`
+    * `:max_queue`: with this many waiting messages, calls and casts get `:busy` (10,000)
+    * `:keep_request_ids`: for how many milliseconds (60,000)
+    * `:max_request_ids`: with this many kept ids, calls with a new id get `:busy` (10,000)
+    * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as
+      in `Quorate.create_sandbox/3`
+  """
+
+  @type key :: String.t() | integer()
+  @type server :: {module(), key()}
+  @type state :: term()
+  @typedoc "See `Quorate.Error`."
+  @type reason :: :quorate_server.reason()
+  @typedoc "For the action `:reply`, or `GenServer.reply/2`. Its pid is not the caller's."
+  @type from :: :quorate_server.from()
+  @typedoc """
+  Actions are carried out once the state is durable, at most once.
+
+    * `{:reply, from, reply}` answers a call that got `:noreply` earlier.
+    * `{:after_save, fun}` runs `fun` in the server, for example to broadcast the change.
+    * `{:async, name, fun}` runs slow work in a process of its own, and `c:handle_async/3` gets
+      the result. The task keeps the server awake. A task with the same name cancels it, and so
+      do a move and a crash of the server.
+  """
+  @type action ::
+          {:reply, from(), term()}
+          | {:after_save, (() -> term())}
+          | {:async, term(), (() -> term())}
+  @typedoc "`:stop` saves the state, and puts the server to sleep."
+  @type result :: {:noreply, state()} | {:noreply, state(), [action()]} | {:stop, term(), state()}
+
+  @doc """
+  Returns the state of a key that has no saved state. The key is always a string.
+
+  This state is not saved until a callback changes it, so `init/1` may run more than once.
+  """
+  @callback init(key :: String.t()) :: {:ok, state()}
+
+  @doc "Handles a call. `{:delete, reply}` deletes the state."
+  @callback handle_call(request :: term(), from(), state()) ::
+              {:reply, term(), state()}
+              | {:reply, term(), state(), [action()]}
+              | {:stop, reason :: term(), reply :: term(), state()}
+              | {:delete, reply :: term()}
+              | result()
+
+  @doc "Handles a cast."
+  @callback handle_cast(request :: term(), state()) :: result()
+
+  @doc "Handles any other message. Messages reach a server only while it is awake."
+  @callback handle_info(message :: term(), state()) :: result()
+
+  @doc "Handles the result of an `:async` action."
+  @callback handle_async(name :: term(), {:ok, term()} | {:exit, term()}, state()) :: result()
+
+  @doc """
+  Runs whenever the state has been loaded, after `c:init/1` or `c:load/2`: the place to subscribe,
+  or to restart unfinished `:async` work. The context has `:key`, `:id` and `:epoch`.
+  """
+  @callback resume(state(), :quorate_server.context()) ::
+              {:ok, state()} | {:ok, state(), [action()]}
+
+  @doc "Returns what is saved of the state: leave out pids and caches."
+  @callback save(state()) :: term()
+
+  @doc """
+  Returns the state for what was saved under the version `vsn`.
+
+  Needed for each earlier `:vsn`, and for the current one if there is a `c:save/1`. A state that
+  is newer than the code is never loaded or overwritten.
+  """
+  @callback load(vsn :: non_neg_integer(), saved :: term()) :: state()
+
+  @optional_callbacks handle_cast: 2, handle_info: 2, handle_async: 3, resume: 2, save: 1, load: 2
+
+  defmacro __using__(options) do
+    quote do
+      @behaviour Quorate.Server
+      @after_compile Quorate.Server
+
+      @doc false
+      def options, do: unquote(options)
+
+      @doc false
+      def call(key, request), do: Quorate.Server.call({__MODULE__, key}, request)
+      @doc false
+      def call(key, request, opts), do: Quorate.Server.call({__MODULE__, key}, request, opts)
+      @doc false
+      def call!(key, request), do: Quorate.Server.call!({__MODULE__, key}, request)
+      @doc false
+      def call!(key, request, opts), do: Quorate.Server.call!({__MODULE__, key}, request, opts)
+      @doc false
+      def cast(key, request), do: Quorate.Server.cast({__MODULE__, key}, request)
+      @doc false
+      def cast(key, request, opts), do: Quorate.Server.cast({__MODULE__, key}, request, opts)
+      @doc false
+      def delete(key), do: Quorate.Server.delete({__MODULE__, key})
+      @doc false
+      def delete(key, opts), do: Quorate.Server.delete({__MODULE__, key}, opts)
+      @doc false
+      def keys, do: Quorate.Server.keys(__MODULE__)
+      @doc false
+      def keys(opts), do: Quorate.Server.keys(__MODULE__, opts)
+
+      defoverridable call: 2, call: 3, call!: 2, call!: 3, cast: 2, cast: 3
+      defoverridable delete: 1, delete: 2, keys: 0, keys: 1
+    end
+  end
+
+  @doc false
+  @spec __after_compile__(Macro.Env.t(), binary()) :: :ok
+  def __after_compile__(%{module: module}, _bytecode) do
+    case check_options(module) do
+      {:error, {:badarg, what}} ->
+        raise ArgumentError, "use Quorate.Server: " <> Quorate.Error.bad_argument(what)
+
+      _ ->
+        :ok
+    end
+  end
+
+  @doc """
+  Calls a server, and starts or wakes it if necessary.
+
+  The last argument is a timeout, or these options:
+
+    * `:timeout`: milliseconds, by default 5,000; `:infinity` is one hour
+    * `:request_id`: `true`, an id from `request_id/0`, or an id of your own. The call is then
+      retried until the timeout, and takes effect once. A later call with the same id gets the
+      same reply while the id is kept.
+    * `:create`: with `false`, a key without a saved state answers `{:error, :not_found}`
+
+  `Quorate.Error` lists the errors. An invalid key or option raises an `ArgumentError`.
+
+      iex> id = Quorate.Server.request_id()
+      iex> Shop.Cart.call("bob", {:add, :pears}, request_id: id)
+      {:ok, :ok}
+      iex> Shop.Cart.call("bob", {:add, :pears}, request_id: id)
+      {:ok, :ok}
+      iex> Shop.Cart.items("bob")
+      [:pears]
+      iex> Shop.Cart.call("nobody", :items, create: false)
+      {:error, :not_found}
+  """
+  @spec call(server(), term(), timeout() | keyword()) :: {:ok, term()} | {:error, reason()}
+  def call(server, request, options \\ []),
+    do: server |> check_key() |> :quorate_server.call(request, options) |> checked(server)
+
+  @doc "As `call/3`, but returns the reply itself, or raises a `Quorate.Error`."
+  @spec call!(server(), term(), timeout() | keyword()) :: term()
+  def call!(server, request, options \\ []) do
+    case call(server, request, options) do
+      {:ok, reply} -> reply
+      {:error, reason} -> raise Quorate.Error, reason: reason, server: server
+    end
+  end
+
+  @doc """
+  Puts a request for `c:handle_cast/2` into the mailbox of a server, and starts or wakes the
+  server if necessary. The option is `:timeout`.
+
+  The request is lost if the server exits before it has saved the result.
+  """
+  @spec cast(server(), term(), timeout() | keyword()) :: :ok | {:error, reason()}
+  def cast(server, request, options \\ []),
+    do: server |> check_key() |> :quorate_server.cast(request, options) |> checked(server)
+
+  @doc """
+  Deletes the state of a server, if it has one. The next call starts from `c:init/1`. The option
+  is `:timeout`.
+  """
+  @spec delete(server(), timeout() | keyword()) :: :ok | {:error, reason()}
+  def delete(server, options \\ []),
+    do: server |> check_key() |> :quorate_server.delete(options) |> checked(server)
+
+  @doc """
+  Lists the keys that have a saved state, as sorted strings, without waking any server.
+
+  Options: at most `:limit` keys, only those after the key `:after`.
+  """
+  @spec keys(module(), keyword()) :: {:ok, [String.t()]} | {:error, reason()}
+  def keys(module, options \\ []),
+    do: module |> :quorate_server.keys(options) |> checked({module, options[:after]})
+
+  @doc "Returns the id of a server's sandbox, for the functions of `Quorate` and the command line."
+  @spec id(server()) :: String.t()
+  def id(server) do
+    {:ok, %{id: id}} =
+      server |> check_key() |> :quorate_server_options.address() |> checked(server)
+
+    id
+  end
+
+  @doc """
+  Returns a new request id that contains the time.
+
+  If a call with such an id comes after `:keep_request_ids`, it fails with `:expired` and doesn't
+  run. An id of your own counts as new once it is forgotten.
+  """
+  @spec request_id() :: String.t()
+  defdelegate request_id(), to: :quorate_server
+
+  # Options may read the configuration, which need not exist at compile time.
+  defp check_options(module) do
+    :quorate_server_options.check(module.options())
+  rescue
+    _ -> :unknown
+  end
+
+  defp check_key({_, key} = server) when is_binary(key) or is_integer(key), do: server
+  defp check_key({_, _} = server), do: checked({:error, {:badarg, :key}}, server)
+
+  defp check_key(other),
+    do: raise(ArgumentError, "expected {module, key}, got: #{inspect(other)}")
+
+  defp checked({:error, {:badarg, :key}}, {module, key}) do
+    raise ArgumentError,
+          "a key of #{inspect(module)} is an integer or a non-empty string, of at most 255 " <>
+            "bytes together with the server's name; got: #{inspect(key, printable_limit: 80)}"
+  end
+
+  defp checked({:error, {:badarg, what}}, {module, _}),
+    do: raise(ArgumentError, "#{inspect(module)}: #{Quorate.Error.bad_argument(what)}")
+
+  defp checked(result, _), do: result
+end

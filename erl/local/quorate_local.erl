@@ -1,0 +1,230 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Local mode: this process takes the place of the members, for this node only.
+%%
+%% It answers the calls of the API, and speaks the members' protocol with the node's ordinary
+%% agent (docs/internals/protocol.md), which knows it as the member `local'. So sandboxes start,
+%% restart, take checkpoints and sleep by the same code as in a cluster.
+-module(quorate_local).
+-behaviour(gen_server).
+
+-export([start_link/1, retire/0]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
+
+%% Nobody else can get the sandboxes, so the lease only has to outlast a suspended laptop.
+-define(LEASE_MS, 30 * 24 * 3600 * 1000).
+-define(KEEPALIVE_MS, 60000).
+-define(ASK_MS, 5000).
+
+-record(state, {sandboxes :: quorate_local_sandboxes:sandboxes(),
+                names = quorate_local_names:new() :: quorate_local_names:names(),
+                attachment :: map() | undefined,  % the agent's last `attach'
+                lease = 0 :: non_neg_integer(),
+                is_retired = false :: boolean()}).
+
+-spec start_link(quorate_local_store:place()) -> gen_server:start_ret().
+start_link(Place) ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, Place, []).
+
+%% @doc Accepts no more calls, unless there are sandboxes or names, which a member wouldn't have.
+-spec retire() -> ok | {in_use, Dir :: file:filename_all()}.
+retire() ->
+    gen_server:call(?MODULE, retire, infinity).
+
+-spec init(quorate_local_store:place()) -> {ok, #state{}} | {stop, {shutdown, string()}}.
+init(Place) ->
+    _ = process_flag(trap_exit, true),
+    case quorate_local_store:open(Place) of
+        {ok, Store, Records} ->
+            ok = net_kernel:monitor_nodes(true),
+            lists:foreach(fun check_peer/1, nodes()),
+            {ok, #state{sandboxes = quorate_local_sandboxes:new(Store, Records)}};
+        {error, Text} ->
+            {stop, {shutdown, Text}}
+    end.
+
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+          {reply, term(), #state{}} | {noreply, #state{}}.
+handle_call(retire, _, #state{sandboxes = Sandboxes, names = Names} = State) ->
+    case {quorate_local_sandboxes:counts(Sandboxes), quorate_local_names:count(Names)} of
+        {#{sandboxes := 0}, 0} -> {reply, ok, State#state{is_retired = true}};
+        _ -> {reply, {in_use, quorate_local_store:dir(store(State))}, State}
+    end;
+handle_call(_, _, #state{is_retired = true} = State) ->
+    {reply, {error, no_member}, State};
+handle_call({_, Function, Args}, From, State) when is_list(Args) ->
+    try change(Function, Args, From, State) of
+        {later, Next} -> {noreply, Next};
+        {Answer, Next} -> {reply, Answer, Next}
+    catch
+        throw:{error, Reason} -> {reply, {error, Reason}, State}
+    end;
+handle_call(_, _, State) ->
+    {reply, {error, unsupported}, State}.
+
+-spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+handle_cast(_, State) ->
+    {noreply, State}.
+
+-spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+handle_info({quorate, 1, Kind, Body}, State) ->
+    {noreply, from_agent(Kind, Body, State)};
+handle_info({timeout, Timer, Id}, #state{sandboxes = Sandboxes} = State) ->
+    {noreply, State#state{sandboxes = quorate_local_sandboxes:timeout(Timer, Id, Sandboxes)}};
+handle_info({nodeup, Node}, State) when Node =/= node() ->
+    _ = check_peer(Node),
+    {noreply, State};
+handle_info(_, State) ->
+    {noreply, State}.
+
+-spec terminate(term(), #state{}) -> ok.
+terminate(_, State) ->
+    quorate_local_store:close(store(State)).
+
+%% Internals: the agent
+
+store(#state{sandboxes = Sandboxes}) -> quorate_local_sandboxes:store(Sandboxes).
+
+from_agent(attach, #{pid := Agent, incarnation := Run, clock := Clock} = Attach, Before) ->
+    #state{lease = Lease} = State = case Before#state.attachment of
+                                        #{incarnation := Run} -> Before;
+                                        _ -> lease_over(Before)
+                                    end,
+    Agent ! {quorate, 1, attached, #{incarnation => Run, lease => Lease, clock => Clock,
+                                     ttl_owner => ?LEASE_MS, keepalive_interval => ?KEEPALIVE_MS,
+                                     members => [local]}},
+    serves(State#state{attachment = Attach});
+from_agent(keepalive, #{incarnation := Run, clock := Clock},
+           #state{attachment = #{incarnation := Run, pid := Agent}, lease = Lease} = State) ->
+    Agent ! {quorate, 1, renewed, #{lease => Lease, clock => Clock}},
+    State;
+from_agent(serves, #{incarnation := Run, serves := Serves},
+           #state{attachment = #{incarnation := Run} = Attach} = State) ->
+    serves(State#state{attachment = Attach#{serves => Serves}});
+from_agent(Kind, #{incarnation := Run}, #state{attachment = #{incarnation := Run}} = State)
+  when Kind =:= detach; Kind =:= fenced ->
+    lease_over(State);
+from_agent(Kind, {Id, Epoch, Detail}, #state{sandboxes = Sandboxes} = State)
+  when Kind =:= started; Kind =:= failed; Kind =:= stopped; Kind =:= handed_over; Kind =:= stays ->
+    State#state{sandboxes = quorate_local_sandboxes:report(Kind, {Id, Epoch}, Detail, Sandboxes)};
+from_agent(all_started, Reports, State) ->
+    lists:foldl(fun(Report, Acc) -> from_agent(started, Report, Acc) end, State, Reports);
+from_agent(_, _, State) ->
+    State.
+
+%% The agent accepts only epochs above the number of its lease.
+lease_over(#state{sandboxes = Sandboxes} = State) ->
+    State#state{sandboxes = quorate_local_sandboxes:lost(Sandboxes), attachment = undefined,
+                names = quorate_local_names:new(),
+                lease = quorate_local_store:last_epoch(store(State))}.
+
+serves(#state{attachment = #{pid := Agent, serves := Serves}, sandboxes = Sandboxes} = State) ->
+    Accepting = case Serves of
+                    none -> none;
+                    _ -> Agent
+                end,
+    State#state{sandboxes = quorate_local_sandboxes:attached(Accepting, Sandboxes)}.
+
+check_peer(Node) ->
+    spawn(fun() ->
+                  case catch erpc:call(Node, erlang, whereis, [quorate_agent], ?ASK_MS) of
+                      Agent when is_pid(Agent) ->
+                          logger:error("quorate: this node is in local mode, and is connected to "
+                                       "~ts, which runs Quorate too. They share no sandboxes or "
+                                       "names, so each id can have an owner on both. For a "
+                                       "cluster, start each node with a name, on Linux, and "
+                                       "without member => local", [Node]);
+                      _ ->
+                          ok
+                  end
+          end).
+
+%% Internals: calls
+
+change(register, [Name, Pid, Meta], _, #state{sandboxes = Before, names = Names} = State) ->
+    {Epoch, Sandboxes} = quorate_local_sandboxes:next_epoch(Before),
+    {Answer, Next} = quorate_local_names:register(Name, Pid, Meta, Epoch, Names),
+    {Answer, State#state{sandboxes = Sandboxes, names = Next}};
+change(unregister, [Name, Pid], _, #state{names = Names} = State) ->
+    {Answer, Next} = quorate_local_names:unregister(Name, Pid, Names),
+    {Answer, State#state{names = Next}};
+change(Function, Args, From, #state{sandboxes = Sandboxes} = State) ->
+    case change_sandbox(Function, Args, From, Sandboxes) of
+        {Answer, Next} -> {Answer, State#state{sandboxes = Next}};
+        none -> {read(Function, Args, State), State}
+    end.
+
+change_sandbox(Function, [Id, Spec, Options], From, All)
+  when Function =:= create_sandbox; Function =:= ensure_sandbox ->
+    quorate_local_sandboxes:create(Function, Id, Spec, Options, From, All);
+change_sandbox(stop_sandbox, [Id | _], From, All) -> quorate_local_sandboxes:stop(Id, From, All);
+change_sandbox(sleep, [Id], _, All) -> quorate_local_sandboxes:sleep(Id, All);
+change_sandbox(wake, [Id | _], From, All) -> quorate_local_sandboxes:wake(Id, From, All);
+change_sandbox(move_sandbox, [Id, Worker | _], From, All) when Worker =:= node() ->
+    quorate_local_sandboxes:wake(Id, From, All);
+change_sandbox(retry_sandbox, [Id], _, All) -> quorate_local_sandboxes:retry(Id, All);
+change_sandbox(change_sandbox, [Id, Options], _, All) ->
+    quorate_local_sandboxes:change(Id, Options, All);
+change_sandbox(pin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, true, All);
+change_sandbox(unpin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, false, All);
+change_sandbox(replicate_state, [Id, Epoch, Value | Options], _, All) ->
+    quorate_local_sandboxes:write(Id, Epoch, Value, options(Options, [seq]), All);
+change_sandbox(_, _, _, _) -> none.
+
+options([], _) -> #{};
+options([Options | _], Keys) -> quorate_local_input:options(Options, Keys).
+
+read(sandbox, [Id | Options], #state{sandboxes = All}) ->
+    _ = options(Options, [consistency]),
+    {ok, quorate_local_sandboxes:get(Id, All)};
+read(sandboxes, Options, #state{sandboxes = All}) ->
+    quorate_local_sandboxes:list(options(Options, [limit, 'after', prefix, worker, consistency]),
+                                 All);
+read(move_sandbox, [Id | _], #state{sandboxes = All}) ->
+    _ = quorate_local_sandboxes:get(Id, All),
+    {error, unknown_worker};
+read(Function, [Id | _], #state{sandboxes = All})
+  when Function =:= recover_state; Function =:= get_state ->
+    quorate_local_sandboxes:read(Id, All);
+read(delete_state, [Id, Epoch], #state{sandboxes = All}) ->
+    quorate_local_sandboxes:delete_state(Id, Epoch, All);
+read(lookup, [Name | Options], #state{names = Names}) ->
+    _ = options(Options, [consistency]),
+    quorate_local_names:lookup(Name, Names);
+read(whereis, Args, State) ->
+    case read(lookup, Args, State) of
+        {ok, #{pid := Pid, epoch := Epoch}} -> {ok, Pid, Epoch};
+        {error, Reason} -> {error, Reason}
+    end;
+read(names, Options, #state{names = Names}) ->
+    quorate_local_names:list(options(Options, [limit, 'after', worker, consistency]), Names);
+read(token, Options, State) ->
+    case options(Options, [required]) of
+        #{required := Count} when Count > 1 -> {error, {too_few_members, 1}};
+        #{} -> {ok, quorate_local_store:last_epoch(store(State)) + 1}
+    end;
+read(status, _, #state{sandboxes = All, names = Names} = State) ->
+    (quorate_local_sandboxes:counts(All))#{
+      name => local, mode => local, version => read(version, [], State), quorum => true,
+      consistency => linearizable, members => 0, workers => 1, failure_tolerance => 0,
+      names => quorate_local_names:count(Names),
+      data_dir => unicode:characters_to_binary(quorate_local_store:dir(store(State)))};
+read(workers, [], #state{attachment = #{capacity := Capacity, serves := Serves}} = State) ->
+    #{sandboxes := Count, sandboxes_sleeping := Sleeping, sandboxes_failed := Failed} =
+        quorate_local_sandboxes:counts(State#state.sandboxes),
+    [#{name => node(), member => local, lease => State#state.lease, up => true, serves => Serves,
+       standing => open, capacity => Capacity, sandboxes => Count - Sleeping - Failed,
+       labels => #{}}];
+read(version, [], _) ->
+    {ok, Version} = application:get_key(quorate, vsn),
+    list_to_binary(Version);
+read(has_quorum, [], _) -> true;
+read(detect_partition, [], _) -> no_partition;
+read(needs_rebalancing, [], _) -> false;
+read(select_optimal_node, [_], _) -> {ok, node()};
+read(Function, [], _) when Function =:= perform_health_check; Function =:= node_health_check ->
+    #{verdict => ok, member => local, findings => [], more => 0};
+read(Function, _, _)
+  when Function =:= members; Function =:= workers; Function =:= conflicts; Function =:= copies ->
+    [];
+read(_, _, _) -> {error, unsupported}.

@@ -1,0 +1,73 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Checks the arguments of calls in local mode, so that code that works there isn't refused
+%% by a member later. Each function throws `{error, {badarg, What}}'.
+-module(quorate_local_input).
+
+-export([id/1, name/1, options/2, sandbox_options/2, bytes/3]).
+
+-define(CHANGEABLE, [resources, rf, priority, conflict, allow_move, checkpoint, restarts,
+                     sleep_after, placement]).
+
+-spec id(term()) -> quorate:id().
+id(Id) when is_binary(Id), byte_size(Id) >= 1, byte_size(Id) =< 255 -> Id;
+id(Id) when is_atom(Id) -> id(atom_to_binary(Id));
+id(Id) when is_integer(Id) -> id(integer_to_binary(Id));
+id(Id) when is_list(Id) ->
+    try unicode:characters_to_binary(Id) of
+        Text -> id(Text)
+    catch
+        error:badarg -> bad(id)
+    end;
+id(_) -> bad(id).
+
+%% @doc Returns the key of a name, by which names are sorted.
+-spec name(term()) -> binary().
+name(Name) ->
+    case quorate_term_key:encode({Name}, 257) of
+        {ok, Key} -> Key;
+        {error, _} -> bad(name)
+    end.
+
+%% @doc Checks the options of a call that takes these keys and `timeout'.
+-spec options(term(), [atom()]) -> map().
+options(#{} = Options, Keys) ->
+    maps:foreach(fun(Key, Value) ->
+                         lists:member(Key, [timeout | Keys]) orelse bad({unknown_option, Key}),
+                         is_valid(Key, Value) orelse bad(Key)
+                 end, Options),
+    Options;
+options(_, _) ->
+    bad(options).
+
+-spec sandbox_options(create | change, term()) -> map().
+sandbox_options(create, Options) ->
+    maps:remove(timeout, options(Options, [mode, durability, profile | ?CHANGEABLE]));
+sandbox_options(change, Options) ->
+    maps:remove(timeout, options(Options, [spec | ?CHANGEABLE])).
+
+%% @doc Encodes a term of at most `Max' bytes.
+-spec bytes(term(), pos_integer(), term()) -> binary().
+bytes(Term, Max, What) ->
+    case term_to_binary(Term) of
+        Bytes when byte_size(Bytes) =< Max -> Bytes;
+        _ -> bad(What)
+    end.
+
+%% Internals
+
+is_valid(rf, Rf) -> is_integer(Rf) andalso Rf >= 1 andalso Rf =< 7;
+is_valid(priority, Priority) -> is_integer(Priority) andalso Priority >= 0 andalso Priority =< 9;
+is_valid(mode, Mode) -> Mode =:= strong orelse Mode =:= available;
+is_valid(durability, Durability) -> Durability =:= majority_disk;
+is_valid(profile, Profile) -> lists:member(Profile, [spread, balanced, pack, random]);
+is_valid(consistency, How) -> How =:= local orelse How =:= linearizable;
+is_valid(prefix, Prefix) -> is_binary(Prefix) orelse is_list(Prefix) orelse is_atom(Prefix);
+is_valid(Key, Value) when Key =:= resources; Key =:= placement -> is_map(Value);
+is_valid(Key, Value) when Key =:= conflict; Key =:= allow_move; Key =:= worker -> is_atom(Value);
+is_valid(Key, Value) when Key =:= limit; Key =:= seq; Key =:= required ->
+    is_integer(Value) andalso Value > 0;
+is_valid(_, _) -> true.
+
+-spec bad(term()) -> no_return().
+bad(What) -> throw({error, {badarg, What}}).

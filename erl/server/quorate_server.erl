@@ -1,0 +1,153 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @doc A behaviour for durable processes: one process for each key, started by the first call,
+%% with a state that survives crashes, deployments and the loss of a node.
+%%
+%% ```
+%%   -module(cart).
+%%   -behaviour(quorate_server).
+%%   -export([init/1, handle_call/3]).
+%%
+%%   init(_User) -> {ok, []}.
+%%
+%%   handle_call({add, Item}, _From, Items) -> {reply, ok, [Item | Items]};
+%%   handle_call(items, _From, Items) -> {reply, Items, Items}.
+%% '''
+%%
+%% `quorate_server:call({cart, 42}, {add, apples})' returns `{ok, ok}' once the new state is on
+%% the disks of a majority. The rules:
+%%
+%% <ul>
+%% <li>A changed state is durable before any later reply leaves. Waiting calls share one
+%%     write.</li>
+%% <li>An exception fails that call only, and the state stays as it was.</li>
+%% <li>An idle server sleeps, and the next call wakes it.</li>
+%% <li>No exit reason deletes a state; only {@link delete/1} and `{delete, Reply}' do.</li>
+%% <li>A call with `request_id' is retried across a failover, and takes effect once.</li>
+%% </ul>
+%%
+%% Each server is the sandbox `Name/Key'. docs/guides/servers.md is the guide.
+-module(quorate_server).
+
+-export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
+-export([id/1, request_id/0, outcome/1]).
+-export([start_link/2]).
+
+-export_type([server/0, key/0, options/0, call_options/0, request_id/0, from/0, action/0,
+              context/0, reason/0, result/1, call_result/0]).
+
+-type server() :: {module(), key()}.
+-type key() :: binary() | string() | integer().
+%% `42' and `<<"42">>' are the same key. Callbacks and {@link keys/1} get a binary.
+-type options() :: #{name => atom() | binary() | string(), vsn => non_neg_integer(),
+                     sleep_after => pos_integer() | infinity, max_queue => pos_integer(),
+                     keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
+                     resources => quorate:resources(), rf => 1..7, priority => 0..9,
+                     profile => atom(), placement => quorate:placement(),
+                     allow_move => module(), restarts => map()}.
+%% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
+%% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting
+%% messages, calls get `busy' (10,000). `keep_request_ids': for how many ms (60,000), and
+%% `max_request_ids': how many (10,000). The rest is as in {@link quorate:options()}.
+-type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
+                          create => boolean()}.
+%% `request_id => true' generates an id. With `create => false' a key without a saved state
+%% answers `not_found'.
+-type request_id() :: term().
+%% At most 255 bytes in the external term format.
+-type from() :: gen_server:from().
+%% For the action `reply', or `gen_server:reply/2'. Its pid is not the caller's.
+-type action() :: {reply, from(), Reply :: term()}
+                | {after_save, fun(() -> term())}
+                | {async, Name :: term(), fun(() -> term())}.
+%% Actions are carried out once the state is durable, at most once. `after_save' runs in the
+%% server. `async' runs in a process of its own, and `handle_async/3' gets the result.
+-type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
+-type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
+                | {not_saved, term()} | expired | reply_lost | {deadlock, [quorate:id()]}
+                | {newer_state | older_state, Saved :: term(), Code :: term()}
+                | {no_code, module()} | quorate:reason().
+%% {@link outcome/1} tells whether the call has taken effect.
+-type result(State) :: {noreply, State} | {noreply, State, [action()]} | {stop, term(), State}.
+%% `stop' saves the state, and puts the server to sleep.
+-type call_result() :: {reply, Reply :: term(), State :: term()}
+                     | {reply, Reply :: term(), State :: term(), [action()]}
+                     | {stop, Reason :: term(), Reply :: term(), State :: term()}
+                     | {delete, Reply :: term()} | result(term()).
+
+-callback options() -> options() | [{atom(), term()}].
+-callback init(Key :: binary()) -> {ok, State :: term()}.
+-callback resume(State, context()) -> {ok, State} | {ok, State, [action()]}.
+-callback handle_call(Request :: term(), from(), State :: term()) -> call_result().
+-callback handle_cast(Request :: term(), State) -> result(State).
+-callback handle_info(Message :: term(), State) -> result(State).
+-callback handle_async(Name :: term(), {ok, term()} | {exit, term()}, State) -> result(State).
+-callback save(State :: term()) -> Saved :: term().
+-callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
+
+-optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3, save/1,
+                     load/2]).
+
+%% @equiv call(Server, Request, #{})
+-spec call(server(), term()) -> {ok, term()} | {error, reason()}.
+call(Server, Request) -> call(Server, Request, #{}).
+
+%% @doc Calls a server, and starts or wakes it if necessary. The last argument is a timeout
+%% (5,000 ms by default) or options.
+-spec call(server(), term(), timeout() | call_options() | [{atom(), term()}]) ->
+          {ok, term()} | {error, reason()}.
+call(Server, Request, Options) -> quorate_server_client:call(Server, Request, Options).
+
+%% @equiv cast(Server, Request, 5000)
+-spec cast(server(), term()) -> ok | {error, reason()}.
+cast(Server, Request) -> cast(Server, Request, #{}).
+
+%% @doc Puts a request for `handle_cast/2' into the mailbox of a server, and starts or wakes the
+%% server if necessary. The request is lost if the server exits before it has saved the result.
+-spec cast(server(), term(), timeout() | #{timeout => timeout()} | [{timeout, timeout()}]) ->
+          ok | {error, reason()}.
+cast(Server, Request, Options) -> quorate_server_client:cast(Server, Request, Options).
+
+%% @equiv delete(Server, 5000)
+-spec delete(server()) -> ok | {error, reason()}.
+delete(Server) -> delete(Server, #{}).
+
+%% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'.
+-spec delete(server(), timeout() | #{timeout => timeout()} | [{timeout, timeout()}]) ->
+          ok | {error, reason()}.
+delete(Server, Options) -> quorate_server_client:delete(Server, Options).
+
+%% @equiv keys(Module, #{})
+-spec keys(module()) -> {ok, [binary()]} | {error, reason()}.
+keys(Module) -> keys(Module, #{}).
+
+%% @doc Lists the keys that have a saved state, sorted as binaries, without waking any server:
+%% all of them, or at most `limit', only those after the key `after'.
+-spec keys(module(), #{limit => pos_integer(), 'after' => key()} | [{atom(), term()}]) ->
+          {ok, [binary()]} | {error, reason()}.
+keys(Module, Options) -> quorate_server_keys:list(Module, Options).
+
+%% @doc Returns the id of a server's sandbox, for the functions of {@link quorate} and for the
+%% command line. Raises `{badarg, key}' for an invalid key.
+-spec id(server()) -> quorate:id().
+id(Server) ->
+    case quorate_server_options:address(Server) of
+        {ok, #{id := Id}} -> Id;
+        {error, Reason} -> error(Reason, [Server])
+    end.
+
+%% @doc Returns a new request id that contains the time. If a call with such an id comes after
+%% `keep_request_ids', it fails with `expired' and doesn't run.
+-spec request_id() -> binary().
+request_id() -> quorate_server_requests:new_id().
+
+%% @doc Returns whether a call that failed for this reason has changed the state.
+-spec outcome(reason()) -> no_effect | unknown | took_effect.
+outcome(timeout) -> unknown;
+outcome({ended, _}) -> unknown;
+outcome(expired) -> unknown;
+outcome(reply_lost) -> took_effect;
+outcome(_) -> no_effect.
+
+%% @private The start function of the sandboxes. Stored specifications contain its name.
+-spec start_link(quorate_server_options:arguments(), quorate:context()) -> {ok, pid()}.
+start_link(Arguments, Context) -> quorate_server_process:start_link(Arguments, Context).

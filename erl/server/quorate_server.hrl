@@ -1,0 +1,12 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Private to the modules of quorate_server: what callers and servers send each other.
+
+%% A call is `{?REQUEST, {call, Request} | delete, Meta}'. The answer is `{ok, Reply}',
+%% `{error, Reason}', or `{retry, Reason}' if the request didn't run and may succeed soon. A cast
+%% is `{?REQUEST, Request, Meta}'.
+-define(REQUEST, '$quorate_server').
+
+%% With these reasons a server exits after it has answered every request that it has read. So a
+%% caller that sees one of them knows that its request didn't run.
+-define(HANDED_OVER, {shutdown, quorate_handover}).
+-define(REMOVED, {shutdown, quorate_delete}).

@@ -1,0 +1,168 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The changes of a server that are not durable yet, and the replies that wait for them. The
+%% first change begins a batch. Every reply of quorate_server_process goes through this module.
+-module(quorate_server_batch).
+
+-include("quorate_server_process.hrl").
+
+-export([put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3]).
+-export([answer/3, answer/4, send/2, commit/1]).
+-export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
+
+%% The default timeout of a call.
+-define(CALL_MS, 5000).
+
+%% @doc Begins a batch if the state differs.
+-spec put_state(term(), #server{}) -> #server{}.
+put_state(State, #server{data = #data{state = {loaded, State}}} = Server) ->
+    Server;
+put_state(State, #server{data = Data} = Server) ->
+    change(Data#data{state = {loaded, State}}, Server#server{is_deleted = false}).
+
+-spec put_requests(quorate_server_requests:requests(), #server{}) -> #server{}.
+put_requests(Requests, #server{data = Data} = Server) ->
+    change(Data#data{requests = Requests}, Server).
+
+%% @doc Notes that a call has run, if it has a request id.
+-spec remember(map(), quorate_server_requests:outcome(), #server{}) -> #server{}.
+remember(#{id := Id}, Outcome, #server{data = #data{requests = Requests}} = Server) ->
+    Now = os:system_time(millisecond),
+    put_requests(quorate_server_requests:put(Id, Now, Outcome, Requests), Server);
+remember(_, _, Server) ->
+    Server.
+
+%% @doc The next write drops them from the store.
+-spec expire_requests(integer(), #server{}) -> #server{}.
+expire_requests(Now, #server{options = Options, data = Data} = Server) ->
+    Requests = quorate_server_requests:expire(Now, Options, Data#data.requests),
+    Server#server{data = Data#data{requests = Requests}}.
+
+%% @doc Drops the state, and ends the batch, so that no call meets a half-deleted server.
+-spec delete(#server{}) -> #server{}.
+delete(#server{data = #data{store = Store} = Data} = Server) ->
+    Cleared = Data#data{state = unloaded, store = quorate_server_store:clear(Store),
+                        must_write = true},
+    #server{batch = Batch} = Changed = effect(deleted, #{}, change(Cleared, Server)),
+    Changed#server{batch = Batch#batch{count = ?BATCH_MAX}}.
+
+change(Data, #server{batch = none, data = Before} = Server) ->
+    Server#server{data = Data, batch = #batch{before = Before, began = now_ms()}};
+change(Data, Server) ->
+    Server#server{data = Data}.
+
+%% @doc Adds what is to be done once the batch is durable.
+-spec effect(term(), quorate_server_callback:context(), #server{}) -> #server{}.
+effect(Effect, Meta, #server{effects = Effects, data = Data} = Server) ->
+    change(Data, Server#server{effects = [{Effect, Meta} | Effects]}).
+
+%% @doc Replies at once, or after the write of the batch.
+-spec answer(caller(), term(), #server{}) -> #server{}.
+answer(Caller, Result, Server) -> answer(Caller, Result, now, Server).
+
+-spec answer(caller(), term(), ran(), #server{}) -> #server{}.
+answer(Caller, Result, _, #server{batch = none, data = #data{must_write = false}} = Server) ->
+    ok = send(Caller, Result),
+    Server;
+answer(Caller, Result, Ran, #server{data = Data} = Before) ->
+    #server{batch = #batch{replies = Replies} = Batch} = Server = change(Data, Before),
+    Server#server{batch = Batch#batch{replies = [{Caller, Result, Ran} | Replies]}}.
+
+%% @doc Replies at once. Only for replies that say nothing of the state.
+-spec send(caller(), term()) -> ok.
+send({From, wrapped}, Result) -> gen_server:reply(From, Result);
+send({From, plain}, {ok, Reply}) -> gen_server:reply(From, Reply);
+send({From, plain}, {_, Reason}) -> gen_server:reply(From, {error, Reason}).
+
+%% @doc Writes, and sends the replies. Leaves the effects, since it may run inside a callback.
+-spec commit(#server{}) -> {ok, #server{}} | {{error, term()}, #server{} | unknown}.
+commit(#server{batch = none} = Server) ->
+    {ok, Server};
+commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server) ->
+    case write(Server) of
+        {ok, Store} ->
+            ok = quorate_server_table:put_empty(Id, quorate_server_store:is_empty(Store)),
+            lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
+                          lists:reverse(Replies)),
+            {ok, Server#server{batch = none, committed = length(Server#server.effects),
+                               data = Data#data{store = Store, must_write = false}}};
+        {refused, Reason} ->
+            logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
+                         "state: ~0tP", [Id, Reason, 30]),
+            {{error, Reason}, roll_back(Reason, Server)};
+        {unknown, Reason} ->
+            {{error, Reason}, unknown}
+    end.
+
+write(#server{module = Module, options = #{vsn := Vsn}, data = Data}) ->
+    State = case Data#data.state of
+                {loaded, Loaded} -> {Module, Vsn, Loaded};
+                unloaded -> unloaded
+            end,
+    How = case Data#data.must_write of
+              true -> always;
+              false -> if_changed
+          end,
+    quorate_server_store:write(State, Data#data.requests, How, Data#data.store).
+
+%% The next message loads the state from the store.
+roll_back(Reason, #server{batch = #batch{before = Before, replies = Replies}} = Server) ->
+    #server{effects = Effects, committed = Committed} = Server,
+    lists:foreach(fun({Caller, _, now}) -> ok = send(Caller, {error, {not_saved, Reason}});
+                     ({Caller, _, earlier}) ->
+                          ok = send(Caller, {error, {ended, {not_saved, Reason}}})
+                  end, Replies),
+    abandon_waiting({not_saved, Reason},
+                    Server#server{batch = none, data = Before#data{state = unloaded},
+                                  effects = lists:nthtail(length(Effects) - Committed, Effects)}).
+
+%% Later replies
+
+%% @doc Notes a caller that gets its reply later.
+-spec wait(ticket(), caller(), map(), #server{}) -> #server{}.
+wait(Ticket, Caller, Meta, #server{waiting = Waiting} = Server) ->
+    {Until, Callers} = maps:get(Ticket, Waiting, {now_ms(), []}),
+    Later = max(Until, now_ms() + maps:get(timeout, Meta, ?CALL_MS)),
+    Server#server{waiting = Waiting#{Ticket => {Later, [Caller | Callers]}}}.
+
+-spec answer_later(ticket(), term(), #server{}) -> #server{}.
+answer_later(Ticket, Reply, #server{waiting = Waiting} = Before) ->
+    #data{requests = Requests} = Before#server.data,
+    Server = case {Ticket, is_map_key(Ticket, Waiting)} of
+                 {{id, Id}, true} ->
+                     put_requests(quorate_server_requests:reply(Id, Reply, Requests), Before);
+                 _ ->
+                     Before
+             end,
+    release(Ticket, {ok, Reply}, Server).
+
+release(Ticket, Result, #server{waiting = Waiting} = Server) ->
+    {_, Callers} = maps:get(Ticket, Waiting, {0, []}),
+    lists:foldl(fun(Caller, S) -> answer(Caller, Result, earlier, S) end,
+                Server#server{waiting = maps:remove(Ticket, Waiting)}, Callers).
+
+%% @doc A failed callback may have used gen_server:reply/2 for a change that it didn't make.
+-spec revoke_replies(#server{}) -> #server{}.
+revoke_replies(#server{waiting = Waiting} = Server) when map_size(Waiting) =:= 0 ->
+    Server;
+revoke_replies(Server) ->
+    receive
+        {{?LATER, Ticket}, _} ->
+            revoke_replies(release(Ticket, {error, {ended, callback_failed}}, Server))
+    after 0 ->
+        Server
+    end.
+
+%% @doc Forgets the callers whose timeouts have passed.
+-spec expire_waiting(integer(), #server{}) -> #server{}.
+expire_waiting(Now, #server{waiting = Waiting} = Server) ->
+    lists:foldl(fun(Ticket, S) -> release(Ticket, {error, timeout}, S) end, Server,
+                [Ticket || {Ticket, {Until, _}} <- maps:to_list(Waiting), Until < Now]).
+
+-spec abandon_waiting(term(), #server{}) -> #server{}.
+abandon_waiting(Reason, #server{waiting = Waiting} = Server) ->
+    _ = [send(Caller, {error, {ended, Reason}})
+         || {_, Callers} <- maps:values(Waiting), Caller <- Callers],
+    Server#server{waiting = #{}}.
+
+now_ms() -> erlang:monotonic_time(millisecond).

@@ -1,0 +1,150 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Runs code of the user's in a server: with the caller's `$callers' and Logger metadata,
+%% without letting an exception through, and with its result checked.
+-module(quorate_server_callback).
+
+-export([become/3, run/3, result/3, start_task/1, describe/1]).
+
+-export_type([context/0, result/0, exception/0]).
+
+%% Of the process on whose behalf the code runs.
+-type context() :: #{caller => pid(), callers => [pid()], logger => logger:metadata(), _ => _}.
+-type result() :: {{ok, Reply :: term()} | none, {state | stop, State :: term()} | delete,
+                   [quorate_server:action()]}.
+-type exception() :: {exception, error | exit | throw, term(), erlang:stacktrace()}.
+
+-define(LOG_CHARACTERS, 4000).
+
+%% @doc Labels the calling process for Logger, Observer and crash reports.
+-spec become(quorate:id(), module(), binary()) -> ok.
+become(Id, Module, Key) ->
+    _ = put('$process_label', {Module, Key}),
+    logger:set_process_metadata(#{sandbox => Id}).
+
+%% @doc Runs a function, and logs its exception under the name `What'.
+-spec run(atom(), context(), fun(() -> Value)) -> {ok, Value} | {error, exception()}.
+run(What, Context, Fun) ->
+    Own = enter(Context),
+    try
+        {ok, Fun()}
+    catch
+        Class:Reason:Stack ->
+            Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
+            ok = log(What, Exception),
+            {error, Exception}
+    after
+        leave(Own)
+    end.
+
+%% @doc Returns the result of a callback in one form. Raises `bad_return' for an invalid one.
+-spec result(module(), atom(), term()) -> result().
+result(Module, Callback, Returned) ->
+    case parse(Callback, Returned) of
+        {_, _, Actions} = Result -> are_actions(Actions) orelse bad(Module, Callback, Returned),
+                                    Result;
+        error -> bad(Module, Callback, Returned)
+    end.
+
+%% @doc Starts a linked task with the context of the calling process, which gets the message
+%% `{?MODULE, Task, {ok, Value} | {exit, Reason}}'.
+-spec start_task(fun(() -> term())) -> pid().
+start_task(Fun) ->
+    Scope = quorate_server_table:scope(),
+    Context = #{caller => self(), callers => callers(get('$callers')),
+                logger => logger:get_process_metadata()},
+    Label = get('$process_label'),
+    Server = self(),
+    spawn_link(fun() ->
+                       _ = put('$process_label', {async, Label}),
+                       ok = quorate_server_table:adopt_scope(Scope),
+                       Server ! {?MODULE, self(), task_result(run(async, Context, Fun))}
+               end).
+
+%% @doc Returns the text for an exception, in Elixir's words where Elixir runs.
+-spec describe(exception()) -> unicode:chardata().
+describe({exception, Class, Reason, Stack}) ->
+    Elixir = 'Elixir.Exception',
+    Text = case erlang:module_loaded(elixir) of
+               true -> apply(Elixir, format, [Class, Reason, Stack]);
+               false -> erl_error:format_exception(Class, Reason, Stack)
+           end,
+    string:slice(Text, 0, ?LOG_CHARACTERS).
+
+%% Internals
+
+enter(Context) ->
+    _ = case Context of
+            #{caller := Caller} when node(Caller) =:= node() ->
+                put('$callers', [Caller | maps:get(callers, Context, [])]);
+            #{} ->
+                none
+        end,
+    Own = logger:get_process_metadata(),
+    _ = case Context of
+            #{logger := #{} = Metadata} ->
+                logger:set_process_metadata(maps:merge(Metadata, metadata(Own)));
+            #{} ->
+                none
+        end,
+    Own.
+
+%% Metadata that a callback sets lasts for that callback. The server has to keep trapping exits:
+%% it saves at its stop, and a linked process must not end it.
+leave(Own) ->
+    _ = erase('$callers'),
+    _ = process_flag(trap_exit, true),
+    logger:set_process_metadata(metadata(Own)).
+
+metadata(undefined) -> #{};
+metadata(Metadata) -> Metadata.
+
+callers(undefined) -> [];
+callers(Callers) -> Callers.
+
+is_users({Module, _, _, _}) ->
+    not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_store]);
+is_users(_) ->
+    true.
+
+log(What, Exception) ->
+    logger:error("quorate: ~ts of server ~ts failed; the state is unchanged~n~ts",
+                 [What, maps:get(sandbox, metadata(logger:get_process_metadata()), "?"),
+                  describe(Exception)],
+                 #{crash_reason => crash_reason(Exception)}).
+
+%% As error trackers expect it.
+crash_reason({exception, throw, Value, Stack}) ->
+    {{nocatch, Value}, Stack};
+crash_reason({exception, Class, Reason, Stack}) ->
+    Elixir = 'Elixir.Exception',
+    case erlang:module_loaded(elixir) of
+        true -> {apply(Elixir, normalize, [Class, Reason, Stack]), Stack};
+        false -> {Reason, Stack}
+    end.
+
+task_result({ok, Value}) -> {ok, Value};
+task_result({error, {exception, exit, Reason, _}}) -> {exit, Reason};
+task_result({error, Exception}) -> {exit, crash_reason(Exception)}.
+
+parse(resume, {ok, State}) -> {none, {state, State}, []};
+parse(resume, {ok, State, Actions}) -> {none, {state, State}, Actions};
+parse(resume, _) -> error;
+parse(handle_call, {reply, Reply, State}) -> {{ok, Reply}, {state, State}, []};
+parse(handle_call, {reply, Reply, State, Actions}) -> {{ok, Reply}, {state, State}, Actions};
+parse(handle_call, {stop, _, Reply, State}) -> {{ok, Reply}, {stop, State}, []};
+parse(handle_call, {delete, Reply}) -> {{ok, Reply}, delete, []};
+parse(_, {noreply, State}) -> {none, {state, State}, []};
+parse(_, {noreply, State, Actions}) -> {none, {state, State}, Actions};
+parse(_, {stop, _, State}) -> {none, {stop, State}, []};
+parse(_, _) -> error.
+
+are_actions([]) -> true;
+are_actions([{reply, {Pid, _}, _} | Rest]) when is_pid(Pid) -> are_actions(Rest);
+are_actions([{after_save, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
+are_actions([{async, _, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
+are_actions(_) -> false.
+
+-spec bad(module(), atom(), term()) -> no_return().
+bad(Module, Callback, Returned) ->
+    error({bad_return, {Module, Callback, Returned}}).

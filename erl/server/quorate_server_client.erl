@@ -1,0 +1,204 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The caller's side of a server. It sends the request first, and creates the sandbox only
+%% after `not_found'. A request without an id is sent again only if it certainly didn't run.
+-module(quorate_server_client).
+
+-include("quorate_server.hrl").
+
+-export([call/3, cast/3, delete/2]).
+-export([deliver/3]).
+
+-define(TIMEOUT_MS, 5000).
+-define(TIMEOUT_MAX_MS, 3600000).
+%% A call with an id is sent again after this time: its server may be frozen or cut off.
+-define(ATTEMPT_MS, 1000).
+-define(ATTEMPT_MAX_MS, 8000).
+-define(PAUSE_MAX_MS, 200).
+-define(ID_MAX, 255).
+
+-record(call, {address :: quorate_server_options:address(),
+               body :: {call | cast, term()} | delete,
+               meta :: map(),
+               until :: integer(),
+               attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
+               pause_ms = 0 :: non_neg_integer(),
+               %% The error of an earlier attempt that may have run.
+               unknown = none :: timeout | {ended, term()} | none}).
+
+-spec call(term(), term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
+call(Server, Request, Options) ->
+    request(Server, {call, Request}, Options, [timeout, request_id, create]).
+
+-spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
+cast(Server, Request, Options) ->
+    case prepare(Server, {cast, Request}, Options, [timeout]) of
+        {ok, Call} -> without_reply(attempt(Call));
+        {error, Reason} -> {error, Reason}
+    end.
+
+-spec delete(term(), term()) -> ok | {error, quorate_server:reason()}.
+delete(Server, Options) ->
+    without_reply(request(Server, delete, Options, [timeout])).
+
+%% @doc Sends a cast on the node of its server, unless the mailbox is full.
+-spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.
+deliver(Pid, Message, MaxQueue) ->
+    case process_info(Pid, message_queue_len) of
+        {_, Length} when Length < MaxQueue -> {gen_server:cast(Pid, Message), {ok, ok}};
+        {_, _} -> {ok, {error, busy}};
+        undefined -> {error, {ended, noproc}}
+    end.
+
+%% Internals: arguments
+
+without_reply({ok, _}) -> ok;
+without_reply({error, Reason}) -> {error, Reason}.
+
+request(Server, Body, Options, Allowed) ->
+    case prepare(Server, Body, Options, Allowed) of
+        {ok, #call{address = #{id := Id}, until = Until} = Call} ->
+            quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+prepare(Server, Body, Options, Allowed) ->
+    case quorate_server_options:address(Server) of
+        {ok, #{module := Module} = Address} ->
+            Meta = with_context(#{module => Module}),
+            Now = erlang:monotonic_time(millisecond),
+            options(pairs(Options), Allowed, Now,
+                    #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS});
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+with_context(Meta) ->
+    with(logger, logger:get_process_metadata(), with(callers, get('$callers'), Meta)).
+
+with(_, undefined, Meta) -> Meta;
+with(Key, Value, Meta) -> Meta#{Key => Value}.
+
+pairs(#{} = Options) -> maps:to_list(Options);
+pairs(Options) when is_list(Options) -> Options;
+pairs(Timeout) -> [{timeout, Timeout}].
+
+options([], _, _, Call) ->
+    {ok, Call};
+options([{Key, Value} | Rest], Allowed, Now, Call) ->
+    case lists:member(Key, Allowed) andalso option(Key, Value, Now, Call) of
+        #call{} = Next -> options(Rest, Allowed, Now, Next);
+        error -> {error, {badarg, Key}};
+        false -> {error, {badarg, {unknown_option, Key}}}
+    end;
+options(_, _, _, _) ->
+    {error, {badarg, options}}.
+
+option(timeout, Ms, Now, #call{meta = Meta} = Call)
+  when is_integer(Ms), Ms > 0; Ms =:= infinity ->
+    Timeout = min(Ms, ?TIMEOUT_MAX_MS),
+    Call#call{until = Now + Timeout, meta = Meta#{timeout => Timeout}};
+option(create, Creates, _, #call{meta = Meta} = Call) when is_boolean(Creates) ->
+    Call#call{meta = Meta#{create => Creates}};
+%% An absent header or parameter must not become an id that all such requests share.
+option(request_id, None, _, Call)
+  when None =:= nil; None =:= undefined; None =:= false; None =:= <<>>; None =:= [] ->
+    Call;
+option(request_id, true, Now, Call) ->
+    option(request_id, quorate_server_requests:new_id(), Now, Call);
+option(request_id, Id, _, #call{meta = Meta} = Call) ->
+    Issued = quorate_server_requests:issued(Id, os:system_time(millisecond)),
+    case erlang:external_size(Id) =< ?ID_MAX of
+        true -> Call#call{meta = Meta#{id => {Id, Issued}}, attempt_ms = ?ATTEMPT_MS};
+        false -> error
+    end;
+option(_, _, _, _) ->
+    error.
+
+%% Internals: attempts
+
+left(#call{until = Until}) -> Until - erlang:monotonic_time(millisecond).
+
+attempt(#call{attempt_ms = Ms} = Call) ->
+    case send(Call, max(1, min(Ms, left(Call)))) of
+        {ok, {ok, Reply}} -> {ok, Reply};
+        {ok, {retry, Reason}} -> again(Reason, Call);
+        {ok, {error, Reason}} -> refused(Reason, Call);
+        {ok, Other} -> {error, {ended, {not_a_server, Other}}};
+        {error, Reason} -> failed(Reason, Call)
+    end.
+
+send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta = Meta}, Ms) ->
+    case {quorate_server_options:read(Module), quorate:whereis_name({quorate_sandbox, Id, Ms})} of
+        {{error, Reason}, _} ->
+            {error, Reason};
+        {_, undefined} ->
+            {error, not_found};
+        {{ok, #{max_queue := Max}}, Pid} ->
+            Args = [Pid, {?REQUEST, Request, Meta#{caller => self()}}, Max],
+            try erpc:call(node(Pid), ?MODULE, deliver, Args, timeout_for(node(Pid), Ms))
+            catch error:{erpc, Reason} -> {error, {ended, Reason}}
+            end
+    end;
+send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
+    quorate:call(Id, {?REQUEST, Body, Meta}, Ms).
+
+%% Without a timeout a local call needs no process.
+timeout_for(Node, _) when Node =:= node() -> infinity;
+timeout_for(_, Ms) -> Ms.
+
+%% The server has looked the id up before it ran the callback, so these errors hold for earlier
+%% attempts, too.
+refused({exception, _, _, _} = Reason, _) -> {error, Reason};
+refused({not_saved, _} = Reason, _) -> {error, Reason};
+refused(Reason, _) when Reason =:= expired; Reason =:= reply_lost -> {error, Reason};
+refused({ended, _} = Reason, #call{meta = #{id := _}} = Call) -> failed(Reason, Call);
+refused(Reason, #call{unknown = none}) -> {error, Reason};
+refused(Reason, Call) -> again(Reason, Call).
+
+failed(not_found, #call{body = delete}) ->
+    {ok, ok};
+failed(not_found, #call{meta = #{create := false}} = Call) ->
+    give_up(not_found, Call);
+failed(not_found, Call) ->
+    create(Call);
+failed({ended, Reason}, Call)
+  when Reason =:= noproc; Reason =:= ?HANDED_OVER; Reason =:= ?REMOVED ->
+    again(timeout, Call);
+failed(timeout, #call{meta = #{id := _}, attempt_ms = Ms} = Call) ->
+    again(timeout, Call#call{unknown = timeout, attempt_ms = min(2 * Ms, ?ATTEMPT_MAX_MS)});
+failed({ended, _} = Reason, #call{meta = #{id := _}} = Call) ->
+    again(Reason, Call#call{unknown = Reason});
+failed(Reason, #call{meta = #{id := _}} = Call)
+  when Reason =:= no_quorum; Reason =:= no_member; Reason =:= no_capacity; Reason =:= busy ->
+    again(Reason, Call);
+failed(Reason, Call) ->
+    give_up(Reason, Call).
+
+create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
+    case quorate_server_options:read(Module) of
+        {ok, Options} ->
+            {Spec, Given} = quorate_server_options:sandbox(Address, Options),
+            Timeout = max(1, left(Call)),
+            case quorate:ensure_sandbox(Id, Spec, Given#{timeout => Timeout}) of
+                {ok, _} -> again(timeout, Call);
+                %% Its predecessor is being removed.
+                {error, Reason} when Reason =:= busy; Reason =:= not_found -> again(busy, Call);
+                {error, timeout} -> again(timeout, Call);
+                {error, Reason} -> failed(Reason, Call)
+            end;
+        {error, Reason} ->
+            give_up(Reason, Call)
+    end.
+
+again(Reason, #call{pause_ms = Pause} = Call) ->
+    case left(Call) > Pause of
+        true -> receive after Pause -> attempt(Call#call{pause_ms = longer(Pause)}) end;
+        false -> give_up(Reason, Call)
+    end.
+
+longer(Pause) -> min(2 * Pause + 1, ?PAUSE_MAX_MS).
+
+give_up(Reason, #call{unknown = none}) -> {error, Reason};
+give_up(_, #call{unknown = Unknown}) -> {error, Unknown}.

@@ -1,0 +1,52 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Keeps the sandbox of a server in step with the code during deployments: moves it to a
+%% worker that can load its state, and updates its module and options.
+-module(quorate_server_code).
+
+-export([relocate/3, follow/4]).
+
+-define(ASK_MS, 1000).
+
+%% @doc Begins a move to a worker that has the module in this version or a later one. Returns
+%% whether there is such a worker.
+-spec relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
+relocate(Id, Module, Vsn) ->
+    Nodes = case quorate:workers() of
+                {error, _} -> [];
+                Workers -> [Node || #{name := Node, up := true, serves := all,
+                                      standing := open} <- Workers, Node =/= node()]
+            end,
+    Answers = erpc:multicall(Nodes, quorate_server_options, read, [Module], ?ASK_MS),
+    case [Node || {Node, {ok, {ok, #{vsn := Known}}}} <- lists:zip(Nodes, Answers), Known >= Vsn] of
+        [] ->
+            false;
+        Able ->
+            To = lists:nth(1 + erlang:phash2(make_ref(), length(Able)), Able),
+            _ = spawn(quorate, move_sandbox, [Id, To]),
+            true
+    end.
+
+%% @doc Changes the sandbox in the background if it was created by other code. After a failure
+%% the next start tries again.
+-spec follow(quorate:id(), quorate_server_options:arguments(), module(),
+             quorate_server_options:options()) -> ok.
+follow(Id, #{module := Before, options := Given} = Arguments, Module, Options) ->
+    Changes = quorate_server_options:changes(Given, Options),
+    {Spec, _} = quorate_server_options:sandbox(Arguments#{module := Module}, Options),
+    _ = (Changes =/= #{} orelse Module =/= Before)
+        andalso spawn(fun() -> change(Id, Changes, Spec) end),
+    ok.
+
+%% Internals
+
+%% Clusters of earlier releases can't replace a specification.
+change(Id, Changes, Spec) ->
+    case quorate:change_sandbox(Id, Changes#{spec => Spec}) =:= ok
+        orelse Changes =:= #{} orelse quorate:change_sandbox(Id, Changes) of
+        {error, Reason} ->
+            logger:warning("quorate: server ~ts keeps its earlier options until its next start; "
+                           "the change to ~0tp failed: ~0tp", [Id, Changes, Reason]);
+        _ ->
+            ok
+    end.

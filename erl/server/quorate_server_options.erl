@@ -1,0 +1,148 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Derives the sandbox of a server from its module and key: id, specification and options.
+-module(quorate_server_options).
+
+-export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, changes/2]).
+
+-export_type([options/0, address/0, arguments/0]).
+
+-type options() :: #{vsn := non_neg_integer(), sleep_after := pos_integer() | infinity,
+                     max_queue := pos_integer(), keep_request_ids := pos_integer(),
+                     max_request_ids := pos_integer(), atom() => term()}.
+-type address() :: #{id := quorate:id(), module := module(), key := binary(), scope := binary()}.
+%% Stored in the specification. `options' are those that the sandbox was given.
+-type arguments() :: #{module := module(), key := binary(), scope := binary(), options := map()}.
+
+-define(ID_MAX, 255).
+-define(DEFAULTS, #{vsn => 1, sleep_after => 300000, max_queue => 10000,
+                    keep_request_ids => 60000, max_request_ids => 10000,
+                    restarts => #{max => 10, period => 5000}}).
+%% The options that can be changed later, with the values that undo them.
+-define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{}}).
+-define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move]).
+-define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids]).
+
+%% @doc Returns the options of a module, with defaults.
+-spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.
+read(Module) ->
+    case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
+        true -> check(given(Module));
+        false -> {error, {no_code, Module}}
+    end.
+
+%% @doc Checks options. The cluster checks those that only concern the sandbox.
+-spec check(term()) -> {ok, options()} | {error, {badarg, term()}}.
+check(Given) ->
+    case quorate_input:options(Given) of
+        #{} = Map ->
+            case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(Key, Value)] of
+                [] -> {ok, maps:merge(?DEFAULTS, Map)};
+                [Key | _] -> {error, {badarg, wrong_option(Key)}}
+            end;
+        _ ->
+            {error, {badarg, options}}
+    end.
+
+-spec address(term()) -> {ok, address()} | {error, {badarg, term()}}.
+address({Module, Given}) when is_atom(Module) ->
+    Scope = quorate_server_table:scope(),
+    case {prefix(Module, Scope), key(Given)} of
+        {{ok, Prefix}, {ok, Key}} when byte_size(Prefix) + byte_size(Key) =< ?ID_MAX ->
+            {ok, #{id => iolist_to_binary([Prefix, Key]), module => Module, key => Key,
+                   scope => Scope}};
+        {{error, Reason}, _} ->
+            {error, Reason};
+        _ ->
+            {error, {badarg, key}}
+    end;
+address(_) ->
+    {error, {badarg, server}}.
+
+%% @doc Returns what the ids of a module's servers begin with.
+-spec prefix(module(), binary()) -> {ok, binary()} | {error, {badarg, term()}}.
+prefix(Module, Scope) ->
+    case is_loaded(Module) andalso name(given(Module), Module) of
+        {ok, Name} -> {ok, iolist_to_binary([Scope, Name, $/])};
+        error -> {error, {badarg, name}};
+        false -> {error, {badarg, {no_module, Module}}}
+    end.
+
+-spec key(term()) -> {ok, binary()} | error.
+key(Key) when is_integer(Key) -> {ok, integer_to_binary(Key)};
+key(Key) -> text(Key).
+
+%% @doc Returns the specification and the options of a server's sandbox.
+-spec sandbox(#{module := module(), key := binary(), scope := binary(), _ => _}, options()) ->
+          {quorate:spec(), map()}.
+sandbox(#{module := Module, key := Key, scope := Scope}, Options) ->
+    Given = maps:with(?SANDBOX, Options),
+    Arguments = #{module => Module, key => Key, scope => Scope, options => Given},
+    {#{start => {quorate_server, start_link, [Arguments]}, restart => permanent,
+       shutdown => 30000},
+     Given#{checkpoint => manual}}.
+
+%% @doc Returns the argument of `change_sandbox' that turns earlier options into later ones.
+-spec changes(map(), options()) -> map().
+changes(Before, Options) ->
+    Now = maps:merge(maps:with(maps:keys(Before), ?CHANGEABLE), maps:with(?SANDBOX, Options)),
+    maps:filter(fun(Key, Value) -> Key =/= profile andalso maps:find(Key, Before) =/= {ok, Value}
+                end, Now).
+
+%% Internals
+
+is_loaded(Module) ->
+    erlang:module_loaded(Module) orelse code:ensure_loaded(Module) =:= {module, Module}.
+
+given(Module) ->
+    case erlang:function_exported(Module, options, 0) of
+        true -> Module:options();
+        false -> #{}
+    end.
+
+name(#{name := Name}, _) -> name(Name);
+name([{name, Name} | _], _) -> name(Name);
+name([_ | Options], Module) -> name(Options, Module);
+name(_, Module) -> name(Module).
+
+%% With a slash in a name, two servers could have the same id.
+name(Name) when is_atom(Name), Name =/= nil, Name =/= undefined ->
+    case atom_to_binary(Name) of
+        <<"Elixir.", Text/binary>> -> name(Text);
+        Text -> name(Text)
+    end;
+name(Name) ->
+    case text(Name) of
+        {ok, Text} -> without_slash(Text, Text);
+        error -> error
+    end.
+
+without_slash(<<>>, Text) -> {ok, Text};
+without_slash(<<$/, _/binary>>, _) -> error;
+without_slash(<<_, Rest/binary>>, Text) -> without_slash(Rest, Text).
+
+text(<<_, _/binary>> = Text) ->
+    {ok, Text};
+text([_ | _] = Text) ->
+    case io_lib:printable_unicode_list(Text) of
+        true -> {ok, unicode:characters_to_binary(Text)};
+        false -> error
+    end;
+text(_) ->
+    error.
+
+is_valid(name, Name) -> name(Name) =/= error;
+is_valid(vsn, Vsn) -> is_integer(Vsn) andalso Vsn >= 0;
+is_valid(sleep_after, Ms) ->
+    element(1, quorate_spec:sleep_after(#{sleep_after => Ms, checkpoint => manual})) =:= ok;
+is_valid(Key, Value) ->
+    case lists:member(Key, ?OWN) of
+        true -> is_integer(Value) andalso Value > 0;
+        false -> lists:member(Key, ?SANDBOX)
+    end.
+
+wrong_option(Key) ->
+    case lists:member(Key, ?OWN ++ ?SANDBOX) of
+        true -> Key;
+        false -> {unknown_option, Key}
+    end.

@@ -1,0 +1,46 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Private to quorate_server_process and quorate_server_batch, which run in one process.
+
+%% Messages in one batch.
+-define(BATCH_MAX, 512).
+%% In the tag of the `From' that a callback gets.
+-define(LATER, '$quorate_server_reply').
+
+%% `plain': by gen_server:call/3, which expects the reply as it is.
+-type caller() :: {gen_server:from(), wrapped | plain}.
+%% Whether a call has run in this batch, so that a rollback undoes all of it.
+-type ran() :: now | earlier.
+%% Of a call that is answered later.
+-type ticket() :: {id, term()} | reference().
+
+%% What a write makes durable, and a rollback restores.
+-record(data, {state = unloaded :: {loaded, term()} | unloaded,
+               requests :: quorate_server_requests:requests(),
+               store :: quorate_server_store:store(),
+               %% The store has to be written, even if it seems to have this value.
+               must_write = false :: boolean()}).
+
+-record(batch, {before :: #data{},
+                began :: integer(),
+                count = 0 :: non_neg_integer(),
+                replies = [] :: [{caller(), term(), ran()}]}). % newest first
+
+-record(server, {parent :: pid(),
+                 id :: quorate:id(),
+                 epoch :: quorate:epoch(),
+                 arguments :: quorate_server_options:arguments(),
+                 module :: module(),
+                 options :: quorate_server_options:options(),
+                 data :: #data{},
+                 batch = none :: #batch{} | none,
+                 effects = [] :: [{term(), quorate_server_callback:context()}], % newest first
+                 %% Of those effects, how many belong to a batch that is committed.
+                 committed = 0 :: non_neg_integer(),
+                 waiting = #{} :: #{ticket() => {Until :: integer(), [caller()]}},
+                 tasks = #{} :: #{pid() => {Name :: term(), quorate_server_callback:context()}},
+                 tick :: reference() | undefined,
+                 is_used = true :: boolean(),             % since the last tick
+                 used_at :: integer(),
+                 is_deleted = false :: boolean(),
+                 relocation :: {At :: integer(), boolean()} | undefined,
+                 dropped = 0 :: non_neg_integer()}).      % messages, from a full mailbox

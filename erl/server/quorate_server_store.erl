@@ -1,0 +1,209 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The stored value of a server: loads it, and writes it.
+%%
+%% ```
+%%   {quorate_server, 1, #{vsn => Vsn, state => Saved, requests => Requests}}
+%% '''
+%%
+%% Each key is optional. Without `state' the server starts from `init/1'. Unknown keys are written
+%% back unchanged, so a later release can add some. It raises the format number, the 1, only if
+%% this release must not run the server.
+-module(quorate_server_store).
+
+-export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/4, clear/1, write/4]).
+
+-export_type([store/0]).
+
+-record(store, {id :: quorate:id(),
+                epoch :: quorate:epoch(),
+                value :: map() | {unknown_format, term()},
+                %% What save/1 makes of the state that `value' loads as.
+                baseline = none :: {ok, term()} | none,
+                warned = [] :: [big | transient]}).
+
+-opaque store() :: #store{}.
+
+-define(FORMAT, 1).
+-define(MIB, (1024 * 1024)).
+%% The limit of the members, less the rest of the request.
+-define(SIZE_MAX, (64 * ?MIB - 4096)).
+%% A write is repeated for this long, and one more second for each MiB.
+-define(WRITE_MS, 10000).
+-define(PAUSE_MS, 100).
+
+-spec new(quorate:context()) -> store().
+new(#{id := Id, epoch := Epoch, state := State}) ->
+    #store{id = Id, epoch = Epoch, value = unwrap(State)}.
+
+%% @doc Returns the stored value for a saved state.
+-spec wrap(non_neg_integer(), term()) -> term().
+wrap(Vsn, Saved) -> {quorate_server, ?FORMAT, #{vsn => Vsn, state => Saved}}.
+
+%% @doc Returns the saved state in a stored value.
+-spec saved(term()) -> {ok, term()} | error.
+saved({quorate_server, ?FORMAT, #{} = Value}) -> maps:find(state, Value);
+saved(_) -> error.
+
+-spec is_empty(store()) -> boolean().
+is_empty(#store{value = Value}) -> is_map(Value) andalso not is_map_key(state, Value).
+
+-spec requests(store()) -> quorate_server_requests:requests().
+requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(Stored);
+requests(#store{}) -> quorate_server_requests:new(none).
+
+%% @doc Returns the state, from `load/2' or `init/1'. Their exceptions pass through.
+-spec load(module(), binary(), non_neg_integer(), store()) ->
+          {ok, term(), store()} | {error, quorate_server:reason()}.
+load(_, _, _, #store{value = {unknown_format, Format}}) ->
+    {error, {newer_state, {format, Format}, {format, ?FORMAT}}};
+load(_, _, Vsn, #store{value = #{state := _, vsn := Newer}}) when Newer > Vsn ->
+    {error, {newer_state, Newer, Vsn}};
+load(Module, _, Vsn, #store{value = #{state := Saved, vsn := SavedVsn}} = Store) ->
+    case erlang:function_exported(Module, load, 2) of
+        true -> loaded(Module, with_defaults(convert(Module, SavedVsn, Vsn, Saved)), Store);
+        false when SavedVsn =:= Vsn -> loaded(Module, with_defaults(Saved), Store);
+        false -> {error, {older_state, SavedVsn, Vsn}}
+    end;
+load(Module, Key, _, Store) ->
+    case Module:init(Key) of
+        {ok, State} -> loaded(Module, State, Store);
+        Other -> error({bad_return, {Module, init, Other}})
+    end.
+
+%% @doc Drops the state. The next write makes that durable.
+-spec clear(store()) -> store().
+clear(#store{value = #{} = Value} = Store) ->
+    Store#store{value = maps:without([vsn, state], Value), baseline = none};
+clear(Store) ->
+    Store#store{value = #{}, baseline = none}.
+
+%% @doc Writes the state and the request ids, unless they are stored already and `How' is
+%% `if_changed'. `refused': nothing was written. `unknown': the write may still take effect.
+-spec write({module(), non_neg_integer(), State :: term()} | unloaded,
+            quorate_server_requests:requests(), if_changed | always, store()) ->
+          {ok, store()} | {refused | unknown, Reason :: term()}.
+write(_, _, _, #store{value = {unknown_format, _}} = Store) ->
+    {ok, Store};
+write(State, Requests, How, #store{value = Before} = Store) ->
+    try with_state(State, Store) of
+        #store{value = Value} = Next ->
+            case with_requests(quorate_server_requests:stored(Requests), Value) of
+                Before when How =:= if_changed -> {ok, Next};
+                Changed -> checked(erlang:external_size(Changed), Next#store{value = Changed})
+            end
+    catch
+        Class:Reason:Stack -> {refused, {exception, Class, Reason, Stack}}
+    end.
+
+%% Internals
+
+unwrap(undefined) -> #{};
+unwrap({ok, {quorate_server, ?FORMAT, #{} = Value}}) -> Value;
+unwrap({ok, {quorate_server, Format, _}}) -> {unknown_format, Format};
+unwrap({ok, _}) -> {unknown_format, unknown}.
+
+%% A module needs no clause for its current version.
+convert(Module, Vsn, Vsn, Saved) ->
+    try
+        Module:load(Vsn, Saved)
+    catch
+        error:function_clause:Stack ->
+            case {hd(Stack), erlang:function_exported(Module, save, 1)} of
+                {{Module, load, [Vsn, _], _}, false} -> Saved;
+                _ -> erlang:raise(error, function_clause, Stack)
+            end
+    end;
+convert(Module, SavedVsn, _, Saved) ->
+    Module:load(SavedVsn, Saved).
+
+loaded(Module, State, Store) ->
+    {ok, State, Store#store{baseline = {ok, save(Module, State)}}}.
+
+save(Module, State) ->
+    case erlang:function_exported(Module, save, 1) of
+        true -> Module:save(State);
+        false -> State
+    end.
+
+%% Gives Elixir structs the fields that their modules have gained since they were saved.
+with_defaults(#{} = Map) ->
+    Filled = maps:from_list([with_defaults(Pair) || Pair <- maps:to_list(Map)]),
+    maps:merge(defaults(Map), Filled);
+with_defaults([Head | Tail]) -> [with_defaults(Head) | with_defaults(Tail)];
+with_defaults(Tuple) when is_tuple(Tuple) -> list_to_tuple(with_defaults(tuple_to_list(Tuple)));
+with_defaults(Other) -> Other.
+
+defaults(#{'__struct__' := Module}) when is_atom(Module) ->
+    try Module:'__struct__'()
+    catch error:undef -> #{}
+    end;
+defaults(_) ->
+    #{}.
+
+with_state(unloaded, Store) ->
+    Store;
+with_state({Module, Vsn, State}, #store{value = Value, baseline = Baseline} = Store) ->
+    case {ok, save(Module, State)} of
+        Baseline -> Store;
+        {ok, Saved} = New -> Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = New}
+    end.
+
+with_requests(none, Value) -> Value;
+with_requests(Requests, Value) -> Value#{requests => Requests}.
+
+checked(Size, _) when Size > ?SIZE_MAX ->
+    {refused, {limit, size}};
+checked(Size, Store) ->
+    Until = erlang:monotonic_time(millisecond) + ?WRITE_MS + 1000 * Size div ?MIB,
+    replicate(Until, warn_transient(warn_big(Size, Store))).
+
+replicate(Until, #store{id = Id, epoch = Epoch, value = Value} = Store) ->
+    Left = Until - erlang:monotonic_time(millisecond),
+    case quorate:replicate_state(Id, Epoch, {quorate_server, ?FORMAT, Value},
+                                 #{timeout => max(1, Left)}) of
+        {ok, _} ->
+            {ok, Store};
+        {error, {badarg, Reason}} ->
+            {refused, Reason};
+        {error, Reason} when Left > ?PAUSE_MS, (Reason =:= timeout orelse Reason =:= no_quorum
+                                                orelse Reason =:= no_member
+                                                orelse Reason =:= busy) ->
+            receive after ?PAUSE_MS -> replicate(Until, Store) end;
+        {error, Reason} ->
+            {unknown, Reason}
+    end.
+
+warn_big(Size, #store{id = Id} = Store) when Size > ?MIB ->
+    warn(big, "quorate: server ~ts saves ~b KiB with each change; keep states below 1 MiB, for "
+              "example by using more keys", [Id, Size div 1024], Store);
+warn_big(_, Store) ->
+    Store.
+
+%% Only in tests, since it reads the whole state.
+warn_transient(#store{id = Id, value = Value} = Store) ->
+    case quorate_server_table:scope() =/= <<>> andalso transient(maps:get(state, Value, [])) of
+        false -> Store;
+        Term -> warn(transient, "quorate: the state of server ~ts contains ~0tp, which is invalid "
+                                "after a restart; leave it out in save/1", [Id, Term], Store)
+    end.
+
+transient(Term) when is_pid(Term); is_port(Term) -> Term;
+transient(Fun) when is_function(Fun) -> erlang:fun_info(Fun, type) =:= {type, local} andalso Fun;
+transient([Head | Tail]) ->
+    case transient(Head) of
+        false -> transient(Tail);
+        Term -> Term
+    end;
+transient(Tuple) when is_tuple(Tuple) -> transient(tuple_to_list(Tuple));
+transient(#{} = Map) -> transient(maps:to_list(Map));
+transient(_) -> false.
+
+warn(Kind, Format, Args, #store{warned = Warned} = Store) ->
+    case lists:member(Kind, Warned) of
+        true ->
+            Store;
+        false ->
+            logger:warning(Format, Args),
+            Store#store{warned = [Kind | Warned]}
+    end.
