@@ -86,9 +86,11 @@ init(#{local := Place} = Config) ->
           [#{id => quorate_local, start => {quorate_local, start_link, [Place]}}
            | [Child || #{id := Id} = Child <- Children, not lists:member(Id, ?CLUSTER_ONLY)]]}};
 init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
-       cluster := Cluster, lookups := Lookups, max_load := MaxLoad}) ->
+       cluster := Cluster, lookups := Lookups, max_load := MaxLoad} = Config) ->
     ok = quorate_node_table:new(),
     ok = quorate_checkpoint_health:new(),
+    WaitMs = quorate_bootstrap:wait_ms(maps:get(bootstrap_wait, Config, default), Own),
+    _ = WaitMs > 0 andalso quorate_node_table:put_cluster(undecided),
     ok = quorate_lease_end:new(),
     ok = quorate_server_table:new(),
     ok = quorate_name_cache:new(),
@@ -104,7 +106,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
           ++ [#{id => quorate_connection, start => {quorate_connection, start_link, []}},
               #{id => quorate_journal, start => {quorate_journal, start_link, [Journal]}},
               #{id => quorate_neighbours,
-                start => {quorate_neighbours, start_link, [neighbours(Own, Cluster)]}},
+                start => {quorate_neighbours, start_link, [neighbours(Own, Cluster, WaitMs)]}},
               #{id => quorate_process_index, start => {quorate_process_index, start_link, []}},
               #{id => quorate_cleanup, start => {quorate_cleanup, start_link, []}},
               #{id => quorate_load, start => {quorate_load, start_link, []}},
@@ -214,7 +216,9 @@ start_checked(Config) ->
     case started(supervisor:start_link({local, ?MODULE}, ?MODULE, Config)) of
         {ok, Pid} ->
             ok = quorate_shutdown:install(),
-            ok = quorate_agent:await_attached(?ATTACH_MS),
+            %% The applications that connect this node to its peers start after this one.
+            _ = quorate_node_table:cluster() =:= undecided
+                orelse quorate_agent:await_attached(?ATTACH_MS),
             {ok, Pid};
         {error, Reason} ->
             {error, Reason}
@@ -229,8 +233,8 @@ started({error, {shutdown, {failed_to_start_child, ?MODULE, Reason}}}) -> {error
 started({error, Reason}) -> {error, Reason};
 started(ignore) -> {error, ignore}.
 
-neighbours(Own, Cluster) ->
-    #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own)}.
+neighbours(Own, Cluster, WaitMs) ->
+    #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own), wait_ms => WaitMs}.
 
 %% Whether the own member belongs to a cluster that was set up by a list.
 is_listed(#{members := [], join := []}) -> false;

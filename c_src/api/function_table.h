@@ -175,6 +175,9 @@
     ONE(MERGE_COPIES, 3, MERGER, "copies", 0, LOCAL, READ, A(0), 0)            \
     ONE(MERGE_TAKE_COPY, 3, MERGER, "take_copy", 2, STATE, MANAGE,             \
         A(ID, COPY), 0)                                                        \
+    /* Another member of this cluster, which a connected node has. */          \
+    ONE(MERGE_INTRODUCE, 1, MERGER, "introduce", 1, STATE, MANAGE,             \
+        A(IDENTITY), 0)                                                        \
     ONE(MERGE_JOIN, 1, MERGER, "join", 1, STATE, MANAGE, A(IDENTITY), 0)       \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \

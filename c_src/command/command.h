@@ -202,6 +202,8 @@ struct command_machine {
     uint32_t version; /* of the cluster */
     /* Of the entry that raised the version to 2; 0: none. */
     uint64_t raised_epoch;
+    /* Of BEGIN, so it tells the cluster's age; 0: begun before version 4. */
+    uint64_t first_epoch;
     uint64_t epoch_base;   /* the sum that recoveries have added */
     uint64_t held_epoch;   /* of a recovery after which no lease may be granted
                               yet; 0: leases may be granted */

@@ -119,6 +119,11 @@ int apply_bring(struct apply *apply)
     if (before != NULL) {
         drop_sandbox(apply, guest, before);
     }
+    if (!apply_has_version(apply, COMMAND_VERSION_4) &&
+        apply->machine->guests.size + values.spec.size + values.options.size >
+            GUESTS_SIZE_MAX_3) {
+        return ERR_LIMIT;
+    }
     rv = guests_bring(&apply->machine->guests, guest, &values);
     if (rv == 0) {
         registry->copy_number_last = values.copy.number;
@@ -225,11 +230,25 @@ static int take_ward(struct apply *apply, struct cursor *wards)
     return rv;
 }
 
+/* Forgets the oldest merged clusters until there is room for those of the
+ * command. A forgotten source that still waits for its answer hears "no",
+ * resumes and merges again, so that its states become conflict copies. */
+static void forget_oldest(struct apply *apply)
+{
+    size_t added = apply->command->merge.wards.size / GUESTS_WARD_SIZE;
+
+    while (count_of(apply, GUEST_ADMITTED) + added >= GUESTS_ADMITTED_MAX) {
+        guests_forget_oldest(&apply->machine->guests);
+    }
+}
+
 static int room_for(const struct apply *apply, const struct guest *guest)
 {
     const struct command_machine *machine = apply->machine;
     const struct command *command = apply->command;
-    size_t admitted = count_of(apply, GUEST_ADMITTED);
+    size_t admitted = apply_has_version(apply, COMMAND_VERSION_4)
+                          ? 0 /* forget_oldest() */
+                          : count_of(apply, GUEST_ADMITTED);
     size_t wards = command->merge.wards.size / GUESTS_WARD_SIZE;
     size_t count = guest->by_id.count;
 
@@ -252,14 +271,33 @@ static bool is_complete(const struct guest *guest, size_t count)
            (guest->by_id.count > count && COMMAND_IS_MUTATED(ADMIT_REMOVED));
 }
 
+/* Returns whether the command is from an empty source that has not begun this
+ * attempt by RECEIVE. It only needs higher epochs, and leaves no record. */
+static bool is_unrecorded(const struct apply *apply, const struct guest *guest)
+{
+    const struct command *command = apply->command;
+
+    return apply_has_version(apply, COMMAND_VERSION_4) &&
+           command->merge.count == 0 && command->merge.wards.size == 0 &&
+           (guest == NULL || guest->attempt < command->merge.attempt);
+}
+
 int apply_admit(struct apply *apply)
 {
     const struct command *command = apply->command;
     struct guest *guest =
         guests_find(&apply->machine->guests, command->merge.cluster);
     struct cursor wards = cursor_of(command->merge.wards);
+    /* A target that is merging itself says no: it may be waiting for this very
+     * source. Before version 4 apply_is_allowed() lets the source wait. */
+    bool is_running = apply->machine->going.phase == GOING_NOT ||
+                      COMMAND_IS_MUTATED(GOING_WORKS);
     int rv;
 
+    if (is_unrecorded(apply, guest)) {
+        return is_running ? raise_epochs(apply, command->merge.last_epoch)
+                          : ERR_CLOSED;
+    }
     if (guest == NULL || guest->attempt != command->merge.attempt ||
         guest->answer == GUEST_REFUSED) {
         return ERR_CLOSED;
@@ -267,13 +305,15 @@ int apply_admit(struct apply *apply)
     if (guest->answer == GUEST_ADMITTED) {
         return 0;
     }
-    rv = is_complete(guest, command->merge.count) ? room_for(apply, guest)
-                                                  : ERR_CLOSED;
+    rv = is_running && is_complete(guest, command->merge.count)
+             ? room_for(apply, guest)
+             : ERR_CLOSED;
     rv = rv == 0 ? raise_epochs(apply, command->merge.last_epoch) : rv;
     if (rv != 0) {
         refuse(apply, guest);
         return rv;
     }
+    forget_oldest(apply);
     if (command->merge.count > 0) {
         apply->machine->awaited_members = 0; /* the guest had enough members */
     }
@@ -351,7 +391,9 @@ bool apply_is_allowed(const struct apply *apply)
     return apply->machine->going.phase == GOING_NOT ||
            COMMAND_IS_MUTATED(GOING_WORKS) ||
            effect_of(apply->command->type) == EFFECT_ENDS ||
-           is_for_leaver(apply);
+           is_for_leaver(apply) ||
+           (apply->command->type == COMMAND_ADMIT &&
+            apply_has_version(apply, COMMAND_VERSION_4));
 }
 
 /* Returns whether the command is about the present going over. */
@@ -423,9 +465,14 @@ int apply_grow(struct apply *apply)
 
 int apply_begin(struct apply *apply)
 {
-    return command_may_begin(apply->machine)
-               ? raise_epochs(apply, apply->command->cluster.epoch_base)
-               : ERR_EXISTS;
+    int rv = command_may_begin(apply->machine)
+                 ? raise_epochs(apply, apply->command->cluster.epoch_base)
+                 : ERR_EXISTS;
+
+    if (rv == 0 && apply_has_version(apply, COMMAND_VERSION_4)) {
+        apply->machine->first_epoch = apply->index;
+    }
+    return rv;
 }
 
 int apply_await(struct apply *apply)

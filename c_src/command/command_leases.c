@@ -20,6 +20,8 @@
 #include "registry/relocations.h"
 #include "registry/tables.h"
 
+enum { DEPARTED_MAX = 16 };
+
 struct worker *apply_leased_worker(struct apply *apply)
 {
     const struct command *command = apply->command;
@@ -109,11 +111,30 @@ static struct worker *find_evictable(const struct registry *registry)
     return oldest;
 }
 
+/* Returns whether many departed workers are remembered. Each deployment may
+ * bring new names, so since version 4 only the latest stay, and the marked
+ * ones. */
+static bool has_many_departed(const struct apply *apply)
+{
+    const struct map *workers = &apply->machine->registry.workers;
+    const struct worker *worker;
+    size_t position = 0;
+    size_t count = 0;
+
+    while ((worker = map_next(workers, &position)) != NULL) {
+        count += worker->lease == 0 && !is_marked(worker);
+    }
+    return count > DEPARTED_MAX && apply_has_version(apply, COMMAND_VERSION_4);
+}
+
 static int add_worker(struct apply *apply, struct worker **ret_worker)
 {
     struct registry *registry = &apply->machine->registry;
 
-    if (registry->workers.count >= REGISTRY_WORKERS_MAX) {
+    /* Two for one, so that a long list shrinks without a long step. */
+    for (int i = 0; i < 2 && (registry->workers.count >= REGISTRY_WORKERS_MAX ||
+                              has_many_departed(apply));
+         i++) {
         struct worker *worker = find_evictable(registry);
 
         if (worker == NULL) {

@@ -3,7 +3,25 @@
 
 /* --- The cluster ---------------------------------------------------------- */
 
+static void put_first_epoch(struct buf *bytes, const void *item)
+{
+    const struct command_machine *machine = item;
+
+    if (machine->first_epoch != 0) {
+        buf_put_u64(bytes, machine->first_epoch);
+    }
+}
+
+static int take_first_epoch(struct command_machine *machine,
+                            struct fields *fields, void *item)
+{
+    (void)item;
+    machine->first_epoch = take_u64(fields);
+    return machine->first_epoch == 0 ? ERR_MALFORMED : 0;
+}
+
 const struct extra machine_extras[] = {
+    {10, put_first_epoch, take_first_epoch},
     {0},
 };
 

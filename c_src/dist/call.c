@@ -212,11 +212,30 @@ static size_t put_rpc_result(const struct call *call,
 
 /* --- gen_server calls ----------------------------------------------------- */
 
+static const uint8_t list_of_one[] = {108, 0, 0, 0, 1};
+
+uint64_t call_cluster(const struct call *call)
+{
+    struct etf_reader reader;
+    uint64_t cluster;
+
+    if (call->kind != CALL_GEN || call->tag.size < sizeof(list_of_one) ||
+        memcmp(call->tag.data, list_of_one, sizeof(list_of_one)) != 0) {
+        return 0;
+    }
+    reader = etf_reader_of(bytes_of(call->tag.data + sizeof(list_of_one),
+                                    call->tag.size - sizeof(list_of_one)));
+    return etf_skip(&reader) == 0 && etf_read_tuple_of(&reader, 2) == 0 &&
+                   etf_take_atom(&reader, "cluster") &&
+                   etf_read_u64(&reader, &cluster) == 0
+               ? cluster
+               : 0;
+}
+
 /* The reference of a tag [alias|Ref] or [[alias|Ref]|Extra] (stdlib:
  * gen:reply/2). */
 static bool find_alias(struct bytes tag, struct bytes *ret_alias)
 {
-    static const uint8_t list_of_one[] = {108, 0, 0, 0, 1};
     struct etf_reader reader;
     enum etf_type type;
 

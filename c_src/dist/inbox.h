@@ -188,6 +188,10 @@ struct call *call_copy(struct inbox *inbox, struct inbox_peer *peer,
                        const struct call *call) MUST_USE;
 void call_free(struct inbox *inbox, struct call *call); /* NULL is allowed */
 
+/* Returns the cluster that the caller is bound to, from a tag of the form
+ * [Alias | {cluster, Number}]; 0: the call names none. */
+uint64_t call_cluster(const struct call *call);
+
 enum call_result_type {
     CALL_VALUE, /* `value` is the raw result */
     CALL_UNDEF, /* no such function: call.module, .function, .args count */

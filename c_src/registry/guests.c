@@ -38,6 +38,17 @@ static int make_room(struct guests *guests)
     return guests->count < GUESTS_MAX ? 0 : ERR_LIMIT;
 }
 
+void guests_forget_oldest(struct guests *guests)
+{
+    uint32_t i = 0;
+
+    while (i < guests->count && guests->items[i]->answer != GUEST_ADMITTED) {
+        i++;
+    }
+    ensure(i < guests->count);
+    remove_at(guests, i);
+}
+
 int guests_add(struct guests *guests, uint64_t cluster, uint64_t attempt,
                struct guest **ret_guest)
 {

@@ -29,8 +29,9 @@ enum {
     GUESTS_SANDBOXES_MAX = 16 * 1024, /* brought, and not admitted yet */
     /* Bytes of their specifications and options. They are in each snapshot
      * until they are admitted. */
-    GUESTS_SIZE_MAX = 2 * 1024 * 1024,
-    GUESTS_WARD_SIZE = 16, /* number and attempt */
+    GUESTS_SIZE_MAX = 32 * 1024 * 1024,
+    GUESTS_SIZE_MAX_3 = 2 * 1024 * 1024, /* before cluster version 4 */
+    GUESTS_WARD_SIZE = 16,               /* number and attempt */
     GUESTS_WARDS_SIZE_MAX = GUESTS_MAX * GUESTS_WARD_SIZE,
 };
 
@@ -94,6 +95,9 @@ struct guest *guests_find(const struct guests *guests, uint64_t cluster);
  * ERR_LIMIT: there is none; ERR_NOMEM. */
 int guests_add(struct guests *guests, uint64_t cluster, uint64_t attempt,
                struct guest **ret_guest) MUST_USE;
+
+/* Forgets the oldest admitted guest; there must be one. */
+void guests_forget_oldest(struct guests *guests);
 
 /* Adds a sandbox of an open guest, with copies of all bytes. The guest must not
  * have one of this id. ERR_LIMIT, ERR_NOMEM. */

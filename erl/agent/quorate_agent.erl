@@ -43,7 +43,7 @@
 -include("quorate_agent.hrl").
 
 -export([start_link/1, member_ready/1, member_event/1, await_attached/1, leave/0, know/1]).
--export([run/0]).
+-export([merged/2, bootstrap/0, run/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 -define(CALL_MS, 5000).
@@ -95,6 +95,17 @@ leave() ->
 know(Members) ->
     gen_server:cast(?MODULE, {know, Members}).
 
+%% @doc Tells the agent that this cluster has merged into the cluster of that member. If the node
+%% was bound to the source, its next lease binds it again.
+-spec merged(Source :: non_neg_integer(), Target :: node()) -> ok.
+merged(Source, Target) ->
+    gen_server:cast(?MODULE, {merged, Source, Target}).
+
+%% @doc Ends the wait for peers: the agent asks for a lease.
+-spec bootstrap() -> ok.
+bootstrap() ->
+    gen_server:cast(?MODULE, {bind, 0}).
+
 %% @doc Returns the incarnation of the agent, which changes whenever this node loses its
 %% lease; undefined without an agent.
 -spec run() -> quorate_lease:incarnation() | undefined.
@@ -116,7 +127,9 @@ init(#{own := Own, others := Others, capacity := Capacity, max_load := MaxLoad})
     ok = quorate_os:hold_clock(),
     ok = quorate_lease_end:clear(),
     ok = quorate_agent_ends:end_rest(),
-    Lease = quorate_lease:new(Own, Others, quorate_os:clock()),
+    Now = quorate_os:clock(),
+    {[], Lease} = quorate_lease:step({bind, quorate_node_table:cluster()}, Now,
+                                     quorate_lease:new(Own, Others, Now)),
     ok = quorate_node_table:put_members(quorate_lease:members(Lease)),
     _ = erlang:send_after(?FORGET_MS, self(), forget),
     Fence = quorate_fence:start_link(),
@@ -163,18 +176,26 @@ handle_call(_, _, State) ->
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
 handle_cast({Kind, _} = Event, State)
-  when Kind =:= member_ready; Kind =:= member_exited; Kind =:= member_failed ->
+  when Kind =:= member_ready; Kind =:= member_exited; Kind =:= member_failed;
+       Kind =:= bind ->
     noreply(quorate_agent_lease:step(Event, State));
 handle_cast({member_leads, _, _} = Event, State) ->
     noreply(quorate_agent_lease:step(Event, State));
-handle_cast({know, Members}, State) ->
-    #state{lease = Lease} = State1 = quorate_agent_lease:step({know, Members}, State),
-    ok = quorate_node_table:put_members(quorate_lease:members(Lease)),
+handle_cast(Event, State) when element(1, Event) =:= know; element(1, Event) =:= merged ->
+    #state{lease = Lease} = State1 = quorate_agent_lease:step(Event, State),
+    Attached = [Member || Member <- [quorate_lease:member(Lease)], Member =/= undefined],
+    ok = quorate_node_table:put_members(Attached ++ (quorate_lease:members(Lease) -- Attached)),
     noreply(State1);
 handle_cast(_, State) ->
     {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.
+handle_info({quorate, ?VERSION, Kind, #{cluster := Cluster} = Body}, #state{lease = Lease} = State)
+  when Kind =/= attached ->
+    case quorate_lease:cluster(Lease) of
+        Cluster -> noreply(from_member(Kind, Body, State));
+        _ -> {noreply, State} % a late order of a cluster that this node has left
+    end;
 handle_info({quorate, ?VERSION, Kind, Body}, State) ->
     noreply(from_member(Kind, Body, State));
 handle_info({quorate, Version, Kind, _}, State) ->

@@ -16,6 +16,7 @@
 -spec step(term(), #state{}) -> #state{}.
 step(Event, #state{lease = Lease} = State) ->
     {Effects, Lease1} = quorate_lease:step(Event, quorate_os:clock(), Lease),
+    ok = publish_cluster(quorate_lease:cluster(Lease), quorate_lease:cluster(Lease1)),
     State1 = lists:foldl(fun effect/2, State#state{lease = Lease1}, Effects),
     arm(fence(note_budget(Event, State1))).
 
@@ -89,6 +90,9 @@ fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
             State#state{fenced_until = Now}
     end.
 
+publish_cluster(Same, Same) -> ok;
+publish_cluster(_, Cluster) -> quorate_node_table:put_cluster(Cluster).
+
 publish_end(infinity, _, _) -> quorate_lease_end:clear();
 publish_end(_, Left, Lease) -> quorate_lease_end:put(Left, quorate_lease:granted_after(Lease)).
 
@@ -101,6 +105,7 @@ effect({monitor, Member}, State) ->
     State1#state{watched = {erlang:monitor(process, quorate_mode:address(Member)), Member}};
 effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     Body = #{pid => self(), incarnation => Incarnation, clock => Clock,
+             cluster => quorate_lease:cluster(State#state.lease),
              capacity => State#state.capacity, os => State#state.os,
              running => quorate_sandbox_table:running(Table),
              provisional => quorate_sandbox_table:provisional(Table),
@@ -155,6 +160,8 @@ effect({moving, From, Why}, State) ->
 effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
   when is_binary(Holder), is_binary(Refused) ->
     refused(Reason, erlang:monotonic_time(millisecond), State);
+effect({refused, other_cluster}, State) ->
+    refused(other_cluster, erlang:monotonic_time(millisecond), State);
 effect({refused, Reason}, State) ->
     logger:debug("quorate: attach refused: ~0tp", [Reason]),
     State.
@@ -174,6 +181,11 @@ progress([_ | _]) -> #{domain => [otp, sasl]}.
 
 refused(Reason, Now, #state{refusal = {Reason, At}} = State) when Now - At < ?COMPLAIN_AGAIN_MS ->
     State;
+refused(other_cluster, Now, #state{lease = Lease} = State) ->
+    logger:warning("quorate: a member that this node knows now belongs to another cluster, so the "
+                   "node asks the other members of its cluster ~16.16.0b. If that cluster is gone "
+                   "permanently, restart this node", [quorate_lease:cluster(Lease)]),
+    State#state{refusal = {other_cluster, Now}};
 refused({name_in_use, Holder, Refused} = Reason, Now, State) ->
     logger:warning("quorate: another running node is named ~ts as well, and has the lease: it is "
                    "on host ~0tp, this node on ~0tp; rename one of them, since this node gets no "

@@ -24,6 +24,9 @@
 %% (`left'), which would otherwise take a silent worker for a hung one, and tells it again if
 %% it asks (`probe').
 %%
+%% The first lease binds the node to its cluster. Each attach names that cluster, and only its
+%% members accept it, or those of a cluster that continues it after a merge or a recovery.
+%%
 %% A member that is the only one of its cluster, and is run by this node, may need longer to
 %% restart than the lease lasts. Nobody can end the lease while that member is down, so the
 %% lease waits (`absent'), from the exit until the member leads again. Then it lasts as if it
@@ -54,7 +57,7 @@
          pending = [] :: [{clock(), node()}], % unanswered attaches, newest first
          failures = 0 :: non_neg_integer(), % members lost in a row
          id :: non_neg_integer() | undefined,
-         cluster = 0 :: non_neg_integer(),  % that granted the last lease; 0: unknown
+         cluster = 0 :: non_neg_integer() | undecided, % that the node is bound to; 0: none
          floor = 0 :: non_neg_integer(),   % older than all claims of this incarnation
          ttl = 0 :: non_neg_integer(),
          interval = ?ATTACH_RETRY_MS :: pos_integer(),
@@ -75,6 +78,8 @@
   | {attached, map()}
   | {renewed, map()}
   | {members, map()}
+  | {bind, non_neg_integer() | undecided} % undecided: no lease is asked for yet
+  | {merged, Source :: non_neg_integer(), Target :: node()}
   | {know, [node()]}                   % further members
   | {lease_lost, map()}
   | leave
@@ -158,9 +163,9 @@ members(#lease{members = Members}) -> Members.
 -spec incarnation(lease()) -> incarnation().
 incarnation(#lease{incarnation = Incarnation}) -> Incarnation.
 
-%% @doc Returns the number of the cluster that granted the last lease. 0: there was none yet,
-%% or its member is older and didn't tell.
--spec cluster(lease()) -> non_neg_integer().
+%% @doc Returns the id of the cluster that this node is bound to. 0: there was no lease yet, or
+%% its member is older and didn't tell.
+-spec cluster(lease()) -> non_neg_integer() | undecided.
 cluster(#lease{cluster = Cluster}) -> Cluster.
 
 %% Internals
@@ -194,6 +199,10 @@ on({down, _}, _, Lease) ->
     {[], Lease};
 on({member_ready, Member}, _, #lease{phase = attached, member = Member} = Lease) ->
     {[], Lease};
+on({member_ready, Own}, Now, #lease{own = Own, members = [Own], cluster = Cluster} = Lease)
+  when is_integer(Cluster) ->
+    %% The cluster has no other member, so it is whatever this member's directory holds.
+    attach(Now, Lease#lease{cluster = 0});
 on({member_ready, Member}, Now, #lease{members = Members} = Lease) ->
     attach(Now, Lease#lease{members = [Member | lists:delete(Member, Members)]});
 on({attached, #{incarnation := I, lease := _, clock := _, ttl_owner := _,
@@ -208,6 +217,16 @@ on({members, #{incarnation := I, members := Members}}, _,
    #lease{incarnation = I, phase = attached, own = Own, member = Member} = Lease) ->
     Known = order(Own, Member, Members, []),
     {[{members, Member, Known}], Lease#lease{members = Known}};
+on({bind, Cluster}, Now, #lease{cluster = None} = Lease) when None =:= 0; None =:= undecided ->
+    {[], Lease#lease{cluster = Cluster, next = Now}};
+on({merged, Source, Target}, _, #lease{cluster = Cluster, members = Members} = Lease) ->
+    %% The target cluster keeps no record of an empty source, so it would refuse that id. Its
+    %% member comes first, since the own member has yet to join.
+    {[], Lease#lease{members = [Target | lists:delete(Target, Members)],
+                     cluster = case Cluster of
+                                   Source -> 0;
+                                   _ -> Cluster
+                               end}};
 on({know, Others}, _, #lease{members = Members} = Lease) ->
     {[], Lease#lease{members = Members ++ (lists:usort(Others) -- Members)}};
 on({lease_lost, #{incarnation := I}}, Now, #lease{incarnation = I} = Lease) ->
@@ -224,7 +243,8 @@ on(_, _, Lease) ->
 
 %% Sends an attach to the first member and puts it last, so that the next
 %% attempt goes elsewhere.
-attach(Now, #lease{members = []} = Lease) ->
+attach(Now, #lease{members = Members, cluster = Cluster} = Lease)
+  when Members =:= []; Cluster =:= undecided ->
     {[], Lease#lease{next = Now + ?ATTACH_RETRY_MS}};
 attach(Now, #lease{members = [Member | Rest], incarnation = I} = Lease) ->
     Pending = lists:sublist([{Now, Member} | Lease#lease.pending], 8),

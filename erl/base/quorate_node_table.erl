@@ -8,6 +8,7 @@
 %%
 %% ```
 %%   members                 the nodes to call, best first
+%%   cluster                 the id of the cluster that this node is bound to
 %%   is_booting              whether the system is starting
 %%   {created, Id}           by a process of this node, meanwhile
 %%   {leader, GroupLeader}   Id, Epoch of the sandbox whose processes have it
@@ -27,8 +28,9 @@
          put_child/4, delete_child/2, child/1]).
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
 -export([put_unsaved/2, is_unsaved/1]).
+-export([cluster/0, put_cluster/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
--export([put_booting/1, creating/1, is_created_here/1]).
+-export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
 -export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
 -export([put_heaviest/1, take_heaviest/0, put_load/1, take_load/0]).
 
@@ -66,6 +68,19 @@ put_members(Members) ->
     true = ets:insert(?TABLE, {members, Members}),
     ok.
 
+%% @doc Returns the id of the cluster that this node is bound to; 0: none yet. `undecided': the
+%% node waits for peers before it bootstraps a cluster (quorate_bootstrap).
+-spec cluster() -> non_neg_integer() | undecided.
+cluster() ->
+    case lookup(cluster) of
+        [{_, Cluster}] -> Cluster;
+        [] -> 0
+    end.
+
+-spec put_cluster(non_neg_integer() | undecided) -> ok.
+put_cluster(Cluster) ->
+    insert({cluster, Cluster}).
+
 %% @doc Sets whether this node is starting. Afterwards the ids from {@link creating/1} are
 %% deleted.
 -spec put_booting(boolean()) -> ok.
@@ -76,6 +91,10 @@ put_booting(false) ->
     true = ets:delete(?TABLE, is_booting),
     true = ets:match_delete(?TABLE, {{created, '_'}}),
     ok.
+
+-spec is_booting() -> boolean().
+is_booting() ->
+    lookup(is_booting) =/= [].
 
 %% @doc Notes, while this node is starting, that one of its processes is about to create a
 %% sandbox.

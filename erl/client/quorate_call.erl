@@ -6,12 +6,16 @@
 %% A `repeatable' call goes on to the next member whenever one is lost. A call that must run
 %% only `once' does so only while certainly nothing was sent. After that the outcome is
 %% unknown, and the answer is `{error, timeout}'.
+%%
+%% Calls name the cluster that this node is bound to. A member of another cluster refuses them,
+%% and counts as not reached.
 -module(quorate_call).
 
 -export([repeatable/4, repeatable/5, once/4, timed/5, at/5, connected/2]).
 -export([connect/1]).
 
 -define(CONNECT_MS, 2000).
+-define(UNDECIDED_LOOK_MS, 20).
 %% A member answers within the deadline. Its answer needs time to travel.
 -define(GRACE_MS, 500).
 %% How long a member works on a call: without the option `timeout', and at most.
@@ -47,10 +51,10 @@ timed(Mode, Module, Function, Args, Timeout) when is_integer(Timeout), Timeout >
 timed(Mode, Module, Function, Args, Timeout) ->
     untimed(Mode, Module, Function, Args, Timeout).
 
-%% @doc Calls this member only.
+%% @doc Calls this member only, whichever cluster it belongs to.
 -spec at(node(), module(), atom(), [term()], pos_integer()) -> term().
 at(Member, Module, Function, Args, Timeout) ->
-    told(once, {Module, Function, Args}, [Member], Timeout).
+    told(once, {Module, Function, Args}, {at, Member}, Timeout).
 
 %% @doc Returns whether a node can be reached within a time.
 -spec connected(node(), non_neg_integer()) -> boolean().
@@ -64,16 +68,32 @@ untimed(once, Module, Function, Args, Timeout) -> once(Module, Function, Args, T
 
 call(Mode, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
     ok = quorate_mode:await_member(Timeout),
-    told(Mode, Request, quorate_node_table:members(), Timeout);
+    told(Mode, Request, any, Timeout);
 call(_, _, _) ->
     {error, {badarg, timeout}}.
 
-told(Mode, Request, Members, Timeout) ->
+told(Mode, Request, To, Timeout) ->
     Since = quorate_telemetry:now(),
     Until = erlang:monotonic_time(millisecond) + Timeout + ?GRACE_MS,
-    Answer = next(Mode, Request, Members, Until),
+    Answer = first(Mode, Request, To, Until),
     ok = quorate_telemetry:called(Request, Since, Answer),
     Answer.
+
+first(Mode, Request, any, Until) ->
+    case quorate_node_table:cluster() of
+        undecided -> await_cluster(Mode, Request, Until);
+        Cluster -> next(Mode, {Cluster, Request}, quorate_node_table:members(), Until)
+    end;
+first(Mode, Request, {at, Member}, Until) ->
+    next(Mode, {0, Request}, [Member], Until).
+
+%% The node waits for peers. Its application may connect to them only after this call.
+await_cluster(Mode, Request, Until) ->
+    ok = gen_server:cast(quorate_neighbours, caller_waits),
+    case erlang:monotonic_time(millisecond) + ?GRACE_MS < Until of
+        true -> receive after ?UNDECIDED_LOOK_MS -> first(Mode, Request, any, Until) end;
+        false -> {error, no_quorum}
+    end.
 
 next(_, _, [], _) ->
     {error, no_member};
@@ -86,6 +106,8 @@ next(Mode, Request, [Member | Others], Until) ->
             answer(Answer, Mode, Request, Others, Until)
     end.
 
+answer({answer, {error, other_cluster}}, Mode, Request, Others, Until) ->
+    next(Mode, Request, Others, Until);
 answer({answer, Answer}, {repeated, First}, _, _, _) -> First(Answer);
 answer({answer, Answer}, _, _, _, _) -> Answer;
 answer(unsent, Mode, Request, Others, Until) -> next(Mode, Request, Others, Until);
@@ -93,16 +115,16 @@ answer(lost, once, _, _, _) -> {error, timeout};
 answer(lost, {_, First}, Request, Others, Until) -> next({repeated, First}, Request, Others, Until);
 answer(late, _, _, _, _) -> {error, timeout}.
 
-attempt(Request, local, Left) ->
+attempt({_, Request}, local, Left) ->
     try
         {answer, gen_server:call(quorate_mode:address(local), Request, Left)}
     catch
         exit:{noproc, _} -> unsent;
         exit:_ -> late
     end;
-attempt(Request, Member, Left) ->
-    case quorate_connection:call(Member, Request, Left) of
-        closed -> connect_and_send(Request, Member, Left);
+attempt({Cluster, Request} = Call, Member, Left) ->
+    case quorate_connection:call(Member, Cluster, Request, Left) of
+        closed -> connect_and_send(Call, Member, Left);
         Outcome -> Outcome
     end.
 
@@ -114,15 +136,15 @@ connect_and_send(Request, Member, Left) ->
         false -> unsent
     end.
 
-send(Request, Member, Left) ->
-    try gen_server:call({quorate, Member}, Request, Left) of
-        Answer ->
+send({Cluster, Request}, Member, Left) ->
+    case quorate_connection:call_directly(Member, Cluster, Request, Left) of
+        {answer, Answer} ->
             ok = quorate_connection:open(Member),
-            {answer, Answer}
-    catch
-        exit:{noproc, _} -> unsent;
-        exit:{timeout, _} -> late;
-        exit:_ -> lost
+            {answer, Answer};
+        closed ->
+            unsent;
+        Outcome ->
+            Outcome
     end.
 
 is_connected(Member) ->

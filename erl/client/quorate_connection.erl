@@ -19,7 +19,7 @@
 -module(quorate_connection).
 -behaviour(gen_server).
 
--export([start_link/0, open/1, call/3]).
+-export([start_link/0, open/1, call/4, call_directly/4]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([hold/1]).
 
@@ -27,10 +27,12 @@
 
 %% Counts the calls under way; `none': this member gets each one alone.
 -type pending() :: atomics:atomics_ref() | none.
--type from() :: {pid(), [alias | reference()]}.
+%% The cluster that a call is for; 0: any.
+-type cluster() :: non_neg_integer().
+-type from() :: {pid(), Tag :: nonempty_improper_list(term(), term())}.
 
 %% The tag of calls that are answered by way of an alias.
--dialyzer({no_improper_lists, [call/4, ask_for_batches/1]}).
+-dialyzer({no_improper_lists, [from/2, ask_for_batches/1]}).
 
 %% So many calls at a time go alone.
 -define(ALONE_MAX, 4).
@@ -56,17 +58,23 @@ open(Member) ->
 
 %% @doc Calls a member. `closed': there is no connection, and nothing was sent. `lost': it
 %% broke, and the request may have been carried out.
--spec call(node(), term(), timeout()) -> {answer, term()} | closed | lost | late.
-call(Member, Request, Timeout) ->
+-spec call(node(), cluster(), term(), timeout()) -> {answer, term()} | closed | lost | late.
+call(Member, Cluster, Request, Timeout) ->
     case quorate_node_table:connection(Member) of
         undefined -> closed;
-        {Connection, none} -> call({Connection, Member}, Request, Timeout, alone);
+        {Connection, none} -> call({Connection, Member}, Cluster, Request, Timeout, alone);
         {Connection, Pending} ->
             Way = way(atomics:add_get(Pending, 1, 1), Request),
-            Outcome = call({Connection, Member}, Request, Timeout, Way),
+            Outcome = call({Connection, Member}, Cluster, Request, Timeout, Way),
             ok = atomics:sub(Pending, 1, 1),
             Outcome
     end.
+
+%% @doc As {@link call/4}, with a monitor on the member itself, for the first call.
+-spec call_directly(node(), cluster(), term(), timeout()) ->
+          {answer, term()} | closed | lost | late.
+call_directly(Member, Cluster, Request, Timeout) ->
+    call({{quorate, Member}, Member}, Cluster, Request, Timeout, alone).
 
 -spec init([]) -> {ok, undefined}.
 init([]) ->
@@ -106,15 +114,19 @@ way(Pending, Request) when Pending > ?ALONE_MAX ->
 way(_, _) ->
     alone.
 
-call({Connection, Member}, Request, Timeout, Way) ->
+call({Connection, Member}, Cluster, Request, Timeout, Way) ->
     Ref = erlang:monitor(process, Connection, [{alias, reply_demonitor}]),
-    case send(Way, Connection, Member, {self(), [alias | Ref]}, Request) of
+    case send(Way, Connection, Member, from(Ref, Cluster), Request) of
         ok ->
             receive
-                {[alias | Ref], Answer} ->
+                {[[alias | Ref] | _], Answer} ->
                     {answer, Answer};
                 {unsent, Ref} ->
                     closed;
+                {'DOWN', Ref, process, {quorate, _}, noproc} ->
+                    closed;
+                {'DOWN', Ref, process, _, _} when is_tuple(Connection) ->
+                    lost;
                 {'DOWN', Ref, process, _, _} ->
                     ok = quorate_node_table:delete_connection(Member, Connection),
                     lost
@@ -125,6 +137,9 @@ call({Connection, Member}, Request, Timeout, Way) ->
             true = erlang:demonitor(Ref, [flush]),
             closed
     end.
+
+%% The tag names the cluster, since members of earlier releases return any tag unread.
+from(Ref, Cluster) -> {self(), [[alias | Ref] | {cluster, Cluster}]}.
 
 %% Alone it is what gen_server:call/3 sends.
 send(alone, _, Member, From, Request) ->
@@ -139,7 +154,7 @@ encode(Request) -> term_to_binary(Request, [{minor_version, 2}]).
 late(Ref) ->
     true = erlang:demonitor(Ref, [flush]),
     receive
-        {[alias | Ref], Answer} -> {answer, Answer};
+        {[[alias | Ref] | _], Answer} -> {answer, Answer};
         {unsent, Ref} -> closed
     after 0 ->
         late
@@ -185,7 +200,8 @@ gather(Calls, Count) ->
 pass_on(Calls, #hold{member = Member} = State) ->
     case send_together(Member, lists:reverse(Calls)) of
         ok -> ok;
-        noconnect -> lists:foreach(fun({{_, [alias | Ref]}, _}) -> Ref ! {unsent, Ref} end, Calls)
+        noconnect ->
+            lists:foreach(fun({{_, [[alias | Ref] | _]}, _}) -> Ref ! {unsent, Ref} end, Calls)
     end,
     count_lone(Calls, State).
 

@@ -25,6 +25,7 @@
 %%   cluster      its name: only nodes with the same one become one cluster
 %%   cluster_size  a new cluster creates nothing before it has so many nodes
 %%   found        false: the own member joins a cluster, and never founds one
+%%   bootstrap_wait  ms that a node with an empty disk waits for peers before it bootstraps
 %%   on_stop      leave: the own member gives its vote away before it ends; stay
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
 %%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
@@ -42,7 +43,8 @@
 
 -define(SETTINGS,
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
-         cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal]).
+         cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
+         bootstrap_wait]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
@@ -63,6 +65,7 @@
                  ca_file := file:filename_all(), verify_name => strict | off}.
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(),
+                    bootstrap_wait => non_neg_integer(),
                     journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
                                   memory => non_neg_integer(),
@@ -88,10 +91,11 @@ check(Settings, Node, Defaults) ->
         Known = known(Settings, ?SETTINGS),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
-        {ok, Member#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
-                     max_load => max_load(maps:get(max_load, Known, #{})),
-                     lookups => lookups(maps:get(lookups, Known, memory)),
-                     cluster => cluster(maps:get(cluster, Known, default))}}
+        Waiting = maps:merge(Member, bootstrap_wait(Known)),
+        {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
+                      max_load => max_load(maps:get(max_load, Known, #{})),
+                      lookups => lookups(maps:get(lookups, Known, memory)),
+                      cluster => cluster(maps:get(cluster, Known, default))}}
     catch
         throw:{invalid, Text} -> {error, Text}
     end.
@@ -376,6 +380,13 @@ max_load(Other) ->
 
 lookups(Where) when Where =:= memory; Where =:= cluster -> Where;
 lookups(Other) -> invalid("lookups is memory or cluster, not ~0tp", [Other]).
+
+bootstrap_wait(#{bootstrap_wait := Ms}) when is_integer(Ms), Ms >= 0 ->
+    #{bootstrap_wait => Ms};
+bootstrap_wait(#{bootstrap_wait := Other}) ->
+    invalid("bootstrap_wait is a number of milliseconds, not ~0tp", [Other]);
+bootstrap_wait(#{}) ->
+    #{}.
 
 cluster(Name) when is_atom(Name) ->
     atom_to_binary(Name);

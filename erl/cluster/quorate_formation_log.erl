@@ -43,9 +43,9 @@ is_waiting(undefined) -> false.
 %% Internals
 
 waiting(#{founders := #{needed := [_ | _] = Needed}} = Mine, Neighbours) ->
-    %% Unless our cluster has gone over into the one that the member has now: then we follow.
+    %% Unless our cluster was merged into the member's new cluster: then we follow.
     Anew = [Member || {Member, Theirs} <- Neighbours, lists:member(Member, Needed),
-                      not lists:member(quorate_merge:decide(Mine, Theirs), [same, goes])],
+                      not lists:member(quorate_merge:decide(Mine, Theirs), [same, merges])],
     [{error, stuck(Needed, Anew)}];
 waiting(#{founders := #{there := There, silent := Silent}, awaits := Size}, Neighbours) ->
     Outside = [Member || {Member, _} <- Neighbours] -- There,
@@ -63,11 +63,11 @@ waiting(#{}, _) ->
     [].
 
 stuck(Needed, []) ->
-    format("the new cluster of this node can't be founded without ~ts, not heard now; start that "
-           "again, or if its disk is lost, ~ts", [names(Needed), remedy()]);
+    format("this node's new cluster can't bootstrap without ~ts, which is unresponsive; start that "
+           "member again, or if its disk is lost, ~ts", [names(Needed), remedy()]);
 stuck(_, Anew) ->
-    format("the new cluster of this node can't be founded: ~ts has lost the disk that it depends "
-           "on, and has begun anew; give that disk back, or ~ts", [names(Anew), remedy()]).
+    format("this node's new cluster can't bootstrap: ~ts has lost the disk that it depends on, "
+           "and has restarted as a new member; restore that disk, or ~ts", [names(Anew), remedy()]).
 
 remedy() ->
     "stop this node, move its data directory away, and start it again".
@@ -83,10 +83,10 @@ sizes(#{}, _) ->
 in_force(#{founders := #{}, awaits := Size}) ->
     io_lib:format("The cluster of this node waits for ~b", [Size]);
 in_force(#{}) ->
-    "It counts only for a new cluster, and the number of the one that stays decides".
+    "It counts only for a new cluster, and the target cluster's number decides".
 
 hindered(#{cluster := Ours} = Mine, Neighbours) when Ours =/= none ->
-    [{warning, format("~ts belongs to another Quorate cluster (~ts), and the two can't become one "
+    [{warning, format("~ts belongs to another Quorate cluster (~ts), and the clusters can't merge "
                       "now: ~ts. Each may run a sandbox of the same id", [Member, Cluster, Why])}
      || {Member, #{cluster := Cluster} = Theirs} <- Neighbours, Cluster =/= none, Cluster =/= Ours,
         Why <- hindrance(Mine, Theirs)];
@@ -96,7 +96,7 @@ hindered(#{}, _) ->
 hindrance(#{quorum := false}, _) ->
     ["the cluster of this node has no majority"];
 hindrance(_, #{quorum := false}) ->
-    ["that one has no majority"];
+    ["the other cluster has no majority"];
 hindrance(#{version := Ours}, #{version := Theirs}) ->
     [io_lib:format("their versions are ~b here and ~b there; upgrade all members, and let none "
                    "hold the version", [Ours, Theirs])

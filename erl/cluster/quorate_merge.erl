@@ -1,71 +1,104 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Nodes that start without settings have a cluster each. When two clusters meet, one of
-%% them, the guest, goes over into the other one, the host. The guest's node does it:
+%% @doc Merges two clusters. Nodes that start without settings bootstrap a cluster each. When two
+%% clusters discover each other, the source cluster merges into the target cluster. The node of
+%% the source's leader carries out the steps:
 %%
 %% ```
-%%   bring     each sandbox with its state goes to the host, which keeps it apart; the guest
-%%             works on meanwhile
-%%   suspend   the guest grants nothing more; its nodes end their sandboxes, after a
-%%             last checkpoint, and give their leases back
-%%   bring     the rest: what was created or has changed since
-%%   depart    from here on only the host's answer frees the guest
-%%   admit     yes: the sandboxes are the host's, and start there
-%%             no: the guest works on
-%%   join      the guest's member puts its directory aside, and joins the host
+%%   bring     copies each sandbox with its state to the target, which keeps it apart; the
+%%             source keeps running
+%%   suspend   the source grants nothing more; its nodes stop their sandboxes after a last
+%%             checkpoint, and give their leases back
+%%   bring     copies the rest: what was created or has changed since
+%%   depart    from here on only the target's answer releases the source
+%%   admit     yes: the sandboxes belong to the target, and start there
+%%             no: the source resumes
+%%   join      the source's member moves its files aside, and joins the target
 %% '''
 %%
-%% The logs of the two clusters have the rules (c_src/registry/guests.h). This module finds the
-%% next step, and quorate_merge_transfer what is to be brought.
+%% The logs of the two clusters enforce the rules (c_src/registry/guests.h). This module finds the
+%% next step, and quorate_merge_transfer copies the sandboxes.
 %%
-%% A host can't give a single sandbox back, only all that an attempt has brought. So if one was
-%% removed since it was brought, another attempt begins, if possible before any sandbox has
-%% ended. The last attempt brings nothing ahead, and can't fail in this way.
+%% A target can't drop a single copied sandbox, only a whole attempt. So if a sandbox was removed
+%% after it was copied, another attempt begins, if possible before any sandbox has stopped. The
+%% last attempt copies nothing in advance, and can't fail in this way.
+%%
+%% An empty source without other members or workers copies nothing, and the target keeps no
+%% record of it. That is how most new nodes join.
 -module(quorate_merge).
 
--export([decide/2, look/1, is_look/1, has_rules/1, reach/1, go/1, stay/2, seek/2]).
+-export([decide/2, rank/1, for_peers/1, look/1, is_look/1, has_rules/1, reach/1]).
+-export([run/1, resume/2, seek/2, introduce/3]).
 
--export_type([look/0, plan/0, guest/0]).
+-export_type([look/0, plan/0, attempt/0, decision/0, result/0]).
 
-%% What a member tells of its cluster.
+%% Cluster info: what a member tells of its cluster. Members of earlier releases lack the
+%% optional keys.
 -type look() :: #{cluster := binary() | none, version := pos_integer(),
-                  phase := works | stops | waits, host := binary() | none,
+                  phase := works | stops | waits,
+                  host := binary() | none, % the target, during a merge
                   attempt := non_neg_integer(), leads := boolean(), has_grown := boolean(),
                   agreed := binary() | none,
-                  awaits := non_neg_integer(), stray := boolean(),
+                  awaits := non_neg_integer(),
+                  stray := boolean(), % the member is unjoined
                   quorum := boolean(), leases := non_neg_integer(), epoch := non_neg_integer(),
-                  wards := [{binary(), pos_integer()}], identity := binary(),
+                  wards := [{binary(), pos_integer()}], % clusters merged earlier
+                  identity := binary(),
                   attempts => [{binary(), pos_integer()}],
                   cluster_size => non_neg_integer(),
                   founders => none | #{there | silent | needed => [node()]},
-                  %% Of the host, while this cluster waits.
+                  %% Members of the target, while this cluster waits for its answer.
                   host_members => [{node(), Address :: binary()}],
-                  %% Told by the node: it was set up by a list of members.
+                  has_data => boolean(), born => non_neg_integer(), may_vote => boolean(),
+                  members => non_neg_integer(),
+                  %% Added by the node: it was set up by a list of members.
                   is_listed => boolean(), atom() => term()}.
--type plan() :: #{own := node(), host := node(), mine := look(), theirs := look(),
+-type plan() :: #{own := node(), target := node(), mine := look(), theirs := look(),
                   staying => [binary()], workers => #{quorate:id() => node()}}.
--type guest() :: {Cluster :: binary(), Attempt :: pos_integer(), Host :: binary()}.
+-type attempt() :: {Source :: binary(), Number :: pos_integer(), Target :: binary()}.
+-type decision() :: same | merges | stays | later | apart.
+-type result() :: joined | {resumed, term()} | {waits, term()}.
 
 -define(CALL_MS, 5000).
 -define(LOOK_MS, 1000).
 %% Longer than a handover of sandboxes, and than a lease.
 -define(STOP_MS, 20000).
-%% Attempts that bring sandboxes ahead.
+%% Attempts that copy sandboxes in advance.
 -define(AHEAD_MAX, 3).
-%% The first version that has the rules.
+%% The first cluster version that can merge.
 -define(VERSION, 3).
+%% From this version on a target that is merging itself refuses a source, and records of merged
+%% clusters are limited by dropping the oldest.
+-define(VERSION_RANKS, 4).
+%% A target of an earlier version refuses all sources from 128 records on.
+-define(RECORDS_MANY, 100).
 
-%% @doc Decides about a cluster that was met. `goes': ours goes over into it; `apart': both
-%% have several voters, and a person has to decide.
--spec decide(Ours :: look(), Theirs :: look()) -> same | goes | stays | later | apart.
+%% @doc Decides about a discovered cluster. `merges': our cluster merges into it; `apart': both
+%% have several voters, and an operator has to decide.
+-spec decide(Ours :: look(), Theirs :: look()) -> decision().
 decide(#{cluster := Same}, #{cluster := Same}) -> same;
-decide(#{cluster := none, stray := true}, #{cluster := Theirs} = Other) when Theirs =/= none ->
-    works(Other); % a member that only joins, and that no cluster takes in yet
+decide(#{stray := true}, #{cluster := Theirs} = Other) when Theirs =/= none ->
+    if_running(Other);
 decide(Mine, Other) ->
-    case is_ward(Mine, Other) of
-        true -> goes; % also a member that waited for ours, and doesn't know its version yet
+    case was_merged(Mine, Other) of
+        true -> merges; % also a member that waited for our cluster, and doesn't know its version
         false -> decide_living(Mine, Other)
     end.
+
+%% @doc Orders clusters: the lowest is the best target. Several voters win, then data, then age.
+-spec rank(look()) -> tuple().
+rank(#{cluster := Cluster, has_grown := HasGrown} = Look) ->
+    {not HasGrown, not maps:get(has_data, Look, true), maps:get(founders, Look, none) =/= none,
+     not maps:get(may_vote, Look, true), maps:get(born, Look, 0), Cluster}.
+
+%% @doc Returns the cluster info to send to other nodes. Nodes of earlier releases know no
+%% `has_data', but never merge into a cluster that `awaits' members.
+-spec for_peers(look()) -> look().
+for_peers(#{version := Version, has_data := false, awaits := 0} = Look)
+  when Version >= ?VERSION_RANKS ->
+    Look#{awaits := 1};
+for_peers(Look) ->
+    Look.
 
 %% @doc Asks a member about its cluster.
 -spec look(node()) -> {ok, look()} | {error, term()}.
@@ -78,24 +111,21 @@ look(Member) ->
 
 %% @doc Returns whether a term from another node is what {@link decide/2} needs.
 -spec is_look(term()) -> boolean().
-is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Host, leads := Leads,
-          has_grown := HasGrown, agreed := Agreed, awaits := Awaits, stray := IsStray,
-          quorum := Quorum, wards := Wards, identity := Identity} = Look) ->
+is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Target, leads := Leads,
+          has_grown := HasGrown, agreed := Agreed, awaits := Awaits, stray := IsUnjoined,
+          quorum := Quorum, wards := Merged, identity := Identity} = Look) ->
     lists:all(fun(Number) -> Number =:= none orelse is_binary(Number) end,
-              [Cluster, Host, Agreed])
+              [Cluster, Target, Agreed])
         andalso lists:member(Phase, [works, stops, waits])
         andalso lists:all(fun is_integer/1, [Version, Awaits])
-        andalso lists:all(fun is_boolean/1, [Leads, HasGrown, Quorum, IsStray,
-                                             maps:get(is_listed, Look, false)])
-        andalso is_binary(Identity) andalso is_list(Wards)
-        andalso length(Wards) >= 0
-        andalso lists:all(fun({Ward, Attempt}) -> is_binary(Ward) andalso is_integer(Attempt);
-                             (_) -> false
-                          end, Wards);
+        andalso lists:all(fun is_boolean/1,
+                          [Leads, HasGrown, Quorum, IsUnjoined
+                           | maps:values(maps:with([is_listed, has_data, may_vote], Look))])
+        andalso is_binary(Identity) andalso are_records(Merged);
 is_look(_) ->
     false.
 
-%% @doc Returns whether a cluster of this version can go over, or take another one in.
+%% @doc Returns whether a cluster of this version can merge.
 -spec has_rules(pos_integer()) -> boolean().
 has_rules(Version) ->
     Version >= ?VERSION.
@@ -105,35 +135,93 @@ has_rules(Version) ->
 -spec reach(#{member := node(), look := look(), _ => _}) -> ok.
 reach(#{member := Member, look := #{identity := Identity}}) ->
     case re:run(Identity, "^address (\\S+)$", [multiline, {capture, [1], list}]) of
-        {match, [Address]} -> know_place(Member, Address);
+        {match, [Address]} -> know_address(Member, Address);
         nomatch -> ok
     end.
 
-%% @doc Goes over, or goes on with that. Returns when the own member joins the host, or the
-%% cluster works on.
--spec go(plan()) -> gone | {remains, term()} | {waits, term()}.
-go(#{mine := Mine, theirs := Theirs} = Plan) ->
-    case is_ward(Mine, Theirs) orelse maps:get(cluster, Mine) =:= none of
+%% @doc Merges, or continues a merge. Returns when the embedded member joins the target, the
+%% source resumes, or the target doesn't answer.
+-spec run(plan()) -> result().
+run(#{mine := #{stray := IsUnjoined} = Mine, theirs := Theirs} = Plan) ->
+    case IsUnjoined orelse was_merged(Mine, Theirs) of
         true -> follow(Plan);
-        false -> go_on(Plan)
+        false -> continue(Plan)
     end.
 
-%% @doc Lets the own cluster work on if it was to go over and nobody goes on with that: this
-%% node, or its member, was started again meanwhile.
--spec stay(node(), look()) -> ok.
-stay(Own, #{cluster := Cluster, attempt := Attempt, host := Host}) ->
-    _ = quorate_call:at(Own, cluster_merger, stay, [{Cluster, Attempt, Host}], ?LOOK_MS),
+%% @doc Resumes a cluster whose merge nobody continues, since this node or its member restarted.
+-spec resume(node(), look()) -> ok.
+resume(Own, #{cluster := Source, attempt := Number, host := Target}) ->
+    _ = quorate_call:at(Own, cluster_merger, stay, [{Source, Number, Target}], ?LOOK_MS),
     ok.
 
-%% @doc Goes on with the cluster that the own one waits for, though none of its nodes has been
-%% heard of.
--spec seek(node(), look()) -> gone | {remains, term()} | {waits, term()}.
+%% @doc Continues a merge that waits for the target's answer, although no node of the target is
+%% connected.
+-spec seek(node(), look()) -> result().
 seek(Own, #{host_members := Members} = Mine) ->
     seek(Members, Own, Mine).
 
+%% @doc Tells the embedded member and the agent of another member of their cluster. All members
+%% that they know may have been replaced.
+-spec introduce(Own :: node(), Member :: node(), look()) -> ok.
+introduce(Own, Member, #{identity := Identity} = Look) ->
+    ok = reach(#{member => Member, look => Look}),
+    ok = quorate_agent:know([Member]),
+    _ = quorate_call:at(Own, cluster_merger, introduce, [Identity], ?LOOK_MS),
+    ok.
+
+%% Internals: decisions
+
+are_records([{Cluster, Number} | Others]) when is_binary(Cluster), is_integer(Number) ->
+    are_records(Others);
+are_records(Rest) ->
+    Rest =:= [].
+
+%% Whether our cluster was merged into theirs, directly or not. What is left of it follows.
+was_merged(#{cluster := Ours}, #{wards := Merged}) ->
+    lists:keymember(Ours, 1, Merged).
+
+decide_living(#{cluster := Ours, version := OurVersion}, #{cluster := Theirs, version := Version})
+  when Ours =:= none; Theirs =:= none; OurVersion < ?VERSION; Version < ?VERSION ->
+    later;
+%% Only the target can answer a source that waits, or the cluster that the target has merged into.
+decide_living(#{phase := waits, host := Target}, #{cluster := Theirs} = Other) ->
+    case Theirs =:= Target orelse was_merged(#{cluster => Target}, Other) of
+        true -> merges;
+        false -> later
+    end;
+decide_living(Mine, Other) ->
+    case {must_stay(Mine, Other), must_stay(Other, Mine), ranks_after(Mine, Other)} of
+        {true, true, _} -> apart;
+        {true, false, _} -> stays;
+        {false, true, _} -> if_leading(Mine, Other);
+        {false, false, true} -> if_leading(Mine, Other);
+        {false, false, false} -> stays
+    end.
+
+%% Both sides must use the same order, so the older version decides which.
+ranks_after(#{version := Ours} = Mine, #{version := Theirs} = Other)
+  when Ours >= ?VERSION_RANKS, Theirs >= ?VERSION_RANKS ->
+    rank(Mine) > rank(Other);
+ranks_after(Mine, Other) ->
+    earlier_rank(for_peers(Mine)) > earlier_rank(Other).
+
+earlier_rank(#{cluster := Cluster, awaits := Awaits}) ->
+    {Awaits > 0, Cluster}.
+
+%% Unless an operator has agreed to a merge into the other cluster.
+must_stay(#{has_grown := HasGrown, agreed := Agreed} = Look, #{cluster := Other}) ->
+    Agreed =/= Other andalso (HasGrown orelse maps:get(is_listed, Look, false)).
+
+%% The node of the source's leader carries out the merge.
+if_leading(#{leads := true}, Other) -> if_running(Other);
+if_leading(#{leads := false}, _) -> stays.
+
+if_running(#{phase := works, quorum := true}) -> merges;
+if_running(#{}) -> later.
+
 %% Internals: the phases
 
-know_place(Member, Address) ->
+know_address(Member, Address) ->
     _ = case quorate_epmd:parse(atom_to_list(Member) ++ "=" ++ Address) of
             {[{_, Place}], []} -> quorate_epmd:put(Member, Place);
             _ -> unknown
@@ -141,207 +229,209 @@ know_place(Member, Address) ->
     ok.
 
 seek([], _, _) ->
-    {waits, host_not_found};
+    {waits, target_not_found};
 seek([{Member, Address} | Others], Own, Mine) ->
-    ok = know_place(Member, binary_to_list(Address)),
+    ok = know_address(Member, binary_to_list(Address)),
     case look(Member) of
         {ok, Theirs} ->
             case decide(Mine, Theirs) of
-                goes -> go(#{own => Own, host => Member, mine => Mine, theirs => Theirs});
+                merges -> run(#{own => Own, target => Member, mine => Mine, theirs => Theirs});
                 _ -> seek(Others, Own, Mine)
             end;
         {error, _} ->
             seek(Others, Own, Mine)
     end.
 
-%% Our cluster was taken over before, and this member has not heard it, or it was started on
-%% an old copy of its data. The host has the sandboxes.
+%% The member is unjoined; or its cluster was merged before, and it has not heard that, or was
+%% started on an old copy of its data. The target has the sandboxes.
 follow(#{mine := #{leads := true, phase := works}} = Plan) ->
-    Guest = guest(erlang:system_time(millisecond), Plan),
+    Attempt = attempt_of(erlang:system_time(millisecond), Plan),
     try
-        ok = ask_own(suspend, [Guest], Plan),
-        ok = end_workers(Plan),
-        ok = depart(Guest, Plan)
+        ok = ask_own(suspend, [Attempt], Plan),
+        ok = stop_workers(Plan),
+        ok = depart(Attempt, Plan)
     of
         ok -> join(Plan)
     catch
-        throw:Reason -> remain(Guest, Reason, Plan)
+        throw:Reason -> give_up(Attempt, Reason, Plan)
     end;
 follow(Plan) ->
     join(Plan).
 
-go_on(#{mine := #{phase := works}, own := Same, host := Same}) ->
-    {remains, same_name}; % every call would reach the own member
-go_on(#{mine := #{phase := works}} = Plan) ->
-    attempt(last_attempt(Plan), all, ?AHEAD_MAX, Plan);
-go_on(#{mine := #{phase := stops, attempt := Attempt, host := Host}} = Plan) ->
-    {Cluster, _, _} = guest(Attempt, Plan),
-    remain({Cluster, Attempt, Host}, interrupted, Plan);
-go_on(#{mine := #{phase := waits, cluster := Cluster, attempt := Attempt, host := Host}} = Plan) ->
-    ask({Cluster, Attempt, Host}, Plan).
-
-%% Internals: decisions
-
-%% Whether our cluster has gone over into theirs, or into one that did. What is left of it
-%% here follows.
-is_ward(#{cluster := Ours}, #{wards := Wards}) ->
-    lists:keymember(Ours, 1, Wards).
-
-decide_living(#{cluster := Ours, version := OurVersion}, #{cluster := Theirs, version := Version})
-  when Ours =:= none; Theirs =:= none; OurVersion < ?VERSION; Version < ?VERSION ->
-    later;
-%% Only the host can answer a cluster that waits, or the one that the host has gone over into.
-decide_living(#{phase := waits, host := Host}, #{cluster := Theirs} = Other) ->
-    case Theirs =:= Host orelse is_ward(#{cluster => Host}, Other) of
-        true -> goes;
-        false -> later
+continue(#{mine := #{phase := works}, own := Same, target := Same}) ->
+    {resumed, same_name}; % every call would reach the embedded member
+continue(#{mine := #{phase := works} = Mine, theirs := Theirs} = Plan) ->
+    case may_skip_record(Theirs) andalso is_empty(Mine, Plan) of
+        true -> attempt_empty(last_attempt(Plan), Plan);
+        false -> attempt(last_attempt(Plan), all, ?AHEAD_MAX, Plan)
     end;
-decide_living(Mine, Other) ->
-    case {stays(Mine, Other), stays(Other, Mine), rank(Mine) > rank(Other)} of
-        {true, true, _} -> apart;
-        {true, false, _} -> stays;
-        {false, true, _} -> goes(Mine, Other);
-        {false, false, true} -> goes(Mine, Other);
-        {false, false, false} -> stays
-    end.
+continue(#{mine := #{phase := stops} = Mine} = Plan) ->
+    give_up(current_attempt(Mine), interrupted, Plan);
+continue(#{mine := #{phase := waits} = Mine} = Plan) ->
+    ask(current_attempt(Mine), Plan).
 
-%% The node of the member that leads does it.
-goes(#{leads := true}, Other) -> works(Other);
-goes(#{leads := false}, _) -> stays.
+current_attempt(#{cluster := Source, attempt := Number, host := Target}) ->
+    {Source, Number, Target}.
 
-%% One order of all clusters that may go over: those that still wait for their first members
-%% go into others.
-rank(#{cluster := Cluster, awaits := Awaits}) ->
-    {Awaits > 0, Cluster}.
+attempt_of(Number, #{mine := #{cluster := Source}, theirs := #{cluster := Target}}) ->
+    {Source, Number, Target}.
 
-%% Unless a person wants it to go over into the other one.
-stays(#{has_grown := HasGrown, agreed := Agreed} = Look, #{cluster := Other}) ->
-    Agreed =/= Other andalso (HasGrown orelse maps:get(is_listed, Look, false)).
-
-%% A cluster takes others in only while it works.
-works(#{phase := works, quorum := true}) -> goes;
-works(#{}) -> later.
-
-guest(Attempt, #{mine := #{cluster := Guest}, theirs := #{cluster := Host}}) ->
-    {Guest, Attempt, Host}.
-
-%% Internals: until the guest waits
-
-%% The host refuses numbers below those that it knows, and the clock may have been set back.
-last_attempt(#{host := Host, mine := #{cluster := Ours}}) ->
-    case look(Host) of
+%% The target refuses numbers below those that it knows, and the clock may have been set back.
+last_attempt(#{target := Target, mine := #{cluster := Ours}}) ->
+    case look(Target) of
         {ok, #{attempts := Attempts}} -> proplists:get_value(Ours, Attempts, 0);
         _ -> 0
     end.
 
-attempt(Last, Ahead, Left, Plan) ->
-    Attempt = max(Last + 1, erlang:system_time(millisecond)),
-    Guest = guest(Attempt, Plan),
-    try leave(Guest, Ahead, Plan) of
-        departed -> ask(Guest, Plan);
-        %% Not those that were created meanwhile: they are the likeliest to be removed next.
-        {removed, Lasting} when Left > 1 -> attempt(Attempt, Lasting, Left - 1, Plan);
-        {removed, _} -> attempt(Attempt, [], 0, Plan);
-        removed_late -> attempt(Attempt, [], 0, Plan)
+next_number(Last) ->
+    max(Last + 1, erlang:system_time(millisecond)).
+
+%% Internals: an empty source
+
+%% A target of an earlier version raises its epochs only together with a record. Once it has
+%% many, joining matters more.
+may_skip_record(#{version := Version, wards := Merged}) ->
+    Version >= ?VERSION_RANKS orelse length(Merged) >= ?RECORDS_MANY.
+
+%% Other members and workers of the source would need the record to find the target.
+is_empty(#{has_data := false, members := 1, wards := []}, #{own := Own}) ->
+    case quorate_call:at(Own, quorate, workers, [], ?CALL_MS) of
+        Rows when is_list(Rows) -> [Name || #{name := Name} <- Rows] -- [node()] =:= [];
+        _ -> false
+    end;
+is_empty(_, _) ->
+    false.
+
+%% The source asks all the same: the answer raises the target's epochs above those of sandboxes
+%% and names that the source once had, and keeps two empty clusters from joining each other.
+attempt_empty(Last, #{own := Own, theirs := #{version := Version}} = Plan) ->
+    Attempt = attempt_of(next_number(Last), Plan),
+    try
+        ok = ask_own(suspend, [Attempt], Plan),
+        is_empty(look_or_throw(Own), Plan) orelse throw(not_empty),
+        ok = stop_workers(Plan),
+        ok = depart(Attempt, Plan),
+        admit(Attempt, Plan)
+    of
+        ok -> join(Plan);
+        {error, refused} when Version < ?VERSION_RANKS -> join(Plan);
+        {error, Reason} -> give_up(Attempt, Reason, Plan)
     catch
-        throw:Reason -> remain(Guest, Reason, Plan)
+        throw:Reason -> give_up(Attempt, Reason, Plan)
     end.
 
-leave(Guest, Ahead, Plan) ->
-    ok = ask_host(receive_guest, [Guest], Plan),
-    Brought = quorate_merge_transfer:bring_ahead(Ahead, Guest,
-                                                 quorate_merge_transfer:take_stock(Plan)),
-    ok = ask_own(suspend, [Guest], Plan),
+%% Internals: until the source waits
+
+attempt(Last, Ahead, Left, Plan) ->
+    Number = next_number(Last),
+    Attempt = attempt_of(Number, Plan),
+    try transfer(Attempt, Ahead, Plan) of
+        departed -> ask(Attempt, Plan);
+        %% Not those that were created since: they are the likeliest to be removed next.
+        {removed, Lasting} when Left > 1 -> attempt(Number, Lasting, Left - 1, Plan);
+        {removed, _} -> attempt(Number, [], 0, Plan);
+        removed_late -> attempt(Number, [], 0, Plan)
+    catch
+        throw:Reason -> give_up(Attempt, Reason, Plan)
+    end.
+
+transfer(Attempt, Ahead, Plan) ->
+    ok = ask_target(receive_guest, [Attempt], Plan),
+    Copied = quorate_merge_transfer:copy_ahead(Ahead, Attempt,
+                                               quorate_merge_transfer:list_sandboxes(Plan)),
+    ok = ask_own(suspend, [Attempt], Plan),
     %% The sandboxes still run, and from here on nobody can stop one.
-    Suspended = quorate_merge_transfer:take_stock(Plan),
-    case quorate_merge_transfer:lasting(Brought, Suspended) of
+    Suspended = quorate_merge_transfer:list_sandboxes(Plan),
+    case quorate_merge_transfer:lasting(Copied, Suspended) of
         all ->
-            stop(Guest, Brought, Suspended);
+            stop(Attempt, Copied, Suspended);
         Lasting ->
-            ok = ask_own(remain, [Guest], Plan),
+            ok = ask_own(remain, [Attempt], Plan),
             {removed, Lasting}
     end.
 
-stop(Guest, Brought, Plan) ->
-    ok = end_workers(Plan),
-    case quorate_merge_transfer:bring_rest(Brought, Guest, Plan) of
+stop(Attempt, Copied, Plan) ->
+    ok = stop_workers(Plan),
+    case quorate_merge_transfer:copy_rest(Copied, Attempt, Plan) of
         ok ->
-            ok = depart(Guest, Plan),
+            ok = depart(Attempt, Plan),
             departed;
-        removed -> % it has ended by itself
-            ok = ask_own(remain, [Guest], Plan),
+        removed -> % a sandbox has exited
+            ok = ask_own(remain, [Attempt], Plan),
             removed_late
     end.
 
-%% The member keeps where the host is: after a restart this node may not be connected to it.
-depart(Guest, #{theirs := #{identity := Identity}} = Plan) ->
-    ask_own(depart, [Guest, Identity], Plan).
+%% The member stores where the target is: after a restart this node may not be connected to it.
+depart(Attempt, #{theirs := #{identity := Identity}} = Plan) ->
+    ask_own(depart, [Attempt, Identity], Plan).
 
 %% A worker that can't be asked loses its lease after some seconds.
-end_workers(#{own := Own}) ->
+stop_workers(#{own := Own}) ->
     Workers = [Name || #{name := Name, up := true}
                            <- quorate_merge_call:rows(Own, quorate, workers, [])],
     _ = gen_server:multi_call(Workers, quorate_agent, hand_back, ?STOP_MS),
-    await_free(Own, quorate_merge_call:until(?STOP_MS)).
+    await_no_leases(Own, quorate_merge_call:until(?STOP_MS)).
 
-await_free(Own, Until) ->
+await_no_leases(Own, Until) ->
     case look(Own) of
         {ok, #{leases := 0}} -> ok;
-        _ -> quorate_merge_call:again(Until, fun() -> await_free(Own, Until) end)
+        _ -> quorate_merge_call:again(Until, fun() -> await_no_leases(Own, Until) end)
     end.
 
 %% Internals: the answer
 
-ask(Guest, #{own := Own, host := Host} = Plan) ->
-    try
-        %% Not those of the plan: until it stopped, our cluster may have taken others in.
-        {ok, #{epoch := Epoch, wards := Wards}} = look(Own),
-        Count = quorate_merge_transfer:count(Plan),
-        quorate_call:at(Host, cluster_merger, admit, [Guest, Epoch, Count, Wards], ?CALL_MS)
-    of
+ask(Attempt, Plan) ->
+    try admit(Attempt, Plan) of
         ok -> join(Plan);
-        {error, refused} -> remain(Guest, refused, Plan);
+        {error, refused} -> give_up(Attempt, refused, Plan);
         {error, Reason} -> {waits, Reason}
     catch
-        throw:Reason -> {waits, Reason};
-        error:{badmatch, {error, Reason}} -> {waits, Reason}
+        throw:Reason -> {waits, Reason}
     end.
 
-%% From here on the sandboxes are the host's. The conflict copies of our cluster follow before
-%% its data are put aside; a call that fails is made again with the next attempt to join.
-join(#{mine := #{leads := true}} = Plan) ->
-    try quorate_merge_transfer:bring_copies(Plan) of
-        ok -> join_host(Plan)
+%% Not with the info in the plan: until the source stopped, other clusters may have merged into it.
+admit(Attempt, #{own := Own, target := Target} = Plan) ->
+    #{epoch := Epoch, wards := Merged} = look_or_throw(Own),
+    Count = quorate_merge_transfer:count(Plan),
+    quorate_call:at(Target, cluster_merger, admit, [Attempt, Epoch, Count, Merged], ?CALL_MS).
+
+%% From here on the sandboxes belong to the target. The source's conflict copies follow before its
+%% files are moved aside; a call that fails is repeated with the next attempt to join.
+join(#{own := Own, target := Target, mine := #{cluster := Source, leads := Leads}} = Plan) ->
+    try
+        _ = Leads andalso quorate_merge_transfer:copy_conflicts(Plan),
+        #{identity := Identity} = look_or_throw(Target),
+        ok = quorate_agent:merged(to_integer(Source), Target),
+        quorate_call:at(Own, cluster_merger, join, [Identity], ?CALL_MS)
+    of
+        ok -> joined;
+        {error, Reason} -> {waits, Reason}
     catch
         throw:Reason -> {waits, Reason}
-    end;
-join(Plan) ->
-    join_host(Plan).
-
-join_host(#{own := Own, host := Host}) ->
-    case look(Host) of
-        {ok, #{identity := Identity}} ->
-            case quorate_call:at(Own, cluster_merger, join, [Identity], ?CALL_MS) of
-                ok -> gone;
-                {error, Reason} -> {waits, Reason}
-            end;
-        {error, Reason} ->
-            {waits, Reason}
     end.
 
-%% The host may drop what it got: this attempt is over.
-remain(Guest, Reason, #{own := Own, host := Host}) ->
-    _ = quorate_call:at(Host, cluster_merger, dismiss, [Guest], ?CALL_MS),
-    _ = quorate_call:at(Own, cluster_merger, remain, [Guest], ?CALL_MS),
-    {remains, Reason}.
+to_integer(none) -> 0;
+to_integer(Cluster) -> binary_to_integer(Cluster, 16).
+
+%% The target may drop what it got: this attempt is over.
+give_up(Attempt, Reason, #{own := Own, target := Target}) ->
+    _ = quorate_call:at(Target, cluster_merger, dismiss, [Attempt], ?CALL_MS),
+    _ = quorate_call:at(Own, cluster_merger, remain, [Attempt], ?CALL_MS),
+    {resumed, Reason}.
 
 %% Internals: calls
+
+look_or_throw(Member) ->
+    case look(Member) of
+        {ok, Look} -> Look;
+        {error, Reason} -> throw(Reason)
+    end.
 
 ask_own(Function, Args, #{own := Own}) ->
     settled(Own, Function, Args).
 
-ask_host(Function, Args, #{host := Host}) ->
-    settled(Host, Function, Args).
+ask_target(Function, Args, #{target := Target}) ->
+    settled(Target, Function, Args).
 
 settled(Member, Function, Args) ->
     quorate_merge_call:settled(Member, {cluster_merger, Function, Args}, ?CALL_MS, ?CALL_MS).

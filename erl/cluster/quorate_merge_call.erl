@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Calls of members by a node whose cluster goes over (quorate_merge). Errors are thrown,
-%% since each one ends the attempt.
+%% @doc Calls members during a merge (quorate_merge). Errors are thrown, since each error
+%% ends the attempt.
 -module(quorate_merge_call).
 
 -export([settled/4, certain/4, rows/4, again/2, until/1]).
@@ -30,7 +30,7 @@ rows(Member, Module, Function, Args) ->
         {error, Reason} -> throw(Reason)
     end.
 
-%% @doc Goes on after a pause, unless the time is over.
+%% @doc Continues after a pause, unless the time is over.
 -spec again(deadline(), fun(() -> Result)) -> Result.
 again(Until, Continue) ->
     case erlang:monotonic_time(millisecond) < Until of

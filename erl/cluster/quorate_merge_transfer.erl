@@ -1,57 +1,57 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Brings the sandboxes and conflict copies of a cluster that goes over to the host
-%% (quorate_merge). Sandboxes are brought while they work on, and this node remembers the version
-%% of each state. Once they have ended, only those are brought that are new or have changed; the
-%% host replaces what it has of an id.
+%% @doc Copies the sandboxes and conflict copies of a source cluster to the target cluster
+%% (quorate_merge). Sandboxes are copied while they keep running, and this node remembers the
+%% version of each state. Once they have stopped, only new and changed sandboxes are copied; the
+%% target replaces what it has of an id.
 %%
 %% Errors are thrown.
 -module(quorate_merge_transfer).
 
--export([take_stock/1, bring_ahead/3, lasting/2, bring_rest/3, count/1, bring_copies/1]).
--export([carry/2]).
+-export([list_sandboxes/1, copy_ahead/3, lasting/2, copy_rest/3, count/1, copy_conflicts/1]).
+-export([copy_share/2]).
 
--export_type([brought/0]).
+-export_type([copied/0]).
 
-%% What the host has, by id.
--opaque brought() :: #{binary() => {Record :: tuple(), quorate:epoch(), Version :: tuple()}}.
+%% What the target has, by id.
+-opaque copied() :: #{binary() => {Record :: tuple(), quorate:epoch(), Version :: tuple()}}.
 
 -define(CALL_MS, 5000).
--define(BRING_MS, 30000).
--define(CARRIERS, 32).
+-define(COPY_MS, 30000).
+-define(PROCESSES, 32).
 -define(PAGE, 10000).
 
-%% @doc Adds to the plan which sandboxes there are now, and where they run. The host starts them
+%% @doc Adds to the plan which sandboxes there are now, and where they run. The target starts them
 %% there if it can.
--spec take_stock(quorate_merge:plan()) -> quorate_merge:plan().
-take_stock(Plan) ->
+-spec list_sandboxes(quorate_merge:plan()) -> quorate_merge:plan().
+list_sandboxes(Plan) ->
     Rows = rows(Plan),
     Plan#{staying => staying(Rows),
           workers => maps:from_list([{Id, Worker} || #{id := Id, worker := Worker} <- Rows,
                                                      Worker =/= undefined])}.
 
-%% @doc Brings these sandboxes as they are now. One that can't be read now is left for later.
--spec bring_ahead(all | [binary()], quorate_merge:guest(), quorate_merge:plan()) -> brought().
-bring_ahead(all, Guest, #{staying := Staying} = Plan) ->
-    bring_ahead(Staying, Guest, Plan);
-bring_ahead(Ids, Guest, Plan) ->
-    maps:from_list(in_parallel(fun(Id) -> ahead(Id, Guest, Plan) end, Ids)).
+%% @doc Copies these sandboxes as they are now. One that can't be read now is left for later.
+-spec copy_ahead(all | [binary()], quorate_merge:attempt(), quorate_merge:plan()) -> copied().
+copy_ahead(all, Attempt, #{staying := Staying} = Plan) ->
+    copy_ahead(Staying, Attempt, Plan);
+copy_ahead(Ids, Attempt, Plan) ->
+    maps:from_list(in_parallel(fun(Id) -> ahead(Id, Attempt, Plan) end, Ids)).
 
-%% @doc Returns those of the brought sandboxes that are neither removed nor about to be.
--spec lasting(brought(), quorate_merge:plan()) -> all | [binary()].
-lasting(Brought, #{staying := Staying}) ->
-    case maps:with(Staying, Brought) of
-        Lasting when map_size(Lasting) =:= map_size(Brought) -> all;
+%% @doc Returns those of the copied sandboxes that are neither removed nor about to be.
+-spec lasting(copied(), quorate_merge:plan()) -> all | [binary()].
+lasting(Copied, #{staying := Staying}) ->
+    case maps:with(Staying, Copied) of
+        Lasting when map_size(Lasting) =:= map_size(Copied) -> all;
         Lasting -> maps:keys(Lasting)
     end.
 
-%% @doc Brings what the host lacks, once no sandbox has an owner. `removed': it has one too many.
--spec bring_rest(brought(), quorate_merge:guest(), quorate_merge:plan()) -> ok | removed.
-bring_rest(Brought, Guest, Plan) ->
-    Sandboxes = [{Id, maps:get(Id, Brought, new)} || #{id := Id} <- rows(Plan)],
-    case length([Id || {Id, Seen} <- Sandboxes, Seen =/= new]) =:= map_size(Brought) of
+%% @doc Copies what the target lacks, once no sandbox has an owner. `removed': a copied sandbox no longer exists.
+-spec copy_rest(copied(), quorate_merge:attempt(), quorate_merge:plan()) -> ok | removed.
+copy_rest(Copied, Attempt, Plan) ->
+    Sandboxes = [{Id, maps:get(Id, Copied, new)} || #{id := Id} <- rows(Plan)],
+    case length([Id || {Id, Seen} <- Sandboxes, Seen =/= new]) =:= map_size(Copied) of
         true ->
-            [] = in_parallel(fun({Id, Seen}) -> rest(Id, Seen, Guest, Plan) end, Sandboxes),
+            [] = in_parallel(fun({Id, Seen}) -> rest(Id, Seen, Attempt, Plan) end, Sandboxes),
             ok;
         false ->
             removed
@@ -62,22 +62,22 @@ bring_rest(Brought, Guest, Plan) ->
 count(Plan) ->
     length(rows(Plan)).
 
-%% @doc Brings the conflict copies. The host has with each one where it is from, so none comes
-%% twice.
--spec bring_copies(quorate_merge:plan()) -> ok.
-bring_copies(#{own := Own, host := Host, mine := #{cluster := Guest}}) ->
+%% @doc Copies the conflict copies. The target records where each copy is from, so
+%% none is copied twice.
+-spec copy_conflicts(quorate_merge:plan()) -> ok.
+copy_conflicts(#{own := Own, target := Target, mine := #{cluster := Source}}) ->
     lists:foreach(fun({Id, Copy, Epoch}) ->
-        About = #{guest => Guest, copy => Copy},
-        Theirs = quorate_merge_call:rows(Host, conflict_resolver, copies, [Id]),
+        About = #{guest => Source, copy => Copy},
+        Theirs = quorate_merge_call:rows(Target, conflict_resolver, copies, [Id]),
         [Same || #{about := Same} <- Theirs, Same =:= About] =/= []
-            orelse bring_copy({Id, Copy, Epoch}, About, Own, Host)
+            orelse copy_conflict({Id, Copy, Epoch}, About, Own, Target)
     end, quorate_merge_call:rows(Own, cluster_merger, copies, [])).
 
-%% @private Its reason to end is the result.
--spec carry(fun((Item) -> list()), [Item]) -> no_return().
-carry(Bring, Items) ->
+%% @private The exit reason has the result.
+-spec copy_share(fun((Item) -> list()), [Item]) -> no_return().
+copy_share(Copy, Items) ->
     exit(try
-             {carried, lists:flatmap(Bring, Items)}
+             {done, lists:flatmap(Copy, Items)}
          catch
              throw:Reason -> {failed, Reason}
          end).
@@ -101,10 +101,10 @@ rows(Own, Page) ->
 
 %% A call in doubt ends the attempt: it could arrive after the one with the last state, and
 %% replace that.
-ahead(Id, Guest, #{own := Own} = Plan) ->
+ahead(Id, Attempt, #{own := Own} = Plan) ->
     case quorate_call:at(Own, cluster_merger, peek, [Id], ?CALL_MS) of
         {ok, Record, Epoch, Stored, Version} ->
-            ok = bring(fun quorate_merge_call:certain/4, Guest, {Record, Epoch, Stored}, Plan),
+            ok = send(fun quorate_merge_call:certain/4, Attempt, {Record, Epoch, Stored}, Plan),
             [{Id, {Record, Epoch, Version}}];
         {error, Reason} when Reason =:= timeout; Reason =:= no_member ->
             throw(Reason); % it would be the same after the stop
@@ -112,12 +112,12 @@ ahead(Id, Guest, #{own := Own} = Plan) ->
             []
     end.
 
-rest(Id, Seen, Guest, #{own := Own} = Plan) ->
+rest(Id, Seen, Attempt, #{own := Own} = Plan) ->
     case take(Id, Seen, Own) of
         unchanged ->
             [];
         {ok, Record, Epoch, Stored} ->
-            ok = bring(fun quorate_merge_call:settled/4, Guest, {Record, Epoch, Stored}, Plan),
+            ok = send(fun quorate_merge_call:settled/4, Attempt, {Record, Epoch, Stored}, Plan),
             []
     end.
 
@@ -130,46 +130,46 @@ take(Id, {Record, Epoch, Version}, Own) ->
         Changed -> Changed
     end.
 
-bring(Call, Guest, {Record, Epoch, []}, Plan) ->
-    bring(Call, Guest, {Record, Epoch, [undefined]}, Plan);
-bring(Call, Guest, {Record, Epoch, [State]}, #{host := Host, workers := Workers}) ->
+send(Call, Attempt, {Record, Epoch, []}, Plan) ->
+    send(Call, Attempt, {Record, Epoch, [undefined]}, Plan);
+send(Call, Attempt, {Record, Epoch, [State]}, #{target := Target, workers := Workers}) ->
     Send = fun(Sent) ->
-        Call(Host, {cluster_merger, bring, [Guest, Sent, Epoch, State]}, ?BRING_MS, ?BRING_MS)
+        Call(Target, {cluster_merger, bring, [Attempt, Sent, Epoch, State]}, ?COPY_MS, ?COPY_MS)
     end,
     case maps:find(element(1, Record), Workers) of
         {ok, Worker} ->
             try
                 Send(erlang:append_element(Record, Worker))
             catch
-                throw:{badarg, record} -> Send(Record) % a host of an earlier release
+                throw:{badarg, record} -> Send(Record) % a target of an earlier release
             end;
         error ->
             Send(Record)
     end.
 
 %% Several at a time, in their order, since each one waits for disks.
-in_parallel(Bring, Items) ->
-    Shares = maps:groups_from_list(fun({N, _}) -> N rem ?CARRIERS end, fun({_, Item}) -> Item end,
+in_parallel(Copy, Items) ->
+    Shares = maps:groups_from_list(fun({N, _}) -> N rem ?PROCESSES end, fun({_, Item}) -> Item end,
                                    lists:enumerate(Items)),
-    Carriers = [spawn_monitor(?MODULE, carry, [Bring, Share]) || Share <- maps:values(Shares)],
+    Processes = [spawn_monitor(?MODULE, copy_share, [Copy, Share]) || Share <- maps:values(Shares)],
     Results = [receive {'DOWN', Ref, process, Pid, Result} -> Result end
-               || {Pid, Ref} <- Carriers],
-    lists:flatmap(fun({carried, Carried}) -> Carried;
+               || {Pid, Ref} <- Processes],
+    lists:flatmap(fun({done, Done}) -> Done;
                      ({failed, Reason}) -> throw(Reason);
                      (Reason) -> throw(Reason)
                   end, Results).
 
 %% Internals: conflict copies
 
-bring_copy({Id, Copy, Epoch}, About, Own, Host) ->
+copy_conflict({Id, Copy, Epoch}, About, Own, Target) ->
     case ask_own(Own, take_copy, [Id, Copy]) of
-        {ok, [State]} -> keep_copy([Id, Epoch, State, About], Host);
+        {ok, [State]} -> keep_copy([Id, Epoch, State, About], Target);
         {ok, []} -> ok % its state has not been stored
     end.
 
-%% A sandbox that was stopped in the host needs no copies any more.
-keep_copy(Copy, Host) ->
-    try ask_host(Host, {conflict_resolver, keep_copy, Copy}) of
+%% A sandbox that was stopped in the target needs no copies any more.
+keep_copy(Copy, Target) ->
+    try ask_target(Target, {conflict_resolver, keep_copy, Copy}) of
         {ok, _} -> ok
     catch
         throw:not_found -> ok
@@ -178,7 +178,7 @@ keep_copy(Copy, Host) ->
 %% Internals: calls
 
 ask_own(Own, Function, Args) ->
-    quorate_merge_call:settled(Own, {cluster_merger, Function, Args}, ?CALL_MS, ?BRING_MS).
+    quorate_merge_call:settled(Own, {cluster_merger, Function, Args}, ?CALL_MS, ?COPY_MS).
 
-ask_host(Host, Request) ->
-    quorate_merge_call:settled(Host, Request, ?BRING_MS, ?BRING_MS).
+ask_target(Target, Request) ->
+    quorate_merge_call:settled(Target, Request, ?COPY_MS, ?COPY_MS).

@@ -1,50 +1,55 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Makes one cluster of nodes that see each other. Each node tells the others of its
-%% cluster, and the node of a cluster that goes over into another one starts that
-%% (quorate_merge). Clusters that are to be one and can't become one by themselves are named
-%% in a warning, again and again.
+%% @doc Makes one cluster of connected nodes. Each node sends its cluster info to the others, and
+%% the node of a source cluster's leader starts the merge (quorate_merge). Clusters that stay
+%% separate are logged repeatedly, and become a health finding.
 -module(quorate_neighbours).
 -behaviour(gen_server).
 
 -export([start_link/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
--export([go/1, seek/2]).
+-export([run/1, seek/2]).
 
 -export_type([settings/0]).
 
-%% `name': only clusters of the same name meet.
--type settings() :: #{own := node() | undefined, name := binary(), is_listed := boolean()}.
+%% `name': only clusters of the same name merge. `wait_ms': see quorate_bootstrap.
+-type settings() :: #{own := node() | undefined, name := binary(), is_listed := boolean(),
+                      wait_ms := non_neg_integer()}.
 -type info() :: #{member := node(), name := binary(), look := quorate_merge:look()}.
 
-%% How often the others are told: often for a while after a change, since they may not have
-%% started yet.
+%% How often the info is sent: often for a while after a change, since the other nodes may not
+%% have started yet.
 -define(TELL_MS, 500).
-%% A person may decide at any time that one of two clusters that stay apart goes over.
+-define(TELL_WAITING_MS, 200).
+%% An operator may agree to a merge at any time.
 -define(TELL_APART_MS, 2000).
 -define(TELL_IDLE_MS, 60000).
 -define(ACTIVE_MS, 30000).
-%% Time to hear of others, after the first cluster to go over into was found.
+%% Time to discover better targets, after the first target was found.
 -define(CHOOSE_MS, 200).
+%% Two running clusters that have not merged after this time are a health finding.
+-define(UNMERGED_MS, 15000).
 -define(WARN_MS, 60000).
 -define(WARN_CALL_MS, 1000).
 -define(PAUSE_MIN_MS, 1000).
 -define(PAUSE_MAX_MS, 60000).
-%% The same while nothing runs until the other cluster answers.
+%% The same while nothing runs until the target answers.
 -define(WAIT_MIN_MS, 100).
 -define(WAIT_MAX_MS, 5000).
 
 -record(state,
         {settings :: settings(),
-         others = #{} :: #{node() => info()},       % by node, as they have told last
-         look :: quorate_merge:look() | undefined,  % of the own cluster
+         others = #{} :: #{node() => info()},       % by node, as last received
+         look :: quorate_merge:look() | undefined,  % of this node's cluster
          timer :: reference() | undefined,
          active_until = 0 :: integer(),
-         merge :: {pid(), reference(), Hosts :: [node()]} | undefined,
+         merge :: {pid(), reference(), Targets :: [node()]} | undefined,
          is_choosing = false :: boolean(),
          has_looked = false :: boolean(),
-         pause = 0 :: non_neg_integer(),            % before the next try
-         told = quorate_formation_log:new() :: quorate_formation_log:told(),
+         pause = 0 :: non_neg_integer(),            % before the next attempt
+         wait = over :: quorate_bootstrap:wait() | over,
+         logged = quorate_formation_log:new() :: quorate_formation_log:told(),
+         seen = #{} :: #{binary() => integer()},    % other running clusters, and since when
          warned = #{} :: #{binary() => integer()}}). % clusters, and when
 
 -spec start_link(settings()) -> gen_server:start_ret().
@@ -52,9 +57,13 @@ start_link(Settings) ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, Settings, []).
 
 -spec init(settings()) -> {ok, #state{}}.
-init(Settings) ->
+init(#{wait_ms := WaitMs} = Settings) ->
     ok = net_kernel:monitor_nodes(true),
-    {ok, tell_soon(#state{settings = Settings})}.
+    Wait = case quorate_node_table:cluster() of
+               undecided -> quorate_bootstrap:new(WaitMs, now_ms());
+               _ -> over
+           end,
+    {ok, tell_soon(#state{settings = Settings, wait = Wait})}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
 handle_call(_, _, State) ->
@@ -64,9 +73,11 @@ handle_call(_, _, State) ->
 handle_cast({cluster, Node, #{member := Member, name := Name, look := Look} = Info}, State)
   when is_atom(Node), is_atom(Member), is_binary(Name) ->
     case quorate_merge:is_look(Look) of
-        true -> {noreply, told(Node, Info, State)};
+        true -> {noreply, received(Node, Info, State)};
         false -> {noreply, State}
     end;
+handle_cast(caller_waits, #state{wait = Wait} = State) when Wait =/= over ->
+    {noreply, State#state{wait = quorate_bootstrap:caller_waits(Wait, now_ms())}};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -74,42 +85,50 @@ handle_cast(_, State) ->
 handle_info({nodeup, _}, State) ->
     {noreply, tell_soon(State)};
 handle_info({nodedown, Node}, #state{others = Others} = State) ->
-    {noreply, State#state{others = maps:remove(Node, Others)}};
+    {noreply, report_unmerged(State#state{others = maps:remove(Node, Others)})};
 handle_info({timeout, Timer, tell}, #state{timer = Timer} = State) ->
     {noreply, tell(State#state{timer = undefined})};
 handle_info(choose, State) ->
-    %% The own member may have begun anew since the last look.
+    %% The embedded member may have restarted as a new member since the last look.
     {noreply, choose(look(State#state{is_choosing = false}))};
-handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Hosts}} = State) ->
-    ok = report(Result, Hosts),
-    %% The own member may have to wait until the others take it in.
-    ok = quorate_agent:know(Hosts),
+handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Targets}} = State) ->
+    ok = log_result(Result, Targets),
     {noreply, tell_soon(paused(Result, State#state{merge = undefined}))};
 handle_info(_, State) ->
     {noreply, State}.
 
-%% Internals: telling
+%% @doc Carries out a merge. The exit reason has the result.
+-spec run(quorate_merge:plan()) -> no_return().
+run(Plan) ->
+    exit({merge, quorate_merge:run(Plan)}).
+
+-spec seek(node(), quorate_merge:look()) -> no_return().
+seek(Own, Look) ->
+    exit({merge, quorate_merge:seek(Own, Look)}).
+
+%% Internals: sending the cluster info
+
+now_ms() -> erlang:monotonic_time(millisecond).
 
 tell_soon(State) ->
-    Until = erlang:monotonic_time(millisecond) + ?ACTIVE_MS,
-    arm(0, State#state{active_until = Until}).
+    arm(0, State#state{active_until = now_ms() + ?ACTIVE_MS}).
 
 arm(Delay, #state{timer = Timer} = State) ->
     _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
     State#state{timer = erlang:start_timer(Delay, self(), tell)}.
 
 tell(#state{settings = #{own := undefined}} = State) ->
-    State; % the members run by themselves, and are what they were set up to be
+    State; % standalone members never merge automatically
 tell(#state{settings = #{own := Own, name := Name}} = State) ->
     State1 = case look(State) of
                  #state{look = undefined} = Blind ->
                      Blind;
                  #state{look = Look} = Seeing ->
-                     Info = #{member => Own, name => Name, look => Look},
+                     Info = #{member => Own, name => Name, look => quorate_merge:for_peers(Look)},
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
-                     _ = State#state.has_looked orelse tell_if_alone(Look),
-                     consider(tell_awaited(Seeing#state{has_looked = true}))
+                     ok = introduce(Seeing),
+                     consider(log_awaited(log_if_alone(wait(Seeing))))
              end,
     arm(delay(State1), State1).
 
@@ -119,24 +138,31 @@ look(#state{settings = #{own := Own, is_listed := IsListed}} = State) ->
         {error, _} -> State#state{look = undefined}
     end.
 
-tell_if_alone(#{leads := true, has_grown := false, is_listed := false, awaits := 0}) ->
-    logger:notice("quorate: until this node is connected to the others, they may run sandboxes "
-                  "of the same ids; the setting cluster_size prevents that");
-tell_if_alone(_) ->
-    ok.
+log_if_alone(#state{has_looked = false, wait = over, look = Look} = State) ->
+    case Look of
+        #{leads := true, has_grown := false, is_listed := false, awaits := 0} ->
+            logger:notice("quorate: until this node is connected to the others, they may run "
+                          "sandboxes of the same ids; the setting cluster_size prevents that");
+        _ ->
+            ok
+    end,
+    State#state{has_looked = true};
+log_if_alone(State) ->
+    State.
 
-tell_awaited(#state{look = Look, told = Told} = State) ->
-    Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- met(State)],
-    {Lines, Told1} =
-        quorate_formation_log:next(Look, Neighbours, erlang:monotonic_time(millisecond), Told),
+log_awaited(#state{look = Look, logged = Logged} = State) ->
+    Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- discovered(State)],
+    {Lines, Logged1} = quorate_formation_log:next(Look, Neighbours, now_ms(), Logged),
     _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
-    State#state{told = Told1}.
+    State#state{logged = Logged1}.
 
+delay(#state{wait = Wait}) when Wait =/= over ->
+    ?TELL_WAITING_MS;
 delay(#state{look = undefined}) ->
-    ?TELL_MS; % the member may come back as one of another cluster
+    ?TELL_MS; % the member may come back in another cluster
 delay(#state{active_until = Until, look = Look} = State) ->
-    Decisions = lists:usort([Decision || {Decision, _, _} <- met(State)]) -- [same],
-    IsActive = erlang:monotonic_time(millisecond) < Until orelse has_to_seek(State)
+    Decisions = lists:usort([Decision || {Decision, _, _} <- discovered(State)]) -- [same],
+    IsActive = now_ms() < Until orelse has_to_seek(State)
         orelse quorate_formation_log:is_waiting(Look),
     case {IsActive, Decisions} of
         {false, []} -> ?TELL_IDLE_MS;
@@ -144,64 +170,111 @@ delay(#state{active_until = Until, look = Look} = State) ->
         _ -> ?TELL_MS
     end.
 
-%% A cluster that is new here may not know ours either.
-told(Node, Info, #state{others = Others} = State) ->
+%% A node that is new here, or has another cluster now, may not have our current info either.
+received(Node, #{look := #{cluster := Cluster}} = Info, #state{others = Others} = State) ->
     State1 = State#state{others = Others#{Node => Info}},
-    case maps:get(Node, Others, undefined) of
-        undefined -> tell_soon(State1);
-        _ -> consider(State1)
+    case Others of
+        #{Node := #{look := #{cluster := Cluster}}} -> consider(State1);
+        #{} -> tell_soon(State1)
     end.
 
-%% Internals: meeting
+%% A member without a leader may know only members that were replaced since.
+introduce(#state{settings = #{own := Own}, look = #{quorum := false}} = State) ->
+    case [{Member, Look} || {same, Member, #{quorum := true} = Look} <- discovered(State)] of
+        [] ->
+            ok;
+        Peers ->
+            {Member, Look} = lists:nth(rand:uniform(length(Peers)), Peers),
+            quorate_merge:introduce(Own, Member, Look)
+    end;
+introduce(_) ->
+    ok.
 
-%% Those that are to be one cluster with ours.
-met(#state{look = undefined}) ->
+%% Internals: the wait for peers
+
+wait(#state{wait = over} = State) ->
+    State;
+wait(#state{wait = Wait, merge = Merge} = State) ->
+    Discovered = discovered(State),
+    HasJoined = [ok || {same, _, Look} <- Discovered, is_established(Look)] =/= [],
+    HasTarget = Merge =/= undefined
+        orelse [ok || {Decision, _, Look} <- Discovered,
+                      Decision =:= merges orelse is_established(Look)] =/= [],
+    Facts = #{is_booting => quorate_node_table:is_booting(), has_target => HasTarget},
+    case HasJoined orelse quorate_bootstrap:step(Facts, now_ms(), Wait) of
+        Over when Over =:= true; Over =:= over ->
+            ok = quorate_agent:bootstrap(),
+            State#state{wait = over};
+        Wait1 ->
+            State#state{wait = Wait1}
+    end.
+
+%% Not the cluster of another node that waits for peers.
+is_established(#{cluster := none}) -> false;
+is_established(#{has_grown := HasGrown} = Look) ->
+    HasGrown orelse maps:get(leases, Look, 1) =/= 0.
+
+%% Internals: merging
+
+%% The nodes that are to be in one cluster with this node.
+discovered(#state{look = undefined}) ->
     [];
-met(#state{settings = #{name := Name}, look = Mine, others = Others}) ->
-    [{quorate_merge:decide(Mine, Look), Member, Look}
+discovered(#state{settings = #{name := Name}, look = Mine, others = Others}) ->
+    Bound = quorate_node_table:cluster(),
+    [{decide(Mine, Look, Bound), Member, Look}
      || #{name := Theirs, member := Member, look := Look} <- maps:values(Others),
         Theirs =:= Name].
 
+%% The unjoined member of an established node joins only the node's cluster, or its successor.
+decide(#{stray := true} = Mine, #{cluster := Theirs, wards := Merged} = Look, Bound)
+  when is_integer(Bound), Bound > 0 ->
+    Cluster = iolist_to_binary(io_lib:format("~16.16.0b", [Bound])),
+    case Theirs =:= Cluster orelse lists:keymember(Cluster, 1, Merged) of
+        true -> quorate_merge:decide(Mine, Look);
+        false -> later
+    end;
+decide(Mine, Look, _) ->
+    quorate_merge:decide(Mine, Look).
+
 consider(#state{merge = undefined, is_choosing = false, pause = Pause} = State) ->
-    Met = met(State),
-    case lists:keymember(goes, 1, Met) orelse has_to_seek(State) of
+    case lists:keymember(merges, 1, discovered(State)) orelse has_to_seek(State) of
         true ->
             _ = erlang:send_after(?CHOOSE_MS + Pause, self(), choose),
-            State#state{is_choosing = true};
+            report_unmerged(State#state{is_choosing = true});
         false ->
-            ok = stay(State),
-            warn([{Member, Look} || {apart, Member, Look} <- Met], State)
+            ok = resume(State),
+            report_unmerged(State)
     end;
 consider(State) ->
-    State.
+    report_unmerged(State).
 
-%% The node of the member that leads carries out the steps, and this one doesn't.
-stay(#state{settings = #{own := Own}, look = #{phase := stops, leads := true} = Look}) ->
-    quorate_merge:stay(Own, Look);
-stay(_) ->
+%% This node would carry out the merge that has suspended its cluster, and it doesn't.
+resume(#state{settings = #{own := Own}, look = #{phase := stops, leads := true} = Look}) ->
+    quorate_merge:resume(Own, Look);
+resume(_) ->
     ok.
 
-%% The own cluster waits for the answer of one that is known by its members only: since then
-%% this node was started again, and it may never be connected to a node of the other cluster.
+%% The cluster waits for the answer of a target that is known only by its members: this node has
+%% restarted since, and may never be connected to a node of the target.
 has_to_seek(#state{look = #{phase := waits, leads := true, host_members := Members}}) ->
     Members =/= [];
 has_to_seek(_) ->
     false.
 
-%% All choose the same one: a cluster that has several voters, or else the first by number.
+%% All sources choose the same target.
 choose(#state{settings = #{own := Own}, look = Mine} = State) ->
-    Hosts = [{not maps:get(has_grown, Look), maps:get(awaits, Look) > 0,
-              maps:get(cluster, Look), Member, Look}
-             || {goes, Member, Look} <- met(State)],
-    case lists:sort(Hosts) of
+    case lists:sort([{quorate_merge:rank(Look), Member, Look}
+                     || {merges, Member, Look} <- discovered(State)]) of
         [] ->
             seek(State);
-        [{_, _, _, Host, Theirs} | _] ->
-            ok = quorate_merge:reach(#{member => Host, look => Theirs}),
-            logger:notice("quorate: the cluster of this node goes over into that of ~ts", [Host]),
-            Plan = #{own => Own, host => Host, mine => Mine, theirs => Theirs},
-            {Pid, Ref} = spawn_monitor(?MODULE, go, [Plan]),
-            State#state{merge = {Pid, Ref, [Host]}}
+        [{_, Target, Theirs} | _] ->
+            ok = quorate_merge:reach(#{member => Target, look => Theirs}),
+            _ = maps:get(has_data, Mine, true) andalso maps:get(leads, Mine) andalso
+                logger:notice("quorate: this node's cluster merges into the cluster of ~ts",
+                              [Target]),
+            Plan = #{own => Own, target => Target, mine => Mine, theirs => Theirs},
+            {Pid, Ref} = spawn_monitor(?MODULE, run, [Plan]),
+            State#state{merge = {Pid, Ref, [Target]}}
     end.
 
 seek(#state{settings = #{own := Own}, look = Look} = State) ->
@@ -214,70 +287,84 @@ seek(#state{settings = #{own := Own}, look = Look} = State) ->
             State
     end.
 
-%% Its reason to end is the result.
--spec go(quorate_merge:plan()) -> no_return().
-go(Plan) ->
-    exit({merge, quorate_merge:go(Plan)}).
+log_result({merge, joined}, Targets) ->
+    logger:notice("quorate: this node has joined the cluster of ~ts", [names(Targets)]);
+log_result({merge, {resumed, Reason}}, Targets) ->
+    case obstacle(Reason) of
+        undefined ->
+            logger:notice("quorate: the merge into the cluster of ~ts was interrupted (~0tp), and "
+                          "is tried again", [names(Targets), Reason]);
+        Text ->
+            logger:warning("quorate: the merge into the cluster of ~ts failed, and is tried again: "
+                           "~ts. Until then each cluster may run a sandbox of the same id",
+                           [names(Targets), Text])
+    end;
+log_result({merge, {waits, Reason}}, Targets) ->
+    logger:warning("quorate: the cluster merge is waiting for the target cluster (~0tp); nothing "
+                   "runs here until one of its members answers: ~ts", [Reason, names(Targets)]);
+log_result(Reason, Targets) ->
+    logger:error("quorate: the merge into the cluster of ~ts crashed: ~0tp",
+                 [names(Targets), Reason]).
 
--spec seek(node(), quorate_merge:look()) -> no_return().
-seek(Own, Look) ->
-    exit({merge, quorate_merge:seek(Own, Look)}).
-
-report({merge, {remains, Reason}}, [Host]) when Reason =:= no_member; Reason =:= same_name;
-                                                Reason =:= no_space; Reason =:= limit;
-                                                Reason =:= forbidden ->
-    logger:warning("quorate: the cluster of this node can't go over into that of ~ts, and tries it "
-                   "again: ~ts. Until then each may run a sandbox of the same id",
-                   [Host, obstacle(Reason)]);
-report(Result, _) ->
-    report(Result).
+names(Members) -> lists:join(", ", [atom_to_binary(Member) || Member <- Members]).
 
 obstacle(no_member) ->
-    "that member, or the own one, can't be reached; open its port (listen), and give all nodes "
-    "the same cookie before the application starts";
+    "that member or the embedded member can't be reached; open its port (listen), and give all "
+    "nodes the same cookie before the application starts";
 obstacle(same_name) ->
-    "the own member has that name too; give each node's member another name";
+    "the embedded member has the same name; give each node's member a different name";
 obstacle(no_space) ->
-    "there is no room on the disks for the states";
+    "the disks have no free space for the states";
 obstacle(limit) ->
-    "it has more sandboxes than can go over at once (docs/operations.md, \"Limits\")";
+    "this cluster has more sandboxes than one merge can transfer (docs/operations/merging.md)";
 obstacle(forbidden) ->
-    "this node lacks the right to manage, or its cluster has got several voters".
+    "this node lacks the right to manage, or its cluster now has several voters";
+obstacle(_) ->
+    undefined.
 
-report({merge, gone}) ->
-    logger:notice("quorate: this node belongs to the other cluster now");
-report({merge, {remains, Reason}}) ->
-    logger:notice("quorate: the cluster of this node works on, and tries it again: ~0tp",
-                  [Reason]);
-report({merge, {waits, Reason}}) ->
-    logger:warning("quorate: the cluster of this node waits for the answer of the one that it "
-                   "goes over into: ~0tp", [Reason]);
-report(Reason) ->
-    logger:error("quorate: going over into another cluster has failed: ~0tp", [Reason]).
-
-%% A try that failed has ended sandboxes, maybe, so the next ones come later and later.
-paused({merge, {remains, _}}, #state{pause = Pause} = State) ->
-    State#state{pause = min(max(2 * Pause, ?PAUSE_MIN_MS), ?PAUSE_MAX_MS)};
+%% A failed attempt may have stopped sandboxes, so the next ones come later and later.
 paused({merge, {waits, _}}, #state{pause = Pause} = State) ->
     State#state{pause = min(max(2 * Pause, ?WAIT_MIN_MS), ?WAIT_MAX_MS)};
-paused(_, State) ->
-    State#state{pause = 0}.
+paused({merge, joined}, State) ->
+    State#state{pause = 0};
+paused({merge, {resumed, not_empty}}, State) ->
+    State#state{pause = 0};
+paused(_, #state{pause = Pause} = State) ->
+    State#state{pause = min(max(2 * Pause, ?PAUSE_MIN_MS), ?PAUSE_MAX_MS)}.
 
-%% Internals: clusters that stay apart
+%% Internals: clusters that stay separate
 
-warn(_, #state{look = undefined} = State) ->
+%% Tells the member of them, for its health finding, and repeats that as long as it lasts.
+report_unmerged(#state{look = undefined} = State) ->
     State;
-warn(Apart, #state{warned = Warned, settings = #{own := Own}} = State) ->
-    Now = erlang:monotonic_time(millisecond),
-    Members = maps:from_list([{Cluster, Member} || {Member, #{cluster := Cluster}} <- Apart]),
-    Due = [Cluster || Cluster <- maps:keys(Members),
+report_unmerged(#state{settings = #{own := Own}, look = Mine, seen = Seen, warned = Warned} =
+                    State) ->
+    Now = now_ms(),
+    Others = [{Cluster, Decision, Member}
+              || {Decision, Member, #{cluster := Cluster} = Theirs} <- discovered(State),
+                 Decision =:= apart orelse Decision =/= same andalso are_running(Mine, Theirs)],
+    Seen1 = maps:from_list([{Cluster, maps:get(Cluster, Seen, Now)} || {Cluster, _, _} <- Others]),
+    Unmerged = maps:from_list([{Cluster, {Decision, Member}}
+                               || {Cluster, Decision, Member} <- Others,
+                                  Decision =:= apart
+                                      orelse Now - maps:get(Cluster, Seen1) >= ?UNMERGED_MS]),
+    Due = [Cluster || Cluster <- maps:keys(Unmerged),
                       Now - maps:get(Cluster, Warned, Now - ?WARN_MS) >= ?WARN_MS],
-    _ = [logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts), and both have "
-                        "several voters, so they don't become one by themselves. Each may run a "
-                        "sandbox of the same id (docs/operations.md, \"Two clusters by mistake\")",
-                        [maps:get(Cluster, Members), Cluster]) || Cluster <- Due],
-    Lasting = maps:with(maps:keys(Members), Warned),
+    _ = [warn(Cluster, maps:get(Cluster, Unmerged)) || Cluster <- Due],
+    Lasting = maps:with(maps:keys(Unmerged), Warned),
     _ = [quorate_call:at(Own, cluster_merger, apart,
-                         [[{Cluster, 1} || Cluster <- maps:keys(Members)]], ?WARN_CALL_MS)
+                         [[{Cluster, 1} || Cluster <- maps:keys(Unmerged)]], ?WARN_CALL_MS)
          || Due =/= [] orelse Lasting =/= Warned],
-    State#state{warned = maps:merge(Lasting, maps:from_keys(Due, Now))}.
+    State#state{seen = Seen1, warned = maps:merge(Lasting, maps:from_keys(Due, Now))}.
+
+are_running(#{quorum := Ours}, #{quorum := Theirs, cluster := Cluster}) ->
+    Ours andalso Theirs andalso Cluster =/= none.
+
+warn(Cluster, {apart, Member}) ->
+    logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts). Both clusters have "
+                   "several voters, so they don't merge automatically, and each may run a sandbox "
+                   "of the same id; see docs/operations/merging.md", [Member, Cluster]);
+warn(Cluster, {_, Member}) ->
+    logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts), and the merge has not "
+                   "completed. Each cluster may run a sandbox of the same id; the log of the "
+                   "source cluster's node has the cause", [Member, Cluster]).

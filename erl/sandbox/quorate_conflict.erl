@@ -101,6 +101,8 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
         Begun = write(Kept, Beginning),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
                    until(?RESTORE_MS)),
+        _ = is_needless(Record, Other, Kept, Owner) andalso
+            quorate_call:once(conflict_resolver, discard_copy, [Id, Copy], ?CALL_MS),
         {ok, Begun}
     catch
         throw:Reason -> {error, Reason}
@@ -162,7 +164,17 @@ owner_epoch(_, undefined) -> 0.
 
 choose(#{how := take}, _, #{state := State}) ->
     {chosen(duplicate, State), #{kept => side(duplicate, State)}};
-choose(#{how := resolve, id := Id, options := Options}, Owner, Other) ->
+choose(#{how := resolve, options := Options} = Beginning, Owner, Other) ->
+    case lists:member(policy(Options), [registered, earliest, latest]) of
+        true -> % after a merge of clusters
+            Wanted = fallback(Options, Owner, Other),
+            State = state_of(Wanted, Owner, Other),
+            {chosen(Wanted, State), #{kept => side(Wanted, State), by => default(Options)}};
+        false ->
+            ask_callback(Beginning, Owner, Other)
+    end.
+
+ask_callback(#{id := Id, options := Options}, Owner, Other) ->
     Module = policy(Options),
     case bounded(Module, Id, Owner, Other) of
         {merge, State} ->
@@ -180,6 +192,9 @@ choose(#{how := resolve, id := Id, options := Options}, Owner, Other) ->
              #{kept => Side, by => default(Options), failed => Module, why => Why}}
     end.
 
+%% A sandbox that never saved loses.
+fallback(_, #{state := undefined}, #{state := {ok, _}}) ->
+    duplicate;
 fallback(Options, #{epoch := Owner}, #{epoch := Epoch}) ->
     decide(default(Options), Epoch, Owner).
 
@@ -228,6 +243,13 @@ call(Module, Id, Owner, Other) ->
 text(Term) ->
     Chars = lists:sublist(lists:flatten(io_lib:format("~0tP", [Term, 12])), ?REASON_CHARS),
     unicode:characters_to_binary(Chars).
+
+%% Copies from a merge last until they are discarded, and each new node may bring the same
+%% singleton. A copy is needless if it has no state, or its state has replaced none.
+is_needless(#{about := #{guest := _}}, #{state := undefined}, _, _) -> true;
+is_needless(#{about := #{guest := _}}, #{state := Same}, {value, Same}, #{state := undefined}) ->
+    true;
+is_needless(_, _, _, _) -> false.
 
 %% Keeps the acknowledged state of the owner as a copy if another one replaces it.
 keep_registered(registered, _, _, _) ->

@@ -51,13 +51,13 @@ what_keeps_two_clusters_apart_is_named(_) ->
          [{warning, Line}] = lines(maps:merge(Mine, Here), [{b, maps:merge(Theirs, There)}]),
          ?assertNotEqual(nomatch, string:find(Line, Text))
      end || {Here, There, Text} <- [{#{}, #{version => 2}, "3 here and 2 there"},
-                                    {#{}, #{quorum => false}, "that one has no majority"},
+                                    {#{}, #{quorum => false}, "other cluster has no majority"},
                                     {#{quorum => false}, #{}, "this node has no majority"}]].
 
 %% The member that the other one has joined begins anew. What the line says helps.
 the_first_disk_is_lost(Config) ->
     Context = ?config(context, Config),
-    [First, Second] = Nodes = ct_nodes:in_order([start(Config, Name, 3) || Name <- ["wa", "wb"]]),
+    [First, Second] = Nodes = ct_nodes:by_age([start(Config, Name, 3) || Name <- ["wa", "wb"]]),
     [?assertEqual({Call, {error, no_quorum}}, {Call, quorate_ct:call(First, quorate, Call, Args)})
      || {Call, Args} <- [{token, []}, {execute_with_quorum, [{erlang, node, []}]},
                          {sandbox, [box]}, {recover_state, [box]}]],

@@ -5,7 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 
 -export([start/2, start/3, boot/2, boot/3, run_application/2, connect/1, await_one/1,
-         await_one/2, await_member/2, own_member/1, look/1, in_order/1]).
+         await_one/2, await_member/2, own_member/1, look/1, by_age/1, in_order/1]).
 -export([id/1, create/2, kept/2, owner/2]).
 
 -export_type([ct_node/0]).
@@ -91,10 +91,20 @@ look(#{node := Node} = Peer) ->
     {ok, Look} = quorate_ct:call(Peer, quorate_merge, look, [own_member(Node)]),
     Look.
 
-%% Each one goes over into those before it.
+%% The oldest cluster first.
+-spec by_age([ct_node()]) -> [ct_node()].
+by_age(Nodes) ->
+    Ages = [{Born, Cluster, Node} || Node <- Nodes,
+                                     #{born := Born, cluster := Cluster} <- [look(Node)]],
+    [Node || {_, _, Node} <- lists:sort(Ages)].
+
+%% Each cluster merges into those before it, whatever it holds: these get a sandbox each, named
+%% {anchor, Name}.
 -spec in_order([ct_node()]) -> [ct_node()].
 in_order(Nodes) ->
-    [Node || {_, Node} <- lists:sort([{maps:get(cluster, look(Node)), Node} || Node <- Nodes])].
+    Sorted = by_age(Nodes),
+    _ = [create(Node, {anchor, Name}) || #{name := Name} = Node <- lists:droplast(Sorted)],
+    Sorted.
 
 %% Sandboxes
 

@@ -78,8 +78,8 @@ removed_ones_stay_away(Config) ->
                   Left], brought(Guest)),
     ?assertEqual([{ran_on, true}], quorate_ct:call(Guest, ets, lookup, [steps, ran_on])),
     kept(Host, Still),
-    ?assertEqual(Left, lists:sort([Id || #{id := Id}
-                                             <- quorate_ct:call(Host, quorate, sandboxes, [])])).
+    ?assertEqual(lists:sort([id({anchor, maps:get(name, Host)}) | Left]),
+                 lists:sort([Id || #{id := Id} <- quorate_ct:call(Host, quorate, sandboxes, [])])).
 
 %% The first copy is not answered, and reaches the host after the last one. Besides, the host
 %% knows of an attempt from a time when the clock of the guest was a day ahead.

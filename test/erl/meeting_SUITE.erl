@@ -341,15 +341,16 @@ copies_go_over_twice(Config) ->
 %% The second cluster takes the first one in after it has decided to go over itself.
 the_next_host_answers_for_all(Config) ->
     [Last, Next, First] = in_order([start(Config, Name) || Name <- ["all1", "all2", "all3"]]),
+    _ = create(First, box), % an empty cluster leaves no record
     #{cluster := Cluster} = look(First),
     Plan = #{own => own_member(maps:get(node, Next)), mine => look(Next),
-             host => own_member(maps:get(node, Last)), theirs => look(Last)},
+             target => own_member(maps:get(node, Last)), theirs => look(Last)},
     ok = connect([First, Next]),
     _ = await_one([First, Next]),
     ok = ct_nodes:await_member(First, [Next]),
     %% It would end an attempt that is not its own.
     ok = quorate_ct:call(Next, sys, suspend, [quorate_neighbours]),
-    _ = quorate_ct:call(Next, quorate_merge, go, [Plan]),
+    _ = quorate_ct:call(Next, quorate_merge, run, [Plan]),
     ?assertMatch({Cluster, _}, lists:keyfind(Cluster, 1, maps:get(wards, look(Last)))).
 
 %% The second cluster has no room for a sandbox that comes, so it goes over with it before it

@@ -1,29 +1,31 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Which of two clusters goes over, from what their members tell of them.
+%% Which of two clusters is the source of a merge, from what their members tell of them.
 -module(quorate_merge_SUITE).
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
 all() ->
     [the_greater_number_goes, several_voters_stay, who_agreed_goes,
-     who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none, members_of_one_name].
+     who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none, members_of_one_name,
+     voters_win_then_data_then_age, an_earlier_release_does_not_merge_into_an_empty_cluster,
+     the_wait_for_peers_is_bounded].
 
 the_greater_number_goes(_) ->
-    ?assertEqual(goes, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{}))),
+    ?assertEqual(merges, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{}))),
     ?assertEqual(stays, quorate_merge:decide(look(<<1>>, #{}), look(<<2>>, #{}))),
     ?assertEqual(same, quorate_merge:decide(look(<<1>>, #{}), look(<<1>>, #{}))),
     ?assertEqual(later, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{phase => stops}))).
 
 several_voters_stay(_) ->
     Grown = #{has_grown => true},
-    ?assertEqual(goes, quorate_merge:decide(look(<<1>>, #{}), look(<<2>>, Grown))),
+    ?assertEqual(merges, quorate_merge:decide(look(<<1>>, #{}), look(<<2>>, Grown))),
     ?assertEqual(stays, quorate_merge:decide(look(<<2>>, Grown), look(<<1>>, #{}))),
     ?assertEqual(apart, quorate_merge:decide(look(<<2>>, Grown), look(<<1>>, Grown))).
 
 %% The smaller number, too.
 who_agreed_goes(_) ->
     Agrees = look(<<1>>, #{has_grown => true, agreed => <<2>>}),
-    ?assertEqual(goes, quorate_merge:decide(Agrees, look(<<2>>, #{has_grown => true}))),
+    ?assertEqual(merges, quorate_merge:decide(Agrees, look(<<2>>, #{has_grown => true}))),
     ?assertEqual(stays, quorate_merge:decide(look(<<2>>, #{has_grown => true}), Agrees)),
     ?assertEqual(apart, quorate_merge:decide(Agrees, look(<<3>>, #{has_grown => true}))).
 
@@ -32,21 +34,61 @@ who_agreed_goes(_) ->
 who_waits_for_a_cluster_that_went_over(_) ->
     Waits = look(<<2>>, #{version => 1, leads => false, quorum => false}),
     ?assertEqual(later, quorate_merge:decide(Waits, look(<<1>>, #{}))),
-    ?assertEqual(goes, quorate_merge:decide(Waits, look(<<1>>, #{wards => [{<<2>>, 7}]}))).
+    ?assertEqual(merges, quorate_merge:decide(Waits, look(<<1>>, #{wards => [{<<2>>, 7}]}))).
 
 %% It may know members that went over into another cluster before they took it in.
 who_is_taken_in_by_none(_) ->
     Waits = look(none, #{version => 1, leads => false, quorum => false}),
     ?assertEqual(later, quorate_merge:decide(Waits, look(<<1>>, #{}))),
     Stray = Waits#{stray => true},
-    ?assertEqual(goes, quorate_merge:decide(Stray, look(<<1>>, #{}))),
+    ?assertEqual(merges, quorate_merge:decide(Stray, look(<<1>>, #{}))),
     ?assertEqual(later, quorate_merge:decide(Stray, look(<<1>>, #{quorum => false}))).
 
 %% On two hosts, where each node would reach its own one.
 members_of_one_name(_) ->
-    ?assertEqual({remains, same_name},
-                 quorate_merge:go(#{own => q@localhost, mine => look(<<2>>, #{}),
-                                    host => q@localhost, theirs => look(<<1>>, #{})})).
+    ?assertEqual({resumed, same_name},
+                 quorate_merge:run(#{own => q@localhost, mine => look(<<2>>, #{}),
+                                    target => q@localhost, theirs => look(<<1>>, #{})})).
+
+%% Each cluster beats all later ones, although its id is greater.
+voters_win_then_data_then_age(_) ->
+    Ranked = [new(<<9>>, #{has_grown => true, has_data => false, born => 9}),
+              new(<<8>>, #{born => 7}),
+              new(<<7>>, #{born => 8}),
+              new(<<6>>, #{has_data => false, born => 5}),
+              new(<<5>>, #{has_data => false, born => 6}),
+              new(<<4>>, #{has_data => false, born => 4, may_vote => false}),
+              new(<<3>>, #{has_data => false, born => 3, awaits => 3, founders => #{}})],
+    [?assertEqual({I, J, stays, merges}, {I, J, decide(Target, Source), decide(Source, Target)})
+     || {I, Target} <- lists:enumerate(Ranked), {J, Source} <- lists:enumerate(Ranked), I < J].
+
+%% A node of that release decides by `awaits' and the id, as this release does for version 3.
+an_earlier_release_does_not_merge_into_an_empty_cluster(_) ->
+    Earlier = look(<<2>>, #{}),
+    Empty = new(<<1>>, #{has_data => false}),
+    ?assertEqual({stays, merges}, {decide(Earlier, Empty), decide(Empty, Earlier)}),
+    Used = new(<<1>>, #{}),
+    ?assertEqual({merges, stays}, {decide(Earlier, Used), decide(Used, Earlier)}).
+
+the_wait_for_peers_is_bounded(_) ->
+    Step = fun(IsBooting, HasTarget, Now, Wait) ->
+        quorate_bootstrap:step(#{is_booting => IsBooting, has_target => HasTarget}, Now, Wait)
+    end,
+    New = quorate_bootstrap:new(3000, 0),
+    ?assertNotEqual(over, Step(false, false, 2999, New)),
+    ?assertEqual(over, Step(false, false, 3000, New)),
+    ?assertNotEqual(over, Step(false, true, 20000, New)),
+    ?assertEqual(over, Step(true, true, 33000, New)),
+    Booting = Step(true, false, 10000, New),
+    ?assertNotEqual(over, Step(false, false, 12999, Booting)),
+    ?assertEqual(over, Step(false, false, 13000, Booting)),
+    ?assertEqual(over, Step(true, false, 13000, quorate_bootstrap:caller_waits(Booting, 10000))).
+
+decide(Mine, Theirs) ->
+    quorate_merge:decide(Mine, quorate_merge:for_peers(Theirs)).
+
+new(Cluster, Others) ->
+    look(Cluster, maps:merge(#{version => 4, has_data => true, founders => none}, Others)).
 
 look(Cluster, Others) ->
     maps:merge(#{cluster => Cluster, version => 3, phase => works, host => none, agreed => none,

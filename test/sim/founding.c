@@ -270,7 +270,7 @@ static void go(struct world *w, struct cluster *guest, struct cluster *host)
     }
 }
 
-/* The nodes have given up, as in node/merging/guest.c. */
+/* The nodes have given up, as in node/merging/source.c. */
 static void give_up(struct world *w, struct founder *node)
 {
     struct cluster *cluster = node->cluster;

@@ -299,6 +299,11 @@ static void receive_call(struct node *node, struct link *link,
         refuse(node, link, call, ERR_BUSY);
         return;
     }
+    if (!parts_continue(node, call_cluster(call))) {
+        results_put_error(result_begin(node), "other_cluster");
+        reply(node, link, call);
+        return;
+    }
     if (source.function == NULL) {
         answer_reply(node, link, call,
                      &(struct call_result){.type = CALL_UNDEF});

@@ -39,7 +39,8 @@ static void adopt_names(struct node *node, const struct directory *directory)
         struct link *link;
 
         if (member == NULL || member == node->self ||
-            bytes_is(member->name, entry->name)) {
+            bytes_is(member->name, entry->name) ||
+            bytes_is(node->self->name, entry->name)) {
             continue;
         }
         link = links_find(node, member->name);
@@ -75,8 +76,8 @@ static int adopt_entry(struct node *node, const struct directory_entry *entry)
     if (member == NULL) {
         int rv = members_add(&node->members, entry, NULL);
 
-        /* Another member may still have its name. */
-        return rv == ERR_EXISTS ? 0 : rv;
+        /* This member was replaced, and still has the name or the place. */
+        return rv == ERR_EXISTS || rv == ERR_LIMIT ? 0 : rv;
     }
     if (member != node->self && entry->instance != 0 &&
         !members_is_void(member->instance)) {
@@ -86,20 +87,44 @@ static int adopt_entry(struct node *node, const struct directory_entry *entry)
     return 0;
 }
 
-void directory_adopt(struct node *node, const struct directory *directory)
+/* Returns how many members the table has with all those of the directory. */
+static uint32_t count_with(const struct node *node,
+                           const struct directory *directory)
 {
-    struct members *members = &node->members;
-    int rv = 0;
+    uint32_t count = node->members.count;
 
-    outdated_learn(node, directory);
-    for (uint32_t i = members->count; i > 0; i--) {
-        struct member *member = members_at(members, i - 1);
+    for (uint32_t i = 0; i < directory->count; i++) {
+        count +=
+            members_by_id(&node->members, directory->entries[i].id) == NULL;
+    }
+    return count;
+}
 
-        if (member != node->self && !takes_part(node, member->id) &&
-            directory_find(directory, member->id) == NULL) {
+/* Removes the members that the directory lacks. A member that takes part stays,
+ * since the first voters enter the directory one by one. But this member's log
+ * may be far behind, so it gives way to a successor of the same name, and when
+ * the table would overflow. */
+static void remove_former(struct node *node, const struct directory *directory)
+{
+    for (uint32_t i = node->members.count; i > 0; i--) {
+        struct member *member = members_at(&node->members, i - 1);
+
+        if (member != node->self &&
+            directory_find(directory, member->id) == NULL &&
+            (!takes_part(node, member->id) ||
+             directory_find_name(directory, member->name) != NULL ||
+             count_with(node, directory) > MEMBERS_MAX)) {
             remove_member(node, member);
         }
     }
+}
+
+void directory_adopt(struct node *node, const struct directory *directory)
+{
+    int rv = 0;
+
+    outdated_learn(node, directory);
+    remove_former(node, directory);
     adopt_names(node, directory);
     for (uint32_t i = 0; rv == 0 && i < directory->count; i++) {
         rv = adopt_entry(node, &directory->entries[i]);
@@ -138,6 +163,11 @@ void directory_follow(struct node *node)
     if (node->machine.directory.index >
         node->membership->descriptor.directory.index) {
         directory_adopt(node, &node->machine.directory);
+    } else if (node->machine.directory.index > 0 &&
+               node->machine.directory.index ==
+                   node->membership->descriptor.directory.index) {
+        /* The log has caught up with a directory that a peer has sent. */
+        remove_former(node, &node->machine.directory);
     }
     for (uint32_t i = 0; i < node->members.count; i++) {
         struct member *member = members_at(&node->members, i);

@@ -44,10 +44,9 @@ static const struct {
      "correct the --member lists",
      "it does not take this one for a member; add it with `quorate member "
      "add`, or correct the --member lists"},
-    {"gone_over", "its cluster has gone over into this one",
-     "the cluster of this member has gone over into that one; start this "
-     "member "
-     "with an empty --data-dir and --join"},
+    {"gone_over", "its cluster was merged into this cluster",
+     "the cluster of this member was merged into the peer's cluster; start "
+     "this member with an empty --data-dir and --join"},
     {"removed", "it was removed from the cluster",
      "this member was removed from the cluster; stop it"},
     {"too_old",
@@ -178,15 +177,6 @@ static void refused(struct node *node, struct link *link, struct bytes code)
     }
 }
 
-static bool has_gone_over(const struct node *node,
-                          const struct descriptor *descriptor)
-{
-    const struct guest *guest =
-        guests_find(&node->machine.guests, descriptor->cluster);
-
-    return guest != NULL && guest->answer == GUEST_ADMITTED;
-}
-
 /* Returns the code of what is wrong with the descriptor of a peer that has a
  * member's name, or NULL. */
 static const char *fault_of(const struct node *node,
@@ -201,7 +191,8 @@ static const char *fault_of(const struct node *node,
     /* A member that has just been added has no cluster number yet. */
     if (descriptor->cluster != 0 &&
         descriptor->cluster != node->membership->descriptor.cluster) {
-        return has_gone_over(node, descriptor) ? "gone_over" : "other_cluster";
+        return lineage_has_merged(node, descriptor->cluster) ? "gone_over"
+                                                             : "other_cluster";
     }
     if (member == NULL || is_same) {
         return NULL;
@@ -245,6 +236,22 @@ static void learn(struct node *node, const struct descriptor *descriptor)
     } else if (descriptor->cluster == node->membership->descriptor.cluster) {
         /* The member that noticed it may have had no majority for the log. */
         outdated_learn(node, &descriptor->directory);
+    }
+}
+
+/* All members that this member knows may have been replaced. If it was replaced
+ * too, the directory lacks it, and the new members tell it so (dropped.c). */
+void membership_learn(struct node *node, const struct descriptor *descriptor)
+{
+    const struct descriptor *own = &node->membership->descriptor;
+    const struct directory_entry *self =
+        directory_find(&descriptor->directory, own->id);
+
+    if (descriptor->cluster == own->cluster &&
+        descriptor->directory.index > own->directory.index &&
+        (self == NULL || self->instance == own->instance)) {
+        directory_adopt(node, &descriptor->directory);
+        node->membership->has_news = true;
     }
 }
 
@@ -307,7 +314,7 @@ static int receive_descriptor(struct node *node, struct link *link,
         } else if (is_hello) {
             /* One that waits asks to be taken in once it knows the version. */
             versions_before_descriptor(node, link);
-            if (has_gone_over(node, &descriptor)) {
+            if (lineage_has_merged(node, descriptor.cluster)) {
                 hello_refuse(node, link, "gone_over");
             } else if (!dropped_ask(node, &descriptor)) {
                 hello_refuse(node, link, "unknown_member");

@@ -93,6 +93,8 @@ struct dropped {
     uint64_t again_ms; /* time of this member's next hello; 0: none */
 };
 
+enum { LINEAGE_RECOVERIES_MAX = 16 };
+
 struct membership_part {
     struct descriptor descriptor; /* the file `identity` */
     bool is_descriptor_saved;     /* the file is up to date */
@@ -104,6 +106,7 @@ struct membership_part {
     struct versions versions;
     struct voters voters;
     struct dropped dropped;
+    uint64_t recovered_from[LINEAGE_RECOVERIES_MAX]; /* newest first; 0: end */
 };
 
 extern const struct handler leadership_handlers[];
@@ -133,6 +136,14 @@ void identity_make(const struct settings *settings,
  * called before anything of a cluster enters the log. */
 bool identity_bind(struct node *node);
 
+/* --- lineage.c ------------------------------------------------------------ */
+
+/* Reads from which clusters this cluster was recovered. */
+void lineage_open(struct node *node);
+
+/* Returns whether a cluster was merged into this cluster. */
+bool lineage_has_merged(const struct node *node, uint64_t cluster);
+
 /* --- hello.c -- ----------------------------------------------------------- */
 
 /* Returns whether a link's peer is a member by its name, or may become one. */
@@ -157,8 +168,8 @@ void reconnect_tick(struct node *node);
 
 /* --- directory.c ---------------------------------------------------------- */
 
-/* Replaces the table by this directory. Members that take part in the log
- * stay. */
+/* Replaces the table by this directory. Members that take part in this member's
+ * log stay, unless the directory needs their name or their place. */
 void directory_adopt(struct node *node, const struct directory *directory);
 
 /* Gives a lost member its name back, since it has returned with its disk and

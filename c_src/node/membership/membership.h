@@ -2,6 +2,7 @@
  * The members: their identities, their addresses, and changes of their set.
  *
  *   identity.c       the identity of this member: the file `identity`
+ *   lineage.c        the clusters that this cluster continues
  *   hello.c          the handshake between two members
  *   reconnect.c      dials members
  *   member_change.c  adds and removes a member, on the leader
@@ -53,6 +54,15 @@ void membership_turn(struct node *node);
 
 /* Returns whether this member has not been added to a cluster yet. */
 bool membership_is_waiting(const struct node *node);
+
+/* Returns whether this member serves a node that is bound to `cluster`: this
+ * cluster, or a cluster that it continues by a merge or a recovery. 0: the node
+ * is not bound. */
+bool membership_continues(const struct node *node, uint64_t cluster);
+
+/* Learns the current members from the descriptor of another member of this
+ * cluster, which a connected node has passed on. */
+void membership_learn(struct node *node, const struct descriptor *descriptor);
 
 /* Returns the silence after which a member counts as lost, and is replaced; 0:
  * never. */

@@ -2,26 +2,9 @@
 #include "node/membership/internal.h"
 #include "node/shared/metric_read.h"
 
-/* Returns how many more voters can be lost without losing the majority. */
-static uint64_t tolerance(const struct node *node)
-{
-    const struct membership *membership = consensus_membership(node);
-    uint64_t there = 0;
-    uint64_t majority = membership->voter_count / 2 + 1;
-
-    for (size_t i = 0; i < membership->voter_count; i++) {
-        const struct member *member =
-            members_by_id(&node->members, membership->voters[i]);
-
-        there += member == node->self || (member != NULL && member->is_up);
-    }
-    return there > majority ? there - majority : 0;
-}
-
 METRIC_READ(members, members_expected(&node->members))
 METRIC_READ(members_up, members_up(&node->members))
 METRIC_READ(members_outdated, membership_count_outdated(node))
-METRIC_READ(tolerance, tolerance(node))
 METRIC_READ(cluster_version, node->machine.version)
 
 const struct metric membership_metrics[] = {
@@ -35,10 +18,6 @@ const struct metric membership_metrics[] = {
      "Members excluded because their disk lost acknowledged data or holds "
      "an old copy.",
      .read = read_members_outdated, .status = "members_outdated"},
-    {"quorate_failure_tolerance", METRIC_GAUGE, METRIC_COUNT,
-     "Number of further voters that can fail without the loss of the "
-     "majority.",
-     .read = read_tolerance, .status = "failure_tolerance"},
     {"quorate_cluster_version", METRIC_GAUGE, METRIC_COUNT,
      "Version of the cluster: the formats and features in use.",
      .read = read_cluster_version, .status = "cluster_version"},

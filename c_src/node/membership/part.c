@@ -22,6 +22,7 @@ int membership_open(struct node *node, struct consensus_config *ret_config,
 int membership_verify(struct node *node, struct buf *error)
 {
     versions_open(node);
+    lineage_open(node);
     return identity_check(node, error);
 }
 
@@ -88,4 +89,5 @@ const struct part membership_part = {
     .event = on_event,
     .state_restored = versions_follow,
     .may_be_member = hello_is_candidate,
+    .continues = membership_continues,
     .is_bound = identity_bind};

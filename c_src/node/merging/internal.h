@@ -7,7 +7,7 @@
 #include "node/merging/merging.h"
 #include "node/sandboxes/sandboxes.h"
 
-/* A guest that this member, as the leader, waits for. */
+/* A source that this member, as the leader, waits for. */
 struct awaited {
     uint64_t cluster;
     uint64_t attempt;
@@ -17,59 +17,60 @@ struct awaited {
 
 struct merging {
     struct awaited awaited[GUESTS_OPEN_MAX];
-    bool is_growing;       /* GROW is proposed */
-    bool has_begun;        /* BEGIN is proposed */
-    uint64_t suspended_ms; /* since when this cluster stops; 0: it doesn't */
-    uint64_t found_ms;     /* earliest time for the next AWAIT or FOUND */
-    uint64_t told_ms;      /* last line about missing members */
-    uint64_t stuck_ms; /* since when a new cluster lacks its voters; 0: no */
+    bool is_growing; /* GROW is proposed */
+    bool has_begun;  /* BEGIN is proposed */
+    uint64_t
+        suspended_ms; /* last step of a suspended cluster; 0: not suspended */
+    uint64_t propose_ms; /* earliest time for the next AWAIT or FOUND */
+    uint64_t told_ms;    /* last line about missing members */
+    uint64_t stuck_ms;   /* since when a new cluster lacks its voters; 0: no */
     /* Clusters that stay apart, as the node has told ... */
     uint64_t apart[GUESTS_OPEN_MAX];
     size_t apart_count;
-    uint64_t apart_ms; /* ... then */
-    bool is_gone;      /* the process ends, to start as a new member */
+    uint64_t apart_ms;  /* ... then */
+    bool is_restarting; /* the process ends, to start as a new member */
 };
 
-extern const struct handler host_handlers[];
-extern const struct handler guest_handlers[];
-extern const struct handler showing_handlers[];
-extern const struct handler look_handlers[];
+extern const struct handler target_handlers[];
+extern const struct handler source_handlers[];
+extern const struct handler export_handlers[];
+extern const struct handler cluster_info_handlers[];
 extern const struct metric merging_metrics[];
 
 /* Appends the answer to a command of this module: `ok`, or {error, refused} for
- * the no of a host, or another error. */
+ * a target's no, or another error. */
 void merging_answer(struct node *node, struct request *request, int rv);
 
 /* Returns whether this cluster has, or once had, several voters. A new one that
- * waits for members has nothing yet that could be in two of them. */
+ * waits for members has nothing yet that could be in two clusters. */
 bool merging_has_grown(const struct node *node);
 
-/* Returns whether this member is of no cluster, and none is about to take it
- * in: those it knows may have gone over into another one, and know it no more.
- */
-bool merging_is_stray(const struct node *node);
+/* Returns whether this member has joined no cluster, and none is about to add
+ * it: the members that it knows may be gone, or have merged into another
+ * cluster. */
+bool merging_is_unjoined(const struct node *node);
 
-/* destination.c: keeps the identity of the cluster that this one is to wait
- * for. ERR_MALFORMED; errors of the disk. */
-int destination_save(const struct node *node, struct bytes identity) MUST_USE;
+/* target_file.c: stores the identity of a member of the target. ERR_MALFORMED;
+ * errors of the disk. */
+int target_file_save(const struct node *node, struct bytes identity) MUST_USE;
 
 /* Appends [{Member, Address}], its members; [] unless this cluster waits. */
-void destination_put(const struct node *node, struct buf *result);
+void target_file_put(const struct node *node, struct buf *result);
 
-/* founders.c: founds a new cluster, or says why not. */
-void founders_tick(struct node *node);
+/* bootstrap.c: bootstraps a new cluster, or logs why not. */
+void bootstrap_tick(struct node *node);
 
 /* Appends #{there, silent, needed}, lists of its members; `none` unless the
  * cluster waits for its first ones. */
-void founders_put(const struct node *node, struct buf *result);
+void bootstrap_put(const struct node *node, struct buf *result);
 
-/* look.c: says when no other cluster is there any more. */
-void look_tick(struct node *node);
+/* cluster_info.c: tells subscribers when no other cluster is left. */
+void cluster_info_tick(struct node *node);
 
-/* host.c: drops what a guest has brought that doesn't go on. */
-void host_tick(struct node *node);
+/* target.c: drops the sandboxes of a source that has given up. */
+void target_tick(struct node *node);
 
-/* guest.c: works on if the nodes have given up. */
-void guest_tick(struct node *node);
+/* source.c: resumes the cluster if its node has given up the merge. */
+void source_tick(struct node *node);
 
 #endif

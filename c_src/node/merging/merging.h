@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Clusters that meet. One of them goes over into the other one: its nodes carry
- * out the steps (quorate_merge.erl), and the members answer their calls.
- * The rules are in the log (registry/guests.h).
+ * Merges of clusters. The source cluster merges into the target cluster: a node
+ * of the source carries out the steps (erl/cluster/quorate_merge.erl), and the
+ * members answer its calls. The rules are in the log (registry/guests.h), where
+ * the source is the "guest" and the target is the "host".
  *
- *   host.c     receives the sandboxes of the other cluster, and answers it
- *   guest.c    stops, and ends as a cluster
- *   showing.c  shows its sandboxes
- *   founders.c a new cluster waits for its first members
- *   look.c     what the nodes must know of this cluster */
+ *   target.c        receives the source's sandboxes, and answers the source
+ *   source.c        suspends the source, and joins its members to the target
+ *   export.c        exports the source's sandboxes
+ *   target_file.c   remembers where the target is
+ *   bootstrap.c     a new cluster waits for its first members
+ *   cluster_info.c  what the nodes must know of this cluster */
 #ifndef QUORATE_NODE_MERGING_MERGING_H
 #define QUORATE_NODE_MERGING_MERGING_H
 
@@ -18,8 +20,8 @@ struct node;
 
 extern const struct part merging_part;
 
-/* Returns the number of clusters that connected nodes belong to, and that can't
- * become one with this one by themselves. */
+/* Returns the number of clusters that connected nodes belong to, and that don't
+ * merge with this cluster. */
 uint64_t merging_count_apart(const struct node *node);
 
 /* Returns whether the first entries of a new cluster of one member are still to

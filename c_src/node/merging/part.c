@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The part `merging`: what it does by itself. */
+ * The part `merging`: its periodic work and its log events. */
 #include "io/sys.h"
 #include "node/merging/internal.h"
 
@@ -25,11 +25,20 @@ static void grow(struct node *node)
     }
 }
 
+/* Returns seconds since 1970 * 2^20. The fraction tells the older of two
+ * clusters that began in one second. */
+static uint64_t wall_epoch(void)
+{
+    uint64_t ms = sys_wall_ms();
+
+    return (ms / 1000 << 20) + (ms % 1000 << 10);
+}
+
 /* Epochs of a cluster that nobody has used begin at this time. */
 static void begin(struct node *node)
 {
     const struct command command = {.type = COMMAND_BEGIN,
-                                    .cluster.epoch_base = sys_wall_s() << 20};
+                                    .cluster.epoch_base = wall_epoch()};
 
     if (!node->merging->has_begun && consensus_is_leader(node) &&
         node->machine.version >= COMMAND_VERSION_3 &&
@@ -49,11 +58,11 @@ bool merging_is_beginning(const struct node *node)
 static void tick(struct node *node)
 {
     begin(node);
-    founders_tick(node);
+    bootstrap_tick(node);
     grow(node);
-    host_tick(node);
-    guest_tick(node);
-    look_tick(node);
+    target_tick(node);
+    source_tick(node);
+    cluster_info_tick(node);
 }
 
 static void role_changed(struct node *node)
@@ -84,8 +93,8 @@ const struct part merging_part = {
     .name = "merging",
     .size = sizeof(struct merging),
     .place = offsetof(struct node, merging),
-    .handlers = PART_HANDLERS(host_handlers, guest_handlers, showing_handlers,
-                              look_handlers),
+    .handlers = PART_HANDLERS(target_handlers, source_handlers, export_handlers,
+                              cluster_info_handlers),
     .metrics = merging_metrics,
     .tick = tick,
     .event = on_event,

@@ -56,9 +56,15 @@ void check_no_failure_tolerance(const struct node *node,
     uint32_t count = consensus_membership(node)->voter_count;
     uint32_t there = count_voters(node);
 
-    if (consensus_can_write(node) && count > 2 && there <= count / 2 + 1) {
+    if (!consensus_can_write(node) || count <= 2) {
+        return;
+    }
+    if (there <= count / 2 + 1) {
         findings_add(findings, THE_CLUSTER, "%u of %u voters are reachable",
                      (unsigned)there, (unsigned)count);
+    } else if (partitions_failure_tolerance(node) == 0) {
+        findings_add(findings, THE_CLUSTER, "%s",
+                     "some voters do not reach each other");
     }
 }
 

@@ -62,13 +62,14 @@
           "Bring back the missing members before any other work on "           \
           "the cluster.")                                                      \
     CHECK(clusters_apart, MEMBER, CRITICAL, 0,                                 \
-          "Connected nodes belong to another cluster, and both clusters "      \
-          "have several voters. Each may run a sandbox of the same id.",       \
-          "The clusters stay as they are. Only clusters with one voter are "   \
-          "merged automatically.",                                             \
-          "Choose the cluster to keep, and run `quorate cluster merge apply` " \
-          "on the other cluster. To keep both, give them different `cluster` " \
-          "names.")                                                            \
+          "Connected nodes belong to another cluster: both clusters have "     \
+          "several voters, or their merge has not completed after 15 s. "      \
+          "Each may run a sandbox of the same id.",                            \
+          "A failed merge is tried again. Clusters that both have several "    \
+          "voters are never merged automatically.",                            \
+          "The logs of the nodes name the cause. With several voters, run "    \
+          "`quorate cluster merge apply` on the cluster to give up. To keep "  \
+          "both, give them different `cluster` names.")                        \
     CHECK(few_voters, CLUSTER, WARNING, 30000,                                 \
           "There are fewer voters than `voters` asks for. One or two members " \
           "have no failover: losing one member can stop the cluster.",         \

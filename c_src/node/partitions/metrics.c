@@ -24,6 +24,7 @@ static void read_round_trips(const void *source, struct metric_values *values)
         }
     }
 }
+METRIC_READ(tolerance, partitions_failure_tolerance(node))
 
 const struct metric partitions_metrics[] = {
     {"quorate_partition", METRIC_GAUGE, METRIC_COUNT,
@@ -36,5 +37,9 @@ const struct metric partitions_metrics[] = {
     {"quorate_partition_subscribers", METRIC_GAUGE, METRIC_COUNT,
      "Processes subscribed to partition events at this member.",
      .read = read_subscribers},
+    {"quorate_failure_tolerance", METRIC_GAUGE, METRIC_COUNT,
+     "Number of further voters that can fail without the loss of the "
+     "majority.",
+     .read = read_tolerance, .status = "failure_tolerance"},
     {0},
 };

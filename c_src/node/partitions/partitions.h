@@ -35,6 +35,10 @@ bool partitions_next_apart(const struct node *node, uint32_t *position,
                            const struct member **ret_one,
                            const struct member **ret_other);
 
+/* Returns how many more voters can be lost without losing the majority. Only
+ * voters that all have working links with each other count. */
+uint32_t partitions_failure_tolerance(const struct node *node);
+
 /* Workers, and nodes that were named as expected, of which nobody on this side
  * has a sign of life; `has_lease`: it is a worker. */
 typedef void partitions_missing_cb(void *arg, struct bytes name,

@@ -165,6 +165,42 @@ bool partitions_next_apart(const struct node *node, uint32_t *position,
     return false;
 }
 
+/* The reports of a member that has just connected may not have arrived yet. */
+static bool is_newly_up(const struct node *node, const struct member *member)
+{
+    return node->now_ms - member->changed_ms < REACH_ROW_MS;
+}
+
+uint32_t partitions_failure_tolerance(const struct node *node)
+{
+    const struct reach *reach = &node->partitions->reach;
+    const struct membership *now = consensus_membership(node);
+    uint32_t majority = now->voter_count / 2 + 1;
+    uint32_t together = 0;
+    uint16_t settled = 0;
+    struct reach_view view = {.group_count = 0};
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, now->voters[i]);
+        const struct reach_peer *peer = reach_peer(reach, now->voters[i]);
+
+        if (member == NULL || !member->is_up) {
+            continue;
+        }
+        if (peer == NULL || is_newly_up(node, member)) {
+            together++;
+        } else {
+            settled |= (uint16_t)(1U << (peer - reach->peers));
+        }
+    }
+    if (settled != 0) {
+        reach_groups(reach->matrix.links, settled, &view);
+        together += (uint32_t)__builtin_popcount(view.groups[0]);
+    }
+    return together > majority ? together - majority : 0;
+}
+
 /* --- Pictures ------------------------------------------------------------- */
 
 void report_picture(struct node *node, struct partitions_picture *ret_picture)

@@ -9,7 +9,7 @@
 
 enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
 
-/* Returns the `worker` in what a copy is about (node/merging/host.c); empty:
+/* Returns the `worker` in what a copy is about (node/merging/target.c); empty:
  * there is none. */
 static struct bytes worker_in(struct bytes about)
 {

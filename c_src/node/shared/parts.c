@@ -192,6 +192,16 @@ enum majority parts_majority(const struct node *node)
     return majority;
 }
 
+bool parts_continue(const struct node *node, uint64_t cluster)
+{
+    for (size_t i = 0; node->parts[i] != NULL; i++) {
+        if (node->parts[i]->continues != NULL) {
+            return node->parts[i]->continues(node, cluster);
+        }
+    }
+    return true;
+}
+
 bool parts_are_hearing(const struct node *node, uint64_t id)
 {
     bool is_heard = false;

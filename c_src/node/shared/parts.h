@@ -111,6 +111,8 @@ struct part {
     enum majority (*majority)(const struct node *node);
     /* Returns whether one of the voters hears this member. */
     bool (*is_heard)(const struct node *node, uint64_t id);
+    /* Returns whether this member serves nodes bound to that cluster. */
+    bool (*continues)(const struct node *node, uint64_t cluster);
     /* Handles a call that has no majority. Returns whether the part can carry
      * it out without one, and so will answer it. */
     bool (*without_quorum)(struct node *node, struct request *request);
@@ -150,6 +152,7 @@ bool parts_keep_link(const struct node *node, struct bytes name,
                      uint32_t creation);
 enum majority parts_majority(const struct node *node);
 bool parts_are_hearing(const struct node *node, uint64_t id);
+bool parts_continue(const struct node *node, uint64_t cluster);
 bool parts_without_quorum(struct node *node, struct request *request);
 bool parts_are_bound(struct node *node);
 

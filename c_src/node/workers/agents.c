@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "cluster/descriptor.h"
 #include "etf/keys.h"
+#include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/membership/membership.h"
 #include "node/workers/internal.h"
@@ -80,6 +81,20 @@ void agent_send(struct node *node, const struct agent *agent, const char *kind)
 {
     if (agent->link != NULL && buf_error(&node->result.term) == 0) {
         links_send_pid(node, agent->link, agent->pid, kind);
+    }
+}
+
+void agent_order(struct node *node, const struct agent *agent, const char *kind)
+{
+    struct buf *body = &node->result.term;
+    struct etf_reader reader = etf_reader_of(buf_bytes(body));
+    uint32_t pairs;
+
+    if (buf_error(body) == 0 && etf_read_map(&reader, &pairs) == 0) {
+        buf_patch_u32(body, 1, pairs + 1); /* after the tag of the map */
+        etf_put_atom(body, "cluster");
+        etf_put_u64(body, membership_descriptor(node)->cluster);
+        agent_send(node, agent, kind);
     }
 }
 

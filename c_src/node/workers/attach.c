@@ -12,8 +12,10 @@
  * is told on which host the first one is. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/descriptor.h"
 #include "etf/writer.h"
 #include "node/links/access.h"
+#include "node/membership/membership.h"
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
 
@@ -346,6 +348,13 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         return;
     }
     if (!access_allows_pid(node, link, message.pid, "attach")) {
+        return;
+    }
+    if (!membership_continues(node, message.cluster)) {
+        /* A member without a cluster may be about to join the node's. */
+        refuse(node, link, message.pid,
+               membership_descriptor(node)->cluster == 0 ? "busy"
+                                                         : "other_cluster");
         return;
     }
     if (!consensus_has_quorum(node)) {

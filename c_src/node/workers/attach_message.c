@@ -93,6 +93,9 @@ static int read_value(struct etf_reader *reader, struct bytes key,
     if (bytes_is(key, "clock")) {
         return etf_read_u64(reader, &message->clock);
     }
+    if (bytes_is(key, "cluster")) {
+        return etf_read_u64(reader, &message->cluster);
+    }
     if (bytes_is(key, "capacity")) {
         return read_capacity(reader, message);
     }

@@ -16,6 +16,7 @@ struct attach_message {
     struct bytes pid;         /* raw term; pid of the agent */
     struct bytes incarnation; /* REGISTRY_INCARNATION_SIZE bytes */
     uint64_t clock;
+    uint64_t cluster; /* that the node is bound to; 0: none */
     struct resources capacity;
     uint32_t sandboxes_max; /* 0: no limit given */
     bool takes_none;        /* the limit is 0 */

@@ -190,7 +190,7 @@ void conflicts_not_owner(struct node *node, const struct agent *agent,
     } else {
         etf_put_u64(body, sandbox->epoch);
     }
-    agent_send(node, agent, "stop");
+    agent_order(node, agent, "stop");
     log_line(LOG_WARN, "not_owner", "worker=%.*s epoch=%llu owner_epoch=%llu",
              (int)agent->worker.size, agent->worker.data,
              (unsigned long long)running->epoch,

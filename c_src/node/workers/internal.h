@@ -74,6 +74,11 @@ struct buf *agent_body(struct node *node, const struct agent *agent,
  * node->result.term. */
 void agent_send(struct node *node, const struct agent *agent, const char *kind);
 
+/* The same for an order about a sandbox, whose body is a map. Adds the key
+ * `cluster`: the agent ignores orders of other clusters. */
+void agent_order(struct node *node, const struct agent *agent,
+                 const char *kind);
+
 /* agents.c */
 void agents_init(struct node *node);
 void agents_close(struct node *node);

@@ -128,7 +128,7 @@ static void send_start(struct node *node, const struct agent *agent,
     }
     audit_ordered(node, JOURNAL_ORDERED_START, &run, sandbox->id,
                   sandbox->epoch);
-    agent_send(node, agent, "start");
+    agent_order(node, agent, "start");
     result_end(node);
 }
 
@@ -175,7 +175,7 @@ static void send_stop(struct node *node, const struct agent *agent,
     }
     audit_ordered(node, JOURNAL_ORDERED_STOP, &run, sandbox->id,
                   sandbox->epoch);
-    agent_send(node, agent, "stop");
+    agent_order(node, agent, "stop");
 }
 
 /* Tells the agent the options, if they have changed since the claim. The start
@@ -197,7 +197,7 @@ void orders_options(struct node *node, const struct sandbox *sandbox)
     etf_put_u64(body, sandbox->epoch);
     put_key(body, "options");
     agent_put_opaque(body, sandbox->options);
-    agent_send(node, agent, "options");
+    agent_order(node, agent, "options");
 }
 
 void orders_recovered(struct node *node, const struct sandbox *sandbox,
@@ -287,7 +287,7 @@ void orders_confirm(struct node *node, struct sandbox *sandbox)
     etf_put_binary(body, sandbox->id);
     put_key(body, "epoch");
     etf_put_u64(body, sandbox->epoch);
-    agent_send(node, agent, "confirm");
+    agent_order(node, agent, "confirm");
 }
 
 void orders_confirmed(struct sandbox *sandbox, uint64_t epoch)

@@ -134,6 +134,7 @@ static const struct {
     {"cluster_merger", "peek", 1, API_MERGE_PEEK, API_STATE},
     {"cluster_merger", "copies", 0, API_MERGE_COPIES, API_LOCAL},
     {"cluster_merger", "take_copy", 2, API_MERGE_TAKE_COPY, API_STATE},
+    {"cluster_merger", "introduce", 1, API_MERGE_INTRODUCE, API_STATE},
     {"cluster_merger", "join", 1, API_MERGE_JOIN, API_STATE},
 };
 enum { DOCUMENTED = sizeof(documented) / sizeof(documented[0]) };
@@ -195,6 +196,7 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "take_changed",
                                          "peek",
                                          "take_copy",
+                                         "introduce",
                                          "join",
                                          "hold_cluster_version",
                                          "release_cluster_version",

@@ -7,6 +7,8 @@
 #include "dump.h"
 #include "machine.h"
 
+#include <stdio.h>
+
 enum { GUEST = 77, BYTES_MAX = 1 << 20 };
 
 static void given_version_3(struct fixture *f)
@@ -369,6 +371,114 @@ static void a_snapshot_has_all_of_it(void **state)
     command_snapshot_close(&snapshot);
 }
 
+/* --- Version 4 ------------------------------------------------------------ */
+
+static void given_version_4(struct fixture *f)
+{
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_4}));
+    buf_clear(&f->trace);
+}
+
+/* Returns the answer to a source without sandboxes that leaves a record. */
+static int merge(struct fixture *f, uint64_t cluster)
+{
+    struct command command = of(COMMAND_RECEIVE, 1);
+
+    command.merge.cluster = cluster;
+    assert_ok(apply_far(f, command));
+    command.type = COMMAND_ADMIT;
+    return apply_far(f, command);
+}
+
+static void the_oldest_merged_clusters_are_forgotten(void **state)
+{
+    struct fixture *f = *state;
+
+    given_version_3(f);
+    for (uint64_t cluster = 1; cluster <= GUESTS_ADMITTED_MAX; cluster++) {
+        assert_ok(merge(f, cluster));
+    }
+    assert_err(merge(f, 200), ERR_LIMIT);
+    given_version_4(f);
+    for (uint64_t cluster = 1001; cluster <= 1300; cluster++) {
+        assert_ok(merge(f, cluster));
+    }
+    guests_check(&f->machine.guests);
+    assert_int_equal(f->machine.guests.count, GUESTS_ADMITTED_MAX + 1);
+    assert_null(guests_find(&f->machine.guests, 1300 - GUESTS_ADMITTED_MAX));
+    assert_non_null(
+        guests_find(&f->machine.guests, 1301 - GUESTS_ADMITTED_MAX));
+}
+
+static void an_empty_source_only_raises_the_epochs(void **state)
+{
+    struct fixture *f = *state;
+
+    given_version_4(f);
+    assert_err(apply_far(f, admit_of(1, 9000)), ERR_CLOSED);
+    assert_ok(apply_far(f, admit_of(0, 9000)));
+    assert_int_equal(f->machine.guests.count, 0);
+    assert_true(command_epoch(&f->machine, f->index) > 9000);
+}
+
+/* Each of two clusters may have chosen the other as its target. */
+static void a_target_that_merges_itself_says_no(void **state)
+{
+    struct fixture *f = *state;
+    struct command empty = admit_of(0, 5);
+
+    given_version_4(f);
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 5)));
+    assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
+    assert_ok(apply(f, of(COMMAND_DEPART, 1)));
+    assert_err(apply(f, admit_of(1, 5)), ERR_CLOSED);
+    assert_int_equal(guests_find(&f->machine.guests, GUEST)->answer,
+                     GUEST_REFUSED);
+    empty.merge.cluster = GUEST + 1;
+    assert_err(apply(f, empty), ERR_CLOSED);
+}
+
+static void the_age_is_in_a_snapshot(void **state)
+{
+    struct fixture *f = *state;
+    struct command_machine restored;
+    struct command_snapshot snapshot;
+
+    given_version_4(f);
+    assert_ok(apply_far(f, (struct command){.type = COMMAND_BEGIN,
+                                            .cluster.epoch_base = 7000}));
+    assert_ok(apply_far(f, admit_of(0, 9000)));
+    command_snapshot_init(&snapshot);
+    assert_ok(command_snapshot_begin(&snapshot, &f->machine, BYTES_MAX));
+    assert_ok(command_snapshot_make(&snapshot, BYTES_MAX));
+    restore(&restored, buf_bytes(&snapshot.bytes));
+    assert_int_equal(restored.first_epoch, 7001);
+    command_machine_close(&restored);
+    command_snapshot_close(&snapshot);
+}
+
+static void few_departed_workers_are_remembered(void **state)
+{
+    struct fixture *f = *state;
+    char name[16];
+
+    given_version_4(f);
+    for (int i = 0; i < 300; i++) {
+        uint64_t lease;
+
+        (void)snprintf(name, sizeof(name), "w%d", i);
+        lease = given_worker(f, name);
+        assert_ok(apply(f, (struct command){.type = COMMAND_RELEASE,
+                                            .worker = text(name),
+                                            .lease = lease}));
+        buf_clear(&f->trace);
+    }
+    assert_int_equal(f->machine.registry.workers.count, 17);
+    assert_non_null(registry_worker(&f->machine.registry, text("w284")));
+}
+
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up_machine, tear_down_machine)
 
@@ -385,6 +495,11 @@ int main(void)
         TEST(a_new_cluster_waits_for_its_members),
         TEST(epochs_begin_at_the_time_of_birth),
         TEST(a_snapshot_has_all_of_it),
+        TEST(the_oldest_merged_clusters_are_forgotten),
+        TEST(an_empty_source_only_raises_the_epochs),
+        TEST(a_target_that_merges_itself_says_no),
+        TEST(the_age_is_in_a_snapshot),
+        TEST(few_departed_workers_are_remembered),
     };
 
     return cmocka_run_group_tests_name("command_guests", tests, NULL, NULL);

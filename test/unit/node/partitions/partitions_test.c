@@ -68,6 +68,25 @@ static void a_majority_that_is_silent_is_in_doubt(void **state)
     assert_int_equal(parts_majority(f->node), MAJORITY_IN_DOUBT);
 }
 
+/* If this member is lost, the other two can't form a majority. */
+static void tolerance_counts_links_that_work(void **state)
+{
+    struct fixture *f = *state;
+    struct reach *reach = &f->node->partitions->reach;
+    size_t second =
+        (size_t)(reach_peer(reach, member_of(f, SECOND)->id) - reach->peers);
+    size_t third =
+        (size_t)(reach_peer(reach, member_of(f, THIRD)->id) - reach->peers);
+
+    f->node->now_ms += REACH_ROW_MS;
+    reach->matrix.links[second] |= (uint16_t)(1U << third);
+    reach->matrix.links[third] |= (uint16_t)(1U << second);
+    assert_int_equal(partitions_failure_tolerance(f->node), 1);
+    reach->matrix.links[second] &= (uint16_t) ~(1U << third);
+    reach->matrix.links[third] &= (uint16_t) ~(1U << second);
+    assert_int_equal(partitions_failure_tolerance(f->node), 0);
+}
+
 static void subscribers_hear_of_each_change(void **state)
 {
     struct fixture *f = *state;
@@ -134,6 +153,7 @@ int main(void)
         TEST(a_majority_is_in_doubt_until_it_is_heard, puppet_set_up),
         TEST(a_majority_that_ends_is_gone, start_three),
         TEST(a_majority_that_is_silent_is_in_doubt, start_three),
+        TEST(tolerance_counts_links_that_work, start_three),
         TEST(subscribers_hear_of_each_change, start_three),
         TEST(a_late_subscriber_is_told_what_is, puppet_set_up),
         TEST(nodes_may_be_expected_by_name, fixture_alone),

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The file `host`: the members of the cluster that this one goes over into.
- * Once this cluster waits for its answer, only that one can free it. So the
- * node has to find it again after a restart, whoever it is connected to. */
+ * The file `host`: the members of the target cluster. Once the source waits for
+ * the target's answer, only the target can release it. So the node has to find
+ * the target after a restart, whoever it is connected to. */
 #include "cluster/descriptor.h"
 #include "etf/writer.h"
 #include "io/sys.h"
@@ -17,29 +17,29 @@ static void path_of(const struct node *node, char ret_path[PATH_SIZE_MAX])
                    node->settings->data_dir);
 }
 
-int destination_save(const struct node *node, struct bytes identity)
+int target_file_save(const struct node *node, struct bytes identity)
 {
     char path[PATH_SIZE_MAX];
-    struct descriptor host;
-    int rv = descriptor_parse(identity, &host);
+    struct descriptor target;
+    int rv = descriptor_parse(identity, &target);
 
     path_of(node, path);
     return rv == 0 ? sys_write_file(path, identity) : rv;
 }
 
-void destination_put(const struct node *node, struct buf *result)
+void target_file_put(const struct node *node, struct buf *result)
 {
     char path[PATH_SIZE_MAX];
-    struct descriptor host;
+    struct descriptor target;
     struct buf text;
 
     path_of(node, path);
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
     if (node->machine.going.phase == GOING_WAITS &&
         sys_read_file(path, DESCRIPTOR_SIZE_MAX, &text) == 0 &&
-        descriptor_parse(buf_bytes(&text), &host) == 0) {
-        for (uint32_t i = 0; i < host.directory.count; i++) {
-            const struct directory_entry *entry = &host.directory.entries[i];
+        descriptor_parse(buf_bytes(&text), &target) == 0) {
+        for (uint32_t i = 0; i < target.directory.count; i++) {
+            const struct directory_entry *entry = &target.directory.entries[i];
 
             etf_put_list(result, 1);
             etf_put_tuple(result, 2);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The cluster that goes over. It has one voter, unless a person has agreed. */
+ * The source cluster of a merge. It has one voter, unless an operator has
+ * agreed. */
 #include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
@@ -8,8 +9,8 @@
 #include "node/merging/internal.h"
 
 enum {
-    /* So long after the last step the nodes count as gone, and this cluster
-     * works on. */
+    /* This long after the last step the merge counts as abandoned, and the
+     * cluster resumes. */
     GIVEN_UP_MS = 60000,
 };
 
@@ -62,7 +63,7 @@ static void agree(struct node *node, struct request *request)
 
 static void depart(struct node *node, struct request *request)
 {
-    int rv = destination_save(node, request->api.identity);
+    int rv = target_file_save(node, request->api.identity);
 
     if (rv != 0) {
         request_fail(node, request, rv);
@@ -82,56 +83,58 @@ static void stay(struct node *node, struct request *request)
 }
 
 /* Returns whether this cluster waits for an answer, but has nothing: neither
- * other members nor anything that was created. */
-static bool is_void(const struct node *node)
+ * other members, nor sandboxes, nor clusters merged earlier. */
+static bool is_empty_and_waiting(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
 
     return node->machine.going.phase == GOING_WAITS &&
-           node->machine.awaited_members > 0 &&
+           node->machine.registry.sandboxes.count == 0 &&
            node->machine.guests.count == 0 &&
            now->voter_count + now->learner_count == 1;
 }
 
-static void end_to_begin_anew(struct node *node)
+static void restart_as_new_member(struct node *node)
 {
     node->begins_anew = true;
-    node->merging->is_gone = true;
+    node->merging->is_restarting = true;
 }
 
-/* The nodes have not gone on. Before the cluster waits for an answer, nothing
- * is lost if it works on. Afterwards only the host could say so, which may be
- * gone for good; but one that has nothing may begin as on an empty disk. */
+/* The merge was abandoned. Before the cluster waits for an answer, nothing is
+ * lost if it resumes. Afterwards only the target could allow that, and it may
+ * be gone permanently; but an empty source may restart as on an empty disk. */
 static void give_up(struct node *node)
 {
     const struct going *going = &node->machine.going;
     const struct command command = {.type = COMMAND_STAY,
                                     .merge.cluster = going->cluster,
                                     .merge.attempt = going->attempt};
-    int rv = is_void(node) ? rejoin_begin_anew(node)
-                           : consensus_propose(node, &command, NULL, NULL);
+    int rv = is_empty_and_waiting(node)
+                 ? rejoin_begin_anew(node)
+                 : consensus_propose(node, &command, NULL, NULL);
 
     if (rv != 0) {
         return; /* tried again */
     }
     node->merging->suspended_ms = node->now_ms;
     log_line(LOG_WARN, "cluster_remains",
-             "why=\"it was to go over into another one, and its nodes have "
-             "not gone on with that\"");
-    if (is_void(node)) {
-        end_to_begin_anew(node);
+             "why=\"the merge into another cluster made no progress for 60 s, "
+             "so this cluster resumes\"");
+    if (is_empty_and_waiting(node)) {
+        restart_as_new_member(node);
     }
 }
 
-void guest_tick(struct node *node)
+void source_tick(struct node *node)
 {
     struct merging *merging = node->merging;
 
-    if (merging->is_gone) {
+    if (merging->is_restarting) {
         /* A tick later, so that the caller got its answer. */
         node->is_stopping = true;
         loop_stop(node->loop);
-    } else if (node->machine.going.phase != GOING_STOPS && !is_void(node)) {
+    } else if (node->machine.going.phase != GOING_STOPS &&
+               !is_empty_and_waiting(node)) {
         merging->suspended_ms = 0;
     } else if (merging->suspended_ms == 0) {
         merging->suspended_ms = node->now_ms;
@@ -142,9 +145,9 @@ void guest_tick(struct node *node)
 
 /* --- The end -------------------------------------------------------------- */
 
-/* Returns whether the cluster needs this member's data no more: the host has
- * them, or this member never had a vote. A voter that was down meanwhile hears
- * it from the host only, when its own cluster is gone. */
+/* Returns whether the cluster needs this member's data no more: the target has
+ *, or this member never had a vote. A voter that was down meanwhile hears
+ * it from the target only, when its own cluster is gone. */
 static bool may_join(const struct node *node)
 {
     return !rejoin_is_early(node) &&
@@ -154,7 +157,7 @@ static bool may_join(const struct node *node)
              ROLES_VOTING) == 0);
 }
 
-/* Returns whether this member belongs to that cluster, or has begun anew for
+/* Returns whether this member belongs to that cluster, or has restarted to join
  * it and is about to be welcomed. A node may ask late, by what it saw earlier.
  */
 static bool has_joined(const struct node *node, const struct descriptor *of)
@@ -163,11 +166,11 @@ static bool has_joined(const struct node *node, const struct descriptor *of)
 
     return own->cluster != 0
                ? own->cluster == of->cluster
-               : !merging_is_stray(node) &&
+               : !merging_is_unjoined(node) &&
                      directory_find(&own->directory, of->id) != NULL;
 }
 
-/* Ends this member, which starts again as a new one of the host. */
+/* Restarts this member as a new member of the target. */
 static void join(struct node *node, struct request *request)
 {
     struct descriptor of;
@@ -189,10 +192,22 @@ static void join(struct node *node, struct request *request)
     request_finish(node, request);
     log_line(LOG_INFO, "cluster_gone_over", "into=%s members=%u", of.name,
              of.directory.count);
-    end_to_begin_anew(node);
+    restart_as_new_member(node);
 }
 
-const struct handler guest_handlers[] = {
+static void introduce(struct node *node, struct request *request)
+{
+    struct descriptor of;
+    int rv = descriptor_parse(request->api.identity, &of);
+
+    if (rv == 0) {
+        membership_learn(node, &of);
+    }
+    merging_answer(node, request, rv);
+}
+
+const struct handler source_handlers[] = {
+    {.type = API_MERGE_INTRODUCE, .repeat = HANDLER_AGAIN, .start = introduce},
     {.type = API_MERGE_AGREE, .repeat = HANDLER_AGAIN, .lead = agree},
     {.type = API_MERGE_SUSPEND, .repeat = HANDLER_AGAIN, .start = suspend},
     {.type = API_MERGE_DEPART, .repeat = HANDLER_AGAIN, .start = depart},

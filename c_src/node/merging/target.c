@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The cluster that stays. It stores the states of the guest's sandboxes with
- * its replicas, under keys of their own, until its log has answered the guest.
- */
+ * The target cluster of a merge. It stores the states of the source's sandboxes
+ * with its replicas, under separate keys, until its log has answered the
+ * source. */
 #include "api/guest.h"
 #include "api/results.h"
 #include "base/err.h"
@@ -13,8 +13,8 @@
 
 enum {
     STATE_SEQ = 1, /* each state is written once */
-    /* A guest that has not gone on for so long is refused. It hears that when
-     * it asks. */
+    /* A source that has made no progress for this long is refused. It hears
+     * that when it asks. */
     SILENT_MS = 10 * 60 * 1000,
 };
 
@@ -78,10 +78,10 @@ static void dismiss(struct node *node, struct request *request)
 static void brought(struct node *node, struct request *request,
                     const struct command_result *result)
 {
-    const struct guest *guest =
+    const struct guest *source =
         guests_find(&node->machine.guests, request->api.guest.cluster);
     const struct guest_sandbox *sandbox =
-        guest == NULL ? NULL : guest_sandbox(guest, request->api.id);
+        source == NULL ? NULL : guest_sandbox(source, request->api.id);
     struct state_request write = {.type = STATE_WRITE,
                                   .seq = STATE_SEQ,
                                   .value = request->api.state,
@@ -167,19 +167,21 @@ static void bring(struct node *node, struct request *request)
 
 /* --- The answer ----------------------------------------------------------- */
 
-/* Answers for a cluster that has gone over into this one: yes to those that it
- * had taken in, no to all others. ERR_NOT_FOUND: it hasn't. */
+/* Answers for a target that has since merged into this cluster: yes to the
+ * sources that it had admitted, no to all others. ERR_NOT_FOUND: it hasn't
+ * merged. */
 static int answer_for(const struct node *node, const struct request *request)
 {
     const struct guests *guests = &node->machine.guests;
-    const struct guest *host = guests_find(guests, request->api.guest.host);
-    const struct guest *guest = guests_find(guests, request->api.guest.cluster);
+    const struct guest *target = guests_find(guests, request->api.guest.host);
+    const struct guest *source =
+        guests_find(guests, request->api.guest.cluster);
 
-    if (host == NULL || host->answer != GUEST_ADMITTED) {
+    if (target == NULL || target->answer != GUEST_ADMITTED) {
         return ERR_NOT_FOUND;
     }
-    return guest != NULL && guest->answer == GUEST_ADMITTED &&
-                   guest->attempt == request->api.guest.attempt
+    return source != NULL && source->answer == GUEST_ADMITTED &&
+                   source->attempt == request->api.guest.attempt
                ? 0
                : ERR_CLOSED;
 }
@@ -221,26 +223,26 @@ static void admit(struct node *node, struct request *request)
     buf_close(&wards);
 }
 
-/* --- Guests that don't go on ---------------------------------------------- */
+/* --- Sources that have given up ------------------------------------------- */
 
-static bool has_changed(struct awaited *awaited, const struct guest *guest)
+static bool has_changed(struct awaited *awaited, const struct guest *source)
 {
-    return awaited->cluster != guest->cluster ||
-           awaited->attempt != guest->attempt ||
-           awaited->brought != guest->by_id.count;
+    return awaited->cluster != source->cluster ||
+           awaited->attempt != source->attempt ||
+           awaited->brought != source->by_id.count;
 }
 
 static void wait_for(struct node *node, struct awaited *awaited,
-                     const struct guest *guest)
+                     const struct guest *source)
 {
     const struct command command = {.type = COMMAND_DISMISS,
-                                    .merge.cluster = guest->cluster,
-                                    .merge.attempt = guest->attempt};
+                                    .merge.cluster = source->cluster,
+                                    .merge.attempt = source->attempt};
 
-    if (has_changed(awaited, guest)) {
-        *awaited = (struct awaited){.cluster = guest->cluster,
-                                    .attempt = guest->attempt,
-                                    .brought = guest->by_id.count,
+    if (has_changed(awaited, source)) {
+        *awaited = (struct awaited){.cluster = source->cluster,
+                                    .attempt = source->attempt,
+                                    .brought = source->by_id.count,
                                     .since_ms = node->now_ms};
     } else if (node->now_ms - awaited->since_ms >= SILENT_MS &&
                consensus_propose(node, &command, NULL, NULL) == 0) {
@@ -248,7 +250,7 @@ static void wait_for(struct node *node, struct awaited *awaited,
     }
 }
 
-void host_tick(struct node *node)
+void target_tick(struct node *node)
 {
     const struct guests *guests = &node->machine.guests;
     uint32_t open = 0;
@@ -265,7 +267,7 @@ void host_tick(struct node *node)
     }
 }
 
-const struct handler host_handlers[] = {
+const struct handler target_handlers[] = {
     {.type = API_MERGE_RECEIVE, .repeat = HANDLER_AGAIN, .lead = receive_guest},
     {.type = API_MERGE_BRING,
      .repeat = HANDLER_AGAIN,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Shows the sandboxes and conflict copies of a cluster that goes over to the
- * node that brings them to the host. A sandbox is shown twice: by `peek` while
- * it works on, and by `take` or `take_changed` once it has no owner. */
+ * Exports the source cluster's sandboxes and conflict copies during a merge. A
+ * sandbox is exported twice: by `peek` while it runs, and by `take` or
+ * `take_changed` once it has no owner. */
 #include "api/guest.h"
 #include "api/results.h"
 #include "base/err.h"
@@ -9,10 +9,10 @@
 #include "etf/writer.h"
 #include "node/merging/internal.h"
 
-/* --- Showing a sandbox ---------------------------------------------------- */
+/* --- Stopped sandboxes ---------------------------------------------------- */
 
 /* Reads the state for a request, and has the replicas refuse all earlier
- * epochs: nothing is acknowledged here after it was shown. */
+ * epochs: nothing is acknowledged here after the export. */
 struct taking {
     struct states_task states;
     uint64_t request; /* its number */
@@ -102,6 +102,7 @@ static void start_taking(struct node *node, struct request *request,
         request_fail(node, request, ERR_NOMEM);
         return;
     }
+    node->merging->suspended_ms = node->now_ms; /* the merge makes progress */
     taking->states.done = taken;
     taking->request = request->number;
     taking->is_of_copy = registry_id_is_reserved(seal->id);
@@ -172,7 +173,7 @@ static void take(struct node *node, struct request *request)
     start_taking(node, request, &seal);
 }
 
-/* --- Showing a sandbox that works on -------------------------------------- */
+/* --- Running sandboxes ---------------------------------------------------- */
 
 /* Answers {ok, Record, Epoch, [State], Version}. */
 static void peeked(struct node *node, struct request *request,
@@ -195,7 +196,8 @@ static void peeked(struct node *node, struct request *request,
     request_finish(node, request);
 }
 
-/* One that is about to start with a copy gets another state in any case. */
+/* A sandbox that is about to start with a copy gets another state in any case.
+ */
 static void peek(struct node *node, struct request *request)
 {
     const struct sandbox *sandbox =
@@ -217,10 +219,10 @@ static void peek(struct node *node, struct request *request)
     }
 }
 
-/* --- Showing conflict copies ---------------------------------------------- */
+/* --- Conflict copies ------------------------------------------------------ */
 
-/* Appends [{Id, Copy, Epoch}]. Those that sandboxes are to start with go over
- * with the sandboxes. */
+/* Appends [{Id, Copy, Epoch}]. Those that sandboxes are to start with are
+ * exported with the sandboxes. */
 static void put_copies(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
@@ -257,7 +259,7 @@ static void take_copy(struct node *node, struct request *request)
     start_taking(node, request, &seal);
 }
 
-const struct handler showing_handlers[] = {
+const struct handler export_handlers[] = {
     {.type = API_MERGE_PEEK,
      .repeat = HANDLER_AGAIN,
      .start = peek,

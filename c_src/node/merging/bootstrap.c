@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A new cluster that waits for `cluster_size` members: the leader founds it
- * once they are there (cluster/founding.h), and until then says who is. If the
- * voters are gone nobody can found it, and the other members say that. */
+ * A new cluster that waits for `cluster_size` members: the leader completes the
+ * bootstrap once they are there (cluster/founding.h), and until then logs who
+ * is. If the voters are gone nobody can complete it, and the other members log
+ * that. */
 #include "cluster/descriptor.h"
 #include "cluster/founding.h"
 #include "etf/writer.h"
@@ -59,10 +60,10 @@ static uint32_t count_of(const struct node *node, filter_fn *filter)
     return count;
 }
 
-/* Returns whether this member knows that its cluster is not founded. After a
- * restart nothing is applied before there is a leader, so that every cluster
- * looks new; then the number of its members tells. */
-static bool is_unfounded(const struct node *node)
+/* Returns whether this member knows that its cluster has not bootstrapped.
+ * After a restart nothing is applied before there is a leader, so that every
+ * cluster looks new; then the number of its members tells. */
+static bool is_bootstrapping(const struct node *node)
 {
     uint32_t joined = node->members.count - membership_is_waiting(node);
 
@@ -101,9 +102,9 @@ static void put_list(const struct node *node, filter_fn *filter,
     etf_put_nil(result);
 }
 
-void founders_put(const struct node *node, struct buf *result)
+void bootstrap_put(const struct node *node, struct buf *result)
 {
-    if (!is_unfounded(node)) {
+    if (!is_bootstrapping(node)) {
         etf_put_atom(result, "none");
         return;
     }
@@ -167,22 +168,22 @@ static void watch_voters(struct node *node)
 {
     char needed[NAMES_SIZE_MAX];
 
-    if (!is_unfounded(node) || !lacks_voters(node)) {
+    if (!is_bootstrapping(node) || !lacks_voters(node)) {
         node->merging->stuck_ms = 0;
     } else if (node->merging->stuck_ms == 0) {
         node->merging->stuck_ms = node->now_ms;
     } else if (is_stuck(node) && is_time_to_tell(node)) {
         log_line(LOG_ERROR, "founding_stuck",
-                 "needs=%s why=\"this new cluster can't be founded without "
+                 "needs=%s why=\"this new cluster can't bootstrap without "
                  "them; start them again, or if their disks are lost, move the "
                  "data directory of this member away and start it again\"",
                  names_of(node, is_needed, needed));
     }
 }
 
-/* --- Founding ------------------------------------------------------------- */
+/* --- The bootstrap -------------------------------------------------------- */
 
-/* Begins to wait for the members of a new cluster, and ends that. */
+/* Proposes AWAIT, and FOUND once the awaited members are there. */
 static void found(struct node *node)
 {
     const struct command await = {
@@ -208,15 +209,15 @@ static void found(struct node *node)
     } else if (is_time_to_tell(node)) {
         tell_awaited(node, founding_count(&founding));
     }
-    if (command != NULL && node->now_ms >= node->merging->found_ms) {
+    if (command != NULL && node->now_ms >= node->merging->propose_ms) {
         /* If it can't be proposed now, it is tried again. */
-        node->merging->found_ms =
+        node->merging->propose_ms =
             node->now_ms +
             (consensus_propose(node, command, NULL, NULL) == 0 ? AGAIN_MS : 0);
     }
 }
 
-void founders_tick(struct node *node)
+void bootstrap_tick(struct node *node)
 {
     found(node);
     watch_voters(node);

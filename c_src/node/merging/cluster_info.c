@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What the nodes of two clusters tell each other, to decide which one goes over
- * into the other one. */
+ * The cluster info that nodes exchange, to decide which cluster is the target
+ * of a merge; and the clusters that stay separate. */
 #include "api/guest.h"
 #include "api/results.h"
 #include "cluster/descriptor.h"
@@ -10,7 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { LOOK_KEYS = 20 };
+enum { INFO_KEYS = 23 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -33,19 +33,19 @@ static void put_cluster_or_none(struct buf *result, uint64_t cluster)
     }
 }
 
-/* Appends [{Cluster, Attempt}] of those that have gone over into this one, or
- * of those that have only tried. */
-static void put_guests(const struct guests *guests, bool are_admitted,
-                       struct buf *result)
+/* Appends [{Cluster, Attempt}] of the clusters merged earlier, or of those
+ * that have only tried. */
+static void put_sources(const struct guests *guests, bool are_admitted,
+                        struct buf *result)
 {
     for (uint32_t i = 0; i < guests->count; i++) {
-        const struct guest *guest = guests->items[i];
+        const struct guest *source = guests->items[i];
 
-        if ((guest->answer == GUEST_ADMITTED) == are_admitted) {
+        if ((source->answer == GUEST_ADMITTED) == are_admitted) {
             etf_put_list(result, 1);
             etf_put_tuple(result, 2);
-            guest_put_cluster(result, guest->cluster);
-            etf_put_u64(result, guest->attempt);
+            guest_put_cluster(result, source->cluster);
+            etf_put_u64(result, source->attempt);
         }
     }
     etf_put_nil(result);
@@ -64,12 +64,24 @@ static void put_identity(const struct node *node, struct buf *result)
     buf_close(&text);
 }
 
-bool merging_is_stray(const struct node *node)
+bool merging_is_unjoined(const struct node *node)
 {
-    return membership_is_waiting(node) &&
-           membership_descriptor(node)->cluster == 0 &&
-           (node->members.count == 1 ||
-            node->now_ms - node->started_ms >= WELCOME_MS);
+    if (!membership_is_waiting(node)) {
+        return false;
+    }
+    if (membership_descriptor(node)->cluster == 0) {
+        return node->members.count == 1 ||
+               node->now_ms - node->started_ms >= WELCOME_MS;
+    }
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member != node->self &&
+            (member->is_up || node->now_ms - member->changed_ms < WELCOME_MS)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static uint64_t count_leases(const struct registry *registry)
@@ -92,7 +104,7 @@ static void look(struct node *node, const struct api_request *api,
     const struct membership *now = consensus_membership(node);
 
     (void)api;
-    etf_put_map(result, LOOK_KEYS);
+    etf_put_map(result, INFO_KEYS);
     etf_put_atom(result, "cluster");
     put_cluster_or_none(result, descriptor->cluster);
     etf_put_atom(result, "version");
@@ -102,7 +114,7 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_atom(result, "host");
     put_cluster_or_none(result, going->cluster);
     etf_put_atom(result, "host_members");
-    destination_put(node, result);
+    target_file_put(node, result);
     etf_put_atom(result, "agreed");
     put_cluster_or_none(result, going->agreed);
     etf_put_atom(result, "attempt");
@@ -111,6 +123,14 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_u64(result, now->voter_count);
     etf_put_atom(result, "has_grown");
     etf_put_atom(result, merging_has_grown(node) ? "true" : "false");
+    /* Until the log is applied after a start, every cluster looks empty. */
+    etf_put_atom(result, "has_data");
+    etf_put_bool(result,
+                 node->machine.registry.sandboxes.count > 0 || !node->is_ready);
+    etf_put_atom(result, "born");
+    etf_put_u64(result, node->machine.first_epoch);
+    etf_put_atom(result, "members");
+    etf_put_u64(result, node->members.count);
     etf_put_atom(result, "awaits");
     etf_put_u64(result, node_awaits_members(node)
                             ? (node->machine.awaited_members > 0
@@ -120,9 +140,9 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_atom(result, "cluster_size");
     etf_put_u64(result, node->settings->cluster_size);
     etf_put_atom(result, "founders");
-    founders_put(node, result);
+    bootstrap_put(node, result);
     etf_put_atom(result, "stray");
-    etf_put_atom(result, merging_is_stray(node) ? "true" : "false");
+    etf_put_atom(result, merging_is_unjoined(node) ? "true" : "false");
     etf_put_atom(result, "leads");
     etf_put_atom(result, consensus_is_leader(node) ? "true" : "false");
     etf_put_atom(result, "leases");
@@ -133,9 +153,9 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_u64(result,
                 command_epoch(&node->machine, node->machine.applied_index));
     etf_put_atom(result, "wards");
-    put_guests(&node->machine.guests, true, result);
+    put_sources(&node->machine.guests, true, result);
     etf_put_atom(result, "attempts");
-    put_guests(&node->machine.guests, false, result);
+    put_sources(&node->machine.guests, false, result);
     etf_put_atom(result, "identity");
     put_identity(node, result);
 }
@@ -181,7 +201,7 @@ static void tell_apart(struct node *node)
     buf_close(&message);
 }
 
-void look_tick(struct node *node)
+void cluster_info_tick(struct node *node)
 {
     if (node->merging->apart_count > 0 && merging_count_apart(node) == 0) {
         node->merging->apart_count = 0;
@@ -226,7 +246,7 @@ static void apart(struct node *node, const struct api_request *api,
     results_put_ok(result);
 }
 
-/* What a person should know before one of the clusters goes over. */
+/* What an operator should know before agreeing to a merge. */
 static void plan(struct node *node, const struct api_request *api,
                  struct buf *result)
 {
@@ -250,13 +270,13 @@ METRIC_READ(clusters_apart, merging_count_apart(node))
 
 const struct metric merging_metrics[] = {
     {"quorate_clusters_apart", METRIC_GAUGE, METRIC_COUNT,
-     "Clusters of connected nodes that can't be merged with this cluster "
-     "automatically.",
+     "Other clusters of connected nodes that have not merged with this "
+     "cluster.",
      .read = read_clusters_apart, .status = "clusters_apart"},
     {0},
 };
 
-const struct handler look_handlers[] = {
+const struct handler cluster_info_handlers[] = {
     {.type = API_MERGE_APART, .answer = apart},
     {.type = API_MERGE_PLAN, .answer = plan},
     {.type = API_MERGE_LOOK, .answer = look},
