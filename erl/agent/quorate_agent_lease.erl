@@ -91,6 +91,7 @@ fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
     end.
 
 publish_cluster(Same, Same) -> ok;
+publish_cluster(undecided, 0) -> quorate_node_table:put_cluster(attaching);
 publish_cluster(_, Cluster) -> quorate_node_table:put_cluster(Cluster).
 
 publish_end(infinity, _, _) -> quorate_lease_end:clear();

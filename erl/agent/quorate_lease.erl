@@ -78,7 +78,7 @@
   | {attached, map()}
   | {renewed, map()}
   | {members, map()}
-  | {bind, non_neg_integer() | undecided} % undecided: no lease is asked for yet
+  | {bind, non_neg_integer() | undecided | attaching} % undecided: no lease is asked for yet
   | {merged, Source :: non_neg_integer(), Target :: node()}
   | {know, [node()]}                   % further members
   | {lease_lost, map()}
@@ -217,7 +217,8 @@ on({members, #{incarnation := I, members := Members}}, _,
    #lease{incarnation = I, phase = attached, own = Own, member = Member} = Lease) ->
     Known = order(Own, Member, Members, []),
     {[{members, Member, Known}], Lease#lease{members = Known}};
-on({bind, Cluster}, Now, #lease{cluster = None} = Lease) when None =:= 0; None =:= undecided ->
+on({bind, Cluster}, Now, #lease{cluster = None} = Lease)
+  when Cluster =/= attaching, None =:= 0 orelse None =:= undecided ->
     {[], Lease#lease{cluster = Cluster, next = Now}};
 on({merged, Source, Target}, _, #lease{cluster = Cluster, members = Members} = Lease) ->
     %% The target cluster keeps no record of an empty source, so it would refuse that id. Its

@@ -69,15 +69,16 @@ put_members(Members) ->
     ok.
 
 %% @doc Returns the id of the cluster that this node is bound to; 0: none yet. `undecided': the
-%% node waits for peers before it bootstraps a cluster (quorate_bootstrap).
--spec cluster() -> non_neg_integer() | undecided.
+%% node waits for peers before it bootstraps a cluster (quorate_bootstrap). `attaching': that wait
+%% is over, and the node has no lease yet.
+-spec cluster() -> non_neg_integer() | undecided | attaching.
 cluster() ->
     case lookup(cluster) of
         [{_, Cluster}] -> Cluster;
         [] -> 0
     end.
 
--spec put_cluster(non_neg_integer() | undecided) -> ok.
+-spec put_cluster(non_neg_integer() | undecided | attaching) -> ok.
 put_cluster(Cluster) ->
     insert({cluster, Cluster}).
 

@@ -36,6 +36,7 @@ kind(Key) when Key =:= tls; Key =:= ownership_journal -> {map, fun kind/1};
 kind(member) -> member;
 kind(listen) -> address;
 kind(cluster_size) -> integer;
+kind(bootstrap_wait) -> integer;
 kind(size) -> size;
 kind(on_stop) -> {word, [stay, leave]};
 kind(lookups) -> {word, [memory, cluster]};

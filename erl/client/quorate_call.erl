@@ -81,13 +81,16 @@ told(Mode, Request, To, Timeout) ->
 
 first(Mode, Request, any, Until) ->
     case quorate_node_table:cluster() of
-        undecided -> await_cluster(Mode, Request, Until);
-        Cluster -> next(Mode, {Cluster, Request}, quorate_node_table:members(), Until)
+        Cluster when is_integer(Cluster) ->
+            next(Mode, {Cluster, Request}, quorate_node_table:members(), Until);
+        _ ->
+            await_cluster(Mode, Request, Until)
     end;
 first(Mode, Request, {at, Member}, Until) ->
     next(Mode, {0, Request}, [Member], Until).
 
-%% The node waits for peers. Its application may connect to them only after this call.
+%% The node waits for peers, or for its first lease after that. Its application may connect to
+%% the peers only after this call.
 await_cluster(Mode, Request, Until) ->
     ok = gen_server:cast(quorate_neighbours, caller_waits),
     case erlang:monotonic_time(millisecond) + ?GRACE_MS < Until of

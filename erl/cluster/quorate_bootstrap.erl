@@ -23,7 +23,7 @@
 
 %% @doc Returns the wait for this setting and embedded member; 0: none. Only a member that is about
 %% to bootstrap a cluster needs one.
--spec wait_ms(non_neg_integer() | default, quorate_config:member() | none | local) ->
+-spec wait_ms(non_neg_integer() | default, quorate_config:member() | none) ->
           non_neg_integer().
 wait_ms(Setting, #{members := [], join := [], data_dir := Dir, settings := Options}) ->
     case lists:member({"--found", "false"}, Options) orelse quorate_data_dir:owner(Dir) =/= none of

@@ -182,7 +182,7 @@ same "kinds of messages to a member" \
         table '| Kind' 3 | cut -f 1)"
 same "kinds of messages to an agent" \
     "$(cat c_src/*/*/*.c | tr -s '\n\t ' ' ' |
-        grep -o -E '(agent_send|links_send_pid)\([^;{]*"[a-z_]+"' |
+        grep -o -E '(agent_send|agent_order|links_send_pid)\([^;{]*"[a-z_]+"' |
         sed 's/.*"\([a-z_]*\)"$/\1/')" \
     "$(table '| Kind' 2 | cut -f 1)"
 

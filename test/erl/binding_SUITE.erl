@@ -15,7 +15,8 @@ suite() ->
 
 all() ->
     [a_worker_ignores_a_member_of_another_cluster, a_node_outlives_the_disk_of_its_member,
-     a_name_passes_on_while_a_member_is_down, all_known_members_were_replaced].
+     a_name_passes_on_while_a_member_is_down, all_known_members_were_replaced,
+     a_recovery_rebinds_a_running_worker].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(binding)} | Config].
@@ -119,6 +120,19 @@ all_known_members_were_replaced(Config) ->
     {ok, _} = quorate_ct:call(Returned, application, ensure_all_started, [quorate], ?WAIT_MS),
     ok = ct_nodes:await_member(Returned, [New]),
     kept(Returned, Box).
+
+a_recovery_rebinds_a_running_worker(Config) ->
+    Context = ?config(context, Config),
+    [#{dir := Dir} = Survivor | _] = Members = quorate_ct:members(Context, ["va", "vb", "vc"]),
+    Worker = quorate_ct:worker(Context, "vw", Members, #{}),
+    _ = quorate_ct:await_worker(Worker, Survivor, Worker),
+    Before = call(Worker, quorate_node_table, cluster, []),
+    [ok = quorate_ct:kill_member(Context, Member) || Member <- Members],
+    Cluster = lists:flatten(io_lib:format("~16.16.0b", [Before])),
+    {0, _, _} = quorate_ct:run(Context, quorate, ["recover", "apply", Dir, "--cluster", Cluster]),
+    _ = quorate_ct:start_member(Context, Survivor),
+    true = await(rebound, fun() -> call(Worker, quorate_node_table, cluster, []) =/= Before end),
+    kept(Worker, create(Worker, box)).
 
 %% Internals
 

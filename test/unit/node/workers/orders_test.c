@@ -198,9 +198,9 @@ static void what_it_does_not_own_it_is_to_end(void **state)
     struct remote *worker = fixture_worker(f, 0, NAME, "[{\"stray\", 1, @}]");
 
     await(f, remote_heard(worker, "stop") != NULL);
-    assert_string_equal(remote_heard(worker, "stop"),
-                        "#{id=>\"stray\",mode=>none,epoch=>1,reason=>not_owner,"
-                        "owner_epoch=>none}");
+    assert_has(remote_heard(worker, "stop"),
+               "#{id=>\"stray\",mode=>none,epoch=>1,reason=>not_owner,"
+               "owner_epoch=>none,cluster=>");
 }
 
 static void a_long_list_takes_more_than_a_turn(void **state)
