@@ -24,6 +24,24 @@ defmodule Mix.Tasks.Compile.QuorateMake do
   end
 end
 
+defmodule Mix.Tasks.Compile.QuorateDocs do
+  @moduledoc false
+  # Documentation of the Erlang modules, for `h :quorate.call` and for ExDoc.
+  use Mix.Task.Compiler
+
+  @impl true
+  def run(_args) do
+    app = Mix.Project.app_path()
+    escript = System.find_executable("escript")
+
+    if escript &&
+         Mix.Utils.stale?(Path.wildcard("erl/**/*.erl"), [Path.join(app, "doc/written")]),
+       do: System.cmd(escript, ["packaging/doc_chunks.escript", app], into: IO.stream())
+
+    {:ok, []}
+  end
+end
+
 defmodule Quorate.MixProject do
   use Mix.Project
 
@@ -42,7 +60,7 @@ defmodule Quorate.MixProject do
       # Else Elixir would be an application that a node of Erlang alone has to
       # have; the wrapper in erl/elixir is all that needs it.
       language: :erlang,
-      compilers: [:quorate_make] ++ Mix.compilers(),
+      compilers: [:quorate_make] ++ Mix.compilers() ++ [:quorate_docs],
       erlc_paths: ["erl"],
       erlc_include_path: "erl/include",
       erlc_options: [:debug_info] ++ if(strict?(), do: [:warnings_as_errors], else: []),
@@ -52,6 +70,8 @@ defmodule Quorate.MixProject do
       xref: [exclude: [Mix, Mix.Generator, Mix.Project, Mix.Task]],
       test_paths: ["test/elixir"],
       deps: [],
+      name: "Quorate",
+      docs: &docs/0,
       package: package()
     ]
   end
@@ -65,6 +85,32 @@ defmodule Quorate.MixProject do
   # tests, and no build of those who depend on this.
   defp strict?, do: Mix.env() == :test
 
+  # For `mix docs`. ExDoc is not a dependency; install it as an archive or an escript.
+  defp docs do
+    [
+      main: "readme",
+      extras:
+        ["README.md", "CHANGELOG.md", "docs/README.md": [filename: "manual"]]
+        |> Enum.concat(Path.wildcard("docs/**/*.md") -- ["docs/README.md"]),
+      groups_for_extras: [
+        Start: ~r"^docs/start/",
+        Guides: ~r"^docs/(guides/|fencing)",
+        Operations: ~r"^docs/operations",
+        Reference: ~r"^docs/(reference/|guarantees|bench)",
+        Internals: ~r"^docs/(internals/|architecture|testing|contributing)"
+      ],
+      groups_for_modules: [
+        Servers: [Quorate.Server, Quorate.Case, Quorate.Error],
+        "Horde replacements": [Quorate.Registry, Quorate.Supervisor],
+        Erlang: ~r"^:?quorate"
+      ],
+      # Internal Erlang modules have no documentation chunk.
+      filter_modules: fn module, _ ->
+        match?({:docs_v1, _, _, _, %{"en" => _}, _, _}, Code.fetch_docs(module))
+      end
+    ]
+  end
+
   # Of priv only the folder: the program in it is made where it is to run.
   defp package do
     [
@@ -73,7 +119,7 @@ defmodule Quorate.MixProject do
       build_tools: ["rebar3", "mix"],
       files:
         ~w(erl c_src priv packaging Makefile .ci rebar.config mix.exs) ++
-          ~w(README.md CHANGELOG.md usage-rules.md LICENSE),
+          ~w(docs README.md CHANGELOG.md usage-rules.md LICENSE),
       exclude_patterns: ["priv/quorate"]
     ]
   end
