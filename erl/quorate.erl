@@ -209,7 +209,7 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% <li>`resources', `placement': see {@link resources()} and {@link placement()}.</li>
 %% <li>`profile': how the first worker is chosen; `spread' (default), `balanced', `pack' or
 %% `random'.</li>
-%% <li>`priority': 0 to 9. Sandboxes with a higher priority are restarted first.</li>
+%% <li>`priority': 0 to 9; default 5. Higher priorities are restarted first.</li>
 %% <li>`rf': the number of replicas of the state, 1 to 7; default 3.</li>
 %% <li>`mode': `strong' (default) or `available'. An available sandbox keeps running without a
 %% majority, and may run twice during a partition. If it is created without a majority, it has

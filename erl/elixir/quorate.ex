@@ -191,7 +191,7 @@ defmodule Quorate do
       max_per_worker: 1]`.
     * `:profile` - how the first worker is chosen: `:spread` (default), `:balanced`, `:pack` or
       `:random`.
-    * `:priority` - 0 to 9. Sandboxes with a higher priority are restarted first.
+    * `:priority` - 0 to 9; default 5. Higher priorities are restarted first.
     * `:rf` - the number of replicas of the state, 1 to 7; default 3.
     * `:mode` - `:strong` (default) or `:available`. An available sandbox keeps running without a
       majority, and may run twice during a partition. If it is created without a majority, it has
