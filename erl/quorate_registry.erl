@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @doc A registry with unique keys and a value for each, with the functions of Elixir's
-%% `Registry' and of Horde's (docs/moving.md). In Elixir it is `Quorate.Registry'.
+%% `Registry' and of Horde's (docs/start/migrating.md). In Elixir it is `Quorate.Registry'.
 %%
 %% ```
 %%   {via, quorate_registry, {my_registry, Key}}

@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @doc Sandboxes as the children of a supervisor, with the functions of OTP's and Elixir's
-%% dynamic supervisors and of Horde's (docs/moving.md). In Elixir it is `Quorate.Supervisor'.
+%% dynamic supervisors and of Horde's (docs/start/migrating.md). In Elixir it is
+%% `Quorate.Supervisor'.
 %%
 %% A supervisor is a name, an atom, for a set of sandboxes, which may run on any worker. The
 %% process under that name only holds options: start it on each node that calls

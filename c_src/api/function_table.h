@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The functions of a member's API, one row each: name, route, the right that
- * the caller needs, and arguments (docs/protocol.md, section 1).
+ * the caller needs, and arguments (docs/reference/calls.md).
  *
  * To add a function, write a row here, and a handler row in the file that
  * carries it out (node/calls/handlers.h).

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The answers of health_checker (docs/protocol.md, section 1). */
+ * The answers of health_checker (docs/reference/calls.md). */
 #ifndef QUORATE_API_HEALTH_REPORT_H
 #define QUORATE_API_HEALTH_REPORT_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Encodes the answer of partition_detector:partition_report(), which
- * subscribers get too (docs/operations.md, Partitions). */
+ * subscribers get too (docs/guides/partitions.md). */
 #ifndef QUORATE_API_PARTITION_REPORT_H
 #define QUORATE_API_PARTITION_REPORT_H
 

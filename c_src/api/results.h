@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Encodes the answers of calls, as raw terms appended to a buffer
- * (docs/protocol.md, section 1). Errors are the buffer's and sticky. */
+ * (docs/reference/calls.md). Errors are the buffer's and sticky. */
 #ifndef QUORATE_API_RESULTS_H
 #define QUORATE_API_RESULTS_H
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The commands and options of the command line, one row each. The parser, the
  * help, the manual page, the completion for shells and the lists in
- * docs/operations.md all come from this table (`make docs` writes the last
+ * docs/reference/cli.md all come from this table (`make docs` writes the last
  * ones).
  *
  * A new command needs a row, and a file with its function, or with its question

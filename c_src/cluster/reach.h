@@ -23,7 +23,8 @@
  * itself first has to read its input, since that time was not the others'
  * silence.
  *
- * A pure state machine. docs/operations.md describes the results for users. */
+ * A pure state machine. docs/guides/partitions.md describes the results for
+ * users. */
 #ifndef QUORATE_CLUSTER_REACH_H
 #define QUORATE_CLUSTER_REACH_H
 

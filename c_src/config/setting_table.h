@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The settings, one row each. The fields of struct settings, the parsers and
  * bounds, the options of `quorate start`, the environment variables, the help,
- * the manual page and the table in docs/operations.md all come from this table
+ * the manual page and the table in docs/reference/settings.md all come from
+ * this table
  * (`make docs` writes the last one).
  *
  * A new setting needs a row, and code that uses settings->NAME.

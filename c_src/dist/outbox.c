@@ -17,7 +17,7 @@
 #define PROBE_NAME "$quorate_probe"
 
 enum {
-    MESSAGE_VERSION = 1, /* docs/protocol.md, section 2 */
+    MESSAGE_VERSION = 1, /* docs/internals/protocol.md */
     REFERENCE_WORDS = 3,
     REFERENCE_WORD0_BITS = 18, /* a virtual machine refuses more */
 };

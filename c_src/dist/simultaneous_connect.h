@@ -7,8 +7,9 @@
  * while that one lasts; it ends its own when it sends ok_simultaneous; and
  * after nok it waits for the other side without reading from its own
  * connection. A node that connects nevertheless, or that drops the attempt
- * which the other has chosen, leaves both without a link. docs/protocol.md,
- * "Two nodes that dial each other", has all cases. */
+ * which the other has chosen, leaves both without a link.
+ * docs/internals/protocol.md, "Two nodes that dial each other", has all cases.
+ */
 #ifndef QUORATE_DIST_SIMULTANEOUS_CONNECT_H
 #define QUORATE_DIST_SIMULTANEOUS_CONNECT_H
 

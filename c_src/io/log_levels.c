@@ -6,7 +6,8 @@
 #include <stdatomic.h>
 #include <string.h>
 
-/* The source folders with log lines; docs/operations.md describes them. */
+/* The source folders with log lines; docs/reference/log-events.md describes
+ * them. */
 static const char *const parts[] = {
     "audit",      "consensus",  "io",      "links",
     "membership", "monitoring", "node",    "partitions",

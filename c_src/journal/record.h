@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The records of an ownership journal (docs/ownership-journal.md): what a
- * member or a worker saw or did that concerns ownership.
+ * The records of an ownership journal (docs/internals/ownership-journal.md):
+ * what a member or a worker saw or did that concerns ownership.
  *
  *   crc32c:32   of all that follows
  *   size:16     of the fields

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Clusters that go over into another one (docs/three-nodes.md). One of them is
- * the guest, which brings its sandboxes and ends, the other one is the host:
+ * Clusters that go over into another one (docs/start/three-nodes.md). One of
+ * them is the guest, which brings its sandboxes and ends, the other one is the
+ * host:
  *
  *   host   RECEIVE ──> OPEN ──BRING, BRING, ...──ADMIT──> ADMITTED
  *                        └──DISMISS, a newer attempt────> REFUSED

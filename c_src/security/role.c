@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The one table of rights (docs/security.md explains each row). */
+ * The one table of rights (docs/operations/security.md explains each row). */
 #include "security/role.h"
 
 #include "base/ensure.h"

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The ownership journal of this worker: files that record which sandboxes ran here,
-%% when, and under which lease. docs/ownership-journal.md has the format, which the journals
-%% of members share.
+%% when, and under which lease. docs/internals/ownership-journal.md has the format, which the
+%% journals of members share.
 %%
 %% Recording never blocks: the caller sends a message with the time. Records that exceed the
 %% limit, or find no room on the disk, are counted, and the journal notes their number in

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Publishes events with the library `telemetry', if the system includes it.
-%% docs/observability.md lists them.
+%% docs/reference/telemetry.md lists them.
 %%
 %% Without the library an event costs one lookup. Handlers run in the process of the event:
 %% in the caller for calls, and in the sandbox for its starts. The end of a sandbox is

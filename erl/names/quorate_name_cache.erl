@@ -6,7 +6,7 @@
 %% A name goes when its process ends or its node is lost, since this process monitors it. (Not
 %% those of a great many, since a monitor takes more memory than a name.) Of all names that
 %% were freed the member tells the agent, each time that it renews the lease (`names' in
-%% docs/protocol.md). Such news make all that is remembered good for another term of the
+%% docs/internals/protocol.md). Such news make all that is remembered good for another term of the
 %% lease. So an answer is never older than that term.
 %%
 %% ```

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Decides what becomes of a sandbox that runs twice (docs/conflicts.md).
+%% @doc Decides what becomes of a sandbox that runs twice (docs/guides/conflicts.md).
 %%
 %% The duplicate is the one that doesn't own the sandbox by the log. It gives its last state,
 %% which is kept as a conflict copy, and ends. A policy decides which of the two states the

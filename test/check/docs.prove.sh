@@ -11,7 +11,7 @@ trap 'rm -rf "$work"' EXIT
 
 # What docs.sh reads; of the tests the folders are enough.
 mkdir -p "$work/whole/test"
-cp -r c_src erl docs README.md CHANGELOG.md LICENSE Makefile "$work/whole/"
+cp -r c_src erl docs examples ./*.md LICENSE Makefile "$work/whole/"
 for folder in test/*/; do
     cp -r "$folder" "$work/whole/test/"
 done
@@ -37,7 +37,7 @@ refuses_in() {
 }
 
 # refuses PATTERN FILE SED-EXPRESSION: a tree with this change is refused, and
-# the pattern is in what is said. As many at once as there are processors.
+# the pattern is in the output. Only the parts of docs.sh in PARTS run.
 asked=0
 refuses() {
     asked=$((asked + 1))
@@ -47,6 +47,7 @@ refuses() {
 
 settings=docs/reference/settings.md
 
+export PARTS=tables
 refuses 'settings.md: out of date.*data_dir' \
     $settings '/^| `data_dir` | path/d'
 refuses 'settings.md: out of date.*zeal' \
@@ -57,21 +58,31 @@ refuses 'settings.md: a table has no end' $settings '/^<!-- end of settings/d'
 refuses 'settings.md: no command prints the table settlers' \
     $settings 's/^<!-- settings:/<!-- settlers:/'
 refuses 'settings: no document has this table' $settings '/^<!-- settings:/d'
+
+export PARTS=settings
 refuses 'settings of the application: the documents do not have: capacity' \
     $settings '/^| `capacity`/d'
+
+export PARTS=tables
 refuses 'cli.md: out of date.*--target' \
     docs/reference/cli.md '/^| `--target`/d'
 refuses 'cli.md: out of date.*quorate pki show' \
     docs/reference/cli.md '/^    quorate pki show/d'
+
+export PARTS=settings
 refuses 'exit codes: the documents do not have: 74' docs/reference/cli.md '/^| 74 /d'
 refuses 'flags: the sources do not have: --data-dri' \
-    README.md 's/--data-dir/--data-dri/'
+    docs/operations/standalone.md 's/--data-dir/--data-dri/'
+
+export PARTS=events
 refuses 'log events: the documents do not have: ready' \
     docs/reference/log-events.md '/^| `ready`/d'
 refuses 'log events: the sources do not have: member_down.*error' \
     docs/reference/log-events.md 's/^| `member_down` | warn/| `member_down` | error/'
 refuses 'log events: the documents do not have: out_of_paper' \
     c_src/node/consensus/log.c 's/"out_of_memory"/"out_of_paper"/'
+
+export PARTS=calls
 refuses 'calls: the documents do not have: quorate:sandbox/2' \
     docs/reference/calls.md 's/^| `quorate:sandbox(Id)`, `(Id, Opts)`/| `quorate:sandbox(Id)`/'
 refuses 'calls: the sources do not have: quorum_manager:token/0' \
@@ -80,35 +91,54 @@ refuses 'messages to a member: the sources do not have: hallo' \
     docs/internals/protocol.md 's/^| `raft` | binary/| `hallo` | binary/'
 refuses 'messages to an agent: the documents do not have: renewed' \
     docs/internals/protocol.md '/^| `renewed`/d'
+
+export PARTS=errors
 refuses 'errors: the documents do not have: no_capacity' \
     docs/reference/errors.md '/^| `no_capacity`/d'
 refuses 'errors: the sources do not have: no_luck' \
     docs/reference/errors.md 's/^| `no_space`/| `no_luck`/'
+
+export PARTS=limits
 refuses 'limits: workers is 4096' docs/reference/limits.md 's/4,096 | `REGISTRY/5,096 | `REGISTRY/'
 refuses 'limits: the sources do not have: ETF_DEEP_MAX' \
     docs/reference/limits.md 's/ETF_DEPTH_MAX/ETF_DEEP_MAX/'
+
+export PARTS=folders
 refuses 'folders of c_src: the documents do not have: raft 2' \
     docs/architecture.md '/^│ [0-9]/s,raft/,raft ,'
 refuses 'folders of c_src: the documents do not have: io 5' \
     c_src/layers.txt 's,^io  *4,io 5,'
 refuses 'folders of test: the documents do not have: test/sim' \
     docs/architecture.md 's,`test/sim/`,sim,'
+
+export PARTS=proofs
 refuses 'proofs: the sources do not have: fencing_SUITE:frozen_walker' \
     docs/guarantees.md 's/`fencing_SUITE:frozen_worker_is_killed`/`fencing_SUITE:frozen_walker`/'
 refuses 'proofs: the sources do not have: state_SUITE:kill_nine_fifty' \
     test/erl/state_SUITE.erl 's/^kill_nine_fifty(/kill_ten_fifty(/'
+
+export PARTS=paths
 refuses 'architecture.md: there is no node/nose.c' \
     docs/architecture.md 's,`node/member\.c`,`node/nose.c`,'
 refuses 'glossary.md: there is no raft/rift.h' \
     docs/reference/glossary.md 's,`raft/raft\.h`,`raft/rift.h`,'
 refuses 'architecture.md: there is no module quorate_angel' \
     docs/architecture.md 's/`quorate_agent`/`quorate_angel`/'
-refuses 'README.md: the link leads nowhere: docs/reference/glossar' \
-    README.md 's,(docs/reference/glossary.md),(docs/reference/glossar.md),'
+
+export PARTS=links
+refuses 'README.md: the link leads nowhere: docs/fence.md' \
+    README.md 's,(docs/fencing.md),(docs/fence.md),'
 refuses 'pages in docs/README.md: the documents do not have: fencing.md' \
     docs/README.md 's,(fencing.md),,'
-refuses 'conflicts.md: there is no such heading: .*recovery.md#when-a-minority' \
-    docs/guides/conflicts.md 's,#when-a-majority,#when-a-minority,'
+refuses 'README.md: there is no such heading: docs/README.md#stop' \
+    README.md 's,md#start,md#stop,'
+refuses 'erl/quorate.erl: there is no docs/fence.md' \
+    erl/quorate.erl 's,docs/fencing.md,docs/fence.md,'
+
+export PARTS=wording
+refuses 'README.md: [0-9]+ lines' README.md 's/$/\n\n\n/'
+refuses 'README.md: avoid "will not do"' README.md '1s/$/ Will\nnot do./'
+refuses 'erl/quorate.erl: avoid "will not do"' erl/quorate.erl '2s/$/ will not do/'
 
 wait
 passed=$(cat "$work"/answer* | grep -c -x passed || true)

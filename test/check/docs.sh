@@ -5,6 +5,7 @@
 # What both have is written down in the same form, then compared.
 #   docs.sh          compares
 #   docs.sh prove    before that, proves for each comparison that it can fail
+#   PARTS="links wording" docs.sh    only these functions check_*
 here=$(cd "$(dirname "$0")" && pwd)
 if [ "${1:-}" = prove ]; then
     "$here/docs.prove.sh" || exit 1
@@ -67,255 +68,306 @@ table() {
         }' "${pages[@]}"
 }
 
-# --- Settings and the command line -------------------------------------------
-
-# Those that `make docs` writes.
-while IFS= read -r line; do
-    finding "$line"
-done < <(ROOT=$PWD "$here/tables.sh" 2>&1 | grep -v '^tables: ')
-
-same "settings of the application" \
-    "$(flat "$(source_of quorate_config)" | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
-        tr -d ' ' | tr ',' '\n')" \
-    "$(table '| name | meaning' | cut -f 1)"
-
-same "exit codes" \
-    "$({
-        grep -h -o -E '(CLI_)?EXIT_[A-Z]+ = [0-9]+' c_src/cli/options.h
-        grep -h -o -E '\bEXIT_[A-Z]+ = [0-9]+' c_src/node/*.c
-    } | sed 's/.* = //')" \
-    "$(table '| exit code' | cut -f 1)"
-
-# Every flag and variable that any document names.
-named=$(grep -h -o -E '(^|[ `])--[a-z][a-z-]+' README.md "${pages[@]}" |
-    sed 's/^[ `]*//' | sort -u)
-known=$({
-    table '| name | type' | cut -f 1 | tr '_' '-' | sed 's/^/--/'
-    table '| option | in the environment' | cut -f 1 | cut -d , -f 1
-})
-while IFS= read -r flag; do
-    finding "flags: the sources do not have: $flag"
-done < <(comm -23 <(echo "$named") <(sort -u <<<"$known") |
-    # Those are flags of iex, rebar3 and docker.
-    grep -v -x -e '--cookie' -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' || true)
-
-# --- What comes out of a member ----------------------------------------------
-
-# "event level" for each log line. A level or an event may be a choice between
-# two, in the same order; node_fail() logs errors of the given name.
-events() {
-    # shellcheck disable=SC2046 # a list
-    awk 'FNR == 1 { printf ";" } { printf "%s ", $0 }' $(files_in c c_src) |
-        tr -s '\t ' ' ' |
-        grep -o -E '\b(log_line|node_fail)\([^;{]*[;{]' |
-        awk '
-            /\{$/ { next } # a definition
-            /^node_fail/ {
-                sub(/^[^"]*"/, "")
-                sub(/".*/, "")
-                print $0 "\terror"
-                next
-            }
-            {
-                whole = $0
-                sub(/^log_line\(/, "")
-                levels = names = $0
-                sub(/,.*/, "", levels)
-                sub(/^[^,]*, */, "", names)
-                sub(/,.*/, "", names)
-                if (names == "event") next # node_fail() itself
-                n = m = 0
-                while (match(levels, /LOG_[A-Z]+/)) {
-                    level[++n] = tolower(substr(levels, RSTART + 4, RLENGTH - 4))
-                    levels = substr(levels, RSTART + RLENGTH)
-                }
-                while (match(names, /"[a-z_]+"/)) {
-                    name = substr(names, RSTART + 1, RLENGTH - 2)
-                    names = substr(names, RSTART + RLENGTH)
-                    print name "\t" level[n == 1 ? 1 : ++m]
-                    seen = whole
-                }
-                if (seen != whole) print "not readable: " whole
-            }'
+check_tables() {
+    # Those that `make docs` writes.
+    while IFS= read -r line; do
+        finding "$line"
+    done < <(ROOT=$PWD "$here/tables.sh" 2>&1 | grep -v '^tables: ')
 }
-same "log events" "$(events)" \
-    "$(table '| event | level' | cut -f 1-2)"
 
-same "calls" \
-    "$({ cat c_src/api/functions.c && tr -d '\134' <c_src/api/function_table.h; } |
-        tr -s '\n\t ' ' ' |
-        awk '
-            {
-                while (match($0, /#define [A-Z]+ NAME\("[a-z_]+"\)/)) {
-                    split(substr($0, RSTART, RLENGTH), word, /[ "]/)
-                    module[word[2]] = word[4]
-                    $0 = substr($0, RSTART + RLENGTH)
+check_settings() {
+    same "settings of the application" \
+        "$(flat "$(source_of quorate_config)" | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
+            tr -d ' ' | tr ',' '\n')" \
+        "$(table '| name | meaning' | cut -f 1)"
+
+    same "exit codes" \
+        "$({
+            grep -h -o -E '(CLI_)?EXIT_[A-Z]+ = [0-9]+' c_src/cli/options.h
+            grep -h -o -E '\bEXIT_[A-Z]+ = [0-9]+' c_src/node/*.c
+        } | sed 's/.* = //')" \
+        "$(table '| exit code' | cut -f 1)"
+
+    # Every flag and variable that any document names.
+    named=$(grep -h -o -E '(^|[ `])--[a-z][a-z-]+' README.md "${pages[@]}" |
+        sed 's/^[ `]*//' | sort -u)
+    known=$({
+        table '| name | type' | cut -f 1 | tr '_' '-' | sed 's/^/--/'
+        table '| option | in the environment' | cut -f 1 | cut -d , -f 1
+    })
+    while IFS= read -r flag; do
+        finding "flags: the sources do not have: $flag"
+    done < <(comm -23 <(echo "$named") <(sort -u <<<"$known") |
+        # Those are flags of iex, rebar3 and docker.
+        grep -v -x -e '--cookie' -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' || true)
+}
+
+check_events() {
+    # "event level" for each log line. A level or an event may be a choice between
+    # two, in the same order; node_fail() logs errors of the given name.
+    events() {
+        # shellcheck disable=SC2046 # a list
+        awk 'FNR == 1 { printf ";" } { printf "%s ", $0 }' $(files_in c c_src) |
+            tr -s '\t ' ' ' |
+            grep -o -E '\b(log_line|node_fail)\([^;{]*[;{]' |
+            awk '
+                /\{$/ { next } # a definition
+                /^node_fail/ {
+                    sub(/^[^"]*"/, "")
+                    sub(/".*/, "")
+                    print $0 "\terror"
+                    next
                 }
-                while (match($0, /(ONE|BOTH|ALSO)\([A-Z_]+, [0-9]+, [A-Z]+, "[a-z_]+", [0-9]+/)) {
-                    split(substr($0, RSTART, RLENGTH), word, /[(,"]+ *"?/)
-                    print module[word[4]] ":" word[5] "/" word[6]
-                    if (word[1] != "ONE") print module[word[4]] ":" word[5] "/" word[6] + 1
-                    $0 = substr($0, RSTART + RLENGTH)
+                {
+                    whole = $0
+                    sub(/^log_line\(/, "")
+                    levels = names = $0
+                    sub(/,.*/, "", levels)
+                    sub(/^[^,]*, */, "", names)
+                    sub(/,.*/, "", names)
+                    if (names == "event") next # node_fail() itself
+                    n = m = 0
+                    while (match(levels, /LOG_[A-Z]+/)) {
+                        level[++n] = tolower(substr(levels, RSTART + 4, RLENGTH - 4))
+                        levels = substr(levels, RSTART + RLENGTH)
+                    }
+                    while (match(names, /"[a-z_]+"/)) {
+                        name = substr(names, RSTART + 1, RLENGTH - 2)
+                        names = substr(names, RSTART + RLENGTH)
+                        print name "\t" level[n == 1 ? 1 : ++m]
+                        seen = whole
+                    }
+                    if (seen != whole) print "not readable: " whole
+                }'
+    }
+    same "log events" "$(events)" \
+        "$(table '| event | level' | cut -f 1-2)"
+}
+
+check_calls() {
+    same "calls" \
+        "$({ cat c_src/api/functions.c && tr -d '\134' <c_src/api/function_table.h; } |
+            tr -s '\n\t ' ' ' |
+            awk '
+                {
+                    while (match($0, /#define [A-Z]+ NAME\("[a-z_]+"\)/)) {
+                        split(substr($0, RSTART, RLENGTH), word, /[ "]/)
+                        module[word[2]] = word[4]
+                        $0 = substr($0, RSTART + RLENGTH)
+                    }
+                    while (match($0, /(ONE|BOTH|ALSO)\([A-Z_]+, [0-9]+, [A-Z]+, "[a-z_]+", [0-9]+/)) {
+                        split(substr($0, RSTART, RLENGTH), word, /[(,"]+ *"?/)
+                        print module[word[4]] ":" word[5] "/" word[6]
+                        if (word[1] != "ONE") print module[word[4]] ":" word[5] "/" word[6] + 1
+                        $0 = substr($0, RSTART + RLENGTH)
+                    }
+                }')" \
+        "$(awk -F ' [|] ' '
+            /^\| `[a-z_]+:[a-z_]+\(/ {
+                cell = $1
+                while (match(cell, /`[^`]+`/)) {
+                    span = substr(cell, RSTART + 1, RLENGTH - 2)
+                    cell = substr(cell, RSTART + RLENGTH)
+                    args = span
+                    sub(/^[^(]*\(/, "", args); sub(/\)$/, "", args)
+                    if (span ~ /^[a-z]/) { name = span; sub(/\(.*/, "", name) }
+                    if (sub(/^…, /, "", args)) arity += split(args, part, ",")
+                    else arity = split(args, part, ",")
+                    print name "/" arity
                 }
-            }')" \
-    "$(awk -F ' [|] ' '
-        /^\| `[a-z_]+:[a-z_]+\(/ {
-            cell = $1
-            while (match(cell, /`[^`]+`/)) {
-                span = substr(cell, RSTART + 1, RLENGTH - 2)
-                cell = substr(cell, RSTART + RLENGTH)
-                args = span
-                sub(/^[^(]*\(/, "", args); sub(/\)$/, "", args)
-                if (span ~ /^[a-z]/) { name = span; sub(/\(.*/, "", name) }
-                if (sub(/^…, /, "", args)) arity += split(args, part, ",")
-                else arity = split(args, part, ",")
-                print name "/" arity
-            }
-        }' docs/reference/calls*.md)"
+            }' docs/reference/calls*.md)"
 
-# What a member understands (of agents and of members), and what it tells an
-# agent.
-same "kinds of messages to a member" \
-    "$(grep -h -o -E 'bytes_is\(kind, "[a-z_]+"\)|^ *\{"[a-z_]+", [a-z]+_|\{\.kind = "[a-z_]+"' \
-        c_src/*/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
-    "$(table '| Kind' 1 | cut -f 1
-        table '| Kind' 3 | cut -f 1)"
-same "kinds of messages to an agent" \
-    "$(cat c_src/*/*/*.c | tr -s '\n\t ' ' ' |
-        grep -o -E '(agent_send|agent_order|links_send_pid)\([^;{]*"[a-z_]+"' |
-        sed 's/.*"\([a-z_]*\)"$/\1/')" \
-    "$(table '| Kind' 2 | cut -f 1)"
+    # What a member understands (of agents and of members), and what it tells an
+    # agent.
+    same "kinds of messages to a member" \
+        "$(grep -h -o -E 'bytes_is\(kind, "[a-z_]+"\)|^ *\{"[a-z_]+", [a-z]+_|\{\.kind = "[a-z_]+"' \
+            c_src/*/*/*.c | sed 's/.*"\(.*\)".*/\1/')" \
+        "$(table '| Kind' 1 | cut -f 1
+            table '| Kind' 3 | cut -f 1)"
+    same "kinds of messages to an agent" \
+        "$(cat c_src/*/*/*.c | tr -s '\n\t ' ' ' |
+            grep -o -E '(agent_send|agent_order|links_send_pid)\([^;{]*"[a-z_]+"' |
+            sed 's/.*"\([a-z_]*\)"$/\1/')" \
+        "$(table '| Kind' 2 | cut -f 1)"
+}
 
-# The type of the application must be explained, and what is explained must be
-# something that somebody answers.
-reasons=$(table '| reason |' | cut -f 1)
-while IFS= read -r reason; do
-    grep -q -x "$reason" <<<"$reasons" ||
-        finding "errors: the documents do not have: $reason"
-done < <(flat "$(source_of quorate)" | sed 's/.*-type reason() :: \([^.]*\)\..*/\1/' |
-    sed -E 's/\{([a-z_]+),[^}]*\}/\1/g' | tr '|' '\n' | tr -d ' ' | sort -u)
-answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' "${c_sources[@]}" "${erlang_sources[@]}" |
-    sed -E 's/.* //' | tr -d '"}' | sort -u)
-while IFS= read -r reason; do
-    finding "errors: the sources do not have: $reason"
-done < <(comm -23 <(sort -u <<<"$reasons") <(echo "$answered"))
+check_errors() {
+    # The type of the application must be explained, and what is explained must be
+    # something that somebody answers.
+    reasons=$(table '| reason |' | cut -f 1)
+    while IFS= read -r reason; do
+        grep -q -x "$reason" <<<"$reasons" ||
+            finding "errors: the documents do not have: $reason"
+    done < <(flat "$(source_of quorate)" | sed 's/.*-type reason() :: \([^.]*\)\..*/\1/' |
+        sed -E 's/\{([a-z_]+),[^}]*\}/\1/g' | tr '|' '\n' | tr -d ' ' | sort -u)
+    answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' "${c_sources[@]}" "${erlang_sources[@]}" |
+        sed -E 's/.* //' | tr -d '"}' | sort -u)
+    while IFS= read -r reason; do
+        finding "errors: the sources do not have: $reason"
+    done < <(comm -23 <(sort -u <<<"$reasons") <(echo "$answered"))
+}
 
-# --- Limits --------------------------------------------------------------------
-
-# `NAME = 64 * 1024,`
-declare -A constants
-while IFS= read -r line; do
-    constants[${line%% = *}]=${line#* = }
-done < <(grep -h -o -E '\b[A-Z_]+_MAX(_MS)? = [0-9][0-9 *]*|\b[A-Z_]+_MS = [0-9]+' \
-    c_src/*/*.h c_src/*/*/*.[ch])
-rows=0
-while IFS=$'\t' read -r what limit name; do
-    rows=$((rows + 1))
-    number=${limit%% *}
-    number=${number//,/}
-    case $limit in
-    *KiB) number=$((number * 1024)) ;;
-    *MiB) number=$((number * 1024 * 1024)) ;;
-    esac
-    value=${constants[$name]:-}
-    if [ -z "$value" ]; then
-        finding "limits: the sources do not have: $name"
-    elif [ $((value)) != "$number" ]; then
-        finding "limits: $what is $((value)) ($name), not $limit"
-    fi
-done < <(table '| what | limit')
-[ "$rows" -gt 0 ] || finding "limits: found none in the documents"
-
-# --- Folders, files, links -----------------------------------------------------
-
-# The folders that are there, and their ranks, as the drawing shows them.
-same "folders of c_src" \
-    "$(sed -n 's,^\([a-z/]\+\) \+\([0-9]\+\).*,\1 \2,p' c_src/layers.txt |
-        while read -r folder rank; do
-            ! compgen -G "c_src/$folder/*.c" >/dev/null || echo "$folder $rank"
-        done)" \
-    "$(awk '
-        /^```/ { on = !on; next }
-        on && /^(│ | ?)[0-9]/ {
-            sub(/^│ /, "")
-            rank = $1
-            while (match($0, /[a-z]+\/([a-z]+\/)?/)) {
-                print substr($0, RSTART, RLENGTH - 1), rank
-                $0 = substr($0, RSTART + RLENGTH)
-            }
-        }' $architecture)"
-
-same "folders of test" \
-    "$(find test -mindepth 1 -maxdepth 1 -type d)" \
-    "$(grep -h -o -E '`test/[a-z0-9]+/?`' $architecture | tr -d '`' | sed 's,/$,,')"
-
-# What proves a promise: SUITE:case and name_test:test, which exist.
-proofs() {
-    local name file
-    while IFS=: read -r file name; do
-        case $file in
-        *_SUITE) file=test/erl/$file.erl ;;
-        *) file=$(find test/unit -name "$file.c") ;;
+check_limits() {
+    # `NAME = 64 * 1024,`
+    local -A constants
+    while IFS= read -r line; do
+        constants[${line%% = *}]=${line#* = }
+    done < <(grep -h -o -E '\b[A-Z_]+_MAX(_MS)? = [0-9][0-9 *]*|\b[A-Z_]+_MS = [0-9]+' \
+        c_src/*/*.h c_src/*/*/*.[ch])
+    rows=0
+    while IFS=$'\t' read -r what limit name; do
+        rows=$((rows + 1))
+        number=${limit%% *}
+        number=${number//,/}
+        case $limit in
+        *KiB) number=$((number * 1024)) ;;
+        *MiB) number=$((number * 1024 * 1024)) ;;
         esac
-        [ -f "$file" ] || continue
-        if grep -q -E "^(static void )?$name\(" "$file" &&
-            [ "$(grep -c -w "$name" "$file")" -ge 2 ]; then
-            echo "$(basename "${file%.*}"):$name"
+        value=${constants[$name]:-}
+        if [ -z "$value" ]; then
+            finding "limits: the sources do not have: $name"
+        elif [ $((value)) != "$number" ]; then
+            finding "limits: $what is $((value)) ($name), not $limit"
         fi
-    done
+    done < <(table '| what | limit')
+    [ "$rows" -gt 0 ] || finding "limits: found none in the documents"
 }
 
-promised=$(grep -o -E '`[a-zA-Z0-9_]+_(SUITE|test):[a-z0-9_]+`' -h "${pages[@]}" |
-    tr -d '`')
-same proofs "$(proofs <<<"$promised")" "$promised"
+check_folders() {
+    # The folders that are there, and their ranks, as the drawing shows them.
+    same "folders of c_src" \
+        "$(sed -n 's,^\([a-z/]\+\) \+\([0-9]\+\).*,\1 \2,p' c_src/layers.txt |
+            while read -r folder rank; do
+                ! compgen -G "c_src/$folder/*.c" >/dev/null || echo "$folder $rank"
+            done)" \
+        "$(awk '
+            /^```/ { on = !on; next }
+            on && /^(│ | ?)[0-9]/ {
+                sub(/^│ /, "")
+                rank = $1
+                while (match($0, /[a-z]+\/([a-z]+\/)?/)) {
+                    print substr($0, RSTART, RLENGTH - 1), rank
+                    $0 = substr($0, RSTART + RLENGTH)
+                }
+            }' $architecture)"
 
-# Code in the text that looks like a path below the top, c_src, or docs. Paths
-# of a data directory are not ours.
-while IFS=: read -r document path; do
-    case $path in
-    priv/* | *_build/* | */NODE | [A-Za-z]*/[0-9]) continue ;;
-    esac
-    # A pattern names something if it matches something.
-    # shellcheck disable=SC2086
-    if ! compgen -G "$path" >/dev/null && ! compgen -G "c_src/$path" >/dev/null &&
-        ! compgen -G "${document%/*}/$path" >/dev/null; then
-        finding "$document: there is no $path"
-    fi
-done < <(grep -H -o -E '`[A-Za-z0-9_.*-]+(/[A-Za-z0-9_.*-]*)*`' "${pages[@]}" \
-    README.md | tr -d '`' |
-    grep -E ':(.*/|.*\.(c|h|erl|ex|md|sh|txt|src)$)' || true)
-
-# Modules of the application by their name alone.
-while IFS=: read -r document module; do
-    [ -n "$(source_of "$module")" ] || finding "$document: there is no module $module"
-done < <(grep -o -E '`quorate_[a-z_]+`' $architecture docs/reference/glossary.md | tr -d '`' |
-    grep -v 'quorate_member$' || true)
-
-# What a link behind # names: a heading in small letters, with `-` for blanks.
-headings() {
-    awk '/^```/ { on = !on; next }
-        !on && sub(/^#+ /, "") {
-            $0 = tolower($0)
-            gsub(/[^a-z0-9_ -]/, "")
-            gsub(/ /, "-")
-            print
-        }' "$1"
+    same "folders of test" \
+        "$(find test -mindepth 1 -maxdepth 1 -type d)" \
+        "$(grep -h -o -E '`test/[a-z0-9]+/?`' $architecture | tr -d '`' | sed 's,/$,,')"
 }
 
-same "pages in docs/README.md" \
-    "$(printf '%s\n' "${pages[@]#docs/}" | grep -v -x -e README.md -e operations.md)" \
-    "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-)"
+check_proofs() {
+    # What proves a promise: SUITE:case and name_test:test, which exist.
+    proofs() {
+        local name file
+        while IFS=: read -r file name; do
+            case $file in
+            *_SUITE) file=test/erl/$file.erl ;;
+            *) file=$(find test/unit -name "$file.c") ;;
+            esac
+            [ -f "$file" ] || continue
+            if grep -q -E "^(static void )?$name\(" "$file" &&
+                [ "$(grep -c -w "$name" "$file")" -ge 2 ]; then
+                echo "$(basename "${file%.*}"):$name"
+            fi
+        done
+    }
 
-while IFS=: read -r document link; do
-    target=${link%%#*}
-    target=${target:+$(dirname "$document")/$target}
-    target=${target:-$document}
-    if [ ! -e "$target" ]; then
-        finding "$document: the link leads nowhere: ${link%%#*}"
-    elif [[ $link = *#* ]] && ! grep -q -x -F -e "${link#*#}" <(headings "$target"); then
-        finding "$document: there is no such heading: $link"
-    fi
-done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md "${pages[@]}" |
-    sed -E 's/:\]\((.*)\)$/:\1/' | grep -v -E ':(https?|mailto):' || true)
+    promised=$(grep -o -E '`[a-zA-Z0-9_]+_(SUITE|test):[a-z0-9_]+`' -h "${pages[@]}" |
+        tr -d '`')
+    same proofs "$(proofs <<<"$promised")" "$promised"
+}
 
+check_paths() {
+    # Code in the text that looks like a path below the top, c_src, or docs. Paths
+    # of a data directory are not ours.
+    while IFS=: read -r document path; do
+        case $path in
+        priv/* | *_build/* | */NODE | [A-Za-z]*/[0-9]) continue ;;
+        esac
+        # A pattern names something if it matches something.
+        # shellcheck disable=SC2086
+        if ! compgen -G "$path" >/dev/null && ! compgen -G "c_src/$path" >/dev/null &&
+            ! compgen -G "${document%/*}/$path" >/dev/null; then
+            finding "$document: there is no $path"
+        fi
+    done < <(grep -H -o -E '`[A-Za-z0-9_.*-]+(/[A-Za-z0-9_.*-]*)*`' "${pages[@]}" \
+        README.md | tr -d '`' |
+        grep -E ':(.*/|.*\.(c|h|erl|ex|md|sh|txt|src)$)' || true)
+
+    # Modules of the application by their name alone.
+    while IFS=: read -r document module; do
+        [ -n "$(source_of "$module")" ] || finding "$document: there is no module $module"
+    done < <(grep -o -E '`quorate_[a-z_]+`' $architecture docs/reference/glossary.md | tr -d '`' |
+        grep -v 'quorate_member$' || true)
+}
+
+check_links() {
+    # What a link behind # names: a heading in small letters, with `-` for blanks.
+    headings() {
+        awk '/^```/ { on = !on; next }
+            !on && sub(/^#+ /, "") {
+                $0 = tolower($0)
+                gsub(/[^a-z0-9_ -]/, "")
+                gsub(/ /, "-")
+                print
+            }' "$1"
+    }
+
+    same "pages in docs/README.md" \
+        "$(printf '%s\n' "${pages[@]#docs/}" | grep -v -x -e README.md -e operations.md)" \
+        "$(grep -o -E '\]\([a-z][^)#]+\.md' docs/README.md | cut -c 3-)"
+
+    while IFS=: read -r document link; do
+        target=${link%%#*}
+        target=${target:+$(dirname "$document")/$target}
+        target=${target:-$document}
+        if [ ! -e "$target" ]; then
+            finding "$document: the link leads nowhere: ${link%%#*}"
+        elif [[ $link = *#* ]] && ! grep -q -x -F -e "${link#*#}" <(headings "$target"); then
+            finding "$document: there is no such heading: $link"
+        fi
+    done < <(grep -o -E '\]\([^)]+\)' README.md CHANGELOG.md "${pages[@]}" |
+        sed -E 's/:\]\((.*)\)$/:\1/' | grep -v -E ':(https?|mailto):' || true)
+
+    # Comments and messages name pages too.
+    while IFS=: read -r source page; do
+        [ -e "$page" ] || finding "$source: there is no $page"
+    done < <(grep -r -o -E '\bdocs/[a-z/-]+\.md' c_src erl | sort -u)
+}
+
+# Pages are short, and avoid the phrases that docs/contributing.md lists. So do
+# the help, which the generated tables repeat, and the public modules' docs.
+check_wording() {
+    local avoided
+    while read -r lines page; do
+        finding "$page: $lines lines; split it into pages of at most 300"
+    done < <(wc -l README.md "${pages[@]}" | awk '$1 > 300 && $2 != "total"')
+
+    avoided=$(table '| avoid |' | cut -f 1 | sed 's/, /\n/g')
+    [ -n "$avoided" ] || finding "phrases to avoid: found none in the documents"
+    # One line for each file, since a phrase may continue in the next line.
+    # shellcheck disable=SC2046 # lists
+    while IFS= read -r line; do
+        finding "$line"
+    done < <(awk -v avoided="${avoided//$'\n'/|}" '
+        function flush(    i, n, phrases) {
+            gsub(/[^a-z0-9_`]+/, " ", text)
+            n = split(avoided, phrases, "|")
+            for (i = 1; i <= n; i++)
+                if (index(text " ", " " phrases[i] " "))
+                    print file ": avoid \"" phrases[i] "\"; see docs/contributing.md"
+        }
+        FNR == 1 { flush(); file = FILENAME; text = ""; listed = 0 }
+        /^\| avoid \|/ { listed = 1 }
+        !/^\|/ { listed = 0 }
+        !listed { text = text " " tolower($0) }
+        END { flush() }' README.md CHANGELOG.md "${pages[@]}" c_src/cli/command_table.h \
+        c_src/config/setting_table.h $(files_in ex erl) \
+        $(awk 'FNR == 2 && $2 != "@private" { print FILENAME }' "${erlang_sources[@]}"))
+}
+
+for part in ${PARTS:-tables settings events calls errors limits folders proofs paths links wording}; do
+    "check_$part"
+done
 conclude docs "$compared facts"

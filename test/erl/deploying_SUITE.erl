@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A deployment as a container platform does it, by docs/containers.md: each node is replaced by
-%% one with another name and an empty disk, while callers write to all sandboxes.
+%% A deployment as a container platform does it, by docs/operations/containers.md: each node is
+%% replaced by one with another name and an empty disk, while callers write to all sandboxes.
 %% QUORATE_DEPLOY_SANDBOXES: their number (60).
 -module(deploying_SUITE).
 -include_lib("common_test/include/ct.hrl").

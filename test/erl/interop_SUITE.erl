@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% The matrix of docs/interop.md: every feature (ct_interop), every kind of peer,
+%% The matrix of docs/reference/interop.md: every feature (ct_interop), every kind of peer,
 %% plain and over TLS. The page is generated from what is seen here, and a run
 %% fails when the page says something else. `make interop' writes it.
 -module(interop_SUITE).

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Registries and supervisors in the shapes of others, in a cluster of real members:
-%% what docs/moving.md says of races, lost nodes and lost majorities.
+%% what docs/start/migrating.md says of races, lost nodes and lost majorities.
 -module(wrappers_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The ownership journal of this member: what is recorded, and when
- * (docs/ownership-journal.md). No function can fail or block. A journal that is
- * too slow or has no space records the loss itself. */
+ * (docs/internals/ownership-journal.md). No function can fail or block. A
+ * journal that is too slow or has no space records the loss itself. */
 #ifndef QUORATE_NODE_AUDIT_AUDIT_H
 #define QUORATE_NODE_AUDIT_AUDIT_H
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The checks of health_checker and `quorate health`, one row each, the most
- * serious first. `make docs` writes the same table to docs/observability.md.
+ * serious first. `make docs` writes the same table to
+ * docs/reference/health-checks.md.
  *
  * To add a check: a row here, and a function check_NAME() that reports its
  * findings (checks.h).

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Messages of agents (docs/protocol.md, section 2): attach, keep-alives,
+ * Messages of agents (docs/internals/protocol.md): attach, keep-alives,
  * reports. */
 #include "base/err.h"
 #include "base/mem.h"

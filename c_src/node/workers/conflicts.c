@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Conflict copies: the last states of duplicates, saved by their agents before
- * they end them (docs/conflicts.md). The log has a record of each copy.
+ * they end them (docs/guides/conflicts.md). The log has a record of each copy.
  * Replicas store its state, like that of a sandbox, under the key of the
  * copy. */
 #include "api/results.h"

@@ -32,7 +32,7 @@ defmodule Quorate.Registry do
       name of the registry). A value has at most 16 KiB and does not change.
     * There are no duplicate keys, no listeners and no `dispatch`: use `:pg` for these.
 
-  See `docs/moving.md`.
+  See [Migrating from Horde](migrating.md).
   """
   alias Quorate.Options
 

@@ -45,7 +45,7 @@ defmodule Quorate.Supervisor do
         def init(_arg), do: Quorate.Supervisor.init(max_restarts: 5, priority: 7)
       end
 
-  See `docs/moving.md`.
+  See [Migrating from Horde](migrating.md).
   """
   alias Quorate.Options
 
