@@ -152,8 +152,8 @@ delete(Boxes) ->
                           ok = quorate_node_table:delete(Id, Leader)
                   end, Boxes).
 
-%% Records the end of an available sandbox. If others go on, the fence's record covers the
-%% strong ones only.
+%% Records the end of an available sandbox. If other sandboxes keep running, the fence's record
+%% covers the strong ones only.
 record_available_end(#{mode := available, id := Id, epoch := Epoch}) ->
     quorate_journal:record(ended, #{id => Id, epoch => Epoch, code => expired});
 record_available_end(_) ->

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The part of the agent that hands over all sandboxes and gives the lease back: when the
-%% node stops, and when its cluster goes over into another one.
+%% node stops, and when its cluster merges into another cluster.
 -module(quorate_agent_leaving).
 
 -include("quorate_agent.hrl").
@@ -43,7 +43,7 @@ drained(Reason, #state{leave_until = Until} = State) ->
                   end, boxes(State1)),
     State1.
 
-%% @doc Lets the callers of `leave' go on once no sandbox runs here. Processes with names belong
+%% @doc Replies to the callers of `leave' once no sandbox runs here. Processes with names belong
 %% to the user's applications and end with them, so they keep the lease.
 -spec check(#state{}) -> #state{}.
 check(#state{drain = Drain} = State) when is_pid(Drain) ->
@@ -73,7 +73,7 @@ overdue(#state{drain = Drain} = State) ->
     _ = is_pid(Drain) andalso exit(Drain, kill),
     let_go(check(quorate_agent_ends:kill_late(accept_none(State#state{drain = undefined})))).
 
-%% @doc Gives the lease back for good, after everything has ended.
+%% @doc Gives the lease back permanently, after everything has ended.
 -spec release(#state{}) -> ok.
 release(State) ->
     ok = detach(State),
@@ -87,7 +87,7 @@ boxes(#state{table = Table}) ->
 accept_none(#state{serves = none} = State) -> State;
 accept_none(State) -> quorate_agent_reports:serve(none, State#state{held = #{}}).
 
-%% Gives the lease back, and looks for another one.
+%% Releases the lease, and asks for a new lease.
 begin_again(#state{returns = Returns, leave_timer = Timer, lease = Lease} = State) ->
     _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
     State1 = quorate_agent_lease:step(

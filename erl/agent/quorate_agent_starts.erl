@@ -139,7 +139,7 @@ start_or_hold(#{id := Id, epoch := Epoch} = Order, State) ->
 is_covered(#state{budget = Budget}) ->
     quorate_stop_budget:covers(erlang:system_info(process_count), Budget).
 
-%% A provisional sandbox goes on as the new one if both have the same specification and
+%% A provisional sandbox keeps running as the new sandbox if both have the same specification and
 %% options.
 prior(#{prior := 0, id := Id, spec := Spec, options := Options}, Table) ->
     case quorate_sandbox_table:is_provisional(Id, {Spec, Options}, Table) of
@@ -191,8 +191,8 @@ guarded(Order, #state{fence = Fence}) ->
             over
     end.
 
-%% Continues a sandbox that outlived its lease, and that no other worker has owned since: the
-%% same processes go on under the new epoch, and number their writes from 1.
+%% Continues a sandbox that outlived its lease, and that no other worker has owned since: the same
+%% processes keep running under the new epoch, and number their writes from 1.
 take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
     #{sandbox := Sandbox, leader := Leader} = Box,
     ok = quorate_journal:record(ended, #{id => Id, epoch => Before, code => taken_over}),

@@ -28,8 +28,8 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
             State#state{table = quorate_sandbox_table:stopping(Box, Table)}
     end.
 
-%% @doc Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). One that is
-%% still starting has to run first, and the order is repeated then.
+%% @doc Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). A sandbox
+%% that is still starting has to run first, and the order is repeated then.
 -spec move(quorate:id(), quorate:epoch(), node() | undefined | nowhere, #state{}) -> #state{}.
 move(Id, Epoch, To, #state{table = Table} = State) ->
     case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
@@ -59,8 +59,8 @@ surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
             State
     end.
 
-%% @doc A sandbox goes on here: its last state could not be saved, or it must not move. If this
-%% message is lost, the order is repeated, and the sandbox tries again.
+%% @doc Reports that a sandbox stays here: its last state could not be saved, or it must not move.
+%% If this message is lost, the order is repeated, and the sandbox tries again.
 -spec stays(pid(), not_saved | forbidden, #state{}) -> #state{}.
 stays(Sandbox, Why, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of

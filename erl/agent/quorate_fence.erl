@@ -18,8 +18,8 @@
 %% may be hanging. If a process does not end within the stop budget, it sends nothing:
 %% {@link quorate_overrun} halts the virtual machine, or the member on this host kills it.
 %%
-%% Running sandboxes of mode `available' go on. The message is `fenced' then: all others have
-%% ended. Available ones that are starting or stopping end like strong ones.
+%% Sandboxes in mode `available' keep running. The message is `fenced' then: all others have
+%% ended. Available sandboxes that are starting or stopping are killed like strong sandboxes.
 %%
 %% The fence is linked to its agent. If the agent dies without handing over, nobody renews
 %% the lease, so the fence ends everything.
@@ -105,8 +105,8 @@ budget(Fence, Limit) -> tell(Fence, {budget, Limit}).
 -spec has_names(pid()) -> boolean().
 has_names(Fence) -> ask(Fence, has_names).
 
-%% @doc Ends everything that depends on the lease, and waits for it. Returns the group
-%% leaders of the sandboxes that go on.
+%% @doc Ends everything that depends on the lease, and waits for it. Returns the group leaders of
+%% the sandboxes that keep running.
 -spec end_leased(pid()) -> [pid()].
 end_leased(Fence) -> ask(Fence, end_leased).
 

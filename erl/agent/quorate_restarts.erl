@@ -3,8 +3,8 @@
 %% @doc Lets new sandboxes pass those of a lost worker. Pure.
 %%
 %% Orders for restarts come in batches. If a batch were carried out at once, its processes would
-%% fill the run queues and keep the processors of the host, and a new sandbox would wait for all
-%% of them. So while sandboxes are created here, restarts queue up, and begin in short turns:
+%% fill the run queues and occupy the CPUs of the host, and a new sandbox would wait for all of
+%% them. So while sandboxes are created here, restarts queue up, and begin in short turns:
 %%
 %% ```
 %%   new       |=|          |=|

@@ -22,7 +22,7 @@
 -define(ASKED_MAX, 64).
 
 -type mode() :: strong | available.
-%% A strong sandbox ends with the lease, an available one goes on.
+%% A strong sandbox ends with the lease, an available sandbox keeps running.
 -type box() :: #{id := quorate:id(), epoch := quorate:epoch(), mode := mode(),
                  sandbox := pid(), leader := pid(), child := pid() | undefined,
                  stopping := boolean(), lingers := boolean(),
@@ -34,7 +34,7 @@
 %% A member that waits for the start, and its number for the request.
 -type report() :: {started | ending(), {quorate:id(), quorate:epoch(), term()}}.
 -type ending() :: failed | stopped | handed_over.
-%% `stopped' means that the sandbox is not wanted any more, `handed_over' that it is to go on
+%% `stopped' means that the sandbox is not wanted any more, `handed_over' that it is to restart
 %% elsewhere.
 
 -record(table,
@@ -58,10 +58,10 @@ size(#table{boxes = Boxes}) ->
 mode_of(#{mode := available}) -> available;
 mode_of(_) -> strong.
 
-%% @doc Decides about an order to start. `replace' means that an older epoch still runs here
-%% and must end first. `surrender' means the same for an available sandbox that outlived its
-%% lease, whose state is to be kept. `take_over' means that the running sandbox goes on under
-%% the new epoch, because it has the epoch `Prior', which the new one follows.
+%% @doc Decides about an order to start. `replace' means that an older epoch still runs here and
+%% must end first. `surrender' means the same for an available sandbox that outlived its lease,
+%% whose state is to be kept. `take_over' means that the running sandbox keeps running under the
+%% new epoch, because it has the epoch `Prior', which the new one follows.
 -spec start(quorate:id(), quorate:epoch(), none | quorate:epoch(), table()) ->
           start | {replace | surrender | take_over, box()} | {report, report()} | nothing.
 start(Id, Epoch, Prior, #table{boxes = Boxes, ends = Ends}) ->
@@ -108,10 +108,10 @@ confirm(Id, Epoch, Now, #table{boxes = Boxes, ends = Ends} = Table) ->
              Table#table{ends = Ends#{Id => {Epoch, failed, not_running, Now}}}}
     end.
 
-%% @doc Decides about an order to stop a sandbox of this epoch or a lower one. A sandbox that
-%% is still starting can't be stopped in order, so it is killed. One that isn't here counts
-%% as ended: its order to start may still be in transit from the previous member, and arrive
-%% after the log has forgotten the sandbox.
+%% @doc Decides about an order to stop a sandbox of this epoch or a lower one. A sandbox that is
+%% still starting can't be stopped gracefully, so it is killed. A sandbox that isn't here counts
+%% as ended: its order to start may still be in transit from the previous member, and arrive after
+%% the log has forgotten the sandbox.
 -spec stop(quorate:id(), quorate:epoch(), integer(), table()) ->
           {stop | kill, box()} | {report, report(), table()} | nothing.
 stop(Id, Epoch, Now, #table{boxes = Boxes, ends = Ends} = Table) ->

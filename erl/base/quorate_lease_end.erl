@@ -3,10 +3,10 @@
 %% @doc The end of this node's lease, which every process reads without a message. The agent
 %% writes it whenever the lease changes.
 %%
-%% The time is that of the monotonic clock, which stands still while a machine is suspended.
-%% Until the agent has read its own clock afterwards, a lease that is over may seem to go on.
-%% So this says where to send, and whether a name was granted under the present lease, but
-%% never that something may run: the fence ends what may not.
+%% The time is that of the monotonic clock, which stands still while a machine is suspended. Until
+%% the agent has read its own clock afterwards, a lease that is over may seem valid. So this says
+%% where to send, and whether a name was granted under the present lease, but never that something
+%% may run: the fence ends what may not.
 -module(quorate_lease_end).
 
 -export([new/0, put/2, clear/0, is_ahead/0, left/0, has_granted/1]).

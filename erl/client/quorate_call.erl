@@ -3,9 +3,9 @@
 %% @doc Calls members within a deadline: first the one that this node is attached to, then
 %% the others that it knows.
 %%
-%% A `repeatable' call goes on to the next member whenever one is lost. A call that must run
-%% only `once' does so only while certainly nothing was sent. After that the outcome is
-%% unknown, and the answer is `{error, timeout}'.
+%% A `repeatable' call is retried at the next member whenever a member fails. A call that must run
+%% only `once' does so only while certainly nothing was sent. After that the outcome is unknown,
+%% and the answer is `{error, timeout}'.
 %%
 %% Calls name the cluster that this node is bound to. A member of another cluster refuses them,
 %% and counts as not reached.

@@ -34,14 +34,14 @@
 %% The tag of calls that are answered by way of an alias.
 -dialyzer({no_improper_lists, [from/2, ask_for_batches/1]}).
 
-%% So many calls at a time go alone.
+%% Up to this many concurrent calls are not batched.
 -define(ALONE_MAX, 4).
 %% Larger requests go alone, since they would be copied more often.
 -define(SMALL_BYTES, 8192).
 %% Calls in a message. The member takes 256.
 -define(BATCH_MAX, 64).
-%% After so many messages with one call the count is corrected: a caller that was killed has
-%% not counted its end.
+%% After this many messages with one call the count is corrected: a caller that was killed has not
+%% counted its end.
 -define(LONE_MAX, 100).
 
 -record(hold, {member :: node(), monitor :: reference(), probe :: reference(),

@@ -43,8 +43,8 @@ new(Ms, Now) ->
 caller_waits(#{ms := Ms, until := Until} = Wait, Now) ->
     Wait#{has_caller := true, until := min(Until, Now + Ms)}.
 
-%% @doc Returns `over', or the wait that goes on. `has_target': a connected node has a cluster
-%% that this node is going to join.
+%% @doc Returns `over', or the updated wait. `has_target': a connected node has a cluster that
+%% this node is going to join.
 -spec step(#{is_booting := boolean(), has_target := boolean()}, Now :: integer(), wait()) ->
           wait() | over.
 step(_, Now, #{since := Since, ms := Ms}) when Now >= Since + Ms + ?PROLONGED_MAX_MS ->

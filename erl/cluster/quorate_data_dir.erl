@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Chooses the data directory of this node's own member, and finds the owner of an
+%% @doc Chooses the data directory of this node's embedded member, and finds the owner of an
 %% existing one.
 %%
 %% The default directory contains the name of this node. If nodes get new names, for example
@@ -42,7 +42,7 @@ local(default) ->
 local(Dir) ->
     {durable, filename:join(Dir, "local")}.
 
-%% @doc Prepares the directory before the own member starts. Warns of unused data beside it,
+%% @doc Prepares the directory before the embedded member starts. Warns of unused data beside it,
 %% unless the user chose the directory.
 -spec prepare(file:filename_all()) -> ok.
 prepare(Dir) ->

@@ -1,9 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Says why a node has no cluster yet that creates anything, or another one than a node
-%% that it is connected to: who is there and who is missing, and what a person has to do. The
-%% member knows the other members; only the node knows the connected nodes that have not joined.
-%% Pure.
+%% @doc Explains why a node has no working cluster yet, or is in a different cluster than a
+%% connected node: which nodes are present or missing, and what an operator should do. The member
+%% knows the other members; only the node knows the connected nodes that have not joined. Pure.
 -module(quorate_formation_log).
 
 -export([new/0, next/4, is_waiting/1]).

@@ -242,7 +242,7 @@ seek([{Member, Address} | Others], Own, Mine) ->
             seek(Others, Own, Mine)
     end.
 
-%% The member is unjoined; or its cluster was merged before, and it has not heard that, or was
+%% The member is unjoined; or its cluster was merged before, and it doesn't know that yet, or was
 %% started on an old copy of its data. The target has the sandboxes.
 follow(#{mine := #{leads := true, phase := works}} = Plan) ->
     Attempt = attempt_of(erlang:system_time(millisecond), Plan),

@@ -1,13 +1,13 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Remembers which processes the cluster has found under names, so that the next call
-%% needs no question. Only what was found is remembered, never that there was nothing.
+%% @doc Caches the processes that were found under names, so that the next call needs no lookup.
+%% Misses are never cached.
 %%
-%% A name goes when its process ends or its node is lost, since this process monitors it. (Not
-%% those of a great many, since a monitor takes more memory than a name.) Of all names that
-%% were freed the member tells the agent, each time that it renews the lease (`names' in
-%% docs/internals/protocol.md). Such news make all that is remembered good for another term of the
-%% lease. So an answer is never older than that term.
+%% An entry is removed when its process exits or its node is lost, because this process monitors
+%% it. (Beyond a limit it doesn't, since a monitor takes more memory than an entry.) With each
+%% renewal of the lease, the member sends the agent all names that were unregistered (`names' in
+%% docs/internals/protocol.md). Each batch of these invalidations (`news') renews the cache for
+%% one lease period, so an entry is never staler than that.
 %%
 %% ```
 %%   caller --- round, find ------------> table, atomics
@@ -15,9 +15,9 @@
 %%     +------- remember -------> this process <--- news, attached, clear --- agent
 %% '''
 %%
-%% An answer may be on its way while news of a later change come in. The caller takes the
-%% number of the `round' before it asks. News begin another one, and what was asked in an
-%% earlier one is not remembered.
+%% A lookup's result may be in flight while an invalidation arrives. So the caller reads the
+%% `round' before it asks. Each batch of invalidations starts a new round, and results of earlier
+%% rounds are not cached.
 -module(quorate_name_cache).
 -behaviour(gen_server).
 
@@ -73,7 +73,7 @@ find(Name) ->
         error:badarg -> undefined % there is no such name, or no table now
     end.
 
-%% @doc Returns the round to be passed to {@link remember/4}. Call it before the question.
+%% @doc Returns the round to be passed to {@link remember/4}. Call it before the lookup.
 -spec round() -> round().
 round() ->
     case persistent_term:get(?MODULE, undefined) of
@@ -96,8 +96,8 @@ forget(Name) ->
         _ -> call({forget, Name})
     end.
 
-%% @doc Returns the index of the log until which all news have arrived; `none' if nothing is
-%% remembered on this node now.
+%% @doc Returns the index of the log up to which all invalidations have arrived; `none' if nothing
+%% is cached on this node now.
 -spec index() -> pos_integer() | none.
 index() ->
     case whereis(?MODULE) of
@@ -116,7 +116,7 @@ index() ->
 attached(Lease) ->
     gen_server:cast(?MODULE, {attached, Lease}).
 
-%% @doc Applies news. What is left is good for as many ms.
+%% @doc Applies invalidations. The remaining entries are valid for the given number of ms.
 -spec news(news(), non_neg_integer()) -> ok.
 news(News, Left) ->
     gen_server:cast(?MODULE, {news, News, erlang:monotonic_time(millisecond) + Left}).

@@ -32,9 +32,9 @@
 -define(AT_ONCE, 64).
 -define(CALL_MS, 5000).
 -define(RETRY_MS, 1000).
-%% After so many tries without an answer the lease has ended, and the name with it.
+%% After this many tries without an answer the lease has ended, and the name with it.
 -define(TRIES, 60).
-%% After so many tries no member can have the registration any more.
+%% After this many tries no member can have the registration any more.
 -define(EXPECTED_TRIES, 8).
 
 %% The fence, and its functions for a process that gets its first name or loses its last name.
@@ -47,7 +47,7 @@
                 waiting = queue:new() :: queue:queue(#item{}),
                 active = #{} :: #{reference() => #item{}}}).
 
-%% @doc Starts the name keeper. One that a previous agent left is ending.
+%% @doc Starts the name monitor. The monitor of a previous agent may still be exiting.
 -spec start_link(fence()) -> pid().
 start_link(Fence) ->
     case gen_server:start_link({local, ?SERVER}, ?MODULE, Fence,

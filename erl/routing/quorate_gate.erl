@@ -29,7 +29,7 @@
 %% The longest time for which a move waits for callers. One may be frozen, or was killed.
 -define(CALLERS_MAX_MS, 1000).
 -define(LOOK_MS, 1).
-%% A caller that was too late for the answer of admit/3 never uses its porter.
+%% A caller that was too late for the answer of admit/3 never uses its proxy.
 -define(PORTER_MS, 5000).
 
 %% @doc Enters for a call, if this node owns the sandbox or has a route to it. Then
@@ -79,7 +79,7 @@ send(Way, Pid, Message) ->
     _ = erlang:send(Pid, Message, [noconnect]),
     leave(Way).
 
-%% @doc Leaves without sending. A porter leaves when it is not used.
+%% @doc Leaves without sending. A proxy leaves when it is not used.
 -spec leave(way()) -> ok.
 leave({here, Counters}) -> quorate_node_table:count_callers(Counters, -1);
 leave({route, Route}) -> quorate_routes:leave(Route);

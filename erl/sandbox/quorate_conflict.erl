@@ -1,9 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Decides what becomes of a sandbox that runs twice (docs/guides/conflicts.md).
+%% @doc Resolves conflicts: sandboxes that run twice (docs/guides/conflicts.md).
 %%
-%% The duplicate is the one that doesn't own the sandbox by the log. It gives its last state,
-%% which is kept as a conflict copy, and ends. A policy decides which of the two states the
-%% sandbox goes on with:
+%% The duplicate is the instance that doesn't own the sandbox according to the log. It provides
+%% its last state, which is kept as a conflict copy, and is killed. A policy decides which of the
+%% two states wins:
 %%
 %% ```
 %%   duplicate --- last state ---> copy --- policy: registered ---> kept
@@ -13,10 +13,10 @@
 %%            writes the state that it begins with, and starts
 %% '''
 %%
-%% A module with this behaviour is a policy of your own. Its callback runs on the node where
-%% the sandbox is about to start, once both sides have ended, in a process with a time limit
-%% and a memory limit. If it crashes, hangs or returns anything else, the default policy
-%% decides, and the record of the conflict says so.
+%% A module with this behaviour is a custom policy. Its callback runs on the node where the
+%% sandbox is about to start, once both instances have stopped, in a process with a time limit and
+%% a memory limit. If it crashes, hangs or returns anything else, the default policy decides, and
+%% the record of the conflict says so.
 -module(quorate_conflict).
 
 -export([policy/1, decide/3, surrender/2, begin_with/2]).
@@ -37,8 +37,8 @@
                        recovered := {undefined | {ok, term()},
                                      undefined | quorate:version()}}.
 
-%% Decides which side goes on, or returns a merged state. `Registered' is the owner by the
-%% log, with its last acknowledged state.
+%% Decides which side wins, or returns a merged state. `Registered' is the owner by the log, with
+%% its last acknowledged state.
 -callback resolve(quorate:id(), Registered :: side(), Duplicate :: side()) ->
     registered | duplicate | {merge, State :: term()}.
 
@@ -149,7 +149,7 @@ stored(#{state := undefined}) -> undefined.
 given(undefined) -> undefined;
 given(State) -> {ok, State}.
 
-%% Internals: beginning anew
+%% Internals: restoring
 
 record(Id, Copy) ->
     Rows = again(copies, [Id], until(?RESTORE_MS)),
@@ -211,8 +211,7 @@ chosen(Wanted, State) ->
         duplicate -> {value, State}
     end.
 
-%% The callback is code of the user: it may crash, hang or fill the memory, and this node
-%% must go on.
+%% The callback is user code: it may crash, hang or fill the memory, and must not harm this node.
 bounded(Module, Id, Owner, Other) ->
     {Pid, Ref} = spawn_opt(?MODULE, call, [Module, Id, Owner, Other],
                            [monitor, {max_heap_size, #{size => ?CALLBACK_HEAP_WORDS, kill => true,
@@ -251,7 +250,7 @@ is_needless(#{about := #{guest := _}}, #{state := Same}, {value, Same}, #{state 
     true;
 is_needless(_, _, _, _) -> false.
 
-%% Keeps the acknowledged state of the owner as a copy if another one replaces it.
+%% Keeps the acknowledged state of the owner as a copy if another state replaces it.
 keep_registered(registered, _, _, _) ->
     ok;
 keep_registered(_, _, _, #{state := undefined}) ->

@@ -1,10 +1,10 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Asks a module of the user's whether a sandbox may move to another worker now: the option
+%% @doc Asks a callback module whether a sandbox may move to another worker now: the option
 %% `allow_move' of the sandbox.
 %%
 %% The sandbox stays unless the answer is `true'. The callback runs on the worker that has the
-%% sandbox, in a process of its own with a time limit and a memory limit, since callers wait
-%% meanwhile, and this node must go on whatever it does.
+%% sandbox, in a process of its own with a time limit and a memory limit, since callers are
+%% waiting, and it must not harm this node.
 -module(quorate_move_policy).
 
 -export([ask/3]).

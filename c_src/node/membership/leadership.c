@@ -49,7 +49,7 @@ static void leadership_begin(struct node *node, struct request *request)
         fail_with_atom(node, request, "not_up");
         return;
     }
-    leadership_turn(node); /* who asked before may not have been told yet */
+    leadership_turn(node); /* an earlier caller may still be waiting */
     consensus_news(node)->has_transfer_failed = false;
     rv = consensus_transfer(node, member->id);
     if (rv != 0) {

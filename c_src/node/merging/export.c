@@ -19,7 +19,7 @@ struct taking {
     bool is_of_copy;  /* whose versions are not those of the sandbox */
 };
 
-/* Appends `{ok, Record, Epoch`, of a tuple with so many further elements. */
+/* Appends `{ok, Record, Epoch`, of a tuple with this many further elements. */
 static void put_sandbox(struct buf *result, const struct sandbox *sandbox,
                         uint32_t further)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Sandboxes of a cluster that has gone over into this one start where they
- * were, if they can. Otherwise all of them would pile up on the workers that
- * were here first, since their own one attaches a moment after they came. */
+ * Starts the sandboxes of a merged cluster on their previous workers, if
+ * possible. Otherwise they would all pile up on the target cluster's workers,
+ * because their previous workers attach only a moment after the merge. */
 #include "etf/reader.h"
 #include "node/scheduling/internal.h"
 #include "registry/conflict_copies.h"
@@ -9,8 +9,8 @@
 
 enum { AWAITED_MS = 1500 }; /* a worker, after its cluster was admitted */
 
-/* Returns the `worker` in what a copy is about (node/merging/target.c); empty:
- * there is none. */
+/* Returns the `worker` in a conflict copy's `about` map
+ * (node/merging/target.c); empty: there is none. */
 static struct bytes worker_in(struct bytes about)
 {
     struct etf_reader reader;
@@ -30,7 +30,7 @@ static struct bytes former_worker(const struct node *node,
     const struct copy *copy =
         registry_restoring(&node->machine.registry, sandbox);
 
-    /* After a start that has failed, any worker is as good. */
+    /* After a failed start, any worker will do. */
     return copy != NULL && copy->kind == COPY_MOVES &&
                    sandbox->epoch == sandbox->birth
                ? worker_in(copy->about)

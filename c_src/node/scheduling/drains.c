@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Moves the sandboxes of drained workers to others, a few at a time: first by
  * priority, then by age; pinned ones last. The log has the state of the drain,
- * so that the next leader goes on with it. What has no place stays, and is
- * tried again.
+ * so that the next leader continues it. Sandboxes that fit nowhere stay, and
+ * are retried.
  *
  * A leader that was started by a drained node first hands the leadership over,
- * since that node is about to end. */
+ * since that node is about to stop. */
 #include "base/err.h"
 #include "node/scheduling/internal.h"
 
 enum {
     LOOK_MS = 10,
     OUT_MAX = 4,         /* moves from a worker at a time */
-    TRIED_MAX = 16,      /* sandboxes of a worker in one look */
+    TRIED_MAX = 16,      /* sandboxes of a worker per scan */
     LOOKED_MAX = 100000, /* the same, that are only compared */
     NO_PLACE_MS = 1000,  /* until another attempt */
     STAYED_MS = 5000,    /* the same, after one that could not be saved */
@@ -69,7 +69,7 @@ static struct sandbox *next_to_leave(const struct node *node,
     return first;
 }
 
-/* Proposes the move of a sandbox, or puts it off. */
+/* Proposes the move of a sandbox, or postpones it. */
 static bool move_away(struct node *node, const struct worker *worker,
                       struct sandbox *sandbox)
 {

@@ -5,7 +5,7 @@
  *
  * The same planner chooses as for the moves of the rebalancer. After each
  * choice the copies are as if the sandboxes had moved. Several turns of the
- * loop share the work, and a change of the workers begins it anew. */
+ * loop share the work, and a change of the workers restarts it. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -126,7 +126,7 @@ static bool allows(void *arg, uint64_t sandbox, size_t to)
 }
 
 /* Chooses all moves from a worker, since its sandboxes may be gone in the next
- * turn. Returns how often it has looked at one. */
+ * turn. Returns the number of sandboxes examined. */
 static uint32_t choose_from(struct node *node, struct dry_run *run,
                             size_t source, uint32_t limit)
 {
@@ -196,7 +196,7 @@ static void answer(struct node *node, struct request *request, bool is_whole)
     buf = result_begin(node);
     results_put_ok_tuple(buf, 2);
     etf_put_map(buf, 7);
-    /* People may have several plans. */
+    /* Several callers may be planning at once. */
     put_number(buf, "plan", rng_next(&node->rng) >> 16);
     etf_put_atom(buf, "moves");
     if (run->move_count > 0) {
@@ -239,7 +239,7 @@ void dry_run_turn(struct node *node)
     request = LIST_ENTRY(run->requests.next, struct request, queue);
     limit = limit_of(request);
     if (run->request != request->number) {
-        clear(run); /* the caller of another one is gone */
+        clear(run); /* the caller of another plan is gone */
         run->request = request->number;
         if (begin(node, run) != 0) {
             clear(run);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A worker refuses to start a sandbox if it has no memory, processor or slot
- * left at that moment (quorate_admission.erl). That is no failure: the sandbox
- * goes to the next worker at once. The refusing one gets nothing for a second,
- * whose sandboxes would only be refused, too. */
+ * A worker refuses to start a sandbox if it has no memory, CPU or slot left at
+ * that moment (quorate_admission.erl). That is no failure: the sandbox goes to
+ * the next worker at once. The refusing worker is skipped for a second, since
+ * it would refuse other sandboxes too. */
 #include "etf/reader.h"
 #include "io/sys.h"
 #include "node/scheduling/internal.h"

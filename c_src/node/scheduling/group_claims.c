@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Sandboxes with a group or with custom resources that were proposed for a
- * worker, and don't have it yet. Others that are placed meanwhile must know. */
+ * worker, but not yet applied. Placements made in between must count them. */
 #include "base/mem.h"
 #include "node/scheduling/internal.h"
 

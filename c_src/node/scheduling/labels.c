@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The labels of the workers, as sets of rows. Workers can have a great many
- * different ones, so only those with a key that a sandbox names are looked
- * at. */
+ * The labels of the workers, as sets of rows. Workers can have very many
+ * labels, so only keys that a sandbox uses are indexed. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Carries out plans of moves (dry_run.c), and pauses all moves that are made
- * for an even load.
+ * Carries out plans of moves (dry_run.c), and pauses rebalancing.
  *
  *   waiting ──RELOCATE──▶ moving ──▶ moved, or left where it is
  *      └──▶ outdated: the sandbox has ended, or another owner, since the plan
  *
  * A plan says where each sandbox is to be, so after a change of the leader the
- * same call is repeated, and the next leader goes on. */
+ * same call is repeated, and the next leader continues. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -18,7 +17,7 @@
 enum {
     LOOK_MS = 10,
     ANSWER_MS = 150,   /* before the deadline of a call */
-    REFUSED_MS = 5000, /* until a worker without room is given up */
+    REFUSED_MS = 5000, /* until a worker without capacity is given up */
     AHEAD_MAX = 256,   /* waiting moves that are looked at, since others may not
                           begin yet */
 };
@@ -30,7 +29,8 @@ struct planned_move {
     struct bytes id;
     struct bytes to;
     uint64_t epoch;
-    uint64_t refused_ms; /* since when the worker has no room; 0: it has */
+    uint64_t
+        refused_ms; /* since when the worker lacks capacity; 0: it doesn't */
     enum outcome outcome;
 };
 

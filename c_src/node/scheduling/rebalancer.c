@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Evens out the load of the workers. placement/planner.h chooses the moves, a
+ * Rebalances the load of the workers. placement/planner.h chooses the moves, a
  * few at a time, and looks at one worker in a turn. They are carried out as
  * those of a drain.
  *
  *   calm ──▶ plan ──RELOCATE, ...──▶ applied ──▶ the next plan ... ──▶ even
  *
- * Nothing begins while workers come and go, are drained, or have just been
- * lost: their sandboxes come first. Nor does it in a pause, beside a plan
- * (plans.c), or unasked while a voter is out of reach. */
+ * No move starts while workers are joining, leaving, draining or failing over,
+ * since their sandboxes come first. Neither does one start during a pause or a
+ * plan (plans.c). Automatic moves also wait while a voter is unreachable. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -106,8 +106,8 @@ static void refresh(struct node *node)
     }
 }
 
-/* Returns whether a worker has less than half of its part: it is new, or the
- * last leader was lost while it got its part. */
+/* Returns whether a worker has less than half of its share: it is new, or the
+ * last leader failed while filling it. */
 static bool has_joined(const struct registry *registry,
                        const struct worker *worker)
 {
@@ -153,7 +153,7 @@ static void tell_joined(const struct node *node, struct planner *planner)
     }
 }
 
-/* Returns whether a sandbox may move without being asked for. One without
+/* Returns whether a sandbox may be moved automatically. A sandbox without
  * checkpoints would lose what it has in memory. */
 static bool may_move(const struct node *node, const struct sandbox *sandbox)
 {
@@ -238,8 +238,8 @@ static void look_at(struct node *node, size_t source)
     }
 }
 
-/* Behind a cut there may be workers that are about to lose their leases, and
- * each move needs a majority of replicas. */
+/* Beyond a partition there may be workers that are about to lose their leases,
+ * and each move needs a majority of replicas. */
 static bool is_partitioned(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
@@ -410,7 +410,7 @@ static void needs_rebalancing(struct node *node, struct request *request)
     request_finish(node, request);
 }
 
-/* Also the sandboxes that don't move by themselves. */
+/* Includes sandboxes that are not rebalanced automatically. */
 static void rebalance(struct node *node, struct request *request)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;

@@ -130,7 +130,7 @@ static uint64_t asked_for(const struct resource *resource)
     return resource == NULL ? 0 : resource->asked;
 }
 
-/* Takes the column of the resource that wasn't asked for longest. */
+/* Evicts the least recently used column. */
 static void give_column(struct worker_table *table, struct resource *resource)
 {
     struct resource **columns = table->resources.columns;

@@ -4,8 +4,8 @@
  * before it. Ten thousand restarts at once would delay it for seconds.
  *
  * Restarts come in batches: the next one begins when most of the last one have
- * started. One by one they would need several times as much processor time,
- * since each would have its own log entries, flushes and messages.
+ * started. One by one they would need several times as much CPU time, since
+ * each would have its own log entries, fsyncs and messages.
  *
  * A batch has 128 sandboxes for each worker. While clients create sandboxes,
  * its size follows the time that these need (placement/restart_window.h), but
@@ -13,9 +13,9 @@
  * more. The total limit is IN_ALL_MAX.
  *
  * While creations follow each other closely, even small batches without a pause
- * take all processor time that is left, and each step of a creation waits for a
- * processor. Then a batch begins every PERIOD_MS, and has at least PACED for
- * each worker. The agents spread it over that time (quorate_restarts.erl).
+ * take all CPU time that is left, and each step of a creation waits for a CPU.
+ * Then a batch begins every PERIOD_MS, and has at least PACED for each worker.
+ * The agents spread it over that time (quorate_restarts.erl).
  *
  * Only recent starts count (YOUNG_MS). A start that takes longer waits for
  * something of its own, and delays nobody. Creations whose worker was lost are

@@ -43,7 +43,7 @@ static void answer_left(struct node *node, struct request *request,
     buf_close(&ids);
 }
 
-/* Answers a call for a drain that is over. */
+/* Answers the caller of a finished drain. */
 static void look_at(struct node *node, struct request *request)
 {
     const struct worker *worker =

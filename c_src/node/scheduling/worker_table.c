@@ -83,7 +83,7 @@ static int grow(struct worker_table *table)
     }
     rv = placement_places_resize(&table->labels.places, room);
     rv = rv == 0 ? placement_places_resize(&table->claims, room) : rv;
-    /* There and back: the memory stays. */
+    /* Shrinking keeps the memory. */
     rv = rv == 0 ? placement_workers_resize(&table->figures, room) : rv;
     rv = rv == 0 ? placement_workers_resize(&table->figures, count) : rv;
     if (rv == 0) {
@@ -171,7 +171,7 @@ static void write_row(struct node *node, struct worker *worker,
     }
     table->starting_count += row->is_starting;
     table->lacking_count += row->lacks_code;
-    /* Whether a starting one is ready depends on the sandbox: demands.c. */
+    /* Whether a starting worker is ready depends on the sandbox: demands.c. */
     figures.is_ready |= row->is_starting;
     figures.domain = table->figures.rows[note->row].domain;
     memcpy(figures.custom_free, table->figures.rows[note->row].custom_free,
