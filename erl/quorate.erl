@@ -33,6 +33,8 @@
 -export([replicate_state/1, replicate_state/2, replicate_state/3,
          replicate_state/4, recover_state/1, recover_state/2, get_state/1,
          delete_state/2, replicas/0, replicas/1]).
+-export([schedule_checkpoints/2, checkpoint_now/1, checkpoint_now/2]).
+-export([resolve_registry_conflicts/0, resolve_registry_conflicts/1]).
 -export([epoch/0, sandbox_id/0, check_epoch/2]).
 -export([register_name/2, whereis_name/1, unregister_name/1, send/2]).
 -export([register/3, unregister/2, whereis/1, whereis/2, lookup/1, lookup/2,
@@ -56,7 +58,8 @@
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
-              checkpoint/0, log_levels/0, plan/0, plan_result/0, time_limit/0, opts/1]).
+              checkpoint/0, difference/0,
+              log_levels/0, plan/0, plan_result/0, time_limit/0, opts/1]).
 
 -import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
 -import(quorate_input, [id/1, options/1]).
@@ -138,6 +141,10 @@
                       status := kept | restoring, about := map() | undefined,
                       outcome := map() | undefined}.
 %% `epoch' is the epoch that wrote the state; `time' is Unix time in seconds.
+-type difference() :: #{kind := duplicate | unregistered | missing | wrong_pid | dead_name
+                              | unchecked,
+                        worker := node(), id => id(), epoch => epoch(), name => name()}.
+%% See {@link resolve_registry_conflicts/0}.
 -type name() :: term().
 -type sandbox_name() :: {quorate_sandbox, any_id(), pos_integer()}.
 %% The name of a sandbox, from {@link via/2}. It can't be registered.
@@ -157,7 +164,7 @@
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
                 | {holds_states, pos_integer()}
                 | unsupported | io | corrupt | nomem
-                | {ended, term()}.
+                | {ended, term()} | {checkpoint_failed, term()}.
 -type result(Value) :: {ok, Value} | {error, reason()}.
 
 %% @doc Returns the release of the member that this node is attached to, such as `<<"0.1.0">>'.
@@ -503,6 +510,28 @@ get_state(Id) -> read(state_replicator, get_state, [id(Id)]).
 -spec delete_state(any_id(), epoch()) -> ok | {error, reason()}.
 delete_state(Id, Epoch) -> quorate_writer:delete(id(Id), Epoch).
 
+%% @doc Turns on the periodic checkpoints of a sandbox, or changes them, while it keeps running.
+%% `Checkpoint' replaces the option `checkpoint' as a whole.
+%%
+%% ```
+%%   ok = quorate:schedule_checkpoints(cart, #{interval => 5000}).
+%% '''
+-spec schedule_checkpoints(any_id(), opts(checkpoint())) -> ok | {error, reason()}.
+schedule_checkpoints(Id, Checkpoint) -> change_sandbox(Id, #{checkpoint => Checkpoint}).
+
+%% @equiv checkpoint_now(Id, #{})
+-spec checkpoint_now(any_id()) -> ok | {error, reason()}.
+checkpoint_now(Id) -> checkpoint_now(Id, #{}).
+
+%% @doc Takes a checkpoint of a sandbox. `ok' means that a majority of its replicas has a state
+%% with all calls that the sandbox had answered before this call. A sleeping sandbox is not woken.
+%% The sandbox's servers can't call this function, since they have to be free to answer; they use
+%% {@link replicate_state/1}. Errors: `not_found', `{badarg, no_checkpoint}' (it has no periodic
+%% checkpoints), `busy' (it is starting or moving), `{checkpoint_failed, Reason}'.
+-spec checkpoint_now(any_id(), opts(#{timeout => time_limit()})) -> ok | {error, reason()}.
+checkpoint_now(Id, Options) ->
+    with_options(Options, fun(Map) -> quorate_checkpointer:now(id(Id), Map) end).
+
 %% @doc Returns, for each member, how many states it stores, and how many of these are fully
 %% replicated.
 -spec replicas() -> [map()] | {error, reason()}.
@@ -842,6 +871,28 @@ discard_copies(Id) -> once(conflict_resolver, discard_copies, [id(Id)], ?TIMEOUT
 -spec resolve_duplicate_sandboxes(any_id()) -> ok | {error, reason()}.
 resolve_duplicate_sandboxes(Id) ->
     repeatable(conflict_resolver, resolve_duplicate_sandboxes, [id(Id)], ?TIMEOUT_MS).
+
+%% @equiv resolve_registry_conflicts(#{})
+-spec resolve_registry_conflicts() -> result([difference()]).
+resolve_registry_conflicts() -> resolve_registry_conflicts(#{}).
+
+%% @doc Compares what all workers run with the registry, resolves each difference, and returns the
+%% differences: normally none, and at most 1,000 for each worker. Workers are also compared
+%% automatically whenever they attach to a member.
+%%
+%% ```
+%%   duplicate      another worker or epoch owns the id: stopped, with a conflict copy
+%%   unregistered   the registry has no such sandbox: stopped
+%%   missing        the worker doesn't run its sandbox: restarted with its state
+%%   wrong_pid      the registry has another pid: corrected
+%%   dead_name      the process of a name has exited: the name is freed
+%%   unchecked      the worker didn't answer in time
+%% '''
+-spec resolve_registry_conflicts(opts(#{timeout => time_limit()})) -> result([difference()]).
+resolve_registry_conflicts(Options) ->
+    with_options(Options, fun(Map) ->
+        once(consistency_manager, resolve_registry_conflicts, [Map], timeout(Map))
+    end).
 
 %% @doc Returns the worker on which a sandbox with these resources would be placed. Errors:
 %% `no_capacity'.

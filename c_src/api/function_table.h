@@ -41,6 +41,13 @@
         A(WORKER, LABELS), 0)                                                  \
     ONE(CHANGE_SANDBOX, 3, QUORATE, "change_sandbox", 2, LEADER, SANDBOX,      \
         A(ID, OPTIONS), CHANGE_OPTIONS)                                        \
+    /* CHANGE_SANDBOX with the option `checkpoint`. */                         \
+    ONE(SCHEDULE_CHECKPOINTS, 3, CHECKPOINTER, "schedule_checkpoints", 2,      \
+        LEADER, SANDBOX, A(ID, CHECKPOINT), 0)                                 \
+    BOTH(CHECKPOINT_NOW, 4, CHECKPOINTER, "checkpoint_now", 1, READ, SANDBOX,  \
+         A(ID), API_OPTION_TIMEOUT, A(ID, OPTIONS))                            \
+    BOTH(RESOLVE_REGISTRY, 4, CONSISTENT, "resolve_registry_conflicts", 0,     \
+         READ, SANDBOX, A(0), API_OPTION_TIMEOUT, A(OPTIONS))                  \
     ONE(NEEDS_REBALANCING, 3, REBALANCER, "needs_rebalancing", 0, LEADER,      \
         READ, A(0), 0)                                                         \
     ONE(REBALANCE_CLUSTER, 3, REBALANCER, "rebalance_cluster", 0, LEADER,      \

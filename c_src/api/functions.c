@@ -10,16 +10,17 @@
         .data = (const uint8_t *)(text), .size = sizeof(text) - 1 \
     }
 
-#define QUORATE    NAME("quorate")
-#define MANAGER    NAME("quorum_manager")
-#define PARTITION  NAME("partition_detector")
-#define CONSISTENT NAME("consistency_manager")
-#define REPLICATOR NAME("state_replicator")
-#define SELECTOR   NAME("node_selector")
-#define RESOLVER   NAME("conflict_resolver")
-#define HEALTH     NAME("health_checker")
-#define MERGER     NAME("cluster_merger")
-#define REBALANCER NAME("load_rebalancer")
+#define QUORATE      NAME("quorate")
+#define MANAGER      NAME("quorum_manager")
+#define PARTITION    NAME("partition_detector")
+#define CONSISTENT   NAME("consistency_manager")
+#define REPLICATOR   NAME("state_replicator")
+#define SELECTOR     NAME("node_selector")
+#define RESOLVER     NAME("conflict_resolver")
+#define HEALTH       NAME("health_checker")
+#define CHECKPOINTER NAME("state_checkpointer")
+#define MERGER       NAME("cluster_merger")
+#define REBALANCER   NAME("load_rebalancer")
 
 #define CREATE_OPTIONS                                                      \
     (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |            \
@@ -36,35 +37,36 @@
 #define LIST_OPTIONS \
     (READ_OPTIONS | API_OPTION_LIMIT | API_OPTION_AFTER | API_OPTION_WORKER)
 
-#define ID        API_ARG_ID
-#define SPEC      API_ARG_SPEC
-#define EPOCH     API_ARG_EPOCH
-#define STATE     API_ARG_STATE
-#define TERM      API_ARG_NAME
-#define PID       API_ARG_PID
-#define META      API_ARG_META
-#define RESOURCES API_ARG_RESOURCES
-#define OPTIONS   API_ARG_OPTIONS
-#define NODE      API_ARG_NODE
-#define NODES     API_ARG_NODES
-#define WORKER    API_ARG_WORKER
-#define LABELS    API_ARG_LABELS
-#define TOPIC     API_ARG_TOPIC
-#define REFERENCE API_ARG_REFERENCE
-#define MFA       API_ARG_MFA
-#define COPY      API_ARG_COPY
-#define ABOUT     API_ARG_ABOUT
-#define PART      API_ARG_PART
-#define LEVEL     API_ARG_LEVEL
-#define PLAN      API_ARG_PLAN
-#define PERIOD    API_ARG_PERIOD
-#define GUEST     API_ARG_GUEST
-#define CLUSTER   API_ARG_CLUSTER
-#define RECORD    API_ARG_RECORD
-#define COUNT     API_ARG_COUNT
-#define WARDS     API_ARG_WARDS
-#define SEEN      API_ARG_SEEN
-#define IDENTITY  API_ARG_IDENTITY
+#define ID         API_ARG_ID
+#define SPEC       API_ARG_SPEC
+#define EPOCH      API_ARG_EPOCH
+#define STATE      API_ARG_STATE
+#define TERM       API_ARG_NAME
+#define PID        API_ARG_PID
+#define META       API_ARG_META
+#define RESOURCES  API_ARG_RESOURCES
+#define OPTIONS    API_ARG_OPTIONS
+#define NODE       API_ARG_NODE
+#define NODES      API_ARG_NODES
+#define WORKER     API_ARG_WORKER
+#define LABELS     API_ARG_LABELS
+#define TOPIC      API_ARG_TOPIC
+#define REFERENCE  API_ARG_REFERENCE
+#define MFA        API_ARG_MFA
+#define COPY       API_ARG_COPY
+#define ABOUT      API_ARG_ABOUT
+#define PART       API_ARG_PART
+#define LEVEL      API_ARG_LEVEL
+#define PLAN       API_ARG_PLAN
+#define PERIOD     API_ARG_PERIOD
+#define GUEST      API_ARG_GUEST
+#define CLUSTER    API_ARG_CLUSTER
+#define RECORD     API_ARG_RECORD
+#define COUNT      API_ARG_COUNT
+#define WARDS      API_ARG_WARDS
+#define SEEN       API_ARG_SEEN
+#define CHECKPOINT API_ARG_CHECKPOINT
+#define IDENTITY   API_ARG_IDENTITY
 
 #define A(...)      \
     {               \

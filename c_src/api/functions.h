@@ -58,8 +58,9 @@ enum api_argument {
     API_ARG_RECORD,
     API_ARG_COUNT,
     API_ARG_WARDS,
-    API_ARG_SEEN,     /* a version of a state: {Epoch, Seq} */
-    API_ARG_IDENTITY, /* of a member, as in its file */
+    API_ARG_SEEN,       /* a version of a state: {Epoch, Seq} */
+    API_ARG_CHECKPOINT, /* as the option of that name */
+    API_ARG_IDENTITY,   /* of a member, as in its file */
 };
 
 /* Keys of options maps, as bits: which ones a function takes. */

@@ -148,6 +148,39 @@ static int take_period(struct bytes raw, struct api_request *request,
     return 0;
 }
 
+static bool is_checkpoint_pair(struct etf_reader *reader)
+{
+    struct bytes atom;
+    uint64_t interval_ms;
+
+    if (etf_take_atom(reader, "interval")) {
+        return etf_read_u64(reader, &interval_ms) == 0 && interval_ms > 0 &&
+               interval_ms <= UINT32_MAX;
+    }
+    return etf_take_atom(reader, "callback") &&
+           (etf_take_atom(reader, "get_state") ||
+            (etf_read_tuple_of(reader, 2) == 0 &&
+             etf_read_atom(reader, &atom) == 0 &&
+             etf_read_atom(reader, &atom) == 0));
+}
+
+/* Reads `manual`, or #{interval => Ms, callback => {M, F}}. A worker that can't
+ * read it would fail each later start of the sandbox. */
+static int take_checkpoint(struct bytes raw, struct api_request *request,
+                           struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    uint32_t pairs = 0;
+    bool is_valid = etf_take_atom(&reader, "manual") ||
+                    (etf_read_map(&reader, &pairs) == 0 && pairs <= 2);
+
+    for (uint32_t i = 0; is_valid && i < pairs; i++) {
+        is_valid = is_checkpoint_pair(&reader);
+    }
+    request->meta = raw;
+    return is_valid ? 0 : arguments_fail(reason, "checkpoint");
+}
+
 static int take_of_guest(struct bytes raw, enum api_argument argument,
                          struct api_request *request, struct buf *reason)
 {
@@ -233,6 +266,8 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_WARDS:
     case API_ARG_SEEN:
         return take_of_guest(raw, argument, request, reason);
+    case API_ARG_CHECKPOINT:
+        return take_checkpoint(raw, request, reason);
     case API_ARG_IDENTITY:
         return take_binary(raw, "identity", &request->identity, reason);
     case API_ARG_NONE:

@@ -68,7 +68,8 @@ struct api_request {
     struct bytes name; /* raw, REGISTER, UNREGISTER, WHEREIS, LOOKUP;
                           NAMES: those after it, or empty */
     struct bytes pid;  /* raw, REGISTER, UNREGISTER, SUBSCRIBE */
-    struct bytes meta; /* raw, REGISTER, KEEP_COPY, RESTORED, LABEL_WORKER */
+    struct bytes meta; /* raw, REGISTER, KEEP_COPY, RESTORED, LABEL_WORKER,
+                          SCHEDULE_CHECKPOINTS */
 
     uint64_t copy;         /* COPY, RESTORE_COPY, DISCARD_COPY, RESTORED */
     enum copy_restore how; /* RESTORE_COPY */

@@ -19,6 +19,7 @@
 %%
 %% ```
 %%   quorate_agent_leaving   hands over everything, and gives the lease back
+%%   quorate_agent_surveys   answers questions of members
 %%   quorate_agent_starts    starts sandboxes
 %%   quorate_agent_stops     has them stop or move
 %%   quorate_agent_lease     keeps the lease
@@ -48,8 +49,9 @@
 
 -define(CALL_MS, 5000).
 -define(FORGET_MS, 60000).
--define(PARTS, [quorate_agent_leaving, quorate_agent_starts, quorate_agent_stops,
-                quorate_agent_lease, quorate_agent_ends, quorate_agent_reports]).
+-define(PARTS, [quorate_agent_leaving, quorate_agent_surveys, quorate_agent_starts,
+                quorate_agent_stops, quorate_agent_lease, quorate_agent_ends,
+                quorate_agent_reports]).
 
 -type arguments() :: #{own := node() | undefined, others := [node()], capacity := map(),
                        max_load := quorate_admission:max_load()}.
@@ -246,6 +248,8 @@ from_member(options, #{id := Id, epoch := Epoch, options := Options}, State) ->
     State;
 from_member(running, #{incarnation := I, id := Id}, State) ->
     quorate_agent_reports:tell_running(I, Id, State);
+from_member(ask, {_, _, _, _} = Question, State) ->
+    quorate_agent_surveys:asked(Question, State);
 from_member(confirm, #{id := Id, epoch := Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State);
 from_member(Kind, Body, State)
@@ -293,6 +297,8 @@ from_node(forget, #state{table = Table} = State) ->
     State#state{table = quorate_sandbox_table:forget(quorate_os:clock(), Table)};
 from_node(leave_overdue, #state{leave_until = Until} = State) when Until =/= undefined ->
     quorate_agent_leaving:overdue(State);
+from_node({survey, Request}, State) ->
+    quorate_agent_surveys:handle(Request, State);
 from_node({drain, Drain, stop_accepting}, #state{drain = Drain} = State) ->
     quorate_agent_leaving:stop_accepting(State);
 from_node({'EXIT', Drain, Reason}, #state{drain = Drain} = State) ->

@@ -32,10 +32,13 @@ start_link(Boxes, Until) ->
 -spec run(pid(), [quorate_sandbox_table:box()], integer()) -> ok.
 run(Agent, Boxes, Until) ->
     Since = erlang:monotonic_time(millisecond),
-    ok = await_current_work(Boxes, Since + ?QUICK_MS, Since + (Until - Since) div 3),
+    %% Sandboxes that are held have saved everything, and must not run again.
+    IsHeld = quorate_hold:await(),
+    _ = IsHeld orelse await_current_work(Boxes, Since + ?QUICK_MS,
+                                         Since + (Until - Since) div 3),
     Agent ! {drain, self(), stop_accepting},
     Children = receive {accepts_none, Rest} -> children(Rest) end,
-    case length(Children) > 1 andalso is_last_worker()
+    case length(Children) > 1 andalso not IsHeld andalso is_last_worker()
         andalso quorate_handover:quiesce(Children, Since + 3 * (Until - Since) div 4) of
         ok -> exit(quiesced);
         _ -> ok

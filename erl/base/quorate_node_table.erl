@@ -27,7 +27,7 @@
 -export([new/0, members/0, put_members/1, add/4, delete/2, list/0, context/1,
          put_child/4, delete_child/2, child/1]).
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
--export([put_unsaved/2, is_unsaved/1]).
+-export([put_unsaved/2, is_unsaved/1, sandbox/1]).
 -export([cluster/0, put_cluster/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
@@ -150,6 +150,14 @@ child(AnyId) ->
             end;
         error ->
             error
+    end.
+
+%% @doc Returns the process that runs a sandbox on this node, and the epoch.
+-spec sandbox(quorate:any_id()) -> {ok, pid(), quorate:epoch()} | error.
+sandbox(AnyId) ->
+    case [Row || {ok, Id} <- [id(AnyId)], Row <- lookup({id, Id})] of
+        [{_, Epoch, _, Sandbox, _}] -> {ok, Sandbox, Epoch};
+        [] -> error
     end.
 
 -spec list() -> [row()].

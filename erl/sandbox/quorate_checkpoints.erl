@@ -220,18 +220,18 @@ answer(Served, superseded, #checkpoints{id = Id, epoch = Epoch}) ->
     ok = reply(Done, ok),
     Again;
 answer(Served, {error, Reason}, _) ->
-    ok = reply(Served, {error, for_caller(Reason)}),
+    ok = reply(Served, for_caller(Reason)),
     [];
 answer(Served, _, _) ->
     ok = reply(Served, ok),
     [].
 
 for_caller({Class, _, _} = Exception) when Class =:= error; Class =:= exit; Class =:= throw ->
-    {checkpoint_failed, quorate_reason:short(Exception)};
+    {error, {checkpoint_failed, quorate_reason:short(Exception)}};
 for_caller({restarting, _}) ->
-    busy;
+    {error, busy};
 for_caller(Reason) ->
-    Reason.
+    {error, Reason}.
 
 reply(Waiters, Reply) ->
     lists:foreach(fun({From, _, _}) -> gen_server:reply(From, Reply) end, Waiters).

@@ -12,7 +12,7 @@
 %% messages `{{quorate_freeze, _, _}, ok}' afterwards, which it has to ignore.
 -module(quorate_freeze).
 
--export([new/0, pids/1, is_held/2, add/3, turn/4, call/5, mail/2, thaw/1]).
+-export([new/0, pids/1, is_held/2, add/3, turn/4, call/3, mail/2, thaw/1]).
 
 -export_type([freeze/0, turn/0]).
 
@@ -57,19 +57,17 @@ turn(Pids, Turn, {await, Until}, Freeze) ->
 turn(Pids, Turn, {nowait, Until}, Freeze) ->
     {ok, start_turns(Pids, Turn, Until, collect(0, Freeze))}.
 
-%% @doc Calls a held supervisor, like `gen_server:call/3'. The supervisor is suspended again
+%% @doc Calls a suspended supervisor, like `gen_server:call/3'. The supervisor is suspended again
 %% right after its reply.
--spec call(pid(), term(), timeout(), Until :: integer(), freeze()) -> term().
-call(Pid, Request, Timeout, Until, #freeze{held = Held}) when is_map_key(Pid, Held) ->
+-spec call(pid(), term(), Until :: integer()) -> term().
+call(Pid, Request, Until) ->
     Id = gen_server:send_request(Pid, Request),
     _ = exclusive_turn(Pid, #{self() => true}, unanswered(suspend), Until),
-    case gen_server:receive_response(Id, Timeout) of
+    case gen_server:receive_response(Id, max(0, Until - now_ms())) of
         {reply, Reply} -> Reply;
         {error, {Reason, _}} -> exit({Reason, {?MODULE, call, [Pid, Request]}});
         timeout -> exit({timeout, {?MODULE, call, [Pid, Request]}})
-    end;
-call(Pid, Request, Timeout, _, _) ->
-    gen_server:call(Pid, Request, Timeout).
+    end.
 
 %% @doc Returns the servers that have messages, each with what `Sort' makes of these messages:
 %% of `{call, Caller}', `exit' or `other'.

@@ -170,8 +170,13 @@ suspend(#handover{roots = Roots, until = Until, freeze = Freeze} = Handover) ->
         Pids -> suspend(turns(held(quorate_freeze:add(Pids, Until, Freeze), Handover)))
     end.
 
-tree(Root, #handover{until = Until, freeze = Freeze} = Handover) ->
-    Call = fun(Pid, Request, Ms) -> quorate_freeze:call(Pid, Request, Ms, Until, Freeze) end,
+tree(Root, #handover{until = Until, freeze = Freeze, purpose = Purpose} = Handover) ->
+    Call = fun(Pid, Request, Ms) ->
+                   case Purpose =:= quiesced orelse quorate_freeze:is_held(Pid, Freeze) of
+                       true -> quorate_freeze:call(Pid, Request, Until);
+                       false -> gen_server:call(Pid, Request, Ms)
+                   end
+           end,
     try
         quorate_checkpoint:tree(Root, Call, Until)
     catch

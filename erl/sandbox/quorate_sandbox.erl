@@ -19,7 +19,7 @@
 -behaviour(gen_server).
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
-         change/2, checkpoint/1, checkpoint/2]).
+         change/2, checkpoint/1, checkpoint/2, hold/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -55,6 +55,7 @@
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it
          restarts = [] :: [integer()],          % when, newest first
          checkpoints :: quorate_checkpoints:checkpoints(),
+         held = none :: none | {quorate_freeze:freeze(), Holder :: reference()},
          recover_ms = ?RECOVER_MS :: pos_integer(),
          idleness = none :: quorate_idleness:watch(),
          complaint :: term()}).                 % the last logged error
@@ -120,6 +121,13 @@ checkpoint(Sandbox, Timeout) ->
         exit:_ -> {error, busy} % it has just stopped
     end.
 
+%% @doc Takes a final checkpoint because the majority is about to end, and sends the caller
+%% `{held, Sandbox, IsSaved}'. A strong sandbox then stays suspended until the caller exits: it
+%% is killed at the end of the lease, and would lose what it answers until then.
+-spec hold(pid(), leave | quiesced, Until :: integer()) -> ok.
+hold(Sandbox, Purpose, Until) ->
+    gen_server:cast(Sandbox, {hold, self(), Purpose, Until}).
+
 -spec init(arguments()) -> no_return().
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
     _ = process_flag(trap_exit, true),
@@ -129,8 +137,10 @@ init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}
                                               checkpoints = quorate_checkpoints:new(Id, Epoch)}).
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
-          {reply, {error, unknown}, #state{}} | {noreply, #state{}}
+          {reply, ok | {error, unknown}, #state{}} | {noreply, #state{}}
         | {stop, {shutdown, term()}, #state{}}.
+handle_call({checkpoint, _}, _, #state{held = {_, _}} = State) ->
+    {reply, ok, State};
 handle_call({checkpoint, Until}, From, State) ->
     request_checkpoint({From, Until}, State);
 handle_call(_, _, State) ->
@@ -139,6 +149,12 @@ handle_call(_, _, State) ->
 -spec handle_cast(term(), #state{}) ->
           {noreply, #state{}} | {noreply, #state{}, hibernate}
         | {stop, {shutdown, term()}, #state{}}.
+handle_cast({hold, Holder, Purpose, Until}, State) ->
+    {noreply, hold(Holder, Purpose, Until, State)};
+handle_cast({hand_over, _, _}, #state{held = {Freeze, _}} = State) ->
+    stop_settled(Freeze, handed_over, State);
+handle_cast(Request, #state{held = {_, _}} = State) when Request =/= checkpoint ->
+    handle_cast(Request, release(State));
 handle_cast({start, Order}, State) ->
     try read(Order) of
         {Spec, Options, Recovered, Restore} ->
@@ -181,11 +197,13 @@ handle_cast(_, State) ->
           {noreply, #state{}} | {noreply, #state{}, hibernate}
         | {stop, {shutdown, term()}, #state{}}.
 handle_info({'EXIT', Pid, Reason}, #state{pid = Pid} = State) ->
-    ended(Reason, State#state{pid = undefined});
+    ended(Reason, (release(State))#state{pid = undefined});
+handle_info({released, Ref, process, _, _}, #state{held = {_, Ref}} = State) ->
+    {noreply, release(State)};
 handle_info(restart, State) ->
     restart(State);
-handle_info(Message, #state{pid = Pid, idleness = Watch, checkpoints = Checkpoints} = State) ->
-    case quorate_checkpoints:handle(Message, Pid, Watch, Checkpoints) of
+handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
+    case quorate_checkpoints:handle(Message, running(State), Watch, Checkpoints) of
         unknown -> {noreply, State#state{idleness = quorate_idleness:handle(Message, Watch)}};
         Step -> checkpoint_step(Step, State)
     end.
@@ -356,9 +374,12 @@ note_unsaved(#state{id = Id, pid = Pid, checkpoints = Checkpoints} = State) ->
            Id, is_pid(Pid) andalso quorate_checkpoints:is_automatic(Checkpoints)),
     State.
 
-request_checkpoint(Caller, #state{pid = Pid, checkpoints = Checkpoints} = State) ->
-    #state{idleness = Watch} = State,
-    checkpoint_step(quorate_checkpoints:request(Caller, Pid, Watch, Checkpoints), State).
+%% The child, if a checkpoint can be taken of it now.
+running(#state{held = none, pid = Pid}) -> Pid;
+running(_) -> undefined.
+
+request_checkpoint(Caller, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
+    checkpoint_step(quorate_checkpoints:request(Caller, running(State), Watch, Checkpoints), State).
 
 checkpoint_step({ok, Watch, Checkpoints}, State) ->
     {noreply, State#state{idleness = Watch, checkpoints = Checkpoints}};
@@ -415,6 +436,28 @@ stop_settled(Freeze, End, #state{id = Id} = State) ->
     ok = stop_child(Freeze, State),
     finish({stopped, End}, State).
 
+hold(Holder, Purpose, Until, #state{mode = Mode} = State) ->
+    State1 = without_saver(release(State)),
+    case settle(Purpose, Until, State1) of
+        {ok, Freeze} when Mode =:= strong ->
+            Holder ! {held, self(), true},
+            State1#state{held = {Freeze, erlang:monitor(process, Holder, [{tag, released}])}};
+        {ok, Freeze} ->
+            ok = quorate_freeze:thaw(Freeze),
+            Holder ! {held, self(), true},
+            State1;
+        {error, Reason} ->
+            Holder ! {held, self(), false},
+            complain({hold, Reason}, State1)
+    end.
+
+release(#state{held = none} = State) ->
+    State;
+release(#state{held = {Freeze, Ref}} = State) ->
+    true = erlang:demonitor(Ref),
+    ok = quorate_freeze:thaw(Freeze),
+    State#state{held = none}.
+
 stay(Why, #state{agent = Agent} = State) ->
     Agent ! {sandbox, self(), {stays, Why}},
     {noreply, State}.
@@ -446,6 +489,7 @@ complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
 explain(move) -> "not moved, because its calls or its final checkpoint did not finish";
 explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
 explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
+explain(hold) -> "no final checkpoint, although the majority of the members is about to end";
 explain(allow_move) -> "not moved, because its allow_move callback failed";
 explain(options) -> "keeps its options, because the new options are invalid";
 explain(recovery) -> "its restart waits until its state can be read";

@@ -210,7 +210,13 @@ create_base(#{sink := Sink} = Context) ->
             {ok, _} -> ok;
             {error, {already_exists, _}} -> ok
         end
-    end, lists:seq(1, ?BASE)).
+    end, lists:seq(1, ?BASE)),
+    lists:foreach(fun(Arguments) ->
+        case call(Context, ask, [quorate, create_sandbox, Arguments]) of
+            {ok, _} -> ok;
+            {error, {already_exists, _}} -> ok
+        end
+    end, chaos_ledger:sandboxes()).
 
 %% Rounds
 
@@ -274,7 +280,9 @@ check(#{work := Work, record := Record} = Context, Times) ->
                _ -> []
            end,
     ok = chaos_check:existence([Id || #{id := Id} <- Rows], Work),
-    [writes(Id, Ids, MendedUs) || #{id := Id} <- Rows, not chaos_worker:is_free(Id)],
+    [writes(Id, Ids, MendedUs) || #{id := Id} <- Rows, not chaos_worker:is_free(Id),
+                                  not chaos_ledger:is_ledger(Id)],
+    ok = chaos_ledger:check(Work),
     [recovers(Id, Ids, Context) || #{id := Id} <- Rows],
     #{stale := Stale} = Late = chaos_check:state(Sink, Work, chaos_log:faults()),
     chaos_log:say("sink: ~b writes accepted, ~b refused as stale; ~0p", [Accepted, Stale, Late]),

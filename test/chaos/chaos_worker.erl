@@ -32,6 +32,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
     chaos_gaps = ets:new(chaos_gaps, [named_table, public, ordered_set]),
     _ = spawn_link(fun() -> _ = process_flag(priority, high), pulse(now_ms()) end),
     Clients = [spawn_link(fun() -> client(list_to_integer(Host), N, Sink) end) || N <- [1, 2]],
+    ok = chaos_ledger:start_callers(),
     true = register(?MODULE, self()),
     rest(Clients).
 

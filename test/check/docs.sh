@@ -200,8 +200,8 @@ check_errors() {
             finding "errors: the documents do not have: $reason"
     done < <(flat "$(source_of quorate)" | sed 's/.*-type reason() :: \([^.]*\)\..*/\1/' |
         sed -E 's/\{([a-z_]+),[^}]*\}/\1/g' | tr '|' '\n' | tr -d ' ' | sort -u)
-    answered=$(grep -h -o -E '"[a-z_]+"|\{error, [a-z_]+\}' "${c_sources[@]}" "${erlang_sources[@]}" |
-        sed -E 's/.* //' | tr -d '"}' | sort -u)
+    answered=$(grep -h -o -E '"[a-z_]+"|\{error, \{?[a-z_]+[,}]' "${c_sources[@]}" "${erlang_sources[@]}" |
+        sed -E 's/.* //' | tr -d '"{},' | sort -u)
     while IFS= read -r reason; do
         finding "errors: the sources do not have: $reason"
     done < <(comm -23 <(sort -u <<<"$reasons") <(echo "$answered"))

@@ -11,6 +11,7 @@ defmodule QuorateTest do
   doctest Quorate.PartitionDetector
   doctest Quorate.ConflictResolver
   doctest Quorate.QuorumManager
+  doctest Quorate.StateCheckpointer
   doctest Quorate.StateReplicator
 
   defp sandbox(spec, options \\ %{}) do

@@ -100,6 +100,45 @@ void check_sandboxes_failed(const struct node *node, struct findings *findings)
     add_count(findings, sandboxes_count_failed(node));
 }
 
+static void add_problem(struct findings *findings, struct bytes about,
+                        const struct checkpoint_problem *problem)
+{
+    if (problem != NULL && problem->count > 0) {
+        findings_add(findings, about, "how many: %llu, for example %s",
+                     (unsigned long long)problem->count, problem->example);
+    }
+}
+
+void check_checkpoints_failing(const struct node *node,
+                               struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_problem(findings, agent->worker,
+                    agent->link == NULL ? NULL : &agent->failing);
+    }
+}
+
+void check_checkpoints_incomplete(const struct node *node,
+                                  struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_problem(findings, agent->worker,
+                    agent->link == NULL ? NULL : &agent->incomplete);
+    }
+}
+
+void check_final_checkpoints_missing(const struct node *node,
+                                     struct findings *findings)
+{
+    add_problem(findings, bytes_of(NULL, 0), workers_missing_checkpoints(node));
+}
+
 void check_conflict_copies(const struct node *node, struct findings *findings)
 {
     add_count(findings, node->machine.registry.copy_count);

@@ -179,6 +179,27 @@
           "They are not restarted, but keep their states.",                    \
           "`sandbox_failed` in the log of the leader has the reason. "         \
           "After fixing it, run `quorate sandbox retry`.")                     \
+    CHECK(checkpoints_failing, MEMBER, WARNING, 0,                             \
+          "The last checkpoint of sandboxes on this worker failed, so their "  \
+          "newest changes are only in memory.",                                \
+          "Each sandbox tries again at its next interval. It doesn't move "    \
+          "or sleep until a checkpoint succeeds.",                             \
+          "`checkpoint failed` in the log of the worker has the reason.")      \
+    CHECK(checkpoints_incomplete, MEMBER, WARNING, 0,                          \
+          "Checkpoints of supervision trees on this worker omit children "     \
+          "that don't answer system messages.",                                \
+          "The other children are saved.",                                     \
+          "The log of the worker names the children. Use a `gen_server` or "   \
+          "an `Agent` for a state, a `Task` for none, or set a checkpoint "    \
+          "callback.")                                                         \
+    CHECK(final_checkpoints_missing, CLUSTER, WARNING, 0,                      \
+          "In the last hour a worker stopped, and sandboxes could not take "   \
+          "their final checkpoint.",                                           \
+          "They restart from their previous checkpoint. Later changes are "    \
+          "lost.",                                                             \
+          "`without a final checkpoint` in the log of that worker has the "    \
+          "ids. Shorten calls that take many seconds, or save important "      \
+          "changes with `replicate_state`.")                                   \
     CHECK(conflict_copies, CLUSTER, WARNING, 0,                                \
           "Sandboxes ran twice, and their second states wait for a "           \
           "decision.",                                                         \

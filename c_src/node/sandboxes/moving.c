@@ -5,6 +5,7 @@
  * that is on another worker. */
 #include "api/results.h"
 #include "base/err.h"
+#include "etf/writer.h"
 #include "node/sandboxes/internal.h"
 #include "registry/options.h"
 
@@ -157,7 +158,32 @@ static void moving_change(struct node *node, struct request *request)
     request_propose(node, request, &command, sandboxes_changed);
 }
 
+static void schedule_checkpoints(struct node *node, struct request *request)
+{
+    struct command command = {
+        .type = COMMAND_CHANGE, .request = request->id, .id = request->api.id};
+    struct buf options;
+
+    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
+    etf_put_map(&options, 1);
+    etf_put_atom(&options, "checkpoint");
+    etf_put_raw(&options, request->api.meta);
+    if (buf_error(&options) == 0) {
+        command.sandbox.options = buf_bytes(&options);
+        command.sandbox.priority = request->api.priority;
+        request_propose(node, request, &command, sandboxes_changed);
+    } else {
+        request_fail(node, request, buf_error(&options));
+    }
+    buf_close(&options);
+}
+
 const struct handler moving_handlers[] = {
+    {.type = API_SCHEDULE_CHECKPOINTS,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CHANGE,
+     .lead = schedule_checkpoints,
+     .applied = sandboxes_changed},
     {.type = API_CHANGE_SANDBOX,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_CHANGE,

@@ -55,6 +55,8 @@ static void receive_keepalive(struct node *node, struct link *link,
     if (agent == NULL || agent->link != link) {
         return; /* It attaches again, since no renewal comes. */
     }
+    agent->failing.count = 0;
+    agent->incomplete.count = 0;
     for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
         struct bytes key;
 
@@ -69,6 +71,10 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = loads_read(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "heaviest")) {
             rv = read_heaviest(&reader, agent);
+        } else if (rv == 0 && bytes_is(key, "checkpoints_failing")) {
+            rv = checkpoints_read_problem(&reader, &agent->failing);
+        } else if (rv == 0 && bytes_is(key, "checkpoints_incomplete")) {
+            rv = checkpoints_read_problem(&reader, &agent->incomplete);
         } else if (rv == 0 && bytes_is(key, "names")) {
             rv = etf_read_u64(&reader, &agent->names_index);
             agent->asks_names = rv == 0;
@@ -349,6 +355,7 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
         {"offer", provisional_offer},
         {"serves", receive_serves},
         {"left", receive_left},
+        {"answer", surveys_agent_answer},
         {NULL, NULL},
     };
 

@@ -7,6 +7,7 @@
 #include "io/loop.h"
 #include "node/links/links.h"
 #include "node/workers/reconcile.h"
+#include "node/workers/workers.h"
 #include "placement/load.h"
 
 enum {
@@ -57,6 +58,9 @@ struct agent {
     struct resources capacity;
     uint32_t sandboxes_max;
     bool takes_none; /* its limit is 0 */
+    bool answers_surveys;
+    struct checkpoint_problem failing;    /* as of its last keep-alive */
+    struct checkpoint_problem incomplete; /* children are omitted */
     struct load_filter load;
     bool has_new_load;     /* since it was passed on */
     struct load told_load; /* to the members */

@@ -329,6 +329,7 @@ static void attach(struct node *node, struct link *link,
     agent->capacity = message->capacity;
     agent->sandboxes_max = message->sandboxes_max;
     agent->takes_none = message->takes_none;
+    agent->answers_surveys = message->answers_surveys;
     agent->serves = message->serves;
     watch_process(node, agent, &message->process);
     submit(node, agent, over);

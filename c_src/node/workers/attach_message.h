@@ -20,6 +20,7 @@ struct attach_message {
     struct resources capacity;
     uint32_t sandboxes_max; /* 0: no limit given */
     bool takes_none;        /* the limit is 0 */
+    bool answers_surveys;
     enum worker_serves serves;
     struct bytes running;     /* raw list */
     struct bytes provisional; /* raw list of ids; or empty */

@@ -14,6 +14,9 @@
 #include "node/workers/workers.h"
 #include "registry/freed_names.h"
 
+/* Whether workers were asked for checkpoints before this member exits. */
+enum saving { SAVING_NOT_BEGUN, SAVING_BEGUN, SAVING_DONE };
+
 struct workers {
     struct map agents; /* struct agent, by worker name */
     uint64_t renew_due_ms;
@@ -35,9 +38,16 @@ struct workers {
     struct list strays; /* struct stray (provisional.c) */
     size_t stray_count;
     struct freed_names freed_names;
+    struct list surveys; /* struct survey (surveys.c) */
+    size_t survey_count;
+    enum saving saving;
+    struct checkpoint_problem missing; /* final checkpoints */
+    uint64_t missing_s;                /* Unix time of the last one */
 };
 
+extern const struct handler checkpoints_handlers[];
 extern const struct handler conflicts_handlers[];
+extern const struct handler differences_handlers[];
 
 /* --- agents.c ------------------------------------------------------------- */
 
@@ -137,6 +147,39 @@ void agent_put_extension(const struct node *node, const struct agent *agent,
 void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
                         uint64_t index);
 void renewals_look_ahead(struct node *node); /* once a turn, at its end */
+
+/* surveys.c */
+struct survey_config {
+    const struct worker *worker; /* NULL: all that have a lease */
+    struct bytes question;       /* raw; borrowed during surveys_start() */
+    uint64_t deadline_ms;
+    /* Called once for each worker, with a raw term, or with nothing if there is
+     * no answer. Then done() is called. Both may come before surveys_start()
+     * returns. */
+    void (*answered)(struct node *node, void *user, struct bytes worker,
+                     struct bytes answer);
+    void (*done)(struct node *node, void *user);
+    /* In place of done() when the member exits; may be NULL. */
+    void (*discard)(void *user);
+    void *user;
+};
+/* After an error no callback is called. */
+int surveys_start(struct node *node,
+                  const struct survey_config *config) MUST_USE;
+void surveys_tick(struct node *node);
+void surveys_close(struct node *node);
+int surveys_receive_ask(struct node *node, struct link *link, struct bytes body,
+                        struct blob *shared) MUST_USE;
+int surveys_receive_answer(struct node *node, struct link *link,
+                           struct bytes body, struct blob *shared) MUST_USE;
+void surveys_agent_answer(struct node *node, struct link *link,
+                          struct bytes body);
+
+/* checkpoints.c */
+/* Reads {Count, Id} in a keep-alive. Another term is ignored. */
+int checkpoints_read_problem(struct etf_reader *reader,
+                             struct checkpoint_problem *ret_problem) MUST_USE;
+void checkpoints_event(struct node *node, const struct command_event *event);
 
 /* watchdog.c */
 void watchdog_turn(struct node *node); /* once a turn */

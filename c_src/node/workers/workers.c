@@ -28,11 +28,13 @@ static void open_workers(struct node *node)
     seals_init(node);
     readoption_init(node);
     provisional_init(node);
+    list_init(&node->workers->surveys);
 }
 
 static void close_workers(struct node *node)
 {
     readoption_leave(node);
+    surveys_close(node);
     agents_close(node);
     seals_close(node);
     freed_names_close(&node->workers->freed_names);
@@ -44,6 +46,7 @@ static void tick(struct node *node)
     loads_tick(node);
     orders_tick(node);
     readoption_tick(node);
+    surveys_tick(node);
     if (consensus_is_leader(node) && consensus_is_caught_up(node)) {
         conflicts_tick(node);
     }
@@ -71,6 +74,7 @@ static void on_event(struct node *node, const struct command_event *event)
     }
     name_news_event(node, event);
     loads_event(node, event);
+    checkpoints_event(node, event);
     agents_event(node, event);
     reconcile_event(node, event);
     orders_event(node, event);
@@ -107,6 +111,8 @@ static int receive_running(struct node *node, struct link *link,
 static const struct member_message messages[] = {
     {.kind = "load", .receive = loads_receive},
     {.kind = "running", .is_binary = true, .receive = receive_running},
+    {.kind = "ask", .receive = surveys_receive_ask},
+    {.kind = "answer", .receive = surveys_receive_answer},
     {.kind = NULL},
 };
 
@@ -151,7 +157,8 @@ const struct part workers_part = {
     .size = sizeof(struct workers),
     .metrics = workers_metrics,
     .place = offsetof(struct node, workers),
-    .handlers = PART_HANDLERS(workers_handlers, conflicts_handlers),
+    .handlers = PART_HANDLERS(workers_handlers, conflicts_handlers,
+                              checkpoints_handlers, differences_handlers),
     .messages = messages,
     .agent_message = agents_receive,
     .open = open_workers,

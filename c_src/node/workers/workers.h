@@ -13,6 +13,9 @@
  *   readoption.c    available sandboxes that outlived a lease
  *   provisional.c   sandboxes started without a majority
  *   conflicts.c     duplicates, and the copies of their states
+ *   surveys.c       questions to workers, through their members
+ *   checkpoints.c   checkpoints on request, and their problems
+ *   differences.c   resolve_registry_conflicts
  *   workers.c       the part `workers` */
 #ifndef QUORATE_NODE_WORKERS_WORKERS_H
 #define QUORATE_NODE_WORKERS_WORKERS_H
@@ -23,6 +26,12 @@
 #include <stdint.h>
 
 struct node;
+
+/* Sandboxes that have the same problem with their checkpoints. */
+struct checkpoint_problem {
+    uint64_t count;
+    char example[64]; /* the beginning of an id, printable */
+};
 
 extern const struct part workers_part;
 
@@ -37,5 +46,15 @@ bool workers_is_refused(const struct node *node, const struct worker *worker);
 
 /* Returns the number of provisional sandboxes that agents last reported. */
 uint64_t workers_count_provisional(const struct node *node);
+
+/* Returns the sandboxes that stopped without a final checkpoint in the last
+ * hour; NULL: none. */
+const struct checkpoint_problem *
+workers_missing_checkpoints(const struct node *node);
+
+/* For a member whose exit ends the majority. The first call asks all workers
+ * for final checkpoints. Returns true once they have answered, or at the
+ * deadline. */
+bool workers_have_saved(struct node *node, uint64_t deadline_ms);
 
 #endif

@@ -60,4 +60,16 @@ defmodule Quorate.ConsistencyManager do
   """
   @spec names(Quorate.options()) :: [:quorate.entry()] | {:error, Quorate.reason()}
   def names(options \\ %{}), do: :quorate.names(Options.to_map(options))
+
+  @doc """
+  Compares what all workers run with the registry, resolves each difference, and returns the
+  differences. `:quorate.resolve_registry_conflicts/1` lists their kinds. Option: `:timeout`.
+
+      iex> Quorate.ConsistencyManager.resolve_registry_conflicts()
+      {:ok, []}
+  """
+  @spec resolve_registry_conflicts(Quorate.options()) ::
+          {:ok, [:quorate.difference()]} | {:error, Quorate.reason()}
+  def resolve_registry_conflicts(options \\ %{}),
+    do: :quorate.resolve_registry_conflicts(Quorate.Options.to_map(options))
 end

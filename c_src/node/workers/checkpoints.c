@@ -1,0 +1,227 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What a member has to do with checkpoints, which workers take: checkpoint_now,
+ * the checkpoints before the majority ends, and the problems that the health
+ * checks report. */
+#include "api/results.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/writer.h"
+#include "node/workers/internal.h"
+
+enum {
+    QUESTION_SIZE_MAX = REGISTRY_ID_SIZE_MAX + REGISTRY_NODE_SIZE_MAX + 128,
+    SAVE_MS = 12000, /* as for a worker that stops */
+    /* How long a missing final checkpoint is reported. */
+    MISSING_S = 3600,
+};
+
+/* --- checkpoint_now ------------------------------------------------------- */
+
+/* `user` is the number of the request, which may be gone. */
+static void checkpoint_answered(struct node *node, void *user,
+                                struct bytes worker, struct bytes answer)
+{
+    struct request *request = requests_find(node, *(const uint64_t *)user);
+
+    (void)worker;
+    if (request != NULL && answer.size == 0) {
+        request_fail(node, request, ERR_TIMEOUT);
+    } else if (request != NULL) {
+        etf_put_raw(result_begin(node), answer);
+        request_finish(node, request);
+    }
+}
+
+static void checkpoint_done(struct node *node, void *user)
+{
+    (void)node;
+    mem_free(user);
+}
+
+static void ask_owner(struct node *node, struct request *request,
+                      const struct sandbox *sandbox)
+{
+    uint64_t *number = mem_copy(&request->number, sizeof(*number));
+    struct buf question;
+    int rv;
+
+    buf_init(&question, QUESTION_SIZE_MAX);
+    etf_put_tuple(&question, 4);
+    etf_put_atom(&question, "checkpoint");
+    etf_put_binary(&question, sandbox->id);
+    etf_put_u64(&question, sandbox->epoch);
+    etf_put_u64(&question, request->api.timeout_ms);
+    rv = number == NULL ? ERR_NOMEM : buf_error(&question);
+    if (rv == 0) {
+        rv = surveys_start(
+            node, &(struct survey_config){.worker = sandbox->worker,
+                                          .question = buf_bytes(&question),
+                                          .deadline_ms = request->deadline.key,
+                                          .answered = checkpoint_answered,
+                                          .done = checkpoint_done,
+                                          .discard = mem_free,
+                                          .user = number});
+    }
+    buf_close(&question);
+    if (rv != 0) {
+        mem_free(number);
+        request_fail(node, request, rv);
+    }
+}
+
+static void checkpoint_at_read(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    if (sandbox == NULL) {
+        request_fail(node, request, ERR_NOT_FOUND);
+    } else if (sandbox->status == SANDBOX_SLEEPING) {
+        results_put_ok(result_begin(node)); /* it has saved everything */
+        request_finish(node, request);
+    } else if (sandbox->status != SANDBOX_RUNNING) {
+        request_fail(node, request, ERR_BUSY);
+    } else {
+        ask_owner(node, request, sandbox);
+    }
+}
+
+const struct handler checkpoints_handlers[] = {
+    {.type = API_CHECKPOINT_NOW,
+     .repeat = HANDLER_AGAIN,
+     .at_read = checkpoint_at_read},
+    {0},
+};
+
+/* --- Before the majority ends --------------------------------------------- */
+
+static void save_answered(struct node *node, void *user, struct bytes worker,
+                          struct bytes answer)
+{
+    struct etf_reader reader = etf_reader_of(answer);
+    uint64_t failed;
+
+    (void)node;
+    (void)user;
+    if (answer.size > 0 && etf_read_u64(&reader, &failed) == 0 && failed > 0) {
+        log_line(LOG_ERROR, "final_checkpoints_failed",
+                 "worker=%.*s sandboxes=%llu why=\"they lose their changes "
+                 "since the last checkpoint if the majority ends; the log of "
+                 "the worker has their ids\"",
+                 (int)worker.size, worker.data, (unsigned long long)failed);
+    }
+}
+
+static void save_done(struct node *node, void *user)
+{
+    (void)user;
+    node->workers->saving = SAVING_DONE;
+}
+
+bool workers_have_saved(struct node *node, uint64_t deadline_ms)
+{
+    uint64_t left_ms =
+        deadline_ms > node->now_ms ? deadline_ms - node->now_ms : 0;
+    struct buf question;
+
+    if (node->workers->saving != SAVING_NOT_BEGUN || left_ms == 0) {
+        return node->workers->saving == SAVING_DONE || left_ms == 0;
+    }
+    left_ms = left_ms < SAVE_MS ? left_ms : SAVE_MS;
+    buf_init(&question, QUESTION_SIZE_MAX);
+    etf_put_tuple(&question, 3);
+    etf_put_atom(&question, "save");
+    etf_put_atom_bytes(&question, node->self->name);
+    etf_put_u64(&question, left_ms);
+    node->workers->saving = SAVING_BEGUN;
+    if (buf_error(&question) != 0 ||
+        surveys_start(
+            node, &(struct survey_config){.question = buf_bytes(&question),
+                                          .deadline_ms = node->now_ms + left_ms,
+                                          .answered = save_answered,
+                                          .done = save_done}) != 0) {
+        node->workers->saving = SAVING_DONE;
+    }
+    buf_close(&question);
+    return node->workers->saving == SAVING_DONE;
+}
+
+/* --- Problems ------------------------------------------------------------- */
+
+/* Ids are arbitrary bytes, and findings are text. */
+static void set_example(struct checkpoint_problem *problem, struct bytes id)
+{
+    size_t size = id.size < sizeof(problem->example)
+                      ? id.size
+                      : sizeof(problem->example) - 1;
+
+    for (size_t i = 0; i < size; i++) {
+        uint8_t byte = id.data[i];
+
+        problem->example[i] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
+    }
+    problem->example[size] = '\0';
+}
+
+int checkpoints_read_problem(struct etf_reader *reader,
+                             struct checkpoint_problem *ret_problem)
+{
+    struct etf_reader pair;
+    struct bytes raw;
+    struct bytes id;
+    uint64_t count;
+    int rv = etf_read_raw(reader, &raw);
+
+    if (rv != 0) {
+        return rv;
+    }
+    pair = etf_reader_of(raw);
+    if (etf_read_tuple_of(&pair, 2) == 0 && etf_read_u64(&pair, &count) == 0 &&
+        etf_read_binary(&pair, &id) == 0) {
+        ret_problem->count = count;
+        set_example(ret_problem, id);
+    }
+    return 0;
+}
+
+static bool is_recent(uint64_t time_s)
+{
+    uint64_t now_s = sys_wall_s();
+
+    return (now_s > time_s ? now_s - time_s : time_s - now_s) < MISSING_S;
+}
+
+/* A worker returns such a sandbox with the reason {not_saved, UnixSeconds}. The
+ * worker is gone afterwards, and often its member. So every member learns it
+ * from the log, also when it applies the log again after a restart. */
+void checkpoints_event(struct node *node, const struct command_event *event)
+{
+    struct workers *workers = node->workers;
+    struct etf_reader reader;
+    uint64_t time_s;
+
+    if (event->type != EVENT_UNPLACED || !event->is_returned ||
+        event->sandbox->reason.size == 0) {
+        return;
+    }
+    reader = etf_reader_of(event->sandbox->reason);
+    if (etf_read_tuple_of(&reader, 2) == 0 &&
+        etf_take_atom(&reader, "not_saved") &&
+        etf_read_u64(&reader, &time_s) == 0 && is_recent(time_s)) {
+        workers->missing.count = workers_missing_checkpoints(node) == NULL
+                                     ? 1
+                                     : workers->missing.count + 1;
+        workers->missing_s = time_s;
+        set_example(&workers->missing, event->sandbox->id);
+    }
+}
+
+const struct checkpoint_problem *
+workers_missing_checkpoints(const struct node *node)
+{
+    const struct workers *workers = node->workers;
+
+    return workers->missing.count > 0 && is_recent(workers->missing_s)
+               ? &workers->missing
+               : NULL;
+}

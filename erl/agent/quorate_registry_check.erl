@@ -1,0 +1,96 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc This worker's part of {@link quorate:resolve_registry_conflicts/1}: compares the sandboxes
+%% and names of this node with the registry, and resolves the differences.
+%%
+%% The registry follows the worker by some milliseconds when sandboxes start, stop or restart.
+%% So a difference counts only if it is still there after a pause. The resolutions are the
+%% messages of an ordinary attach, which change nothing if the registry is right.
+-module(quorate_registry_check).
+
+-export([run/2]).
+
+-define(PAGE, 10000).
+-define(PAUSE_MS, 250).
+-define(LISTED_MAX, 1000).
+%% Names are arbitrary terms, and the answer has a size limit.
+-define(NAME_SIZE_MAX, 512).
+
+-spec run(Agent :: pid(), pos_integer()) -> [quorate:difference()] | no_answer.
+run(Agent, Timeout) ->
+    Until = erlang:monotonic_time(millisecond) + Timeout,
+    try lasting(Agent, Until) of
+        Differences ->
+            lists:sublist([(resolve(Difference, Agent))#{worker => node()}
+                           || Difference <- Differences], ?LISTED_MAX)
+    catch
+        throw:{error, _} -> no_answer
+    end.
+
+%% Internals
+
+lasting(Agent, Until) ->
+    case differences(Agent, Until) of
+        [] -> [];
+        First ->
+            receive after ?PAUSE_MS -> ordsets:intersection(First, differences(Agent, Until)) end
+    end.
+
+differences(Agent, Until) ->
+    Registered = maps:from_list([{Id, Row} || #{id := Id} = Row <- all(sandboxes, id, Until)]),
+    Agent ! {survey, {boxes, self()}},
+    Boxes = receive
+                {boxes, All} -> maps:from_list([{Id, Box} || #{id := Id} = Box <- All])
+            after left(Until) ->
+                throw({error, timeout})
+            end,
+    ordsets:from_list(
+      [{Kind, Id, Epoch, Child}
+       || #{id := Id, epoch := Epoch, child := Child, stopping := false} <- maps:values(Boxes),
+          is_pid(Child), Epoch > 0, Kind <- compare(Epoch, Child, maps:find(Id, Registered))]
+      ++ [{missing, Id, Epoch}
+          || #{id := Id, epoch := Epoch, status := running} <- maps:values(Registered),
+             maps:get(epoch, maps:get(Id, Boxes, #{}), none) =/= Epoch]
+      ++ [{dead_name, Name, Pid} || #{name := Name, pid := Pid} <- all(names, name, Until),
+                                    node(Pid) =:= node(), not is_process_alive(Pid)]).
+
+compare(Epoch, Child, {ok, #{epoch := Epoch, status := running, pid := Pid}}) ->
+    [wrong_pid || Pid =/= Child];
+compare(Epoch, _, {ok, #{epoch := Epoch}}) ->
+    [];
+compare(_, _, _) ->
+    [not_owner].
+
+resolve({missing, Id, Epoch}, Agent) ->
+    Agent ! {survey, {confirm, Id, Epoch}},
+    #{kind => missing, id => Id, epoch => Epoch};
+resolve({dead_name, Name, Pid}, _) ->
+    _ = quorate_name_client:unregister(Name, Pid),
+    maps:from_list([{kind, dead_name}
+                    | [{name, Name} || erlang:external_size(Name) =< ?NAME_SIZE_MAX]]);
+resolve({Kind, Id, Epoch, Child}, Agent) ->
+    Named = case Kind =:= not_owner andalso quorate_client:sandbox(Id, #{}) of
+                false -> Kind;
+                {error, not_found} -> unregistered;
+                _ -> duplicate
+            end,
+    Agent ! {survey, {running, [{Id, Epoch, Child}]}},
+    #{kind => Named, id => Id, epoch => Epoch}.
+
+all(Function, Key, Until) ->
+    all(Function, Key, #{worker => node(), limit => ?PAGE, consistency => linearizable}, Until).
+
+all(Function, Key, Options, Until) ->
+    case page(Function, Options#{timeout => max(1, left(Until))}) of
+        {error, _} = Error ->
+            throw(Error);
+        Rows when length(Rows) < ?PAGE ->
+            Rows;
+        Rows ->
+            Rows ++ all(Function, Key, Options#{'after' => maps:get(Key, lists:last(Rows))}, Until)
+    end.
+
+page(sandboxes, Options) -> quorate_client:sandboxes(Options);
+page(names, Options) -> quorate_client:names(Options).
+
+left(Until) -> max(0, Until - erlang:monotonic_time(millisecond)).
