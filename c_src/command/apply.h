@@ -152,6 +152,7 @@ void apply_emit_guest(struct apply *apply, enum command_event_type type,
                       uint64_t cluster);
 void apply_emit_home(struct apply *apply, enum command_event_type type,
                      const uint64_t *left, size_t left_count);
+void apply_emit_woken(struct apply *apply, struct sandbox *sandbox);
 /* Reports a sandbox that its owner gave back. */
 void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,
                          struct worker *owner);

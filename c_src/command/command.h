@@ -159,6 +159,7 @@ struct command_event {
     uint64_t cluster;             /* GUEST_...: its number */
     uint64_t lease;               /* LEASE_ENDED: its id */
     bool is_returned;             /* UNPLACED: its owner gave it back */
+    bool is_woken;                /* UNPLACED: it has slept */
     struct bytes key;             /* MOVING MOVED: of the state: homes.h */
     /* MOVING MOVED: the members that don't have to store it any more. */
     const uint64_t *left;

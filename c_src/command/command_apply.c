@@ -113,6 +113,13 @@ void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,
                                         .is_returned = true});
 }
 
+void apply_emit_woken(struct apply *apply, struct sandbox *sandbox)
+{
+    emit(apply, &(struct command_event){.type = EVENT_UNPLACED,
+                                        .sandbox = sandbox,
+                                        .is_woken = true});
+}
+
 void apply_emit_copy(struct apply *apply, enum command_event_type type,
                      struct copy *copy)
 {

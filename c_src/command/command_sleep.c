@@ -66,7 +66,7 @@ int apply_wake(struct apply *apply)
     apply->result->sandbox = sandbox;
     if (sandbox->status == SANDBOX_SLEEPING) {
         registry_wake(registry, sandbox);
-        apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
+        apply_emit_woken(apply, sandbox);
     } else if (sandbox->falls_asleep) {
         registry_stay_awake(registry, sandbox);
     }

@@ -9,6 +9,13 @@
 
 #define NOTHING ((struct state_version){0})
 
+/* Returns whether all answers so far have the same, undamaged version. */
+static bool is_unanimous(const struct operation *operation)
+{
+    return operation->holds == operation->answered &&
+           (operation->refused | operation->failed) == 0;
+}
+
 static int finish_seal_query(struct state_table *table,
                              struct operation *operation, uint64_t now_ms)
 {
@@ -37,8 +44,13 @@ static int finish_seal_query(struct state_table *table,
         /* An earlier seal of this epoch was complete, and the owner has written
          * since. */
         table_begin_store(table, operation, newest, operation->holds, now_ms);
-    } else {
+    } else if (!operation->request.may_keep || !is_unanimous(operation)) {
         table_begin_store(table, operation, seal, 0, now_ms);
+    } else if (operation_count(operation->holds) ==
+               operation->request.replica_count) {
+        table_complete(table, operation, 0, newest.version);
+    } else {
+        table_await_all(table, operation, now_ms);
     }
     return 0;
 }
@@ -88,8 +100,15 @@ static int finish_move_query(struct state_table *table,
 {
     struct state_request *request = &operation->request;
     struct state_stamp stamp = {.version = {.epoch = request->birth}};
+    uint64_t sealed = operation->promised < request->granted
+                          ? operation->promised
+                          : request->granted;
 
-    if (operation->has_newest) {
+    if (operation->has_newest && operation->newest.version.epoch < sealed) {
+        /* A seal may have kept this version. Its promises stay behind, so the
+         * next replicas get the version that it would have written. */
+        stamp.version.epoch = sealed;
+    } else if (operation->has_newest) {
         stamp = operation->newest;
     } else if (operation_take_nothing(operation) != 0) {
         return ERR_NOMEM;
@@ -261,6 +280,9 @@ static int note_done(struct state_table *table, struct operation *operation,
             answer->promised > operation->request.epoch) {
             note_stale_epoch(table, operation, bit, answer, now_ms);
             return 0;
+        }
+        if (answer->promised > operation->promised) {
+            operation->promised = answer->promised;
         }
         rv = note_stored(table, operation, bit, answer);
         if (rv != 0) {
@@ -457,6 +479,13 @@ int state_tick(struct state_table *table, uint64_t now_ms,
         operation = LIST_ENTRY(first, struct operation, timer);
         if (operation->request.deadline_ms <= now_ms) {
             table_complete(table, operation, ERR_TIMEOUT, NOTHING);
+        } else if (operation->awaits_all) {
+            operation->awaits_all = false;
+            operation->request.may_keep = false;
+            if (operation->phase == OPERATION_QUERY) {
+                /* After an error its timer is still due. */
+                (void)check_phase(table, operation, now_ms);
+            }
         } else {
             table_go_on(table, operation, now_ms);
         }

@@ -8,12 +8,15 @@
  *   write(E, S, value)   send to all; done when a majority stored it
  *   seal(E)              all promise E and tell their newest; the newest of a
  *                        majority is written to a majority as {E, 0}; it may
- *                        be done again, and then finds the same
+ *                        be done again, and then finds the same. With
+ *                        `may_keep` nothing is written if ALL replicas have
+ *                        promised and agree: no older write can appear later
  *   read()               newest of a majority; written back under its own
  *                        version unless that majority agrees on it
  *   move(H, next)        all promise to refuse earlier homes than H and tell
  *                        their newest; the newest of a majority is written to a
- *                        majority of `next`, whatever they have promised
+ *                        majority of `next`, whatever they have promised; as
+ *                        {E, 0} if a seal E may have kept it
  *
  * The replicas of a state are its home (state/version.h). The log says which
  * one is in force: "move H" names the next one, "moved H" makes it the one in
@@ -45,6 +48,7 @@ enum {
     /* Bytes of values in memory, then ERR_BUSY. */
     STATE_OPERATION_BYTES_MAX = 512 * 1024 * 1024,
     STATE_SHARED_MIN = 64 * 1024, /* bytes: smaller values are always copied */
+    STATE_KEEP_WAIT_MS = 25, /* a seal with `may_keep` waits for the minority */
     STATE_RETRY_MS = 250, /* pause before silent replicas are asked again; 1 ms
                              more for each 16 KiB of a big value */
 };
@@ -64,6 +68,8 @@ struct state_request {
                        first ... */
     bool is_brief;  /* ... without its value: since cluster version 3 */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
+    bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
+    uint64_t granted; /* MOVE: the state's epoch when the move began, or a later one */
     struct bytes value; /* WRITE; copied, unless ... */
     struct blob *blob;  /* ... it is most of this blob, which is held */
     bool has_crc;       /* `crc` is set */

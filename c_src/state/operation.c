@@ -305,6 +305,7 @@ static void begin_phase(struct operation *operation, enum operation_phase phase,
     operation->damaged = 0;
     operation->is_away = false;
     operation->has_lost = false;
+    operation->awaits_all = false;
 }
 
 void operation_begin_query(struct operation *operation, uint64_t ticket)

@@ -307,6 +307,15 @@ void table_begin_backoff(struct state_table *table, struct operation *operation,
     }
 }
 
+void table_await_all(struct state_table *table, struct operation *operation,
+                     uint64_t now_ms)
+{
+    if (!operation->awaits_all) {
+        operation->awaits_all = true;
+        set_timer(table, operation, now_ms + STATE_KEEP_WAIT_MS);
+    }
+}
+
 void table_look_soon(struct state_table *table, struct operation *operation,
                      uint64_t now_ms)
 {

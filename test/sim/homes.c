@@ -173,7 +173,10 @@ static void start(struct homes_world *world, size_t coordinator,
 
         request.home = next->number;
         request.next_count = next->count;
+        request.granted = world->epoch;
         memcpy(request.next, next->members, sizeof(request.next));
+    } else if (type == STATE_SEAL) {
+        request.may_keep = version.epoch % 2 == 0 && !is_moving(world);
     } else if (type == STATE_WRITE) {
         memcpy(value, &origin, sizeof(origin));
         request.value = bytes_of(value, sizeof(origin) + version.seq % 50);

@@ -38,6 +38,7 @@ void moving_applied(struct node *node, struct request *request,
  * runs.
  */
 void sleeping_begins(const struct node *node, struct sandbox *sandbox);
+void sleeping_note_waking(struct sandbox *sandbox, bool is_waking);
 void sleeping_wake(struct node *node, struct request *request,
                    struct sandbox *sandbox);
 /* failures.c: logs a failed start. */

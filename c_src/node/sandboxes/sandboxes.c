@@ -384,6 +384,9 @@ static void on_event(struct node *node, const struct command_event *event)
         failures_log(event);
     }
 
+    if (event->is_woken || event->type == EVENT_STARTED) {
+        sleeping_note_waking(sandbox, event->is_woken);
+    }
     if (event->type == EVENT_STARTED) {
         scheduler_started(sandbox);
         tell_waiters(node, sandbox, OUTCOME_RUNS);

@@ -64,6 +64,17 @@ void sleeping_begins(const struct node *node, struct sandbox *sandbox)
 
 /* --- Wake ----------------------------------------------------------------- */
 
+void sleeping_note_waking(struct sandbox *sandbox, bool is_waking)
+{
+    struct sandbox_note *note =
+        is_waking ? sandbox_note(sandbox)
+                  : (struct sandbox_note *)sandbox->user_data;
+
+    if (note != NULL) {
+        note->is_waking = is_waking;
+    }
+}
+
 /* Returns whether a worker has room for it now; another one may be faster. */
 static int find_room(struct node *node, const struct request *request,
                      const struct sandbox *sandbox)
@@ -94,6 +105,9 @@ void sleeping_wake(struct node *node, struct request *request,
     log_line(LOG_DEBUG, "sandbox_wakes", "epoch=%llu",
              (unsigned long long)sandbox->epoch);
     request_propose(node, request, &command, moving_applied);
+    if (sandbox->status == SANDBOX_SLEEPING) {
+        scheduler_place_waking(node, sandbox);
+    }
 }
 
 static void wake_at_read(struct node *node, struct request *request)

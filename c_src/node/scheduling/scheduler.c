@@ -256,6 +256,20 @@ static bool is_due(const struct node *node, const struct sandbox *sandbox)
                             note->place_after_ms <= node->now_ms);
 }
 
+/* After a failure it is placed like any sandbox without a worker. */
+void scheduler_place_waking(struct node *node, struct sandbox *sandbox)
+{
+    struct sandbox_note *note = sandbox_note(sandbox);
+    struct placement_view view;
+
+    if (note != NULL && !scheduler_is_proposed(node, note) &&
+        scheduler_choose(node, sandbox, note, &view) == 0 &&
+        scheduler_propose(node, sandbox, view.workers[view.chosen],
+                          COMMAND_PLACE) != 0) {
+        note->placing_epoch = 0;
+    }
+}
+
 struct search {
     uint32_t budget; /* sandboxes that may still be placed */
     uint32_t looked; /* sandboxes looked at */

@@ -73,6 +73,10 @@ void scheduler_unreserve(struct node *node, struct bytes name,
 /* Returns whether a worker is drained, and none of its sandboxes is leaving. */
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker);
 
+/* Proposes a worker for a sleeping sandbox whose WAKE has just been proposed,
+ * so that one log entry has both commands. */
+void scheduler_place_waking(struct node *node, struct sandbox *sandbox);
+
 /* Forgets earlier refusals of a sandbox that runs now. */
 void scheduler_started(const struct sandbox *sandbox);
 

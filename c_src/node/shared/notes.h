@@ -43,6 +43,7 @@ struct sandbox_note {
     struct list pace_link;              /* in a list of the restart limit */
     uint64_t paced_ms;                  /* time when it entered that list */
     enum restart_ring restart_ring;     /* that list */
+    bool is_waking; /* from its wake-up until it runs */
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
 };
 

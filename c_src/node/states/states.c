@@ -79,8 +79,11 @@ static void to_replica(struct node *node, const struct state_send *send)
     }
 }
 
-static void put_value(struct node *node, const struct state_completion *done)
+/* A state that a seal has kept is shown with the version that its owner got. */
+static void put_value(struct node *node, const struct state_completion *done,
+                      uint64_t sealed_epoch)
 {
+    bool is_kept = done->version.epoch < sealed_epoch;
     struct buf *result = &node->result.term;
 
     results_begin_state(result);
@@ -89,7 +92,8 @@ static void put_value(struct node *node, const struct state_completion *done)
     } else {
         etf_put_raw(result, done->value);
     }
-    results_end_state(result, done->version.epoch, done->version.seq);
+    results_end_state(result, is_kept ? sealed_epoch : done->version.epoch,
+ is_kept ? 0 : done->version.seq);
 }
 
 static void completed(struct node *node, const struct state_completion *done)
@@ -123,7 +127,7 @@ static void completed(struct node *node, const struct state_completion *done)
         results_put_replicated(result, done->version.epoch, done->version.seq,
                                sandbox == NULL ? 0 : sandbox->replica_count);
     } else if (done->has_value && done->value.size > 0) {
-        put_value(node, done);
+        put_value(node, done, request->sealed_epoch);
     } else {
         results_put_error_code(result, ERR_NOT_FOUND);
     }
@@ -153,8 +157,18 @@ static void carry_out(struct node *node, const struct state_effects *effects)
 int states_start(struct node *node, const struct state_request *request)
 {
     struct state_effects effects;
-    int rv = state_start(node->states->table, request, node->now_ms, &effects);
+    struct state_request move;
+    int rv;
 
+    if (request->type == STATE_MOVE) {
+        const struct sandbox *sandbox =
+            registry_sandbox(&node->machine.registry, request->id);
+
+        move = *request;
+        move.granted = sandbox != NULL ? sandbox->epoch : 0;
+        request = &move;
+    }
+    rv = state_start(node->states->table, request, node->now_ms, &effects);
     if (rv == 0) {
         carry_out(node, &effects);
     }
@@ -353,6 +367,10 @@ static void read_state(struct node *node, struct request *request, bool is_own)
     }
     read.birth = sandbox->birth;
     if (!is_own) {
+        bool is_sealed = sandbox->status == SANDBOX_RUNNING ||
+                         sandbox->status == SANDBOX_SLEEPING;
+
+        request->sealed_epoch = is_sealed ? sandbox->epoch : 0;
         ensure(states_find_home(node, &read));
     }
     rv = states_start(node, &read);

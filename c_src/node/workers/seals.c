@@ -67,7 +67,7 @@ static void forget(struct seal *seal, struct sandbox *sandbox)
     mem_free(seal);
 }
 
-static bool reaches_replicas(const struct node *node,
+static uint32_t count_reached(const struct node *node,
                              const struct sandbox *sandbox)
 {
     uint32_t count = 0;
@@ -78,7 +78,7 @@ static bool reaches_replicas(const struct node *node,
         count += id == node->self->id || (links_member(node, id) != NULL &&
                                           parts_are_hearing(node, id));
     }
-    return 2 * count > sandbox->replica_count;
+    return count;
 }
 
 /* Gives the next recovery more time, if time was what this one lacked. One that
@@ -88,7 +88,7 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
 {
     struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
 
-    if (rv != ERR_TIMEOUT || !reaches_replicas(node, sandbox)) {
+    if (rv != ERR_TIMEOUT || 2 * count_reached(node, sandbox) <= sandbox->replica_count) {
         note->seal_timeouts = 0;
     } else if (note->seal_timeouts < DOUBLINGS_MAX) {
         note->seal_timeouts++;
@@ -128,10 +128,29 @@ static void sealed(struct node *node, struct states_task *states,
         log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s",
                  (unsigned long long)seal->epoch, err_atom(done->rv));
     } else if (sandbox != NULL && sandbox->epoch == seal->epoch) {
+        struct state_completion begun = *done;
+
+        /* An owner begins with {Epoch, 0}, also if the seal wrote nothing. */
+        if (done->has_value && done->version.epoch < seal->epoch) {
+            begun.version = (struct state_version){.epoch = seal->epoch};
+        }
         rest_if_big(node, seal, sandbox, done->value.size);
-        orders_recovered(node, sandbox, done);
+        orders_recovered(node, sandbox, &begun);
     }
     forget(seal, sandbox);
+}
+
+/* Returns whether the seal should try to write nothing. The replicas of a
+ * sandbox that has slept nearly always agree. A leader of an earlier release
+ * would move such a state without its promises. */
+static bool may_keep(const struct node *node, const struct sandbox *sandbox)
+{
+    const struct sandbox_note *note =
+        (const struct sandbox_note *)sandbox->user_data;
+
+    return note->is_waking && sandbox->next == NULL &&
+           node->machine.version >= COMMAND_VERSION_4 &&
+           count_reached(node, sandbox) == sandbox->replica_count;
 }
 
 /* Recovers the newest acknowledged state, and has the replicas refuse older
@@ -146,6 +165,7 @@ static int start(struct node *node, struct seal *seal,
                                     .id = sandbox->id,
                                     .birth = sandbox->birth,
                                     .epoch = sandbox->epoch,
+                                    .may_keep = may_keep(node, sandbox),
                                     .home = sandbox->home,
                                     .replica_count = sandbox->replica_count,
                                     .deadline_ms = node->now_ms + timeout_ms,

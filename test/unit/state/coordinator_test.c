@@ -341,6 +341,47 @@ static void a_predecessor_is_not_seen(void **state)
     assert_completed(fixture, 0, 3, 5);
 }
 
+static void start_keeping_seal(struct fixture *fixture, uint64_t epoch)
+{
+    struct state_request request = make_request(fixture, STATE_SEAL, epoch);
+
+    request.may_keep = true;
+    assert_ok(network_start(&fixture->network, 1, &request));
+    run(fixture);
+}
+
+static void a_seal_keeps_what_all_replicas_have(void **state)
+{
+    struct fixture *fixture = *state;
+
+    write_now(fixture, 1, 1, "one");
+    start_keeping_seal(fixture, 5);
+    assert_value(fixture, "one");
+    assert_completed(fixture, 0, 1, 1);
+    start_write(fixture, 1, 2, "two");
+    run(fixture);
+    assert_completed(fixture, ERR_STALE_EPOCH, 5, 0);
+    write_now(fixture, 5, 1, "three");
+}
+
+/* The silent replica may have a newer write that was never acknowledged. */
+static void a_seal_writes_if_a_replica_is_silent_or_differs(void **state)
+{
+    struct fixture *fixture = *state;
+
+    write_now(fixture, 1, 1, "one");
+    cut(fixture, 3, true);
+    start_keeping_seal(fixture, 5);
+    assert_int_equal(fixture->count, 0);
+    pass(fixture, STATE_KEEP_WAIT_MS);
+    assert_value(fixture, "one");
+    assert_completed(fixture, 0, 5, 0);
+    cut(fixture, 3, false);
+    start_keeping_seal(fixture, 7);
+    assert_value(fixture, "one");
+    assert_completed(fixture, 0, 7, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -353,6 +394,8 @@ int main(void)
         TEST(a_seal_that_found_nothing_stays_so),
         TEST(seals_of_one_epoch_end_with_one_value),
         TEST(a_seal_done_again_finds_what_the_owner_wrote_since),
+        TEST(a_seal_keeps_what_all_replicas_have),
+        TEST(a_seal_writes_if_a_replica_is_silent_or_differs),
         TEST(a_read_agreed_on_needs_no_write),
         TEST(a_read_writes_back_what_a_minority_has),
         TEST(a_read_waits_for_a_seal_that_is_ahead),
