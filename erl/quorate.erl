@@ -101,7 +101,8 @@
                        group => atom() | binary(), max_per_worker => pos_integer(),
                        domain => atom() | binary(), max_skew => pos_integer(),
                        max_unavailable => pos_integer(),
-                       near => atom() | binary(), apart => atom() | binary()}.
+                       near => atom() | binary(), apart => atom() | binary(),
+                       close_to => node() | caller}.
 %% Placement constraints: labels that the worker must, must not or should have ({@link
 %% label_worker/2}); how the sandboxes of a group are spread over workers and failure domains;
 %% affinity (`near') and anti-affinity (`apart') to another group. See docs/guides/placement.md.

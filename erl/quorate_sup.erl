@@ -14,7 +14,7 @@
 -define(ATTACH_MS, 5000).
 %% Time for the last checkpoints and the ends of the sandboxes.
 -define(HANDOVER_MS, 15000).
--define(CLUSTER_ONLY, [quorate_neighbours, quorate_load, quorate_heaviest]).
+-define(CLUSTER_ONLY, [quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
 %% lease. An error is one line that says what to do.
@@ -110,6 +110,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_process_index, start => {quorate_process_index, start_link, []}},
               #{id => quorate_cleanup, start => {quorate_cleanup, start_link, []}},
               #{id => quorate_load, start => {quorate_load, start_link, []}},
+              #{id => quorate_round_trips, start => {quorate_round_trips, start_link, []}},
               #{id => quorate_heaviest, start => {quorate_heaviest, start_link, []},
                 shutdown => brutal_kill},
               #{id => quorate_route_sup, type => supervisor, shutdown => infinity,

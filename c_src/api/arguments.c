@@ -288,7 +288,7 @@ int arguments_needs(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
     request->raw_resources = raw;
-    if (options_have(raw, "custom")) {
+    if (options_have(raw, "custom") && request->since < API_PLACEMENT_SINCE) {
         request->since = API_PLACEMENT_SINCE;
     }
     return arguments_resources(raw, &request->resources, reason);

@@ -10,6 +10,11 @@
 #include "etf/writer.h"
 #include "placement/demands.h"
 
+static void need_version(struct api_request *request, uint32_t version)
+{
+    request->since = version > request->since ? version : request->since;
+}
+
 static int read_timeout(struct bytes raw, struct api_request *request)
 {
     uint64_t value;
@@ -116,7 +121,7 @@ static int read_profile(struct bytes raw, struct api_request *request)
         if (is_atom(raw, profiles[i].name)) {
             request->profile = profiles[i].profile;
             if (request->profile == PLACEMENT_BALANCED) {
-                request->since = API_PLACEMENT_SINCE;
+                need_version(request, API_PLACEMENT_SINCE);
             }
             return 0;
         }
@@ -255,7 +260,8 @@ static int read_placement(struct bytes raw, struct api_request *request,
     struct bytes wrong;
     int rv = demands_read(raw, &demands, &wrong);
 
-    request->since = API_PLACEMENT_SINCE;
+    need_version(request, demands.close_to.size > 0 ? API_CLOSE_TO_SINCE
+                                                    : API_PLACEMENT_SINCE);
     if (rv == ERR_NOT_FOUND) {
         return arguments_fail_key(reason, wrong);
     }

@@ -15,13 +15,12 @@ static const struct ask_column columns[] = {
     {"SANDBOXES", "sandboxes", NULL, NULL},
     {"PREFERENCE", "preference", NULL, NULL},
     {"LOAD_AGE_MS", "load_age_ms", NULL, NULL},
+    /* Only for a sandbox with `close_to`. */
+    {"CLOSENESS", "closeness", NULL, NULL},
+    {"ROUND_TRIP_US", "round_trip_us", NULL, NULL},
 };
 
-static const struct question candidates = {
-    .name = "candidates",
-    .columns = columns,
-    .column_count = sizeof(columns) / sizeof(columns[0]),
-};
+enum { CLOSENESS_COLUMNS = 2 };
 
 static int read_words(struct options *options, struct buf *error)
 {
@@ -60,6 +59,27 @@ static int find(struct bytes map, const char *wanted, struct bytes *ret_value)
     return rv == 0 ? ERR_MALFORMED : rv;
 }
 
+static int render_candidates(struct buf *text, struct bytes rows)
+{
+    struct question candidates = {
+        .name = "candidates",
+        .columns = columns,
+        .column_count = sizeof(columns) / sizeof(columns[0]),
+    };
+    struct etf_reader reader = etf_reader_of(rows);
+    struct etf_list list;
+    struct bytes first;
+    bool has_first = false;
+
+    if (etf_list_begin(&reader, &list) != 0 ||
+        etf_list_next(&list, &has_first) != 0 || !has_first ||
+        etf_read_raw(&list.element, &first) != 0 ||
+        find(first, "closeness", &first) != 0) {
+        candidates.column_count -= CLOSENESS_COLUMNS;
+    }
+    return render(text, &candidates, OPTIONS_TABLE, rows);
+}
+
 /* People get the table of workers, programs the whole map. */
 static int render_decision(struct buf *text, enum options_output output,
                            struct bytes answer)
@@ -74,7 +94,7 @@ static int render_decision(struct buf *text, enum options_output output,
         find(decision, "candidates", &rows) != 0) {
         return ERR_MALFORMED;
     }
-    return output == OPTIONS_TABLE ? render(text, &candidates, output, rows)
+    return output == OPTIONS_TABLE ? render_candidates(text, rows)
                                    : render(text, &whole, output, decision);
 }
 

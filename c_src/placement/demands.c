@@ -28,6 +28,18 @@ static int read_name(struct bytes raw, struct bytes *ret_name)
     return rv == 0 && ret_name->size == 0 ? ERR_BADARG : rv;
 }
 
+static int read_node(struct bytes raw, struct bytes *ret_node)
+{
+    int rv = read_name(raw, ret_node);
+
+    for (size_t i = 1; rv == 0 && i + 1 < ret_node->size; i++) {
+        if (ret_node->data[i] == '@') {
+            return 0;
+        }
+    }
+    return ERR_BADARG;
+}
+
 static int read_count(struct bytes raw, uint32_t *ret_count)
 {
     struct etf_reader reader = etf_reader_of(raw);
@@ -110,6 +122,9 @@ static int read_value(struct bytes key, struct bytes raw,
     }
     if (bytes_is(key, "preferred")) {
         return read_labels(raw, PLACEMENT_PREFERRED, demands);
+    }
+    if (bytes_is(key, "close_to")) {
+        return read_node(raw, &demands->close_to);
     }
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         if (bytes_is(key, rows[i].key)) {

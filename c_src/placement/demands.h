@@ -10,7 +10,8 @@
  *   max_unavailable                  how many of its group may be lost with one
  *                                    value of that label
  *   near, apart                      a group beside which it must run, or must
- *                                    not */
+ *                                    not
+ *   close_to                         a node: a short round trip to it counts */
 #ifndef QUORATE_PLACEMENT_DEMANDS_H
 #define QUORATE_PLACEMENT_DEMANDS_H
 
@@ -41,6 +42,7 @@ struct demands {
     uint32_t unavailable_max; /* 0: any */
     struct bytes near_group;
     struct bytes apart_group;
+    struct bytes close_to; /* NAME@HOST */
 };
 
 /* Reads the map. ERR_BADARG: `*ret_wrong` is the key, a raw term, whose value

@@ -69,7 +69,8 @@ struct state_request {
     bool is_brief;  /* ... without its value: since cluster version 3 */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
-    uint64_t granted; /* MOVE: the state's epoch when the move began, or a later one */
+    uint64_t granted; /* MOVE: the state's epoch when the move began, or a later
+                         one */
     struct bytes value; /* WRITE; copied, unless ... */
     struct blob *blob;  /* ... it is most of this blob, which is held */
     bool has_crc;       /* `crc` is set */

@@ -45,8 +45,8 @@ struct operation {
     int failure;           /* the last error */
     uint64_t ballot;       /* SEAL: ballot of this attempt */
     uint64_t ballot_seen;  /* SEAL: greatest promised ballot */
-    bool awaits_all; /* SEAL: a majority agrees, and the others may too */
-    uint64_t promised; /* the greatest epoch that a replica has promised */
+    bool awaits_all;       /* SEAL: a majority agrees, and the others may too */
+    uint64_t promised;     /* the greatest epoch that a replica has promised */
     bool has_newest;       /* `store` holds the newest version */
     bool newest_has_value; /* ... which has a value */
     uint32_t newest_crc;   /* ... with this checksum */

@@ -126,7 +126,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
             end,
     Extra = maps:merge(maps:merge(Heaviest, Names), quorate_checkpoint_health:summary()),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
-    quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Request),
+    Rare = maps:merge(Request, quorate_round_trips:take()),
+    quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Rare),
                               State1#state{budget = Budget1});
 effect({names, News, Until}, State) ->
     ok = quorate_name_cache:news(News, left(Until)),

@@ -15,8 +15,8 @@
 id(Id) when is_integer(Id) -> integer_to_binary(Id);
 id(Id) -> Id.
 
-%% @doc Converts lists of pairs to maps, also in the options that have options of their own, and
-%% `timeout => infinity' to the longest deadline.
+%% @doc Converts lists of pairs to maps, also in the options that have options of their own,
+%% `timeout => infinity' to the longest deadline, and `close_to => caller' to this node.
 -spec options(term()) -> term().
 options(Options) ->
     case map(Options) of
@@ -56,6 +56,7 @@ check_start(_) ->
 %% Internals
 
 option(timeout, Timeout) -> timeout(Timeout);
+option(close_to, caller) -> node();
 option(Key, Value)
   when Key =:= resources; Key =:= placement; Key =:= checkpoint; Key =:= restarts ->
     options(Value);

@@ -18,6 +18,7 @@
 %%                           (quorate_connection)
 %%   heaviest                those sandboxes, until the member is told
 %%   load                    of this node, likewise
+%%   round_trips             to other nodes, likewise
 %% '''
 %%
 %% Each sandbox has its own group leader, which processes inherit from their parents. So any
@@ -33,6 +34,7 @@
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
 -export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
 -export([put_heaviest/1, take_heaviest/0, put_load/1, take_load/0]).
+-export([put_round_trips/1, take_round_trips/0]).
 
 -export_type([row/0, counters/0]).
 
@@ -280,6 +282,14 @@ put_load(Load) ->
 -spec take_load() -> {ok, quorate_load:load()} | none.
 take_load() ->
     take(load).
+
+-spec put_round_trips(quorate_round_trips:round_trips()) -> ok.
+put_round_trips(RoundTrips) ->
+    insert({round_trips, RoundTrips}).
+
+-spec take_round_trips() -> {ok, quorate_round_trips:round_trips()} | none.
+take_round_trips() ->
+    take(round_trips).
 
 %% @doc Returns an id as the binary that the members store.
 -spec id(term()) -> {ok, binary()} | error.

@@ -14,7 +14,8 @@ suite() ->
 all() ->
     [calls_ask_no_member, an_undelivered_call_is_sent_again, exit_reason_noproc_is_no_proof,
      a_move_waits_for_a_cached_caller, moves_and_sleep_lose_no_call, via_follows_every_change,
-     the_cache_is_bounded, listed_by_prefix_shown_and_stopped, a_frozen_caller_blocks_no_move,
+     the_cache_is_bounded, listed_by_prefix_shown_and_stopped, a_wake_up_keeps_the_state,
+     placed_close_to_a_node, a_frozen_caller_blocks_no_move,
      calls_reach_the_successor_of_a_frozen_owner].
 
 init_per_suite(Config) ->
@@ -169,6 +170,49 @@ listed_by_prefix_shown_and_stopped(Config) ->
     {0, Listed, _} = command(Config, ["sandboxes", "--prefix", "cart/"]),
     ?assertEqual({match, [["cart/2"]]}, re:run(Listed, "cart\\S*", [global, {capture, all, list}])).
 
+%% A replica that is slow to answer makes the seal write, so this tries until none was.
+a_wake_up_keeps_the_state(Config) ->
+    on_caller(Config, fun(Id, _) ->
+        {ok, 1} = call(Id, add),
+        true = quorate_ct:await(kept, fun() ->
+            true = quorate_ct:await(asleep, fun() ->
+                _ = quorate:sleep(Id),
+                {ok, #{status := Status}} = quorate:sandbox(Id),
+                Status =:= sleeping
+            end),
+            {ok, #{epoch := Epoch, version := Version}} = call(Id, context),
+            ?assertEqual({Epoch, 0}, Version),
+            ?assertEqual({ok, 1, Version}, quorate:recover_state(Id)),
+            {ok, 1, Stored} = quorate:get_state(Id),
+            Stored < Version
+        end)
+    end).
+
+%% The members get the round trips of a slow link as if the workers had measured them.
+placed_close_to_a_node(Config) ->
+    [#{node := Caller}, #{node := Owner}, #{node := Other}] = Workers = ?config(workers, Config),
+    Explained = fun(Target) -> on_caller(Config, fun(_, _) -> explained(Target) end) end,
+    true = quorate_ct:await(measured, fun() ->
+        {_, #{Caller := {150.0, 0}} = Rows} = Explained(caller),
+        is_integer(element(2, maps:get(Owner, Rows)))
+    end),
+    Far = [#{'db@far' => 200000}, #{'db@far' => 40000}, #{'db@far' => 400}],
+    [ok = quorate_ct:call(W, sys, suspend, [quorate_round_trips]) || W <- Workers],
+    [ok = quorate_ct:call(W, quorate_node_table, put_round_trips, [Trips])
+     || {W, Trips} <- lists:zip(Workers, Far)],
+    Expected = #{Caller => {0 / 1, 200000}, Owner => {30.0, 40000}, Other => {135.0, 400}},
+    true = quorate_ct:await(reported, fun() -> Explained('db@far') =:= {Other, Expected} end),
+    [ok = quorate_ct:call(W, sys, resume, [quorate_round_trips]) || W <- Workers],
+    on_caller(Config, fun(_, _) ->
+        ?assertEqual({error, {badarg, {placement, close_to}}},
+                     quorate:create_sandbox(bad, {?MODULE, start_link, []},
+                                            #{placement => #{close_to => nowhere}})),
+        {ok, _} = quorate:create_sandbox(shown, {?MODULE, start_link, []},
+                                         #{placement => #{close_to => caller}})
+    end),
+    {0, Table, _} = command(Config, ["explain", "shown"]),
+    ?assertMatch({match, _}, re:run(Table, "CLOSENESS +ROUND_TRIP_US")).
+
 a_frozen_caller_blocks_no_move(Config) ->
     [Caller, Owner, #{node := Other}] = ?config(workers, Config),
     Id = ?config(id, Config),
@@ -234,6 +278,16 @@ entered(Id) ->
         none -> entered(Id)
     end.
 
+%% Returns the worker of a new sandbox, and the closeness and round trip of each worker.
+explained(Target) ->
+    {ok, #{worker := Worker}} =
+        quorate:create_sandbox(close, {?MODULE, start_link, []},
+                               #{placement => #{close_to => Target}, timeout => ?WAIT_MS}),
+    {ok, #{candidates := Rows}} = quorate:explain(close),
+    ok = quorate:stop_sandbox(close),
+    {Worker, maps:from_list([{Node, {Points, Us}} || #{node := Node, closeness := Points,
+                                                       round_trip_us := Us} <- Rows])}.
+
 await_revoked(Id) ->
     case ets:member(quorate_routes, Id) of
         true -> receive after 1 -> await_revoked(Id) end;
@@ -262,7 +316,8 @@ result({_, Monitor}) ->
 
 start_link(Context) -> gen_server:start_link(?MODULE, Context, []).
 
-init(#{state := Saved}) ->
+init(#{state := Saved} = Context) ->
+    _ = put(context, Context),
     _ = process_flag(trap_exit, true),
     case Saved of
         {ok, Count} -> {ok, Count};
@@ -270,6 +325,7 @@ init(#{state := Saved}) ->
     end.
 
 handle_call(get, _, Count) -> {reply, Count, Count};
+handle_call(context, _, Count) -> {reply, erlang:get(context), Count};
 handle_call(add, _, Count) -> {reply, Count + 1, Count + 1};
 handle_call({at_exit, Fun}, _, Count) -> _ = put(at_exit, Fun), {reply, ok, Count};
 handle_call({exit, Witness, Reason}, _, Count) -> Witness ! delivered, {stop, Reason, Count}.

@@ -38,7 +38,7 @@ struct request {
                         older member */
     struct consensus_read read; /* used while it waits for a read */
     uint64_t epoch;             /* ownership that it waits for */
-    uint64_t sealed_epoch; /* a read of a state: sealed before it began */
+    uint64_t sealed_epoch;      /* a read of a state: sealed before it began */
     uint32_t attempts;          /* to claim a worker */
     struct request_id id;       /* for its commands; number 0: none */
     uint64_t passed_to;         /* id of the leader; 0: not forwarded */

@@ -66,9 +66,9 @@ void sleeping_begins(const struct node *node, struct sandbox *sandbox)
 
 void sleeping_note_waking(struct sandbox *sandbox, bool is_waking)
 {
-    struct sandbox_note *note =
-        is_waking ? sandbox_note(sandbox)
-                  : (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_note *note = is_waking
+                                    ? sandbox_note(sandbox)
+                                    : (struct sandbox_note *)sandbox->user_data;
 
     if (note != NULL) {
         note->is_waking = is_waking;

@@ -27,7 +27,8 @@ struct decision {
     size_t size; /* of this structure and what follows it */
     size_t worker_count;
     struct bytes id;
-    uint64_t *workers; /* members_id_of() their names */
+    uint64_t *workers;     /* members_id_of() their names */
+    uint32_t *round_trips; /* to the node of `close_to`; NULL: it had none */
     struct bytes record;
 };
 
@@ -46,7 +47,10 @@ static struct decision *new_decision(const struct node *node, struct bytes id,
     const struct worker_table *table = &node->scheduling->table;
     size_t count = table->figures.count;
     size_t names_size = count * sizeof(uint64_t);
-    size_t size = sizeof(struct decision) + names_size + id.size + record.size;
+    const struct selection *selection = &node->scheduling->selection;
+    size_t trips_size = selection->close_to != 0 ? count * sizeof(uint32_t) : 0;
+    size_t size = sizeof(struct decision) + names_size + trips_size + id.size +
+                  record.size;
     struct decision *decision = mem_alloc(size);
     uint8_t *text;
 
@@ -60,7 +64,14 @@ static struct decision *new_decision(const struct node *node, struct bytes id,
     for (size_t i = 0; i < count; i++) {
         decision->workers[i] = table->rows[i].id;
     }
-    text = (uint8_t *)(decision->workers + count);
+    if (trips_size > 0) {
+        decision->round_trips = (uint32_t *)(decision->workers + count);
+        for (size_t i = 0; i < count; i++) {
+            decision->round_trips[i] =
+                selection_round_trip(selection, table->workers[i]);
+        }
+    }
+    text = (uint8_t *)(decision->workers + count) + trips_size;
     decision->id = bytes_copy_to(&text, id);
     decision->record = bytes_copy_to(&text, record);
     return decision;
@@ -170,6 +181,22 @@ static void put_points(struct buf *result, const char *key, int64_t milli)
     etf_put_double(result, (double)milli / PLACEMENT_POINT);
 }
 
+/* Appends two pairs. Returns the points of the closeness, in thousandths. */
+static int32_t put_closeness(struct buf *result, uint32_t round_trip_us)
+{
+    int32_t milli = (int32_t)closeness_steps(round_trip_us) *
+                    CLOSENESS_STEP_POINTS * PLACEMENT_POINT;
+
+    put_points(result, "closeness", milli);
+    etf_put_atom(result, "round_trip_us");
+    if (round_trip_us == CLOSENESS_UNKNOWN) {
+        etf_put_atom(result, "undefined");
+    } else {
+        etf_put_u64(result, round_trip_us);
+    }
+    return milli;
+}
+
 static void put_row(struct buf *result, const struct node *node,
                     const struct decision *decision,
                     const struct placement_decision *opened, size_t i)
@@ -178,7 +205,10 @@ static void put_row(struct buf *result, const struct node *node,
     struct placement_terms terms =
         placement_terms_of(&opened->workers, &opened->request, i);
 
-    etf_put_map(result, 9);
+    etf_put_map(result, decision->round_trips != NULL ? 11 : 9);
+    if (decision->round_trips != NULL) {
+        terms.preference -= put_closeness(result, decision->round_trips[i]);
+    }
     etf_put_atom(result, "node");
     results_put_node(result, name_of(node, decision->workers[i]));
     etf_put_atom(result, "verdict");

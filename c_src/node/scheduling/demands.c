@@ -3,12 +3,16 @@
  * workers beside their figures, into rules for one choice. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/members.h"
 #include "node/scheduling/internal.h"
 #include "registry/groups.h"
 #include "registry/options.h"
 
 /* For each preferred label that a worker has. It outweighs half of the load. */
 enum { PREFERRED_POINTS = 50 * PLACEMENT_POINT };
+
+_Static_assert(SELECTION_SETS + DEMANDS_LABELS_MAX <= PLACEMENT_RULES_MAX,
+               "each set and each label is a rule");
 
 static int make_room(struct selection *selection,
                      const struct worker_table *table)
@@ -224,6 +228,49 @@ static void put_beside(struct node *node, struct selection *selection,
              is_near ? PLACEMENT_AFFINITY : PLACEMENT_ANTI_AFFINITY);
 }
 
+/* --- Closeness ------------------------------------------------------------ */
+
+uint32_t selection_round_trip(const struct selection *selection,
+                              const struct worker *worker)
+{
+    const struct worker_note *note =
+        (const struct worker_note *)worker->user_data;
+
+    if (members_id_of(worker->name) == selection->close_to) {
+        return 0;
+    }
+    return note == NULL
+               ? CLOSENESS_UNKNOWN
+               : closeness_find(note->round_trips, note->round_trip_count,
+                                selection->close_to);
+}
+
+/* A worker is in as many sets as it has steps. */
+static void prefer_close(struct selection *selection,
+                         const struct worker_table *table, struct bytes name)
+{
+    uint64_t *sets[CLOSENESS_STEPS];
+
+    selection->close_to = members_id_of(name);
+    for (size_t step = 0; step < CLOSENESS_STEPS; step++) {
+        sets[step] =
+            empty_set(selection, table, (enum selection_set)(SET_CLOSE + step));
+        selection->rules[selection->request.rule_count++] =
+            (struct placement_rule){.workers = sets[step],
+                                    .kind = PLACEMENT_PREFERRED,
+                                    .preference = CLOSENESS_STEP_POINTS *
+                                                  PLACEMENT_POINT};
+    }
+    for (size_t i = 0; i < table->figures.count; i++) {
+        uint32_t steps =
+            closeness_steps(selection_round_trip(selection, table->workers[i]));
+
+        for (size_t step = 0; step < steps; step++) {
+            put_bit(sets[step], i);
+        }
+    }
+}
+
 /* --- All ------------------------------------------------------------------ */
 
 static int put_demands(struct node *node, struct selection *selection,
@@ -241,6 +288,9 @@ static int put_demands(struct node *node, struct selection *selection,
     for (size_t i = 0; i < demands.label_count; i++) {
         add_rule(selection, labels_find(table, &demands.labels[i]),
                  demands.labels[i].kind, PLACEMENT_LABEL);
+    }
+    if (demands.close_to.size > 0) {
+        prefer_close(selection, table, demands.close_to);
     }
     selection->group_name = demands.group;
     put_beside(node, selection, demands.near_group, sandbox, SET_NEAR);
@@ -271,6 +321,7 @@ int selection_begin(struct node *node, const struct placement_request *request,
     selection->request.rule_count = 0;
     selection->request.group = NULL;
     selection->group_name = bytes_of(NULL, 0);
+    selection->close_to = 0;
     selection->chosen = SIZE_MAX;
     if (rv != 0) {
         return rv;

@@ -113,11 +113,22 @@ bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
            selector_prefer(node, worker);
 }
 
+/* Returns whether a move takes a sandbox away from its `close_to`. One step may
+ * be jitter, or the way from that node to its neighbours. */
+static bool is_farther(const struct selection *selection,
+                       const struct worker *from, const struct worker *to)
+{
+    return selection->close_to != 0 && from != NULL &&
+           closeness_steps(selection_round_trip(selection, to)) + 1 <
+               closeness_steps(selection_round_trip(selection, from));
+}
+
 bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
                           const struct worker *worker)
 {
     return !options_are_demanding(sandbox->options) ||
-           selector_takes_move(node, sandbox, worker);
+           (selector_takes_move(node, sandbox, worker) &&
+            !is_farther(&node->scheduling->selection, sandbox->worker, worker));
 }
 
 int scheduler_select(struct node *node, const struct placement_request *request,

@@ -13,6 +13,7 @@
 #define QUORATE_NODE_SCHEDULING_WORKER_TABLE_H
 
 #include "base/attr.h"
+#include "placement/closeness.h"
 #include "placement/demands.h"
 #include "placement/places.h"
 #include "placement/workers.h"
@@ -129,7 +130,8 @@ enum selection_set {
     SET_AVOIDED,
     SET_NEAR,
     SET_APART,
-    SELECTION_SETS /* count */
+    SET_CLOSE, /* the first of CLOSENESS_STEPS */
+    SELECTION_SETS = SET_CLOSE + CLOSENESS_STEPS /* count */
 };
 
 /* A choice with all that it was made of, so that it can be explained. */
@@ -138,6 +140,7 @@ struct selection {
     struct placement_rule rules[PLACEMENT_RULES_MAX];
     struct placement_group group;
     struct bytes group_name;   /* borrowed from the options; empty: none */
+    uint64_t close_to;         /* members_id_of() that node; 0: none */
     struct custom_needs needs; /* borrowed, too */
     struct placement_member *members; /* owned */
     uint64_t *sets;                   /* owned; SELECTION_SETS */
@@ -150,6 +153,10 @@ struct selection {
 int selection_begin(struct node *node, const struct placement_request *request,
                     const struct selector_choice *choice) MUST_USE;
 void selection_close(struct selection *selection);
+
+/* Returns a worker's round trip to the node of `close_to`, in microseconds. */
+uint32_t selection_round_trip(const struct selection *selection,
+                              const struct worker *worker);
 
 /* --- group_claims.c ------------------------------------------------------- */
 

@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "base/list.h"
 #include "node/shared/missing_code.h"
+#include "placement/closeness.h"
 #include "placement/load.h"
 #include "registry/registry.h"
 
@@ -43,7 +44,7 @@ struct sandbox_note {
     struct list pace_link;              /* in a list of the restart limit */
     uint64_t paced_ms;                  /* time when it entered that list */
     enum restart_ring restart_ring;     /* that list */
-    bool is_waking; /* from its wake-up until it runs */
+    bool is_waking;                     /* from its wake-up until it runs */
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
 };
 
@@ -68,6 +69,8 @@ struct worker_note {
     uint32_t row;           /* of the worker in the table of node/scheduling/ */
     uint64_t full_until_ms; /* leader: it has refused a start, and gets no other
                                one before */
+    size_t round_trip_count;
+    struct round_trip round_trips[CLOSENESS_NODES_MAX]; /* sorted */
 };
 
 void worker_notes_init(struct node *node);

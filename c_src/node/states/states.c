@@ -93,7 +93,7 @@ static void put_value(struct node *node, const struct state_completion *done,
         etf_put_raw(result, done->value);
     }
     results_end_state(result, is_kept ? sealed_epoch : done->version.epoch,
- is_kept ? 0 : done->version.seq);
+                      is_kept ? 0 : done->version.seq);
 }
 
 static void completed(struct node *node, const struct state_completion *done)

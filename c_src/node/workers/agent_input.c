@@ -47,6 +47,7 @@ static void receive_keepalive(struct node *node, struct link *link,
     struct agent *agent = agents_find(node, link->inbox_peer.name);
     struct etf_reader reader = etf_reader_of(body);
     struct bytes incarnation = bytes_of(NULL, 0);
+    struct bytes round_trips = bytes_of(NULL, 0);
     uint64_t clock = 0;
     uint64_t extension_ms = UINT64_MAX;
     uint32_t pairs;
@@ -75,6 +76,8 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = checkpoints_read_problem(&reader, &agent->failing);
         } else if (rv == 0 && bytes_is(key, "checkpoints_incomplete")) {
             rv = checkpoints_read_problem(&reader, &agent->incomplete);
+        } else if (rv == 0 && bytes_is(key, "round_trips")) {
+            rv = etf_read_raw(&reader, &round_trips);
         } else if (rv == 0 && bytes_is(key, "names")) {
             rv = etf_read_u64(&reader, &agent->names_index);
             agent->asks_names = rv == 0;
@@ -92,6 +95,7 @@ static void receive_keepalive(struct node *node, struct link *link,
         agent->heard_ms = node->now_ms;
         agent->sign_ms = node->now_ms;
         agent->is_renew_due = true;
+        round_trips_report(node, agent, round_trips);
     }
 }
 

@@ -157,7 +157,8 @@ static void put_row(struct node *node, struct buf *body, struct agent *agent)
     }
 }
 
-static void send_to_members(struct node *node, struct bytes body)
+void loads_send_to_members(struct node *node, const char *kind,
+                           struct bytes body)
 {
     for (uint32_t i = 0; i < node->members.count; i++) {
         struct link *link =
@@ -165,7 +166,7 @@ static void send_to_members(struct node *node, struct bytes body)
 
         /* If it is lost, the next period repeats it. */
         if (link != NULL &&
-            links_send(node, link, "load",
+            links_send(node, link, kind,
                        &(struct chunks_message){.body = body}) != 0) {
             node->counters.dropped_messages++;
         }
@@ -195,7 +196,7 @@ static void pass_on(struct node *node)
     }
     etf_put_nil(body);
     if (buf_error(body) == 0) {
-        send_to_members(node, buf_bytes(body));
+        loads_send_to_members(node, "load", buf_bytes(body));
     }
 }
 

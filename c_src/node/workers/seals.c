@@ -68,7 +68,7 @@ static void forget(struct seal *seal, struct sandbox *sandbox)
 }
 
 static uint32_t count_reached(const struct node *node,
-                             const struct sandbox *sandbox)
+                              const struct sandbox *sandbox)
 {
     uint32_t count = 0;
 
@@ -88,7 +88,8 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
 {
     struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
 
-    if (rv != ERR_TIMEOUT || 2 * count_reached(node, sandbox) <= sandbox->replica_count) {
+    if (rv != ERR_TIMEOUT ||
+        2 * count_reached(node, sandbox) <= sandbox->replica_count) {
         note->seal_timeouts = 0;
     } else if (note->seal_timeouts < DOUBLINGS_MAX) {
         note->seal_timeouts++;

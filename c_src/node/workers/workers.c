@@ -110,6 +110,7 @@ static int receive_running(struct node *node, struct link *link,
 
 static const struct member_message messages[] = {
     {.kind = "load", .receive = loads_receive},
+    {.kind = "round_trips", .receive = round_trips_receive},
     {.kind = "running", .is_binary = true, .receive = receive_running},
     {.kind = "ask", .receive = surveys_receive_ask},
     {.kind = "answer", .receive = surveys_receive_answer},

@@ -28,6 +28,7 @@ static void move(struct fixture *fixture)
     struct state_request request = make_request(fixture, STATE_MOVE, 0);
 
     request.home = HOME;
+    request.granted = 5;
     request.next_count = 3;
     memcpy(request.next, (const uint64_t[]){3, 4, 5}, 3 * sizeof(uint64_t));
     assert_ok(network_start(&fixture->network, 1, &request));
@@ -167,12 +168,38 @@ static void without_memory_it_follows_later(void **state)
     assert_memory_equal(network_replica(&fixture->network, 5)->value, "two", 3);
 }
 
+/* Replicas 4 and 5 have promised nothing, and are a majority of the next home.
+ */
+static void a_kept_state_moves_with_its_seal(void **state)
+{
+    struct fixture *fixture = *state;
+    struct state_request request = make_request(fixture, STATE_SEAL, 5);
+    struct log log = {.is_moved = true};
+
+    write_now(fixture, 1, 1, "one");
+    request.may_keep = true;
+    assert_ok(network_start(&fixture->network, 1, &request));
+    run(fixture);
+    assert_completed(fixture, 0, 1, 1);
+    move(fixture);
+    assert_completed(fixture, 0, 5, 0);
+    cut(fixture, 3, true);
+    request = make_request(fixture, STATE_WRITE, 1);
+    request.seq = 2;
+    request.value = bytes_of_string("two");
+    assert_true(find_home(&log, &request));
+    assert_ok(network_start(&fixture->network, 0, &request));
+    run(fixture);
+    assert_completed(fixture, ERR_STALE_EPOCH, 5, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(callers_see_a_delay_only),
         TEST(a_number_is_given_once),
         TEST(a_state_that_has_ended_is_not_found),
+        TEST(a_kept_state_moves_with_its_seal),
         TEST(an_older_move_ends),
         TEST(nothing_moves_as_well),
         TEST(without_memory_it_follows_later),
