@@ -5,7 +5,7 @@
 -module(quorate_app).
 -behaviour(application).
 
--export([start/2, stop/1, start_link/1, settings/1]).
+-export([start/2, prep_stop/1, stop/1, start_link/1, settings/1]).
 
 -spec start(application:start_type(), term()) -> {ok, pid()} | {error, term()}.
 start(_, _) ->
@@ -15,6 +15,10 @@ start(_, _) ->
         false -> quorate_sup:start_empty();
         {error, Text} -> {error, Text}
     end.
+
+-spec prep_stop(term()) -> ok.
+prep_stop(_) ->
+    quorate_leaving:announce().
 
 -spec stop(term()) -> ok.
 stop(_) ->

@@ -87,6 +87,7 @@ init(#{local := Place} = Config) ->
            | [Child || #{id := Id} = Child <- Children, not lists:member(Id, ?CLUSTER_ONLY)]]}};
 init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
        cluster := Cluster, lookups := Lookups, max_load := MaxLoad} = Config) ->
+    ok = quorate_leaving:init(Config),
     ok = quorate_node_table:new(),
     ok = quorate_checkpoint_health:new(),
     WaitMs = quorate_bootstrap:wait_ms(maps:get(bootstrap_wait, Config, default), Own),
@@ -99,7 +100,8 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
     Agent = #{own => own_name(Own), others => Others,
               capacity => maps:merge(quorate_os:capacity(), Capacity), max_load => MaxLoad},
     {ok, {#{strategy => one_for_one, intensity => 5, period => 10},
-          [#{id => quorate_member, start => {quorate_member, start_link, [Own]}, shutdown => 10000}
+          [#{id => quorate_member, start => {quorate_member, start_link, [Own]},
+             shutdown => infinity} % it keeps to stop_timeout
            || Own =/= none]
           ++ [#{id => quorate_name_cache, start => {quorate_name_cache, start_link, []}}
               || Lookups =:= memory]
@@ -143,7 +145,8 @@ child(Function, Args) ->
 
 defaults() ->
     #{data_dir => fun quorate_data_dir:default/1, host => fun host_address/1,
-      temporary => fun quorate_data_dir:temporary/0, owner => fun quorate_data_dir:owner/1}.
+      temporary => fun quorate_data_dir:temporary/0, owner => fun quorate_data_dir:owner/1,
+      is_runner => os:getenv("FLAME_PARENT") =/= false}.
 
 prepare(Settings) ->
     find_program(check_tls(quorate_config:read(Settings, node(), defaults()))).

@@ -188,6 +188,8 @@
     ONE(MERGE_JOIN, 1, MERGER, "join", 1, STATE, MANAGE, A(IDENTITY), 0)       \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \
-    ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0), 0)
+    ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0),   \
+        0)                                                                     \
+    ONE(PROBES, 1, HEALTH, "probes", 0, LOCAL, READ, A(0), 0)
 
 #endif

@@ -32,6 +32,10 @@
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(FOR),                 \
         "wait until a member is ready",                                        \
         "quorate wait      -t q1@10.0.0.1 --for ready --timeout 60")           \
+    ASK(PROBE, "probe", probe_run, probe_question, "startup|ready|live", 1,    \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
+        "a probe for a container platform",                                    \
+        "quorate probe ready -t q1@10.0.0.1")                                  \
     ASK(MEMBERS, "members", client_run, members_question, NULL, 0, ASKS,       \
         "list the members and their roles",                                    \
         "quorate members   -t q1@10.0.0.1=10.0.0.1:4370 -o json")              \

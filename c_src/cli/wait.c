@@ -5,9 +5,12 @@
 #include "cli/commands.h"
 #include "cli/fields.h"
 #include "command/command.h"
+#include "config/value.h"
+#include "etf/reader.h"
 #include "etf/writer.h"
 
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 
 enum {
@@ -84,13 +87,60 @@ static const char *missing_in(struct bytes status, enum options_wait wait)
     return wait == OPTIONS_WAIT_REPLICAS ? missing_replicas(status) : NULL;
 }
 
+/* Reads the member that answers in place of a spare one. */
+static void find_proxy(struct bytes probes, struct options_target *ret_target)
+{
+    struct settings_member member;
+    struct etf_reader reader;
+    struct buf no_text;
+    struct bytes text;
+
+    if (fields_find(probes, "proxy", &text) != 0) {
+        return;
+    }
+    reader = etf_reader_of(text);
+    if (etf_read_binary(&reader, &text) != 0) {
+        return;
+    }
+    buf_init(&no_text, 0);
+    if (value_member(text, &member, &no_text) == 0) {
+        memcpy(ret_target->name, member.name, sizeof(member.name));
+        ret_target->address = member.address;
+        ret_target->has_address = true;
+    } else if (value_name(text, ret_target->name, &no_text) == 0) {
+        ret_target->has_address = false;
+    }
+}
+
+/* A member that has no place in its cluster has no log either. Once it is
+ * ready, one of the others is asked. */
+static enum cli_exit ask_status(const struct options *options,
+                                uint32_t timeout_ms, struct ask_reply *reply)
+{
+    struct options asked = *options;
+    enum cli_exit code;
+
+    asked.command = OPTIONS_PROBE;
+    code = ask(&asked, timeout_ms, reply);
+    if (code == CLI_EXIT_UNAVAILABLE || code == CLI_EXIT_TEMPFAIL) {
+        return code;
+    }
+    if (code == CLI_EXIT_OK) { /* older members lack the function */
+        find_proxy(buf_bytes(&reply->result), &asked.target);
+    }
+    ask_reply_close(reply);
+    ask_reply_init(reply);
+    asked.command = options->command;
+    return ask(&asked, timeout_ms, reply);
+}
+
 /* Asks once. Returns CLI_EXIT_OK, or another code with a reason. */
 static enum cli_exit look(const struct options *options, uint64_t left_ms,
                           struct ask_reply *reply)
 {
     uint32_t timeout_ms =
         left_ms < QUESTION_MAX_MS ? (uint32_t)left_ms : QUESTION_MAX_MS;
-    enum cli_exit code = ask(options, timeout_ms, reply);
+    enum cli_exit code = ask_status(options, timeout_ms, reply);
     const char *missing;
 
     if (code != CLI_EXIT_OK) {

@@ -27,6 +27,14 @@ struct redial {
     uint32_t attempts;
 };
 
+/* What a member tells the others about itself, as bits. */
+enum member_flag {
+    MEMBER_STOPPING = 1,   /* it is about to exit */
+    MEMBER_LEAVING = 2,    /* before that it gives away vote and replicas ... */
+    MEMBER_MAY_RETURN = 4, /* ... only to a successor, or to keep a majority */
+    MEMBER_NO_VOTE = 8     /* it must not get a vote */
+};
+
 struct member {
     uint64_t id;       /* never 0 */
     uint64_t instance; /* of its data directory; 0: not known yet */
@@ -37,7 +45,23 @@ struct member {
     bool is_up;           /* reachable now */
     uint64_t changed_ms;  /* last change of `is_up`; 0: never up */
     struct redial redial; /* used by the reconnecting part */
+    uint8_t flags;        /* enum member_flag; kept while it is down */
+    uint64_t stopping_ms; /* since when it is known to stop */
 };
+
+/* Returns whether a member is connected, and not about to exit. */
+static inline bool member_stays(const struct member *member)
+{
+    return member != NULL && member->is_up &&
+           (member->flags & MEMBER_STOPPING) == 0;
+}
+
+/* Returns whether a member still runs, and gives away what it has. */
+static inline bool member_leaves(const struct member *member)
+{
+    return member != NULL && member->is_up &&
+           (member->flags & MEMBER_LEAVING) != 0;
+}
 
 struct members {
     struct member *members[MEMBERS_MAX]; /* owned, in the order of adding */

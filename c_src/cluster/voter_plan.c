@@ -37,11 +37,36 @@ static bool has_majority(const struct voter_plan_input *input,
     return heard > membership->voter_count / 2;
 }
 
+static bool stays(const struct voter_plan_member *member)
+{
+    return member != NULL && member->is_heard && !member->is_stopping &&
+           !member->is_leaving;
+}
+
+static uint32_t count_staying(const struct voter_plan_input *input,
+                              const struct membership *membership)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < membership->voter_count; i++) {
+        count += stays(find(input, membership->voters[i]));
+    }
+    return count;
+}
+
+static bool votes(const struct membership *membership,
+                  const struct voter_plan_member *member)
+{
+    return (membership_roles(membership, member->id) & ROLE_VOTER) != 0;
+}
+
 bool voter_plan_is_lost(const struct voter_plan_settings *settings,
                         const struct voter_plan_member *member)
 {
     return settings->replace_after_ms != VOTER_PLAN_NEVER &&
-           !member->is_heard && member->since_ms >= settings->replace_after_ms;
+           !member->is_heard &&
+           (member->is_leaving ||
+            member->since_ms >= settings->replace_after_ms);
 }
 
 /* --- Memberships ---------------------------------------------------------- */
@@ -92,10 +117,9 @@ successor(const struct voter_plan_input *input,
 
     for (uint32_t i = 0; i < input->count; i++) {
         const struct voter_plan_member *member = &input->members[i];
-        bool is_well = member->is_heard && member->since_ms >= well_ms;
 
         if (membership_roles(membership, member->id) == ROLE_LEARNER &&
-            is_well && member->has_log && !member->is_leaving &&
+            stays(member) && member->since_ms >= well_ms && member->has_log &&
             !member->is_unfit &&
             (best == NULL || member->since_ms > best->since_ms)) {
             best = member;
@@ -104,19 +128,28 @@ successor(const struct voter_plan_input *input,
     return best;
 }
 
-static struct voter_plan move_vote(const struct voter_plan_input *input,
-                                   enum voter_plan_type type, uint64_t loses,
-                                   uint64_t gains)
+/* Returns whether a learner or a waiting member can get a vote, now or soon. */
+static bool has_candidate(const struct voter_plan_input *input)
 {
-    struct voter_plan plan = {
-        .type = type, .loses = loses, .gains = gains, .target = *input->now};
+    for (uint32_t i = 0; i < input->count; i++) {
+        const struct voter_plan_member *member = &input->members[i];
 
+        if (!votes(input->now, member) && stays(member) && !member->is_unfit) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void move_vote(struct voter_plan *plan, uint64_t loses, uint64_t gains)
+{
+    plan->loses = loses;
+    plan->gains = gains;
     /* Both lists may be full. */
-    take(plan.target.voters, &plan.target.voter_count, loses);
-    give_vote(&plan.target, gains);
-    put(plan.target.learners, &plan.target.learner_count,
+    take(plan->target.voters, &plan->target.voter_count, loses);
+    give_vote(&plan->target, gains);
+    put(plan->target.learners, &plan->target.learner_count,
         MEMBERSHIP_LEARNERS_MAX, loses);
-    return has_majority(input, &plan.target) ? plan : none;
 }
 
 /* Returns how long new voters must have been heard. A cluster with one voter
@@ -145,23 +178,23 @@ static struct voter_plan plan_growth(const struct voter_plan_input *input)
             plan.gains = member->id;
         }
     }
-    return plan.gains != 0 && has_majority(input, &plan.target) ? plan : none;
+    return plan.gains != 0 ? plan : none;
 }
 
 /* --- Voters that leave or are lost ---------------------------------------- */
 
-/* Returns the voter, other than this one, that has been silent for the longest
- * time; NULL: all are heard. */
+/* Returns the voter that has been silent for the longest time; NULL: all are
+ * heard. */
 static const struct voter_plan_member *
-silent_voter(const struct voter_plan_input *input, uint64_t id)
+silent_voter(const struct voter_plan_input *input,
+             const struct membership *membership)
 {
     const struct voter_plan_member *worst = NULL;
 
     for (uint32_t i = 0; i < input->count; i++) {
         const struct voter_plan_member *member = &input->members[i];
 
-        if (member->id != id && !member->is_heard &&
-            (membership_roles(input->now, member->id) & ROLE_VOTER) != 0 &&
+        if (!member->is_heard && votes(membership, member) &&
             (worst == NULL || member->since_ms > worst->since_ms)) {
             worst = member;
         }
@@ -169,62 +202,149 @@ silent_voter(const struct voter_plan_input *input, uint64_t id)
     return worst;
 }
 
-/* Nobody can take the vote of a voter that is about to end. While all others
- * are there, it ends like any other. Else the rest could lose its majority, so
- * it gives up its vote together with a silent one: the last two of three make
- * the one that stays the only voter. */
+/* Returns the voter that has been leaving for the longest time, and still runs
+ * or not; NULL: none. */
+static const struct voter_plan_member *
+leaver(const struct voter_plan_input *input,
+       const struct membership *membership, bool is_heard)
+{
+    const struct voter_plan_member *first = NULL;
+
+    for (uint32_t i = 0; i < input->count; i++) {
+        const struct voter_plan_member *member = &input->members[i];
+
+        if (member->is_leaving && member->is_heard == is_heard &&
+            (is_heard || voter_plan_is_lost(&input->settings, member)) &&
+            votes(membership, member) &&
+            (first == NULL || member->stopping_ms > first->stopping_ms)) {
+            first = member;
+        }
+    }
+    return first;
+}
+
+/* Returns whether a voter that has no successor must not take its vote along:
+ * those that stay are no majority; or it never returns, and another voter is
+ * missing already. */
+static bool needs_fewer(const struct voter_plan_input *input,
+                        const struct voter_plan_member *member)
+{
+    uint32_t staying = count_staying(input, input->now);
+
+    return member->is_leaving && member->is_heard &&
+           votes(input->now, member) && staying > 0 &&
+           (staying <= input->now->voter_count / 2 ||
+            (!member->may_return && silent_voter(input, input->now) != NULL));
+}
+
+/* Returns the voter to lose its vote next: a leaver, a silent one, or one that
+ * is stopping. */
+static uint64_t most_absent(const struct voter_plan_input *input,
+                            const struct membership *membership)
+{
+    const struct voter_plan_member *member = leaver(input, membership, true);
+    uint32_t i = 0;
+
+    member = member != NULL ? member : silent_voter(input, membership);
+    if (member != NULL) {
+        return member->id;
+    }
+    while (stays(find(input, membership->voters[i]))) {
+        i++;
+        ensure(i < membership->voter_count);
+    }
+    return membership->voters[i];
+}
+
+/* Takes votes away until those that stay are a majority of an odd number: the
+ * last two of three make the one that stays the only voter. */
 static struct voter_plan plan_fewer(const struct voter_plan_input *input,
                                     uint64_t id)
 {
-    const struct voter_plan_member *silent = silent_voter(input, id);
+    uint32_t staying = count_staying(input, input->now);
     struct voter_plan plan = {
         .type = VOTER_PLAN_LEAVE, .loses = id, .target = *input->now};
+    struct membership *target = &plan.target;
 
-    if (silent == NULL || input->now->voter_count < 2 ||
-        input->now->learner_count + 2 > MEMBERSHIP_LEARNERS_MAX) {
-        return none;
+    while (target->learner_count < MEMBERSHIP_LEARNERS_MAX) {
+        take_vote(target, id);
+        if (target->voter_count % 2 == 1 && staying > target->voter_count / 2) {
+            return plan;
+        }
+        id = most_absent(input, target);
     }
-    take_vote(&plan.target, id);
-    if (plan.target.voter_count % 2 == 0) {
-        take_vote(&plan.target, silent->id);
-    }
-    return has_majority(input, &plan.target) ? plan : none;
+    return none;
 }
 
 static struct voter_plan plan_leaving(const struct voter_plan_input *input)
 {
-    /* A voter that is about to end can't wait for long. */
-    const struct voter_plan_member *next = successor(input, input->now, 0);
-    struct voter_plan plan = none;
+    const struct voter_plan_member *first = leaver(input, input->now, true);
+    struct voter_plan plan = {.type = VOTER_PLAN_LEAVE, .target = *input->now};
+    const struct voter_plan_member *next;
 
-    for (uint32_t i = 0; plan.type == VOTER_PLAN_NONE && i < input->count;
-         i++) {
-        const struct voter_plan_member *member = &input->members[i];
-
-        if (!member->is_leaving || !member->is_heard ||
-            (membership_roles(input->now, member->id) & ROLE_VOTER) == 0) {
-            continue;
-        }
-        plan = next == NULL
-                   ? plan_fewer(input, member->id)
-                   : move_vote(input, VOTER_PLAN_LEAVE, member->id, next->id);
+    if (first != NULL && first->stopping_ms < input->settings.settle_ms) {
+        return none;
     }
-    return plan;
+    /* A leaver can't wait until its successor has been well for long. */
+    while ((next = successor(input, &plan.target, 0)) != NULL) {
+        const struct voter_plan_member *member =
+            leaver(input, &plan.target, true);
+
+        member = member != NULL ? member : leaver(input, &plan.target, false);
+        if (member == NULL) {
+            break;
+        }
+        move_vote(&plan, member->id, next->id);
+    }
+    if (plan.gains != 0) {
+        return plan;
+    }
+    if (first == NULL || (has_candidate(input) &&
+                          first->stopping_ms < input->settings.patience_ms)) {
+        return none;
+    }
+    for (uint32_t i = 0; i < input->count; i++) {
+        if (needs_fewer(input, &input->members[i])) {
+            return plan_fewer(input, input->members[i].id);
+        }
+    }
+    return none;
 }
 
 static struct voter_plan plan_replacement(const struct voter_plan_input *input)
 {
-    const struct voter_plan_member *lost = silent_voter(input, 0);
+    const struct voter_plan_member *lost = silent_voter(input, input->now);
     const struct voter_plan_member *next =
         successor(input, input->now, input->settings.well_ms);
+    struct voter_plan plan = {.type = VOTER_PLAN_REPLACE,
+                              .target = *input->now};
 
-    return lost == NULL || next == NULL ||
-                   !voter_plan_is_lost(&input->settings, lost)
-               ? none
-               : move_vote(input, VOTER_PLAN_REPLACE, lost->id, next->id);
+    if (lost == NULL || next == NULL ||
+        !voter_plan_is_lost(&input->settings, lost)) {
+        return none;
+    }
+    move_vote(&plan, lost->id, next->id);
+    return plan;
 }
 
 /* --- Learners ------------------------------------------------------------- */
+
+/* Returns whether a learner goes. While a voter leaves, its successor or the
+ * voter itself may need the place of any learner that doesn't stay. */
+static bool is_to_drop(const struct voter_plan_input *input,
+                       const struct voter_plan_member *member)
+{
+    bool is_place_needed =
+        input->now->learner_count + input->now->voter_count - 1 >
+            MEMBERSHIP_LEARNERS_MAX ||
+        input->now->learner_count == MEMBERSHIP_LEARNERS_MAX;
+
+    return !member->is_named && (voter_plan_is_lost(&input->settings, member) ||
+                                 (member->is_leaving && !member->is_heard) ||
+                                 (is_place_needed && !stays(member) &&
+                                  leaver(input, input->now, true) != NULL &&
+                                  successor(input, input->now, 0) == NULL));
+}
 
 static struct voter_plan plan_learners(const struct voter_plan_input *input)
 {
@@ -235,15 +355,13 @@ static struct voter_plan plan_learners(const struct voter_plan_input *input)
         const struct voter_plan_member *member = &input->members[i];
         uint32_t roles = membership_roles(input->now, member->id);
 
-        if (roles == ROLE_LEARNER && !member->is_named &&
-            voter_plan_is_lost(&input->settings, member)) {
+        if (roles == ROLE_LEARNER && is_to_drop(input, member)) {
             plan.type = VOTER_PLAN_DROP;
             plan.loses = member->id;
             take(plan.target.learners, &plan.target.learner_count, member->id);
             return plan;
         }
-        if (roles == 0 && member->is_heard && !member->is_leaving &&
-            !member->is_unfit &&
+        if (roles == 0 && stays(member) && !member->is_unfit &&
             (new == NULL || member->since_ms > new->since_ms)) {
             new = member;
         }
@@ -258,11 +376,17 @@ static struct voter_plan plan_learners(const struct voter_plan_input *input)
     return plan;
 }
 
+bool voter_plan_goes_on(const struct voter_plan_input *input)
+{
+    return has_majority(input, input->now) &&
+           (count_staying(input, input->now) > 0 || has_candidate(input));
+}
+
 struct voter_plan voter_plan_next(const struct voter_plan_input *input)
 {
     struct voter_plan plan;
 
-    if (membership_is_joint(input->now) || !has_majority(input, input->now)) {
+    if (membership_is_joint(input->now) || !voter_plan_goes_on(input)) {
         return none;
     }
     plan = plan_leaving(input);
@@ -273,7 +397,14 @@ struct voter_plan voter_plan_next(const struct voter_plan_input *input)
 
 bool voter_plan_may_end(const struct voter_plan_input *input, uint64_t id)
 {
-    return !membership_is_joint(input->now) &&
-           ((membership_roles(input->now, id) & ROLE_VOTER) == 0 ||
-            silent_voter(input, id) == NULL);
+    const struct voter_plan_member *member = find(input, id);
+
+    if (member == NULL || !voter_plan_goes_on(input)) {
+        return true;
+    }
+    if (membership_is_joint(input->now)) {
+        return (membership_roles(input->now, id) & ROLES_VOTING) == 0;
+    }
+    return !votes(input->now, member) ||
+           (!has_candidate(input) && !needs_fewer(input, member));
 }

@@ -5,9 +5,10 @@
  *   take in    a member that waits becomes a learner and gets the log
  *   grow       1 voter becomes 3, 5 or 7 in one joint change, never 2
  *   replace    a learner that has the log gets the vote of a lost voter
- *   leave      the same for a voter that is about to end; if nobody can take
- *              its vote and another voter is missing too, both lose theirs
- *   drop       a lost learner leaves, once no state names it
+ *   leave      the same for all voters that leave or have left; if nobody can
+ *              take their votes and those that stay would be no majority, there
+ *              are fewer voters
+ *   drop       a learner that is lost or has left goes, once no state names it
  *
  * Nothing changes unless a majority of all voters is heard, lost ones included.
  * A lost voter without a successor keeps its vote, so a loss alone never makes
@@ -36,14 +37,22 @@ struct voter_plan_member {
     uint32_t since_ms; /* how long it has been heard, or not */
     bool has_log;      /* learner: it has what is committed */
     bool is_named;     /* a state has a replica there */
-    bool is_leaving;   /* it is about to end, and wants to give its vote away */
-    bool is_unfit;     /* must not get a vote: its data directory is void */
+    bool is_unfit;     /* must not get a vote */
+    bool is_stopping;  /* it is about to exit, or has exited gracefully */
+    bool is_leaving;   /* also, it wants to give its vote away ... */
+    bool may_return;   /* ... but only to a successor, or to keep a majority */
+    uint32_t stopping_ms; /* for how long that has been known */
 };
 
 struct voter_plan_settings {
     uint32_t voters;           /* wanted: 1, 3, 5 or 7 */
     uint32_t replace_after_ms; /* silence after which a member is lost */
     uint32_t well_ms; /* how long a new voter must have been heard before */
+    /* How long a leaver keeps its vote in any case, so that members that are
+     * stopped together are seen together; and how long it waits for a
+     * successor that still lacks the log, before there are fewer voters. */
+    uint32_t settle_ms;
+    uint32_t patience_ms;
 };
 
 struct voter_plan_input {
@@ -72,12 +81,18 @@ struct voter_plan {
 /* Returns the next change. */
 struct voter_plan voter_plan_next(const struct voter_plan_input *input);
 
-/* Returns whether a member counts as lost. */
+/* Returns whether a member counts as lost: it has been silent for long, or has
+ * left. */
 bool voter_plan_is_lost(const struct voter_plan_settings *settings,
                         const struct voter_plan_member *member);
 
-/* Returns whether a voter that is about to end may do so: it has no vote any
- * more, or all other voters are heard. */
+/* Returns whether the cluster can go on after those that are stopping: a
+ * majority of the voters is heard, and a member stays that has or can get a
+ * vote. */
+bool voter_plan_goes_on(const struct voter_plan_input *input);
+
+/* Returns whether the vote of a leaver lets it exit: it has none any more, or
+ * no change will take it. */
 bool voter_plan_may_end(const struct voter_plan_input *input, uint64_t id);
 
 #endif

@@ -46,6 +46,10 @@
           "the address for HTTP, for monitoring",                              \
           "address for HTTP, [for monitoring](monitoring.md); outside the "    \
           "loopback only with TLS and a token")                                \
+    VALUE(ADDRESS, probe_listen, START, NULL, 0, 0,                            \
+          "the address for HTTP probes alone",                                 \
+          "address for [probes](containers.md#probes) over plain HTTP, "       \
+          "without a token; only their status is shown")                       \
     VALUE(PATH, http_token_file, START, NULL, 0, 0,                            \
           "the file with the token for HTTP requests",                         \
           "file with the token that HTTP requests must have; the rules for a " \
@@ -61,7 +65,7 @@
           "target number of voters: 1, 3, 5 or 7. The cluster automatically "  \
           "adds members that `join`, and replaces failed voters. 0: members "  \
           "change only by `quorate member`; see [replacing.md](replacing.md)") \
-    VALUE(NUMBER, cluster_size, START, "0", 0, 7,                              \
+    VALUE(NUMBER, cluster_size, START, "0", 0, 1000,                           \
           "how many members a new cluster waits for",                          \
           "how many members a new cluster must have before it creates "        \
           "anything; 0 or 1: it needs no others")                              \
@@ -76,12 +80,21 @@
     VALUE(NUMBER, replace_well_ms, START, "10000", 0, 604800000,               \
           "how long a member is up before it may vote",                        \
           "how long a member must be reachable before it becomes a voter")     \
-    WORDS(on_stop, START, "stay", "stay|leave", "is invalid",                  \
-          WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave"),                   \
-          "keep or hand over the vote at shutdown",                            \
-          "what a member does at shutdown. `stay`: it remains a voter; "       \
-          "`leave`: with `voters`, it first hands its vote to another "        \
-          "member; see [replacing.md](replacing.md)")                          \
+    VALUE(BOOL, vote, START, "true", 0, 0, "may get a vote",                   \
+          "`false`: this member gets no vote and no replicas in a cluster "    \
+          "that it joins; a vote that it has already stays")                   \
+    WORDS(on_stop, START, "auto", "auto|stay|leave", "is invalid",             \
+          WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave")                    \
+              WORD(STOP_AUTO, "auto"),                                         \
+          "keep the vote at a stop, or hand it over",                          \
+          "with `voters`, what a graceful stop does; `auto`: vote and "        \
+          "replicas go to a standby, or to the other voters if the majority "  \
+          "would end; `leave`: also whenever another voter is missing; "       \
+          "`stay`: nothing moves; see [replacing.md](replacing.md)")           \
+    VALUE(NUMBER, stop_timeout_ms, START, "25000", 100, 86400000,              \
+          "the longest time from SIGTERM to the exit",                         \
+          "longest time from SIGTERM to the exit; a member that is still "     \
+          "needed then exits with 75")                                         \
     LIST(PEER_COOKIE, peer_cookie, START,                                      \
          "another cookie for some peers; repeated",                            \
          "PATTERN=PATH: another cookie for peers whose names match; `*` "      \

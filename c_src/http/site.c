@@ -70,22 +70,37 @@ static const struct http_page *page_of(const struct http_site *site,
     return page->path == NULL ? NULL : page;
 }
 
+static bool is_probe(const struct http_site *site, struct bytes path)
+{
+    for (size_t i = 0; site->probes != NULL && site->probes[i] != NULL; i++) {
+        if (bytes_is(path, site->probes[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void http_site_answer(const struct http_site *site,
                       const struct http_request *request,
                       struct http_answer *answer)
 {
     const struct http_page *page;
+    bool is_stranger;
 
     if (request->refusal != 0) {
         http_answer_refuse(answer, request->refusal);
         return;
     }
-    if (site->token.size > 0 &&
-        !bytes_equal_secret(http_request_token(request), site->token)) {
+    page = page_of(site, http_request_path(request));
+    is_stranger =
+        site->is_public ||
+        (site->token.size > 0 &&
+         !bytes_equal_secret(http_request_token(request), site->token));
+    if (is_stranger && (!is_probe(site, http_request_path(request)) ||
+                        http_request_token(request).size > 0)) {
         http_answer_refuse(answer, 401);
         return;
     }
-    page = page_of(site, http_request_path(request));
     if (page == NULL) {
         refuse_path(site, answer);
         return;
@@ -93,6 +108,10 @@ void http_site_answer(const struct http_site *site,
     answer->status = 200;
     answer->content_type = NULL;
     page->write(site->arg, request, answer);
+    if (is_stranger) {
+        buf_clear(&answer->body);
+        buf_printf(&answer->body, answer->status == 200 ? "ok\n" : "not ok\n");
+    }
     if (buf_error(&answer->body) != 0) {
         http_answer_refuse(answer, 503);
     }

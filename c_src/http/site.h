@@ -32,6 +32,10 @@ struct http_site {
     const struct http_page *pages;
     struct bytes token; /* required in every request; empty: not required */
     void *arg;          /* passed to the pages */
+    /* The paths whose status is shown without the token, but not their bodies.
+     * NULL-terminated; NULL: none. */
+    const char *const *probes;
+    bool is_public; /* no token is accepted, so only probes are answered */
 };
 
 /* Answers a complete or refused request. `answer` must have an empty body. */

@@ -7,7 +7,7 @@
 #include "io/http_internal.h"
 #include "io/tls_link.h"
 
-enum { DRAIN_MS = 1000 };
+enum { DRAIN_MS = 1000, TLS_HANDSHAKE = 0x16 /* the first byte of a client */ };
 
 static void *stream_of(struct http_connection *connection)
 {
@@ -149,7 +149,7 @@ static void on_room(uv_handle_t *handle, size_t suggested, uv_buf_t *ret_room)
     struct http_server *server = connection->server;
 
     (void)suggested;
-    *ret_room = connection->tls == NULL
+    *ret_room = connection->tls == NULL || !connection->has_input
                     ? uv_buf_init((char *)connection->in, HTTP_READ_SIZE)
                     : uv_buf_init((char *)server->sealed, HTTP_SEALED_SIZE);
 }
@@ -169,6 +169,13 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *room)
         connection->is_idle = false;
         set_deadline(connection, connection->server->timing.request_ms);
     }
+    if (!connection->has_input && room->base[0] != TLS_HANDSHAKE &&
+        connection->server->site.probes != NULL) {
+        /* A kubelet probes without TLS. */
+        tls_link_free(connection->tls);
+        connection->tls = NULL;
+    }
+    connection->has_input = true;
     if (connection->tls == NULL) {
         connection->in_at = 0;
         connection->in_size = (size_t)size;
@@ -326,10 +333,12 @@ void http_connection_answer(struct http_connection *connection)
     struct http_server *server = connection->server;
     struct http_request *request = &connection->request;
     struct http_answer *answer = &connection->answer;
+    struct http_site site = server->site;
 
     connection->stage = HTTP_WRITING;
     set_deadline(connection, server->timing.answer_ms);
-    http_site_answer(&server->site, request, answer);
+    site.is_public |= server->tls != NULL && connection->tls == NULL;
+    http_site_answer(&site, request, answer);
     buf_clear(&connection->head);
     http_answer_put_head(answer, request->is_kept_alive, &connection->head);
     connection->sealed_from = 0;

@@ -61,6 +61,7 @@ struct http_connection {
     uv_shutdown_t shutdown;
     struct tls_link *tls; /* owned; NULL: plain */
     enum http_stage stage;
+    bool has_input;
     bool is_idle; /* between two requests */
     uint64_t deadline_ms;
     struct http_request request;

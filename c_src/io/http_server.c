@@ -226,7 +226,7 @@ int http_server_check(const struct http_server_config *config,
                    TOKEN_SIZE_MAX);
         return ERR_BADARG;
     }
-    if (!is_loopback(config->address) &&
+    if (!is_loopback(config->address) && !config->site.is_public &&
         (config->tls == NULL || config->site.token.size == 0)) {
         buf_printf(error,
                    "others could ask at %s: that needs TLS and a token; or "

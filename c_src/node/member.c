@@ -140,6 +140,7 @@ static void housekeeping(struct node *node)
     if (node->lifecycle->tick_due_ms <= node->now_ms) {
         node->lifecycle->tick_due_ms = node->now_ms + TICK_MS;
         parts_tick(node);
+        supervisor_tick(node);
     }
 }
 
@@ -198,12 +199,7 @@ static void on_signal(void *arg, int signum)
 
 static void on_stdin(void *arg, struct bytes bytes)
 {
-    struct node *node = (struct node *)arg;
-
-    if (bytes.size == 0) {
-        log_line(LOG_INFO, "supervisor_gone", "why=\"end of standard input\"");
-        shutdown_begin(node, true);
-    }
+    supervisor_input((struct node *)arg, bytes);
 }
 
 /* Opens the stores in this order, so that the directory of another member or

@@ -250,6 +250,9 @@ from_member(running, #{incarnation := I, id := Id}, State) ->
     quorate_agent_reports:tell_running(I, Id, State);
 from_member(ask, {_, _, _, _} = Question, State) ->
     quorate_agent_surveys:asked(Question, State);
+from_member(know, Members, State) when is_list(Members) ->
+    ok = know([Member || Member <- Members, is_atom(Member)]),
+    State;
 from_member(confirm, #{id := Id, epoch := Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State);
 from_member(Kind, Body, State)

@@ -42,6 +42,8 @@
 -define(ATTACH_RETRY_MS, 1000).
 %% Pause after all members have failed, and after a refusal.
 -define(RETRY_MS, 200).
+%% With more workers at its member, a worker without a local member spreads.
+-define(CROWD, 4).
 
 -type clock() :: integer().
 -type incarnation() :: <<_:128>>.
@@ -51,6 +53,8 @@
          incarnation :: incarnation(),
          random :: rand:state(),
          own :: node() | undefined,        % the member on this host
+         given :: [node()],                % those that the settings name
+         has_spread = false :: boolean(),  % since it last lost a member
          members :: [node()],              % in the order of trying
          member :: node() | undefined,     % the current one
          home :: node() | undefined,       % the one that granted the lease
@@ -103,9 +107,10 @@
 %% tried after it.
 -spec new(node() | undefined, [node()], clock()) -> lease().
 new(Own, Others, Now) ->
-    Members = [Own || Own =/= undefined] ++ lists:delete(Own, Others),
+    {Local, Remote} = lists:partition(fun is_local/1, lists:delete(Own, Others)),
+    Members = [Own || Own =/= undefined] ++ Local ++ Remote,
     {Incarnation, Random} = rand:bytes_s(16, rand:seed_s(exsss)),
-    #lease{own = Own, members = Members, incarnation = Incarnation,
+    #lease{own = Own, given = Others, members = Members, incarnation = Incarnation,
            random = Random, next = Now}.
 
 %% @doc Handles an event at the time `Now'. The end of the lease comes first: a renewal that
@@ -208,7 +213,7 @@ on({member_ready, Member}, Now, #lease{members = Members} = Lease) ->
 on({attached, #{incarnation := I, lease := _, clock := _, ttl_owner := _,
                 keepalive_interval := _, members := _} = Body},
    Now, #lease{incarnation = I} = Lease) ->
-    attached(Body, Now, Lease);
+    spread(Body, Now, attached(Body, Now, Lease));
 on({renewed, #{lease := Id, clock := Clock} = Body}, Now, #lease{id = Id} = Lease) ->
     {[{names, News, Clock + Lease#lease.ttl} || #{names := News} <- [Body]],
      Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until),
@@ -289,10 +294,39 @@ later(Until, infinity) -> Until;
 later(Until, Before) -> max(Until, Before).
 
 %% Puts the own member first and the current one last: if another one is needed, the current
-%% one has just been lost.
+%% one has just been lost. An own member that has no place in the cluster answers no calls.
 order(Own, Member, Told, Known) ->
     Others = lists:usort(Told ++ Known) -- [Own, Member],
-    [Own || Own =/= undefined, Own =/= Member] ++ Others ++ [Member].
+    case {[Own || Own =/= undefined, Own =/= Member], lists:member(Own, Told)} of
+        {First, true} -> First ++ Others ++ [Member];
+        {Last, false} -> Others ++ Last ++ [Member]
+    end.
+
+%% Workers have the same list of members, and all try its first one. If that one is crowded,
+%% each worker moves once, to the member that a hash of both names chooses.
+spread(#{workers := Count, members := Told}, Now,
+       {Effects, #lease{phase = attached, has_spread = false, own = Own, given = Given,
+                        member = Member, members = Members} = Lease})
+  when is_integer(Count), Count > ?CROWD, Member =/= Own ->
+    Usable = [Name || Name <- Told, Own =/= undefined orelse lists:member(Name, Given)],
+    {_, _, Chosen} = lists:max([{is_local(Name), erlang:phash2({node(), Name}), Name}
+                                || Name <- [Member | Usable]]),
+    case Chosen of
+        Member ->
+            {Effects, Lease#lease{has_spread = true}};
+        _ ->
+            {Next, Lease1} = attach(Now, Lease#lease{has_spread = true,
+                                                     members = [Chosen | Members -- [Chosen]]}),
+            {Effects ++ Next, Lease1}
+    end;
+spread(_, _, Result) ->
+    Result.
+
+is_local(Member) ->
+    host(Member) =:= host(node()).
+
+host(Node) ->
+    lists:last(string:split(atom_to_list(Node), "@")).
 
 %% A member that has been silent for 3/5 of the lease may be cut off from the others. The
 %% rest is enough to ask another one.
@@ -310,6 +344,7 @@ lost_member(Now, #lease{phase = Phase, failures = Failures} = Lease) ->
            end,
     {[{moving, Lease#lease.member, down} || Phase =:= attached],
      Lease#lease{phase = seeking, member = undefined, failures = Failures + 1,
+                 has_spread = Lease#lease.has_spread andalso Phase =/= attached,
                  next = Next}}.
 
 over(Why, Now, #lease{incarnation = Old, member = Member, home = Home} = Lease) ->

@@ -26,6 +26,7 @@ install() ->
 %% for it.
 -spec hand_over(term()) -> ok.
 hand_over(Reason) ->
+    ok = quorate_leaving:announce(),
     ok = quorate_agent:leave(),
     _ = case persistent_term:get(?MODULE, undefined) of
             {ok, {Module, Function}} -> Module:Function(Reason);

@@ -9,8 +9,8 @@
 
 -export([normalize/1]).
 
--type kind() :: text | path | boolean | integer | size | address | member | named_address
-              | {word, [atom()]} | {list, kind()} | {map, fun((term()) -> kind())}
+-type kind() :: text | path | boolean | integer | size | milliseconds | address | member
+              | named_address | {word, [atom()]} | {list, kind()} | {map, fun((term()) -> kind())}
               | settings | any.
 
 %% @doc Returns the settings as a list of pairs, or an error in one line.
@@ -26,7 +26,7 @@ normalize(Settings) ->
 %% Internals
 
 -spec kind(term()) -> kind().
-kind(Key) when Key =:= autostart; Key =:= found -> boolean;
+kind(Key) when Key =:= autostart; Key =:= found; Key =:= vote -> boolean;
 kind(Key) when Key =:= name; Key =:= cluster -> text;
 kind(Key) when Key =:= data_dir; Key =:= daemon_path; Key =:= dir;
                Key =:= cert_file; Key =:= key_file; Key =:= ca_file -> path;
@@ -38,7 +38,8 @@ kind(listen) -> address;
 kind(cluster_size) -> integer;
 kind(bootstrap_wait) -> integer;
 kind(size) -> size;
-kind(on_stop) -> {word, [stay, leave]};
+kind(on_stop) -> {word, [auto, stay, leave]};
+kind(stop_timeout) -> milliseconds;
 kind(lookups) -> {word, [memory, cluster]};
 kind(verify_name) -> {word, [strict, off]};
 kind(settings) -> settings;
@@ -123,6 +124,14 @@ parse(_, size, Text, Given) ->
     of
         {match, [Digits, Unit]} -> list_to_integer(Digits) bsl shift(string:lowercase(Unit));
         nomatch -> Given
+    end;
+parse(_, milliseconds, Text, Given) ->
+    case re:run(Text, "^([0-9]+) ?(|ms|s|m)$", [caseless, unicode, {capture, [1, 2], list}]) of
+        {match, [Digits, Unit]} ->
+            list_to_integer(Digits)
+                * maps:get(string:lowercase(Unit), #{"s" => 1000, "m" => 60000}, 1);
+        nomatch ->
+            Given
     end;
 parse(Key, address, Text, Given) ->
     case string:split(Text, ":", trailing) of

@@ -26,7 +26,10 @@
 %%   cluster_size  a new cluster creates nothing before it has so many nodes
 %%   found        false: the own member joins a cluster, and never founds one
 %%   bootstrap_wait  ms that a node with an empty disk waits for peers before it bootstraps
-%%   on_stop      leave: the own member gives its vote away before it ends; stay
+%%   vote         false: the own member gets no vote in a cluster that it joins; the default
+%%                with capacity sandboxes 0, a temporary data_dir, and in a FLAME runner
+%%   on_stop      auto, leave or stay: whether a graceful stop hands over vote and replicas
+%%   stop_timeout  milliseconds from SIGTERM to the exit of the own member
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
 %%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
 %%                start sandboxes
@@ -44,14 +47,14 @@
 -define(SETTINGS,
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
-         bootstrap_wait]).
+         bootstrap_wait, vote, stop_timeout]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
 -define(MEMBER_SETTINGS,
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
-         on_stop]).
--define(SIZE_MAX, 7).
+         on_stop, vote]).
+-define(SIZE_MAX, 1000).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name]).
 
 -type settings() :: [{atom(), term()}].
@@ -64,7 +67,7 @@
 -type tls() :: #{cert_file := file:filename_all(), key_file := file:filename_all(),
                  ca_file := file:filename_all(), verify_name => strict | off}.
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
-                    lookups := quorate_lookup:where(),
+                    lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     bootstrap_wait => non_neg_integer(),
                     journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
@@ -75,7 +78,8 @@
 -type defaults() :: #{data_dir := fun((node()) -> file:filename_all()),
                       temporary := fun(() -> file:filename_all()),
                       owner := fun((file:filename_all()) -> {ok, binary()} | none),
-                      host := fun((string()) -> string())}.
+                      host := fun((string()) -> string()),
+                      is_runner => boolean()}.
 
 %% @doc Returns the configuration of this node, or an error in one line. `Defaults' has
 %% functions that find a data directory, its owner, and the address of a host.
@@ -91,7 +95,7 @@ check(Settings, Node, Defaults) ->
         Known = known(Settings, ?SETTINGS),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
-        Waiting = maps:merge(Member, bootstrap_wait(Known)),
+        Waiting = maps:merge(Member, maps:merge(bootstrap_wait(Known), stop_timeout(Known))),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
                       lookups => lookups(maps:get(lookups, Known, memory)),
@@ -162,7 +166,8 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             daemon_path => path(daemon_path, Settings, fun() -> undefined end),
             tls => tls(maps:get(tls, Settings, none)),
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
-    #{own => with_options(maps:get(settings, Settings, #{}), formed(Settings, Own)),
+    #{own => with_options(maps:get(settings, Settings, #{}),
+                          with_vote(Settings, Defaults, formed(Settings, Own))),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
 
 %% A member that no list has set up belongs to a cluster that forms and grows by itself.
@@ -188,9 +193,31 @@ founds(#{found := Founds}) when is_boolean(Founds) -> [{"--found", atom_to_list(
 founds(#{found := Other}) -> invalid("found is true or false, not ~0tp", [Other]);
 founds(#{}) -> [].
 
-stops(#{on_stop := How}) when How =:= leave; How =:= stay -> [{"--on-stop", atom_to_list(How)}];
-stops(#{on_stop := Other}) -> invalid("on_stop is leave or stay, not ~0tp", [Other]);
+stops(#{on_stop := How}) when How =:= auto; How =:= leave; How =:= stay ->
+    [{"--on-stop", atom_to_list(How)}];
+stops(#{on_stop := Other}) -> invalid("on_stop is auto, leave or stay, not ~0tp", [Other]);
 stops(#{}) -> [].
+
+stop_timeout(#{stop_timeout := Ms}) when is_integer(Ms), Ms >= 100, Ms =< 86400000 ->
+    #{stop_timeout => Ms};
+stop_timeout(#{stop_timeout := Other}) ->
+    invalid("stop_timeout is a number of milliseconds from 100 to 86400000, not ~0tp", [Other]);
+stop_timeout(#{}) ->
+    #{}.
+
+with_vote(Settings, Defaults, Own) ->
+    case maps:get(vote, Settings, not is_short_lived(Settings, Defaults, Own)) of
+        true -> Own;
+        false -> Own#{settings => maps:get(settings, Own, []) ++ [{"--vote", "false"}]};
+        Other -> invalid("vote is true or false, not ~0tp", [Other])
+    end.
+
+%% Such a node is likely to halt, and to take its vote along.
+is_short_lived(_, #{is_runner := true}, _) ->
+    true;
+is_short_lived(Settings, Defaults, #{data_dir := Dir}) ->
+    maps:get(sandboxes, capacity(maps:get(capacity, Settings, #{})), any) =:= 0
+        orelse try (maps:get(temporary, Defaults))() =:= Dir catch error:_ -> false end.
 
 %% Settings that the member alone understands, as its options. It knows their names, and
 %% says what is wrong with them.

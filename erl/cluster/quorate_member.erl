@@ -6,7 +6,8 @@
 %% line. After that the input stays open, and the member exits when it closes, which happens
 %% at the latest when this node ends. On standard output the member writes `ready NAME PORT'
 %% when it serves, and `leads MS' when it becomes the leader, with the time on the clock of
-%% leases. Its log goes to this node's standard error.
+%% leases. Its log goes to this node's standard error. c_src/node/supervisor.c has the further
+%% lines: this node tells the member how its worker is, for the probes, and when it stops.
 %%
 %% Once it has served, it is started again after every exit, after a growing pause:
 %% a port or a directory that is taken is free again some day, and a file that is
@@ -33,8 +34,14 @@
 -define(PAUSE_ABSENT_MAX_MS, 1600).
 %% A member that has served for so long has failed for a new reason, so pauses start anew.
 -define(STABLE_MS, 30000).
-%% The member waits up to 5 s until the log has the release of its node's lease.
--define(EXIT_MS, 7000).
+%% The member's last steps, after `stop_timeout'.
+-define(EXIT_MS, 4000).
+%% An older program ignores `stop', and exits at the end of its input.
+-define(ANSWER_MS, 2000).
+-define(STILL_NEEDED, 75).
+%% How often the member is told of the worker: while it is ready, and otherwise.
+-define(TELL_MS, 1000).
+-define(TELL_SOON_MS, 100).
 -define(LINE_SIZE_MAX, 4096).
 
 -record(state,
@@ -75,13 +82,14 @@ init(Member) ->
     _ = process_flag(trap_exit, true),
     Until = erlang:monotonic_time(millisecond) + ?READY_MS,
     case await_ready(open(#state{member = Member}), Until) of
-        {ok, State} -> {ok, State, {continue, started}};
+        {ok, State} -> self() ! tell_worker, {ok, State, {continue, started}};
         {error, Text} -> {stop, {shutdown, Text}}
     end.
 
 -spec handle_continue(started, #state{}) -> {noreply, #state{}}.
 handle_continue(started, #state{member = #{name := Name}} = State) ->
     ok = quorate_agent:member_ready(Name),
+    ok = tell_stopping(State),
     {noreply, State}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
@@ -89,6 +97,9 @@ handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+handle_cast(stopping, State) ->
+    ok = tell_stopping(State),
+    {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -101,6 +112,15 @@ handle_info({Port, {data, {eol, <<"leads ", Since/binary>>}}},
             #state{port = Port, member = #{name := Name}} = State) ->
     ok = quorate_agent:member_event({member_leads, Name, binary_to_integer(Since)}),
     {noreply, State};
+handle_info({Port, {data, {eol, <<"serves">>}}}, #state{port = Port} = State) ->
+    {noreply, State, {continue, started}};
+handle_info(tell_worker, State) ->
+    Delay = case tell_worker(State) of
+                Worker when Worker =:= here; Worker =:= elsewhere -> ?TELL_MS;
+                _ -> ?TELL_SOON_MS
+            end,
+    _ = erlang:send_after(Delay, self(), tell_worker),
+    {noreply, State};
 handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
     Pause = pause(State),
     ok = tell_exit(Status, Pause, State),
@@ -108,6 +128,9 @@ handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
     _ = erlang:send_after(Pause, self(), start),
     {noreply, State#state{port = undefined, ready_at = undefined,
                           pause = min(2 * Pause, ?PAUSE_MAX_MS)}};
+handle_info({'EXIT', Port, epipe}, #state{port = Port} = State) ->
+    %% A line was written just as the member exited, and the exit status is lost.
+    handle_info({Port, {exit_status, 1}}, State);
 handle_info(start, #state{port = undefined} = State) ->
     {noreply, open(State)};
 handle_info(_, State) ->
@@ -117,12 +140,74 @@ handle_info(_, State) ->
 -spec terminate(term(), #state{}) -> ok.
 terminate(_, #state{port = undefined}) ->
     ok;
+terminate(Reason, #state{port = Port} = State) when Reason =:= shutdown; Reason =:= normal;
+                                                    element(1, Reason) =:= shutdown ->
+    ok = tell(["stopping ", integer_to_list(quorate_leaving:left_ms()), "\nstop"], State),
+    receive
+        {Port, {data, {eol, <<"stops">>}}} -> await_status(State);
+        {Port, {exit_status, Status}} -> stopped(Status, State);
+        {'EXIT', Port, _} -> ok
+    after ?ANSWER_MS ->
+        close_and_await(Port, quorate_leaving:left_ms() + ?EXIT_MS)
+    end;
 terminate(_, #state{port = Port}) ->
-    OsPid = os_pid(Port),
-    ok = close(Port),
-    await_exit(OsPid, erlang:monotonic_time(millisecond) + ?EXIT_MS).
+    close_and_await(Port, 2 * ?EXIT_MS).
 
 %% Internals
+
+await_status(#state{port = Port} = State) ->
+    receive
+        {Port, {exit_status, Status}} -> stopped(Status, State)
+    after quorate_leaving:left_ms() + ?EXIT_MS ->
+        close(Port)
+    end.
+
+stopped(?STILL_NEEDED, State) ->
+    logger:error("~ts", [text(State, "had to exit while the cluster still needed its vote or its "
+                                     "states; start this node again with the same name and data "
+                                     "directory until `quorate wait --for replicas` passes, and "
+                                     "raise stop_timeout and the grace period")]),
+    quorate_leaving:fail(?STILL_NEEDED);
+stopped(_, _) ->
+    ok.
+
+close_and_await(Port, TimeoutMs) ->
+    OsPid = os_pid(Port),
+    ok = close(Port),
+    await_exit(OsPid, erlang:monotonic_time(millisecond) + TimeoutMs).
+
+tell_stopping(State) ->
+    case quorate_leaving:is_announced() of
+        true -> tell(["stopping ", integer_to_list(quorate_leaving:left_ms())], State);
+        false -> ok
+    end.
+
+%% A frozen member must not block this process.
+tell(_, #state{port = undefined}) ->
+    ok;
+tell(Line, #state{port = Port}) ->
+    try port_command(Port, [Line, "\n"], [nosuspend]) of
+        _ -> ok
+    catch
+        error:badarg -> ok % Its exit status follows.
+    end.
+
+%% A member that is not ready may be about to exit with a status that matters.
+tell_worker(#state{ready_at = undefined}) ->
+    starting;
+tell_worker(State) ->
+    Worker = worker(State),
+    ok = tell(["worker ", atom_to_list(Worker)], State),
+    Worker.
+
+worker(#state{member = #{name := Name}}) ->
+    case {quorate_node_table:is_booting() orelse whereis(quorate_agent) =:= undefined,
+          quorate_lease_end:is_ahead(), quorate_node_table:members()} of
+        {true, _, _} -> starting;
+        {false, false, _} -> detached;
+        {false, true, [Name | _]} -> here;
+        {false, true, _} -> elsewhere
+    end.
 
 own_program() ->
     filename:join(priv_dir(code:where_is_file("quorate.app")), "quorate").
@@ -140,7 +225,8 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
                              {args, quorate_config:arguments(Member)}]),
     try
-        true = port_command(Port, ["cookie ", atom_to_binary(erlang:get_cookie()), "\n"])
+        true = port_command(Port, ["cookie ", atom_to_binary(erlang:get_cookie()),
+                                   "\nworker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.
     end,
@@ -229,7 +315,7 @@ host(Host) -> Host.
 start_again(#state{pause = Pause} = State, Status, Until) ->
     case left(Until) > Pause + ?READY_MS - ?START_AGAIN_MS of
         true ->
-            logger:warning("~ts; starting it again in ~b ms", [failed(State, Status), Pause]),
+            ok = log_exit(Status, Pause, State),
             ok = timer:sleep(Pause),
             await_ready(open(State#state{pause = min(2 * Pause, ?PAUSE_START_MAX_MS)}), Until);
         false ->

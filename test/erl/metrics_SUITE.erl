@@ -108,7 +108,7 @@ a_token_from_a_file(Config) ->
                            "--http-token-file", File]),
     _ = quorate_ct:start_member(Context, M),
     quorate_ct:await(serves, fun() ->
-        case catch get(Port, "/livez") of
+        case catch get(Port, "/quorumz") of
             {401, _} -> true;
             {'EXIT', _} -> false
         end

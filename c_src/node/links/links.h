@@ -52,6 +52,8 @@ struct link {
     size_t validation_count; /* requests in validation or waiting for it */
     struct stray *stray;     /* its agent was refused a lease; NULL: no */
     struct link_version version;
+    uint8_t flags;    /* enum member_flag, as the peer has told them */
+    uint64_t join_ms; /* when it last asked to be taken in; 0: never */
 };
 
 extern const struct part links_part;

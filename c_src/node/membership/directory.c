@@ -177,6 +177,8 @@ void directory_follow(struct node *node)
     copy_to_descriptor(node);
     if (!membership_is_waiting(node)) {
         identity_save(node);
+    } else if (voters_are_chosen(node)) {
+        identity_save_members(node);
     }
     hello_all(node);
     parts_members_changed(node);

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "node/membership/internal.h"
 #include "node/membership/rejoin.h"
+#include "node/shared/parts.h"
 
 #include <string.h>
 
@@ -97,6 +98,12 @@ bool dropped_refused(struct node *node, bool is_removed,
     if (!voters_are_chosen(node)) {
         return false;
     }
+    if (node->is_leaving) {
+        if (is_removed) {
+            parts_expelled(node); /* another member needed its place */
+        }
+        return true;
+    }
     if (membership_is_waiting(node)) {
         /* The other one has not heard yet that this member waits. */
         dropped->again_ms = node->now_ms + AGAIN_MS;
@@ -106,7 +113,11 @@ bool dropped_refused(struct node *node, bool is_removed,
         dropped->is_expelled = true;
     }
     if (is_removed && !dropped->is_expelled) {
-        return begin_anew(node, "it was replaced while it was away");
+        if (!begin_anew(node, "it was replaced while it was away")) {
+            return false;
+        }
+        rejoin_mark_dropped(node->settings->data_dir);
+        return true;
     }
     if (!dropped->is_expelled) {
         /* The other one may not have been able to find out. */

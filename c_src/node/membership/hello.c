@@ -102,6 +102,11 @@ void hello_link_up(struct node *node, struct link *link)
     }
 }
 
+void hello_welcome(struct node *node, struct link *link)
+{
+    show_descriptor(node, link, "welcome");
+}
+
 void hello_all(struct node *node)
 {
     for (struct link *link = links_next(node, NULL); link != NULL;
@@ -215,8 +220,9 @@ static bool knows_better(const struct node *node,
     return descriptor->cluster == node->membership->descriptor.cluster &&
            descriptor->directory.index >
                node->membership->descriptor.directory.index &&
-           self != NULL &&
-           self->instance == node->membership->descriptor.instance;
+           (membership_is_waiting(node) ||
+            (self != NULL &&
+             self->instance == node->membership->descriptor.instance));
 }
 
 static void learn(struct node *node, const struct descriptor *descriptor)
@@ -306,7 +312,7 @@ static int receive_descriptor(struct node *node, struct link *link,
     directory_take_back(node, link, &descriptor);
     if (link->role != ROLE_MEMBER) {
         if (is_hello &&
-            (descriptor.cluster == 0 ||
+            (descriptor.cluster == 0 || link->join_ms != 0 ||
              newcomers_find(node, descriptor.id) != NULL) &&
             role_may(link->role, RIGHT_READ)) {
             show_descriptor(node, link, "welcome");
@@ -374,13 +380,21 @@ static int receive_join(struct node *node, struct link *link,
                : 0;
 }
 
+static int receive_flags(struct node *node, struct link *link,
+                         struct bytes content, struct blob *shared)
+{
+    (void)shared;
+    return leaving_receive(node, link, content);
+}
+
 static int receive_leaving(struct node *node, struct link *link,
                            struct bytes content, struct blob *shared)
 {
+    const uint8_t flags = MEMBER_STOPPING | MEMBER_LEAVING;
+
     (void)content;
     (void)shared;
-    voters_note_leaving(node, link->member->id);
-    return 0;
+    return leaving_receive(node, link, bytes_of(&flags, 1));
 }
 
 const struct member_message hello_messages[] = {
@@ -404,6 +418,10 @@ const struct member_message hello_messages[] = {
      .is_first = true,
      .is_binary = true,
      .receive = receive_join},
+    {.kind = "flags",
+     .is_first = true,
+     .is_binary = true,
+     .receive = receive_flags},
     {.kind = "leaving", .is_binary = true, .receive = receive_leaving},
     {.kind = NULL},
 };

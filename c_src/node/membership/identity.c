@@ -52,6 +52,17 @@ void identity_save(struct node *node)
     }
 }
 
+void identity_save_members(struct node *node)
+{
+    struct descriptor *descriptor = &node->membership->descriptor;
+    uint64_t cluster = descriptor->cluster;
+
+    descriptor->cluster = 0;
+    identity_save(node);
+    descriptor->cluster = cluster;
+    node->membership->is_descriptor_saved = false;
+}
+
 bool membership_is_waiting(const struct node *node)
 {
     return node->membership->descriptor.voter_count == 0 &&

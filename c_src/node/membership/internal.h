@@ -57,8 +57,7 @@ struct sight {
     uint64_t id;
     uint64_t since_ms;
     bool is_heard;
-    bool is_lost;        /* logged */
-    uint64_t leaving_ms; /* when it said that it is about to end; 0: never */
+    bool is_lost; /* logged */
 };
 
 /* A member that waits to be taken in, and says so again and again. */
@@ -76,6 +75,7 @@ struct voters {
     uint64_t term;          /* in which it counts; 0: it doesn't lead */
     uint64_t looked_ms;     /* time of the last look */
     uint64_t due_ms;        /* no change before, after one that failed */
+    bool is_due;            /* the next look is not to wait */
     uint64_t committed;     /* commit index at the last look */
     struct voter_plan plan; /* the change in progress */
     struct sight sights[DIRECTORY_MAX];
@@ -125,6 +125,10 @@ int identity_check(const struct node *node, struct buf *error) MUST_USE;
 /* Writes the file. After an error it is tried again. */
 void identity_save(struct node *node);
 
+/* The same for a member that waits: it finds the others after a restart, and is
+ * not bound to their cluster yet. */
+void identity_save_members(struct node *node);
+
 /* Returns a random number for a new data directory. */
 uint64_t identity_new_instance(void);
 
@@ -150,6 +154,9 @@ bool lineage_has_merged(const struct node *node, uint64_t cluster);
 bool hello_is_candidate(const struct node *node, const struct link *link);
 
 void hello_link_up(struct node *node, struct link *link);
+
+/* Shows the directory to a member that waits to be taken in. */
+void hello_welcome(struct node *node, struct link *link);
 
 extern const struct member_message hello_messages[];
 
@@ -234,6 +241,12 @@ int newcomers_receive(struct node *node, struct link *link,
 const struct newcomer *newcomers_at(const struct node *node, uint32_t position);
 const struct newcomer *newcomers_find(const struct node *node, uint64_t id);
 
+/* Forgets a newcomer that is stopping. */
+void newcomers_forget(struct node *node, struct link *link);
+
+/* Returns whether members that may vote wait beyond those in the table. */
+bool newcomers_overflow(const struct node *node);
+
 /* Lets a newcomer wait for so long. */
 void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms);
 
@@ -256,12 +269,17 @@ void dropped_tick(struct node *node);
 
 /* --- leaving.c ------------------------------------------------------------ */
 
-/* Returns whether this member is about to end and wants to give its vote
- * away. */
-bool leaving_is_asked(const struct node *node);
+/* Returns whether the program of a peer knows the message `flags`. */
+bool leaving_knows_flags(const struct node *node, const struct link *link);
 
-/* Returns whether another one still wants that, by when it last said so. */
-bool leaving_is_recent(const struct node *node, uint64_t said_ms);
+/* Sends this member's flags, if it has any and the peer knows the message. */
+void leaving_tell(struct node *node, struct link *link);
+void leaving_member_up(struct node *node, struct member *member);
+void leaving_tick(struct node *node);
+
+/* Handles the message `flags`. ERR_MALFORMED. */
+int leaving_receive(struct node *node, struct link *link,
+                    struct bytes content) MUST_USE;
 
 /* --- voters.c ------------------------------------------------------------- */
 
@@ -269,9 +287,6 @@ bool leaving_is_recent(const struct node *node, uint64_t said_ms);
 bool voters_are_chosen(const struct node *node);
 
 void voters_tick(struct node *node);
-
-/* Another member has said that it is about to end. */
-void voters_note_leaving(struct node *node, uint64_t id);
 
 /* A change of the cluster's own has ended. */
 void voters_changed(struct node *node, bool is_done);

@@ -1,80 +1,124 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A member that is stopped for good (`on_stop = leave`) gives its vote away
- * before it ends. It says so until the log has another membership:
+ * Members tell each other that they are stopping, or must not get a vote:
  *
- *   leaver ── leaving ──▶ each member     the leader acts: voters.c
+ *   member ── flags(enum member_flag) ──▶ each member, when they change and on
+ *                                         each new link
  *
- * Then its states get other replicas. If nobody can take the vote and all
- * others are there, it ends like any other: it keeps its vote until it counts
- * as lost. */
+ * The leader acts on them: voters.c moves the votes, node/states/rehoming.c the
+ * replicas. Programs before cluster version 4 know only the message `leaving`,
+ * which they forget after a second. */
+#include "base/err.h"
 #include "node/membership/internal.h"
-#include "node/shared/parts.h"
-#include "registry/homes.h"
 
-enum { SAY_MS = 200, SAID_MS = 1000 };
+enum { SAY_MS = 200 };
 
-bool leaving_is_asked(const struct node *node)
+bool leaving_knows_flags(const struct node *node, const struct link *link)
 {
-    return node->is_leaving && voters_are_chosen(node) &&
-           node->settings->on_stop == SETTINGS_STOP_LEAVE;
+    return link->version.known >= COMMAND_VERSION_4 ||
+           node->membership->descriptor.version >= COMMAND_VERSION_4;
 }
 
-bool leaving_is_recent(const struct node *node, uint64_t said_ms)
+void leaving_tell(struct node *node, struct link *link)
 {
-    return said_ms != 0 && node->now_ms - said_ms < SAID_MS;
-}
+    uint8_t flags = node->self->flags;
 
-/* Returns whether a member is there. One whose link has just ended still counts
- * as heard for a moment, and a new one has not been heard yet. */
-static bool is_there(const struct node *node, uint64_t id, bool is_new)
-{
-    const struct member *member = members_by_id(&node->members, id);
-
-    return member != NULL && member->is_up &&
-           (is_new || parts_are_hearing(node, id));
-}
-
-/* Returns whether the cluster can do something about the vote: give it to a
- * learner, or to nobody if another voter is missing. */
-static bool has_use(const struct node *node)
-{
-    const struct membership *now = consensus_membership(node);
-    uint32_t there = 0;
-
-    for (uint32_t i = 0; i < now->learner_count; i++) {
-        if (is_there(node, now->learners[i], true)) {
-            return true;
-        }
+    if (flags != 0 && leaving_knows_flags(node, link)) {
+        links_send_binary(node, link, "flags", bytes_of(&flags, 1));
     }
-    for (uint32_t i = 0; i < now->voter_count; i++) {
-        there += is_there(node, now->voters[i], false);
-    }
-    return there < now->voter_count && there > 1;
 }
 
-bool membership_has_to_leave(struct node *node)
+static void note(const struct node *node, struct member *member, uint8_t flags)
 {
-    const struct membership *now = consensus_membership(node);
+    if ((member->flags & MEMBER_STOPPING) == 0) {
+        member->stopping_ms = node->now_ms;
+    }
+    member->flags = flags;
+}
+
+void leaving_member_up(struct node *node, struct member *member)
+{
+    struct link *link = links_member(node, member->id);
+
+    member->flags = 0;
+    if (link != NULL) {
+        note(node, member, link->flags);
+        leaving_tell(node, link);
+    }
+}
+
+int leaving_receive(struct node *node, struct link *link, struct bytes content)
+{
+    if (content.size == 0) {
+        return ERR_MALFORMED;
+    }
+    link->flags = content.data[0];
+    if (link->member != NULL) {
+        note(node, link->member, link->flags);
+    } else if ((link->flags & MEMBER_STOPPING) != 0) {
+        newcomers_forget(node, link);
+    }
+    return 0;
+}
+
+void leaving_tick(struct node *node)
+{
     struct voters *voters = &node->membership->voters;
 
-    if (!leaving_is_asked(node) || node->machine.version < COMMAND_VERSION_3) {
-        return false;
+    if (!member_leaves(node->self) || membership_is_waiting(node) ||
+        node->now_ms - voters->said_ms < SAY_MS) {
+        return;
     }
-    if ((membership_roles(now, node->self->id) & ROLES_VOTING) == 0) {
-        /* The leader moves the states of members without a vote. This member
-         * may have led, and not know the next one yet. */
-        return registry_states_at(&node->machine.registry, node->self->id) > 0;
-    }
-    if (!consensus_has_quorum(node) ||
-        (!membership_is_joint(now) && !has_use(node))) {
-        return false;
-    }
-    if (node->now_ms - voters->said_ms >= SAY_MS) {
-        voters->said_ms = node->now_ms;
-        for (uint32_t i = 0; i < node->members.count; i++) {
-            links_send_member(node, members_at(&node->members, i)->id,
-                              "leaving", bytes_of(NULL, 0));
+    voters->said_ms = node->now_ms;
+    for (struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        if (link->member != NULL && !leaving_knows_flags(node, link)) {
+            links_send_binary(node, link, "leaving", bytes_of(NULL, 0));
         }
     }
-    return true;
+}
+
+void membership_announce_stop(struct node *node, bool is_graceful)
+{
+    enum settings_on_stop how = node->settings->on_stop;
+    uint8_t flags = node->self->flags | MEMBER_STOPPING;
+
+    if (voters_are_chosen(node) && node->machine.going.phase == GOING_NOT) {
+        if (how == SETTINGS_STOP_LEAVE) {
+            flags |= MEMBER_LEAVING;
+        } else if (how == SETTINGS_STOP_AUTO && is_graceful) {
+            flags |= MEMBER_LEAVING | MEMBER_MAY_RETURN;
+        }
+    }
+    note(node, node->self, flags);
+    for (struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        if (link->role == ROLE_MEMBER) {
+            leaving_tell(node, link);
+        }
+    }
+}
+
+static bool are_majority(const struct node *node, bool must_stay)
+{
+    const struct membership *now = consensus_membership(node);
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, now->voters[i]);
+
+        count +=
+            must_stay ? member_stays(member) : member != NULL && member->is_up;
+    }
+    return count > now->voter_count / 2;
+}
+
+bool membership_has_majority(const struct node *node)
+{
+    return are_majority(node, false);
+}
+
+bool membership_has_staying_majority(const struct node *node)
+{
+    return are_majority(node, true);
 }

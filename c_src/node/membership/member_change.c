@@ -439,8 +439,8 @@ static void link_new(struct node *node)
     const struct member *member =
         members_by_id(&node->members, node->membership->change.entry.id);
 
-    if (node->membership->change.kind == MEMBER_CHANGE_DROP && member != NULL &&
-        member->is_up) {
+    if (node->membership->change.kind == MEMBER_CHANGE_DROP &&
+        member_stays(member)) {
         (void)finish(node, "returned");
         return;
     }

@@ -10,7 +10,7 @@
  *   voters.c         changes the voters without a person's help
  *   newcomers.c      members that wait to be taken in
  *   dropped.c        members that were removed while they were away
- *   leaving.c        gives the vote away before the end of this member
+ *   leaving.c        tells the others that this member is stopping
  *   replicas.c       which members the states of sandboxes need
  *   leadership.c     transfers the leadership on request
  *   versions.c       raises the version of the cluster
@@ -71,9 +71,36 @@ uint64_t membership_replaces_after_ms(const struct node *node);
 /* Returns the number of voters that the cluster still lacks by its settings. */
 uint32_t membership_missing_voters(const struct node *node);
 
-/* Asks for a successor of this member, which is about to end (`on_stop`).
- * Returns whether the end should wait for that. */
-bool membership_has_to_leave(struct node *node);
+/* Tells the other members that this member is about to exit. By `on_stop` the
+ * leader then hands over its vote and replicas; `is_graceful` is false after a
+ * crash of its node. */
+void membership_announce_stop(struct node *node, bool is_graceful);
+
+/* How long the members wait for further announcements before they act. */
+enum { MEMBERSHIP_SETTLE_MS = 300 };
+
+/* What this member, which is stopping, sees of the cluster. */
+struct membership_outlook {
+    bool goes_on;    /* voter_plan_goes_on() */
+    bool needs_vote; /* its vote is still to be handed over */
+};
+struct membership_outlook membership_outlook(struct node *node);
+
+/* Return whether the voters that are connected are a majority, also during an
+ * election; and those of them that are not stopping. */
+bool membership_has_majority(const struct node *node);
+bool membership_has_staying_majority(const struct node *node);
+
+/* Returns whether this member has found its cluster, and has no place in it:
+ * all places are taken, or it must not vote. Its node is a plain worker. */
+bool membership_is_spare(const struct node *node);
+
+/* Returns the number of connected members that ask to be taken in. */
+uint32_t membership_count_waiting(const struct node *node);
+
+/* Returns how many voters and learners a new cluster still awaits in all; 0: it
+ * is founded. Members that get no place count towards `cluster_size` too. */
+uint32_t membership_awaited(const struct node *node);
 
 /* Returns the id of the member being removed; 0: none. */
 uint64_t membership_leaving(const struct node *node);

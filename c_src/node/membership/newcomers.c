@@ -6,24 +6,89 @@
  *
  * Each keeps it in a table, and the leader takes the newcomer in (voters.c). A
  * newcomer whose cluster doesn't do that by itself only waits: its settings say
- * so, and it sends nothing. */
+ * so, and it sends nothing.
+ *
+ * When all places are taken it waits for as long as it runs. The members then
+ * show it each newer directory, so that it can always reach them. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "node/membership/internal.h"
 
 #include <string.h>
 
-enum { SAY_MS = 1000, SILENT_MS = 3000 };
+enum {
+    SAY_MS = 1000,
+    SILENT_MS = 3000,
+    SPARE_MS = 1500, /* a free place is given sooner */
+};
 
 static bool has_to_say(const struct node *node)
 {
-    return membership_is_waiting(node) && voters_are_chosen(node);
+    return membership_is_waiting(node) && voters_are_chosen(node) &&
+           !node->is_leaving;
+}
+
+static bool has_link(const struct node *node)
+{
+    const struct link *link = links_next(node, NULL);
+
+    while (link != NULL && link->member == NULL) {
+        link = links_next(node, link);
+    }
+    return link != NULL;
+}
+
+bool membership_is_spare(const struct node *node)
+{
+    return membership_is_waiting(node) && voters_are_chosen(node) &&
+           node->membership->descriptor.cluster != 0 && has_link(node) &&
+           (!node->settings->vote ||
+            node->now_ms - node->started_ms >= SPARE_MS);
+}
+
+static uint32_t count_waiting(const struct node *node, uint8_t flags)
+{
+    uint32_t count = 0;
+
+    for (const struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        count += link->member == NULL && link->join_ms != 0 &&
+                 node->now_ms - link->join_ms < SILENT_MS &&
+                 (link->flags & flags) == flags;
+    }
+    return count;
+}
+
+uint32_t membership_count_waiting(const struct node *node)
+{
+    return count_waiting(node, 0);
+}
+
+/* The log counts up to seven; beyond that the leader's own setting decides. */
+uint32_t membership_awaited(const struct node *node)
+{
+    uint32_t awaited = node->machine.awaited_members;
+    uint32_t without_vote;
+
+    if (awaited == 0) {
+        return 0;
+    }
+    if (node->settings->cluster_size > MEMBERSHIP_VOTERS_MAX &&
+        members_up(&node->members) + count_waiting(node, 0) <
+            node->settings->cluster_size) {
+        return UINT32_MAX;
+    }
+    without_vote = count_waiting(node, MEMBER_NO_VOTE);
+    return without_vote < awaited ? awaited - without_vote : 1;
 }
 
 /* Older programs don't know the message. A member tells the version of its
  * cluster, which all members know. */
 static bool is_understood(const struct node *node, const struct link *link)
 {
+    if (!node->settings->vote) {
+        return leaving_knows_flags(node, link); /* else it would get a vote */
+    }
     return link->version.known >= COMMAND_VERSION_3 ||
            node->membership->descriptor.version >= COMMAND_VERSION_3;
 }
@@ -36,6 +101,7 @@ void newcomers_say(struct node *node, struct link *link)
     if (!has_to_say(node) || !is_understood(node, link)) {
         return;
     }
+    leaving_tell(node, link);
     descriptor.version = COMMAND_VERSION_FIRST; /* as in a hello */
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
     descriptor_print(&text, &descriptor);
@@ -86,6 +152,28 @@ const struct newcomer *newcomers_find(const struct node *node, uint64_t id)
         }
     }
     return NULL;
+}
+
+void newcomers_forget(struct node *node, struct link *link)
+{
+    struct newcomer *newcomers = node->membership->voters.newcomers;
+
+    link->join_ms = 0;
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        if (bytes_is(link->inbox_peer.name, newcomers[i].entry.name)) {
+            newcomers[i].entry.id = 0;
+        }
+    }
+}
+
+bool newcomers_overflow(const struct node *node)
+{
+    uint32_t count = count_waiting(node, MEMBER_NO_VOTE);
+
+    for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
+        count += newcomers_at(node, i) != NULL;
+    }
+    return count_waiting(node, 0) > count;
 }
 
 void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms)
@@ -151,14 +239,23 @@ int newcomers_receive(struct node *node, struct link *link,
          descriptor.cluster != node->membership->descriptor.cluster)) {
         return rv;
     }
+    if (link->member == NULL) {
+        link->join_ms = node->now_ms;
+        versions_before_descriptor(node, link); /* it may have been raised */
+        if (descriptor.cluster != 0 &&
+            descriptor.directory.index <
+                node->membership->descriptor.directory.index) {
+            hello_welcome(node, link);
+        }
+    }
+    if (link->member == NULL && (link->flags & MEMBER_NO_VOTE) != 0) {
+        return 0; /* it needs no place */
+    }
     newcomer = place_of(node, descriptor.id);
     if (newcomer == NULL) {
         return 0;
     }
-    if (link->member == NULL) {
-        versions_before_descriptor(node, link); /* it may have been raised */
-        pass_on(node, link, content);
-    }
+    pass_on(node, link, content);
     newcomer->heard_ms = node->now_ms;
     return directory_entry_init(
         &newcomer->entry, descriptor.id, descriptor.instance,

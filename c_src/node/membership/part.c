@@ -21,6 +21,7 @@ int membership_open(struct node *node, struct consensus_config *ret_config,
 
 int membership_verify(struct node *node, struct buf *error)
 {
+    node->self->flags = node->settings->vote ? 0 : MEMBER_NO_VOTE;
     versions_open(node);
     lineage_open(node);
     return identity_check(node, error);
@@ -50,6 +51,7 @@ static void tick(struct node *node)
     directory_keep(node);
     versions_tick(node);
     newcomers_tick(node);
+    leaving_tick(node);
     dropped_tick(node);
     voters_tick(node);
 }
@@ -66,6 +68,7 @@ static void on_event(struct node *node, const struct command_event *event)
 static void member_up(struct node *node, struct member *member)
 {
     reconnect_note_link(node, member, true);
+    leaving_member_up(node, member);
 }
 
 static void member_down(struct node *node, struct member *member)

@@ -12,13 +12,19 @@
 #include <unistd.h>
 
 #define JOINING_FILE "joining"
+#define DROPPED_FILE                                        \
+    "dropped" /* marks files that the cluster needs no more \
+               */
 
 enum { PATH_SIZE_MAX = SETTINGS_PATH_SIZE_MAX + 280 };
 
 static void path_of(const char *dir, const char *name,
                     char ret_path[PATH_SIZE_MAX])
 {
-    (void)snprintf(ret_path, PATH_SIZE_MAX, "%s/%s", dir, name);
+    if (snprintf(ret_path, PATH_SIZE_MAX, "%s/%s", dir, name) >=
+        PATH_SIZE_MAX) {
+        ret_path[0] = '\0'; /* no such file */
+    }
 }
 
 /* --- Beginning ------------------------------------------------------------ */
@@ -86,6 +92,45 @@ int rejoin_begin_anew(struct node *node)
     return save(node, &next);
 }
 
+static void remove_files(const char *dir)
+{
+    DIR *stream = opendir(dir);
+    const struct dirent *entry;
+
+    /* What can't be removed only takes space. */
+    while (stream != NULL && (entry = readdir(stream)) != NULL) {
+        (void)unlinkat(dirfd(stream), entry->d_name, 0);
+    }
+    if (stream != NULL) {
+        (void)closedir(stream);
+    }
+    (void)rmdir(dir);
+}
+
+void rejoin_mark_dropped(const char *dir)
+{
+    DIR *stream = opendir(dir);
+    const struct dirent *entry;
+    char folder[PATH_SIZE_MAX];
+    char mark[PATH_SIZE_MAX];
+
+    while (stream != NULL && (entry = readdir(stream)) != NULL) {
+        path_of(dir, entry->d_name, folder);
+        path_of(folder, DROPPED_FILE, mark);
+        if (strncmp(entry->d_name, "before-", 7) == 0 &&
+            access(mark, F_OK) == 0) {
+            remove_files(folder);
+        }
+    }
+    if (stream != NULL) {
+        (void)closedir(stream);
+    }
+    path_of(dir, DROPPED_FILE, mark);
+    if (sys_write_file(mark, bytes_of_string("\n")) != 0) {
+        (void)unlink(mark); /* the folder is then kept for ever */
+    }
+}
+
 /* --- The next start ------------------------------------------------------- */
 
 static int read_descriptor(const char *dir, const char *name,
@@ -118,7 +163,7 @@ static bool is_old(const char *name)
     return ends_with(name, ".wal") || ends_with(name, ".snap") ||
            ends_with(name, ".snap.new") || ends_with(name, ".snap.part") ||
            strcmp(name, "log") == 0 || strcmp(name, "host") == 0 ||
-           strncmp(name, "state.", 6) == 0;
+           strcmp(name, DROPPED_FILE) == 0 || strncmp(name, "state.", 6) == 0;
 }
 
 static int move(const char *dir, const char *to, const char *name)

@@ -37,4 +37,9 @@ int rejoin_continue(const char *dir, struct descriptor *ret_descriptor,
 /* Once the new identity is saved. */
 void rejoin_end(const char *dir);
 
+/* Marks the files of a dropped member, before they are put aside, and removes
+ * those of the time before. Else each restart of a voter that has a standby
+ * would leave another folder. */
+void rejoin_mark_dropped(const char *dir);
+
 #endif

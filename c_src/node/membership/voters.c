@@ -20,6 +20,7 @@ enum {
     RETRY_MS = 2000,          /* pause after a change that failed */
     REFUSED_MS = 30000,       /* the same for a member that was not taken in */
     REPLACE_AFTER_MS = 60000, /* default */
+    PATIENCE_MS = 5000,       /* of a leaver, with a successor that is behind */
 };
 
 /* --- Settings ------------------------------------------------------------- */
@@ -58,7 +59,9 @@ static struct voter_plan_settings settings_of(const struct node *node)
     struct voter_plan_settings result = {.voters = settings->voters,
                                          .replace_after_ms =
                                              settings->replace_after_ms,
-                                         .well_ms = settings->replace_well_ms};
+                                         .well_ms = settings->replace_well_ms,
+                                         .settle_ms = MEMBERSHIP_SETTLE_MS,
+                                         .patience_ms = PATIENCE_MS};
 
     if (!is_given(settings, "replace_after_ms") && !has_founders(node)) {
         result.replace_after_ms = REPLACE_AFTER_MS;
@@ -112,7 +115,7 @@ static uint32_t wanted_voters(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
 
-    return now->voter_count + now->learner_count < node->machine.awaited_members
+    return now->voter_count + now->learner_count < membership_awaited(node)
                ? now->voter_count
                : node->settings->voters;
 }
@@ -171,45 +174,47 @@ static void begin_term(struct node *node)
     }
 }
 
-static struct voter_plan_member
-describe(struct node *node, const struct voter_plan_settings *settings,
-         uint64_t id)
+/* Returns what any member knows of a voter or learner, by its own links. */
+static struct voter_plan_member describe(const struct node *node, uint64_t id)
+{
+    const struct member *member = members_by_id(&node->members, id);
+
+    if (member == NULL) {
+        return (struct voter_plan_member){.id = id, .is_unfit = true};
+    }
+    return (struct voter_plan_member){
+        .id = id,
+        .is_heard = member->is_up,
+        .is_unfit = (member->flags & MEMBER_NO_VOTE) != 0 ||
+                    members_is_void(member->instance),
+        .is_stopping = (member->flags & MEMBER_STOPPING) != 0,
+        .is_leaving = (member->flags & MEMBER_LEAVING) != 0,
+        .may_return = (member->flags & MEMBER_MAY_RETURN) != 0,
+        .stopping_ms = (uint32_t)(node->now_ms - member->stopping_ms)};
+}
+
+/* Adds what the leader knows. */
+static void judge(struct node *node, const struct voter_plan_settings *settings,
+                  struct voter_plan_member *member)
 {
     struct voters *voters = &node->membership->voters;
-    const struct member *member = members_by_id(&node->members, id);
-    struct sight *sight = sight_of(voters, id);
-    struct voter_plan_member result = {.id = id};
+    struct sight *sight = sight_of(voters, member->id);
+    uint64_t id = member->id;
     bool is_voter =
         (membership_roles(consensus_membership(node), id) & ROLE_VOTER) != 0;
 
     look_at(node, sight, id);
-    result.is_heard = sight->is_heard;
-    result.since_ms = (uint32_t)(node->now_ms - sight->since_ms);
-    result.has_log = consensus_has_log(node, id, voters->committed);
-    result.is_leaving = id == node->self->id
-                            ? leaving_is_asked(node)
-                            : leaving_is_recent(node, sight->leaving_ms);
-    result.is_unfit = member == NULL || members_is_void(member->instance);
-    if (voter_plan_is_lost(settings, &result)) {
-        result.is_named = registry_states_at(&node->machine.registry, id) > 0;
-        if (is_voter && !sight->is_lost) {
-            log_line(LOG_WARN, "voter_lost", "member=%s silent_ms=%u",
-                     name_of(node, id), (unsigned)result.since_ms);
-        }
-        sight->is_lost = true;
+    /* A member that has exited would count as heard for another moment. */
+    member->is_heard = member->is_stopping ? member->is_heard : sight->is_heard;
+    member->since_ms = (uint32_t)(node->now_ms - sight->since_ms);
+    member->has_log = consensus_has_log(node, id, voters->committed);
+    member->is_named = registry_states_at(&node->machine.registry, id) > 0;
+    if (voter_plan_is_lost(settings, member) && is_voter && !sight->is_lost &&
+        !member->is_leaving) {
+        log_line(LOG_WARN, "voter_lost", "member=%s silent_ms=%u",
+                 name_of(node, id), (unsigned)member->since_ms);
     }
-    return result;
-}
-
-void voters_note_leaving(struct node *node, uint64_t id)
-{
-    struct voters *voters = &node->membership->voters;
-
-    for (uint32_t i = 0; i < DIRECTORY_MAX; i++) {
-        if (voters->sights[i].id == id) {
-            voters->sights[i].leaving_ms = node->now_ms;
-        }
-    }
+    sight->is_lost = voter_plan_is_lost(settings, member);
 }
 
 /* --- The next change ------------------------------------------------------ */
@@ -249,21 +254,21 @@ static bool free_name(struct node *node)
     return false;
 }
 
-static struct voter_plan find_plan(struct node *node)
+/* Describes the voters, the learners, and the members that wait. */
+static struct voter_plan_input
+gather(const struct node *node,
+       struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX])
 {
     const struct membership *now = consensus_membership(node);
-    struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX];
     struct voter_plan_input input = {
         .now = now, .members = members, .settings = settings_of(node)};
 
     input.settings.voters = wanted_voters(node);
     for (uint32_t i = 0; i < now->voter_count; i++) {
-        members[input.count++] =
-            describe(node, &input.settings, now->voters[i]);
+        members[input.count++] = describe(node, now->voters[i]);
     }
     for (uint32_t i = 0; i < now->learner_count; i++) {
-        members[input.count++] =
-            describe(node, &input.settings, now->learners[i]);
+        members[input.count++] = describe(node, now->learners[i]);
     }
     for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
         const struct newcomer *newcomer = newcomers_at(node, i);
@@ -277,6 +282,40 @@ static struct voter_plan find_plan(struct node *node)
                 .is_unfit = node->now_ms < newcomer->due_ms ||
                             is_name_taken(node, &newcomer->entry)};
         }
+    }
+    return input;
+}
+
+struct membership_outlook membership_outlook(struct node *node)
+{
+    struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX];
+    struct voter_plan_input input = gather(node, members);
+    bool goes_on;
+
+    /* Such a member enters the table with its next message. */
+    if (newcomers_overflow(node)) {
+        members[input.count++] =
+            (struct voter_plan_member){.id = UINT64_MAX, .is_heard = true};
+    }
+    goes_on = voter_plan_goes_on(&input);
+    return (struct membership_outlook){
+        .goes_on = goes_on,
+        .needs_vote = goes_on && (!voter_plan_may_end(&input, node->self->id) ||
+                                  (consensus_is_leader(node) &&
+                                   !consensus_is_membership_committed(node)))};
+}
+
+static struct voter_plan find_plan(struct node *node)
+{
+    struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX];
+    struct voter_plan_input input = gather(node, members);
+    struct voters *voters = &node->membership->voters;
+
+    voters->is_due = false;
+    for (uint32_t i = 0; i < input.now->voter_count + input.now->learner_count;
+         i++) {
+        judge(node, &input.settings, &members[i]);
+        voters->is_due |= members[i].is_leaving && members[i].is_heard;
     }
     return voter_plan_next(&input);
 }
@@ -307,6 +346,7 @@ void voters_changed(struct node *node, bool is_done)
     struct voters *voters = &node->membership->voters;
     const struct voter_plan *plan = &voters->plan;
 
+    voters->is_due = true;
     if (!is_done && plan->type == VOTER_PLAN_TAKE_IN) {
         /* The others don't wait for one that can't be reached. */
         newcomers_put_off(node, plan->gains, REFUSED_MS);
@@ -359,7 +399,8 @@ void voters_tick(struct node *node)
         voters->term = 0;
     }
     if (!voters_are_chosen(node) ||
-        (!is_new && node->now_ms - voters->looked_ms < LOOK_MS)) {
+        (!is_new && !(decides && voters->is_due) &&
+         node->now_ms - voters->looked_ms < LOOK_MS)) {
         return;
     }
     watch(node);

@@ -159,7 +159,9 @@ static void tell_awaited(const struct node *node, uint32_t count)
 
     log_line(LOG_WARN, "members_awaited",
              "members=%u cluster_size=%u there=%s silent=%s", (unsigned)count,
-             (unsigned)node->machine.awaited_members,
+             (unsigned)(node->settings->cluster_size > MEMBERSHIP_VOTERS_MAX
+                            ? node->settings->cluster_size
+                            : node->machine.awaited_members),
              names_of(node, is_there, there),
              names_of(node, is_silent, silent));
 }
@@ -187,9 +189,11 @@ static void watch_voters(struct node *node)
 static void found(struct node *node)
 {
     const struct command await = {
-        .type = COMMAND_AWAIT, .cluster.awaited = node->settings->cluster_size};
+        .type = COMMAND_AWAIT,
+        .cluster.awaited = (uint32_t)size_min(node->settings->cluster_size,
+                                              MEMBERSHIP_VOTERS_MAX)};
     const struct founding founding = {.now = consensus_membership(node),
-                                      .awaited = node->machine.awaited_members,
+                                      .awaited = membership_awaited(node),
                                       .voters = node->settings->voters,
                                       .is_heard = is_heard,
                                       .arg = node};
@@ -207,7 +211,8 @@ static void found(struct node *node)
     } else if (founding_is_complete(&founding)) {
         command = &found;
     } else if (is_time_to_tell(node)) {
-        tell_awaited(node, founding_count(&founding));
+        tell_awaited(node, founding_count(&founding) +
+                               membership_count_waiting(node));
     }
     if (command != NULL && node->now_ms >= node->merging->propose_ms) {
         /* If it can't be proposed now, it is tried again. */

@@ -18,7 +18,7 @@ enum {
 
 void check_not_ready(const struct node *node, struct findings *findings)
 {
-    if (!node->is_ready) {
+    if (!node->is_ready && !membership_is_spare(node)) {
         findings_add(findings, node->self->name, "%llu entries applied",
                      (unsigned long long)node->machine.applied_index);
     }

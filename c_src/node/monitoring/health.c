@@ -1,17 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Health checks of a member. That it is alive is shown by the answer itself. */
+ * The probes of a member, for HTTP and for `quorate probe`. Those of an
+ * embedded member include its Erlang node. Neither the start nor the life of a
+ * member depends on a majority: a platform would end the members that it needs.
+ */
+#include "etf/writer.h"
 #include "node/consensus/consensus.h"
+#include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
-#include "node/sandboxes/sandboxes.h"
+#include "node/states/states.h"
 
 #include <string.h>
+
+enum {
+    NODE_SILENT_MS = 30000, /* it reports every second */
+    TEXT_SIZE_MAX = 1024,
+};
+
+/* Returns whether a lease of its node shows that the cluster works, which a
+ * spare member can't see itself. */
+static bool is_worker_only(const struct node *node)
+{
+    return membership_is_spare(node) &&
+           node->own_worker == OWN_WORKER_ELSEWHERE;
+}
 
 static bool is_ready(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
 
     buf_printf(why, "it has not applied the log yet, or waits to be added");
-    return node->is_ready;
+    return node->is_ready || is_worker_only(node);
 }
 
 static bool has_leader(const void *source, struct buf *why)
@@ -19,7 +37,44 @@ static bool has_leader(const void *source, struct buf *why)
     const struct node *node = (const struct node *)source;
 
     buf_printf(why, "no leader is known");
-    return consensus_leader(node) != 0;
+    return consensus_leader(node) != 0 || is_worker_only(node);
+}
+
+static bool has_started(const void *source, struct buf *why)
+{
+    const struct node *node = (const struct node *)source;
+
+    buf_printf(why, "the applications of its Erlang node are starting");
+    return node->own_worker != OWN_WORKER_STARTING || node->is_leaving;
+}
+
+static bool has_worker(const void *source, struct buf *why)
+{
+    const struct node *node = (const struct node *)source;
+
+    if (node->own_worker == OWN_WORKER_DETACHED) {
+        buf_printf(why, "its Erlang node has no lease");
+        return false;
+    }
+    if (node->own_worker == OWN_WORKER_UNKNOWN) {
+        return true;
+    }
+    if (node_awaits_members(node) && !membership_is_waiting(node)) {
+        buf_printf(why, "this new cluster waits for cluster_size members");
+        return false;
+    }
+    return has_started(source, why);
+}
+
+static bool has_live_node(const void *source, struct buf *why)
+{
+    const struct node *node = (const struct node *)source;
+
+    buf_printf(why, "its Erlang node has been unresponsive for %llu s",
+               (unsigned long long)(node->now_ms - node->own_worker_ms) / 1000);
+    return node->own_worker == OWN_WORKER_UNKNOWN ||
+           node->own_worker == OWN_WORKER_STARTING || node->is_leaving ||
+           node->now_ms - node->own_worker_ms < NODE_SILENT_MS;
 }
 
 static bool stays(const void *source, struct buf *why)
@@ -57,13 +112,99 @@ static bool has_quorum(const void *source, struct buf *why)
     return consensus_accepts_changes(node);
 }
 
-const struct health_check monitoring_live[] = {{0}};
+const struct health_check monitoring_startup[] = {
+    {"started", .is_well = has_started},
+    {0},
+};
+const struct health_check monitoring_live[] = {
+    {"node", .is_well = has_live_node},
+    {0},
+};
 const struct health_check monitoring_ready[] = {
-    {"ready", .is_well = is_ready},   {"leader", .is_well = has_leader},
-    {"stopping", .is_well = stays},   {"log", .is_well = has_log},
-    {"states", .is_well = has_store}, {0},
+    {"ready", .is_well = is_ready},
+    {"leader", .is_well = has_leader},
+    {"stopping", .is_well = stays},
+    {"log", .is_well = has_log},
+    {"states", .is_well = has_store},
+    {"worker", .is_well = has_worker},
+    {0},
 };
 const struct health_check monitoring_quorum[] = {
     {"quorum", .is_well = has_quorum},
+    {0},
+};
+
+/* --- For the command line ------------------------------------------------- */
+
+/* Appends `ok`, or the reasons of the failed checks. Returns whether all pass.
+ */
+static bool put_probe(const struct node *node, const char *name,
+                      const struct health_check *checks, struct buf *result)
+{
+    bool is_well = true;
+    struct buf text;
+
+    buf_init(&text, TEXT_SIZE_MAX);
+    for (; checks->name != NULL; checks++) {
+        size_t size = text.size;
+
+        buf_printf(&text, "%s", is_well ? "" : "; ");
+        if (checks->is_well(node, &text)) {
+            buf_truncate(&text, size);
+        } else {
+            is_well = false;
+        }
+    }
+    etf_put_atom(result, name);
+    if (is_well) {
+        etf_put_atom(result, "ok");
+    } else {
+        etf_put_binary(result, buf_bytes(&text));
+    }
+    buf_close(&text);
+    return is_well;
+}
+
+/* Appends NAME or NAME=ADDRESS of any other connected member. */
+static void put_proxy(struct node *node, struct buf *result)
+{
+    uint32_t first = (uint32_t)rng_below(&node->rng, node->members.count);
+    struct buf text;
+
+    buf_init(&text, TEXT_SIZE_MAX);
+    for (uint32_t i = 0; text.size == 0 && i < node->members.count; i++) {
+        const struct member *member =
+            members_at(&node->members, (first + i) % node->members.count);
+
+        if (member != node->self && member->is_up) {
+            buf_printf(&text, "%s%s%s", (const char *)member->name.data,
+                       member->address[0] == '\0' ? "" : "=", member->address);
+        }
+    }
+    etf_put_binary(result, buf_bytes(&text));
+    buf_close(&text);
+}
+
+static void put_probes(struct node *node, const struct api_request *api,
+                       struct buf *result)
+{
+    bool is_spare;
+
+    (void)api;
+    etf_put_map(result, 4);
+    (void)put_probe(node, "startup", monitoring_startup, result);
+    (void)put_probe(node, "live", monitoring_live, result);
+    is_spare =
+        put_probe(node, "ready", monitoring_ready, result) && !node->is_ready;
+    etf_put_atom(result, "proxy");
+    if (is_spare) {
+        put_proxy(node, result);
+    } else {
+        etf_put_atom(result, "undefined");
+    }
+}
+
+const struct handler probes_handlers[] = {
+    {.type = API_PROBES, .answer = put_probes},
     {0},
 };

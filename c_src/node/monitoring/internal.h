@@ -28,7 +28,8 @@ struct disk_space {
 struct monitoring {
     const struct metric *rows[MONITORING_PARTS_MAX]; /* NULL-terminated */
     struct history history;
-    struct http_server *http; /* NULL: disabled */
+    struct http_server *http;   /* NULL: disabled */
+    struct http_server *probes; /* `probe_listen`; the same */
     struct checks checks;
     struct disk_space disk;        /* zeros: not known yet */
     struct disk_query *disk_query; /* NULL: none is under way */
@@ -41,6 +42,8 @@ extern const struct metric monitoring_metrics[];
 
 /* health.c: checks whether to restart the process; whether to send it work;
  * whether the cluster accepts changes. */
+extern const struct handler probes_handlers[];
+extern const struct health_check monitoring_startup[];
 extern const struct health_check monitoring_live[];
 extern const struct health_check monitoring_ready[];
 extern const struct health_check monitoring_quorum[];

@@ -26,6 +26,12 @@ static void page_metrics(void *arg, const struct http_request *request,
                      &answer->body);
 }
 
+static void page_startup(void *arg, const struct http_request *request,
+                         struct http_answer *answer)
+{
+    health_answer(monitoring_startup, arg, request, answer);
+}
+
 static void page_live(void *arg, const struct http_request *request,
                       struct http_answer *answer)
 {
@@ -45,12 +51,12 @@ static void page_quorum(void *arg, const struct http_request *request,
 }
 
 static const struct http_page pages[] = {
-    {"/metrics", page_metrics},
-    {"/livez", page_live},
-    {"/readyz", page_ready},
-    {"/quorumz", page_quorum},
-    {0},
+    {"/metrics", page_metrics},  {"/livez", page_live},
+    {"/readyz", page_ready},     {"/quorumz", page_quorum},
+    {"/startupz", page_startup}, {0},
 };
+
+static const char *const probes[] = {"/startupz", "/readyz", "/livez", NULL};
 
 /* Reads the token file. HTTP drops the blanks around a field's value, so no
  * client could send a token that includes them. */
@@ -82,17 +88,40 @@ int monitoring_check(const struct settings *settings, struct tls *tls,
     return rv;
 }
 
+static int listen_for_probes(struct node *node, struct buf *error)
+{
+    const struct settings_address *address = &node->settings->probe_listen;
+    const struct http_server_config config = {
+        .address = address->host,
+        .port = address->port,
+        .site = {
+            .pages = pages, .probes = probes, .arg = node, .is_public = true}};
+    int rv;
+
+    if (address->text[0] == '\0') {
+        return 0;
+    }
+    rv = http_server_new(node->loop, &config, error, &node->monitoring->probes);
+    if (rv == 0) {
+        log_line(LOG_INFO, "probes_listening", "port=%u",
+                 (unsigned)http_server_port(node->monitoring->probes));
+    }
+    return rv;
+}
+
 int monitoring_listen(struct node *node, struct buf *error)
 {
     const struct settings *settings = node->settings;
     struct monitoring *monitoring = node->monitoring;
-    struct http_server_config config = {.address = settings->http_listen.host,
-                                        .port = settings->http_listen.port,
-                                        .tls = links_tls(node),
-                                        .site = {.pages = pages, .arg = node}};
+    struct http_server_config config = {
+        .address = settings->http_listen.host,
+        .port = settings->http_listen.port,
+        .tls = links_tls(node),
+        .site = {.pages = pages, .probes = probes, .arg = node}};
     struct buf token;
     int rv = metrics_check(monitoring->rows, error);
 
+    rv = rv == 0 ? listen_for_probes(node, error) : rv;
     if (rv != 0 || settings->http_listen.text[0] == '\0') {
         return rv;
     }
@@ -168,6 +197,8 @@ static void close_monitoring(struct node *node)
 {
     http_server_free(node->monitoring->http);
     node->monitoring->http = NULL;
+    http_server_free(node->monitoring->probes);
+    node->monitoring->probes = NULL;
     history_close(&node->monitoring->history);
     disk_close(node);
     heaviest_close(node);
@@ -199,8 +230,9 @@ const struct part monitoring_part = {
     .size = sizeof(struct monitoring),
     .place = offsetof(struct node, monitoring),
     .metrics = monitoring_metrics,
-    .handlers = PART_HANDLERS(checks_handlers, heaviest_handlers,
-                              history_handlers, log_level_handlers),
+    .handlers =
+        PART_HANDLERS(checks_handlers, heaviest_handlers, history_handlers,
+                      log_level_handlers, probes_handlers),
     .messages = messages,
     .open = open_monitoring,
     .close = close_monitoring,

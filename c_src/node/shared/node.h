@@ -41,6 +41,15 @@ struct scheduling;
 struct states;
 struct workers;
 
+/* What the supervising Erlang node has last said about its worker. */
+enum own_worker {
+    OWN_WORKER_UNKNOWN,   /* nothing yet, or there is no such node */
+    OWN_WORKER_STARTING,  /* its applications are starting */
+    OWN_WORKER_DETACHED,  /* it has no lease */
+    OWN_WORKER_ELSEWHERE, /* it has one from another member */
+    OWN_WORKER_HERE
+};
+
 struct node {
     const struct settings *settings;
     const struct part *const *parts; /* NULL-terminated */
@@ -53,6 +62,8 @@ struct node {
     bool is_stopping; /* the loop ends */
     bool begins_anew; /* member_run() then opens it again */
     int exit_code;
+    enum own_worker own_worker;
+    uint64_t own_worker_ms; /* when it was said */
 
     struct members members;
     struct member *self;

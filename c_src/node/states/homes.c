@@ -50,6 +50,82 @@ bool homes_has_majority(const struct node *node, const uint64_t *replicas,
     return count_up(node, replicas, count) > count / 2;
 }
 
+static size_t count_staying(const struct node *node, const uint64_t *replicas,
+                            size_t count)
+{
+    size_t staying = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        staying += member_stays(members_by_id(&node->members, replicas[i]));
+    }
+    return staying;
+}
+
+bool homes_keep_majority(const struct node *node, const uint64_t *replicas,
+                         size_t count)
+{
+    return count_staying(node, replicas, count) > count / 2;
+}
+
+/* Returns whether a leaver waits until these states have other replicas: it has
+ * no vote any more, or they would have no majority without it. */
+static bool keeps_waiting(const struct node *node, const uint64_t *replicas,
+                          size_t count, uint64_t id)
+{
+    return member_leaves(members_by_id(&node->members, id)) &&
+           ((membership_roles(consensus_membership(node), id) & ROLE_VOTER) ==
+                0 ||
+            !homes_keep_majority(node, replicas, count)) &&
+           homes_has_majority(node, replicas, count);
+}
+
+bool homes_is_urgent(const struct node *node, const uint64_t *replicas,
+                     size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (keeps_waiting(node, replicas, count, replicas[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool homes_are_urgent(const struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+
+        if (set->states > 0 &&
+            homes_is_urgent(node, set->members, set->count)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct homes_held homes_held(const struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+    struct homes_held held = {0};
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+
+        if (!home_set_has(set, node->self->id)) {
+            continue;
+        }
+        if (keeps_waiting(node, set->members, set->count, node->self->id)) {
+            held.to_move += set->states + set->coming;
+        }
+        if (!homes_keep_majority(node, set->members, set->count)) {
+            held.needed += set->states;
+        }
+    }
+    return held;
+}
+
 /* Returns whether a set of replicas is as it should be. */
 static bool is_complete(const uint64_t *replicas, uint32_t count,
                         uint32_t wanted, const uint64_t *members,
@@ -95,7 +171,7 @@ struct homes_report homes_report(const struct node *node, uint64_t member)
         /* Who waits for this is about to take another member away. */
         if (is_complete(set->members, set->count, set->wanted, members,
                         count) &&
-            count_up(node, set->members, set->count) == set->count) {
+            count_staying(node, set->members, set->count) == set->count) {
             report.complete += still;
         } else if (!homes_has_majority(node, set->members, set->count)) {
             report.unreachable += still;

@@ -21,6 +21,9 @@ struct rehoming {
     bool has_begun;    /* a move, in this scan */
     uint64_t due_ms;   /* when the next move may begin */
     uint64_t retry_ms; /* when one that failed twice may */
+    bool is_urgent;    /* a leaver waits */
+    uint32_t window;   /* moves at a time while it does */
+    size_t big_size;   /* of the biggest state that was moved recently */
     uint64_t done;     /* moves, since the start */
 };
 
@@ -96,6 +99,14 @@ void states_close(struct node *node);
 /* homes.c: whether a state has all of its replicas, and whether most of these
  * are connected. */
 bool homes_are_to_move(const struct node *node); /* whether there is work */
+/* Whether a leaver waits for the move of any state, or of those with these
+ * replicas. */
+bool homes_are_urgent(const struct node *node);
+bool homes_is_urgent(const struct node *node, const uint64_t *replicas,
+                     size_t count);
+/* Whether most of these replicas are connected, and not stopping. */
+bool homes_keep_majority(const struct node *node, const uint64_t *replicas,
+                         size_t count);
 bool homes_is_complete(const struct node *node, const struct home *home);
 bool homes_has_majority(const struct node *node, const uint64_t *replicas,
                         size_t count);

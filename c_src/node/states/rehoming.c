@@ -7,24 +7,32 @@
  *
  * Writes of a state wait while it moves. So a move only begins while most of
  * its replicas are connected, the old ones and the next ones. A leader that
- * takes over first begins anew what was moving. */
+ * takes over first begins anew what was moving.
+ *
+ * While a leaver waits, only its states move, and without pauses. Their sizes
+ * are not known before, so the number of moves at a time grows with each move,
+ * as far as the sizes seen until then allow. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "node/membership/membership.h"
 #include "node/states/internal.h"
 #include "placement/home.h"
 #include "registry/conflict_copies.h"
 #include "registry/tables.h"
 
 enum {
-    MOVES_MAX = 8,       /* at a time */
-    EACH_MS = 4,         /* on average, so that other calls don't feel it */
-    SCAN_MAX = 5000,     /* states that are looked at in a tick */
-    MOVE_MS = 5000,      /* then another move begins */
-    MOVE_MAX_MS = 40000, /* for big states */
-    CREDIT_MS = 100,     /* of idle time that is made up for */
-    FAILED_MS = 10000,   /* after a move that failed */
-    PAUSE_MS = 1000,     /* after a scan that found nothing to begin */
-    BYTES_PER_MS = 32768 /* of states, on average */
+    MOVES_MAX = 8, /* at a time */
+    URGENT_MOVES_MAX = 256,
+    URGENT_BYTES_MAX = 16 * 1024 * 1024,
+    URGENT_PAUSE_MS = 200, /* in place of FAILED_MS and PAUSE_MS */
+    EACH_MS = 4,           /* on average, so that other calls don't feel it */
+    SCAN_MAX = 5000,       /* states that are looked at in a tick */
+    MOVE_MS = 5000,        /* then another move begins */
+    MOVE_MAX_MS = 40000,   /* for big states */
+    CREDIT_MS = 100,       /* of idle time that is made up for */
+    FAILED_MS = 10000,     /* after a move that failed */
+    PAUSE_MS = 1000,       /* after a scan that found nothing to begin */
+    BYTES_PER_MS = 32768   /* of states, on average */
 };
 
 struct move {
@@ -64,6 +72,35 @@ static bool is_under_way(const struct node *node, struct bytes key)
     return false;
 }
 
+/* --- Pace ----------------------------------------------------------------- */
+
+static void rest(struct node *node, uint64_t ms)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+
+    rehoming->due_ms =
+        node->now_ms + (rehoming->is_urgent ? URGENT_PAUSE_MS : ms);
+}
+
+static bool has_room(const struct rehoming *rehoming)
+{
+    return rehoming->count < MOVES_MAX || rehoming->count < rehoming->window;
+}
+
+static void count_move(struct rehoming *rehoming, size_t size)
+{
+    size_t faded = rehoming->big_size - rehoming->big_size / URGENT_MOVES_MAX;
+
+    if (!rehoming->is_urgent) {
+        rehoming->due_ms += EACH_MS + size / BYTES_PER_MS;
+        return;
+    }
+    rehoming->big_size = size > faded ? size : faded;
+    rehoming->window =
+        (uint32_t)size_min(size_min(rehoming->window + 1, URGENT_MOVES_MAX),
+                           URGENT_BYTES_MAX / (rehoming->big_size + 1));
+}
+
 /* --- One move ------------------------------------------------------------- */
 
 static void moved(struct node *node, void *arg,
@@ -86,7 +123,8 @@ static void go_back(struct node *node, const struct move *move)
     struct command command = {0};
     struct home home;
 
-    rehoming->due_ms = node->now_ms + FAILED_MS;
+    rest(node, FAILED_MS);
+    rehoming->window = 0;
     if (!registry_find_home(&node->machine.registry, move->key, &home) ||
         home.next == NULL || home.next->number != move->home) {
         return; /* it has ended, or another leader moves it */
@@ -114,7 +152,7 @@ static void copied(struct node *node, struct states_task *task,
         }
         go_back(node, move);
     } else if (consensus_propose(node, &command, moved, move) == 0) {
-        rehoming->due_ms += EACH_MS + done->value.size / BYTES_PER_MS;
+        count_move(rehoming, done->value.size);
         return;
     }
     end_move(node, move); /* the next scan finds it again */
@@ -198,11 +236,10 @@ static bool is_among(uint64_t member, const uint64_t *members, size_t count)
 }
 
 /* Chooses the next home among the members that are connected, and the replicas
- * that it has. Returns whether to move there now: if it is another one, if an
- * earlier move is to be completed, or if `is_forced`. */
-static bool choose(const struct node *node, struct bytes key,
-                   const struct home *home, bool is_forced,
-                   struct command *command)
+ * that it has. Returns how many replicas there could be. */
+static size_t choose_among(const struct node *node, struct bytes key,
+                           const struct home *home, bool takes_leavers,
+                           struct command *command)
 {
     uint64_t members[MEMBERSHIP_VOTERS_MAX];
     uint32_t member_count = homes_members(node, home->wanted, members);
@@ -211,19 +248,36 @@ static bool choose(const struct node *node, struct bytes key,
                                    .replica_count = home->count,
                                    .wanted = home->wanted,
                                    .members = members};
-    size_t least = home->wanted < member_count ? home->wanted : member_count;
-    bool is_same = true;
 
     for (uint32_t i = 0; i < member_count; i++) {
         const struct member *member = members_by_id(&node->members, members[i]);
 
-        if ((member != NULL && member->is_up) ||
-            is_among(members[i], home->replicas, home->count)) {
+        if (((member != NULL && member->is_up) ||
+             is_among(members[i], home->replicas, home->count)) &&
+            (takes_leavers || !member_leaves(member))) {
             members[state.member_count++] = members[i];
         }
     }
     command->replica_count =
         (uint8_t)placement_choose_home(&state, command->replicas);
+    return home->wanted < member_count ? home->wanted : member_count;
+}
+
+/* Returns whether to move to the next home now: if it is another one, if an
+ * earlier move is to be completed, or if `is_forced`. */
+static bool choose(const struct node *node, struct bytes key,
+                   const struct home *home, bool is_forced,
+                   struct command *command)
+{
+    size_t least = choose_among(node, key, home, true, command);
+    bool is_same = true;
+
+    if (homes_is_urgent(node, command->replicas, command->replica_count)) {
+        (void)choose_among(node, key, home, false, command);
+    }
+    if (homes_is_urgent(node, home->replicas, home->count)) {
+        least = 1;
+    }
     for (size_t i = 0; i < command->replica_count; i++) {
         is_same &= is_among(command->replicas[i], home->replicas, home->count);
     }
@@ -248,7 +302,10 @@ static void look_at(struct node *node, struct bytes key,
 {
     struct command command = {0};
 
-    if (home->next == NULL && !is_forced && homes_is_complete(node, home)) {
+    if (home->next == NULL && !is_forced &&
+        (node->states->rehoming.is_urgent
+             ? !homes_is_urgent(node, home->replicas, home->count)
+             : homes_is_complete(node, home))) {
         return;
     }
     if (home->count > 0 && choose(node, key, home, is_forced, &command) &&
@@ -274,7 +331,7 @@ static bool may_begin(const struct node *node)
 {
     const struct rehoming *rehoming = &node->states->rehoming;
 
-    return rehoming->count < MOVES_MAX && node->now_ms >= rehoming->due_ms;
+    return has_room(rehoming) && node->now_ms >= rehoming->due_ms;
 }
 
 /* These wait for nothing, since their writes do. */
@@ -286,7 +343,7 @@ static void look_at_moving(struct node *node)
         struct bytes key = LIST_ENTRY(link, struct next_home, link)->key;
         struct home home;
 
-        if (node->states->rehoming.count >= MOVES_MAX ||
+        if (!has_room(&node->states->rehoming) ||
             node->now_ms < node->states->rehoming.retry_ms) {
             return;
         }
@@ -341,7 +398,7 @@ void rehoming_go_on(struct node *node)
     rehoming->position = 0;
     rehoming->left = 0;
     if (!rehoming->has_begun) {
-        rehoming->due_ms = node->now_ms + PAUSE_MS;
+        rest(node, PAUSE_MS);
     }
     rehoming->has_begun = false;
 }
@@ -355,7 +412,13 @@ void rehoming_tick(struct node *node)
     if (!may_lead(node)) {
         return;
     }
-    has_work = homes_are_to_move(node);
+    if (rehoming->is_urgent != homes_are_urgent(node)) {
+        rehoming->is_urgent = !rehoming->is_urgent;
+        rehoming->window = 0;
+        rehoming->big_size = 0;
+        rehoming->due_ms = node->now_ms;
+    }
+    has_work = rehoming->is_urgent || homes_are_to_move(node);
     if (rehoming->move_ms == 0 || !has_work) {
         rehoming->move_ms = MOVE_MS;
     }
@@ -365,9 +428,12 @@ void rehoming_tick(struct node *node)
     if (rehoming->due_ms + CREDIT_MS < node->now_ms) {
         rehoming->due_ms = node->now_ms - CREDIT_MS;
     }
-    rehoming->left = SCAN_MAX;
     look_at_moving(node);
-    rehoming_go_on(node);
+    /* Else the voters are about to change, or all of them are stopping. */
+    if (membership_has_staying_majority(node)) {
+        rehoming->left = SCAN_MAX;
+        rehoming_go_on(node);
+    }
 }
 
 /* --- Replicas that are none any more -------------------------------------- */

@@ -71,6 +71,14 @@ struct homes_report {
 };
 struct homes_report homes_report(const struct node *node, uint64_t member);
 
+/* The states that depend on this member, which is stopping. */
+struct homes_held {
+    uint64_t to_move; /* the leader is to give them other replicas */
+    uint64_t
+        needed; /* the members that stay are no majority of their replicas */
+};
+struct homes_held homes_held(const struct node *node);
+
 /* Deletes this member's replica under a key, up to an epoch. ERR_BUSY: try
  * again later. */
 int states_delete(struct node *node, struct bytes key, uint64_t until) MUST_USE;

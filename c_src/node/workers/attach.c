@@ -166,6 +166,24 @@ static void refuse(struct node *node, struct link *link, struct bytes pid,
     links_send_pid(node, link, pid, "refused");
 }
 
+/* A member that waits to be taken in grants no lease, but knows those that do.
+ */
+static void tell_others(struct node *node, struct link *link, struct bytes pid)
+{
+    struct buf *body = result_begin(node);
+
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member != node->self && member->is_up) {
+            etf_put_list(body, 1);
+            etf_put_atom_bytes(body, member->name);
+        }
+    }
+    etf_put_nil(body);
+    links_send_pid(node, link, pid, "know");
+}
+
 static struct bytes host_or_unknown(struct bytes host)
 {
     return host.size > 0 ? host : bytes_of_string("another host");
@@ -350,6 +368,9 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
     }
     if (!access_allows_pid(node, link, message.pid, "attach")) {
         return;
+    }
+    if (membership_is_waiting(node)) {
+        tell_others(node, link, message.pid);
     }
     if (!membership_continues(node, message.cluster)) {
         /* A member without a cluster may be about to join the node's. */

@@ -119,6 +119,7 @@ static const struct {
     {"health_checker", "perform_health_check", 0, API_CLUSTER_HEALTH,
      API_LOCAL},
     {"health_checker", "node_health_check", 0, API_MEMBER_HEALTH, API_LOCAL},
+    {"health_checker", "probes", 0, API_PROBES, API_LOCAL},
     {"quorate", "heaviest", 0, API_HEAVIEST, API_LOCAL},
     {"quorate", "replicas", 0, API_HOMES, API_LOCAL},
     {"quorate", "history", 0, API_HISTORY, API_LOCAL},

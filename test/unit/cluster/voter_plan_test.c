@@ -9,6 +9,7 @@
 #include <string.h>
 
 enum { WELL_MS = 10, LOST_MS = 60, SEEDS = 300, STEPS = 300, NODES = 12 };
+enum { SETTLE_MS = 3, PATIENCE_MS = 50 };
 
 /* Members 1, 2, ...: the voters first, then the learners, then those that
  * wait. All are there, and have been for long. */
@@ -170,6 +171,106 @@ static void who_leaves_gives_its_vote_away(void **state)
     assert_true(voter_plan_may_end(&c.input, 1));
 }
 
+static void leaves(struct cluster *c, uint64_t id, uint32_t ms)
+{
+    c->members[id - 1].is_stopping = true;
+    c->members[id - 1].is_leaving = true;
+    c->members[id - 1].may_return = true;
+    c->members[id - 1].stopping_ms = ms;
+    c->input.settings.settle_ms = SETTLE_MS;
+    c->input.settings.patience_ms = PATIENCE_MS;
+}
+
+static void leavers_are_seen_together(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 3, 0, 3);
+    for (uint64_t id = 1; id <= 3; id++) {
+        leaves(&c, id, SETTLE_MS - 1);
+    }
+    expect(&c, "none");
+    assert_false(voter_plan_may_end(&c.input, 2));
+    leaves(&c, 1, SETTLE_MS);
+    expect(&c, "leave 3 6: 4 5 6 / 1 2 3");
+    /* The standbys are stopping too, so nobody waits. */
+    for (uint64_t id = 4; id <= 6; id++) {
+        c.members[id - 1].is_stopping = true;
+    }
+    expect(&c, "none");
+    assert_true(voter_plan_may_end(&c.input, 2));
+}
+
+static void by_default_voters_become_fewer_only_for_the_majority(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 5, 0, 0, 5);
+    leaves(&c, 1, SETTLE_MS);
+    silent(&c, 3, 2);
+    expect(&c, "none");
+    assert_true(voter_plan_may_end(&c.input, 1));
+    silent(&c, 4, 1);
+    expect(&c, "leave 1 0: 2 4 5 / 1 3");
+    /* Leavers don't count on each other. */
+    given(&c, 3, 0, 0, 3);
+    leaves(&c, 1, SETTLE_MS);
+    leaves(&c, 2, 0);
+    assert_false(voter_plan_may_end(&c.input, 2));
+    expect(&c, "leave 1 0: 3 / 1 2");
+}
+
+static void a_leaver_waits_for_a_successor_for_a_while(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 1, 0, 3);
+    c.members[3].has_log = false;
+    silent(&c, 3, 1);
+    leaves(&c, 1, PATIENCE_MS - 1);
+    expect(&c, "none");
+    leaves(&c, 1, PATIENCE_MS);
+    expect(&c, "leave 1 0: 2 / 4 1 3");
+}
+
+static void a_member_that_has_left_is_not_waited_for(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 1, 0, 3);
+    leaves(&c, 3, 0);
+    silent(&c, 3, 0);
+    expect(&c, "leave 3 4: 1 2 4 / 3");
+    given(&c, 3, 1, 0, 3);
+    leaves(&c, 4, SETTLE_MS);
+    expect(&c, "none");
+    silent(&c, 4, 0);
+    expect(&c, "drop 4 0: 1 2 3 /");
+}
+
+/* Of eleven members only the spare one stays. */
+static void stopping_standbys_make_room_for_a_successor(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 7, 1, 3);
+    for (uint64_t id = 1; id <= 10; id++) {
+        leaves(&c, id, SETTLE_MS);
+    }
+    for (int changes = 0; changes < NODES; changes++) {
+        struct voter_plan plan = voter_plan_next(&c.input);
+
+        c.now = plan.type == VOTER_PLAN_NONE ? c.now : plan.target;
+    }
+    assert_int_equal(c.now.voter_count, 1);
+    assert_int_equal(c.now.voters[0], 11);
+}
+
 static void a_lost_learner_stays_while_a_state_names_it(void **state)
 {
     struct cluster c;
@@ -261,6 +362,7 @@ static void change_something(struct cluster *c, struct rng *rng)
         break;
     case 3:
         member->is_leaving = member->is_heard && !member->is_leaving;
+        member->may_return = rng_below(rng, 2) == 0;
         break;
     case 4:
         member->is_named = !member->is_named;
@@ -311,6 +413,11 @@ int main(void)
         cmocka_unit_test(a_lost_voter_without_a_successor_stays),
         cmocka_unit_test(a_minority_changes_nothing),
         cmocka_unit_test(who_leaves_gives_its_vote_away),
+        cmocka_unit_test(leavers_are_seen_together),
+        cmocka_unit_test(by_default_voters_become_fewer_only_for_the_majority),
+        cmocka_unit_test(a_leaver_waits_for_a_successor_for_a_while),
+        cmocka_unit_test(a_member_that_has_left_is_not_waited_for),
+        cmocka_unit_test(stopping_standbys_make_room_for_a_successor),
         cmocka_unit_test(a_lost_learner_stays_while_a_state_names_it),
         cmocka_unit_test(seven_learners_are_enough),
         cmocka_unit_test(always_odd_and_by_a_majority),

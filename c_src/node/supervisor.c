@@ -1,0 +1,89 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The lines between a supervised member and its Erlang node
+ * (quorate_member.erl), after the start. Both sides ignore lines that they
+ * don't know.
+ *
+ *   in    worker WORD    enum own_worker, every second
+ *         stopping MS    the node has begun to stop, and has this much time
+ *         stop           it needs the member no longer; as the end of the input
+ *   out   stops          the answer to `stop`
+ *         serves         the worker should attach to this member */
+#include "node/internal.h"
+#include "node/membership/membership.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAUSE_MIN_MS = 1000, PAUSE_MAX_MS = 60000 };
+
+static void say(const char *line)
+{
+    (void)puts(line); /* the node may be gone */
+    (void)fflush(stdout);
+}
+
+static void take_line(struct node *node, const char *line)
+{
+    static const char stopping[] = "stopping ";
+    static const char *const workers[] = {
+        [OWN_WORKER_STARTING] = "worker starting",
+        [OWN_WORKER_DETACHED] = "worker detached",
+        [OWN_WORKER_ELSEWHERE] = "worker elsewhere",
+        [OWN_WORKER_HERE] = "worker here"};
+
+    if (strncmp(line, stopping, sizeof(stopping) - 1) == 0) {
+        shutdown_announce(node, strtoul(line + sizeof(stopping) - 1, NULL, 10));
+    } else if (strcmp(line, "stop") == 0) {
+        say("stops");
+        shutdown_begin(node, true);
+    }
+    for (int i = OWN_WORKER_STARTING; i <= OWN_WORKER_HERE; i++) {
+        if (strcmp(line, workers[i]) == 0) {
+            node->own_worker = (enum own_worker)i;
+            node->own_worker_ms = node->now_ms;
+        }
+    }
+}
+
+void supervisor_input(struct node *node, struct bytes bytes)
+{
+    struct supervisor *supervisor = &node->lifecycle->supervisor;
+
+    node->now_ms = loop_now_ms(node->loop);
+    if (bytes.size == 0) {
+        log_line(LOG_INFO, "supervisor_gone", "why=\"end of standard input\"");
+        shutdown_begin(node, true);
+    }
+    for (size_t i = 0; i < bytes.size; i++) {
+        if (bytes.data[i] == '\n') {
+            supervisor->line[supervisor->size] = '\0';
+            supervisor->size = 0;
+            take_line(node, supervisor->line);
+        } else if (supervisor->size + 1 < sizeof(supervisor->line)) {
+            supervisor->line[supervisor->size++] = (char)bytes.data[i];
+        }
+    }
+}
+
+/* Only the member on its host sees a node crash, and can kill a frozen one. The
+ * pauses grow, since each attempt that fails delays a renewal of the lease. */
+void supervisor_tick(struct node *node)
+{
+    struct supervisor *supervisor = &node->lifecycle->supervisor;
+
+    if (node->own_worker == OWN_WORKER_HERE) {
+        supervisor->pause_ms = 0;
+    }
+    if (node->own_worker != OWN_WORKER_ELSEWHERE || !node->is_ready ||
+        node->is_leaving || !node->self->is_expected ||
+        membership_is_outdated(node) || !consensus_has_quorum(node) ||
+        node->machine.applied_index < consensus_commit_index(node) ||
+        node->now_ms < supervisor->invite_ms) {
+        return;
+    }
+    supervisor->pause_ms =
+        size_min(2 * supervisor->pause_ms + PAUSE_MIN_MS, PAUSE_MAX_MS);
+    supervisor->invite_ms = node->now_ms + supervisor->pause_ms;
+    say("serves");
+}

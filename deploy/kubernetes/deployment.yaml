@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: Apache-2.0
+# A release with Quorate on pods without volumes (docs/operations/containers.md). Each pod hands
+# its states over before it exits. If all pods stop at once, the states are lost.
+# The nodes find each other by this name, with dns_cluster or libcluster. No node is ready before
+# the cluster has formed, so the addresses of all pods are published.
+apiVersion: v1
+kind: Service
+metadata:
+  name: app-nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app: app
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: app
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: app
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: app
+spec:
+  replicas: 3
+  strategy:
+    rollingUpdate:
+      maxSurge: 1
+      maxUnavailable: 0
+  selector:
+    matchLabels:
+      app: app
+  template:
+    metadata:
+      labels:
+        app: app
+    spec:
+      # 5 s more than stop_timeout.
+      terminationGracePeriodSeconds: 30
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app: app
+      containers:
+        - name: app
+          image: registry.example.com/app:1.0.0
+          env:
+            - name: POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            - name: RELEASE_NODE
+              value: "app@$(POD_IP)"
+            - name: RELEASE_DISTRIBUTION
+              value: "name"
+            - name: RELEASE_COOKIE
+              valueFrom:
+                secretKeyRef:
+                  name: app
+                  key: cookie
+            # The default data directory is below this one.
+            - name: XDG_DATA_HOME
+              value: "/data"
+            # The first start creates nothing before three nodes are connected.
+            - name: QUORATE_CLUSTER_SIZE
+              value: "3"
+            # After the first start, so that new pods can never form a second cluster:
+            #   kubectl create configmap app-quorate --from-literal=found=false
+            - name: QUORATE_FOUND
+              valueFrom:
+                configMapKeyRef:
+                  name: app-quorate
+                  key: found
+                  optional: true
+            - name: QUORATE_PROBE_LISTEN
+              value: "$(POD_IP):9471"
+          volumeMounts:
+            - name: data
+              mountPath: /data
+          startupProbe:
+            httpGet:
+              path: /startupz
+              port: 9471
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 300
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: 9471
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: 9471
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+      volumes:
+        - name: data
+          emptyDir: {}

@@ -1,0 +1,115 @@
+# SPDX-License-Identifier: Apache-2.0
+# A release with Quorate on pods with volumes (docs/operations/containers.md). The states survive
+# a stop of all pods.
+# The nodes find each other by this name, with dns_cluster or libcluster. No node is ready before
+# the cluster has formed, so the addresses of all pods are published.
+apiVersion: v1
+kind: Service
+metadata:
+  name: app-nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app: app
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: app
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: app
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: app
+spec:
+  replicas: 3
+  serviceName: app-nodes
+  # No pod is ready before a majority runs, so pods must not wait for each other.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app: app
+  template:
+    metadata:
+      labels:
+        app: app
+    spec:
+      # 5 s more than stop_timeout.
+      terminationGracePeriodSeconds: 30
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app: app
+      containers:
+        - name: app
+          image: registry.example.com/app:1.0.0
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: RELEASE_NODE
+              value: "app@$(POD_NAME).app-nodes.$(POD_NAMESPACE).svc.cluster.local"
+            - name: RELEASE_DISTRIBUTION
+              value: "name"
+            - name: RELEASE_COOKIE
+              valueFrom:
+                secretKeyRef:
+                  name: app
+                  key: cookie
+            # The default data directory is below this one.
+            - name: XDG_DATA_HOME
+              value: "/data"
+            # The first start creates nothing before three nodes are connected.
+            - name: QUORATE_CLUSTER_SIZE
+              value: "3"
+            # After the first start, so that new pods can never form a second cluster:
+            #   kubectl create configmap app-quorate --from-literal=found=false
+            - name: QUORATE_FOUND
+              valueFrom:
+                configMapKeyRef:
+                  name: app-quorate
+                  key: found
+                  optional: true
+          volumeMounts:
+            - name: data
+              mountPath: /data
+          startupProbe:
+            exec:
+              command: [/app/bin/quorate, probe, startup]
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 300
+          readinessProbe:
+            exec:
+              command: [/app/bin/quorate, probe, ready]
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          livenessProbe:
+            exec:
+              command: [/app/bin/quorate, probe, live]
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
