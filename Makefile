@@ -32,10 +32,12 @@ make replay     places the sandboxes of recorded traces in virtual time, beside
                 other ways to choose workers; PLOT=file: and draws it as SVG
 make sim-mutations  whether the simulator finds known faults of the log
 make erl-mutations  whether the suites find known faults of names in memory
+make deploy-mutations  the same of `make chaos DEPLOY=1`, for leaving and joining
 make unit-mutations  the same of unit tests, for the state store and reads
 make fuzz       every fuzz target for SECS seconds (T=name: one of them)
 make chaos      SECS seconds of everything that goes wrong with five hosts,
                 from SEED; takes root; SHORT=1: some seconds
+make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
 make chaos FORM=1  nodes that are started and connected at random, RUNS times
                 (100); SEED=n alone: that one again
 make soak       SECS seconds or MESSAGES messages at full speed; memory stays
@@ -296,13 +298,15 @@ $B/sim/sim: $(SIM_OBJECTS) $(SIM_CALLS) $B/libquorate_shell.a \
 	@mkdir -p $(@D)
 	$(call link)
 
-.PHONY: sim sim-mutations erl-mutations unit-mutations
+.PHONY: sim sim-mutations erl-mutations unit-mutations deploy-mutations
 sim: deps-test $B/sim/sim
 	$(Q)$B/sim/sim '$(or $(SEED),0)' '$(SEEDS)'
 sim-mutations: deps-test
 	$(Q)test/sim/mutations.sh '$B/sim'
 erl-mutations: deps-test all
 	$(Q)test/erl/mutations.sh
+deploy-mutations: deps-test all erl
+	$(Q)test/deploy/mutations.sh
 unit-mutations: deps-test
 	$(Q)test/unit/mutations.sh
 
@@ -420,6 +424,9 @@ RUNS ?= $(if $(SEED),1,100)
 chaos: deps-test all erl
 	$(Q)SEED=$(or $(SEED),$$RANDOM) FORMS='$(RUNS)' LIMIT=86400 V=1 \
 	    SUITE=forming_SUITE CASE=one_cluster_in_the_end $(runner) chaos test
+else ifeq ($(DEPLOY),1)
+chaos: all erl deps-test
+	$(Q)$(if $(SEED),SEED='$(SEED)') QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/deploy/run
 else
 chaos: all erl deps-test $(CHAOS_PROGRAMS)
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \

@@ -43,9 +43,9 @@ is_waiting(undefined) -> false.
 
 waiting(#{founders := #{needed := [_ | _] = Needed}} = Mine, Neighbours) ->
     %% Unless our cluster was merged into the member's new cluster: then we follow.
-    Anew = [Member || {Member, Theirs} <- Neighbours, lists:member(Member, Needed),
+    Restarted = [Member || {Member, Theirs} <- Neighbours, lists:member(Member, Needed),
                       not lists:member(quorate_merge:decide(Mine, Theirs), [same, merges])],
-    [{error, stuck(Needed, Anew)}];
+    [{error, stuck(Needed, Restarted)}];
 waiting(#{founders := #{there := There, silent := Silent}, awaits := Size}, Neighbours) ->
     Outside = [Member || {Member, _} <- Neighbours] -- There,
     Unseen = max(0, Size - length(lists:usort(There ++ Silent ++ Outside))),
@@ -64,9 +64,10 @@ waiting(#{}, _) ->
 stuck(Needed, []) ->
     format("this node's new cluster can't bootstrap without ~ts, which is unresponsive; start that "
            "member again, or if its disk is lost, ~ts", [names(Needed), remedy()]);
-stuck(_, Anew) ->
+stuck(_, Restarted) ->
     format("this node's new cluster can't bootstrap: ~ts has lost the disk that it depends on, "
-           "and has restarted as a new member; restore that disk, or ~ts", [names(Anew), remedy()]).
+           "and has restarted as a new member; restore that disk, or ~ts",
+           [names(Restarted), remedy()]).
 
 remedy() ->
     "stop this node, move its data directory away, and start it again".

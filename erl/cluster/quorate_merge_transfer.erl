@@ -45,7 +45,8 @@ lasting(Copied, #{staying := Staying}) ->
         Lasting -> maps:keys(Lasting)
     end.
 
-%% @doc Copies what the target lacks, once no sandbox has an owner. `removed': a copied sandbox no longer exists.
+%% @doc Copies what the target lacks, once no sandbox has an owner. `removed': a copied sandbox
+%% no longer exists.
 -spec copy_rest(copied(), quorate_merge:attempt(), quorate_merge:plan()) -> ok | removed.
 copy_rest(Copied, Attempt, Plan) ->
     Sandboxes = [{Id, maps:get(Id, Copied, new)} || #{id := Id} <- rows(Plan)],

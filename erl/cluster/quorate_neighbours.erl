@@ -84,7 +84,7 @@ handle_cast(_, State) ->
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info({nodeup, _}, State) ->
     {noreply, tell_soon(State)};
-handle_info({nodedown, Node}, #state{others = Others} = State) ->
+handle_info({'DOWN', _, process, {?MODULE, Node}, _}, #state{others = Others} = State) ->
     {noreply, report_unmerged(State#state{others = maps:remove(Node, Others)})};
 handle_info({timeout, Timer, tell}, #state{timer = Timer} = State) ->
     {noreply, tell(State#state{timer = undefined})};
@@ -175,7 +175,11 @@ received(Node, #{look := #{cluster := Cluster}} = Info, #state{others = Others} 
     State1 = State#state{others = Others#{Node => Info}},
     case Others of
         #{Node := #{look := #{cluster := Cluster}}} -> consider(State1);
-        #{} -> tell_soon(State1)
+        #{Node := _} -> tell_soon(State1);
+        #{} ->
+            %% The application may stop there while the node stays connected.
+            _ = erlang:monitor(process, {?MODULE, Node}),
+            tell_soon(State1)
     end.
 
 %% A member without a leader may know only members that were replaced since.

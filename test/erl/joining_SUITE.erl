@@ -209,8 +209,10 @@ state_and_copies(Node, Id) ->
 %% The severities of the findings about other clusters.
 findings(Node) ->
     case call(Node, rpc, call, [member(Node), health_checker, node_health_check, []]) of
-        #{findings := Findings} -> [Level || #{name := clusters_apart, severity := Level} <- Findings];
-        Error -> Error
+        #{findings := Findings} ->
+            [Level || #{name := clusters_apart, severity := Level} <- Findings];
+        Error ->
+            Error
     end.
 
 merger(Node, Function, Arguments) ->

@@ -186,7 +186,7 @@ static void watch_voters(struct node *node)
 /* --- The bootstrap -------------------------------------------------------- */
 
 /* Proposes AWAIT, and FOUND once the awaited members are there. */
-static void found(struct node *node)
+static void propose_bootstrap(struct node *node)
 {
     const struct command await = {
         .type = COMMAND_AWAIT,
@@ -224,6 +224,6 @@ static void found(struct node *node)
 
 void bootstrap_tick(struct node *node)
 {
-    found(node);
+    propose_bootstrap(node);
     watch_voters(node);
 }

@@ -11,7 +11,7 @@
 struct awaited {
     uint64_t cluster;
     uint64_t attempt;
-    size_t brought;
+    size_t received;
     uint64_t since_ms; /* of the last change */
 };
 

@@ -51,7 +51,7 @@ static struct command command_of(const struct request *request,
                             .merge.attempt = request->api.guest.attempt};
 }
 
-static void receive_guest(struct node *node, struct request *request)
+static void receive_source(struct node *node, struct request *request)
 {
     const struct command command = command_of(request, COMMAND_RECEIVE);
 
@@ -75,8 +75,8 @@ static void dismiss(struct node *node, struct request *request)
 
 /* --- Sandboxes ------------------------------------------------------------ */
 
-static void brought(struct node *node, struct request *request,
-                    const struct command_result *result)
+static void received(struct node *node, struct request *request,
+                     const struct command_result *result)
 {
     const struct guest *source =
         guests_find(&node->machine.guests, request->api.guest.cluster);
@@ -161,7 +161,7 @@ static void bring(struct node *node, struct request *request)
     command.merge.has_run = api->has_run;
     command.replica_count =
         (uint8_t)sandboxes_choose_replicas(node, api, command.replicas);
-    request_propose(node, request, &command, brought);
+    request_propose(node, request, &command, received);
     buf_close(&about);
 }
 
@@ -229,7 +229,7 @@ static bool has_changed(struct awaited *awaited, const struct guest *source)
 {
     return awaited->cluster != source->cluster ||
            awaited->attempt != source->attempt ||
-           awaited->brought != source->by_id.count;
+           awaited->received != source->by_id.count;
 }
 
 static void wait_for(struct node *node, struct awaited *awaited,
@@ -242,7 +242,7 @@ static void wait_for(struct node *node, struct awaited *awaited,
     if (has_changed(awaited, source)) {
         *awaited = (struct awaited){.cluster = source->cluster,
                                     .attempt = source->attempt,
-                                    .brought = source->by_id.count,
+                                    .received = source->by_id.count,
                                     .since_ms = node->now_ms};
     } else if (node->now_ms - awaited->since_ms >= SILENT_MS &&
                consensus_propose(node, &command, NULL, NULL) == 0) {
@@ -268,7 +268,9 @@ void target_tick(struct node *node)
 }
 
 const struct handler target_handlers[] = {
-    {.type = API_MERGE_RECEIVE, .repeat = HANDLER_AGAIN, .lead = receive_guest},
+    {.type = API_MERGE_RECEIVE,
+     .repeat = HANDLER_AGAIN,
+     .lead = receive_source},
     {.type = API_MERGE_BRING,
      .repeat = HANDLER_AGAIN,
      .lead = bring,

@@ -1,0 +1,118 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% `make chaos DEPLOY=1': runs the orderings of one seed with faults in between, and checks after
+%% each that the cluster is whole, that no sandbox had two owners, and that no write is lost.
+-module(deploy).
+
+-export([build_network/0, main/0]).
+
+%% Old and new pods run side by side.
+-define(HOSTS_MIN, 7).
+
+-spec build_network() -> no_return().
+build_network() ->
+    {ok, _} = test_net:build("deploy", maps:get(hosts, options())),
+    halt(0).
+
+-spec main() -> no_return().
+main() ->
+    #{seed := Seed} = Options = options(),
+    _ = rand:seed(exsss, Seed),
+    ok = chaos_log:open(os:getenv("DEPLOY_WORK")),
+    ok = file:write_file(work("ledger"), <<>>),
+    try run(Options) of
+        Writes ->
+            io:format("deploy: seed ~b passed: ~b acknowledged writes~n", [Seed, Writes]),
+            halt(0)
+    catch
+        Class:Reason:Stack ->
+            _ = chaos_log:violation("~0p", [Reason]),
+            _ = Class =:= throw orelse io:format("~p~n", [Stack]),
+            io:format("deploy: FAILED: make chaos DEPLOY=1 SEED=~b~n", [Seed]),
+            halt(1)
+    end.
+
+%% Internals
+
+options() ->
+    IsFull = os:getenv("FULL") =:= "1",
+    Seed = number("SEED", 1),
+    Nodes = number("NODES", case IsFull of true -> 25; false -> 5 end),
+    #{seed => Seed, is_full => IsFull, nodes => Nodes,
+      states => number("STATES", case IsFull of true -> 10000; false -> 60 end),
+      is_shipped => number("SHIPPED", Seed rem 2) =:= 1,
+      hosts => lists:seq(1, max(Nodes, ?HOSTS_MIN))}.
+
+number(Name, Default) ->
+    case os:getenv(Name, "") of
+        "" -> Default;
+        Text -> list_to_integer(Text)
+    end.
+
+%% A list of names; or this many, so that consecutive seeds cover them all; or all.
+chosen(Name, All, Seed) ->
+    case {os:getenv(Name, ""), string:to_integer(os:getenv(Name, ""))} of
+        {"", _} ->
+            deploy_platform:shuffle(All);
+        {_, {Count, ""}} ->
+            deploy_platform:shuffle([lists:nth((Seed * Count + N) rem length(All) + 1, All)
+                                     || N <- lists:seq(1, Count)]);
+        {Text, _} ->
+            Names = [list_to_atom(Word) || Word <- string:lexemes(Text, ", ")],
+            _ = [throw({unknown, Name, Unknown, All}) || Unknown <- Names -- All],
+            Names
+    end.
+
+run(#{seed := Seed, states := States, is_shipped := IsShipped} = Options) ->
+    Orderings = chosen("ORDERINGS", deploy_orderings:all(), Seed),
+    Faults = chosen("FAULTS", deploy_faults:all(), Seed),
+    chaos_log:say("seed ~b: ~b states, ~s settings", [Seed, States, settings_name(IsShipped)]),
+    Steps = alternate([{deploy_orderings, Name} || Name <- Orderings],
+                      [{deploy_faults, Name} || Name <- Faults]),
+    Platform = lists:foldl(fun step/2, bootstrap(Options), Steps),
+    [Pod | _] = deploy_platform:pods(Platform),
+    %% The ledger compares each answer with the last acknowledged write.
+    States = length(deploy_pod:call(Pod, deploy_app, read_all, [States])),
+    check().
+
+alternate([], Others) -> Others;
+alternate([First | Rest], Others) -> [First | alternate(Others, Rest)].
+
+settings_name(true) -> "shipped";
+settings_name(false) -> "default".
+
+step({Module, Name}, Platform) ->
+    chaos_log:say("~s", [Name]),
+    Whole = deploy_platform:await_whole(Module:run(Name, Platform)),
+    _ = check(),
+    Whole.
+
+check() ->
+    case deploy_ledger:check() of
+        {Writes, []} -> Writes;
+        {_, [Fault | _]} -> throw(Fault)
+    end.
+
+%% The first deployment: three pods start in parallel.
+bootstrap(#{states := States, hosts := Hosts, is_full := IsFull, is_shipped := IsShipped} =
+              Options) ->
+    %% Small runs don't wait a minute for a lost voter, and allow for a busy machine.
+    Settings = [{settings, #{replace_after_ms => 8000, replace_well_ms => 2000}} || not IsFull],
+    Later = [{bootstrap_wait, 30000} || not IsFull],
+    Env = [{"DEPLOY_STATES", integer_to_list(States)} | [Pair || IsShipped, Pair <- shipped()]],
+    New = deploy_platform:new(Options#{net => #{name => "deploy", hosts => Hosts},
+                                       settings => Settings, env => Env}),
+    Three = deploy_platform:await_whole((deploy_platform:scale(3, New))#{states := 0}),
+    _ = deploy_pod:call(hd(deploy_platform:pods(Three)), deploy_app, fill, [States]),
+    ok = file:write_file(work("filled"), <<>>),
+    deploy_platform:await_whole(Three#{states := States, settings := Later ++ Settings,
+                                       env := [{"QUORATE_FOUND", "false"} || IsShipped] ++ Env}).
+
+%% The fixed values in the Deployment. It asks for QUORATE_FOUND=false after the first start.
+shipped() ->
+    Path = filename:join(os:getenv("DEPLOY_TOP"), "deploy/kubernetes/deployment.yaml"),
+    {ok, Text} = file:read_file(Path),
+    {match, Pairs} = re:run(Text, "name: (QUORATE_\\w+)\\n +value: \"([^\"$]*)\"",
+                            [global, {capture, all_but_first, list}]),
+    [{Name, Value} || [Name, Value] <- Pairs].
+
+work(Name) -> filename:join(os:getenv("DEPLOY_WORK"), Name).

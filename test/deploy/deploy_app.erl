@@ -1,0 +1,96 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The application in a pod. Like a user's application it starts after Quorate, connects to the
+%% nodes that a headless service lists (the file `service'), and calls sandboxes all the time.
+-module(deploy_app).
+-behaviour(application).
+
+-export([boot/0, start/2, stop/1, set_stop_ms/1, fill/1, read_all/1, view/0]).
+
+-define(DISCOVER_MS, 500).
+-define(CALL_MS, 250).
+-define(WORKERS, 50).
+
+%% The entry point of a pod. DEPLOY_SETTINGS: Quorate's settings, as a term.
+-spec boot() -> ok.
+boot() ->
+    {ok, Tokens, _} = erl_scan:string(os:getenv("DEPLOY_SETTINGS") ++ "."),
+    {ok, Settings} = erl_parse:parse_term(Tokens),
+    ok = application:set_env([{quorate, Settings}], [{persistent, true}]),
+    ok = application:load({application, dns_cluster, []}), % this module plays its part
+    {ok, _} = application:ensure_all_started(?MODULE, permanent),
+    ok.
+
+-spec start(application:start_type(), term()) -> {ok, pid()}.
+start(_, _) ->
+    {ok, proc_lib:spawn_link(fun() ->
+        _ = spawn_link(fun() -> call_forever(list_to_integer(os:getenv("DEPLOY_STATES"))) end),
+        discover_forever()
+    end)}.
+
+%% The application takes this long to stop.
+-spec stop(term()) -> ok.
+stop(_) ->
+    timer:sleep(persistent_term:get(?MODULE, 0)).
+
+-spec set_stop_ms(timeout()) -> ok.
+set_stop_ms(Ms) ->
+    persistent_term:put(?MODULE, Ms).
+
+%% Creates all sandboxes, with one acknowledged write each.
+-spec fill(pos_integer()) -> [{pos_integer(), non_neg_integer()}].
+fill(Count) ->
+    for_all(Count, fun add/1).
+
+-spec read_all(pos_integer()) -> [{pos_integer(), non_neg_integer()}].
+read_all(Count) ->
+    for_all(Count, fun(N) -> quorate:call(deploy_counter:id(N), get) end).
+
+%% What this node runs, and what it knows of its cluster.
+-spec view() -> map().
+view() ->
+    Member = list_to_atom(lists:concat(["quorate-", node()])),
+    {ok, #{cluster := Cluster}} = quorate_merge:look(Member),
+    #{cluster => Cluster,
+      owned => [Id || #{id := Id} <- quorate_node_table:list()],
+      workers => lists:sort([Name || #{name := Name, up := true} <- quorate:workers()])}.
+
+%% Internals
+
+%% The first query comes after the application's first calls.
+discover_forever() ->
+    ok = timer:sleep(?DISCOVER_MS),
+    _ = [spawn(net_kernel, connect_node, [Node])
+         || Listed <- [listed()], lists:member(node(), Listed),
+            Node <- Listed -- [node() | nodes()]],
+    discover_forever().
+
+listed() ->
+    {ok, Text} = file:read_file(work("service")),
+    binary_to_term(Text).
+
+call_forever(Count) ->
+    _ = filelib:is_regular(work("filled")) andalso lists:member(node(), listed())
+        andalso add(rand:uniform(Count)),
+    ok = timer:sleep(?CALL_MS),
+    call_forever(Count).
+
+add(N) ->
+    case quorate:ensure_sandbox(deploy_counter:id(N), {deploy_counter, start_link, []}) of
+        {ok, _} -> quorate:call(deploy_counter:id(N), add);
+        {error, Reason} -> {error, Reason}
+    end.
+
+for_all(Count, Call) ->
+    Runs = [erpc:send_request(node(), fun() ->
+                [{N, until_answered(Call, N, 20)} || N <- lists:seq(First, Count, ?WORKERS)]
+            end) || First <- lists:seq(1, min(Count, ?WORKERS))],
+    lists:append([erpc:receive_response(Run) || Run <- Runs]).
+
+until_answered(Call, N, Left) ->
+    case Call(N) of
+        {ok, Count} when is_integer(Count) -> Count;
+        _ when Left > 0 -> ok = timer:sleep(500), until_answered(Call, N, Left - 1);
+        Error -> error({no_answer, N, Error})
+    end.
+
+work(Name) -> filename:join(os:getenv("DEPLOY_WORK"), Name).
