@@ -177,8 +177,8 @@
     CHECK(sandboxes_failed, CLUSTER, WARNING, 0,                               \
           "Sandboxes failed to start several times in a row.",                 \
           "They are not restarted, but keep their states.",                    \
-          "`sandbox_failed` in the log of the leader has the reason. "         \
-          "After fixing it, run `quorate sandbox retry`.")                     \
+          "`quorate sandbox show ID` shows the reason. After fixing it, run "  \
+          "`quorate sandbox retry ID`.")                                       \
     CHECK(checkpoints_failing, MEMBER, WARNING, 0,                             \
           "The last checkpoint of sandboxes on this worker failed, so their "  \
           "newest changes are only in memory.",                                \

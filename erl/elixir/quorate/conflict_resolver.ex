@@ -43,7 +43,7 @@ defmodule Quorate.ConflictResolver do
     with :ok <- Options.check_id(id), do: :quorate.copies(id)
   end
 
-  @doc "Returns the state in a conflict copy; `:undefined` if the duplicate ended without giving one."
+  @doc "Returns the state in a conflict copy, or `:undefined` if the duplicate provided none."
   @spec copy(Quorate.id(), pos_integer()) ::
           {:ok, term(), Quorate.version()} | {:error, Quorate.reason()}
   def copy(id, copy) do
@@ -70,9 +70,9 @@ defmodule Quorate.ConflictResolver do
   end
 
   @doc """
-  Asks every worker whether it runs this sandbox, and ends duplicates.
+  Asks every worker to stop the sandbox if it runs it without owning it.
 
-  Returns before the duplicates have ended.
+  Does not wait for the duplicates to stop. Errors: `:not_found`.
   """
   @spec resolve_duplicate_sandboxes(Quorate.id()) :: :ok | {:error, Quorate.reason()}
   def resolve_duplicate_sandboxes(id) do

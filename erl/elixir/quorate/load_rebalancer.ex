@@ -1,13 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.LoadRebalancer do
   @moduledoc """
-  Moves sandboxes, so that the workers have an even load.
+  Rebalances the load of the workers by moving sandboxes.
 
-  The same functions as `load_rebalancer` on a member.
+  A member offers the same functions as its module `load_rebalancer`.
   """
 
   @doc """
-  Returns whether the load of the workers is uneven, or about to become even.
+  Returns whether the load of the workers is uneven, or rebalancing is in progress.
 
       iex> Quorate.LoadRebalancer.needs_rebalancing()
       false
@@ -16,7 +16,10 @@ defmodule Quorate.LoadRebalancer do
   defdelegate needs_rebalancing(), to: :quorate
 
   @doc """
-  Evens out the load now, also by sandboxes that don't move by themselves. Doesn't wait.
+  Starts rebalancing, and does not wait for it.
+
+  Unlike automatic rebalancing it also moves sandboxes without checkpoints, which restart with
+  their last saved state. Pinned sandboxes stay.
 
       iex> Quorate.LoadRebalancer.rebalance_cluster()
       :ok
@@ -25,25 +28,31 @@ defmodule Quorate.LoadRebalancer do
   defdelegate rebalance_cluster(), to: :quorate
 
   @doc """
-  Returns what `rebalance_cluster/0` would move, and moves nothing.
+  Returns the moves that `rebalance_cluster/0` would make, without moving anything.
+
+  Options: `:limit` (1,000 moves) and `:timeout`. You may delete entries from `:moves` before you
+  pass the plan to `execute/2`.
 
       iex> {:ok, %{moves: []}} = Quorate.LoadRebalancer.plan()
   """
-  @spec plan(map()) :: {:ok, :quorate.plan()} | {:error, Quorate.reason()}
+  @spec plan(Quorate.options()) :: {:ok, :quorate.plan()} | {:error, Quorate.reason()}
   defdelegate plan(options \\ %{}), to: :quorate, as: :plan_moves
 
   @doc """
-  Carries out a plan, and returns when it has ended.
+  Executes a plan, and returns when it has finished, or after `:timeout` (60,000 ms).
+
+  The result lists sandboxes that were stopped or changed their owner since the plan as
+  `:outdated`, and sandboxes that could not move as `:left`.
 
       iex> {:ok, plan} = Quorate.LoadRebalancer.plan()
       iex> {:ok, %{end: :done, moved: 0}} = Quorate.LoadRebalancer.execute(plan)
   """
-  @spec execute(:quorate.plan(), map()) ::
+  @spec execute(:quorate.plan(), Quorate.options()) ::
           {:ok, :quorate.plan_result()} | {:error, Quorate.reason()}
   defdelegate execute(plan, options \\ %{}), to: :quorate, as: :execute_plan
 
   @doc """
-  Ends a plan that is being carried out.
+  Aborts a running plan, so that it starts no further moves. Errors: `:not_found`.
 
       iex> {:ok, plan} = Quorate.LoadRebalancer.plan()
       iex> Quorate.LoadRebalancer.abort(plan)
@@ -53,7 +62,9 @@ defmodule Quorate.LoadRebalancer do
   defdelegate abort(plan), to: :quorate, as: :abort_plan
 
   @doc """
-  For this time, in milliseconds, no sandbox moves for an even load.
+  Pauses rebalancing and running plans for `period` milliseconds, at most 7 days.
+
+  Manual moves and drains still work.
 
       iex> Quorate.LoadRebalancer.pause(60_000)
       :ok
@@ -63,7 +74,7 @@ defmodule Quorate.LoadRebalancer do
   @spec pause(pos_integer()) :: :ok | {:error, Quorate.reason()}
   defdelegate pause(period), to: :quorate, as: :pause_moves
 
-  @doc "Ends a pause."
+  @doc "Resumes rebalancing after `pause/1`."
   @spec resume() :: :ok | {:error, Quorate.reason()}
   defdelegate resume(), to: :quorate, as: :resume_moves
 end

@@ -8,7 +8,8 @@ defmodule Quorate.NodeSelector do
   alias Quorate.Options
 
   @doc """
-  Returns the worker on which a sandbox with these needs would start.
+  Returns the worker on which a sandbox with these resources would be placed. Errors:
+  `:no_capacity`.
 
       iex> Quorate.NodeSelector.select_optimal_node(%{cpu: 10, memory: 1}) == {:ok, node()}
       true
@@ -21,6 +22,9 @@ defmodule Quorate.NodeSelector do
   @doc """
   As `select_optimal_node/1`, with the score of every candidate.
 
+  Options: `:profile` and `:placement`, as in `Quorate.create_sandbox/3`. Errors: `{:no_capacity,
+  %{reason => count}}`.
+
       iex> {:ok, %{node: chosen, candidates: [candidate]}} = Quorate.NodeSelector.select(%{})
       iex> {chosen == node(), candidate.verdict}
       {true, :chosen}
@@ -29,12 +33,14 @@ defmodule Quorate.NodeSelector do
   def select(resources, options \\ %{}), do: :quorate.select(resources, Options.to_map(options))
 
   @doc """
-  Returns why a sandbox got its worker.
+  Explains why a sandbox was placed on its worker, or why no worker accepts it now.
+
+  Errors: `:not_found`, also if the placement is too old or was made by an earlier leader.
 
       iex> Quorate.NodeSelector.explain("nobody")
       {:error, :not_found}
   """
-  @spec explain(Quorate.any_id()) :: {:ok, map()} | {:error, Quorate.reason()}
+  @spec explain(Quorate.id()) :: {:ok, map()} | {:error, Quorate.reason()}
   def explain(id) do
     with :ok <- Options.check_id(id), do: :quorate.explain(id)
   end

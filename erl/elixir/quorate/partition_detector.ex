@@ -19,9 +19,7 @@ defmodule Quorate.PartitionDetector do
   defdelegate detect_partition(), to: :quorate
 
   @doc """
-  Returns the result of `detect_partition/0` with its details: the expected and the missing
-  nodes, the groups of members that reach one another, round-trip times, and how long
-  sandboxes go on without a majority.
+  Returns the details behind `detect_partition/0`; [Partitions](partitions.md) explains each key.
 
       iex> Quorate.PartitionDetector.partition_report().missing
       []

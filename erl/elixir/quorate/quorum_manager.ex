@@ -53,13 +53,14 @@ defmodule Quorate.QuorumManager do
   def token(options), do: :quorate.token(Options.to_map(options))
 
   @doc """
-  Runs a function only if a majority of the members answers.
+  Runs a fun or `{module, function, args}`, but only if a majority of the members responds first.
 
-  The function is a fun or `{module, function, args}`. It runs in a process of its own, on
-  this node or on `:node`, and is not stopped if the majority is lost meanwhile. Its effects
-  can carry the token of the answer, so that a late one is told from a newer one. Options:
-  `:required`, `:node`, `:timeout`. After `{:error, :timeout}` the function may have run, or
-  still be running.
+  The function runs in a new process, and is not stopped if the majority is lost while it runs.
+  The returned token can fence its effects.
+
+  Options: `:node`, where it runs (default: this node); `:required`, as in `token/1`; `:timeout`.
+  Errors: `{:exception, kind, reason}` if the function fails. After `:timeout` the function may
+  have run, or may still be running.
 
       iex> {:ok, 3, token} = Quorate.QuorumManager.execute_with_quorum(fn -> 1 + 2 end)
       iex> {:ok, now} = Quorate.QuorumManager.token()

@@ -22,8 +22,9 @@ defmodule Quorate.Registry do
 
   Differences from `Registry`:
 
-    * A key belongs to one process **in the cluster**. So every call asks a majority, and
-      without one the answer is `{:error, :no_quorum}`, never an empty list.
+    * A key belongs to one process **in the cluster**. So `register/3` and `lookup/2` ask a
+      majority, and return `{:error, :no_quorum}` without one, never an empty list. Calls
+      through `:via` names use a cache on the calling node.
     * A process with a key is killed when its node loses its lease, because a process of
       another node may get the key then.
     * A registry is only a name, and need not be started. `start_link/1` exists for

@@ -21,11 +21,12 @@ defmodule Quorate.StateReplicator do
   alias Quorate.Options
 
   @doc """
-  Saves the state of a sandbox. `{:ok, _}` means that a majority of its replicas has the
-  state on disk.
+  Saves the state of a sandbox. `{:ok, _}` means that a majority of its replicas has the state on
+  disk.
 
-  The owner's node numbers the writes of an epoch in the order of the calls. Options:
-  `:seq`, `:timeout`.
+  The owner's node numbers the writes of an epoch in call order. Options: `:seq` sets that number,
+  to repeat a write after a timeout; `:timeout`. Errors: `{:stale_epoch, current}`,
+  `{:stale_version, version}`, `:not_found`, `:no_space`, `:io`.
   """
   @spec replicate_state(Quorate.id(), Quorate.epoch(), term(), Quorate.options()) ::
           {:ok, map()} | {:error, Quorate.reason()}

@@ -28,8 +28,8 @@ defmodule Quorate.Supervisor do
     * The start function gets the context (id, epoch, state, version) as one more argument
       at the end, unless the supervisor has `context: false`.
     * A child is killed when its node loses its lease.
-    * A child that crashes again and again moves to another worker. The supervisor never
-      ends because of its children.
+    * A child that crashes repeatedly moves to another worker. The supervisor never
+      exits because of its children.
 
   The process under the supervisor's name only holds the options. Start it on each node
   that calls `start_child/2`. Options: `:name`; `:max_restarts` and `:max_seconds`, counted
