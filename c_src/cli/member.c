@@ -143,8 +143,8 @@ static const struct advice {
     {"already_member", NULL, CLI_EXIT_CONFIG,
      "the member is already a voter; see `quorate members`"},
     {"not_found", NULL, CLI_EXIT_CONFIG,
-     "there is no such member, or sandbox; see `quorate members` and "
-     "`quorate sandboxes`"},
+     "no such member or sandbox; see `quorate members` and `quorate "
+     "sandboxes`"},
     {"last_member", NULL, CLI_EXIT_CONFIG,
      "it is the only voter; add another member first"},
     {"limit", NULL, CLI_EXIT_CONFIG,

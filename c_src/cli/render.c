@@ -153,6 +153,25 @@ static int put_pair(struct columns *columns, struct bytes outer,
     return rv;
 }
 
+/* A cell shows only `failed` of {failed, Reason}; this adds a line for the
+ * reason. */
+static int put_reason(struct columns *columns, struct bytes value)
+{
+    struct etf_reader reader = etf_reader_of(value);
+    struct bytes reason;
+    int rv;
+
+    if (etf_read_tuple_of(&reader, 2) != 0 ||
+        !etf_take_atom(&reader, "failed") ||
+        etf_read_raw(&reader, &reason) != 0) {
+        return 0;
+    }
+    columns_put(columns, "reason");
+    rv = json_put_term(&columns->text, reason);
+    columns_end_cell(columns);
+    return rv;
+}
+
 static int put_inner_pairs(struct columns *columns, struct bytes outer,
                            struct bytes raw)
 {
@@ -191,6 +210,7 @@ static int put_pairs(struct columns *columns, struct bytes raw)
             rv = put_inner_pairs(columns, key, value);
         } else if (rv == 0) {
             rv = put_pair(columns, bytes_of(NULL, 0), key, value);
+            rv = rv != 0 ? rv : put_reason(columns, value);
         }
     }
     return rv;

@@ -50,8 +50,8 @@ waiting(#{founders := #{there := There, silent := Silent}, awaits := Size}, Neig
     Outside = [Member || {Member, _} <- Neighbours] -- There,
     Unseen = max(0, Size - length(lists:usort(There ++ Silent ++ Outside))),
     [{warning,
-      format("nothing is created before ~b nodes are one cluster (cluster_size); there: ~ts; "
-             "connected, but not joined: ~ts; joined, but not heard: ~ts; not seen yet: ~b",
+      format("nothing is created before ~b nodes are one cluster (cluster_size); joined: ~ts; "
+             "connected, but not joined: ~ts; joined, but unreachable: ~ts; not seen yet: ~b",
              [Size, names(There), names(Outside), names(Silent -- Outside), Unseen])}];
 waiting(#{stray := true, is_listed := false}, Neighbours) ->
     [{warning,

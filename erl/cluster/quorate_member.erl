@@ -72,8 +72,8 @@ find_program(#{daemon_path := undefined}) ->
 find_program(#{daemon_path := Path}) ->
     case filelib:is_regular(Path) of
         true -> {ok, Path};
-        false -> {error, format("the member's program was not found: daemon_path ~ts is no file; "
-                                "without this setting it is ~ts, or quorate on the PATH",
+        false -> {error, format("the member's program was not found: daemon_path ~ts is not a "
+                                "file; without this setting it is ~ts, or quorate on the PATH",
                                 [Path, own_program()])}
     end.
 
@@ -249,7 +249,7 @@ await_ready(#state{port = Port} = State, Until) ->
             start_again(State, Status, Until)
     after left(Until) ->
         ok = close(Port),
-        {error, text(State, "did not say that it is ready within 30 s")}
+        {error, text(State, "did not become ready within 30 s")}
     end.
 
 %% Tells the agent whether to keep the lease while the member is down. Nobody can end the
@@ -334,12 +334,11 @@ pause(#state{ready_at = ReadyAt, pause = Pause}) ->
     end.
 
 failed(State, ?BAD_CONFIGURATION) ->
-    text(State, "does not accept its configuration (exit code 78); "
-                "what is wrong is in its line on standard error");
+    text(State, "does not accept its configuration (exit code 78); see its error message");
 failed(State, Status) when Status > 128 ->
-    text(State, io_lib:format("was ended by signal ~b", [Status - 128]));
+    text(State, io_lib:format("was killed by signal ~b", [Status - 128]));
 failed(State, Status) ->
-    text(State, io_lib:format("ended with exit code ~b; why is on standard error", [Status])).
+    text(State, io_lib:format("stopped with exit code ~b; see its log", [Status])).
 
 text(#state{member = #{name := Name, data_dir := DataDir}}, What) ->
     format("the member ~ts (data in ~ts) ~ts", [Name, DataDir, What]).

@@ -25,8 +25,8 @@ end_per_testcase(_, Config) ->
 each_kind_of_missing_node_is_named(_) ->
     Mine = #{awaits => 6, founders => #{there => [b, a], silent => [c, d], needed => []}},
     ?assertEqual([{warning, <<"quorate: nothing is created before 6 nodes are one cluster "
-                              "(cluster_size); there: a, b; connected, but not joined: d, e; "
-                              "joined, but not heard: c; not seen yet: 1">>}],
+                              "(cluster_size); joined: a, b; connected, but not joined: d, e; "
+                              "joined, but unreachable: c; not seen yet: 1">>}],
                  lines(Mine, [{Member, #{}} || Member <- [b, d, e]])).
 
 lines_are_steady_and_repeated(_) ->
@@ -65,8 +65,8 @@ the_first_disk_is_lost(Config) ->
     ?assertMatch(#{quorum := false}, quorate_ct:call(First, quorate, status, [])),
     ?assertMatch({75, _, _}, wait(Config, First, "1")),
     ok = connect(Nodes),
-    says(Config, Second, "there: quorate-wa@127.0.0.1, quorate-wb@127.0.0.1; connected, but not "
-                         "joined: none; joined, but not heard: none; not seen yet: 1"),
+    says(Config, Second, "joined: quorate-wa@127.0.0.1, quorate-wb@127.0.0.1; connected, but not "
+                         "joined: none; joined, but unreachable: none; not seen yet: 1"),
     ok = quorate_ct:kill_node(Context, First),
     Anew = start_empty(Config, First, 2),
     ok = connect([Anew, Second]),

@@ -13,7 +13,7 @@ all() ->
     [version, help, status_as_json, status_as_table, members, workers, sandboxes,
      many_sandboxes, by_name_alone, settings_from_file_and_environment, stronger_origin_wins,
      settings_in_effect, settings_are_checked_as_by_start, labels_as_typed, ids_as_typed,
-     words_and_units_as_typed,
+     words_and_units_as_typed, a_failed_sandbox_shows_its_reason,
      unknown_command, unknown_option, bad_values, no_target, no_cookie, wrong_cookie,
      nobody_there, silent_target, restarted_target, without_quorum, variables_by_other_names,
      clean_stop].
@@ -256,6 +256,15 @@ ids_as_typed(Config) ->
      end || {Args, About} <- [{["sandbox", "pin", "-7"], "put --"}, {["explain", ""], "255"},
                               {["sandbox", "wake", lists:duplicate(256, $x)], "255"},
                               {["worker", "cordon", ""], "badarg"}]].
+
+a_failed_sandbox_shows_its_reason(Config) ->
+    Call = fun(Function, Args) ->
+        quorate_ct:call(?config(worker, Config), quorate, Function, Args)
+    end,
+    {error, {start_failed, _}} = Call(create_sandbox, [broken, {no_such_module, start_link, []}]),
+    {0, Table, <<>>} = ask(Config, ["sandbox", "show", "broken"]),
+    ok = Call(stop_sandbox, [broken]),
+    ?assertMatch({match, _}, re:run(Table, "status +failed\nreason .*undef.*no_such_module")).
 
 words_and_units_as_typed(Config) ->
     [?assertMatch({_, {0, _, <<>>}}, {Args, ask(Config, Args)})

@@ -266,7 +266,7 @@ finding(Check) ->
 
 await_finding(Check, Detail) ->
     true = quorate_ct:await({Check, Detail}, fun() ->
-        [Text || #{detail := Text} <- finding(Check)] =:= [list_to_binary(["how many: ", Detail])]
+        [Text || #{detail := Text} <- finding(Check)] =:= [list_to_binary(["count: ", Detail])]
     end).
 
 %% Returns the first message with this text that a node logs after the action has begun.

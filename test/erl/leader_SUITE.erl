@@ -219,7 +219,7 @@ transfer_by_command(Config) ->
     {0, Text, <<>>} = command(Context, Leader, ["member", "transfer", atom_to_list(To)]),
     ?assertEqual(<<"LEADER\n", (atom_to_binary(To))/binary, "\n">>, Text),
     {78, <<>>, Why} = command(Context, Leader, ["member", "transfer", "nobody@127.0.0.1"]),
-    ?assertMatch({_, _}, binary:match(Why, <<"there is no such member">>)).
+    ?assertMatch({_, _}, binary:match(Why, <<"no such member">>)).
 
 transfer(Client, Asked, To) ->
     quorate_ct:ask(Client, Asked, {quorum_manager, transfer_leadership}, [To]).

@@ -334,7 +334,8 @@ different_voters(Config) ->
                                                            [V1, V2, V3], [])),
     B = quorate_ct:start_member(Context, quorate_ct:member(Context, element(1, V2),
                                                            [V1, V2, V4], [])),
-    [true = logs(Config, M, <<"it is of another cluster; give all first voters the same">>)
+    [true = logs(Config, M, <<"the peer belongs to another cluster; give all initial voters the "
+                              "same">>)
      || M <- [A, B]],
     ?assertMatch(#{quorum := false},
                  quorate_ct:ask(?config(client, Config), A, {quorate, status}, [])).
@@ -366,13 +367,13 @@ directory_of_another_start(Config) ->
     %% One that waits still has to be told for whom.
     quorate_ct:kill_member(Context, New),
     {78, Waiting} = quorate_ct:failed_start(Context, New#{args := []}),
-    ?assertMatch({_, _}, binary:match(Waiting, <<"waits to be added to a cluster; say with">>)),
+    ?assertMatch({_, _}, binary:match(Waiting, <<"waits to be added to a cluster; give">>)),
     _ = quorate_ct:start_member(Context, New),
     {ok, _} = add(Config, First, New),
     quorate_ct:kill_member(Context, First),
     Join = ["--join", atom_to_list(node_of(New)) ++ "=127.0.0.1:1"],
     {78, Founder} = quorate_ct:failed_start(Context, First#{args := Join}),
-    ?assertMatch({_, _}, binary:match(Founder, <<"that of one of the first voters">>)),
+    ?assertMatch({_, _}, binary:match(Founder, <<"belongs to an initial voter">>)),
     Strange = ["--member", atom_to_list(node_of(First)) ++ "=127.0.0.1:1",
                "--member", "x@127.0.0.1=127.0.0.1:2", "--member", "y@127.0.0.1=127.0.0.1:3"],
     {78, Foreign} = quorate_ct:failed_start(Context, First#{args := Strange}),

@@ -70,10 +70,10 @@ static bool begin_anew(struct node *node, const char *why)
         log_line(LOG_ERROR, "begin_anew_failed", "why=\"%s\"", err_text(rv));
         return false;
     }
-    log_line(
-        LOG_WARN, "begins_anew",
-        "why=\"%s; this member puts its files aside, and joins as a new one\"",
-        why);
+    log_line(LOG_WARN, "begins_anew",
+             "why=\"%s; this member moves its files aside, and rejoins as a "
+             "new member\"",
+             why);
     node->begins_anew = true;
     node->is_stopping = true;
     loop_stop(node->loop);
@@ -135,7 +135,7 @@ bool dropped_gone_over(struct node *node)
         node->membership->dropped.again_ms = node->now_ms + AGAIN_MS;
         return true;
     }
-    return begin_anew(node, "its cluster has gone over into another one");
+    return begin_anew(node, "its cluster was merged into another cluster");
 }
 
 void dropped_tick(struct node *node)

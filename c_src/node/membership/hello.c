@@ -22,17 +22,16 @@ static const struct {
     const char *ours;   /* for our log, about this member */
 } refusals[] = {
     {"other_cluster",
-     "it is of another cluster; give all first voters the same --member list, "
-     "and a new member an empty --data-dir and --join",
-     "it is of another cluster; give all first voters the same --member list, "
-     "or start this member with an empty --data-dir and --join"},
+     "the peer belongs to another cluster; give all initial voters the same "
+     "--member list, and a new member an empty --data-dir and --join",
+     "the peer belongs to another cluster; give all initial voters the same "
+     "--member list, or start this member with an empty --data-dir and --join"},
     {"lost_disk",
      "this is not the data directory that the member of this name had; remove "
      "the member and add it again, or give it that directory",
      "the member of this name had another data directory; give it that one, or "
-     "remove the member and add it again with an empty one and --join; a "
-     "cluster that replaces members does that by itself, once the former one "
-     "counts as lost"},
+     "remove the member and add it again with an empty one and --join; with "
+     "`voters` the cluster does that automatically after replace_after_ms"},
     {"outdated",
      "its data directory is an old copy, and lacks what it had acknowledged; "
      "remove the member and add it again with an empty one and --join",
@@ -40,20 +39,17 @@ static const struct {
      "acknowledged; remove the member and add it again with an empty one and "
      "--join"},
     {"unknown_member",
-     "it is no member of this cluster; add it with `quorate member add`, or "
-     "correct the --member lists",
-     "it does not take this one for a member; add it with `quorate member "
-     "add`, or correct the --member lists"},
+     "the peer is not a member of this cluster; add it with `quorate member "
+     "add`, or correct the --member lists",
+     "the peer does not know this member; add it with `quorate member add`, or "
+     "correct the --member lists"},
     {"gone_over", "its cluster was merged into this cluster",
      "the cluster of this member was merged into the peer's cluster; start "
      "this member with an empty --data-dir and --join"},
     {"removed", "it was removed from the cluster",
      "this member was removed from the cluster; stop it"},
-    {"too_old",
-     "its program does not know the version of this cluster; start it with "
-     "that of the other members",
-     "this program does not know the version of the cluster; start that of the "
-     "other members"},
+    {"too_old", "its release does not support the cluster version; upgrade it",
+     "this release does not support the cluster version; upgrade this member"},
 };
 
 static bool is_joined(const struct node *node, struct bytes name)

@@ -337,8 +337,8 @@ int identity_check(const struct node *node, struct buf *error)
     if (node->settings->join_count > 0 &&
         node->membership->descriptor.voter_count > 0) {
         buf_printf(error,
-                   "%s is that of one of the first voters of a cluster; start "
-                   "it without --join, or give an empty --data-dir",
+                   "%s belongs to an initial voter of a cluster; start it "
+                   "without --join, or give an empty --data-dir",
                    dir);
         return ERR_BADARG;
     }
@@ -349,15 +349,14 @@ int identity_check(const struct node *node, struct buf *error)
         }
         if (node->settings->join_count == 0) {
             buf_printf(error,
-                       "%s waits to be added to a cluster; say with --join "
-                       "NAME@HOST=ADDR:PORT to which, or give another "
-                       "--data-dir",
+                       "%s waits to be added to a cluster; give --join "
+                       "NAME@HOST=ADDR:PORT, or another --data-dir",
                        dir);
             return ERR_BADARG;
         }
         if (voters_are_chosen(node)) {
             log_line(LOG_INFO, "waiting",
-                     "why=\"until the cluster takes this member in\"");
+                     "why=\"until the cluster admits this member\"");
             return 0;
         }
         log_line(LOG_INFO, "waiting",

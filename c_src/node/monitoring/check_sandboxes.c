@@ -84,7 +84,7 @@ void check_drain_stuck(const struct node *node, struct findings *findings)
 static void add_count(struct findings *findings, uint64_t count)
 {
     if (count > 0) {
-        findings_add(findings, bytes_of(NULL, 0), "how many: %llu",
+        findings_add(findings, bytes_of(NULL, 0), "count: %llu",
                      (unsigned long long)count);
     }
 }
@@ -104,7 +104,7 @@ static void add_problem(struct findings *findings, struct bytes about,
                         const struct checkpoint_problem *problem)
 {
     if (problem != NULL && problem->count > 0) {
-        findings_add(findings, about, "how many: %llu, for example %s",
+        findings_add(findings, about, "count: %llu, for example %s",
                      (unsigned long long)problem->count, problem->example);
     }
 }

@@ -63,7 +63,7 @@ void check_replicas_missing(const struct node *node, struct findings *findings)
     uint64_t count = node->monitoring->checks.replicas.count;
 
     if (count > 0) {
-        findings_add(findings, bytes_of(NULL, 0), "how many: %llu",
+        findings_add(findings, bytes_of(NULL, 0), "count: %llu",
                      (unsigned long long)count);
     }
 }

@@ -16,7 +16,7 @@ const struct metric sandboxes_metrics[] = {
      "Sandboxes that failed to start too often and are not started again.",
      .read = read_failed, .status = "sandboxes_failed", .is_main = true},
     {"quorate_sandboxes_sleeping", METRIC_GAUGE, METRIC_COUNT,
-     "Sandboxes that sleep until somebody calls them.", .read = read_sleeping,
+     "Sleeping sandboxes.", .read = read_sleeping,
      .status = "sandboxes_sleeping"},
     {"quorate_conflict_copies", METRIC_GAUGE, METRIC_COUNT,
      "States of sandboxes that ran twice, kept until someone decides.",
