@@ -210,8 +210,8 @@ outlived(_, State) ->
 start_timer(infinity) -> undefined;
 start_timer(Delay) -> erlang:start_timer(Delay, self(), tick).
 
-%% With `dist_auto_connect' set, the kernel may not connect nodes by itself, so the agent
-%% does it. Connecting may take long. Messages sent meanwhile are lost, and sent again.
+%% With `dist_auto_connect' set, the kernel may not connect nodes automatically, so the agent does
+%% it. Connecting may take long. Messages sent meanwhile are lost, and sent again.
 connect(Member, #state{connecting = Connecting} = State) ->
     case application:get_env(kernel, dist_auto_connect) =:= undefined
         orelse lists:member(Member, [local | nodes(connected)])

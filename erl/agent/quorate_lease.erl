@@ -14,15 +14,15 @@
 %% '''
 %%
 %% `leave' ends in a further state, `left': the lease is given back because this node stops
-%% in order, and nothing follows.
+%% gracefully, and nothing follows.
 %%
 %% Each event comes with the time of a clock that also counts while the machine is suspended
 %% (`quorate_os:clock/0'). The result is a list of effects, to be carried out in order.
 %%
-%% The loss of a member ends no sandbox: the agent tries another one with the same
-%% incarnation, and the lease goes on until it expires. It tells the previous member
-%% (`left'), which would otherwise take a silent worker for a hung one, and tells it again if
-%% it asks (`probe').
+%% The loss of a member ends no sandbox: the agent tries another member with the same incarnation,
+%% and the lease is valid until it expires. It tells the previous member (`left'), which would
+%% otherwise mistake an unresponsive worker for a hung worker, and tells it again if it asks
+%% (`probe').
 %%
 %% The first lease binds the node to its cluster. Each attach names that cluster, and only its
 %% members accept it, or those of a cluster that continues it after a merge or a recovery.
@@ -227,7 +227,7 @@ on({bind, Cluster}, Now, #lease{cluster = None} = Lease)
     {[], Lease#lease{cluster = Cluster, next = Now}};
 on({merged, Source, Target}, _, #lease{cluster = Cluster, members = Members} = Lease) ->
     %% The target cluster keeps no record of an empty source, so it would refuse that id. Its
-    %% member comes first, since the own member has yet to join.
+    %% member comes first, since the embedded member has yet to join.
     {[], Lease#lease{members = [Target | lists:delete(Target, Members)],
                      cluster = case Cluster of
                                    Source -> 0;
@@ -293,8 +293,8 @@ floor(_, #lease{floor = Floor}) -> Floor.
 later(Until, infinity) -> Until;
 later(Until, Before) -> max(Until, Before).
 
-%% Puts the own member first and the current one last: if another one is needed, the current
-%% one has just been lost. An own member that has no place in the cluster answers no calls.
+%% Puts the embedded member first and the current one last: if a member is needed, the current
+%% member has just failed. An embedded member that has no place in the cluster answers no calls.
 order(Own, Member, Told, Known) ->
     Others = lists:usort(Told ++ Known) -- [Own, Member],
     case {[Own || Own =/= undefined, Own =/= Member], lists:member(Own, Told)} of
@@ -328,8 +328,8 @@ is_local(Member) ->
 host(Node) ->
     lists:last(string:split(atom_to_list(Node), "@")).
 
-%% A member that has been silent for 3/5 of the lease may be cut off from the others. The
-%% rest is enough to ask another one.
+%% A member that has not answered for 3/5 of the lease may be cut off from the others. The
+%% remaining time is enough to ask another member.
 keep_alive(Now, #lease{heard = Heard, ttl = Ttl} = Lease)
   when (Now - Heard) * 5 >= Ttl * 3 ->
     {Effects, Lease1} = attach(Now, Lease),

@@ -8,35 +8,35 @@
 %%                quorate:child_spec/1
 %%   member       embedded (default): a member beside this node
 %%                {supervised, #{name, data_dir, listen, members, join, daemon_path}}
-%%                {existing, [Node]}: members that run by themselves
+%%                {existing, [Node]}: standalone members
 %%                local: none; this node alone keeps the states (quorate_local)
-%%   name         node name of the own member; that of the one that data_dir belongs
+%%   name         node name of the embedded member; that of the one that data_dir belongs
 %%                to, else quorate-<this node's name>
 %%   members      [{Name, {Address, Port}}], the first voters, the own one too
 %%   join         [{Name, {Address, Port}}], in place of members: some of the
-%%                cluster that the own member is to be added to
-%%   data_dir     directory of the own member; temporary: an empty one for each run
+%%                cluster that the embedded member is to be added to
+%%   data_dir     directory of the embedded member; temporary: an empty one for each run
 %%   listen       {Address, Port}, port 0: any
 %%   daemon_path  the program
-%%   tls          #{cert_file, key_file, ca_file, verify_name} of the own member;
+%%   tls          #{cert_file, key_file, ca_file, verify_name} of the embedded member;
 %%                needed where this node speaks TLS
-%%   settings     #{Name => Value}: other settings of the own member, by the names of its
+%%   settings     #{Name => Value}: other settings of the embedded member, by the names of its
 %%                options; Value is a word, a number, a text, or a list of these
-%%   cluster      its name: only nodes with the same one become one cluster
-%%   cluster_size  a new cluster creates nothing before it has so many nodes
-%%   found        false: the own member joins a cluster, and never founds one
+%%   cluster      its name: only clusters with the same name merge
+%%   cluster_size  a new cluster creates nothing before it has this many nodes
+%%   found        false: the embedded member joins a cluster, and never bootstraps
 %%   bootstrap_wait  ms that a node with an empty disk waits for peers before it bootstraps
-%%   vote         false: the own member gets no vote in a cluster that it joins; the default
+%%   vote         false: the embedded member gets no vote in a cluster that it joins; the default
 %%                with capacity sandboxes 0, a temporary data_dir, and in a FLAME runner
 %%   on_stop      auto, leave or stay: whether a graceful stop hands over vote and replicas
-%%   stop_timeout  milliseconds from SIGTERM to the exit of the own member
+%%   stop_timeout  milliseconds from SIGTERM to the exit of the embedded member
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
 %%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
 %%                start sandboxes
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
 %%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
-%%                16 MiB beside the own member, unless it says otherwise
+%%                16 MiB beside the embedded member, unless it says otherwise
 %% '''
 -module(quorate_config).
 
@@ -170,7 +170,7 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
                           with_vote(Settings, Defaults, formed(Settings, Own))),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
 
-%% A member that no list has set up belongs to a cluster that forms and grows by itself.
+%% Without a list of members, the cluster forms and grows automatically.
 formed(Settings, #{members := [], join := []} = Own) ->
     Own#{settings => [{"--voters", "3"}] ++ waits_for(Settings) ++ founds(Settings)
              ++ stops(Settings)};

@@ -30,7 +30,7 @@ static void remove_member(struct node *node, struct member *member)
     }
 }
 
-/* A new member has come under the name of a lost one. */
+/* A new member uses the name of a failed member. */
 static void adopt_names(struct node *node, const struct directory *directory)
 {
     for (uint32_t i = 0; i < directory->count; i++) {

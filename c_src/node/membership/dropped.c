@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Members that were dropped while they were away, or whose cluster has gone
- * over into another one meanwhile. One that returns says hello with its old
- * identity, and hears that:
+ * Handles members that were removed, or whose cluster was merged, while they
+ * were offline. A returning member sends a hello with its old identity, and is
+ * told:
  *
  *   returned ── hello ──────────────▶ any member   reads what the cluster has
  *            ◀── refused(removed) ──               decided until now
  *            ◀── refused(gone_over) ──
  *
- * If it may join by itself, it begins anew (rejoin.h): as a new member that
- * knows the others. So it never founds a cluster again, whatever its settings
- * say. */
+ * If it may join automatically, it rejoins (rejoin.h) as a new member that
+ * knows the other members. So it never bootstraps a cluster again, whatever its
+ * settings say. */
 #include "base/err.h"
 #include "node/membership/internal.h"
 #include "node/membership/rejoin.h"
@@ -80,8 +80,8 @@ static bool begin_anew(struct node *node, const char *why)
     return true;
 }
 
-/* Returns whether this member was removed by a person, who is about to stop it.
- * A lost one may also return just when the cluster drops it. */
+/* Returns whether this member was removed by an operator, who is about to stop
+ * it. A failed member may also return just when the cluster drops it. */
 static bool is_by_person(const struct node *node, const struct member *by)
 {
     return by != NULL && node->now_ms - by->redial.linked_ms >= THERE_MS;
@@ -105,7 +105,7 @@ bool dropped_refused(struct node *node, bool is_removed,
         return true;
     }
     if (membership_is_waiting(node)) {
-        /* The other one has not heard yet that this member waits. */
+        /* The peer doesn't know yet that this member is waiting. */
         dropped->again_ms = node->now_ms + AGAIN_MS;
         return by == NULL;
     }
@@ -120,7 +120,7 @@ bool dropped_refused(struct node *node, bool is_removed,
         return true;
     }
     if (!dropped->is_expelled) {
-        /* The other one may not have been able to find out. */
+        /* The peer may not have been able to find out. */
         dropped->again_ms = node->now_ms + AGAIN_MS;
     }
     return false;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The handshake between two members. Each one sends its descriptor first, and
- * the other one checks it:
+ * The handshake between two members. Each member sends its descriptor first,
+ * and its peer checks it:
  *
  *   A ── hello(descriptor) ────▶ B   does A belong to this cluster, and has
  *                                    its name always had this data directory?
@@ -314,7 +314,8 @@ static int receive_descriptor(struct node *node, struct link *link,
             show_descriptor(node, link, "welcome");
             versions_after_welcome(node, link);
         } else if (is_hello) {
-            /* One that waits asks to be taken in once it knows the version. */
+            /* A waiting member asks to be admitted once it knows the
+             * version. */
             versions_before_descriptor(node, link);
             if (lineage_has_merged(node, descriptor.cluster)) {
                 hello_refuse(node, link, "gone_over");
@@ -330,7 +331,8 @@ static int receive_descriptor(struct node *node, struct link *link,
     }
     fault = fault_of(node, &descriptor);
     if (fault != NULL) {
-        /* One with an empty disk may ask to be taken in as a new one. */
+        /* A member with an empty disk may ask to be admitted as a new
+         * member. */
         versions_before_descriptor(node, link);
         hello_refuse(node, link, fault);
         return 0;

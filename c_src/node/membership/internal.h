@@ -52,7 +52,7 @@ struct transfer_wait {
     uint64_t term; /* in which this member leads: another one ends it */
 };
 
-/* How long a member has been heard, or not. */
+/* How long a member has been reachable or unreachable. */
 struct sight {
     uint64_t id;
     uint64_t since_ms;
@@ -60,23 +60,23 @@ struct sight {
     bool is_lost; /* logged */
 };
 
-/* A member that waits to be taken in, and says so again and again. */
+/* A member that repeatedly asks to be admitted. */
 struct newcomer {
     struct directory_entry entry; /* id 0: none */
     uint64_t since_ms;
     uint64_t heard_ms;
-    uint64_t due_ms; /* not taken in before, after an attempt that failed */
+    uint64_t due_ms; /* not admitted before, after an attempt that failed */
 };
 
 enum { NEWCOMERS_MAX = DIRECTORY_MAX };
 
-/* The leader's changes of voters by itself: voters.c. */
+/* The leader's automatic changes of voters: voters.c. */
 struct voters {
     uint64_t term;          /* in which it counts; 0: it doesn't lead */
     uint64_t looked_ms;     /* time of the last look */
     uint64_t due_ms;        /* no change before, after one that failed */
-    bool is_due;            /* the next look is not to wait */
-    uint64_t committed;     /* commit index at the last look */
+    bool is_due;            /* the next check is due immediately */
+    uint64_t committed;     /* commit index at the last check */
     struct voter_plan plan; /* the change in progress */
     struct sight sights[DIRECTORY_MAX];
     struct newcomer newcomers[NEWCOMERS_MAX];
@@ -89,7 +89,7 @@ struct dropped {
     bool is_reading;
     uint64_t id;
     char name[DIRECTORY_NAME_SIZE_MAX + 1];
-    bool is_expelled;  /* this member was, while it was there */
+    bool is_expelled;  /* this member was dropped while it was running */
     uint64_t again_ms; /* time of this member's next hello; 0: none */
 };
 
@@ -155,7 +155,7 @@ bool hello_is_candidate(const struct node *node, const struct link *link);
 
 void hello_link_up(struct node *node, struct link *link);
 
-/* Shows the directory to a member that waits to be taken in. */
+/* Shows the directory to a member that waits to be admitted. */
 void hello_welcome(struct node *node, struct link *link);
 
 extern const struct member_message hello_messages[];
@@ -209,9 +209,9 @@ void member_change_greeted(struct node *node,
 void member_change_refused(struct node *node, struct bytes name,
                            const char *code);
 
-/* Begins a change of the cluster's own; there must be none. A learner is taken
- * in, or dropped; or the voters become those of `target`, where `entry` is only
- * for the log. */
+/* Begins an automatic change; no change may be in progress. A learner is
+ * admitted, or dropped; or the voters become those of `target`, where `entry`
+ * is only for the log. */
 void member_change_learner(struct node *node,
                            const struct directory_entry *entry, bool is_drop);
 void member_change_voters(struct node *node,
@@ -229,7 +229,7 @@ bool replicas_may_leave(struct node *node, uint64_t count);
 
 /* --- newcomers.c ---------------------------------------------------------- */
 
-/* Say to a member, or to all, that this one waits to be taken in, if so. */
+/* Ask one member, or all members, for admission, if this member is waiting. */
 void newcomers_say(struct node *node, struct link *link);
 void newcomers_tick(struct node *node);
 
@@ -247,7 +247,7 @@ void newcomers_forget(struct node *node, struct link *link);
 /* Returns whether members that may vote wait beyond those in the table. */
 bool newcomers_overflow(const struct node *node);
 
-/* Lets a newcomer wait for so long. */
+/* Delays the admission of a newcomer by this time. */
 void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms);
 
 /* --- dropped.c ------------------------------------------------------------ */
@@ -256,14 +256,15 @@ void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms);
  * not now. */
 bool dropped_ask(struct node *node, const struct descriptor *descriptor);
 
-/* This member was refused, because it is none or was removed. `by`: a member
- * that knew it as one until now, or NULL. Returns whether that is all right: it
- * waits to be taken in, or ends now to join as a new one. */
+/* Called when this member was refused as unknown or removed. `by`: a member
+ * that knew it until now, or NULL. Returns whether that is expected: it is
+ * waiting for admission, or exits now to rejoin. */
 bool dropped_refused(struct node *node, bool is_removed,
                      const struct member *by);
 
-/* This member was refused, because its cluster has gone over into that of the
- * peer. Returns whether it goes there by itself, now or later. */
+/* Called when this member was refused because its cluster was merged into the
+ * peer's cluster. Returns whether it joins that cluster automatically, now or
+ * later. */
 bool dropped_gone_over(struct node *node);
 void dropped_tick(struct node *node);
 
@@ -288,7 +289,7 @@ bool voters_are_chosen(const struct node *node);
 
 void voters_tick(struct node *node);
 
-/* A change of the cluster's own has ended. */
+/* An automatic change has finished. */
 void voters_changed(struct node *node, bool is_done);
 
 /* --- leadership.c --------------------------------------------------------- */

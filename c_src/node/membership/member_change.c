@@ -12,10 +12,9 @@
  *                │ sandboxes   │ replicas, or have enough
  *                │ get no replica there
  *
- * The cluster's own changes (voters.c) take a part of the same way: a new
- * learner from NAMING on, a lost one that is dropped as one that is removed,
- * and other voters only CHANGING. They give way to those that a person asks
- * for.
+ * Automatic changes (voters.c) use a part of the same steps: adding a learner
+ * starts at NAMING, dropping a failed member works like a removal, and changing
+ * the voters is only CHANGING. Manual changes take precedence.
  *
  * If the leader is lost, the next one continues from the log: it finishes a
  * joint membership, and removes the entry of a member that doesn't take
@@ -59,7 +58,7 @@ static bool is_removal(const struct member_change *change)
            change->kind == MEMBER_CHANGE_DROP;
 }
 
-/* Returns whether the change is the cluster's own. */
+/* Returns whether the change is automatic. */
 static bool is_own(const struct member_change *change)
 {
     return change->kind != MEMBER_CHANGE_ADD &&
@@ -302,8 +301,8 @@ void member_change_refused(struct node *node, struct bytes name,
     }
 }
 
-/* Returns whether no change is in progress. One of the cluster's own is given
- * up for that of a person, unless the log is changing already. */
+/* Returns whether no change is in progress. An automatic change is abandoned
+ * for a manual change, unless the log is changing already. */
 static bool give_way(struct node *node)
 {
     struct member_change *change = &node->membership->change;

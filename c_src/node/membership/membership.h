@@ -7,15 +7,15 @@
  *   reconnect.c      dials members
  *   member_change.c  adds and removes a member, on the leader
  *   directory.c      keeps the table of members and the log's directory equal
- *   voters.c         changes the voters without a person's help
- *   newcomers.c      members that wait to be taken in
+ *   voters.c         changes the voters automatically
+ *   newcomers.c      members that wait to be admitted
  *   dropped.c        members that were removed while they were away
  *   leaving.c        tells the others that this member is stopping
  *   replicas.c       which members the states of sandboxes need
  *   leadership.c     transfers the leadership on request
  *   versions.c       raises the version of the cluster
  *   outdated.c       finds members with an old copy of their data directory
- *   rejoin.c         starts anew, as a member of another cluster */
+ *   rejoin.c         restarts as a new member of a cluster */
 #ifndef QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 #define QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
 
@@ -95,11 +95,12 @@ bool membership_has_staying_majority(const struct node *node);
  * all places are taken, or it must not vote. Its node is a plain worker. */
 bool membership_is_spare(const struct node *node);
 
-/* Returns the number of connected members that ask to be taken in. */
+/* Returns the number of connected members that ask to be admitted. */
 uint32_t membership_count_waiting(const struct node *node);
 
 /* Returns how many voters and learners a new cluster still awaits in all; 0: it
- * is founded. Members that get no place count towards `cluster_size` too. */
+ * is bootstrapped. Members that get no place count towards `cluster_size`
+ * too. */
 uint32_t membership_awaited(const struct node *node);
 
 /* Returns the id of the member being removed; 0: none. */
@@ -113,10 +114,10 @@ bool membership_is_outdated(const struct node *node);
 /* What this member tells others of itself and its cluster. */
 const struct descriptor *membership_descriptor(const struct node *node);
 
-/* Whether somebody keeps the cluster from the next version, by this member. */
+/* Whether the cluster version is held at this member. */
 bool versions_are_held(const struct node *node);
 
-/* Which version a member knows; 0: it is not there. */
+/* The highest version that a member supports; 0: not connected. */
 uint32_t versions_known(const struct node *node, const struct member *member);
 /* Appends #{Node => Version}; `undefined` for a member without a link. */
 void versions_put_members(const struct node *node, struct buf *result);

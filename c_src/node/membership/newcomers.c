@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Members that wait to be taken in. They say so to all members every second:
+ * Members that wait to be admitted. They ask all members every second:
  *
  *   newcomer ── join(descriptor) ──▶ each member ── the same ──▶ the leader
  *                                    it knows
  *
- * Each keeps it in a table, and the leader takes the newcomer in (voters.c). A
- * newcomer whose cluster doesn't do that by itself only waits: its settings say
- * so, and it sends nothing.
+ * Each keeps it in a table, and the leader admits the newcomer (voters.c). A
+ * newcomer whose cluster doesn't admit automatically only waits: its settings
+ * say so, and it sends nothing.
  *
  * When all places are taken it waits for as long as it runs. The members then
  * show it each newer directory, so that it can always reach them. */

@@ -157,7 +157,7 @@ static bool ends_with(const char *name, const char *end)
 }
 
 /* Returns whether a file is part of what a member stores. The ownership
- * journals stay, since they go on. */
+ * journals stay, since they are continued. */
 static bool is_old(const char *name)
 {
     return ends_with(name, ".wal") || ends_with(name, ".snap") ||
@@ -192,7 +192,7 @@ static int move_files(const char *dir, const char *to)
     return rv;
 }
 
-/* The identity goes last: without it the rest is known to be aside. */
+/* The identity goes last: its absence shows that the other files were moved. */
 static int put_aside(const char *dir, const struct descriptor *old)
 {
     char name[40];

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A member whose data directory has no use any more puts it aside, and starts
- * again as a new member that joins another cluster, or the same one:
+ * A member whose data directory is obsolete moves its files aside, and restarts
+ * as a new member that joins another cluster, or the same one:
  *
  *   file `joining`, with the new identity ──> end of the process ──> next
  * start: the old files go to `before-CLUSTER`, `identity` last ──> a new
@@ -17,8 +17,8 @@
 
 struct node;
 
-/* Returns whether this member has to wait before it leaves a cluster that has
- * gone over: the leader goes first, and takes along what is left. */
+/* Returns whether this member has to wait before it leaves a merged cluster:
+ * the leader leaves first, and transfers what is left. */
 bool rejoin_is_early(const struct node *node) MUST_USE;
 
 /* Begins, for the cluster of the member with this descriptor. The caller then

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Carries out what the rule in cluster/voter_plan.h decides: the leader takes
- * in members that wait, gives the cluster the wanted number of voters, and
- * replaces lost ones. member_change.c does each change, one at a time.
+ * Carries out what the rule in cluster/voter_plan.h decides: the leader admits
+ * waiting members, gives the cluster the wanted number of voters, and replaces
+ * failed voters. member_change.c does each change, one at a time.
  *
- * What counts is whom the voters hear, not the leader alone. Every member
- * counts the silence of the others, so that leaders which change often still
- * replace a lost one. How long a successor has been well, a new leader counts
- * anew. */
+ * Reachability is judged by all voters, not only by the leader. Every member
+ * tracks how long the other members have been unreachable, so that frequently
+ * changing leaders still replace a failed voter. A new leader restarts the
+ * count of how long a successor has been healthy. */
 #include "base/ensure.h"
 #include "node/membership/internal.h"
 #include "node/shared/parts.h"
@@ -16,11 +16,11 @@
 
 enum {
     LOOK_MS = 250,
-    ABSENT_MS = 1000,         /* between two looks: this member stood still */
-    RETRY_MS = 2000,          /* pause after a change that failed */
-    REFUSED_MS = 30000,       /* the same for a member that was not taken in */
+    ABSENT_MS = 1000, /* a longer gap between checks: this member was paused */
+    RETRY_MS = 2000,  /* pause after a change that failed */
+    REFUSED_MS = 30000,       /* the same for a member that was not admitted */
     REPLACE_AFTER_MS = 60000, /* default */
-    PATIENCE_MS = 5000,       /* of a leaver, with a successor that is behind */
+    PATIENCE_MS = 5000,       /* for a leaving member whose successor lags */
 };
 
 /* --- Settings ------------------------------------------------------------- */
@@ -39,8 +39,8 @@ bool voters_are_chosen(const struct node *node)
     return node->settings->voters > 0 || node->settings->replace_after_ms > 0;
 }
 
-/* Returns whether the cluster was founded by a list of members. Only then do
- * several members have an id that comes from the name alone. */
+/* Returns whether the cluster was bootstrapped from a list of members. Only
+ * then do several members have an id that comes from the name alone. */
 static bool has_founders(const struct node *node)
 {
     uint32_t count = 0;
@@ -109,8 +109,8 @@ static void forget_others(struct voters *voters, const struct membership *now)
 }
 
 /* Returns the wanted number of voters. A new cluster that waits for its first
- * members has one until they are there: only then can it still go over into
- * another one. */
+ * members has one voter until they have joined, because only then can it still
+ * be merged automatically. */
 static uint32_t wanted_voters(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
@@ -137,8 +137,8 @@ static void look_at(struct node *node, struct sight *sight, uint64_t id)
     }
 }
 
-/* Silence counts only while this member is with a majority: otherwise it may be
- * the one that is away. */
+/* Unreachability counts only while this member is in a majority. Otherwise this
+ * member may be cut off itself. */
 static void watch(struct node *node)
 {
     const struct membership *now = consensus_membership(node);
@@ -204,7 +204,7 @@ static void judge(struct node *node, const struct voter_plan_settings *settings,
         (membership_roles(consensus_membership(node), id) & ROLE_VOTER) != 0;
 
     look_at(node, sight, id);
-    /* A member that has exited would count as heard for another moment. */
+    /* A member that has exited would count as reachable for another moment. */
     member->is_heard = member->is_stopping ? member->is_heard : sight->is_heard;
     member->since_ms = (uint32_t)(node->now_ms - sight->since_ms);
     member->has_log = consensus_has_log(node, id, voters->committed);
@@ -230,8 +230,8 @@ static bool is_name_taken(const struct node *node,
     return member != NULL && member->id != entry->id;
 }
 
-/* Frees the name of a lost member if a newcomer has it: whoever finds its disk
- * empty is a new member. Returns whether the log gets a change. */
+/* Frees the name of a lost member if a newcomer has it: a member with an empty
+ * disk is a new member. Returns whether the log gets a change. */
 static bool free_name(struct node *node)
 {
     for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
@@ -348,7 +348,7 @@ void voters_changed(struct node *node, bool is_done)
 
     voters->is_due = true;
     if (!is_done && plan->type == VOTER_PLAN_TAKE_IN) {
-        /* The others don't wait for one that can't be reached. */
+        /* Other newcomers don't wait for an unreachable newcomer. */
         newcomers_put_off(node, plan->gains, REFUSED_MS);
         return;
     }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Why a sandbox got its worker. The leader keeps its last choices as records
- * (placement/record.h), from which each one can be computed again. For a
- * sandbox that finds no worker, the last choice is the one that fails now. */
+ * Explains placements. The leader keeps its recent choices as records
+ * (placement/record.h), from which each choice can be recomputed. For an
+ * unplaced sandbox it explains why placement fails now. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -15,8 +15,8 @@
 enum {
     SIZE_MAX_ALL = 4 * 1024 * 1024, /* bytes of all records */
     RECORD_SIZE_MAX = 1024 * 1024,
-    /* Workers in the records of a second: of many choices among very many
-     * workers only some are kept. */
+    /* Budget of worker rows recorded per second. With many choices among many
+     * workers, only some choices are recorded. */
     ROWS_A_SECOND = 100000,
     SECOND_MS = 1000,
 };
@@ -102,7 +102,7 @@ static struct decision *record_selection(struct node *node, struct bytes id)
     return decision;
 }
 
-/* Returns whether there is time for a record of so many workers. */
+/* Returns whether the budget allows a record with this many workers. */
 static bool may_record(struct node *node, size_t count)
 {
     struct decisions *decisions = &node->scheduling->decisions;
@@ -174,7 +174,7 @@ static struct bytes name_of(const struct node *node, uint64_t id)
     return bytes_of(NULL, 0);
 }
 
-/* In points or percent, of thousandths. */
+/* Converts thousandths to points or percent. */
 static void put_points(struct buf *result, const char *key, int64_t milli)
 {
     etf_put_atom(result, key);

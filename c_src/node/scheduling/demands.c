@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Turns what a sandbox demands of its worker, and what the leader knows of the
- * workers beside their figures, into rules for one choice. */
+ * Builds the filters for one placement from the sandbox's constraints and the
+ * workers' state. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/members.h"
@@ -101,7 +101,7 @@ static bool is_avoided(const struct node *node, size_t i,
                 choice->module, node->now_ms));
 }
 
-/* Returns whether it can matter for a choice which worker it is. */
+/* Returns whether the choice depends on the identity of a worker. */
 static bool matters(const struct worker_table *table,
                     const struct selector_choice *choice, uint64_t now_ms)
 {
@@ -155,7 +155,7 @@ static void tally(struct selection *selection, struct worker_table *table,
     table->rows[row].tally += count;
 }
 
-/* Takes the sandbox itself away, where it is now. */
+/* Excludes the sandbox itself from the count of its current worker. */
 static void leave_out(struct worker_table *table, struct bytes name,
                       const struct sandbox *sandbox)
 {
@@ -218,7 +218,7 @@ static void put_beside(struct node *node, struct selection *selection,
     }
     count = count_group(node, selection, name, sandbox);
     if (count == 0 && is_near && bytes_equal(name, selection->group_name)) {
-        return; /* the first one of its own group can't be near another one */
+        return; /* the first sandbox of a group has nothing to be near */
     }
     set = empty_set(selection, &node->scheduling->table, which);
     for (size_t i = 0; i < count; i++) {

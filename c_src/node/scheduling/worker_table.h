@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Private to node/scheduling/: all workers as placement/ searches them. A row
- * is written again when something of its worker has changed, so a choice costs
- * no look at each worker.
+ * is rewritten when its worker changes, so a placement doesn't have to visit
+ * every worker.
  *
  *   worker_table.c  the rows
  *   labels.c        which rows have a label
  *   resources.c     what they have left of custom resources
- *   demands.c       what a sandbox demands, as rules for a choice
+ *   demands.c       the filters for one placement
  *   group_claims.c  groups whose sandboxes are about to get a worker
  *   full_workers.c  workers that have refused a start */
 #ifndef QUORATE_NODE_SCHEDULING_WORKER_TABLE_H
@@ -27,7 +27,7 @@ enum {
     RESOURCES_MAX = 64,
 };
 
-/* Which workers have a label, for the keys that somebody has asked for. */
+/* Which workers have a label, for the keys in use. */
 struct label_index {
     struct placement_places places;    /* by key and value */
     struct bytes keys[LABEL_KEYS_MAX]; /* owned */
@@ -35,7 +35,7 @@ struct label_index {
     size_t domain; /* the rows have the domains of this key, from 1; 0: none */
 };
 
-/* The custom resources that somebody has asked for. Zeros: none. */
+/* The custom resources in use. Zeros: none. */
 struct resource_index {
     struct resource *all[RESOURCES_MAX]; /* owned */
     size_t count;
@@ -99,7 +99,7 @@ size_t worker_table_words(const struct worker_table *table);
 void labels_init(struct label_index *index, uint64_t seed);
 void labels_close(struct label_index *index);
 
-/* Makes the sets of all labels that are demanded. They are valid until labels
+/* Makes the sets of all labels in the constraints. They are valid until labels
  * change, or the next call. ERR_NOMEM. */
 int labels_prepare(struct worker_table *table,
                    const struct demands *demands) MUST_USE;
@@ -110,7 +110,7 @@ const uint64_t *labels_find(const struct worker_table *table,
 
 /* --- resources.c ---------------------------------------------------------- */
 
-/* Forgets all of them: there are other rows, or other labels. */
+/* Drops all label sets, after rows or labels have changed. */
 void resources_close(struct resource_index *index);
 
 /* Gives each of these resources a column of the refreshed table, and sets the
@@ -134,7 +134,7 @@ enum selection_set {
     SELECTION_SETS = SET_CLOSE + CLOSENESS_STEPS /* count */
 };
 
-/* A choice with all that it was made of, so that it can be explained. */
+/* A choice with all of its inputs, so that it can be explained. */
 struct selection {
     struct placement_request request; /* points into this structure */
     struct placement_rule rules[PLACEMENT_RULES_MAX];
