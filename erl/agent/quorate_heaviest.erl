@@ -4,9 +4,9 @@
 %% message queue length. The agent reports them to its member.
 %%
 %% The weight of a sandbox is the sum over all processes with its group leader, without
-%% shared binaries. All processes are examined every 5 s at low priority, 100 at a time
-%% with pauses, which takes at most 5 % of one scheduler. Reading the memory of a process
-%% wakes it, so 100,000 processes take 20 s.
+%% shared binaries. All processes are examined every 5 s at low priority, at most 5,000
+%% a second. Reading the memory of a process wakes it, which costs ten times as much as the rest.
+%% So the memory is remembered, and only read again after the process has run.
 %%
 %% A process in native code doesn't answer. So helper processes ask, and processes that
 %% block them are left out.
@@ -15,7 +15,7 @@
 
 -export([start_link/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
--export([look/1, heaviest/2]).
+-export([look/2, heaviest/2]).
 
 -export_type([lists/0]).
 
@@ -24,11 +24,12 @@
                          {quorate:id(), Memory :: non_neg_integer(),
                           Reductions :: non_neg_integer(), Messages :: non_neg_integer()}}.
 
+%% {Pid, Reductions, Messages, Memory} of the last pass, and of this pass.
+-type memory() :: {ets:table(), ets:table()}.
+
 -define(EVERY_MS, 5000).
--define(AT_ONCE, 100).
--define(PAUSE_MS, 5).
-%% Length of a pause, as a multiple of the work before it.
--define(REST, 19).
+-define(AT_ONCE, 250).
+-define(PAUSE_MS, 50).
 -define(STUCK_MS, 250).
 %% If more helpers are blocked in one pass, the node is overloaded, and the pass ends.
 -define(STUCK_MAX, 30).
@@ -39,6 +40,7 @@
          left = [] :: [pid()],   % to be looked at; none: the next look begins
          weights = #{} :: weights(),
          stuck = 0 :: non_neg_integer(),
+         memory :: memory(),
          before = #{} :: weights(), % of the last look
          before_began :: integer() | undefined}).
 
@@ -49,7 +51,7 @@ start_link() ->
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
     self() ! look,
-    {ok, #state{}}.
+    {ok, #state{memory = {ets:new(?MODULE, [public]), ets:new(?MODULE, [public])}}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, term(), #state{}}.
 handle_call(_, _, State) ->
@@ -59,12 +61,11 @@ handle_call(_, _, State) ->
 handle_cast(_, State) ->
     {noreply, State}.
 
--spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+-spec handle_info(term(), #state{}) -> {noreply, #state{}} | {noreply, #state{}, hibernate}.
 handle_info(look, #state{left = []} = State) ->
-    {noreply, look_at_some(State#state{began = clock(), left = processes(), weights = #{},
-                                       stuck = 0})};
+    look_at_some(State#state{began = clock(), left = processes(), weights = #{}, stuck = 0});
 handle_info(look, State) ->
-    {noreply, look_at_some(State)};
+    look_at_some(State);
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -74,17 +75,19 @@ clock() -> erlang:monotonic_time(millisecond).
 
 look_at_some(#state{left = Left, weights = Weights, stuck = Stuck, began = Began} = State) ->
     {Pids, Rest} = take(?AT_ONCE, Left, []),
-    {Us, {Weights1, Stuck1}} = timer:tc(fun() -> weigh(Pids, {Weights, Stuck}) end),
-    Pause = max(?PAUSE_MS, ?REST * Us div 1000),
+    {Last, This} = Memory = State#state.memory,
+    {Weights1, Stuck1} = weigh(Pids, Memory, {Weights, Stuck}),
     State1 = State#state{left = Rest, weights = Weights1, stuck = Stuck1},
     case Rest of
         [] ->
             ok = publish(State1),
-            again(max(Pause, Began + ?EVERY_MS - clock())),
-            State1#state{weights = #{}, before = Weights1, before_began = Began};
+            true = ets:delete_all_objects(Last),
+            again(max(?PAUSE_MS, Began + ?EVERY_MS - clock())),
+            {noreply, State1#state{weights = #{}, before = Weights1, before_began = Began,
+                                   memory = {This, Last}}, hibernate};
         [_ | _] ->
-            again(Pause),
-            State1
+            again(?PAUSE_MS),
+            {noreply, State1}
     end.
 
 take(Count, [Pid | Rest], Taken) when Count > 0 -> take(Count - 1, Rest, [Pid | Taken]);
@@ -93,49 +96,64 @@ take(_, Rest, Taken) -> {Taken, Rest}.
 again(Ms) ->
     erlang:send_after(Ms, self(), look).
 
-weigh([], Sum) ->
+weigh([], _, Sum) ->
     Sum;
-weigh(_, {_, Stuck} = Sum) when Stuck > ?STUCK_MAX ->
+weigh(_, _, {_, Stuck} = Sum) when Stuck > ?STUCK_MAX ->
     Sum;
-weigh(Pids, {Weights, Stuck}) ->
-    {Helper, Ref} = spawn_opt(?MODULE, look, [Pids], [monitor, {priority, low}]),
+weigh(Pids, Memory, {Weights, Stuck}) ->
+    {Helper, Ref} = spawn_opt(?MODULE, look, [Pids, Memory], [monitor, {priority, low}]),
     receive
         {'DOWN', Ref, process, _, {weights, More}} ->
             {maps:merge_with(fun(_, A, B) -> add(A, B) end, Weights, More), Stuck}
     after ?STUCK_MS ->
         true = erlang:demonitor(Ref, [flush]),
         true = exit(Helper, kill),
-        weigh_halves(Pids, {Weights, Stuck + 1})
+        weigh_halves(Pids, Memory, {Weights, Stuck + 1})
     end.
 
 %% Narrows down the process that doesn't answer, so that the others are counted.
-weigh_halves([_], Sum) ->
+weigh_halves([_], _, Sum) ->
     Sum;
-weigh_halves(Pids, Sum) ->
+weigh_halves(Pids, Memory, Sum) ->
     {Some, Others} = lists:split(length(Pids) div 2, Pids),
-    weigh(Others, weigh(Some, Sum)).
+    weigh(Others, Memory, weigh(Some, Memory, Sum)).
 
 add({Id, Memory1, Reductions1, Messages1}, {_, Memory2, Reductions2, Messages2}) ->
     {Id, Memory1 + Memory2, Reductions1 + Reductions2, Messages1 + Messages2}.
 
 %% @private
--spec look([pid()]) -> no_return().
-look(Pids) ->
-    exit({weights, lists:foldl(fun weigh_one/2, #{}, Pids)}).
+-spec look([pid()], memory()) -> no_return().
+look(Pids, Memory) ->
+    Weigh = fun(Pid, Weights) -> weigh_one(Pid, Memory, Weights) end,
+    exit({weights, lists:foldl(Weigh, #{}, Pids)}).
 
-weigh_one(Pid, Weights) ->
-    case process_info(Pid, [group_leader, memory, reductions, message_queue_len]) of
-        [{_, Leader}, {_, Memory}, {_, Reductions}, {_, Messages}] ->
-            case {Weights, quorate_node_table:context(Leader)} of
-                {#{Leader := Before}, _} ->
-                    Weights#{Leader := add(Before, {none, Memory, Reductions, Messages})};
-                {_, {ok, Id, _}} ->
-                    Weights#{Leader => {Id, Memory, Reductions, Messages}};
-                {_, error} ->
+weigh_one(Pid, Memory, Weights) ->
+    case process_info(Pid, [group_leader, reductions, message_queue_len]) of
+        [{_, Leader}, {_, Reductions}, {_, Messages}] ->
+            case quorate_node_table:context(Leader) of
+                {ok, Id, _} ->
+                    Weight = {Id, memory(Pid, Reductions, Messages, Memory), Reductions, Messages},
+                    maps:update_with(Leader, fun(Sum) -> add(Sum, Weight) end, Weight, Weights);
+                error ->
                     Weights
             end;
         undefined ->
             Weights
+    end.
+
+%% Reading the memory takes one reduction of the process.
+memory(Pid, Reductions, Messages, {Last, This}) ->
+    Row = case ets:take(Last, Pid) of
+              [{_, Before, Messages, _} = Known] when Reductions - Before =< 1 -> Known;
+              _ -> {Pid, Reductions, Messages, read_memory(Pid)}
+          end,
+    true = ets:insert(This, Row),
+    element(4, Row).
+
+read_memory(Pid) ->
+    case process_info(Pid, memory) of
+        {_, Bytes} -> Bytes;
+        undefined -> 0
     end.
 
 %% A pass that was given up has no result.

@@ -5,8 +5,8 @@
 %%
 %% The budget is the member's `stop_budget_ms' plus an extension that follows the number of
 %% processes. Each keep-alive asks for the extension, and each renewal tells the one that is in the
-%% log, for which the leader waits. A longer extension is used only after it was committed; a shorter
-%% one is used before it is asked for.
+%% log, for which the leader waits. A longer extension is used only after it was committed; a
+%% shorter extension is used before it is asked for.
 %%
 %% A request for a shorter extension may still be under way when a longer one is committed. The log
 %% ignores requests that are older than the last renewal. So only renewals that are newer than the
@@ -82,7 +82,8 @@ follow(Processes, #budget{base = Base, wanted = Wanted, asked = {_, Asked}} = Bu
     end.
 
 %% @doc Returns the fields for the keep-alive with this clock.
--spec request(quorate_lease:clock(), budget()) -> {#{stop_extension => non_neg_integer()}, budget()}.
+-spec request(quorate_lease:clock(), budget()) ->
+          {#{stop_extension => non_neg_integer()}, budget()}.
 request(_, #budget{is_extensible = false} = Budget) ->
     {#{}, Budget};
 request(Clock, #budget{wanted = Wanted} = Budget) ->

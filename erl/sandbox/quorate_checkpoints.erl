@@ -9,7 +9,7 @@
 -module(quorate_checkpoints).
 
 -export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1, is_clean/1]).
--export([handle/4, request/4, cancel/2]).
+-export([handle/4, request/4, cancel/2, follow/2]).
 -export([start_final/4, is_in_callback/1, final/2, take/2]).
 
 -export_type([checkpoints/0]).
@@ -19,6 +19,8 @@
 -define(SAVE_MS, 5000).
 -define(SAVE_MAX_MS, 80000).
 -define(TAKE_MS, 2000).
+%% While the sandbox is parked, only a safeguard.
+-define(PARKED_MS, 3600000).
 
 -type saved() :: {quorate_writer:mark(), Digest :: binary()} | undefined.
 -type outcome() :: unchanged | {saved, saved(), Omitted :: [[term()]]} | superseded
@@ -32,6 +34,7 @@
          epoch :: quorate:epoch(),
          config = none :: quorate_spec:checkpoint() | manual | none,
          timer :: reference() | undefined,       % until the next checkpoint
+         is_parked = false :: boolean(),         % the timer is a long one
          saver :: {pid(), reference(), Overdue :: integer()} | undefined,
          save_ms = ?SAVE_MS :: pos_integer(),
          saved :: saved(),                       % the last checkpoint
@@ -78,12 +81,26 @@ is_clean(_) ->
           step() | unknown.
 handle({timeout, Timer, checkpoint}, Child, Watch, #checkpoints{timer = Timer} = Checkpoints) ->
     start(Child, Watch, schedule(end_overdue(Checkpoints)));
+handle({quorate_idle_monitor, changed}, Child, Watch,
+       #checkpoints{is_parked = true} = Checkpoints) ->
+    start(Child, quorate_idleness:unpark(Watch), Checkpoints);
 handle({'DOWN', Ref, process, Pid, Result}, Child, Watch,
        #checkpoints{saver = {Pid, Ref, _}} = Checkpoints) ->
     {Outcome, Watch1} = quorate_idleness:saved(Result, Watch),
     finished(outcome(Outcome), Child, Watch1, Checkpoints#checkpoints{saver = undefined});
 handle(_, _, _, _) ->
     unknown.
+
+%% @doc Suspends or resumes the periodic checkpoints, after any change of the watch.
+-spec follow(quorate_idleness:watch(), checkpoints()) -> checkpoints().
+follow(Watch, #checkpoints{is_parked = Before, timer = Timer} = Checkpoints) ->
+    case quorate_idleness:is_saved(Watch) of
+        Before ->
+            Checkpoints;
+        IsParked ->
+            _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
+            schedule(Checkpoints#checkpoints{is_parked = IsParked, timer = undefined})
+    end.
 
 %% @doc Takes a checkpoint now. The caller, if there is one, gets `ok' once a state from after
 %% this call is acknowledged.
@@ -162,7 +179,11 @@ take(Child, #checkpoints{config = Config}) ->
 now_ms() -> erlang:monotonic_time(millisecond).
 
 schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
-    Checkpoints#checkpoints{timer = erlang:start_timer(Interval, self(), checkpoint)};
+    Ms = case Checkpoints#checkpoints.is_parked of
+             true -> max(Interval, ?PARKED_MS);
+             false -> Interval
+         end,
+    Checkpoints#checkpoints{timer = erlang:start_timer(Ms, self(), checkpoint)};
 schedule(Checkpoints) ->
     Checkpoints.
 
@@ -180,13 +201,19 @@ start(Child, Watch, #checkpoints{saver = undefined, waiting = Waiting} = Checkpo
             Bare = Checkpoints#checkpoints{waiting = []},
             {{Pid, Ref}, Watch1} =
                 quorate_idleness:start_save(fun() -> save(Child, unlisted, fun() -> Ms end, Bare)
-                                            end, Watch),
+                                            end, check(Child, Bare), Watch),
             {ok, Watch1, Bare#checkpoints{saver = {Pid, Ref, now_ms() + 3 * Ms}, served = Waiting}};
         false ->
             {reply(Waiting, {error, busy}), Watch, Checkpoints#checkpoints{waiting = []}}
     end;
 start(_, Watch, Checkpoints) ->
     {ok, Watch, Checkpoints}.
+
+%% A callback may read anything, for example a table that other processes write.
+check(Child, #checkpoints{config = #{callback := get_state, interval := Interval}} = Checkpoints) ->
+    {Interval, fun(Outcome) -> is_saved(Child, Outcome, Checkpoints) end};
+check(_, _) ->
+    none.
 
 -spec outcome(term()) -> outcome().
 outcome(Outcome) when Outcome =:= unchanged; Outcome =:= superseded -> Outcome;
@@ -266,7 +293,7 @@ save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config,
     Mark = quorate_writer:mark(Id, Epoch),
     try read(Child, Tree, Config, Timeout()) of
         {Value, Omitted} ->
-            Digest = erlang:md5(term_to_binary({Value, Omitted})),
+            Digest = digest({Value, Omitted}),
             case {quorate_writer:mark(Id, Epoch), Digest} =:= Saved orelse
                 quorate_writer:write_after(Mark, Id, Epoch, Value, Timeout()) of
                 true -> unchanged;
@@ -278,6 +305,23 @@ save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config,
         exit:{restarting, _} = Restarting -> {error, Restarting};
         Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
     end.
+
+is_saved(Child, {saved, Saved, _}, Checkpoints) ->
+    is_saved(Child, unchanged, Checkpoints#checkpoints{saved = Saved});
+is_saved(Child, unchanged, #checkpoints{id = Id, epoch = Epoch, saved = {Mark, Digest}}) ->
+    Until = now_ms() + ?TAKE_MS,
+    try
+        {ok, Counters} = quorate_node_table:counters(Id, Epoch),
+        Tree = quorate_checkpoint:tree(Child, Until),
+        digest(read(Child, Tree, #{}, ?TAKE_MS)) =:= Digest
+            andalso {ok, quorate_checkpoint:servers(Tree), {Counters, Mark}}
+    catch
+        _:_ -> false % the next checkpoint reports it
+    end;
+is_saved(_, _, _) ->
+    false.
+
+digest(ValueAndOmitted) -> erlang:md5(term_to_binary(ValueAndOmitted)).
 
 read(Child, _, #{callback := {Module, Function}}, _) ->
     _ = put(?MODULE, in_callback),

@@ -138,7 +138,7 @@ init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, ok | {error, unknown}, #state{}} | {noreply, #state{}}
-        | {stop, {shutdown, term()}, #state{}}.
+        | {noreply, #state{}, hibernate} | {stop, {shutdown, term()}, #state{}}.
 handle_call({checkpoint, _}, _, #state{held = {_, _}} = State) ->
     {reply, ok, State};
 handle_call({checkpoint, Until}, From, State) ->
@@ -204,8 +204,10 @@ handle_info(restart, State) ->
     restart(State);
 handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
     case quorate_checkpoints:handle(Message, running(State), Watch, Checkpoints) of
-        unknown -> {noreply, State#state{idleness = quorate_idleness:handle(Message, Watch)}};
-        Step -> checkpoint_step(Step, State)
+        unknown ->
+            checkpoint_step({ok, quorate_idleness:handle(Message, Watch), Checkpoints}, State);
+        Step ->
+            checkpoint_step(Step, State)
     end.
 
 %% Internals: the child
@@ -263,7 +265,10 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
 %% The members have checked the option.
 watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
     After = maps:get(sleep_after, Options, infinity),
-    State#state{idleness = quorate_idleness:watch(Id, After, Pid, Before)}.
+    put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
+
+put_watch(Watch, Checkpoints, State) ->
+    State#state{idleness = Watch, checkpoints = quorate_checkpoints:follow(Watch, Checkpoints)}.
 
 failed(Reason, State) ->
     finish({failed, Reason}, State).
@@ -382,9 +387,9 @@ request_checkpoint(Caller, #state{idleness = Watch, checkpoints = Checkpoints} =
     checkpoint_step(quorate_checkpoints:request(Caller, running(State), Watch, Checkpoints), State).
 
 checkpoint_step({ok, Watch, Checkpoints}, State) ->
-    {noreply, State#state{idleness = Watch, checkpoints = Checkpoints}};
+    {noreply, put_watch(Watch, Checkpoints, State), hibernate};
 checkpoint_step({stale, Watch, Checkpoints}, State) ->
-    stale(State#state{idleness = Watch, checkpoints = Checkpoints}).
+    stale(put_watch(Watch, Checkpoints, State)).
 
 stale(#state{mode = available, agent = Agent} = State) ->
     Agent ! {sandbox, self(), stale},
@@ -396,7 +401,7 @@ stale(State) ->
 
 without_saver(#state{idleness = Watch, checkpoints = Checkpoints} = State) ->
     {Watch1, Checkpoints1} = quorate_checkpoints:cancel(Watch, Checkpoints),
-    State#state{idleness = Watch1, checkpoints = Checkpoints1}.
+    put_watch(quorate_idleness:unpark(Watch1), Checkpoints1, State).
 
 %% Internals: graceful stops
 

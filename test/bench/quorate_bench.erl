@@ -29,6 +29,8 @@ only("peers", State) ->
     bench_peers:measure(State);
 only("mass", State) ->
     bench_takeover:measure(State);
+only("crowd", State) ->
+    bench_crowd:measure(State);
 only(_, State) ->
     run(State).
 

@@ -17,7 +17,8 @@ all() ->
     [a_cut_off_worker_stops_before_the_next_owner_starts, a_lost_majority_kills_no_node,
      starts_wait_for_the_budget, an_overrun_halts_the_node, an_overrun_may_be_logged_only,
      capacity_follows_the_process_limit, a_stop_scans_no_processes,
-     hidden_descendants_are_found, users_can_trace].
+     hidden_descendants_are_found, users_can_trace, idle_sandboxes_do_no_work,
+     changes_of_parked_sandboxes_are_saved, parked_sandboxes_sleep_when_due].
 
 init_per_testcase(_, Config) ->
     [{context, quorate_ct:start(crowd)} | Config].
@@ -189,7 +190,86 @@ users_can_trace(Config) ->
         {is_process_alive(Pid), erlang:trace_info({erlang, spawn, 3}, traced)}
     end)).
 
+idle_sandboxes_do_no_work(Config) ->
+    Worker = patient(Config),
+    Bytes = on(Worker, fun() ->
+        Options = #{checkpoint => #{interval => 500}, sleep_after => 600000},
+        ok = test_crowd:create("s", 200, Options),
+        Rows = quorate_node_table:list(),
+        Pids = [Pid || #{sandbox := Pid} <- Rows],
+        true = quorate_ct:await(quiet, fun() -> woken(Pids, 1500) =:= [] end, ?WAIT_MS),
+        lists:max([memory(Pid) + memory(Leader) || #{sandbox := Pid, leader := Leader} <- Rows])
+    end),
+    ?assertMatch(_ when Bytes < 4096, Bytes).
+
+%% By a cast, a system message, an explicit write, and after the monitor has lost its table.
+changes_of_parked_sandboxes_are_saved(Config) ->
+    ok = on(patient(Config), fun() ->
+        Options = #{checkpoint => #{interval => 50}},
+        {ok, #{pid := Pid, epoch := Epoch}} = quorate:create_sandbox(s, test_crowd:spec(), Options),
+        Add = fun() -> gen_server:cast(Pid, add) end,
+        lists:foreach(fun({Change, Saved}) ->
+            ok = await_parked(),
+            _ = Change(),
+            ok = await_saved(s, Saved)
+        end, [{Add, 1},
+              {fun() -> sys:replace_state(Pid, fun(_) -> 7 end) end, 7},
+              {fun() -> {ok, _} = quorate:replicate_state(s, Epoch, other) end, 7},
+              {fun() -> exit(whereis(quorate_idle_monitor), kill), Add() end, 8},
+              {fun() -> quorate:change_sandbox(s, #{sleep_after => 600000}), Add() end, 9}]),
+        %% At any moment of a checkpoint.
+        _ = rand:seed(exsss, 1),
+        lists:foreach(fun(Saved) ->
+            timer:sleep(rand:uniform(60)),
+            ok = Add(),
+            ok = await_saved(s, Saved)
+        end, lists:seq(10, 30)),
+        ok = await_parked(),
+        true = exit(Pid, kill),
+        Restarted = fun() -> quorate:call(s, {run, fun() -> gen_server:cast(self(), add) end}) end,
+        true = quorate_ct:await(restarted, fun() -> Restarted() =:= {ok, ok} end, ?WAIT_MS),
+        await_saved(s, 31)
+    end).
+
+%% The use of a parked sandbox postpones its sleep.
+parked_sandboxes_sleep_when_due(Config) ->
+    Worker = patient(Config),
+    lists:foreach(fun({Id, Checkpoint}) ->
+        Idle = on(Worker, fun() ->
+            Options = #{checkpoint => Checkpoint, sleep_after => 2000},
+            {ok, #{pid := Pid}} = quorate:create_sandbox(Id, test_crowd:spec(), Options),
+            Ref = monitor(process, Pid),
+            timer:sleep(1500),
+            Used = erlang:monotonic_time(millisecond),
+            ok = gen_server:cast(Pid, add),
+            receive {'DOWN', Ref, _, _, _} -> erlang:monotonic_time(millisecond) - Used end
+        end),
+        ?assertMatch(_ when Idle >= 2000, Idle)
+    end, [{a, #{interval => 100}}, {b, manual}]).
+
 %% On the worker
+
+woken(Pids, Ms) ->
+    Read = fun() -> [element(2, process_info(Pid, reductions)) || Pid <- Pids] end,
+    Before = Read(),
+    timer:sleep(Ms),
+    [Pid || {Pid, A, B} <- lists:zip3(Pids, Before, Read()), B > A + 1].
+
+memory(Pid) -> element(2, process_info(Pid, memory)).
+
+await_parked() ->
+    [#{sandbox := Pid}] = quorate_node_table:list(),
+    true = quorate_ct:await(parked, fun() -> woken([Pid], 200) =:= [] end, ?WAIT_MS),
+    ok.
+
+await_saved(Id, State) ->
+    true = quorate_ct:await({saved, State}, fun() ->
+        case quorate:recover_state(Id) of
+            {ok, Saved, _} -> Saved =:= State;
+            {error, _} -> false
+        end
+    end, ?WAIT_MS),
+    ok.
 
 in_new_sandbox(Id, Fun) ->
     {ok, #{pid := Pid}} = quorate:create_sandbox(Id, test_crowd:spec()),
@@ -232,9 +312,12 @@ await_index() ->
 %% Internals
 
 crowded(Config) ->
-    Worker = worker("w", members(["q1"], ["--lease-profile", "patient"], Config), #{}, [], Config),
+    Worker = patient(Config),
     ok = on(Worker, fun() -> _ = test_crowd:spawn_idle(?CROWD), await_index() end),
     Worker.
+
+patient(Config) ->
+    worker("w", members(["q1"], ["--lease-profile", "patient"], Config), #{}, [], Config).
 
 members(Names, Args, Config) ->
     quorate_ct:members(?config(context, Config), Names, Args).

@@ -62,7 +62,8 @@ older_clusters_limit_no_start(_) ->
         ?assert(quorate_stop_budget:covers(1000000, Budget)),
         ?assertEqual({#{}, Budget}, quorate_stop_budget:request(1, Budget)),
         ?assertEqual(Limit, quorate_stop_budget:limit(Budget))
-    end, [{[stop_extension], {?BASE, kill}}, {[stop_extension, stop_budget, on_hung_worker], none}]).
+    end, [{[stop_extension], {?BASE, kill}},
+          {[stop_extension, stop_budget, on_hung_worker], none}]).
 
 body() ->
     #{incarnation => <<1:128>>, clock => 0, stop_budget => ?BASE, stop_extension => 0,
@@ -71,5 +72,6 @@ body() ->
 attached(Cpu) -> quorate_stop_budget:attached(body(), quorate_stop_budget:new(Cpu)).
 
 granted(Processes, Budget) ->
-    {Request, Asked} = quorate_stop_budget:request(1, quorate_stop_budget:follow(Processes, Budget)),
+    {Request, Asked} =
+        quorate_stop_budget:request(1, quorate_stop_budget:follow(Processes, Budget)),
     quorate_stop_budget:renewed(Request#{clock => 1}, Asked).
