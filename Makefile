@@ -110,7 +110,7 @@ WARNINGS := -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wsign-conversion \
     -Wwrite-strings -Wimplicit-fallthrough -Wswitch-enum
 GCC_WARNINGS := -Wduplicated-cond -Wduplicated-branches -Wlogical-op
 HARDENING := -fstack-protector-strong -fstack-clash-protection -fPIE \
-    $(if $(filter x86_64,$(shell uname -m)),-fcf-protection)
+    $(if $(filter x86_64-%,$(shell $(CC) -dumpmachine 2>/dev/null)),-fcf-protection)
 SANITIZE := -g -O1 -fno-omit-frame-pointer -fno-sanitize-recover=all
 
 OPTIMIZE_plain := -g -O3 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3 -Wnull-dereference
@@ -151,8 +151,9 @@ LLHTTP := /usr/share/llhttp
 CPPFLAGS += -D_GNU_SOURCE -Ic_src -isystem $(EI)/include \
     -idirafter /usr/share/include/llhttp
 CFLAGS := -std=c11 $(OPTIMIZE_$(MODE)) $(WARNINGS) $(HARDENING) $(EXTRA_CFLAGS)
+# musl takes the default stack size of threads from the program; else it is 128 KiB.
 LDFLAGS += $(if $(filter fuzz,$(MODE)),,-pie) -Wl,-z,relro,-z,now \
-    -Wl,-z,noexecstack -L$(EI)/lib
+    -Wl,-z,noexecstack,-z,stack-size=1048576 -L$(EI)/lib
 LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm
 
 # A sign of life with each twentieth file, since all of them take minutes.
@@ -436,6 +437,11 @@ endif
 bench: all erl deps-test $(BENCH_PROGRAMS)
 	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' \
 	    QUORATE_BENCH_PROGRAMS='$(CURDIR)/$B/bench' test/bench/run
+
+# For test/portable/run.
+.PHONY: syntax
+syntax:
+	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only $(SOURCES) c_src/cli/main.c
 
 .PHONY: packages-test
 packages-test: all erl deps-test

@@ -3,6 +3,9 @@
 
 #if defined(__x86_64__)
 #include <immintrin.h>
+#elif defined(__aarch64__) && defined(__AARCH64EL__)
+#define HAS_ARM_CRC
+#include <sys/auxv.h>
 #endif
 
 enum { NIBBLES = 16 };
@@ -146,6 +149,30 @@ crc32c_sse42(uint32_t crc, struct bytes bytes)
     }
     return ~(uint32_t)state;
 }
+#elif defined(HAS_ARM_CRC)
+enum { HWCAP_BIT_CRC32 = 1 << 7 };
+
+/* In assembly, since gcc and clang enable the intrinsics differently. */
+static uint32_t crc32c_arm(uint32_t crc, struct bytes bytes)
+{
+    uint32_t state = ~crc;
+    size_t at = 0;
+
+    for (; bytes.size - at >= sizeof(uint64_t); at += sizeof(uint64_t)) {
+        uint64_t word;
+
+        memcpy(&word, bytes.data + at, sizeof(word));
+        __asm__(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1"
+                : "+r"(state)
+                : "r"(word));
+    }
+    for (; at < bytes.size; at++) {
+        __asm__(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1"
+                : "+r"(state)
+                : "r"(bytes.data[at]));
+    }
+    return ~state;
+}
 #endif
 
 uint32_t crc32c(uint32_t crc, struct bytes bytes)
@@ -153,6 +180,10 @@ uint32_t crc32c(uint32_t crc, struct bytes bytes)
 #if defined(__x86_64__)
     if (__builtin_cpu_supports("sse4.2")) {
         return crc32c_sse42(crc, bytes);
+    }
+#elif defined(HAS_ARM_CRC)
+    if ((getauxval(AT_HWCAP) & HWCAP_BIT_CRC32) != 0) {
+        return crc32c_arm(crc, bytes);
     }
 #endif
     return crc32c_portable(crc, bytes);

@@ -10,7 +10,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -20,6 +22,11 @@ enum {
     WAIT_TRIES = 100,
     WAIT_STEP_MS = 20,
 };
+
+/* See ioctl_iflags(2). With musl the kernel's headers are optional. */
+#define GET_FLAGS  _IOR('f', 1, long)
+#define SET_FLAGS  _IOW('f', 2, long)
+#define FLAG_NOCOW 0x00800000U
 
 static bool make_directory(const char *path)
 {
@@ -120,6 +127,24 @@ static int take_lock(int fd, const char *dir, struct buf *error)
     return 0;
 }
 
+/* On btrfs new files of the directory are then overwritten in place, so that
+ * the preallocated logs keep working on a full disk. Other file systems refuse
+ * the flag. */
+static void overwrite_in_place(const char *dir)
+{
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    unsigned flags = 0;
+
+    if (fd < 0) {
+        return;
+    }
+    if (syscall(SYS_ioctl, fd, GET_FLAGS, &flags) == 0) {
+        flags |= FLAG_NOCOW;
+        (void)syscall(SYS_ioctl, fd, SET_FLAGS, &flags);
+    }
+    (void)close(fd); /* nothing was written */
+}
+
 int sys_lock_dir(const char *dir, struct sys_lock *ret_lock, struct buf *error)
 {
     char path[PATH_MAX];
@@ -136,6 +161,9 @@ int sys_lock_dir(const char *dir, struct sys_lock *ret_lock, struct buf *error)
         buf_printf(error, "cannot make the data directory %s: %s", dir,
                    strerror(errno));
         return rv;
+    }
+    if (access(path, F_OK) != 0) {
+        overwrite_in_place(dir); /* only once: an operator may undo it */
     }
     fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) {

@@ -372,6 +372,9 @@ static int run(const struct settings *settings, bool *ret_begins_anew)
         (void)service_manager_tell(&node->lifecycle->manager, "READY=1");
         rv = loop_run(node->loop);
     } else {
+        if (error.size == 0) {
+            buf_printf(&error, "%s: %s", settings->data_dir, err_text(rv));
+        }
         log_line(LOG_ERROR, "start_failed", "why=\"%.*s\"", (int)error.size,
                  (const char *)error.data);
     }
@@ -388,12 +391,14 @@ int member_run(const struct settings *settings)
     bool begins_anew = true;
     int rv = 0;
 
+#ifdef __GLIBC__
     /* Big buffers then grow by remapping their pages instead of copying, and
      * return their memory when freed. An error only costs speed. */
     (void)mallopt(M_MMAP_THRESHOLD, MAPPED_SIZE_MIN);
     /* Smaller ones are used again: fetching their pages from the kernel each
      * time costs more than copying a state. */
     (void)mallopt(M_TRIM_THRESHOLD, KEPT_SIZE_MAX);
+#endif
     while (begins_anew) {
         rv = run(settings, &begins_anew);
         /* Its supervisor starts it again, since the cookie comes from there. */

@@ -17,6 +17,7 @@
 %% One reading serves all starts of so many milliseconds, or so many for each percent that is left.
 -define(FRESH_MS, 50).
 -define(PERCENT_MS, 5).
+-define(WARN_AGAIN_MS, 60000).
 
 -record(admission,
         {max_load :: max_load(),
@@ -25,6 +26,7 @@
          groups :: [quorate_cgroup:group()],
          memory = 0 :: 0..100,
          read_at :: integer() | undefined, % the time of that reading
+         warned_at :: integer() | undefined,
          cpu = 0 :: 0..100}).
 
 -opaque admission() :: #admission{}.
@@ -45,7 +47,11 @@ put_cpu(Percent, Admission) ->
 -spec check(non_neg_integer(), admission()) -> {ok | {lacks, lack()}, admission()}.
 check(Count, Admission) ->
     Fresh = refresh(erlang:monotonic_time(millisecond), Admission),
-    {judge({Count, erlang:system_info(process_count)}, Fresh), Fresh}.
+    Processes = erlang:system_info(process_count),
+    case judge({Count, Processes}, Fresh) of
+        ok -> {ok, Fresh};
+        {lacks, What} -> {{lacks, What}, warn(What, {Count, Processes}, Fresh)}
+    end.
 
 %% Internals
 
@@ -55,6 +61,25 @@ refresh(Now, #admission{read_at = At, memory = Memory, max_load = #{memory := Ma
     Admission;
 refresh(Now, #admission{groups = Groups} = Admission) ->
     Admission#admission{memory = quorate_os:memory_percent(Groups), read_at = Now}.
+
+warn(_, _, #admission{warned_at = At, read_at = Now} = Admission)
+  when is_integer(At), Now - At < ?WARN_AGAIN_MS ->
+    Admission;
+warn(What, Counts, #admission{read_at = Now} = Admission) ->
+    {Format, Values} = explain(What, Counts, Admission),
+    logger:warning("quorate: this node refuses to start sandboxes: " ++ Format, Values),
+    Admission#admission{warned_at = Now}.
+
+explain(memory, _, #admission{memory = Memory, max_load = #{memory := Max}}) ->
+    {"about ~b % of its memory is in use, and max_load allows ~b %; add memory, or raise "
+     "max_load if that estimate is wrong", [Memory, Max]};
+explain(cpu, _, #admission{cpu = Cpu, max_load = #{cpu := Max}}) ->
+    {"its CPU load is ~b %, and max_load allows ~b %; add workers, or raise max_load", [Cpu, Max]};
+explain(sandboxes, {Count, _}, #admission{sandboxes_max = Max}) when Count >= Max ->
+    {"it has ~b, which is its capacity; add workers, or raise capacity", [Count]};
+explain(sandboxes, {_, Processes}, #admission{processes_max = Max}) ->
+    {"it has ~b processes, and accepts sandboxes up to ~b; add workers, or raise the process "
+     "limit (erl +P)", [Processes, Max]}.
 
 judge({Count, _}, #admission{sandboxes_max = Max}) when Count >= Max ->
     {lacks, sandboxes};

@@ -116,29 +116,34 @@ above(Path, Root) ->
             end,
     [lists:sublist(Below, N) || N <- lists:seq(0, length(Below))].
 
-%% Version 1 writes "no limit" as a number larger than any memory.
+%% Version 1 writes "no limit" as a number larger than any memory. Above `memory.high' the kernel
+%% throttles the group.
 limit(Version, Dir) ->
-    case number(filename:join(Dir, file_of(limit, Version))) of
-        {ok, Limit} when Limit > 0, Limit < 1 bsl 60 -> [Limit];
-        _ -> []
-    end.
+    [Limit || File <- limit_files(Version), {ok, Limit} <- [number(filename:join(Dir, File))],
+              Limit > 0, Limit < 1 bsl 60].
 
-%% Subtracts the page cache, which the kernel reclaims when memory is needed. A node that has
-%% read many files is not full.
+limit_files(v1) -> ["memory.limit_in_bytes"];
+limit_files(v2) -> ["memory.max", "memory.high"].
+
+%% Subtracts the caches of pages, inodes and names, which the kernel reclaims when memory is needed.
+%% A node that has read many files is not full.
 used(Version, Dir) ->
-    Given = values(filename:join(Dir, "memory.stat"), cached(Version)),
-    case number(filename:join(Dir, file_of(usage, Version))) of
-        {ok, Used} -> max(0, Used - lists:sum(Given));
+    case number(filename:join(Dir, usage_file(Version))) of
+        {ok, Used} -> max(0, Used - lists:sum(reclaimable(Version, Dir)));
         error -> 0
     end.
 
-file_of(limit, v1) -> "memory.limit_in_bytes";
-file_of(limit, v2) -> "memory.max";
-file_of(usage, v1) -> "memory.usage_in_bytes";
-file_of(usage, v2) -> "memory.current".
+usage_file(v1) -> "memory.usage_in_bytes";
+usage_file(v2) -> "memory.current".
 
-cached(v1) -> [<<"total_inactive_file">>, <<"total_active_file">>];
-cached(v2) -> [<<"inactive_file">>, <<"active_file">>].
+%% Version 1 doesn't tell which part of the kernel's memory is a cache.
+reclaimable(v1, Dir) ->
+    [Kernel || {ok, Kernel} <- [number(filename:join(Dir, "memory.kmem.usage_in_bytes"))]]
+        ++ values(filename:join(Dir, "memory.stat"),
+                  [<<"total_inactive_file">>, <<"total_active_file">>]);
+reclaimable(v2, Dir) ->
+    values(filename:join(Dir, "memory.stat"),
+           [<<"inactive_file">>, <<"active_file">>, <<"slab_reclaimable">>]).
 
 %% Of the lines "key value" with one of these keys.
 values(Path, Keys) ->

@@ -11,7 +11,7 @@
 -module(quorate_os).
 
 -export([clock/0, hold_clock/0, identity/0, capacity/0, processes_max/0, cpu_sample/1,
-         cpu_percent/2, memory_percent/1, is_alive/1, is_process/2]).
+         cpu_percent/2, memory_percent/1, memory_percent/2, is_alive/1, is_process/2]).
 
 -export_type([identity/0, cpu_sample/0]).
 
@@ -106,10 +106,14 @@ cpu_percent({{Busy1, Total1}, Group1, At1}, {{Busy2, Total2}, Group2, At2}) ->
 
 %% @doc Returns how much of this node's memory limit is in use, 0 to 100.
 -spec memory_percent([quorate_cgroup:group()]) -> 0..100.
-memory_percent(Groups) ->
-    Machine = case meminfo() of
+memory_percent(Groups) -> memory_percent(Groups, "/proc").
+
+%% @doc As {@link memory_percent/1}, with the files below this directory.
+-spec memory_percent([quorate_cgroup:group()], file:filename()) -> 0..100.
+memory_percent(Groups, Proc) ->
+    Machine = case meminfo(Proc) of
                   #{<<"MemTotal">> := Total, <<"MemAvailable">> := Available} ->
-                      percent(Total - Available, Total);
+                      percent(Total - Available - zfs_cache(Proc) div 1024, Total);
                   #{} ->
                       0
               end,
@@ -159,7 +163,7 @@ cpu_total() ->
 
 %% In bytes.
 memory_total() ->
-    Machine = maps:get(<<"MemTotal">>, meminfo(), 0) * 1024,
+    Machine = maps:get(<<"MemTotal">>, meminfo("/proc"), 0) * 1024,
     case quorate_cgroup:memory(quorate_cgroup:find(memory)) of
         {Limit, _} when Machine =:= 0; Limit < Machine -> Limit;
         _ -> Machine
@@ -250,9 +254,21 @@ stat(Path) ->
             error
     end.
 
+%% The bytes that ZFS gives back when memory is needed. `MemAvailable' counts them as used.
+zfs_cache(Proc) ->
+    case read(Proc ++ "/spl/kstat/zfs/arcstats") of
+        {ok, Text} ->
+            Rows = [binary:split(Line, <<" ">>, [global, trim_all])
+                    || Line <- binary:split(Text, <<"\n">>, [global])],
+            lists:sum([max(0, binary_to_integer(Size) - binary_to_integer(Least))
+                       || [<<"size">>, _, Size] <- Rows, [<<"c_min">>, _, Least] <- Rows]);
+        error ->
+            0
+    end.
+
 %% Values are in KiB.
-meminfo() ->
-    case read("/proc/meminfo") of
+meminfo(Proc) ->
+    case read(Proc ++ "/meminfo") of
         {ok, Text} ->
             maps:from_list([{Key, binary_to_integer(Value)}
                             || Line <- binary:split(Text, <<"\n">>, [global]),

@@ -10,7 +10,8 @@
 
 all() ->
     [in_a_real_group, lowest_limit_of_those_above, in_a_container, both_versions, without_groups,
-     processor_limits, a_container_at_its_limit_is_busy, pressure_of_the_own_group].
+     processor_limits, a_container_at_its_limit_is_busy, pressure_of_the_own_group,
+     caches_of_the_kernel_are_free, the_throttling_limit_counts, the_cache_of_zfs_is_free].
 
 %% The whole way, from the kernel to what a worker says of itself.
 in_a_real_group(_) ->
@@ -64,6 +65,30 @@ both_versions(Config) ->
     Free = files(Config, free, Groups, Mounts,
                  [{"memory.limit_in_bytes", "9223372036854771712\n"}]),
     ?assertEqual(none, memory(Free)).
+
+caches_of_the_kernel_are_free(Config) ->
+    V2 = files(Config, slab, "0::/\n", [{"cgroup2", "/", "rw"}],
+               [{"memory.max", "1024\n"}, {"memory.current", "1010\n"},
+                {"memory.stat", "anon 190\nslab_reclaimable 810\nslab_unreclaimable 10\n"}]),
+    ?assertEqual({1024, 200}, memory(V2)),
+    V1 = files(Config, kmem, "3:memory:/\n", [{"cgroup", "/", "rw,memory"}],
+               [{"memory.limit_in_bytes", "1024\n"}, {"memory.usage_in_bytes", "1010\n"},
+                {"memory.kmem.usage_in_bytes", "810\n"}]),
+    ?assertEqual({1024, 200}, memory(V1)).
+
+the_throttling_limit_counts(Config) ->
+    Self = files(Config, ?FUNCTION_NAME, "0::/\n", [{"cgroup2", "/", "rw"}],
+                 [{"memory.max", "max\n"}, {"memory.high", "512\n"}, {"memory.current", "7\n"}]),
+    ?assertEqual({512, 7}, memory(Self)).
+
+the_cache_of_zfs_is_free(Config) ->
+    Proc = filename:join(?config(priv_dir, Config), "proc"),
+    Arc = filename:join(Proc, "spl/kstat/zfs/arcstats"),
+    ok = filelib:ensure_dir(Arc),
+    ok = file:write_file(filename:join(Proc, "meminfo"), "MemTotal: 100 kB\nMemAvailable: 2 kB\n"),
+    ?assertEqual(98, quorate_os:memory_percent([], Proc)),
+    ok = file:write_file(Arc, "name  type data\nc_min    4    10240\nsize     4    61440\n"),
+    ?assertEqual(48, quorate_os:memory_percent([], Proc)).
 
 without_groups(Config) ->
     ?assertEqual(none, memory(?config(priv_dir, Config))).

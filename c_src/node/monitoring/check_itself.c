@@ -58,6 +58,8 @@ void check_states_failing(const struct node *node, struct findings *findings)
 
     if (strcmp(store, "ok") != 0 && strcmp(store, "corrupt") != 0) {
         findings_add(findings, node->self->name, "%s", store);
+    } else if (states_file(node).is_refusing) {
+        findings_add(findings, node->self->name, "no_space");
     }
 }
 

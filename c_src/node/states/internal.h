@@ -57,7 +57,9 @@ struct states {
     struct damaged damaged;
     struct full_member full[FULL_MEMBERS_MAX]; /* that the leader was told of */
     uint64_t full_said_ms;                     /* when to say so again */
-    uint64_t full_refusals; /* of values, when that was said last */
+    uint64_t full_refusals;     /* of values, when that was said last */
+    uint64_t refusals_in_a_row; /* store.c: at the last tick */
+    uint64_t refusing_until_ms;
     uint64_t home_seen; /* the last one that a move was to, since the start */
     struct list waiting_applied; /* of struct request: for an index */
     struct sizes_look *sizes;    /* sizes.c; NULL: not yet */
@@ -139,5 +141,6 @@ void sizes_close(struct node *node);
 /* Tells the log of what is wrong with the store, and lets another member lead.
  */
 void store_watch(struct node *node);
+void store_tick(struct node *node); /* notices that values find no room */
 
 #endif

@@ -10,7 +10,7 @@ METRIC_READ(states_unreachable, homes_report(node, 0).unreachable)
 METRIC_READ(states_moved, node->states->rehoming.done)
 METRIC_READ(requests, state_db_figures(node->states->db)->requests)
 METRIC_READ(used_size, state_db_figures(node->states->db)->used_size)
-METRIC_READ(size, node->settings->state_map_size)
+METRIC_READ(size, state_db_figures(node->states->db)->size_max)
 METRIC_READ(is_failing, node->states->db_trouble != 0)
 METRIC_READ(unreadable, node->states->db_unreadable)
 METRIC_READ(values_lost, node->states->values_lost)
@@ -42,8 +42,8 @@ const struct metric states_metrics[] = {
     {"quorate_states_written_total", METRIC_COUNTER, METRIC_COUNT,
      "State requests in flushed batches.", .read = read_requests},
     {"quorate_states_used_bytes", METRIC_GAUGE, METRIC_BYTES,
-     "Size that the files of states have reached; freed space in them is "
-     "reused.",
+     "Bytes in use in the files of states. The files may be larger; their free "
+     "space is reused.",
      .read = read_used_size},
     {"quorate_states_limit_bytes", METRIC_GAUGE, METRIC_BYTES,
      "Size limit of the files of states, from the setting state_map_size.",

@@ -20,6 +20,7 @@ static void tick(struct node *node)
     damaged_tick(node); /* makes room for what the next step finds */
     sizes_tick(node);
     full_tick(node);
+    store_tick(node);
     rehoming_tick(node);
 }
 

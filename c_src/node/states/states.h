@@ -40,9 +40,10 @@ const char *states_store(const struct node *node);
 
 /* The file of the store here. */
 struct states_file {
-    uint64_t used_size; /* the most that it has taken so far, bytes */
+    uint64_t used_size; /* bytes that hold states */
     uint64_t size_max;
     uint64_t unreadable; /* blocks */
+    bool is_refusing;    /* all recent values found no room */
 };
 struct states_file states_file(const struct node *node);
 

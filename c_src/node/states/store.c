@@ -4,6 +4,11 @@
 #include "node/audit/audit.h"
 #include "node/states/internal.h"
 
+enum {
+    REFUSALS_MIN = 3,    /* values in a row without room: a lasting problem */
+    REFUSING_MS = 60000, /* after the last of them */
+};
+
 enum { MAKE_WAY_AGAIN_MS = 60000 };
 
 static void wake(void *arg)
@@ -38,6 +43,12 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
 
     if (rv == 0) {
         rv = state_db_open(&config, error, &node->states->db);
+    }
+    if (rv == 0 && states_file(node).size_max < config.map_size) {
+        log_line(LOG_WARN, "states_limit_lowered",
+                 "state_map_size=%llu limit=%llu",
+                 (unsigned long long)config.map_size,
+                 (unsigned long long)states_file(node).size_max);
     }
     if (rv == 0) {
         rv = state_table_new(node->self->id, rng_next(&node->rng),
@@ -142,10 +153,11 @@ struct states_file states_file(const struct node *node)
 {
     const struct states *states = node->states;
 
-    return (struct states_file){.used_size =
-                                    state_db_figures(states->db)->used_size,
-                                .size_max = node->settings->state_map_size,
-                                .unreadable = states->db_unreadable};
+    return (struct states_file){
+        .used_size = state_db_figures(states->db)->used_size,
+        .size_max = state_db_figures(states->db)->size_max,
+        .is_refusing = node->now_ms < states->refusing_until_ms,
+        .unreadable = states->db_unreadable};
 }
 
 /* Where one disk has failed in part, the log may be next. Not time and again:
@@ -178,6 +190,24 @@ static void tell_trouble(struct node *node)
     }
     node->states->db_unreadable = unreadable;
     node->states->db_trouble = trouble;
+}
+
+void store_tick(struct node *node)
+{
+    struct states *states = node->states;
+    uint64_t count = state_db_figures(states->db)->no_room_in_a_row;
+
+    if (count < REFUSALS_MIN) {
+        states->refusing_until_ms = 0;
+    } else if (count != states->refusals_in_a_row) {
+        if (node->now_ms >= states->refusing_until_ms &&
+            states->db_trouble == 0) {
+            log_line(LOG_WARN, "states_failing", "dir=%s why=\"%s\"",
+                     node->settings->data_dir, err_text(ERR_NO_SPACE));
+        }
+        states->refusing_until_ms = node->now_ms + REFUSING_MS;
+    }
+    states->refusals_in_a_row = count;
 }
 
 void store_watch(struct node *node)

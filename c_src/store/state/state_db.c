@@ -67,6 +67,26 @@ static void drop_values(struct state_db *db, size_t begin, size_t end)
     }
 }
 
+static void count_refusals(struct state_db *db, size_t begin, size_t end)
+{
+    _Atomic uint64_t *count = &db->writer.figures.no_room_in_a_row;
+
+    for (size_t i = begin; i < end; i++) {
+        const struct state_item *item = db->batch[i];
+        struct state_message answer;
+
+        if (item->is_forget || !item->wants_room ||
+            state_message_decode(buf_bytes(&item->answer), &answer) != 0) {
+            continue;
+        }
+        if (answer.status == STATE_STATUS_NO_SPACE) {
+            atomic_fetch_add_explicit(count, 1, memory_order_relaxed);
+        } else if (answer.status == STATE_STATUS_OK) {
+            atomic_store_explicit(count, 0, memory_order_relaxed);
+        }
+    }
+}
+
 /* Releases the answers of a range. */
 static void publish(struct state_db *db, size_t begin, size_t end)
 {
@@ -75,6 +95,7 @@ static void publish(struct state_db *db, size_t begin, size_t end)
     for (size_t i = begin; db->changed != NULL && i < end; i++) {
         state_batch_tell(db->batch[i], db->changed, db->ready_arg);
     }
+    count_refusals(db, begin, end);
     drop_values(db, begin, end);
     (void)pthread_mutex_lock(&db->lock);
     for (size_t i = begin; i < end; i++) {
@@ -208,6 +229,7 @@ static void *write_loop(void *arg)
         if (!state_writer_is_dirty(&db->writer)) {
             settled(db);
         }
+        state_writer_measure(&db->writer);
         tell_trouble(db);
     } while (count > 0 || !is_closing);
     return NULL;

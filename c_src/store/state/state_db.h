@@ -121,11 +121,13 @@ int state_db_trouble(const struct state_db *db,
 
 /* Since the start, but for the size; written by the writer thread. */
 struct state_db_figures {
-    struct histogram flushes;   /* until a batch was on disk */
-    _Atomic uint64_t requests;  /* in these batches */
-    _Atomic uint64_t no_room;   /* values refused, as there was no room */
-    _Atomic uint64_t used_size; /* bytes of the map that were ever in use: what
-                                   is free among them is used again */
+    struct histogram flushes;  /* until a batch was on disk */
+    _Atomic uint64_t requests; /* in these batches */
+    _Atomic uint64_t no_room;  /* values refused, as there was no room */
+    _Atomic uint64_t no_room_in_a_row; /* ... since the last stored value */
+    _Atomic uint64_t used_size;        /* bytes that hold states */
+    uint64_t
+        size_max; /* map_size, or less in a small address space; constant */
 };
 const struct state_db_figures *state_db_figures(const struct state_db *db);
 

@@ -9,9 +9,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -193,6 +196,49 @@ static int create_file(struct state_env *env, const char *path)
     return rv == 0 ? flush_dir(env->dir) : rv;
 }
 
+static bool copies_on_write(const char *dir)
+{
+    static const uint32_t types[] = {0x9123683e /* btrfs */,
+                                     0x2fc12fc1 /* ZFS */,
+                                     0xca451a4e /* bcachefs */};
+    struct statfs system;
+
+    if (statfs(dir, &system) != 0) {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+        if ((uint32_t)system.f_type == types[i]) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* LMDB maps its lock file for writing, which raises SIGBUS if a file system
+ * that copies on write is full. There the file is opened by a link in memory,
+ * beside which LMDB puts the lock file. No other process needs it. */
+static int open_locked(struct state_env *env, const char *path)
+{
+    char dir[] = "/dev/shm/quorate-XXXXXX";
+    char link[sizeof(dir) + 16];
+    char lock[sizeof(dir) + 16];
+    char target[PATH_MAX];
+    int rv;
+
+    if (!copies_on_write(env->dir) || realpath(path, target) == NULL ||
+        mkdtemp(dir) == NULL) {
+        return open_env(env, path, 0);
+    }
+    (void)snprintf(link, sizeof(link), "%s/state", dir);
+    (void)snprintf(lock, sizeof(lock), "%s/state-lock", dir);
+    rv = open_env(env, symlink(target, link) == 0 ? link : path, 0);
+    /* What stays is tiny, and gone after a reboot. */
+    (void)unlink(link);
+    (void)unlink(lock);
+    (void)rmdir(dir);
+    return rv;
+}
+
 static int open_file(struct state_env *env)
 {
     char path[PATH_SIZE_MAX];
@@ -202,7 +248,7 @@ static int open_file(struct state_env *env)
     if (access(path, F_OK) != 0 && errno == ENOENT) {
         rv = create_file(env, path);
     }
-    rv = rv == 0 ? open_env(env, path, 0) : rv;
+    rv = rv == 0 ? open_locked(env, path) : rv;
     if (rv != 0) {
         return rv;
     }

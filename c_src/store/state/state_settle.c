@@ -6,6 +6,7 @@
 #include "store/state/state_replay.h"
 #include "store/state/state_writer.h"
 
+#include <sys/mman.h>
 #include <time.h>
 
 enum {
@@ -13,6 +14,7 @@ enum {
     PAUSE_MIN_MS = 100,
     PAUSE_FACTOR = 10,
     JOURNAL_PAUSE_MS = 1000,
+    MAPPED_MIN = 64 * 1024 * 1024,       /* bytes */
     DISK_FOR_RESERVE = 64 * 1024 * 1024, /* bytes left on the disk */
 };
 
@@ -28,17 +30,27 @@ uint64_t state_writer_used_size(struct state_writer *writer)
 {
     MDB_envinfo info;
     MDB_stat stat;
-    uint64_t used;
 
     if (mdb_env_info(writer->env.env, &info) != 0 ||
         mdb_env_stat(writer->env.env, &stat) != 0) {
         return UINT64_MAX;
     }
-    used = ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize;
-    atomic_store_explicit(&writer->figures.used_size,
-                          used + state_values_size(&writer->values),
-                          memory_order_relaxed);
-    return used;
+    return ((uint64_t)info.me_last_pgno + 1) * stat.ms_psize;
+}
+
+void state_writer_measure(struct state_writer *writer)
+{
+    MDB_stat stat;
+
+    if (!writer->env.is_lost && mdb_env_stat(writer->env.env, &stat) == 0) {
+        uint64_t pages =
+            stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
+
+        atomic_store_explicit(&writer->figures.used_size,
+                              pages * stat.ms_psize +
+                                  state_values_used(&writer->values),
+                              memory_order_relaxed);
+    }
 }
 
 /* --- The open transaction ------------------------------------------------- */
@@ -186,6 +198,27 @@ int state_writer_settle(struct state_writer *writer)
 
 /* --- Opening and closing -------------------------------------------------- */
 
+static bool can_map(uint64_t size)
+{
+    void *map = size > SIZE_MAX
+                    ? MAP_FAILED
+                    : mmap(NULL, (size_t)size, PROT_NONE,
+                           MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+
+    return map != MAP_FAILED && munmap(map, (size_t)size) == 0;
+}
+
+/* Lowers the limit to what the address space has room for: under an emulator,
+ * `ulimit -v`, or a kernel with 39-bit addresses. Leaves as much for the rest.
+ */
+static uint64_t mappable(uint64_t size)
+{
+    while (size / 2 >= MAPPED_MIN && !can_map(2 * size)) {
+        size /= 2;
+    }
+    return size;
+}
+
 static int open_files(struct state_writer *writer, const char *dir,
                       struct buf *error)
 {
@@ -278,7 +311,8 @@ int state_writer_open(struct state_writer *writer, const char *dir,
 {
     int rv;
 
-    *writer = (struct state_writer){.size_max = map_size};
+    *writer = (struct state_writer){.size_max = mappable(map_size)};
+    writer->figures.size_max = writer->size_max;
     rv = open_files(writer, dir, error);
     if (rv != 0) {
         return rv;
@@ -305,7 +339,7 @@ int state_writer_open(struct state_writer *writer, const char *dir,
     }
     begin_generation(writer);
     state_writer_map(writer);
-    (void)state_writer_used_size(writer); /* for those who ask first */
+    state_writer_measure(writer); /* for those who ask first */
     return 0;
 }
 

@@ -42,6 +42,11 @@ static struct state_extent extent_of(uint64_t place, size_t size)
 
 /* --- Lists ---------------------------------------------------------------- */
 
+static size_t pages_of(const struct state_extents *extents)
+{
+    return extents->count > 0 ? extents->pages : 0;
+}
+
 /* Without memory the pages stay in use until the next start. */
 static void add(struct state_extents *extents, struct state_extent extent)
 {
@@ -56,6 +61,7 @@ static void add(struct state_extents *extents, struct state_extent extent)
         extents->items = items;
         extents->capacity = capacity;
     }
+    extents->pages = pages_of(extents) + extent.count;
     extents->items[extents->count++] = extent;
 }
 
@@ -109,6 +115,17 @@ void state_values_reuse(struct state_values *values)
     values->space.next = 0;
 }
 
+uint64_t state_values_used(const struct state_values *values)
+{
+    size_t unused = values->space.free_count + values->reserve.count +
+                    pages_of(&values->lost) + pages_of(&values->dropped) +
+                    pages_of(&values->idle);
+
+    return unused < values->file_pages
+               ? (uint64_t)(values->file_pages - unused) * STATE_VALUES_PAGE
+               : 0;
+}
+
 /* --- The file ------------------------------------------------------------- */
 
 int state_values_open(struct state_values *values, int fd)
@@ -155,13 +172,34 @@ static int error_of(int number)
                : ERR_IO;
 }
 
+/* Gives unused pages their space on the disk. Without fallocate(2), as on ext3
+ * and NFS before 4.2, it writes zeros. */
+static int allocate(int fd, struct state_extent extent)
+{
+    if (fallocate(fd, 0, (off_t)place_of(extent.first),
+                  (off_t)extent.count * STATE_VALUES_PAGE) == 0) {
+        return 0;
+    }
+    if (errno != EOPNOTSUPP && errno != ENOSYS && errno != EINVAL) {
+        return error_of(errno);
+    }
+    for (size_t page = extent.first; page < extent.first + extent.count;
+         page++) {
+        ssize_t written =
+            pwrite(fd, padding, sizeof(padding), (off_t)place_of(page));
+
+        if (written != (ssize_t)sizeof(padding)) {
+            return written < 0 ? error_of(errno) : ERR_NO_SPACE;
+        }
+    }
+    return 0;
+}
+
 int state_values_grow(struct state_values *values, size_t pages)
 {
     size_t size = values->file_pages + pages;
-    int status =
-        posix_fallocate(values->fd, (off_t)place_of(values->file_pages),
-                        (off_t)pages * STATE_VALUES_PAGE);
-    int rv = status == 0 ? 0 : error_of(status);
+    int rv =
+        allocate(values->fd, (struct state_extent){values->file_pages, pages});
 
     if (rv == 0) {
         rv = state_space_extend(&values->space, size);
@@ -264,9 +302,10 @@ void state_values_mark(struct state_values *values, uint64_t place, size_t size)
 
 /* --- The reserve ---------------------------------------------------------- */
 
-static bool change_reserve(const struct state_values *values, int mode)
+static bool punch_reserve(const struct state_values *values)
 {
-    return fallocate(values->fd, mode, (off_t)place_of(values->reserve.first),
+    return fallocate(values->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                     (off_t)place_of(values->reserve.first),
                      (off_t)values->reserve.count * STATE_VALUES_PAGE) == 0;
 }
 
@@ -276,7 +315,7 @@ bool state_values_yield(struct state_values *values)
         return false;
     }
     values->is_reserve_given = true;
-    return change_reserve(values, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE);
+    return punch_reserve(values);
 }
 
 void state_values_regain(struct state_values *values)
@@ -290,11 +329,10 @@ void state_values_regain(struct state_values *values)
         values->is_reserve_given = true;
     }
     if (values->is_reserve_given) {
-        values->is_reserve_given = !change_reserve(values, 0);
+        values->is_reserve_given = allocate(values->fd, values->reserve) != 0;
     }
     if (values->is_reserve_given) {
         /* A part may have been there. A failure only costs that room. */
-        (void)!change_reserve(values,
-                              FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE);
+        (void)!punch_reserve(values);
     }
 }

@@ -40,6 +40,7 @@ struct state_extents {
     struct state_extent *items; /* owned */
     size_t count;
     size_t capacity;
+    size_t pages; /* of all items, if there are any */
 };
 
 struct state_values {
@@ -70,6 +71,9 @@ static inline uint64_t state_values_size(const struct state_values *values)
 {
     return (uint64_t)values->file_pages * STATE_VALUES_PAGE;
 }
+
+/* Bytes of the file that hold values. */
+uint64_t state_values_used(const struct state_values *values);
 
 /* Enlarges the file. ERR_NO_SPACE, ERR_IO, ERR_NOMEM. */
 int state_values_grow(struct state_values *values, size_t pages) MUST_USE;

@@ -111,6 +111,9 @@ void state_writer_make_room(struct state_writer *writer,
  * Tells the figures. */
 uint64_t state_writer_used_size(struct state_writer *writer);
 
+/* Updates the bytes in use in `figures`, as of the last commit. */
+void state_writer_measure(struct state_writer *writer);
+
 /* Returns the current problem with the disk: 0, or the error of LMDB or of the
  * write-ahead log. */
 static inline int state_writer_trouble(const struct state_writer *writer)

@@ -245,6 +245,13 @@ int wal_recover(const struct wal_config *config, int dir_fd,
     wal_files_init(&recovery.files);
     rv = recover(&recovery, &segment);
     if (rv != 0) {
+        if (ret_error != NULL && ret_error->size == 0) {
+            buf_printf(ret_error, "%s: cannot open the log: %s; %s",
+                       config->dir, err_text(rv),
+                       rv == ERR_NO_SPACE
+                           ? "free some space on the disk"
+                           : "check the disk and the permissions");
+        }
         wal_files_close(&recovery.files);
         wal_recovery_close(&to);
         return rv;
