@@ -170,7 +170,7 @@ static int check_files(const struct settings *settings, struct buf *error)
     for (uint32_t i = 0; rv == 0 && i < settings->peer_cookie_count; i++) {
         rv = check_cookie(settings->peer_cookies[i].file, error);
     }
-    rv = rv != 0 ? rv : tls_open(settings, &tls, error);
+    rv = rv != 0 ? rv : tls_open_member(settings, &tls, error);
     rv = rv != 0 ? rv : monitoring_check(settings, tls, error);
     tls_free(tls);
     return rv;

@@ -197,21 +197,113 @@ static int check_dates(const struct tls *tls, const SSL_CTX *context,
     return ERR_BADARG;
 }
 
+static uint64_t expiry_s(const X509 *certificate)
+{
+    struct tm until = {0};
+    time_t seconds;
+
+    /* It was read when it was loaded. */
+    (void)ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until);
+    seconds = timegm(&until);
+    return seconds < 0 ? 0 : (uint64_t)seconds;
+}
+
+static int ignore_dates(int is_ok, X509_STORE_CTX *check)
+{
+    int reason = X509_STORE_CTX_get_error(check);
+
+    return is_ok || reason == X509_V_ERR_CERT_HAS_EXPIRED ||
+           reason == X509_V_ERR_CERT_NOT_YET_VALID;
+}
+
+/* Verifies our own certificate with our own authorities, without the dates.
+ * Returns X509_V_OK or the reason, and the earliest expiry in the chain. */
+static int verify_chain(SSL_CTX *context, uint64_t *ret_until_s)
+{
+    X509 *certificate = SSL_CTX_get0_certificate(context);
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    STACK_OF(X509) *sent = NULL;
+    int reason = X509_V_ERR_OUT_OF_MEM;
+
+    *ret_until_s = expiry_s(certificate);
+    (void)SSL_CTX_get0_chain_certs(context, &sent);
+    if (check != NULL &&
+        X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), certificate,
+                            sent) == 1 &&
+        X509_STORE_CTX_set_default(check, "ssl_server") == 1) {
+        /* With dates it prefers a valid authority to an expired namesake. */
+        X509_STORE_CTX_set_verify_cb(check, ignore_dates);
+        reason = X509_verify_cert(check) == 1 ? X509_V_OK
+                                              : X509_STORE_CTX_get_error(check);
+    }
+    for (int i = 0; reason == X509_V_OK &&
+                    i < sk_X509_num(X509_STORE_CTX_get0_chain(check));
+         i++) {
+        uint64_t until_s =
+            expiry_s(sk_X509_value(X509_STORE_CTX_get0_chain(check), i));
+
+        *ret_until_s = until_s < *ret_until_s ? until_s : *ret_until_s;
+    }
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return reason;
+}
+
+/* Refuses a certificate with which no peer would accept this member. */
+static int check_as_peer(const struct tls *tls, SSL_CTX *context,
+                         uint64_t *ret_until_s, struct buf *error)
+{
+    const struct tls_config *config = &tls->config;
+    int reason = verify_chain(context, ret_until_s);
+
+    if (config->member == NULL) {
+        return 0;
+    }
+    if (reason != X509_V_OK) {
+        buf_printf(error,
+                   "the certificate %s fails verification with the authorities "
+                   "in %s (%s); give a certificate of this cluster",
+                   config->cert_file, config->ca_file,
+                   X509_verify_cert_error_string(reason));
+        return ERR_BADARG;
+    }
+    if (config->verify_name &&
+        !tls_names_allow(SSL_CTX_get0_certificate(context),
+                         bytes_of_string(config->member))) {
+        buf_printf(error,
+                   "the certificate %s is not for %s; `quorate pki issue "
+                   "--role member %s` makes one",
+                   config->cert_file, config->member, config->member);
+        return ERR_BADARG;
+    }
+    if (tls->context != NULL && *ret_until_s < sys_wall_s()) {
+        buf_printf(
+            error,
+            "the authority of the certificate %s has expired; renew %s first",
+            config->cert_file, config->ca_file);
+        return ERR_BADARG;
+    }
+    return 0;
+}
+
 int tls_reload(struct tls *tls, struct buf *error)
 {
     SSL_CTX *context = NULL;
+    uint64_t until_s = 0;
     int rv = make_context(&tls->config, &context, error);
 
     if (rv != 0) {
         return rv;
     }
     rv = check_dates(tls, context, error);
+    rv = rv != 0 ? rv : check_as_peer(tls, context, &until_s, error);
     if (rv != 0) {
         SSL_CTX_free(context);
         return rv;
     }
     SSL_CTX_free(tls->context);
     tls->context = context;
+    tls->valid_until_s = until_s;
     tls->own_name_size = tls_names_own(SSL_CTX_get0_certificate(context),
                                        tls->own_name, sizeof(tls->own_name));
     return 0;
@@ -237,10 +329,11 @@ int tls_new(const struct tls_config *config, struct tls **ret_tls,
     return 0;
 }
 
-int tls_open(const struct settings *settings, struct tls **ret_tls,
-             struct buf *error)
+static int open_for(const char *member, const struct settings *settings,
+                    struct tls **ret_tls, struct buf *error)
 {
-    const struct tls_config config = {.cert_file = settings->tls_cert_file,
+    const struct tls_config config = {.member = member,
+                                      .cert_file = settings->tls_cert_file,
                                       .key_file = settings->tls_key_file,
                                       .ca_file = settings->tls_ca_file,
                                       .verify_name = settings->verify_name ==
@@ -255,6 +348,19 @@ int tls_open(const struct settings *settings, struct tls **ret_tls,
         *ret_tls = NULL;
     }
     return rv;
+}
+
+int tls_open(const struct settings *settings, struct tls **ret_tls,
+             struct buf *error)
+{
+    return open_for(NULL, settings, ret_tls, error);
+}
+
+int tls_open_member(const struct settings *settings, struct tls **ret_tls,
+                    struct buf *error)
+{
+    return open_for(settings->name[0] == '\0' ? NULL : settings->name, settings,
+                    ret_tls, error);
 }
 
 void tls_free(struct tls *tls)
@@ -272,12 +378,5 @@ struct bytes tls_own_name(const struct tls *tls)
 
 uint64_t tls_valid_until_s(const struct tls *tls)
 {
-    const X509 *certificate = SSL_CTX_get0_certificate(tls->context);
-    struct tm until = {0};
-    time_t seconds;
-
-    /* It was read when it was loaded. */
-    (void)ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until);
-    seconds = timegm(&until);
-    return seconds < 0 ? 0 : (uint64_t)seconds;
+    return tls->valid_until_s;
 }

@@ -27,6 +27,8 @@ struct tls_config {
     const char *key_file;  /* PEM; must not be open to others; idem */
     const char *ca_file;   /* PEM; idem */
     bool verify_name;      /* the peer's name must be in its certificate */
+    const char *member; /* a member's node name, whose own certificate is then
+                           verified as its peers would; or NULL; idem */
 };
 
 /* Reads the three files. ERR_NOT_FOUND, ERR_FORBIDDEN (others can read the
@@ -41,6 +43,10 @@ int tls_new(const struct tls_config *config, struct tls **ret_tls,
 int tls_open(const struct settings *settings, struct tls **ret_tls,
              struct buf *error) MUST_USE;
 
+/* As tls_open(), for the member that the settings name. */
+int tls_open_member(const struct settings *settings, struct tls **ret_tls,
+                    struct buf *error) MUST_USE;
+
 /* Reads the files again for later handshakes. Existing links are not affected.
  * After an error (as in tls_new()) the old files stay in use. */
 int tls_reload(struct tls *tls, struct buf *error) MUST_USE;
@@ -52,7 +58,7 @@ void tls_free(struct tls *tls);
  * reload; empty if there is none. */
 struct bytes tls_own_name(const struct tls *tls);
 
-/* Until when our own certificate is valid: Unix time, seconds. */
+/* The earliest expiry in our own certificate chain: Unix time, seconds. */
 uint64_t tls_valid_until_s(const struct tls *tls);
 
 #endif

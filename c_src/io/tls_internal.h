@@ -10,6 +10,7 @@
 
 struct tls {
     struct tls_config config;
+    uint64_t valid_until_s;
     SSL_CTX *context; /* owned; links have references */
     size_t own_name_size;
     char own_name[NODE_NAME_SIZE_MAX];

@@ -7,6 +7,7 @@
 #include "io/sys.h"
 #include "node/calls/handlers.h"
 #include "node/consensus/consensus.h"
+#include "node/secret_files.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
 
@@ -35,6 +36,7 @@ struct supervisor {
 
 /* State from the start of the member to its end. */
 struct lifecycle {
+    struct secret_files secret_files;
     uint64_t tick_due_ms;
     bool is_serving;   /* `ready` was logged */
     bool is_announced; /* announced to the supervisor */

@@ -141,6 +141,7 @@ static void housekeeping(struct node *node)
         node->lifecycle->tick_due_ms = node->now_ms + TICK_MS;
         parts_tick(node);
         supervisor_tick(node);
+        secret_files_tick(node, &node->lifecycle->secret_files);
     }
 }
 
@@ -188,8 +189,7 @@ static void on_signal(void *arg, int signum)
 
     log_line(LOG_INFO, "signal", "signal=%d", signum);
     if (signum == SIGHUP) {
-        links_reload_secrets(node);
-        monitoring_reload_token(node);
+        secret_files_reload(node);
         return;
     }
     if (signum == SIGTERM || signum == SIGINT) {

@@ -225,6 +225,16 @@ an_embedded_member(Config) ->
     ok = quorate_ct:call(Node, application, set_env, [[{quorate, [{tls, Tls} | Settings]}]]),
     {ok, _} = quorate_ct:call(Node, application, ensure_all_started, [quorate]),
     ?assertMatch(#{name := Own, workers := 1}, quorate_ct:call(Node, quorate, status, [])),
+    %% It reads a renewed certificate without a signal.
+    EndsSoon = fun() ->
+        #{findings := Findings} = quorate_ct:call(Node, quorate, node_health_check, []),
+        [] =/= [Finding || #{name := certificate_ends_soon} = Finding <- Findings]
+    end,
+    ?assertNot(EndsSoon()),
+    {0, _, _} = quorate_ct:run(Context, quorate,
+                               ["pki", "issue", "--dir", maps:get(pki, Context), "--role", "member",
+                                "--days", "1", "--force", atom_to_list(Own)], #{}),
+    true = quorate_ct:await(reloaded, EndsSoon, 30000),
     ok = quorate_ct:call(Node, application, stop, [quorate]),
     ok = quorate_ct:kill_node(Context, Node).
 

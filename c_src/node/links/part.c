@@ -51,7 +51,7 @@ int links_read_cookies(struct node *node, struct buf *error)
 
 int links_open_tls(struct node *node, struct buf *error)
 {
-    return tls_open(node->settings, &node->links->tls, error);
+    return tls_open_member(node->settings, &node->links->tls, error);
 }
 
 /* Reads new certificates for new links. Existing links stay. */

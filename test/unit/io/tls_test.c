@@ -138,6 +138,41 @@ static void a_certificate_that_is_over_changes_nothing(void **state)
     assert_ok(tls_reload(fixture->tls, &fixture->error));
 }
 
+static void a_member_is_verified_as_by_its_peers(void **state)
+{
+    static const struct {
+        const char *authority;
+        const char *node;
+        const char *why;
+    } rows[] = {{"theirs", "a@127.0.0.1", "fails verification"},
+                {"ours", "b@127.0.0.1", "is not for a@127.0.0.1"}};
+    struct fixture *fixture = (struct fixture *)*state;
+
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const struct certificates *all = &fixture->certificates;
+
+        fixture->config =
+            certificates_config(all, rows[i].authority, rows[i].node);
+        fixture->config.ca_file = certificates_path(all, "ours", "", "ca.pem");
+        fixture->config.member = "a@127.0.0.1";
+        fixture->tls->config = fixture->config;
+        buf_clear(&fixture->error);
+        assert_refused(fixture, rows[i].why);
+    }
+}
+
+/* The authority is valid for 20 days. */
+static void the_earliest_expiry_of_the_chain_counts(void **state)
+{
+    struct fixture *fixture = *state;
+
+    certificates_redate(&fixture->certificates, "a@127.0.0.1", -10,
+                        100L * 86400);
+    assert_ok(tls_reload(fixture->tls, &fixture->error));
+    assert_in_range(tls_valid_until_s(fixture->tls) - (uint64_t)time(NULL),
+                    19 * 86400, 20 * 86400);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -147,6 +182,8 @@ int main(void)
         TEST(an_encrypted_key_is_refused),
         TEST(the_end_of_its_certificate_is_known),
         TEST(a_certificate_that_is_over_changes_nothing),
+        TEST(a_member_is_verified_as_by_its_peers),
+        TEST(the_earliest_expiry_of_the_chain_counts),
     };
 #undef TEST
 
