@@ -8,7 +8,7 @@
 %% if the state equals that of the last checkpoint, and nothing was written since.
 -module(quorate_checkpoints).
 
--export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1, is_clean/1]).
+-export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
 -export([handle/4, request/4, cancel/2, follow/2]).
 -export([start_final/4, is_in_callback/1, final/2, take/2]).
 
@@ -68,13 +68,6 @@ is_automatic(#checkpoints{config = Config, epoch = Epoch}) ->
 -spec has_callback(checkpoints()) -> boolean().
 has_callback(#checkpoints{config = #{callback := {_, _}}}) -> true;
 has_callback(_) -> false.
-
-%% @doc Returns whether the last write of any kind is an acknowledged checkpoint.
--spec is_clean(checkpoints()) -> boolean().
-is_clean(#checkpoints{id = Id, epoch = Epoch, saved = {Mark, _}, saver = undefined}) ->
-    quorate_writer:mark(Id, Epoch) =:= Mark;
-is_clean(_) ->
-    false.
 
 %% @doc Handles a message to the sandbox's process. `Child' is undefined during a restart.
 -spec handle(term(), pid() | undefined, quorate_idleness:watch(), checkpoints()) ->
