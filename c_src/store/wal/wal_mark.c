@@ -43,6 +43,7 @@ int wal_mark_put(int dir_fd, uint64_t newest)
     char text[MARK_SIZE + 1];
     int fd = openat(dir_fd, WAL_MARK_NAME, O_WRONLY | O_CLOEXEC);
     bool is_new = fd < 0 && errno == ENOENT;
+    uint64_t marked = 0;
     int rv;
 
     if (is_new) {
@@ -54,6 +55,11 @@ int wal_mark_put(int dir_fd, uint64_t newest)
     }
     print(newest, text);
     rv = write_mark(fd, text);
+    /* A full btrfs refuses even to overwrite a small file. */
+    if (rv == ERR_NO_SPACE && wal_mark_get(dir_fd, &marked) == 0 &&
+        marked == newest) {
+        rv = fsync(fd) == 0 ? 0 : rv;
+    }
     (void)close(fd); /* it was flushed */
     if (rv == 0 && is_new && fsync(dir_fd) != 0) {
         rv = ERR_IO;
