@@ -361,6 +361,7 @@ check_wording() {
         FNR == 1 { flush(); file = FILENAME; text = ""; listed = 0 }
         /^\| avoid \|/ { listed = 1 }
         !/^\|/ { listed = 0 }
+        FILENAME ~ /\.erl$/ && !/^ *%/ { next }
         !listed { text = text " " tolower($0) }
         END { flush() }' README.md CHANGELOG.md "${pages[@]}" c_src/cli/command_table.h \
         c_src/config/setting_table.h $(files_in ex erl) \
