@@ -113,7 +113,7 @@ refuses 'folders of test: the documents do not have: test/sim' \
 
 export PARTS=proofs
 refuses 'proofs: the sources do not have: fencing_SUITE:frozen_walker' \
-    docs/guarantees.md 's/`fencing_SUITE:frozen_worker_is_killed`/`fencing_SUITE:frozen_walker`/'
+    docs/internals/evidence.md 's/`fencing_SUITE:frozen_worker_is_killed`/`fencing_SUITE:frozen_walker`/'
 refuses 'proofs: the sources do not have: state_SUITE:kill_nine_fifty' \
     test/erl/state_SUITE.erl 's/^kill_nine_fifty(/kill_ten_fifty(/'
 

@@ -342,7 +342,7 @@ check_wording() {
     local avoided
     while read -r lines page; do
         finding "$page: $lines lines; split it into pages of at most 300"
-    done < <(wc -l README.md "${pages[@]}" | awk '$1 > 340 && $2 != "total"')
+    done < <(wc -l README.md "${pages[@]}" | awk '$1 > 300 && $2 != "total"')
 
     avoided=$(table '| avoid |' | cut -f 1 | sed 's/, /\n/g')
     [ -n "$avoided" ] || finding "phrases to avoid: found none in the documents"

@@ -55,4 +55,38 @@ try removal_missed erl/cluster/quorate_merge_transfer.erl 's/Lasting -> maps:key
     going_over_SUITE removed_ones_stay_away
 try doubt_ignored erl/cluster/quorate_merge_call.erl 's/repeat(.busy., /repeat([busy, timeout], /' \
     going_over_SUITE a_late_copy_replaces_nothing
+
+# Writes and graceful stops. The random sequences of the property test have to find each of these.
+try number_after_reading erl/sandbox/quorate_checkpoints.erl \
+    's/write_after(Mark,/write_after(max(Mark, quorate_writer:mark(Id, Epoch)),/' \
+    worker_property_SUITE paused_checkpoints
+try saver_outlives_the_move erl/sandbox/quorate_checkpoints.erl \
+    '/^cancel(Watch, #checkpoints{saver = {/,/DOWN/{/exit(Pid, kill)/d;/DOWN/d}' \
+    worker_property_SUITE paused_checkpoints
+try compared_with_the_last_checkpoint erl/sandbox/quorate_checkpoints.erl \
+    's/{quorate_writer:mark(Id, Epoch), Digest} =:= Saved/(catch element(2, Saved)) =:= Digest/' \
+    worker_property_SUITE servers
+try manual_is_automatic erl/base/quorate_spec.erl \
+    's/^    {ok, manual};/    checkpoint(#{checkpoint => #{}});/' \
+    worker_property_SUITE servers
+try failed_call_deletes erl/base/quorate_spec.erl \
+    's/{shutdown, Why}) -> is_failed_call(Why)/{shutdown, _}) -> is_failed_call(no)/' \
+    worker_property_SUITE servers
+try agent_omitted erl/sandbox/quorate_process_kind.erl \
+    's/_ -> by_stack(Pid, ?SAMPLES)/_ -> min(plain, by_stack(Pid, ?SAMPLES))/' \
+    worker_property_SUITE trees
+try tree_not_suspended erl/sandbox/quorate_handover.erl \
+    's/Tree <- Trees, Pid/{server, _} = Tree <- Trees, Pid/' \
+    worker_property_SUITE trees
+try deferred_reply_ignored erl/sandbox/quorate_callers.erl 's/-> Own =\/= Leader;/-> Own =:= Leader;/' \
+    worker_property_SUITE servers
+try little_time_to_stop erl/agent/quorate_agent_leaving.erl \
+    's/Until - ?TERMINATE_MS/min(Until, erlang:monotonic_time(millisecond) + 1000)/' \
+    worker_property_SUITE long_calls
+try callee_stops_first erl/agent/quorate_agent_leaving.erl \
+    's/quorate_node_drain:start_link(Boxes, [^)]*)/spawn_link(fun() -> Boxes end)/' \
+    worker_property_SUITE stopping_nodes
+try majority_ends_unsaved erl/agent/quorate_agent_surveys.erl \
+    's/quorate_hold:ask(Boxes,/quorate_hold:ask([],/' \
+    worker_property_SUITE ending_majority
 conclude
