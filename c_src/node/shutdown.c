@@ -91,6 +91,13 @@ void shutdown_begin(struct node *node, bool is_orphan)
 
 /* --- Who needs this member ------------------------------------------------ */
 
+/* Returns whether states can be written now, but not without this member. */
+static bool ends_writes(const struct node *node, const struct homes_held *held)
+{
+    return membership_has_majority(node) &&
+           (!membership_has_staying_majority(node) || held->needed > 0);
+}
+
 /* Returns whether a stopping worker has last checkpoints to write, which need a
  * majority that may end with this member. */
 static bool is_needed_by_workers(const struct node *node,
@@ -99,8 +106,7 @@ static bool is_needed_by_workers(const struct node *node,
     const struct worker *worker;
     size_t position = 0;
 
-    if ((membership_has_staying_majority(node) && held->needed == 0) ||
-        !membership_has_majority(node)) {
+    if (!ends_writes(node, held)) {
         return false;
     }
     while ((worker = map_next(&node->machine.registry.workers, &position)) !=
@@ -261,7 +267,11 @@ void shutdown_turn(struct node *node)
         struct remains remains = find_remains(node);
 
         follow_progress(node, &remains);
-        if (may_exit && !is_to_wait(node, &remains)) {
+        /* Workers that keep running take final checkpoints last, since their
+         * sandboxes are suspended from then on. */
+        if (may_exit && !is_to_wait(node, &remains) &&
+            (!ends_writes(node, &remains.held) ||
+             workers_have_saved(node, stopping->deadline_ms))) {
             report(node, &remains);
             stopping->due_ms = node->now_ms + LAST_STEPS_MS;
         }

@@ -17,9 +17,13 @@
 %% @doc Begins to hand over all sandboxes, unless that has begun.
 -spec hand_over(#state{}) -> #state{}.
 hand_over(#state{leave_until = undefined} = State) ->
-    Until = erlang:monotonic_time(millisecond) + ?HANDOVER_MS,
+    Ms = case quorate_leaving:is_announced() of
+             true -> max(2 * ?TERMINATE_MS, min(?HANDOVER_MS, quorate_leaving:left_ms()));
+             false -> ?HANDOVER_MS
+         end,
+    Until = erlang:monotonic_time(millisecond) + Ms,
     State1 = State#state{leave_until = Until,
-                         leave_timer = erlang:send_after(?HANDOVER_MS, self(), leave_overdue)},
+                         leave_timer = erlang:send_after(Ms, self(), leave_overdue)},
     case boxes(State1) of
         [] -> accept_none(State1);
         Boxes -> State1#state{drain = quorate_node_drain:start_link(Boxes, Until - ?TERMINATE_MS)}

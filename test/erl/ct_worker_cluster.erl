@@ -23,7 +23,8 @@ run(Form, Interval, Steps, Config) ->
     Workers = [Node || #{node := Node} <- the(workers, Config)],
     Runner = quorate_ct:on(the(driver, Config), fun() ->
         spawn(fun() ->
-            Cluster = #{workers => Workers, member => fun(Root) -> yield({member, Root}) end},
+            Restart = fun(Root) -> ok = yield({member, Root}), yield(restarted) end,
+            Cluster = #{workers => Workers, member => Restart},
             yield({done, catch ct_worker_model:run(Form, Interval, Steps, Cluster)})
         end)
     end),
@@ -38,6 +39,8 @@ serve(Runner, Config) ->
     case quorate_ct:call(Driver, erlang, apply, [Next, []], infinity) of
         {done, Result} ->
             Result;
+        restarted ->
+            serve(Runner, Config);
         {member, Root} ->
             Context = the(context, Config),
             0 = quorate_ct:stop_member(Context, the(member, Config), "TERM"),

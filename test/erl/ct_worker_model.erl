@@ -190,9 +190,15 @@ await_worker(Worker) ->
                                            N =:= Worker] andalso {true, ok}
     end).
 
+%% A member that has just restarted may not have a majority yet.
 root(#model{id = Id}) ->
-    {ok, #{pid := Pid}} = quorate:await_sandbox(Id, #{timeout => ?WAIT_MS}),
-    Pid.
+    quorate_ct:await({runs, Id}, fun() ->
+        case quorate:await_sandbox(Id, #{timeout => ?WAIT_MS}) of
+            {ok, #{pid := Pid}} -> {true, Pid};
+            {error, Reason} when Reason =:= no_member; Reason =:= no_quorum -> false;
+            {error, Reason} -> error(Reason)
+        end
+    end, ?WAIT_MS).
 
 front(Model) -> ct_ledger:front(root(Model)).
 

@@ -16,7 +16,7 @@ all() ->
     [checkpoint_never_overwrites_a_write, late_checkpoint_never_overwrites_the_final_one,
      checkpoint_is_compared_with_the_last_write, manual_keeps_its_format, failed_call_is_a_crash,
      tree_keeps_answered_calls, callback_keeps_answered_calls, deferred_reply_is_awaited,
-     long_call_at_a_stop, call_between_sandboxes_of_the_last_node,
+     long_call_at_a_stop, call_between_sandboxes_of_the_last_node, majority_ends,
      waiting_caller_keeps_it_awake, deletion_is_logged, terminate_may_call_a_sibling,
      failed_move_resumes_the_tree, write_from_another_node, deleted_state_is_saved_again,
      checkpoints_on_request, problems_are_findings, registry_conflicts_are_resolved,

@@ -12,7 +12,7 @@ suite() ->
     [{timetrap, {minutes, 10}}].
 
 all() ->
-    [servers, paused_checkpoints, trees, stopping_nodes, long_calls].
+    [servers, paused_checkpoints, trees, stopping_nodes, long_calls, ending_majority].
 
 init_per_suite(Config) ->
     ct_worker_cluster:start(property, Config).
