@@ -54,6 +54,26 @@ defmodule Quorate.Eventually do
   end
 end
 
+defmodule Quorate.UnfinishedModules do
+  @moduledoc false
+  # If the process that runs a test module crashes, ExUnit omits its tests and reports no failure.
+  use GenServer
+
+  @impl true
+  def init(_options), do: {:ok, []}
+
+  @impl true
+  def handle_cast({:module_started, module}, open), do: {:noreply, [module.name | open]}
+  def handle_cast({:module_finished, module}, open), do: {:noreply, open -- [module.name]}
+
+  def handle_cast({:suite_finished, _times}, [_ | _] = open) do
+    IO.puts(:stderr, "test modules that did not finish: #{inspect(open)}")
+    System.halt(1)
+  end
+
+  def handle_cast(_event, open), do: {:noreply, open}
+end
+
 # `mix test` may have started the application already, on a node that has a name.
 :ok = Application.stop(:quorate) |> then(fn _ -> :ok end)
 
@@ -77,4 +97,4 @@ ExUnit.after_suite(fn _ ->
   File.rm_rf!(data_dir)
 end)
 
-ExUnit.start()
+ExUnit.start(formatters: [ExUnit.CLIFormatter, Quorate.UnfinishedModules])
