@@ -98,7 +98,12 @@ begin_again(#state{returns = Returns, leave_timer = Timer, lease = Lease} = Stat
                {lease_lost, #{incarnation => quorate_lease:incarnation(Lease)}},
                State#state{returns = [], leave_until = undefined, leave_timer = undefined}),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Returns),
-    quorate_agent_reports:serve(quorate_boot:serves(), State1).
+    Serves = case {quorate_boot:serves(), State1#state.boot} of
+                 {none, _} -> none;
+                 {_, undefined} -> all;
+                 _ -> own % until that process reports the end of the boot
+             end,
+    quorate_agent_reports:serve(Serves, State1).
 
 let_go(#state{leavers = Leavers} = State) ->
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Leavers),

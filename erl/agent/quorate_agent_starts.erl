@@ -38,6 +38,7 @@ has_booted(#state{serves = own, held = Held} = State) ->
                 "waiting", [map_size(Held)]),
     release_held(quorate_agent_reports:serve(all, State));
 has_booted(State) ->
+    ok = quorate_node_table:put_booting(false),
     State.
 
 %% @doc Carries out the orders that have waited, if nothing holds them any more.

@@ -18,8 +18,9 @@ suite() ->
 
 all() ->
     [an_empty_node_joins_the_data_and_leaves_no_record, the_older_wins_unless_it_never_saved,
+     an_older_runner_is_not_the_target,
      a_failing_merge_is_critical_and_a_big_one_completes, an_empty_node_waits_for_peers,
-     three_hundred_nodes_join].
+     a_boot_ends_after_a_merge, three_hundred_nodes_join].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(joining)} | Config].
@@ -63,6 +64,16 @@ the_older_wins_unless_it_never_saved(Config) ->
     true = await(Wanted, fun() ->
         [catch state_and_copies(Old, Id) || {Id, _, _} <- Counts] =:= Wanted
     end).
+
+an_older_runner_is_not_the_target(Config) ->
+    Runner = ct_nodes:start(?config(context, Config), "ra", [{vote, false}]),
+    Server = start(Config, "rb"),
+    Boxes = [create(Node, Name) || #{name := Name} = Node <- [Runner, Server]],
+    #{cluster := Cluster} = look(Server),
+    ok = connect([Runner, Server]),
+    _ = await_one([Runner, Server]),
+    ?assertMatch(#{cluster := Cluster}, look(Server)),
+    [kept(Server, Box) || Box <- Boxes].
 
 %% 3 MiB of specifications.
 a_failing_merge_is_critical_and_a_big_one_completes(Config) ->
@@ -109,6 +120,22 @@ an_empty_node_waits_for_peers(Config) ->
     ok = call(First, application, stop, [quorate]),
     ok = call(First, application, start, [quorate]),
     ?assert(is_integer(call(First, quorate_node_table, cluster, []))).
+
+%% The node gives its lease back, as in a merge, after its last application has started and before
+%% the agent has heard of that. A node that counts as booting is never ready.
+a_boot_ends_after_a_merge(Config) ->
+    Node = ct_nodes:boot(?config(context, Config), "ba"),
+    ok = quorate_ct:on(Node, fun() ->
+        ok = application:load({application, shop, [{applications, [quorate]}]}),
+        {ok, _} = application:ensure_all_started(quorate),
+        Watchers = [Pid || Pid <- processes(),
+                           {quorate_boot, watch, _} <- [proc_lib:initial_call(Pid)]],
+        [true = erlang:suspend_process(Pid) || Pid <- Watchers],
+        ok = application:start(shop),
+        gen_server:call(quorate_agent, hand_back, ?WAIT_MS)
+    end),
+    true = await(booted, fun() -> not call(Node, quorate_node_table, is_booting, []) end),
+    kept(Node, create(Node, box)).
 
 three_hundred_nodes_join() ->
     [{timetrap, {minutes, 9}}].

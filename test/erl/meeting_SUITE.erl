@@ -359,6 +359,7 @@ a_state_goes_over_twice(Config) ->
     [Last, Next, First] = in_order([start(Config, Name) || Name <- ["pia", "rolf", "sven"]]),
     ok = quorate_ct:call(Next, application, stop, [quorate]),
     ok = quorate_ct:call(Next, application, set_env, [quorate, capacity, #{sandboxes => 0}]),
+    ok = quorate_ct:call(Next, application, set_env, [quorate, vote, true]),
     {ok, _} = quorate_ct:call(Next, application, ensure_all_started, [quorate]),
     Box = create(First, box),
     #{cluster := Cluster} = look(First),

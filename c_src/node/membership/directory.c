@@ -74,8 +74,13 @@ static int adopt_entry(struct node *node, const struct directory_entry *entry)
     struct member *member = members_by_id(&node->members, entry->id);
 
     if (member == NULL) {
+        struct link *link = links_find(node, bytes_of_string(entry->name));
         int rv = members_add(&node->members, entry, NULL);
 
+        if (rv == 0 && link != NULL) {
+            /* The link lost its role if a former member had this name. */
+            links_set_role(node, link);
+        }
         /* This member was replaced, and still has the name or the place. */
         return rv == ERR_EXISTS || rv == ERR_LIMIT ? 0 : rv;
     }

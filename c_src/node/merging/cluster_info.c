@@ -10,7 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { INFO_KEYS = 23 };
+enum { INFO_KEYS = 24 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -127,6 +127,8 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_atom(result, "has_data");
     etf_put_bool(result,
                  node->machine.registry.sandboxes.count > 0 || !node->is_ready);
+    etf_put_atom(result, "may_vote");
+    etf_put_bool(result, node->settings->vote);
     etf_put_atom(result, "born");
     etf_put_u64(result, node->machine.first_epoch);
     etf_put_atom(result, "members");

@@ -59,6 +59,28 @@ static void who_is_not_in_order_is_told_why(void **state)
     assert_null(member_of(f, "x@127.0.0.1"));
 }
 
+/* The successor itself brings the directory that has it in place of the former
+ * member of its name. */
+static void a_name_passes_on_over_its_own_link(void **state)
+{
+    struct fixture *f = *state;
+    struct descriptor successor = puppet_descriptor(f, SECOND);
+    struct bytes name = bytes_of_string(SECOND);
+    struct directory_entry entry;
+
+    assert_true(directory_drop(&successor.directory, successor.id));
+    successor.id = members_id_of_added(name, ++successor.instance);
+    assert_ok(directory_entry_init(&entry, successor.id, successor.instance,
+                                   name, bytes_of(NULL, 0)));
+    assert_ok(directory_put(&successor.directory, &entry));
+    members_entry(f->node->self, &entry);
+    assert_ok(directory_put(&successor.directory, &entry));
+    successor.directory.index = 100;
+    assert_string_equal(greet(f, SECOND, &successor), "welcome");
+    assert_true(member_of(f, SECOND)->id == successor.id);
+    assert_int_equal(links_find(f->node, name)->role, ROLE_MEMBER);
+}
+
 static void tell_version(struct remote *remote, uint32_t known)
 {
     const struct version_message message = {
@@ -201,6 +223,7 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, puppet_set_up, fixture_close)
     const struct CMUnitTest tests[] = {
         TEST(who_is_not_in_order_is_told_why),
+        TEST(a_name_passes_on_over_its_own_link),
         TEST(a_directory_of_yesterday_is_let_in_no_more),
         TEST(who_may_know_the_version_has_time_to_say_so),
         TEST(a_greeting_is_of_who_sends_it),
