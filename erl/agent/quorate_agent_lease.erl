@@ -151,7 +151,7 @@ effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
     ok = quorate_name_cache:attached(quorate_lease:id(State#state.lease)),
-    logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
+    Member =:= local orelse logger:info("quorate: attached to ~ts", [Member], progress(Waiting)),
     quorate_agent_reports:offer(quorate_agent_reports:tell_serves(State#state{waiting = []}));
 effect({members, Member, Members}, State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),

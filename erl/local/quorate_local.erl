@@ -127,7 +127,7 @@ serves(#state{attachment = #{pid := Agent, serves := Serves}, sandboxes = Sandbo
 
 check_peer(Node) ->
     spawn(fun() ->
-                  case catch erpc:call(Node, erlang, whereis, [quorate_agent], ?ASK_MS) of
+                  try erpc:call(Node, erlang, whereis, [quorate_agent], ?ASK_MS) of
                       Agent when is_pid(Agent) ->
                           logger:error("quorate: this node is in local mode, and is connected to "
                                        "~ts, which runs Quorate too. They share no sandboxes or "
@@ -136,6 +136,8 @@ check_peer(Node) ->
                                        "without member => local", [Node]);
                       _ ->
                           ok
+                  catch
+                      _:_ -> ok % It has gone, or is no Erlang node.
                   end
           end).
 

@@ -19,7 +19,7 @@
 %% '''
 -module(quorate_lookup).
 
--export([set/1, is_in_memory/0, name/1, receiver/1, own_sandbox/1]).
+-export([set/1, is_in_memory/0, name/1, receiver/1, own_sandbox/1, own_child/1]).
 
 -export_type([where/0]).
 
@@ -55,10 +55,19 @@ receiver(Name) ->
 -spec own_sandbox(quorate:any_id()) -> pid() | undefined.
 own_sandbox(Id) ->
     %% A call may come right after the end of the child, and is to wait for the next one.
+    Pid = own_child(Id),
+    case is_pid(Pid) andalso is_process_alive(Pid) of
+        true -> Pid;
+        false -> undefined
+    end.
+
+%% @doc As {@link own_sandbox/1}, but the process may have exited. Checking that costs as much as a
+%% call.
+-spec own_child(quorate:any_id()) -> pid() | undefined.
+own_child(Id) ->
     case is_in_memory() andalso quorate_node_table:child(Id) of
         {ok, Pid, Mode} ->
-            case is_process_alive(Pid)
-                andalso (Mode =:= available orelse quorate_lease_end:is_ahead()) of
+            case Mode =:= available orelse quorate_lease_end:is_ahead() of
                 true -> Pid;
                 false -> undefined
             end;

@@ -142,7 +142,22 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
             end
     end;
 send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
-    quorate:call(Id, {?REQUEST, Body, Meta}, Ms).
+    Request = {?REQUEST, Body, Meta},
+    case quorate_lookup:own_child(Id) of
+        undefined -> quorate:call(Id, Request, Ms);
+        Pid -> send_here(Pid, Id, Request, Ms)
+    end.
+
+%% Needs none of the precautions of quorate:call/3: a server's exit reason tells whether the
+%% request has run.
+send_here(Pid, Id, Request, Ms) ->
+    try
+        {ok, gen_server:call(Pid, Request, Ms)}
+    catch
+        exit:{noproc, _} -> quorate:call(Id, Request, Ms);
+        exit:{timeout, _} -> {error, timeout};
+        exit:{Reason, _} -> {error, {ended, quorate_reason:short(Reason)}}
+    end.
 
 %% Without a timeout a local call needs no process.
 timeout_for(Node, _) when Node =:= node() -> infinity;
