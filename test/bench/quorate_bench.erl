@@ -27,6 +27,9 @@ only("owners", State) ->
 only("peers", State) ->
     progress("starting Quorate, ra, etcd and Mnesia"),
     bench_peers:measure(State);
+only("servers", State) ->
+    progress("starting Quorate, ra and Mnesia"),
+    bench_peers:measure_servers(State);
 only("mass", State) ->
     bench_takeover:measure(State);
 only("crowd", State) ->

@@ -275,7 +275,7 @@ check(#{work := Work, record := Record} = Context, Times) ->
     MendedUs = test_sink:now_us(),
     receive after 3000 -> ok end,
     #{ids := Ids, accepted := Accepted} = Sink = chaos_check:sink(Record),
-    Rows = case call(Context, ask, [quorate, sandboxes, []]) of
+    Rows = case call(Context, sandboxes, []) of
                List when is_list(List) -> List;
                _ -> []
            end,
@@ -290,6 +290,10 @@ check(#{work := Work, record := Record} = Context, Times) ->
     chaos_log:say("~b calls; the slowest of each, in ms: ~0p", [Count, words(Worst)]),
     chaos_log:say("answers: ~0p", [words(lists:sublist(Results, 25))]),
     chaos_log:say("~b sandboxes in the end, ~b in all", [length(Rows), map_size(Ids)]),
+    ok = chaos_server:check(Work, fun(Keys) ->
+        peer:call(maps:get(client, Context), erpc, call,
+                  [chaos_api:worker(1), chaos_server, items, [Keys]], ?CALL_MS)
+    end),
     Left = lists:append([chaos_host:left(H) || H <- chaos_plan:hosts()]),
     _ = Left =:= [] orelse chaos_log:violation("processes left behind: ~0p", [Left]),
     ok = verify(Context).

@@ -5,7 +5,7 @@
 
 -export([members/0, member/1, workers/0, worker/1, address/1, nodes_text/0]).
 -export([generation/1, put_generation/2, generations_max/0]).
--export([statuses/0, leader/0, ask/3, on_workers/3, on_workers/4, picture/0]).
+-export([statuses/0, leader/0, ask/3, on_workers/3, on_workers/4, picture/0, sandboxes/0]).
 
 -define(ASK_MS, 1500).
 -define(WORKER_PORT, 4370).
@@ -101,8 +101,18 @@ on_workers(M, F, A, TimeoutMs) ->
 picture() ->
     #{statuses => statuses(),
       workers => ask(quorate, workers, []),
-      sandboxes => ask(quorate, sandboxes, []),
+      sandboxes => sandboxes(),
       local => on_workers(chaos_worker, local, [])}.
+
+%% Without the servers, which sleep and wake all the time.
+-spec sandboxes() -> [quorate:sandbox()] | term().
+sandboxes() ->
+    case ask(quorate, sandboxes, []) of
+        Rows when is_list(Rows) ->
+            [Row || #{id := Id} = Row <- Rows, not chaos_server:is_server(Id)];
+        Error ->
+            Error
+    end.
 
 %% All at once.
 each(Nodes, Fun) ->

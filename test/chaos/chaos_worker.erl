@@ -34,7 +34,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
     Clients = [spawn_link(fun() -> client(list_to_integer(Host), N, Sink) end) || N <- [1, 2]],
     ok = chaos_ledger:start_callers(),
     true = register(?MODULE, self()),
-    rest(Clients).
+    rest([spawn_link(chaos_server, client, [Host]) | Clients]).
 
 rest(Clients) ->
     receive
@@ -93,7 +93,8 @@ is_free(Id) ->
 %% What runs here: asked for in the end.
 -spec local() -> [{binary(), pos_integer()}].
 local() ->
-    [{Id, Epoch} || #{id := Id, epoch := Epoch} <- quorate_node_table:list()].
+    [{Id, Epoch} || #{id := Id, epoch := Epoch} <- quorate_node_table:list(),
+                    not chaos_server:is_server(Id)].
 
 %% The record
 

@@ -43,7 +43,8 @@ story(State) ->
     show_table(Owned),
     Log0 = await_counting(new_log(), 3),
     say("~n== 3. kill -9 of one Erlang node", []),
-    [{Victim, VictimPid} | _] = Workers,
+    [{Victim, VictimPid}, {Survivor, _} | _] = Workers,
+    Shopper = demo_cart:start(Victim, Survivor),
     Lost = [Id || #{id := Id, worker := W} <- Owned, W =:= Victim],
     Log1 = drain(Log0),
     T1 = erlang:monotonic_time(millisecond),
@@ -52,6 +53,7 @@ story(State) ->
     Owned1 = await_running(Members, ?SANDBOXES, [Victim]),
     T2 = erlang:monotonic_time(millisecond),
     say("   all of them run elsewhere after ~b ms", [T2 - T1]),
+    demo_cart:finish(Shopper),
     show_table(Owned1),
     Log2 = await_counting(Log1, 3),
     say("~n== 4. kill -9 of the leading member", []),
@@ -180,7 +182,7 @@ collect({Pid, Ref}) ->
 %% All of them run, none of them on a node that is gone.
 await_running(Members, Count, Gone) ->
     Check = fun() ->
-        case ask(Members, quorate, sandboxes, []) of
+        case ask(Members, quorate, sandboxes, [#{prefix => <<"user-">>}]) of
             List when is_list(List) ->
                 Running = [
                     S

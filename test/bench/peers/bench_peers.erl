@@ -3,7 +3,7 @@
 %% clusters are all there at once and work in turn, in each round.
 -module(bench_peers).
 
--export([measure/1]).
+-export([measure/1, measure_servers/1]).
 %% Run on the nodes.
 -export([start_here/1, call_name/1, echo/0, quorate_register/1, quorate_read/1, quorate_store/1]).
 -export([remember/1]).
@@ -14,7 +14,26 @@
 -define(CALL_MS, 20000).
 
 -spec measure(map()) -> ok.
-measure(#{work := Work} = State) ->
+measure(State) ->
+    {Members, Names, Started} = start(State),
+    {Ports, Etcd} = bench_etcd:start(State),
+    Products = Started#{etcd => maps:get(ra, Started) ++ Etcd},
+    ok = names(Names),
+    Sandboxes = sandboxes(Names),
+    registrations(State, Products, Names, Ports),
+    [reads(Where, Products, Node, Ports)
+     || {Where, Node} <- [{"node of the leaders", hd(Names)}, {"another node", lists:last(Names)}]],
+    [states(Size, Products, Names, Ports, Sandboxes, Members) || Size <- [4096, 65536]],
+    ok = servers(Products, Names),
+    remembered(Names).
+
+-spec measure_servers(map()) -> ok.
+measure_servers(State) ->
+    {_, Names, Products} = start(State),
+    servers(Products, Names).
+
+%% Returns the members, the nodes, and the operating-system processes of each product.
+start(#{work := Work} = State) ->
     Members = test_cluster:start_members(State, ["q1", "q2", "q3"]),
     Nodes = [start_node(State, I, Member) || {I, {Member, _}} <- lists:enumerate(Members)],
     Names = [Node || {Node, _} <- Nodes],
@@ -26,21 +45,10 @@ measure(#{work := Work} = State) ->
     ok = lead_from(hd(Names), element(1, hd(Members))),
     ok = bench_server:mnesia_start(Names, Work),
     ok = bench_ra:start(Names, Work),
-    {Ports, Etcd} = bench_etcd:start(State),
     Pids = [Pid || {_, Pid} <- Nodes],
-    ok = names(Names),
-    Sandboxes = sandboxes(Names),
-    Products = #{
-        quorate => Pids ++ [Pid || {_, Pid} <- Members],
-        ra => Pids,
-        mnesia => Pids,
-        etcd => Pids ++ Etcd
-    },
-    registrations(State, Products, Names, Ports),
-    [reads(Where, Products, Node, Ports)
-     || {Where, Node} <- [{"node of the leaders", hd(Names)}, {"another node", lists:last(Names)}]],
-    [states(Size, Products, Names, Ports, Sandboxes, Members) || Size <- [4096, 65536]],
-    remembered(Names).
+    Quorate = Pids ++ [Pid || {_, Pid} <- Members],
+    {Members, Names, #{quorate => Quorate, by_hand => Quorate, ra => Pids, mnesia => Pids,
+                       mnesia_fsync => Pids}}.
 
 start_node(State, I, Member) ->
     Existing = io_lib:format("~0p", [{existing, [Member]}]),
@@ -267,6 +275,16 @@ written(Members) ->
      || {_, Pid} <- Members
     ]).
 
+%% --- Servers ------------------------------------------------------------------------------
+
+servers(Products, [First | _] = Nodes) ->
+    ok = bench_servers:start(Nodes),
+    table("writes to one server, 32 callers",
+          rounds(32, Products, [First], fun(_) -> bench_servers:one_key() end)),
+    table("writes to 1,000 servers, 66 callers",
+          rounds(66, Products, Nodes, fun(_) -> bench_servers:many_keys() end)),
+    bench_servers:reads(First).
+
 %% --- Rounds -------------------------------------------------------------------------------
 
 %% [#{Product => Result}], one for each round.
@@ -306,7 +324,8 @@ table(Title, Rounds) ->
                 float(Median(cpu)), times(Product, Rounds)
             ])
         end
-     || Product <- [quorate, ra, etcd, mnesia], is_map_key(Product, hd(Rounds))
+     || Product <- [quorate, by_hand, ra, etcd, mnesia, mnesia_fsync],
+        is_map_key(Product, hd(Rounds))
     ],
     ok.
 

@@ -1,0 +1,117 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The workload of servers. A client on each worker appends unique items to a few shared servers,
+%% reads them and crashes them. Its record, `servers' and the number of the host, has one term a
+%% line, since the node may be killed at any time:
+%%
+%%   {sent, Key, Item}              before a call that appends
+%%   {at, Key, Item, Position}      a reply, of an append or a read, said that the item is there
+%%   {absent, Key, Item}            the append failed, and its error said that it had no effect
+%%   {failed, Key, Reason}          any error
+-module(chaos_server).
+-behaviour(quorate_server).
+
+-export([client/1, is_server/1, check/2, items/1]).
+-export([options/0, init/1, handle_call/3]).
+
+-define(CALL_EVERY_MS, 40).
+%% New keys at this interval keep the states small in long runs.
+-define(KEYS_MS, 30000).
+-define(TIMEOUT_MS, 10000).
+
+options() -> #{name => "chaos-server", sleep_after => 500}.
+
+init(_) -> {ok, []}.
+
+handle_call({append, Item}, _, Items) -> {reply, {Item, length(Items) + 1}, [Item | Items]};
+handle_call(last, _, []) -> {reply, none, []};
+handle_call(last, _, [Item | _] = Items) -> {reply, {Item, length(Items)}, Items};
+handle_call(items, _, Items) -> {reply, lists:reverse(Items), Items};
+handle_call(crash, _, _) -> exit(self(), kill), receive after infinity -> ok end.
+
+-spec is_server(binary()) -> boolean().
+is_server(Id) -> string:prefix(Id, "chaos-server/") =/= nomatch.
+
+%% Runs on a worker until it gets `quiet'.
+-spec client(string()) -> ok.
+client(Host) ->
+    Path = filename:join(filename:dirname(os:getenv("CHAOS_CALLS")), "servers" ++ Host),
+    {ok, File} = file:open(Path, [append, raw]),
+    client(File, {list_to_integer(Host), quorate_os:clock()}, 1).
+
+client(File, Run, N) ->
+    receive
+        quiet -> file:close(File)
+    after rand:uniform(2 * ?CALL_EVERY_MS) ->
+        ok = step(rand:uniform(200), key(), {Run, N}, File),
+        client(File, Run, N + 1)
+    end.
+
+%% Two busy keys, and some that are called so rarely that they sleep in between.
+key() ->
+    Number = case rand:uniform(10) of
+                 1 -> 2 + rand:uniform(6);
+                 _ -> rand:uniform(2)
+             end,
+    10 * (quorate_os:clock() div ?KEYS_MS) + Number.
+
+step(1, Key, _, _) ->
+    {error, _} = call(Key, crash, #{}),
+    ok;
+step(Dice, Key, _, File) when Dice =< 40 ->
+    note(call(Key, last, #{}), Key, File);
+step(Dice, Key, Item, File) ->
+    ok = write(File, {sent, Key, Item}),
+    Result = call(Key, {append, Item}, #{request_id => Dice > 80}),
+    _ = case Result of
+            {error, Reason} -> quorate_server:outcome(Reason) =:= no_effect
+                                   andalso write(File, {absent, Key, Item});
+            {ok, {Item, _}} -> ok
+        end,
+    note(Result, Key, File).
+
+call(Key, Request, Options) ->
+    quorate_server:call({?MODULE, Key}, Request, Options#{timeout => ?TIMEOUT_MS}).
+
+note({ok, none}, _, _) -> ok;
+note({ok, {Item, Position}}, Key, File) -> write(File, {at, Key, Item, Position});
+note({error, Reason}, Key, File) when is_tuple(Reason) ->
+    note({error, element(1, Reason)}, Key, File);
+note({error, Reason}, Key, File) -> write(File, {failed, Key, Reason}).
+
+write(File, Term) -> file:write(File, io_lib:format("~w.~n", [Term])).
+
+%% Runs on a worker, at the end.
+-spec items([integer()]) -> [{integer(), {ok, [term()]} | {error, term()}}].
+items(Keys) -> [{Key, call(Key, items, #{request_id => true})} || Key <- Keys].
+
+%% Compares the records with the final states, which `Items' returns for a list of keys.
+-spec check(file:filename(), fun(([integer()]) -> [{integer(), term()}])) -> ok.
+check(Work, Items) ->
+    Lines = lists:append([element(2, {ok, _} = file:consult(Path))
+                          || Path <- filelib:wildcard(filename:join(Work, "servers*"))]),
+    ByKey = maps:groups_from_list(fun(Line) -> element(2, Line) end, Lines),
+    Counts = [check(Key, Final, maps:get(Key, ByKey))
+              || Key <- maps:keys(ByKey), {_, Final} <- Items([Key])],
+    Replies = length([at || {at, _, _, _} <- Lines]),
+    Errors = maps:map(fun(_, Same) -> length(Same) end,
+                      maps:groups_from_list(fun(Reason) -> Reason end,
+                                            [Reason || {failed, _, Reason} <- Lines])),
+    _ = Replies > 0 orelse chaos_log:violation("no server has ever replied", []),
+    _ = [chaos_log:violation("~b calls to servers failed with ~s", [Count, Reason])
+         || {Reason, Count} <- maps:to_list(maps:with([exception, badarg, reply_lost], Errors))],
+    chaos_log:say("servers: ~b keys, ~b items, ~b replies checked; errors: ~0p",
+                  [length(Counts), lists:sum(Counts), Replies, Errors]).
+
+check(Key, {ok, Items}, Lines) ->
+    Positions = maps:from_list([{Item, Position} || {Position, Item} <- lists:enumerate(Items)]),
+    Wrong = [{twice, Item} || Item <- Items -- maps:keys(Positions)]
+        ++ [{never_sent, Item} || Item <- maps:keys(Positions) -- [I || {sent, _, I} <- Lines]]
+        ++ [{replied_at, Position, Item, now_at, maps:get(Item, Positions, nowhere)}
+            || {at, _, Item, Position} <- Lines, maps:find(Item, Positions) =/= {ok, Position}]
+        ++ [{failed_without_effect, Item} || {absent, _, Item} <- Lines,
+                                             is_map_key(Item, Positions)],
+    _ = Wrong =:= [] orelse chaos_log:violation("server ~b: ~0p", [Key, lists:sublist(Wrong, 10)]),
+    length(Items);
+check(Key, Error, _) ->
+    _ = chaos_log:violation("server ~b can't be read in the end: ~0p", [Key, Error]),
+    0.
