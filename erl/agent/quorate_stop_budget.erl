@@ -18,7 +18,7 @@
 
 -export_type([budget/0, limit/0]).
 
-%% About five times what killing a process takes on one core.
+%% About three times what killing a process takes on one core.
 -define(PROCESS_US, 25).
 -define(EXTENSION_MAX_MS, 60000).
 

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Workers with very many sandboxes or processes: the cost of a stop, the cost of idle sandboxes,
-%% and fencing. crowd_SUITE has the short forms. QUORATE_BENCH_ROWS selects some of `stop', `idle',
+%% and fencing. The crowd suites are shorter. QUORATE_BENCH_ROWS selects some of `stop', `idle',
 %% `cut' and `majority', and QUORATE_BENCH_SANDBOXES replaces their numbers of sandboxes.
 -module(bench_crowd).
 

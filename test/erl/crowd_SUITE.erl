@@ -1,10 +1,11 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Workers with many sandboxes or other processes: fencing, the stop budget, the process limit, and
-%% the cost of stops and of idle sandboxes. bench_crowd has the large forms.
+%% Workers with many sandboxes or other processes: the stop budget, the process limit, and the cost
+%% of stops and of idle sandboxes. bench_crowd has the large forms.
 -module(crowd_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
+-import(ct_crowd, [members/3, worker/5, call/4, on/2, await/1]).
 
 -define(WAIT_MS, 60000).
 %% More than a node needs to have an index of its processes.
@@ -14,8 +15,7 @@ suite() ->
     [{timetrap, {seconds, 180}}].
 
 all() ->
-    [a_cut_off_worker_stops_before_the_next_owner_starts, a_lost_majority_kills_no_node,
-     starts_wait_for_the_budget, an_overrun_halts_the_node, an_overrun_may_be_logged_only,
+    [starts_wait_for_the_budget, an_overrun_halts_the_node, an_overrun_may_be_logged_only,
      capacity_follows_the_process_limit, a_stop_scans_no_processes,
      hidden_descendants_are_found, users_can_trace, idle_sandboxes_do_no_work,
      changes_of_parked_sandboxes_are_saved, parked_sandboxes_sleep_when_due].
@@ -25,30 +25,6 @@ init_per_testcase(_, Config) ->
 
 end_per_testcase(_, Config) ->
     ct_cluster:stop(Config).
-
-%% Nobody kills or halts the worker, as on a host without a member.
-a_cut_off_worker_stops_before_the_next_owner_starts(Config) ->
-    [#{node := Node}] = Members = members(["q1"], ["--on-hung-worker", "report"], Config),
-    Old = worker("old", Members, #{}, [], Config),
-    File = filename:join(?config(priv_dir, Config), "writes"),
-    {ok, _} = call(Old, quorate, create_sandbox, [w, test_crowd:writer(File), #{priority => 9}]),
-    ok = call(Old, test_crowd, create, ["s", 10000, #{}]),
-    ok = call(Old, quorate, pause_moves, [600000]),
-    _ = worker("new", Members, #{sandboxes => 1}, [], Config),
-    ok = call(Old, test_crowd, cut, [[Node]]),
-    await(fun() -> length(test_crowd:epochs(File)) =:= 2 end),
-    await(fun() -> call(Old, quorate_node_table, list, []) =:= [] end),
-    ?assertMatch(Ms when Ms < 0, test_crowd:overlap(File)).
-
-%% With a short base budget, which this worker would overrun.
-a_lost_majority_kills_no_node(Config) ->
-    [Own | Others] = Members = members(["q1", "q2", "q3"], ["--stop-budget-ms", "50"], Config),
-    Worker = worker("w", Members, #{}, [], Config),
-    _ = call(Worker, test_crowd, spawn_idle, [100000]),
-    ok = call(Worker, test_crowd, create, ["s", 2000, #{}]),
-    lists:foreach(fun(M) -> quorate_ct:kill_member(?config(context, Config), M) end, Others),
-    await(fun() -> call(Worker, quorate_node_table, list, []) =:= [] end),
-    ?assertMatch(#{workers_hung := 0}, quorate_ct:ask(Worker, Own, {quorate, status}, [])).
 
 starts_wait_for_the_budget(Config) ->
     Members = members(["q1"], ["--stop-budget-ms", "100"], Config),
@@ -318,23 +294,3 @@ crowded(Config) ->
 
 patient(Config) ->
     worker("w", members(["q1"], ["--lease-profile", "patient"], Config), #{}, [], Config).
-
-members(Names, Args, Config) ->
-    quorate_ct:members(?config(context, Config), Names, Args).
-
-worker(Name, Members, Capacity, Args, Config) ->
-    Node = quorate_ct:node(?config(context, Config), Name, #{args => Args}),
-    ok = quorate_ct:load(Node, [test_crowd]),
-    _ = quorate_ct:await_leader(Node, Members),
-    Worker = quorate_ct:attach(Node, Members, Capacity),
-    _ = quorate_ct:await_worker(Worker, hd(Members), Worker),
-    await(fun() ->
-        maps:get(cluster_version, quorate_ct:ask(Worker, hd(Members), {quorate, status}, [])) >= 4
-    end),
-    Worker.
-
-call(Worker, M, F, A) -> quorate_ct:call(Worker, M, F, A, 2 * ?WAIT_MS).
-
-on(Worker, Fun) -> call(Worker, erlang, apply, [Fun, []]).
-
-await(Fun) -> true = quorate_ct:await(condition, Fun, ?WAIT_MS).
