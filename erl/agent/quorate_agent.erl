@@ -304,8 +304,8 @@ from_node({survey, Request}, State) ->
     quorate_agent_surveys:handle(Request, State);
 from_node({drain, Drain, stop_accepting}, #state{drain = Drain} = State) ->
     quorate_agent_leaving:stop_accepting(State);
-from_node({'EXIT', Drain, Reason}, #state{drain = Drain} = State) ->
-    quorate_agent_leaving:drained(Reason, State);
+from_node({'EXIT', Drain, _}, #state{drain = Drain} = State) ->
+    quorate_agent_leaving:drained(State);
 from_node({'EXIT', Boot, _}, #state{boot = Boot} = State) ->
     quorate_agent_starts:has_booted(State#state{boot = undefined});
 from_node({fenced, Incarnation}, State) ->

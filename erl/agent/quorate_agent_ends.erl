@@ -63,6 +63,8 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
     State1 = lists:foldl(fun(Box, S) ->
                                  quorate_agent_reports:tell_asked(failed, killed, Box, S)
                          end, State, Boxes),
+    ok = log_unsaved([Id || State#state.leave_until =/= undefined, #{id := Id} <- Boxes,
+                            quorate_node_table:is_unsaved(Id)]),
     ok = delete(Boxes),
     logger:warning("quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
                    [Why, length(Boxes), quorate_sandbox_table:size(Table1)]),
@@ -84,6 +86,13 @@ end_all(#state{table = Table, fence = Fence}) ->
     delete(Boxes).
 
 %% Internals
+
+log_unsaved([]) ->
+    ok;
+log_unsaved(Ids) ->
+    logger:error("quorate: the lease expired while this node was stopping, and ~b sandboxes "
+                 "stopped without a final checkpoint: ~0tP; their changes since the last "
+                 "checkpoint are lost", [length(Ids), Ids, 30]).
 
 ended_box(Box, {shutdown, {left, End}}, State) ->
     await_end(Box, cause(End), End, State);

@@ -6,7 +6,7 @@
 
 -include("quorate_agent.hrl").
 
--export([hand_over/1, stop_accepting/1, drained/2, check/1, overdue/1, release/1]).
+-export([hand_over/1, stop_accepting/1, drained/1, check/1, overdue/1, release/1]).
 
 %% Time for the release of the lease to reach the log.
 -define(RELEASE_MS, 1000).
@@ -37,13 +37,12 @@ stop_accepting(#state{drain = Drain} = State) ->
     Drain ! {accepts_none, boxes(State)},
     accept_none(State).
 
-%% @doc Hands over each sandbox, after {@link quorate_node_drain} has exited.
--spec drained(term(), #state{}) -> #state{}.
-drained(Reason, #state{leave_until = Until} = State) ->
-    Purpose = case Reason of quiesced -> quiesced; _ -> leave end,
+%% @doc Handles the exit of {@link quorate_node_drain}. Sandboxes are left only if it has crashed.
+-spec drained(#state{}) -> #state{}.
+drained(#state{leave_until = Until} = State) ->
     State1 = accept_none(State#state{drain = undefined}),
     lists:foreach(fun(#{sandbox := Sandbox}) ->
-                          ok = quorate_sandbox:hand_over(Sandbox, Purpose, Until - ?TERMINATE_MS)
+                          ok = quorate_sandbox:hand_over(Sandbox, leave, Until - ?TERMINATE_MS)
                   end, boxes(State1)),
     State1.
 

@@ -70,20 +70,8 @@ save(Boxes, Until) ->
                   ok -> quiesced;
                   _ -> leave
               end,
-    Open = [begin
-                ok = quorate_sandbox:hold(Sandbox, Purpose, Until),
-                {Sandbox, erlang:monitor(process, Sandbox)}
-            end || #{sandbox := Sandbox} <- Boxes],
-    await_saved(maps:from_list(Open), 0).
-
-await_saved(Open, Failed) when map_size(Open) =:= 0 ->
-    Failed;
-await_saved(Open, Failed) ->
-    receive
-        {held, Sandbox, true} -> await_saved(maps:remove(Sandbox, Open), Failed);
-        {held, Sandbox, false} -> await_saved(maps:remove(Sandbox, Open), Failed + 1);
-        {'DOWN', _, process, Sandbox, _} -> await_saved(maps:remove(Sandbox, Open), Failed)
-    end.
+    quorate_pacer:each(fun(Sandbox) -> quorate_sandbox:hold(Sandbox, Purpose, Until) end,
+                       [Sandbox || #{sandbox := Sandbox} <- Boxes]).
 
 %% `Running' counts the members that have asked and have not exited yet.
 hold(Running, Failed, Until) ->

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Lets the sandboxes of a stopping node finish their calls to each other, before the agent
-%% hands them over one by one. A sandbox whose callee is gone would crash, and lose its changes
+%% @doc Lets the sandboxes of a stopping node finish their calls to each other, and then hands
+%% them over one by one. A sandbox whose callee is gone would crash, and lose its changes
 %% since the last checkpoint.
 %%
 %% ```
@@ -9,7 +9,7 @@
 %%   2. the agent stops accepting sandboxes
 %%   3. if no other worker accepts sandboxes, no callee would get a next owner: so all
 %%      sandboxes are suspended together
-%%   4. the agent hands over each sandbox
+%%   4. each sandbox is handed over
 %% '''
 %%
 %% This runs in a process of its own, linked to the agent.
@@ -21,10 +21,13 @@
 %% If a sandbox is still busy after this time, the others take a checkpoint, so that little is
 %% left to save when the wait ends.
 -define(QUICK_MS, 250).
+%% That many at a time, with pauses.
+-define(EARLY_COUNT, 128).
+-define(EARLY_MS, 25).
 -define(ASK_MS, 1000).
 
 %% @doc Sends the agent `{drain, Pid, stop_accepting}', which the agent answers with
-%% `{accepts_none, Boxes}'. Then the process exits, with `quiesced' if all children are suspended.
+%% `{accepts_none, Boxes}'. The process exits normally when all these sandboxes have stopped.
 -spec start_link([quorate_sandbox_table:box()], Until :: integer()) -> pid().
 start_link(Boxes, Until) ->
     spawn_link(?MODULE, run, [self(), Boxes, Until]).
@@ -37,12 +40,16 @@ run(Agent, Boxes, Until) ->
     _ = IsHeld orelse await_current_work(Boxes, Since + ?QUICK_MS,
                                          Since + (Until - Since) div 3),
     Agent ! {drain, self(), stop_accepting},
-    Children = receive {accepts_none, Rest} -> children(Rest) end,
-    case length(Children) > 1 andalso not IsHeld andalso is_last_worker()
-        andalso quorate_handover:quiesce(Children, Since + 3 * (Until - Since) div 4) of
-        ok -> exit(quiesced);
-        _ -> ok
-    end.
+    Rest = receive {accepts_none, Current} -> Current end,
+    Children = children(Rest),
+    Purpose = case length(Children) > 1 andalso not IsHeld andalso is_last_worker() andalso
+                  quorate_handover:quiesce(Children, Since + 3 * (Until - Since) div 4) of
+                  ok -> quiesced;
+                  _ -> leave
+              end,
+    _ = quorate_pacer:each(fun(Sandbox) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
+                           [Sandbox || #{sandbox := Sandbox} <- Rest]),
+    ok.
 
 %% Internals
 
@@ -54,10 +61,19 @@ await_current_work(Boxes, Quick, Until) ->
         ok ->
             ok;
         timeout ->
-            lists:foreach(fun(#{sandbox := Pid}) -> quorate_sandbox:checkpoint(Pid) end, Boxes),
+            Early = spawn(fun() -> checkpoints(Boxes, 0) end),
             _ = quorate_handover:await_current_work(children(Boxes), Until),
+            true = exit(Early, kill),
             ok
     end.
+
+checkpoints([], _) ->
+    ok;
+checkpoints(Boxes, ?EARLY_COUNT) ->
+    receive after ?EARLY_MS -> checkpoints(Boxes, 0) end;
+checkpoints([#{sandbox := Sandbox} | Boxes], Count) ->
+    ok = quorate_sandbox:checkpoint(Sandbox),
+    checkpoints(Boxes, Count + 1).
 
 is_last_worker() ->
     case quorate_client:repeatable(quorate, workers, [], ?ASK_MS) of
