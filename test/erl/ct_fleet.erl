@@ -3,9 +3,9 @@
 -module(ct_fleet).
 -include_lib("stdlib/include/assert.hrl").
 
--export([start/3, start/4, form/3, stop/1, await_exit/1, cli/3, log/2, await_log/3]).
+-export([start/3, start/4, form/3, joiner/4, stop/1, await_exit/1, cli/3, log/2, await_log/3]).
 -export([await_members/3, standings/1, await_own_member/1, await_complete/2]).
--export([fill/2, kept/2, each/2]).
+-export([fill/2, save_all/3, kept/2, each/2]).
 
 -define(WAIT_MS, 60000).
 -define(CALLERS, 20).
@@ -31,6 +31,15 @@ form(Context, Names, Settings) ->
     true = ct_nodes:await_one(Nodes, ?WAIT_MS),
     [ok = await_members(Node, Nodes, []) || Node <- Nodes],
     Nodes.
+
+%% Starts a standalone member that asks to be taken in.
+-spec joiner(quorate_ct:context(), string(), quorate_ct:member(), [string()]) ->
+          quorate_ct:member().
+joiner(Context, Name, #{node := Node, port := Port}, Args) ->
+    Join = lists:concat([Node, "=127.0.0.1:", Port]),
+    quorate_ct:start_member(
+      Context, quorate_ct:member(Context, Name, [{Name, hd(quorate_ct:free_ports(1))}],
+                                 ["--voters", "3", "--join", Join | Args])).
 
 %% Sends SIGTERM to all at once, and waits until they have exited.
 -spec stop([ct_node()]) -> ok.
@@ -100,6 +109,15 @@ fill(Node, Count) ->
         ct_counter:add(Pid)
     end,
     ?assertEqual([{ok, 1}], quorate_ct:on(Node, fun() -> for_all(Create, Count) end)).
+
+%% Gives all sandboxes of fill/2 another state; they must run on this node.
+-spec save_all(ct_node(), pos_integer(), term()) -> ok.
+save_all(Node, Count, State) ->
+    Save = fun(Id) ->
+        {ok, #{epoch := Epoch}} = quorate:sandbox(Id),
+        element(1, quorate:replicate_state(Id, Epoch, State))
+    end,
+    ?assertEqual([ok], quorate_ct:on(Node, fun() -> for_all(Save, Count) end)).
 
 %% Asserts that all states of fill/2 can be read from a majority of their replicas.
 -spec kept(ct_node(), pos_integer()) -> ok.

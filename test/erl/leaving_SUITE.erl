@@ -13,7 +13,8 @@ suite() ->
 all() ->
     [restart_moves_nothing_and_replacement_loses_nothing, one_node_is_replaced,
      blue_green, three_to_one_to_zero_and_back, four_stop_together,
-     handover_begins_at_sigterm, too_little_time_is_an_error, runners_get_no_vote].
+     handover_begins_at_sigterm, too_little_time_is_an_error, runners_get_no_vote,
+     empty_disks_under_the_old_names, restarts_beside_a_standby_leave_one_folder].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(leaving)} | Config].
@@ -173,6 +174,39 @@ runners_get_no_vote(Config) ->
     [ok = peer:cast(Peer, erlang, halt, []) || #{peer := Peer} <- Runners],
     ok = ct_fleet:await_exit(Runners),
     ct_fleet:kept(Server, ?STATES).
+
+%% Nobody waits until the former member counts as lost.
+empty_disks_under_the_old_names(Config) ->
+    Context = ?config(context, Config),
+    First = ct_fleet:form(Context, ["i1", "i2", "i3"], []),
+    ok = ct_fleet:fill(hd(First), ?STATES),
+    [New | _] = lists:foldl(fun(_, [#{name := Name} = Old | Others]) ->
+        Dir = data_dir(Old),
+        ok = ct_fleet:stop([Old]),
+        ok = file:del_dir_r(Dir),
+        [Again] = ct_fleet:start(Context, [Name], Others, [{found, false}]),
+        ok = ct_fleet:await_members(Again, [Again | Others], []),
+        Others ++ [Again]
+    end, First, First),
+    [?assertEqual(nomatch, binary:match(ct_fleet:log(Context, Node), <<"voter_lost">>))
+     || Node <- First],
+    ct_fleet:kept(New, ?STATES).
+
+%% Two nodes restart in turn, so each restart hands everything over.
+restarts_beside_a_standby_leave_one_folder(Config) ->
+    Context = ?config(context, Config),
+    [A] = ct_fleet:form(Context, ["j1"], []),
+    ok = ct_fleet:fill(A, ?STATES),
+    [B] = ct_fleet:start(Context, ["j2"], [A], [{found, false}]),
+    [Voter, Standby] = lists:foldl(fun(_, [#{name := Name} = Old, Next]) ->
+        ok = ct_fleet:await_members(Next, [Old], [Next]),
+        ok = ct_fleet:stop([Old]),
+        ok = ct_fleet:await_members(Next, [Next], []),
+        [Next | ct_fleet:start(Context, [Name], [Next])]
+    end, [A, B], [1, 2, 3]),
+    ok = ct_fleet:await_members(Standby, [Voter], [Standby]),
+    ?assertMatch([_], filelib:wildcard(filename:join(data_dir(Standby), "before-*"))),
+    ct_fleet:kept(Standby, ?STATES).
 
 %% Internals
 

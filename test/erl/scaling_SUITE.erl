@@ -57,7 +57,7 @@ cluster_size_counts_spare_members(Config) ->
             =/= nomatch
     end, 60000),
     ?assertEqual(false, quorate_ct:ask(Client, First, {quorum_manager, has_quorum}, [])),
-    _ = joiner(Context, "b12", First, ["--vote", "false" | Size]),
+    _ = ct_fleet:joiner(Context, "b12", First, ["--vote", "false" | Size]),
     true = quorate_ct:await(founded, fun() ->
         quorate_ct:ask(Client, First, {quorum_manager, has_quorum}, [])
     end, 60000),
@@ -83,14 +83,8 @@ workers_spread(Config) ->
 
 members(Context, Letter, Count, Args) ->
     [First] = quorate_ct:members(Context, [Letter ++ "1"], ["--voters", "3" | Args]),
-    [First | [joiner(Context, Letter ++ integer_to_list(N), First, Args)
+    [First | [ct_fleet:joiner(Context, Letter ++ integer_to_list(N), First, Args)
               || N <- lists:seq(2, Count)]].
-
-joiner(Context, Name, #{node := Node, port := Port}, Args) ->
-    Join = lists:concat([Node, "=127.0.0.1:", Port]),
-    quorate_ct:start_member(
-      Context, quorate_ct:member(Context, Name, [{Name, hd(quorate_ct:free_ports(1))}],
-                                 ["--voters", "3", "--join", Join | Args])).
 
 name(#{node := Node}) ->
     hd(string:split(atom_to_list(Node), "@")).

@@ -1,0 +1,65 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Measures graceful stops for docs/bench.md: make test SUITE=leaving_bench_SUITE V=1
+-module(leaving_bench_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(STATES, 10000).
+
+suite() ->
+    [{timetrap, {minutes, 9}}].
+
+all() ->
+    [handover, restarts_of_25_nodes].
+
+init_per_suite(Config) ->
+    [{context, quorate_ct:start(leaving_bench)} | Config].
+
+end_per_suite(Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+end_per_testcase(_, Config) ->
+    quorate_ct:end_all(?config(context, Config)).
+
+%% The members are standalone, so that the time has no last checkpoints in it.
+handover(Config) ->
+    Context = ?config(context, Config),
+    Voters = quorate_ct:members(Context, ["m1", "m2", "m3"], ["--voters", "3"]),
+    Standbys = [ct_fleet:joiner(Context, Name, hd(Voters), []) || Name <- ["m4", "m5", "m6"]],
+    Worker = quorate_ct:worker(Context, "w", Standbys, #{}),
+    ok = ct_fleet:fill(Worker, ?STATES),
+    ok = ct_fleet:save_all(Worker, ?STATES, rand:bytes(4096)),
+    Times = [begin
+                 {Ms, 0} = quorate_ct:take_time(fun() ->
+                     quorate_ct:stop_member(Context, Voter, "TERM")
+                 end),
+                 Ms
+             end || Voter <- Voters],
+    #{states_complete := ?STATES} = quorate_ct:call(Worker, quorate, status, []),
+    ct:print("~b states of 4 KiB, from SIGTERM to the exit: ~w ms", [?STATES, Times]).
+
+restarts_of_25_nodes(Config) ->
+    Context = ?config(context, Config),
+    First = ct_fleet:form(Context, ["n1", "n2", "n3"], []),
+    ok = ct_fleet:fill(hd(First), 100),
+    Nodes = lists:foldl(fun(N, Others) ->
+        Others ++ [element(2, start(Context, "n" ++ integer_to_list(N), Others))]
+    end, First, lists:seq(4, 25)),
+    {Times, Last} = lists:mapfoldl(fun(_, [#{name := Name} = Node | Others]) ->
+        ok = ct_fleet:stop([Node]),
+        {Ms, Again} = start(Context, Name, Others),
+        {Ms, Others ++ [Again]}
+    end, Nodes, Nodes),
+    ok = ct_fleet:kept(hd(Last), 100),
+    ct:print("25 nodes, from the start of the application to ready: ~w ms", [Times]).
+
+start(Context, Name, Others) ->
+    Node = ct_nodes:boot(Context, Name),
+    [true = quorate_ct:call(Node, net_kernel, connect_node, [Other]) || #{node := Other} <- Others],
+    quorate_ct:take_time(fun() ->
+        Node = ct_nodes:run_application(Node, [{found, false}]),
+        true = quorate_ct:await({ready, Name}, fun() ->
+            element(1, ct_fleet:cli(Context, Node, ["probe", "ready"])) =:= 0
+        end, 60000),
+        Node
+    end).
