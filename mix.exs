@@ -101,6 +101,7 @@ defmodule Quorate.MixProject do
       ],
       groups_for_modules: [
         Servers: [Quorate.Server, Quorate.Case, Quorate.Error],
+        Releases: [Quorate.Release],
         "Horde replacements": [Quorate.Registry, Quorate.Supervisor],
         Erlang: ~r"^:?quorate"
       ],
@@ -114,7 +115,8 @@ defmodule Quorate.MixProject do
   # Of priv only the folder: the program in it is made where it is to run.
   defp package do
     [
-      licenses: ["Apache-2.0"],
+      name: "quorate",
+      licenses: Enum.map(@properties[:licenses], &to_string/1),
       links: %{},
       build_tools: ["rebar3", "mix"],
       files:

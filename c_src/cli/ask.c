@@ -12,6 +12,7 @@
 #include "cli/client_name.h"
 #include "cli/pages.h"
 #include "cli/tables.h"
+#include "config/text.h"
 #include "dist/control.h"
 #include "dist/frame.h"
 #include "dist/inbox.h"
@@ -322,6 +323,24 @@ static const char *cookie_file(const struct client *client)
     return settings->cookie_file;
 }
 
+static int read_cookie(struct client *client, struct buf *ret_cookie)
+{
+    const char *given = client->options->cookie;
+
+    if (given != NULL) {
+        buf_init(ret_cookie, strlen(given));
+        buf_put_bytes(ret_cookie, text_trimmed(bytes_of_string(given)));
+        return buf_error(ret_cookie);
+    }
+    if (cookie_file(client)[0] == '\0') {
+        buf_printf(&client->reply->why,
+                   "no cookie found; give --cookie-file FILE");
+        return ERR_NOT_FOUND;
+    }
+    return sys_read_cookie(cookie_file(client), ret_cookie,
+                           &client->reply->why);
+}
+
 static enum cli_exit open_peers(struct client *client)
 {
     const struct options *options = client->options;
@@ -337,12 +356,7 @@ static enum cli_exit open_peers(struct client *client)
     rv = tls_open(&options->settings, &client->tls, &client->reply->why);
     if (rv == 0) {
         client_name_make(client->tls, client->name);
-        if (cookie_file(client)[0] == '\0') {
-            buf_printf(&client->reply->why,
-                       "no cookie found; give --cookie-file FILE");
-            return CLI_EXIT_CONFIG;
-        }
-        rv = sys_read_cookie(cookie_file(client), &cookie, &client->reply->why);
+        rv = read_cookie(client, &cookie);
     }
     if (rv != 0) {
         buf_wipe(&cookie);

@@ -271,7 +271,8 @@
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \
-           "NAME@HOST=ADDR:PORT; default: the member of the settings")         \
+           "NAME@HOST=ADDR:PORT; default: the member of the settings, "        \
+           "or the embedded member of `RELEASE_NODE`")                         \
     OPTION(OUTPUT, output, 'o', OUTPUT, "table|json", "QUORATE_OUTPUT", 0,     \
            "the output format (default table)", "`table` (default) or `json`") \
     OPTION(TIMEOUT, timeout, 0, TIMEOUT, "TIME", "QUORATE_TIMEOUT", 0,         \

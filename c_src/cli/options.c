@@ -207,6 +207,10 @@ static enum cli_exit read_settings(struct options *options,
         (options->config_file[0] != '\0' && read_file(options, error) != 0)) {
         return CLI_EXIT_CONFIG;
     }
+    if (options_settings_of(options->command) == OPTIONS_SHARED_SETTINGS &&
+        variables_read_release(environment, options, error) != 0) {
+        return CLI_EXIT_CONFIG;
+    }
     variables_default_cookie(environment, &options->settings);
     if (options_settings_of(options->command) == OPTIONS_SHARED_SETTINGS) {
         if (default_target(options, error) != 0) {

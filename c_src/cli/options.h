@@ -106,7 +106,8 @@ struct options {
     enum options_wait wait;
     uint32_t timeout_ms; /* for the whole command */
     bool timeout_has_unit;
-    struct options_target target;                 /* the member to ask */
+    struct options_target target; /* the member to ask */
+    const char *cookie; /* of a release, instead of a file; borrowed; or NULL */
     struct settings_member subject;               /* of `member ...` */
     char config_file[SETTINGS_PATH_SIZE_MAX + 1]; /* "": none */
     struct settings settings;   /* settings that the command uses */

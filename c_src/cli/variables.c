@@ -197,3 +197,48 @@ void variables_default_cookie(const char *const environment[],
     /* There is none: error messages should name the usual one. */
     (void)try_cookie(settings, home, "/.erlang.cookie");
 }
+
+/* --- Variables of a release ----------------------------------------------- */
+
+/* A name without a host gets the short name of this host, as with `-sname`. */
+static int read_release_node(struct bytes node, struct options_target *target,
+                             struct buf *error)
+{
+    char host[SETTINGS_NAME_SIZE_MAX + 1] = "@";
+    char name[2 * sizeof(host) + sizeof("quorate-")];
+    size_t error_size = error->size;
+    int rv;
+
+    if (memchr(node.data, '@', node.size) != NULL ||
+        gethostname(host + 1, sizeof(host) - 2) != 0) {
+        host[0] = '\0';
+    }
+    host[strcspn(host, ".")] = '\0';
+    (void)snprintf(name, sizeof(name), "quorate-%.*s%s",
+                   (int)size_min(node.size, SETTINGS_NAME_SIZE_MAX),
+                   (const char *)node.data, host);
+    buf_printf(error, "RELEASE_NODE: ");
+    rv = value_name(bytes_of_string(name), target->name, error);
+    if (rv == 0) {
+        error->size = error_size;
+    }
+    return rv;
+}
+
+int variables_read_release(const char *const environment[],
+                           struct options *options, struct buf *error)
+{
+    const char *node = variables_find(environment, "RELEASE_NODE");
+
+    if (node == NULL) {
+        return 0;
+    }
+    if (options->settings.cookie_file[0] == '\0') {
+        options->cookie = variables_find(environment, "RELEASE_COOKIE");
+    }
+    if (options->target.name[0] != '\0' || options->settings.name[0] != '\0') {
+        return 0;
+    }
+    return read_release_node(text_trimmed(bytes_of_string(node)),
+                             &options->target, error);
+}

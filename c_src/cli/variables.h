@@ -6,6 +6,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "cli/options.h"
 #include "config/settings.h"
 
 #include <stdbool.h>
@@ -28,5 +29,11 @@ int variables_check_epmd(const char *const environment[],
  * else in the directory `erlang` of the user's configuration. */
 void variables_default_cookie(const char *const environment[],
                               struct settings *settings);
+
+/* Takes the embedded member of RELEASE_NODE as the target, and RELEASE_COOKIE
+ * as the cookie, unless the options have their own. ERR_BADARG, with a
+ * sentence. */
+int variables_read_release(const char *const environment[],
+                           struct options *options, struct buf *error) MUST_USE;
 
 #endif

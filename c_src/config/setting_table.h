@@ -127,6 +127,11 @@
           WORD(LOG_TEXT, "text") WORD(LOG_JSON, "json"), "the log format",     \
           "`text`: `key=value`, for people; `json`: one object per line, for " \
           "programs; see [log](log-events.md)")                                \
+    WORDS(log_to, START, "stderr", "stderr|supervisor", "is no log target",    \
+          WORD(LOG_STDERR, "stderr") WORD(LOG_SUPERVISOR, "supervisor"),       \
+          "where a supervised member writes its log",                          \
+          "`stderr`, or `supervisor`: to the Logger of its node, which is "    \
+          "the default for an embedded member; see [log](log-events.md)")      \
     WORDS(lease_profile, START, "default", "PROFILE",                          \
           "is not a lease profile",                                            \
           WORD(LEASE_FAST, "fast") WORD(LEASE_DEFAULT, "default")              \

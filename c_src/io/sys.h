@@ -97,6 +97,8 @@ int sys_disk_space(const char *dir, uint64_t *ret_free_bytes,
 enum log_level { LOG_ERROR, LOG_WARN, LOG_INFO, LOG_DEBUG };
 void log_set_level(enum log_level level);
 void log_configure(const struct settings *settings);
+/* From now on a supervisor gets all wanted lines, not only problems. */
+void log_note_level_chosen(void);
 #define log_line(...) log_write(__FILE__, __VA_ARGS__)
 void log_write(const char *file, enum log_level level, const char *event,
                const char *format, ...) PRINTF_LIKE(4, 5);

@@ -7,6 +7,7 @@
 #include "config/text.h"
 #include "io/log_levels.h"
 
+#include <poll.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -35,15 +36,42 @@ struct event {
 static struct {
     pthread_mutex_t mutex;
     enum settings_log_format format;
+    bool to_supervisor; /* lines go to standard output, as `log LINE` */
+    bool
+        is_level_chosen; /* by the user; else a supervisor gets only problems */
     struct event events[EVENTS_MAX];
     size_t event_count;
 } logger = {.mutex = PTHREAD_MUTEX_INITIALIZER};
+
+static bool is_level_given(const struct settings *settings)
+{
+    size_t count;
+    const struct setting *schema = settings_schema(&count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (strcmp(schema[i].name, "log_level") == 0) {
+            return settings->origins[i] != SETTINGS_DEFAULT;
+        }
+    }
+    return false;
+}
+
+void log_note_level_chosen(void)
+{
+    (void)pthread_mutex_lock(&logger.mutex);
+    logger.is_level_chosen = true;
+    (void)pthread_mutex_unlock(&logger.mutex);
+}
 
 void log_configure(const struct settings *settings)
 {
     log_set_level((enum log_level)settings->log_level);
     (void)pthread_mutex_lock(&logger.mutex);
     logger.format = settings->log_format;
+    logger.to_supervisor = settings->supervised &&
+                           settings->log_to == SETTINGS_LOG_SUPERVISOR &&
+                           settings->log_format == SETTINGS_LOG_TEXT;
+    logger.is_level_chosen = is_level_given(settings);
     (void)pthread_mutex_unlock(&logger.mutex);
 }
 
@@ -391,6 +419,28 @@ static size_t put_json(char line[LINE_MAX_SIZE], const struct head *head,
 
 /* --- Both ----------------------------------------------------------------- */
 
+/* Passes a line of text on, with `log` in the place of its time. False: it
+ * belongs on standard error, since the node may never log it. A frozen node
+ * must not block its member. */
+static bool tell_supervisor(const char *event, const char *line, size_t size)
+{
+    static const char *const fatal[] = {"start_failed", "worker_hung",
+                                        "worker_killed"};
+    struct pollfd pipe = {.fd = STDOUT_FILENO, .events = POLLOUT};
+    char message[LINE_MAX_SIZE + 1];
+    size_t time_size = strcspn(line, " ");
+    int length = snprintf(message, sizeof(message), "log%.*s",
+                          (int)(size - time_size), line + time_size);
+
+    for (size_t i = 0; i < sizeof(fatal) / sizeof(fatal[0]); i++) {
+        if (strcmp(event, fatal[i]) == 0) {
+            return false;
+        }
+    }
+    return length > 0 && poll(&pipe, 1, 0) == 1 && pipe.revents == POLLOUT &&
+           write(STDOUT_FILENO, message, (size_t)length) == length;
+}
+
 void log_write(const char *file, enum log_level level, const char *event,
                const char *format, ...)
 {
@@ -399,6 +449,7 @@ void log_write(const char *file, enum log_level level, const char *event,
     struct arguments arguments = {.is_lost = false};
     struct timespec now = {0};
     enum settings_log_format form;
+    bool to_supervisor;
     bool is_due;
     size_t size;
     ssize_t sent;
@@ -409,7 +460,9 @@ void log_write(const char *file, enum log_level level, const char *event,
     }
     (void)clock_gettime(CLOCK_REALTIME, &now); /* this clock always exists */
     (void)pthread_mutex_lock(&logger.mutex);
-    is_due = take_budget(event, now.tv_sec, &head.suppressed);
+    to_supervisor = logger.to_supervisor;
+    is_due = (!to_supervisor || logger.is_level_chosen || level <= LOG_WARN) &&
+             take_budget(event, now.tv_sec, &head.suppressed);
     form = logger.format;
     (void)pthread_mutex_unlock(&logger.mutex);
     if (!is_due) {
@@ -422,6 +475,9 @@ void log_write(const char *file, enum log_level level, const char *event,
                : put_text(line, &head, format, arguments.list);
     va_end(arguments.list);
     line[size] = '\n';
+    if (to_supervisor && tell_supervisor(event, line, size + 1)) {
+        return;
+    }
     /* Where a log line cannot be written there is nobody to tell. */
     sent = write(STDERR_FILENO, line, size + 1);
     (void)sent;

@@ -66,8 +66,13 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
     ok = log_unsaved([Id || State#state.leave_until =/= undefined, #{id := Id} <- Boxes,
                             quorate_node_table:is_unsaved(Id)]),
     ok = delete(Boxes),
-    logger:warning("quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
-                   [Why, length(Boxes), quorate_sandbox_table:size(Table1)]),
+    %% A node that stops or merges has handed over its sandboxes, and gives its lease back.
+    Level = case {State#state.serves, Boxes} of
+                {none, []} -> info;
+                _ -> warning
+            end,
+    logger:log(Level, "quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
+               [Why, length(Boxes), quorate_sandbox_table:size(Table1)]),
     State1#state{table = Table1}.
 
 %% @doc Ends the sandboxes that a previous agent left in the table.

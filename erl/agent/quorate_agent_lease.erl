@@ -157,7 +157,9 @@ effect({members, Member, Members}, State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
     State;
 effect({moving, From, Why}, State) ->
-    logger:warning("quorate: member ~ts is ~ts; trying another member", [From, Why]),
+    %% A member that stops gracefully is `down' too; the other members warn if it has failed.
+    logger:log(case Why of down -> notice; silent -> warning end,
+               "quorate: member ~ts is ~ts; trying another member", [From, Why]),
     State;
 effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
   when is_binary(Holder), is_binary(Refused) ->

@@ -6,8 +6,8 @@
 %% line. After that the input stays open, and the member exits when it closes, which happens
 %% at the latest when this node ends. On standard output the member writes `ready NAME PORT'
 %% when it serves, and `leads MS' when it becomes the leader, with the time on the clock of
-%% leases. Its log goes to this node's standard error. c_src/node/supervisor.c has the further
-%% lines: this node tells the member how its worker is, for the probes, and when it stops.
+%% leases. Lines `log ...' go to Logger (quorate_member_log). c_src/node/supervisor.c has
+%% the further lines: this node tells the member how its worker is, and when it stops.
 %%
 %% Once it has served, it is started again after every exit, after a growing pause:
 %% a port or a directory that is taken is free again some day, and a file that is
@@ -121,6 +121,9 @@ handle_info(tell_worker, State) ->
             end,
     _ = erlang:send_after(Delay, self(), tell_worker),
     {noreply, State};
+handle_info({Port, {data, {eol, <<"log ", Line/binary>>}}}, #state{port = Port} = State) ->
+    ok = log(Line, State),
+    {noreply, State};
 handle_info({Port, {exit_status, Status}}, #state{port = Port} = State) ->
     Pause = pause(State),
     ok = tell_exit(Status, Pause, State),
@@ -157,6 +160,9 @@ terminate(_, #state{port = Port}) ->
 
 await_status(#state{port = Port} = State) ->
     receive
+        {Port, {data, {eol, <<"log ", Line/binary>>}}} ->
+            ok = log(Line, State),
+            await_status(State);
         {Port, {exit_status, Status}} -> stopped(Status, State)
     after quorate_leaving:left_ms() + ?EXIT_MS ->
         close(Port)
@@ -209,6 +215,9 @@ worker(#state{member = #{name := Name}}) ->
         {false, true, _} -> elsewhere
     end.
 
+log(Line, #state{member = #{name := Name}}) ->
+    quorate_member_log:log(Name, Line).
+
 own_program() ->
     filename:join(priv_dir(code:where_is_file("quorate.app")), "quorate").
 
@@ -223,6 +232,7 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     _ = filelib:ensure_dir(DataDir),
     Port = erlang:open_port({spawn_executable, Program},
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
+                             {env, quorate_member_log:environment()},
                              {args, quorate_config:arguments(Member)}]),
     try
         true = port_command(Port, ["cookie ", atom_to_binary(erlang:get_cookie()),
@@ -239,6 +249,9 @@ await_ready(#state{port = Port} = State, Until) ->
         {Port, {data, {eol, <<"ready ", Where/binary>>}}} ->
             ok = tell_where(Where, State),
             {ok, State#state{ready_at = erlang:monotonic_time(millisecond)}};
+        {Port, {data, {eol, <<"log ", Line/binary>>}}} ->
+            ok = log(Line, State),
+            await_ready(State, Until);
         {Port, {data, _}} ->
             await_ready(State, Until);
         {Port, {exit_status, ?BAD_CONFIGURATION}} ->

@@ -80,9 +80,7 @@ pod(#{work := Work, cookie := Cookie} = Context, Manifest, Kind, N, Others) ->
     Ip = "127.0.0." ++ integer_to_list(N),
     {match, Pairs} = re:run(Manifest, "- name: (QUORATE_\\w+|XDG_DATA_HOME)\n +value: \"(.*)\"",
                             [global, {capture, all_but_first, list}]),
-    Env = [{"RELEASE_NODE", Name ++ "@127.0.0.1"}, {"RELEASE_COOKIE", atom_to_list(Cookie)},
-           {"QUORATE_TARGET", "quorate-" ++ Name ++ "@127.0.0.1"},
-           {"QUORATE_COOKIE_FILE", filename:join(Work, "cookie")}
+    Env = [{"RELEASE_NODE", Name ++ "@127.0.0.1"}, {"RELEASE_COOKIE", atom_to_list(Cookie)}
            | [{Key, case Value of
                         "/" ++ Path -> filename:join([Work, Name, Path]);
                         _ -> lists:flatten(string:replace(Value, "$(POD_IP)", Ip))

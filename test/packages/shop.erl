@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @doc The application of a project that depends on Quorate: it creates a
-%% sandbox, says where that runs, and ends its node.
+%% sandbox, says where that runs, and stops its node unless SHOP_STAYS is set.
 -module(shop).
 -behaviour(application).
 
@@ -36,7 +36,10 @@ handle_cast(_, Context) ->
 
 sell() ->
     ok = io:format("~ts~n", [result(quorate:create_sandbox(cart, {?MODULE, start_link, []}))]),
-    ok = init:stop(),
+    ok = case os:getenv("SHOP_STAYS") of
+             false -> init:stop();
+             _ -> ok
+         end,
     receive after infinity -> ok end.
 
 result({ok, #{id := Id, status := running, pid := Pid}}) ->

@@ -113,7 +113,9 @@ static void peer_down(void *arg, struct peer *peer, const char *reason)
     if (link == NULL) {
         return;
     }
-    log_line(link->member != NULL ? LOG_WARN : LOG_DEBUG,
+    log_line(link->member == NULL                           ? LOG_DEBUG
+             : (link->member->flags & MEMBER_STOPPING) != 0 ? LOG_INFO
+                                                            : LOG_WARN,
              link->member != NULL ? "member_down" : "peer_down",
              "peer=%.*s reason=\"%s\"", (int)link->inbox_peer.name.size,
              link->inbox_peer.name.data, reason);

@@ -46,6 +46,9 @@ static void set_level(struct node *node, const struct api_request *api,
         results_put_badarg_atom(result, "part");
         return;
     }
+    if (!is_default) {
+        log_note_level_chosen();
+    }
     log_line(LOG_INFO, "log_level", "part=%.*s to=%.*s", (int)api->part.size,
              api->part.data, (int)api->level.size, api->level.data);
     put_levels(result);

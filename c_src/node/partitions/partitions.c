@@ -182,6 +182,24 @@ static void end_links(struct node *node, uint16_t cut)
     }
 }
 
+/* Returns whether only members are missing that have announced their stop. */
+static bool is_planned(const struct node *node,
+                       const struct partitions_picture *picture)
+{
+    uint32_t stopped = 0;
+
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if ((member->flags & MEMBER_STOPPING) != 0) {
+            stopped++;
+        } else if (member != node->self && !member->is_up) {
+            return false;
+        }
+    }
+    return stopped > 0 && picture->has_quorum && picture->missing_workers == 0;
+}
+
 /* Logs a new verdict. Right after the start some members are still starting,
  * which isn't logged. */
 static void log_verdict(struct node *node)
@@ -200,7 +218,8 @@ static void log_verdict(struct node *node)
                  picture->expected);
     } else {
         log_line(
-            LOG_WARN, "partition", "verdict=%s quorum=%s",
+            is_planned(node, picture) ? LOG_INFO : LOG_WARN, "partition",
+            "verdict=%s quorum=%s",
             partition_verdict_name((enum partition_verdict)picture->verdict),
             picture->has_quorum ? "yes" : "no");
     }

@@ -1,0 +1,39 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Passes the log lines of the embedded member to Logger, with the member's level and the
+%% metadata `quorate_event' and `quorate_member'.
+-module(quorate_member_log).
+
+-export([environment/0, log/2]).
+
+%% @doc Returns the environment that makes a member send its log to this node. It is no argument,
+%% since programs of earlier releases would refuse that, and the setting `log_to' is to win.
+-spec environment() -> [{string(), string()}].
+environment() ->
+    [{"QUORATE_LOG_TO", "supervisor"} || os:getenv("QUORATE_LOG_TO", "") =:= ""].
+
+%% @doc Logs a line `level=LEVEL event=EVENT KEY=VALUE...'.
+-spec log(node(), binary()) -> ok.
+log(Member, Line) ->
+    case binary:split(text(Line), <<" event=">>) of
+        [<<"level=", Level/binary>>, Text] ->
+            [Event | _] = binary:split(Text, <<" ">>),
+            logger:log(level(Level), "quorate: member event=~ts", [Text],
+                       #{quorate_event => Event, quorate_member => Member});
+        _ ->
+            ok
+    end.
+
+%% Internals
+
+%% A member sends `info' and `debug' only on request, and Erlang's Logger hides both by default.
+level(<<"error">>) -> error;
+level(<<"warn">>) -> warning;
+level(_) -> notice.
+
+%% A line may have any bytes of a peer, or be cut inside a character.
+text(Line) ->
+    case unicode:characters_to_binary(Line) of
+        Text when is_binary(Text) -> Text;
+        _ -> <<<<(case Byte < 128 of true -> Byte; false -> $? end)>> || <<Byte>> <= Line>>
+    end.

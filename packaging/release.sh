@@ -1,0 +1,44 @@
+#!/bin/sh
+# SPDX-License-Identifier: Apache-2.0
+# bin/quorate of a Mix or relx release: runs the command line of Quorate against the
+# embedded member of the release's node, with that node's cookie.
+set -e
+
+RELEASE_ROOT=$(cd "$(dirname "$(readlink -f "$0")")/.." && pwd -P)
+RELEASE_VSN=${RELEASE_VSN:-$(cut -d ' ' -f 2 "$RELEASE_ROOT/releases/start_erl.data")}
+REL_VSN_DIR=$RELEASE_ROOT/releases/$RELEASE_VSN
+for rel in "$REL_VSN_DIR"/*.rel; do
+    case $rel in */start_clean.rel | */no_dot_erlang.rel) ;; *) break ;; esac
+done
+RELEASE_NAME=${RELEASE_NAME:-$(basename "$rel" .rel)}
+version=$(tr -d ' \n' <"$rel" | sed -n 's/.*{quorate,"\([^"]*\)".*/\1/p')
+program=$RELEASE_ROOT/lib/quorate-$version/priv/quorate
+if [ ! -x "$program" ]; then
+    echo "quorate: this release has no program $program" >&2
+    exit 69
+fi
+
+# Prints the value of a flag in vm.args.
+vm_flag() {
+    sed -n "s/^[[:blank:]]*$1[[:blank:]]\{1,\}['\"]\{0,1\}\([^'\"[:space:]]*\).*/\1/p" \
+        "${VMARGS_PATH:-${RELEASE_VM_ARGS:-$REL_VSN_DIR/vm.args}}" 2>/dev/null | head -n 1
+}
+
+if [ -f "$REL_VSN_DIR/env.sh" ]; then
+    # Mix. Like `rpc`, this command talks to a running node.
+    export RELEASE_ROOT RELEASE_VSN RELEASE_NAME RELEASE_COMMAND=rpc RELEASE_PROG=quorate
+    # shellcheck disable=SC1090
+    . "$REL_VSN_DIR/env.sh"
+    RELEASE_COOKIE=${RELEASE_COOKIE:-$(cat "$RELEASE_ROOT/releases/COOKIE" 2>/dev/null || true)}
+elif [ -n "$(vm_flag -name)" ]; then
+    RELEASE_DISTRIBUTION=name
+fi
+RELEASE_COOKIE=${RELEASE_COOKIE:-$(vm_flag -setcookie)}
+RELEASE_NODE=${RELEASE_NODE:-$(vm_flag '-s\{0,1\}name')}
+RELEASE_NODE=${RELEASE_NODE:-$RELEASE_NAME}
+case ${RELEASE_DISTRIBUTION:-}:$RELEASE_NODE in
+*@*) ;;
+name:*) RELEASE_NODE=$RELEASE_NODE@$(hostname -f) ;;
+esac
+export RELEASE_NODE RELEASE_COOKIE
+exec "$program" "$@"
