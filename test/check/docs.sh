@@ -98,8 +98,9 @@ check_settings() {
     while IFS= read -r flag; do
         finding "flags: the sources do not have: $flag"
     done < <(comm -23 <(echo "$named") <(sort -u <<<"$known") |
-        # Those are flags of iex, rebar3 and docker.
-        grep -v -x -e '--cookie' -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' || true)
+        # Those are flags of iex, mix quorate, rebar3 and docker.
+        grep -v -x -e '--node' -e '--cookie' \
+            -e '--setcookie' -e '--no-halt' -e '--sys' -e '--init' || true)
 }
 
 check_events() {
@@ -284,6 +285,7 @@ check_paths() {
     while IFS=: read -r document path; do
         case $path in
         priv/* | *_build/* | */NODE | [A-Za-z]*/[0-9]) continue ;;
+        bin/quorate | env.sh | releases/COOKIE) continue ;; # of a release
         esac
         # A pattern names something if it matches something.
         # shellcheck disable=SC2086

@@ -105,6 +105,20 @@ static void forget(struct node *node, struct link *link)
     mem_free(link);
 }
 
+static void log_down(const struct link *link, const char *reason)
+{
+    struct bytes name = link->inbox_peer.name;
+
+    if (link->member != NULL && (link->member->flags & MEMBER_STOPPING) != 0) {
+        log_line(LOG_INFO, "member_down", "peer=%.*s reason=\"%s\"",
+                 (int)name.size, name.data, reason);
+        return;
+    }
+    log_line(link->member != NULL ? LOG_WARN : LOG_DEBUG,
+             link->member != NULL ? "member_down" : "peer_down",
+             "peer=%.*s reason=\"%s\"", (int)name.size, name.data, reason);
+}
+
 static void peer_down(void *arg, struct peer *peer, const char *reason)
 {
     struct node *node = (struct node *)arg;
@@ -113,12 +127,7 @@ static void peer_down(void *arg, struct peer *peer, const char *reason)
     if (link == NULL) {
         return;
     }
-    log_line(link->member == NULL                           ? LOG_DEBUG
-             : (link->member->flags & MEMBER_STOPPING) != 0 ? LOG_INFO
-                                                            : LOG_WARN,
-             link->member != NULL ? "member_down" : "peer_down",
-             "peer=%.*s reason=\"%s\"", (int)link->inbox_peer.name.size,
-             link->inbox_peer.name.data, reason);
+    log_down(link, reason);
     if (link->member != NULL) {
         links_member_gone(node, link);
     }

@@ -216,10 +216,13 @@ static void log_verdict(struct node *node)
     if (picture->verdict == PARTITION_NONE) {
         log_line(LOG_INFO, "partition_healed", "expected=%u",
                  picture->expected);
+    } else if (is_planned(node, picture)) {
+        log_line(
+            LOG_INFO, "partition", "verdict=%s quorum=yes",
+            partition_verdict_name((enum partition_verdict)picture->verdict));
     } else {
         log_line(
-            is_planned(node, picture) ? LOG_INFO : LOG_WARN, "partition",
-            "verdict=%s quorum=%s",
+            LOG_WARN, "partition", "verdict=%s quorum=%s",
             partition_verdict_name((enum partition_verdict)picture->verdict),
             picture->has_quorum ? "yes" : "no");
     }
