@@ -122,7 +122,8 @@
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(), restarts => map(),
-                     sleep_after => pos_integer() | infinity, placement => placement()}.
+                     sleep_after => pos_integer() | infinity, placement => placement(),
+                     spec => spec()}.
 %% The options that {@link change_sandbox/2} accepts.
 -type plan() :: #{plan := pos_integer(),
                   moves := [#{id := id(), epoch := epoch(), from := node(), to := node(),
@@ -156,7 +157,7 @@
 -type reason() :: no_quorum | no_member | not_distributed | timeout | not_found
                 | {already_exists, sandbox() | pid()} | {stale_epoch, epoch()}
                 | {stale_version, version()} | {start_failed, term()}
-                | no_capacity | {no_capacity, map()} | busy | no_space
+                | no_capacity | {no_capacity, map()} | busy | too_many_sandboxes | no_space
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
@@ -320,6 +321,7 @@ check(Function, Spec, Options) ->
             {ok, #{start := {Module, _, _} = Start}} = Parsed,
             %% Searching the code path is too slow for ensure_sandbox, which may precede each call.
             _ = Function =:= create_sandbox andalso code:ensure_loaded(Module),
+            ok = quorate_spec:warn_of_local_funs(Start),
             quorate_input:check_start(Start);
         [Reason | _] ->
             {error, {badarg, Reason}}
@@ -355,6 +357,9 @@ move_sandbox(Id, Worker, Options) ->
 %% @doc Changes options of a sandbox without restarting it. Options that are not given keep their
 %% values. A lower `rf' takes effect at the next re-replication of the state. Errors: `not_found',
 %% `no_capacity' (its worker can't provide the new `resources'), `{badarg, no_checkpoint}'.
+%%
+%% `spec' replaces the specification from the next start or restart on. A sandbox that has failed
+%% or is in backoff is started at once, unless it is quarantined.
 -spec change_sandbox(any_id(), opts(changes())) -> ok | {error, reason()}.
 change_sandbox(Id, Options) ->
     with_options(Options, fun(Map) ->
@@ -364,9 +369,17 @@ change_sandbox(Id, Options) ->
             {_, {error, _}, _} -> {error, {badarg, restarts}};
             {_, _, {error, {bad_spec, _}}} -> {error, {badarg, sleep_after}};
             %% It may have checkpoints already, which the members know.
-            _ -> repeatable(quorate, change_sandbox, [id(Id), Map], ?TIMEOUT_MS)
+            _ -> change(id(Id), Map)
         end
     end).
+
+change(Id, #{spec := Spec} = Changes) ->
+    case check(create_sandbox, Spec, #{}) of
+        ok -> repeatable(quorate, change_sandbox, [Id, Changes], ?TIMEOUT_MS);
+        {error, Reason} -> {error, Reason}
+    end;
+change(Id, Changes) ->
+    repeatable(quorate, change_sandbox, [Id, Changes], ?TIMEOUT_MS).
 
 %% @doc Puts a sandbox to sleep, without waiting: its state is saved and its processes are
 %% stopped. A sleeping sandbox uses no capacity on any worker. {@link call/3}, {@link via/2} and

@@ -85,6 +85,7 @@ enum api_argument {
 #define API_OPTION_RESTARTS    (UINT64_C(1) << 18)
 #define API_OPTION_ALLOW_MOVE  (UINT64_C(1) << 20)
 #define API_OPTION_SLEEP_AFTER (UINT64_C(1) << 19)
+#define API_OPTION_SPEC        (UINT64_C(1) << 22)
 #define API_OPTION_PLACEMENT   (UINT64_C(1) << 21)
 #define API_OPTION_PREFIX      (UINT64_C(1) << 30)
 

@@ -274,6 +274,12 @@ static int read_placement(struct bytes raw, struct api_request *request,
     return rv == 0 ? 0 : arguments_fail(reason, "placement");
 }
 
+static int read_spec(struct bytes raw, struct api_request *request)
+{
+    request->spec = raw;
+    return raw.size <= REGISTRY_SPEC_SIZE_MAX ? 0 : ERR_BADARG;
+}
+
 static const struct option {
     const char *name;
     uint64_t option; /* API_OPTION_... */
@@ -301,6 +307,7 @@ static const struct option {
     {"node", API_OPTION_NODE, read_run_on},
     {"conflict", API_OPTION_CONFLICT, read_module},
     {"allow_move", API_OPTION_ALLOW_MOVE, read_module},
+    {"spec", API_OPTION_SPEC, read_spec},
     {"how", API_OPTION_HOW, read_how},
     {"placement", API_OPTION_PLACEMENT, NULL},
 };
@@ -347,10 +354,14 @@ int arguments_options(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
     struct etf_reader reader = etf_reader_of(raw);
+    struct bytes spec = bytes_of(NULL, 0);
     uint32_t pairs;
     int rv = 0;
 
-    if (raw.size > REGISTRY_OPTIONS_SIZE_MAX ||
+    if ((request->function->options & API_OPTION_SPEC) != 0) {
+        (void)options_find(raw, "spec", &spec); /* has its own limit */
+    }
+    if (raw.size - spec.size > REGISTRY_OPTIONS_SIZE_MAX ||
         etf_read_map(&reader, &pairs) != 0) {
         return arguments_fail(reason, "options");
     }

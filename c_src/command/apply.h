@@ -50,6 +50,7 @@ struct apply {
     struct command_result *result;
     /* Sandboxes and names that may still be removed with leases. */
     uint32_t *work;
+    bool lacks_memory; /* in a step that can't return ERR_NOMEM */
 };
 
 /* Returns whether the cluster had this version before the command. */
@@ -101,6 +102,23 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox);
  * it back; and lets it. */
 bool apply_goes_to_sleep(const struct sandbox *sandbox);
 void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox);
+
+/* command_troubles.c */
+/* The sandbox was given to its worker, or has started there. */
+void troubles_start(struct apply *apply, struct sandbox *sandbox);
+/* The child has failed; `is_restart`: its worker has restarted it. ERR_NOMEM.
+ */
+int troubles_crash(struct apply *apply, struct sandbox *sandbox,
+                   bool is_restart) MUST_USE;
+void troubles_renewed(struct apply *apply, struct worker *worker);
+/* At the end of a lease: once, then instead of apply_lose_owner(). */
+void troubles_lease_ends(struct apply *apply, const struct worker *worker);
+void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox);
+/* Before a new run of the worker gets a lease. */
+void troubles_attached(struct apply *apply, const struct worker *worker,
+                       struct bytes process);
+/* Ends the backoff and the quarantine. */
+void troubles_retry(struct apply *apply, struct sandbox *sandbox);
 
 /* command_homes.c */
 /* RECOVER: makes the remaining member the only replica of a state. ERR_NOMEM;

@@ -189,6 +189,14 @@ struct command_result {
     struct registered_name *name; /* NULL once removed */
 };
 
+/* The suspects on a worker whose lease is ending (command_troubles.c). */
+struct command_loss {
+    bool is_death;
+    uint32_t on_probation;
+    uint8_t most_losses;
+    uint32_t with_most;
+};
+
 struct command_machine {
     struct registry registry;
     struct directory directory; /* the members, by the log so far */
@@ -215,6 +223,7 @@ struct command_machine {
     /* A worker whose lease an unfinished command has ended; more of its
      * sandboxes and names follow; NULL: none. */
     struct worker *ending;
+    struct command_loss loss;
     command_event_cb *event_cb; /* may be NULL */
     void *event_arg;
 };

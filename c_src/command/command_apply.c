@@ -205,7 +205,8 @@ static int apply_once(struct apply *apply)
     }
     if (rv == 0) {
         apply->result->rv = dispatch(apply);
-        rv = apply->result->rv == ERR_NOMEM ? ERR_NOMEM : 0;
+        rv = apply->result->rv == ERR_NOMEM || apply->lacks_memory ? ERR_NOMEM
+                                                                   : 0;
     }
     if (rv == 0 && apply->machine->ending != NULL) {
         return ERR_BUSY;

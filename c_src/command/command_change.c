@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The options of a sandbox change while it exists: those that the command has
- * replace the earlier ones, and the others stay. */
+ * replace the earlier ones, and the others stay. Since version 4 a
+ * specification that isn't empty replaces the earlier one. */
 #include "base/err.h"
+#include "base/mem.h"
 #include "command/apply.h"
 #include "registry/custom.h"
 #include "registry/options.h"
 #include "registry/relocations.h"
+#include "registry/tables.h"
+#include "registry/troubles.h"
 
 static bool has_room_for(const struct registry *registry,
                          const struct worker *worker,
@@ -53,10 +57,25 @@ static int change(struct apply *apply, struct sandbox *sandbox,
                                                 : sandbox->priority);
 }
 
+/* The new specification may be what a failed sandbox has lacked. */
+static void replace_spec(struct apply *apply, struct sandbox *sandbox,
+                         struct bytes owned)
+{
+    struct registry *registry = &apply->machine->registry;
+
+    registry_put_spec(registry, sandbox, owned);
+    if (sandbox->status != SANDBOX_SLEEPING &&
+        !registry_facts(sandbox).is_quarantined) {
+        apply_try_again(apply, sandbox);
+    }
+}
+
 int apply_change(struct apply *apply)
 {
     struct sandbox *sandbox =
         registry_sandbox(&apply->machine->registry, apply->command->id);
+    struct bytes spec = apply->command->sandbox.spec;
+    void *copy = NULL;
     struct buf merged;
     int rv;
 
@@ -64,13 +83,24 @@ int apply_change(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
+    if (spec.size > 0 && apply_has_version(apply, COMMAND_VERSION_4)) {
+        copy = mem_copy(spec.data, spec.size);
+        if (copy == NULL) {
+            return ERR_NOMEM;
+        }
+    }
     buf_init(&merged, REGISTRY_OPTIONS_SIZE_MAX);
     rv = options_merge(sandbox->options, apply->command->sandbox.options,
                        &merged);
     rv = rv == 0 ? change(apply, sandbox, buf_bytes(&merged)) : rv;
     buf_close(&merged);
-    if (rv == 0) {
-        apply_emit_sandbox(apply, EVENT_CHANGED, sandbox, sandbox->worker);
+    if (rv != 0) {
+        mem_free(copy);
+        return rv;
     }
-    return rv;
+    if (copy != NULL) {
+        replace_spec(apply, sandbox, bytes_of(copy, spec.size));
+    }
+    apply_emit_sandbox(apply, EVENT_CHANGED, sandbox, sandbox->worker);
+    return 0;
 }

@@ -48,7 +48,7 @@ static bool end_owned(struct apply *apply, struct worker *worker)
     struct list *names = &worker->names;
 
     while (*apply->work > 0 && !list_is_empty(sandboxes)) {
-        apply_lose_owner(
+        troubles_lose_owner(
             apply, LIST_ENTRY(sandboxes->next, struct sandbox, worker_link));
         *apply->work -= 1;
     }
@@ -68,6 +68,7 @@ bool apply_end_lease(struct apply *apply, struct worker *worker)
     uint64_t lease = worker->lease;
 
     apply_end_grant(apply, lease);
+    troubles_lease_ends(apply, worker);
     worker->lease = 0;
     registry_worker_changed(&apply->machine->registry, worker);
     registry_lose_target(&apply->machine->registry, worker);
@@ -201,8 +202,10 @@ static bool knows_end(const struct apply *apply, const struct worker *worker)
 static int begin_run(struct apply *apply, struct worker *worker)
 {
     const struct command *command = apply->command;
-    int rv = registry_put_process(worker, process_of(command));
+    int rv;
 
+    troubles_attached(apply, worker, process_of(command));
+    rv = registry_put_process(worker, process_of(command));
     if (rv != 0) {
         return rv;
     }
@@ -321,6 +324,7 @@ int apply_renew(struct apply *apply)
     if (command->agent.clock > worker->renewed_clock) {
         worker->renewed_clock = command->agent.clock;
     }
+    troubles_renewed(apply, worker);
     apply_emit_worker(apply, EVENT_LEASE_RENEWED, worker);
     return 0;
 }

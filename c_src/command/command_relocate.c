@@ -101,6 +101,7 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox)
         sandbox->epoch < apply->index &&
         apply->machine->going.phase == GOING_NOT) {
         registry_place_sandbox(registry, sandbox, target, apply->index);
+        troubles_start(apply, sandbox);
         apply_emit_sandbox(apply, EVENT_CLAIMED, sandbox, target);
     }
 }

@@ -120,6 +120,7 @@ int apply_claim(struct apply *apply)
         return rv;
     }
     apply->result->sandbox = sandbox;
+    troubles_start(apply, sandbox);
     apply_emit_sandbox(apply, EVENT_CLAIMED, sandbox, worker);
     return 0;
 }
@@ -156,6 +157,7 @@ int apply_place(struct apply *apply)
         return rv;
     }
     registry_place_sandbox(registry, sandbox, worker, apply->index);
+    troubles_start(apply, sandbox);
     apply_emit_sandbox(apply, EVENT_CLAIMED, sandbox, worker);
     return 0;
 }
@@ -196,10 +198,15 @@ int apply_started(struct apply *apply)
         return 0;
     }
     /* Another pid under the same epoch: the worker has restarted it. */
-    rv = registry_run_sandbox(registry, sandbox, command->report.pid);
+    if (sandbox->status == SANDBOX_RUNNING) {
+        rv = troubles_crash(apply, sandbox, true);
+    }
+    rv = rv == 0 ? registry_run_sandbox(registry, sandbox, command->report.pid)
+                 : rv;
     if (rv != 0) {
         return rv;
     }
+    troubles_start(apply, sandbox);
     rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
     ensure(rv == 0); /* clearing allocates nothing */
     sandbox->has_run = apply_has_version(apply, COMMAND_VERSION_2);
@@ -239,6 +246,7 @@ static int start_failed(struct apply *apply, struct sandbox *sandbox)
         (uint8_t)(failures < UINT8_MAX ? failures : UINT8_MAX),
         apply->command->report.reason);
 
+    rv = rv == 0 ? troubles_crash(apply, sandbox, false) : rv;
     if (rv != 0) {
         return rv;
     }
@@ -413,6 +421,7 @@ void apply_try_again(struct apply *apply, struct sandbox *sandbox)
     }
     rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
     ensure(rv == 0); /* clearing allocates nothing */
+    troubles_retry(apply, sandbox);
     if (sandbox->status == SANDBOX_FAILED) {
         registry_revive_sandbox(registry, sandbox);
     }

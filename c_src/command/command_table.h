@@ -130,6 +130,8 @@
     ROW(WAKE, 51, 3, wake, (ID), SANDBOX, CHANGES)                             \
     /* RENEW, with the time that the worker needs beyond stop_budget_ms. */    \
     ROW(EXTEND, 52, 4, extend, (WORKER, LEASE, CLOCK, EXTENSION), WORKER,      \
-        CHANGES)
+        CHANGES)                                                               \
+    /* A sandbox that takes nodes down is not started again. */                \
+    ROW(QUARANTINE, 53, 4, quarantine, (ID, EPOCH), SANDBOX, CHANGES)
 
 #endif

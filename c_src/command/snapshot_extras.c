@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "command/snapshot_extras.h"
 
+#include "registry/troubles.h"
+
 /* --- The cluster ---------------------------------------------------------- */
 
 static void put_first_epoch(struct buf *bytes, const void *item)
@@ -53,7 +55,70 @@ const struct extra worker_extras[] = {
 
 /* --- Sandboxes ------------------------------------------------------------ */
 
+/* started_tick:32 was_lost:8 */
+static void put_start(struct buf *bytes, const void *item)
+{
+    const struct sandbox *sandbox = item;
+
+    if (sandbox->started_tick != 0 || sandbox->was_lost) {
+        buf_put_u32(bytes, sandbox->started_tick);
+        buf_put_u8(bytes, sandbox->was_lost);
+    }
+}
+
+static int take_start(struct command_machine *machine, struct fields *value,
+                      void *item)
+{
+    struct sandbox *sandbox = item;
+
+    (void)machine;
+    sandbox->started_tick = take_u32(value);
+    sandbox->was_lost = take_u8(value) != 0;
+    return 0;
+}
+
+/* The fields of struct trouble_facts, in their order. */
+static void put_trouble(struct buf *bytes, const void *item)
+{
+    const struct trouble *trouble = ((const struct sandbox *)item)->trouble;
+
+    if (trouble != NULL) {
+        buf_put_u8(bytes, trouble->facts.crashes);
+        buf_put_u8(bytes, trouble->facts.restarts);
+        buf_put_u8(bytes, trouble->facts.losses);
+        buf_put_u8(bytes, trouble->facts.quick);
+        buf_put_u8(bytes, trouble->facts.alone);
+        buf_put_u8(bytes, trouble->facts.is_on_probation);
+        buf_put_u8(bytes, trouble->facts.is_quarantined);
+        buf_put_u32(bytes, trouble->facts.age_ms);
+        buf_put_u32(bytes, trouble->facts.process);
+    }
+}
+
+static int take_trouble(struct command_machine *machine, struct fields *value,
+                        void *item)
+{
+    struct sandbox *sandbox = item;
+    struct trouble_facts facts = {.crashes = take_u8(value)};
+
+    facts.restarts = take_u8(value);
+    facts.losses = take_u8(value);
+    facts.quick = take_u8(value);
+    facts.alone = take_u8(value);
+    facts.is_on_probation = take_u8(value) != 0;
+    facts.is_quarantined = take_u8(value) != 0;
+    facts.age_ms = take_u32(value);
+    facts.process = take_u32(value);
+    if (facts.age_ms > TROUBLE_STABLE_MS ||
+        (facts.is_quarantined && sandbox->status != SANDBOX_FAILED)) {
+        return ERR_MALFORMED;
+    }
+    return registry_put_facts(&machine->registry, sandbox, facts);
+}
+
 const struct extra sandbox_extras[] = {
+    {30, put_start, take_start},
+    {31, put_trouble, take_trouble},
     {0},
 };
 

@@ -164,6 +164,10 @@
           "when its sandboxes fail over",                                      \
           "how long the leader waits after a renewal before it gives the "     \
           "sandboxes to other workers")                                        \
+    VALUE(BOOL, quarantine, START, "true", 0, 0,                               \
+          "quarantine sandboxes that take nodes down",                         \
+          "while this member leads, find and [quarantine](crashes.md) "        \
+          "sandboxes that take down the nodes that run them")                  \
     WORDS(on_hung_worker, START, "kill", "kill|report", "is invalid",          \
           WORD(HUNG_KILL, "kill") WORD(HUNG_REPORT, "report"),                 \
           "kill or report a hung worker on this host",                         \

@@ -103,6 +103,22 @@ int options_merge(struct bytes present, struct bytes changes,
     return buf_error(merged);
 }
 
+int options_without(struct bytes options, const char *key, struct buf *rest)
+{
+    struct buf only;
+    int rv;
+
+    buf_init(&only, REGISTRY_OPTIONS_SIZE_MAX);
+    etf_put_map(&only, 1);
+    etf_put_atom(&only, key);
+    etf_put_nil(&only);
+    etf_put_map(rest, keep_others(options, buf_bytes(&only), NULL));
+    (void)keep_others(options, buf_bytes(&only), rest);
+    rv = buf_error(&only);
+    buf_close(&only);
+    return rv == 0 ? buf_error(rest) : rv;
+}
+
 static void exchange(struct resources *sum, const struct resources *before,
                      const struct resources *after)
 {

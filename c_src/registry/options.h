@@ -32,4 +32,8 @@ int registry_change_options(struct registry *registry, struct sandbox *sandbox,
 
 void registry_free_options(struct sandbox *sandbox); /* for tables.c */
 
+/* Appends the options except `key`. Errors are those of the buffer. */
+int options_without(struct bytes options, const char *key,
+                    struct buf *rest) MUST_USE;
+
 #endif

@@ -10,6 +10,7 @@
 #include "registry/iterator.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
+#include "registry/troubles.h"
 
 static void init_unplaced(struct registry *registry)
 {
@@ -31,6 +32,7 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->groups, REGISTRY_SANDBOXES_MAX, seed + 3);
     map_init(&registry->resources,
              (size_t)CUSTOM_KINDS_MAX * REGISTRY_SANDBOXES_MAX, seed + 3);
+    list_init(&registry->troubled);
     homes_init(&registry->homes);
     registry_iterator_init(&registry->walk);
 }
@@ -43,6 +45,7 @@ void registry_close(struct registry *registry)
     if (registry == NULL) {
         return;
     }
+    troubles_close(registry);
     position = 0;
     while ((value = map_next(&registry->names, &position)) != NULL) {
         registry_free_name(value);
@@ -76,6 +79,7 @@ void registry_move(struct registry *to, struct registry *from)
     list_init(&to->copies);
     list_init(&to->relocations);
     list_init(&to->changed);
+    list_init(&to->troubled);
     list_init(&to->walk.seen);
     list_init(&to->walk.waiting);
     for (size_t i = 0; i <= REGISTRY_PRIORITY_MAX; i++) {
@@ -84,6 +88,7 @@ void registry_move(struct registry *to, struct registry *from)
     list_append_all(&to->copies, &from->copies);
     list_append_all(&to->relocations, &from->relocations);
     list_append_all(&to->changed, &from->changed);
+    list_append_all(&to->troubled, &from->troubled);
     homes_move(&to->homes, &from->homes);
     list_append_all(&to->walk.seen, &from->walk.seen);
     registry_init(from, 0);

@@ -89,6 +89,7 @@ struct worker {
     uint32_t awaited_count;
     struct list sandboxes;    /* of struct sandbox, by worker_link */
     struct list names;        /* of struct registered_name */
+    struct list troubles;     /* of struct trouble: troubles.h */
     struct list changed_link; /* in registry->changed */
     uint32_t snapshot_number; /* in the current snapshot, from 1 */
     void *user_data;          /* the caller's own record; not used here */
@@ -115,6 +116,8 @@ struct registry_item {
     uint32_t round;   /* the last iteration that it is done with */
     bool is_name;
 };
+
+struct trouble;
 
 struct sandbox {
     struct bytes id;          /* owned, the map's key */
@@ -147,8 +150,14 @@ struct sandbox {
     bool falls_asleep : 1; /* it sleeps after its move: sleeping.h */
     bool has_group : 1;    /* groups.h */
     bool has_run;          /* has run; known since cluster version 2 */
-    bool never_ran;  /* its first start failed; known since cluster version 2 */
-    void *user_data; /* the caller's own record; not used here */
+    bool never_ran; /* its first start failed; known since cluster version 2 */
+    /* Since cluster version 4: its worker's clock at its last start, see
+     * troubles.h; 0: unknown, or no owner. */
+    uint32_t started_tick;
+    bool was_lost : 1;       /* the node of its previous ownership died */
+    bool owns_spec : 1;      /* it has a block of its own */
+    struct trouble *trouble; /* owned; NULL: none */
+    void *user_data;         /* the caller's own record; not used here */
 };
 
 struct registered_name {
@@ -196,6 +205,9 @@ struct registry {
     struct map groups;    /* of struct group, by name */
     struct map resources; /* the same for custom resources */
     struct list changed;  /* of struct worker: registry_worker_changed() */
+    struct list troubled; /* of struct trouble */
+    uint32_t troubled_count;
+    uint32_t quarantined_count;
     struct registry_iterator walk;
 };
 

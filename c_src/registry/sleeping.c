@@ -6,13 +6,11 @@
 #include "registry/iterator.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
-
-/* The rest is left for sandboxes that somebody wants to move. */
-enum { FALLING_ASLEEP_MAX = REGISTRY_RELOCATIONS_MAX / 2 };
+#include "registry/troubles.h"
 
 int registry_fall_asleep(struct registry *registry, struct sandbox *sandbox)
 {
-    int rv = registry->relocation_count < FALLING_ASLEEP_MAX
+    int rv = registry->relocation_count < REGISTRY_FALLING_ASLEEP_MAX
                  ? registry_relocate(registry, sandbox, NULL)
                  : ERR_LIMIT;
 
@@ -31,6 +29,7 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox)
 {
     ensure(sandbox->worker != NULL);
     registry_fail_sandbox(registry, sandbox);
+    troubles_forget(registry, sandbox); /* it has ended gracefully */
     sandbox->status = SANDBOX_SLEEPING;
     registry->sleeping_count++;
 }

@@ -12,6 +12,10 @@
 
 #include "base/attr.h"
 #include "registry/registry.h"
+#include "registry/relocations.h"
+
+/* The rest is left for sandboxes that somebody wants to move. */
+enum { REGISTRY_FALLING_ASLEEP_MAX = REGISTRY_RELOCATIONS_MAX / 2 };
 
 /* Begins to put a sandbox to sleep that has an owner, and doesn't move.
  * ERR_LIMIT: too many leave their owners; ERR_NOMEM. */

@@ -12,6 +12,7 @@
 #include "registry/options.h"
 #include "registry/owners.h"
 #include "registry/relocations.h"
+#include "registry/troubles.h"
 
 /* Copies `bytes` to `*next`, moves `*next` behind them, and returns the
  * copy. */
@@ -68,6 +69,7 @@ int registry_add_worker(struct registry *registry, struct bytes name,
     worker->name = copy_behind(&next, name);
     list_init(&worker->sandboxes);
     list_init(&worker->names);
+    list_init(&worker->troubles);
     list_init(&worker->changed_link);
     rv = map_put(&registry->workers, worker->name, worker);
     if (rv != 0) {
@@ -122,6 +124,7 @@ static void join_owner(struct registry *registry, struct sandbox *sandbox,
     sandbox->worker = owner;
     join_ring(registry, &owner->sandboxes, sandbox);
     owners_add(registry, sandbox);
+    troubles_follow_owner(sandbox);
 }
 
 static void leave_owner(struct registry *registry, struct sandbox *sandbox)
@@ -130,6 +133,9 @@ static void leave_owner(struct registry *registry, struct sandbox *sandbox)
     owners_subtract(registry, sandbox);
     list_remove(&sandbox->worker_link);
     sandbox->worker = NULL;
+    sandbox->started_tick = 0;
+    sandbox->was_lost = false;
+    troubles_follow_owner(sandbox);
 }
 
 static void leave_unplaced(struct registry *registry, struct sandbox *sandbox)
@@ -358,6 +364,17 @@ int registry_put_failures(struct registry *registry, struct sandbox *sandbox,
     return rv;
 }
 
+void registry_put_spec(struct registry *registry, struct sandbox *sandbox,
+                       struct bytes owned)
+{
+    registry_iterator_before_change(registry, &sandbox->item);
+    if (sandbox->owns_spec) {
+        drop_bytes(&sandbox->spec);
+    }
+    sandbox->spec = owned;
+    sandbox->owns_spec = true;
+}
+
 void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
 {
     struct home home = registry_home_of(sandbox);
@@ -370,6 +387,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     } else if (sandbox->status == SANDBOX_UNPLACED) {
         leave_unplaced(registry, sandbox);
     }
+    troubles_forget(registry, sandbox);
     groups_leave(registry, sandbox);
     homes_drop(&registry->homes, &home);
     sandbox->next = NULL;
@@ -383,6 +401,9 @@ void registry_free_sandbox(struct sandbox *sandbox)
         drop_bytes(&sandbox->reason);
         free_home(sandbox);
         registry_free_options(sandbox);
+        if (sandbox->owns_spec) {
+            drop_bytes(&sandbox->spec);
+        }
         homes_free_next(sandbox->next);
         mem_free(sandbox);
     }

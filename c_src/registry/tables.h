@@ -105,4 +105,8 @@ void registry_take_name(struct registry *registry,
                         struct registered_name *name);
 void registry_free_name(struct registered_name *name); /* NULL is allowed */
 
+/* Replaces the specification, and takes over its block. */
+void registry_put_spec(struct registry *registry, struct sandbox *sandbox,
+                       struct bytes owned);
+
 #endif

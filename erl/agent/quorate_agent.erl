@@ -240,10 +240,13 @@ from_member(stop, #{id := Id, epoch := Epoch, moves := true} = Order, State) ->
 from_member(stop, #{id := Id, epoch := Epoch} = Order, State) ->
     quorate_agent_stops:stop(Id, Epoch, maps:get(reason, Order, shutdown),
                              quorate_agent_lease:on_time(State));
-from_member(options, #{id := Id, epoch := Epoch, options := Options}, State) ->
+from_member(options, #{id := Id, epoch := Epoch, options := Options} = Order, State) ->
     _ = case quorate_sandbox_table:current(Id, Epoch, State#state.table) of
-            {ok, #{sandbox := Sandbox}} -> quorate_sandbox:change(Sandbox, Options);
-            error -> it_starts_with_them
+            {ok, #{sandbox := Sandbox}} ->
+                ok = quorate_sandbox:change(Sandbox, Options),
+                [quorate_sandbox:change_spec(Sandbox, Spec) || #{spec := Spec} <- [Order]];
+            error ->
+                it_starts_with_them
         end,
     State;
 from_member(running, #{incarnation := I, id := Id}, State) ->

@@ -8,6 +8,7 @@
 -module(quorate_spec).
 
 -export([parse/1, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
+-export([warn_of_local_funs/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
 
@@ -104,6 +105,33 @@ restarts(transient, normal) -> false;
 restarts(transient, shutdown) -> false;
 restarts(transient, {shutdown, Why}) -> is_failed_call(Why);
 restarts(transient, _) -> true.
+
+%% @doc Logs a warning, once per module, if a start function's arguments contain an anonymous
+%% function. The specification is stored, and such a function is valid only for one version of the
+%% module that defines it.
+-spec warn_of_local_funs(term()) -> ok.
+warn_of_local_funs([Head | Tail]) ->
+    ok = warn_of_local_funs(Head),
+    warn_of_local_funs(Tail);
+warn_of_local_funs(Tuple) when is_tuple(Tuple) ->
+    warn_of_local_funs(tuple_to_list(Tuple));
+warn_of_local_funs(Map) when is_map(Map) ->
+    warn_of_local_funs(maps:to_list(Map));
+warn_of_local_funs(Fun) when is_function(Fun) ->
+    {module, Module} = erlang:fun_info(Fun, module),
+    Key = {?MODULE, local_fun, Module},
+    case erlang:fun_info(Fun, type) =:= {type, local} andalso not persistent_term:get(Key, false) of
+        true ->
+            ok = persistent_term:put(Key, true),
+            logger:warning("quorate: a sandbox specification contains an anonymous function of "
+                           "module ~tp. The sandbox can't start once that module has changed. "
+                           "Pass an exported function instead; change_sandbox with the option "
+                           "spec replaces a stored specification", [Module]);
+        false ->
+            ok
+    end;
+warn_of_local_funs(_) ->
+    ok.
 
 %% Internals
 

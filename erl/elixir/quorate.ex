@@ -352,8 +352,11 @@ defmodule Quorate do
   @spec change_sandbox(id(), options()) :: :ok | {:error, reason()}
   def change_sandbox(id, options) do
     with :ok <- Options.check_id(id),
-         do: :quorate.change_sandbox(id, Options.to_map(options))
+         do: :quorate.change_sandbox(id, with_child(Options.to_map(options)))
   end
+
+  defp with_child(%{spec: spec} = changes), do: %{changes | spec: child(spec)}
+  defp with_child(changes), do: changes
 
   @doc """
   Puts a sandbox to sleep, without waiting.

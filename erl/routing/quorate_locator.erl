@@ -140,6 +140,7 @@ consider(#{status := sleeping}, {Id, Until, _} = Wanted, Pause) ->
 consider(#{status := unplaced}, {Id, Until, _} = Wanted, Pause) ->
     case quorate_client:wake(Id, #{timeout => max(1, left(Until))}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
+        {error, {start_failed, Reason}} -> {error, {start_failed, Reason}};
         _ -> again(Wanted, Pause)
     end;
 %% It is about to end here: a call could come too late.

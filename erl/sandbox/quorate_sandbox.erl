@@ -19,7 +19,7 @@
 -behaviour(gen_server).
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
-         change/2, checkpoint/1, checkpoint/2, hold/3]).
+         change/2, change_spec/2, checkpoint/1, checkpoint/2, hold/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -106,6 +106,11 @@ take_over(Sandbox, Epoch) ->
 change(Sandbox, Options) ->
     gen_server:cast(Sandbox, {change, Options}).
 
+%% @doc Gives a running sandbox the specification for its next restart, in external term format.
+-spec change_spec(pid(), binary()) -> ok.
+change_spec(Sandbox, Spec) ->
+    gen_server:cast(Sandbox, {change_spec, Spec}).
+
 %% @doc Starts a checkpoint, if the sandbox has checkpoints.
 -spec checkpoint(pid()) -> ok.
 checkpoint(Sandbox) ->
@@ -172,6 +177,11 @@ handle_cast(checkpoint, State) ->
     request_checkpoint(nobody, State);
 handle_cast({change, Options}, State) ->
     {noreply, changed(binary_to_term(Options), State)};
+handle_cast({change_spec, Spec}, State) ->
+    case quorate_spec:parse(binary_to_term(Spec)) of
+        {ok, Child} -> {noreply, State#state{child = Child}};
+        {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
+    end;
 handle_cast({stop, restore}, State) ->
     stop_gracefully(leave, until(?MOVE_MS), restore, State);
 handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->

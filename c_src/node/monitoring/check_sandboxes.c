@@ -7,6 +7,7 @@
 #include "node/shared/notes.h"
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"
+#include "registry/troubles.h"
 
 /* --- Workers -------------------------------------------------------------- */
 
@@ -97,7 +98,47 @@ void check_sandboxes_unplaced(const struct node *node,
 
 void check_sandboxes_failed(const struct node *node, struct findings *findings)
 {
-    add_count(findings, sandboxes_count_failed(node));
+    add_count(findings, sandboxes_count_failed(node) -
+                            node->machine.registry.quarantined_count);
+}
+
+void check_sandbox_quarantined(const struct node *node,
+                               struct findings *findings)
+{
+    LIST_FOREACH (item, &node->machine.registry.troubled) {
+        const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
+
+        if (trouble->facts.is_quarantined) {
+            findings_add(findings, bytes_of(NULL, 0),
+                         "took down %u nodes: \"%s\"",
+                         (unsigned)trouble->facts.losses,
+                         sandboxes_label(trouble->sandbox).text);
+        }
+    }
+}
+
+void check_sandbox_crash_loop(const struct node *node,
+                              struct findings *findings)
+{
+    LIST_FOREACH (item, &node->machine.registry.troubled) {
+        const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
+        const struct trouble_facts *facts = &trouble->facts;
+
+        if (trouble_is_crash_loop(facts) &&
+            !registry_status_is_idle(trouble->sandbox->status)) {
+            findings_add(findings, bytes_of(NULL, 0),
+                         "failed %u times in a row: \"%s\"",
+                         (unsigned)(facts->crashes + facts->restarts),
+                         sandboxes_label(trouble->sandbox).text);
+        }
+    }
+}
+
+void check_sandboxes_filling(const struct node *node, struct findings *findings)
+{
+    size_t count = node->machine.registry.sandboxes.count;
+
+    add_count(findings, count >= REGISTRY_SANDBOXES_MAX / 5 * 4 ? count : 0);
 }
 
 static void add_problem(struct findings *findings, struct bytes about,

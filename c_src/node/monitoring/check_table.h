@@ -168,6 +168,22 @@
           "A sandbox that stops is restarted only once its state is "          \
           "reachable.",                                                        \
           "Bring back the missing members.")                                   \
+    CHECK(sandbox_quarantined, CLUSTER, WARNING, 0,                            \
+          "Several nodes in a row died soon after they started this sandbox.", \
+          "The sandbox is not started again, but keeps its state.",            \
+          "Look for the cause on those nodes: memory, native code, a halt. "   \
+          "After fixing it, run `quorate sandbox retry`.")                     \
+    CHECK(sandbox_crash_loop, CLUSTER, WARNING, 0,                             \
+          "This sandbox keeps failing soon after its start, or during it.",    \
+          "The sandbox is restarted with a backoff of up to 5 minutes, "       \
+          "until it has run for a minute.",                                    \
+          "The log of its worker has the reason. After fixing it, "            \
+          "`quorate sandbox retry` ends the backoff.")                         \
+    CHECK(sandboxes_filling, CLUSTER, WARNING, 0,                              \
+          "The cluster has more than 80 % of the 1,000,000 sandboxes that "    \
+          "it can have, including sleeping and failed sandboxes.",             \
+          "At 100 %, new sandboxes are refused with `too_many_sandboxes`.",    \
+          "Stop sandboxes that are no longer needed.")                         \
     CHECK(sandboxes_unplaced, CLUSTER, WARNING, 5000,                          \
           "Sandboxes wait for a worker, because none has capacity "            \
           "left or none is attached.",                                         \

@@ -1,28 +1,111 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Logs failed starts. The id is quoted, so quotes in it are replaced. */
+ * Tells the log and waiting callers about failed starts. */
+#include "api/results.h"
 #include "node/sandboxes/internal.h"
+#include "registry/troubles.h"
 
+#include "json/json.h"
 #include <stdio.h>
+
+enum { REASON_SIZE_MAX = 400, JSON_SIZE_MAX = 16 * REGISTRY_REASON_SIZE_MAX };
+
+/* Copies as many whole characters as fit, without those that would end a quoted
+ * value or a line. */
+static void copy_printable(char *text, size_t room, struct bytes bytes,
+                           char quote)
+{
+    size_t size = size_min(bytes.size, room - 1);
+
+    while (size > 0 && size < bytes.size && (bytes.data[size] & 0xc0) == 0x80) {
+        size--;
+    }
+    for (size_t i = 0; i < size; i++) {
+        uint8_t byte = bytes.data[i];
+
+        text[i] = (char)(byte == '"' ? quote : byte < ' ' ? '?' : byte);
+    }
+    text[size] = 0;
+}
+
+struct sandbox_label sandboxes_label(const struct sandbox *sandbox)
+{
+    struct sandbox_label label;
+
+    copy_printable(label.text, sizeof(label.text), sandbox->id, '?');
+    return label;
+}
+
+static void describe(struct bytes reason, char text[REASON_SIZE_MAX])
+{
+    struct buf json;
+
+    buf_init(&json, JSON_SIZE_MAX);
+    if (reason.size > 0 && json_put_term(&json, reason) != 0) {
+        buf_clear(&json);
+    }
+    copy_printable(text, REASON_SIZE_MAX, buf_bytes(&json), '\'');
+    buf_close(&json);
+}
 
 void failures_log(const struct command_event *event)
 {
     const struct sandbox *sandbox = event->sandbox;
+    struct trouble_facts facts = registry_facts(sandbox);
+    struct sandbox_label id = sandboxes_label(sandbox);
     struct bytes worker =
-        event->worker == NULL ? bytes_of(NULL, 0) : event->worker->name;
-    char id[REGISTRY_ID_SIZE_MAX] = {0};
-    char about[REGISTRY_ID_SIZE_MAX + REGISTRY_NODE_SIZE_MAX + 80];
+        event->worker == NULL ? bytes_of_string("") : event->worker->name;
+    char reason[REASON_SIZE_MAX];
+    char about[sizeof(id) + REGISTRY_NODE_SIZE_MAX + REASON_SIZE_MAX + 100];
 
-    for (size_t i = 0; i < sandbox->id.size; i++) {
-        id[i] = (char)(sandbox->id.data[i] == '"' ? '?' : sandbox->id.data[i]);
+    if (facts.is_quarantined) {
+        log_line(LOG_ERROR, "sandbox_quarantined",
+                 "id=\"%s\" epoch=%llu nodes_lost=%u after_ms=%u", id.text,
+                 (unsigned long long)sandbox->epoch, (unsigned)facts.losses,
+                 facts.age_ms);
+        return;
     }
-    (void)snprintf(about, sizeof(about),
-                   "id=\"%.*s\" epoch=%llu worker=%.*s failures=%u",
-                   (int)sandbox->id.size, id,
-                   (unsigned long long)sandbox->epoch, (int)worker.size,
-                   (const char *)worker.data, (unsigned)sandbox->failures);
+    describe(sandbox->reason, reason);
+    (void)snprintf(
+        about, sizeof(about),
+        "id=\"%s\" epoch=%llu worker=%.*s failures=%u crashes=%u reason=\"%s\"",
+        id.text, (unsigned long long)sandbox->epoch, (int)worker.size,
+        (const char *)worker.data, (unsigned)sandbox->failures,
+        (unsigned)facts.crashes, reason);
     if (sandbox->status == SANDBOX_FAILED) {
         log_line(LOG_ERROR, "sandbox_failed", "%s", about);
     } else {
         log_line(LOG_WARN, "sandbox_start_failed", "%s", about);
+    }
+}
+
+bool failures_answer(struct node *node, struct request *request,
+                     const struct sandbox_note *note)
+{
+    const struct sandbox *sandbox = note->sandbox;
+
+    if (sandbox->status != SANDBOX_UNPLACED || sandbox->failures == 0 ||
+        sandbox->reason.size == 0 ||
+        note->place_after_ms < request->deadline.key ||
+        request->api.type == API_STOP_SANDBOX) {
+        return false;
+    }
+    results_put_error_raw(result_begin(node), "start_failed", sandbox->reason);
+    request_finish(node, request);
+    return true;
+}
+
+void failures_tell_waiters(struct node *node, const struct sandbox *sandbox)
+{
+    struct sandbox_note *note = sandbox->user_data;
+    struct list *next;
+
+    if (note == NULL) {
+        return;
+    }
+    for (struct list *item = note->waiters.next; item != &note->waiters;
+         item = next) {
+        next = item->next;
+        (void)failures_answer(node, LIST_ENTRY(item, struct request, queue),
+                              note);
     }
 }

@@ -8,7 +8,9 @@
 #include "node/shared/notes.h"
 
 struct sandboxes {
-    struct map executions; /* execute.c: by the reference of the call */
+    struct list sleepers;   /* struct request: sleep calls that wait */
+    uint32_t sleeper_count; /* at most so many */
+    struct map executions;  /* execute.c: by the reference of the call */
 };
 
 extern const struct handler execute_handlers[];
@@ -39,10 +41,16 @@ void moving_applied(struct node *node, struct request *request,
  */
 void sleeping_begins(const struct node *node, struct sandbox *sandbox);
 void sleeping_note_waking(struct sandbox *sandbox, bool is_waking);
+void sleeping_tick(struct node *node);
 void sleeping_wake(struct node *node, struct request *request,
                    struct sandbox *sandbox);
 /* failures.c: logs a failed start. */
 void failures_log(const struct command_event *event);
+/* Answers with the reason of the last failure, if the next start comes too late
+ * for the request. Returns whether it has. */
+bool failures_answer(struct node *node, struct request *request,
+                     const struct sandbox_note *note);
+void failures_tell_waiters(struct node *node, const struct sandbox *sandbox);
 
 /* moving.c: tells the callers that the sandbox has not moved. */
 void moving_stays(struct node *node, const struct sandbox *sandbox);

@@ -4,6 +4,7 @@
 
 METRIC_READ(sandboxes, node->machine.registry.sandboxes.count)
 METRIC_READ(failed, sandboxes_count_failed(node))
+METRIC_READ(quarantined, node->machine.registry.quarantined_count)
 METRIC_READ(sleeping, node->machine.registry.sleeping_count)
 METRIC_READ(copies, node->machine.registry.copy_count)
 METRIC_READ(names, node->machine.registry.names.count)
@@ -15,6 +16,9 @@ const struct metric sandboxes_metrics[] = {
     {"quorate_sandboxes_failed", METRIC_GAUGE, METRIC_COUNT,
      "Sandboxes that failed to start too often and are not started again.",
      .read = read_failed, .status = "sandboxes_failed", .is_main = true},
+    {"quorate_sandboxes_quarantined", METRIC_GAUGE, METRIC_COUNT,
+     "Failed sandboxes that are quarantined because they took nodes down.",
+     .read = read_quarantined},
     {"quorate_sandboxes_sleeping", METRIC_GAUGE, METRIC_COUNT,
      "Sleeping sandboxes.", .read = read_sleeping,
      .status = "sandboxes_sleeping"},

@@ -138,12 +138,13 @@ static void moving_pin(struct node *node, struct request *request)
 
 static void moving_change(struct node *node, struct request *request)
 {
-    const struct command command = {.type = COMMAND_CHANGE,
-                                    .request = request->id,
-                                    .id = request->api.id,
-                                    .sandbox.options = request->api.options,
-                                    .sandbox.need = request->api.resources,
-                                    .sandbox.priority = request->api.priority};
+    struct buf options;
+    struct command command = {.type = COMMAND_CHANGE,
+                              .request = request->id,
+                              .id = request->api.id,
+                              .sandbox.spec = request->api.spec,
+                              .sandbox.need = request->api.resources,
+                              .sandbox.priority = request->api.priority};
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
@@ -155,7 +156,19 @@ static void moving_change(struct node *node, struct request *request)
         request_finish(node, request);
         return;
     }
-    request_propose(node, request, &command, sandboxes_changed);
+    if (request->api.spec.size > 0 &&
+        node->machine.version < COMMAND_VERSION_4) {
+        request_fail(node, request, ERR_UNSUPPORTED);
+        return;
+    }
+    buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
+    if (options_without(request->api.options, "spec", &options) == 0) {
+        command.sandbox.options = buf_bytes(&options);
+        request_propose(node, request, &command, sandboxes_changed);
+    } else {
+        request_fail(node, request, ERR_NOMEM);
+    }
+    buf_close(&options);
 }
 
 static void schedule_checkpoints(struct node *node, struct request *request)

@@ -39,6 +39,9 @@ void sandboxes_wait(struct node *node, struct request *request,
         request_fail(node, request, ERR_NOMEM);
         return;
     }
+    if (failures_answer(node, request, note)) {
+        return;
+    }
     request->waits_for_sandbox = true;
     list_append(&note->waiters, &request->queue);
     restart_limit_await(node, note);
@@ -355,7 +358,10 @@ static void sandboxes_claimed(struct node *node, struct request *request,
 
     if (result->rv == ERR_EXISTS && sandbox != NULL) {
         answer_existing(node, request, sandbox);
-    } else if (result->rv == ERR_EXISTS || result->rv == ERR_LIMIT) {
+    } else if (result->rv == ERR_LIMIT) {
+        results_put_error(result_begin(node), "too_many_sandboxes");
+        request_finish(node, request);
+    } else if (result->rv == ERR_EXISTS) {
         request_fail(node, request, ERR_BUSY);
     } else if (result->rv != 0) {
         request_fail(node, request,
@@ -404,6 +410,8 @@ static void on_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_START_FAILED &&
                sandbox->status == SANDBOX_FAILED) {
         tell_waiters(node, sandbox, OUTCOME_FAILED);
+    } else if (event->type == EVENT_START_FAILED) {
+        failures_tell_waiters(node, sandbox);
     } else if (event->type == EVENT_STAYING) {
         moving_stays(node, sandbox);
     } else if (event->type == EVENT_UNPLACED &&
@@ -435,6 +443,7 @@ const struct handler sandboxes_handlers[] = {
 
 static void open_sandboxes(struct node *node)
 {
+    list_init(&node->sandboxes->sleepers);
     map_init(&node->sandboxes->executions, node->settings->requests_max,
              rng_next(&node->rng));
 }
@@ -455,5 +464,6 @@ const struct part sandboxes_part = {
     .inbox = {[INBOX_RESULT] = execute_result},
     .open = open_sandboxes,
     .close = close_sandboxes,
+    .tick = sleeping_tick,
     .event = on_event,
     .state_leaves = state_leaves};

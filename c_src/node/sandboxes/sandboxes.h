@@ -34,6 +34,12 @@ size_t sandboxes_choose_replicas(const struct node *node,
                                  const struct api_request *api,
                                  uint64_t *chosen);
 
+/* The id of a sandbox, for a quoted value in a log line or a finding. */
+struct sandbox_label {
+    char text[REGISTRY_ID_SIZE_MAX + 1];
+};
+struct sandbox_label sandboxes_label(const struct sandbox *sandbox);
+
 /* Those that are not tried any more. */
 uint64_t sandboxes_count_failed(const struct node *node);
 

@@ -2,6 +2,8 @@
  * Puts sandboxes to sleep, wakes them, and starts failed ones again
  * (command/command_sleep.c). Workers ask to put those to sleep that nobody
  * uses, by the same function as people. */
+#include "registry/sleeping.h"
+
 #include "api/results.h"
 #include "base/err.h"
 #include "node/sandboxes/internal.h"
@@ -9,6 +11,18 @@
 #include "registry/options.h"
 
 /* --- Sleep ---------------------------------------------------------------- */
+
+/* Only so many sandboxes fall asleep at a time; further requests queue. They
+ * must not take the room of all other calls. */
+static void await_turn(struct node *node, struct request *request)
+{
+    if (node->sandboxes->sleeper_count >= node->settings->requests_max / 2) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
+    node->sandboxes->sleeper_count++;
+    list_append(&node->sandboxes->sleepers, &request->queue);
+}
 
 static void begins_to_sleep(struct node *node, struct request *request,
                             const struct command_result *result)
@@ -18,9 +32,10 @@ static void begins_to_sleep(struct node *node, struct request *request,
     if (rv == 0) {
         results_put_ok(result_begin(node));
         request_finish(node, request);
+    } else if (rv == ERR_LIMIT) {
+        await_turn(node, request);
     } else {
-        request_fail(node, request,
-                     rv == ERR_STALE_EPOCH || rv == ERR_LIMIT ? ERR_BUSY : rv);
+        request_fail(node, request, rv == ERR_STALE_EPOCH ? ERR_BUSY : rv);
     }
 }
 
@@ -53,10 +68,29 @@ static void sleep_lead(struct node *node, struct request *request)
     }
 }
 
+void sleeping_tick(struct node *node)
+{
+    struct sandboxes *sandboxes = node->sandboxes;
+    struct list *first;
+
+    for (uint32_t count = node->machine.registry.relocation_count;
+         count < REGISTRY_FALLING_ASLEEP_MAX &&
+         (first = list_take_first(&sandboxes->sleepers)) != NULL;
+         count++) {
+        sleep_lead(node, LIST_ENTRY(first, struct request, queue));
+    }
+    /* Requests that time out leave the queue unnoticed. */
+    sandboxes->sleeper_count = 0;
+    LIST_FOREACH (item, &sandboxes->sleepers) {
+        sandboxes->sleeper_count++;
+    }
+}
+
 void sleeping_begins(const struct node *node, struct sandbox *sandbox)
 {
     if (consensus_is_leader(node)) {
-        log_line(LOG_DEBUG, "sandbox_sleeps", "epoch=%llu",
+        log_line(LOG_DEBUG, "sandbox_sleeps", "id=\"%s\" epoch=%llu",
+                 sandboxes_label(sandbox).text,
                  (unsigned long long)sandbox->epoch);
     }
     sandboxes_free_idle_note(sandbox); /* there may be very many */
@@ -102,8 +136,8 @@ void sleeping_wake(struct node *node, struct request *request,
         request_fail(node, request, rv);
         return;
     }
-    log_line(LOG_DEBUG, "sandbox_wakes", "epoch=%llu",
-             (unsigned long long)sandbox->epoch);
+    log_line(LOG_DEBUG, "sandbox_wakes", "id=\"%s\" epoch=%llu",
+             sandboxes_label(sandbox).text, (unsigned long long)sandbox->epoch);
     request_propose(node, request, &command, moving_applied);
     if (sandbox->status == SANDBOX_SLEEPING) {
         scheduler_place_waking(node, sandbox);

@@ -93,6 +93,7 @@ void controller_turn(struct node *node)
     expire_leases(node);
     if (node->machine.going.phase == GOING_NOT) {
         scheduler_tick(node);
+        probation_turn(node);
         drains_turn(node);
         rebalancer_turn(node);
         dry_run_turn(node);

@@ -66,6 +66,14 @@ struct dry_run {
     uint32_t move_count;
 };
 
+/* probation.c. Leader only. */
+struct probation {
+    uint64_t due_ms;
+    uint32_t workers;
+    /* The most suspects that have waited: after one quick loss, after more. */
+    uint32_t peaks[2];
+};
+
 struct scheduling {
     uint64_t resumed_epoch; /* recovery whose end is proposed */
     struct worker_table table;
@@ -79,6 +87,7 @@ struct scheduling {
      * worker_link; NULL: the first one. */
     struct list *from[REGISTRY_PRIORITY_MAX + 1];
     struct restart_limit restarts;
+    struct probation probation;
     struct list drains;     /* struct request: calls that wait for the end */
     uint64_t drains_due_ms; /* time of the next look at drained workers */
     uint64_t hand_over_ms;  /* earliest time to offer the leadership again */
@@ -145,7 +154,21 @@ void selector_describe(struct node *node, struct worker *worker,
 
 extern const struct handler selector_handlers[];
 
+/* Sets the verdicts of the last selection, and returns its rows. */
+const struct placement_candidate *selector_explain(struct node *node);
+
+void probation_turn(struct node *node);
+/* Returns whether a sandbox is left to probation_turn(). */
+bool probation_holds(const struct node *node, const struct sandbox *sandbox);
+/* Returns the worker for a sandbox, usually `chosen`, the result of the last
+ * selection. NULL: the sandbox has to wait. */
+struct worker *probation_choose(struct node *node,
+                                const struct sandbox *sandbox,
+                                struct worker *chosen);
+
 void scheduler_tick(struct node *node);
+/* Proposes a worker for a sandbox. ERR_NO_CAPACITY, ERR_NOT_LEADER. */
+int scheduler_place(struct node *node, struct sandbox_note *note) MUST_USE;
 /* Proposes to PLACE or RELOCATE a sandbox, and reserves room until that is
  * applied. */
 int scheduler_propose(struct node *node, struct sandbox *sandbox,

@@ -12,6 +12,7 @@
 #include "placement/unschedulable.h"
 #include "registry/options.h"
 #include "registry/relocations.h"
+#include "registry/troubles.h"
 
 enum {
     BACKOFF_MS = 100, /* after the first failed start; doubles */
@@ -210,9 +211,9 @@ int scheduler_choose(struct node *node, const struct sandbox *sandbox,
     return rv;
 }
 
-static int place_one(struct node *node, struct sandbox *sandbox,
-                     struct sandbox_note *note)
+int scheduler_place(struct node *node, struct sandbox_note *note)
 {
+    struct sandbox *sandbox = note->sandbox;
     bool is_awaited = false;
     struct worker *worker = arrivals_worker(node, sandbox, &is_awaited);
     struct placement_view view;
@@ -232,7 +233,10 @@ static int place_one(struct node *node, struct sandbox *sandbox,
         return rv;
     }
     if (worker == NULL || !selector_prefer(node, worker)) {
-        worker = view.workers[view.chosen];
+        worker = probation_choose(node, sandbox, view.workers[view.chosen]);
+    }
+    if (worker == NULL) {
+        return 0;
     }
     rv = scheduler_propose(node, sandbox, worker, COMMAND_PLACE);
     return rv == ERR_NOT_LEADER ? rv : 0; /* else the next search tries it */
@@ -252,6 +256,9 @@ static bool is_due(const struct node *node, const struct sandbox *sandbox)
     const struct sandbox_note *note =
         (const struct sandbox_note *)sandbox->user_data;
 
+    if (sandbox->trouble != NULL && probation_holds(node, sandbox)) {
+        return false;
+    }
     return note == NULL || (!scheduler_is_proposed(node, note) &&
                             note->place_after_ms <= node->now_ms);
 }
@@ -303,7 +310,7 @@ static bool look_at(struct node *node, struct sandbox *sandbox,
     if (note == NULL || search->budget == 0) {
         return false;
     }
-    if (place_one(node, sandbox, note) == 0) {
+    if (scheduler_place(node, note) == 0) {
         search->budget--;
         return true;
     }
@@ -365,7 +372,7 @@ static void place_waited(struct node *node, struct search *search)
         } else if (is_due(node, note->sandbox) &&
                    !unschedulable_has(&search->unschedulable, need.cpu,
                                       need.memory) &&
-                   place_one(node, note->sandbox, note) != 0) {
+                   scheduler_place(node, note) != 0) {
             (void)found_no_place(note->sandbox, search);
         }
     }
@@ -408,10 +415,13 @@ void scheduler_start_failed(const struct node *node,
                             const struct command_event *event)
 {
     struct sandbox_note *note = sandbox_note(event->sandbox);
+    /* Unlike `failures`, they are not reset by a successful start. */
+    uint8_t crashes = registry_facts(event->sandbox).crashes;
+    uint8_t failures = event->sandbox->failures;
 
     if (note != NULL) {
         note->place_after_ms =
-            node->now_ms + backoff_ms(event->sandbox->failures);
+            node->now_ms + backoff_ms(crashes > failures ? crashes : failures);
         note->failed_lease = event->worker != NULL ? event->worker->lease : 0;
     }
 }

@@ -3,6 +3,7 @@
  *
  *   controller.c     compares the registry with the wanted state
  *   scheduler.c      places sandboxes without a worker
+ *   probation.c      places those that are suspected of taking nodes down
  *   arrivals.c       those of a cluster that has gone over stay where they were
  *   selector.c       chooses a worker; worker_table.h: what it searches
  *   full_workers.c   workers that refused a start

@@ -78,8 +78,7 @@ int selector_choose_move(struct node *node, const struct sandbox *sandbox,
     return selector_choose(node, &wanted, &choice, ret_view);
 }
 
-/* Sets the verdicts of the last selection. */
-static const struct placement_candidate *explain(struct node *node)
+const struct placement_candidate *selector_explain(struct node *node)
 {
     struct worker_table *table = &node->scheduling->table;
     const struct selection *selection = &node->scheduling->selection;
@@ -96,7 +95,7 @@ bool selector_prefer(struct node *node, const struct worker *worker)
     if (row == SIZE_MAX) {
         return false;
     }
-    verdict = explain(node)[row].verdict;
+    verdict = selector_explain(node)[row].verdict;
     if (verdict != PLACEMENT_FITS && verdict != PLACEMENT_CHOSEN) {
         return false;
     }
@@ -156,7 +155,7 @@ int scheduler_select(struct node *node, const struct placement_request *request,
 
 void scheduler_put_refusals(struct node *node, struct buf *result)
 {
-    const struct placement_candidate *rows = explain(node);
+    const struct placement_candidate *rows = selector_explain(node);
 
     results_put_no_capacity(result, rows,
                             node->scheduling->table.figures.count);
@@ -174,7 +173,7 @@ static void put_selected(struct node *node, const struct placement_view *view,
     for (size_t i = 0; i < view->count; i++) {
         names[i] = view->workers[i]->name;
     }
-    results_put_selected(result, explain(node), names, view->count,
+    results_put_selected(result, selector_explain(node), names, view->count,
                          view->chosen);
     mem_free(names);
 }

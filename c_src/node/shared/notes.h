@@ -66,6 +66,8 @@ struct worker_note {
                             refused; 0: none */
     uint64_t refused_last_ms; /* last refusal */
     struct missing_code missing;
+    uint32_t suspects;      /* leader: sandboxes on probation there */
+    uint32_t suspects_max;  /* leader: the smallest batch size of these */
     uint32_t row;           /* of the worker in the table of node/scheduling/ */
     uint64_t full_until_ms; /* leader: it has refused a start, and gets no other
                                one before */

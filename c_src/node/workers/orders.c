@@ -178,9 +178,9 @@ static void send_stop(struct node *node, const struct agent *agent,
     agent_order(node, agent, "stop");
 }
 
-/* Tells the agent the options, if they have changed since the claim. The start
- * order may have had the earlier ones, and so may a sandbox that goes on under
- * a new epoch. */
+/* Tells the agent the options and the specification, if they have changed since
+ * the claim. The start order may have had the earlier ones, and so may a
+ * sandbox that goes on under a new epoch. */
 void orders_options(struct node *node, const struct sandbox *sandbox)
 {
     const struct agent *agent = orders_agent_of(node, sandbox);
@@ -190,7 +190,9 @@ void orders_options(struct node *node, const struct sandbox *sandbox)
         return;
     }
     body = result_begin(node);
-    etf_put_map(body, 3);
+    etf_put_map(body, 4);
+    put_key(body, "spec");
+    agent_put_opaque(body, sandbox->spec);
     put_key(body, "id");
     etf_put_binary(body, sandbox->id);
     put_key(body, "epoch");

@@ -663,6 +663,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_AGREE:
     case COMMAND_BEGIN:
     case COMMAND_STAY:
+    case COMMAND_QUARANTINE:
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }

@@ -52,7 +52,7 @@ static void a_function_has_one_row(void **state)
 {
     static const struct handler again[] = {
         {.type = API_VERSION, .answer = put_nothing}, {0}};
-    static const struct part more = {.name = "more", .handlers = {again}};
+    const struct part more = {.name = "more", .handlers = PART_HANDLERS(again)};
     struct fixture *f = *state;
     struct table all = table_of(f, "", NULL);
     struct table less = table_of(f, "scheduling", NULL);
@@ -70,7 +70,8 @@ static void a_command_has_its_end(void **state)
                                              .repeat = HANDLER_BY_COMMAND,
                                              .answer = put_nothing},
                                             {0}};
-    static const struct part more = {.name = "more", .handlers = {silent}};
+    const struct part more = {.name = "more",
+                              .handlers = PART_HANDLERS(silent)};
     struct fixture *f = *state;
     struct table table = table_of(f, "lifecycle", &more);
 

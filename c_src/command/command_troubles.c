@@ -1,0 +1,300 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Crash loops, and poison sandboxes, which take down the node that runs them.
+ * Since cluster version 4. Ages are measured by the worker's clock in its
+ * renewals, so they are the same on all members, and off by up to 750 ms.
+ *
+ * The log can't see why a node died. A sandbox becomes a suspect when a second
+ * node dies soon after starting it:
+ *
+ *   1st loss   all sandboxes of the node restart at once
+ *   2nd loss   within QUICK_MS of their start: they are on probation, and the
+ *              leader starts them in a few batches
+ * (node/scheduling/probation.c) 3rd loss   during a batch's probation: that
+ * batch is started one by one 4th loss   during the probation of one sandbox:
+ * the leader quarantines it
+ *
+ * Slower losses look like ordinary failures, so they delay nothing. Each loss
+ * narrows the suspects down, since they restart on different workers. The last
+ * suspect is quarantined after several more losses at about the same age.
+ *
+ * A graceful stop doesn't count, and a loss is taken back when the node turns
+ * out to be alive. */
+#include "base/crc32c.h"
+#include "base/ensure.h"
+#include "base/err.h"
+#include "command/apply.h"
+#include "registry/tables.h"
+#include "registry/troubles.h"
+
+enum {
+    QUICK_MS = 2048,
+    MARGIN_MS = 1500,    /* the error of two ages */
+    STARTING_MS = 10000, /* more probation for a start that hasn't returned */
+};
+
+/* The term `quarantined`. */
+static const uint8_t quarantined[] = {119, 11,  'q', 'u', 'a', 'r', 'a',
+                                      'n', 't', 'i', 'n', 'e', 'd'};
+
+static uint8_t one_more(uint8_t count)
+{
+    return count < UINT8_MAX ? (uint8_t)(count + 1) : count;
+}
+
+static uint8_t one_less(uint8_t count)
+{
+    return count > 0 ? (uint8_t)(count - 1) : 0;
+}
+
+static uint32_t probation_ms(const struct trouble_facts *facts)
+{
+    return facts->age_ms + facts->age_ms / 2 + MARGIN_MS;
+}
+
+static uint32_t checksum_of(struct bytes process)
+{
+    return process.size == 0 ? 0 : crc32c(0, process);
+}
+
+/* Changes a record that exists, which allocates nothing. */
+static void update(struct apply *apply, struct sandbox *sandbox,
+                   struct trouble_facts facts)
+{
+    ensure(registry_put_facts(&apply->machine->registry, sandbox, facts) == 0);
+}
+
+/* --- Starts and crashes --------------------------------------------------- */
+
+void troubles_start(struct apply *apply, struct sandbox *sandbox)
+{
+    if (apply_has_version(apply, COMMAND_VERSION_4)) {
+        registry_note_start(&apply->machine->registry, sandbox);
+    }
+}
+
+int troubles_crash(struct apply *apply, struct sandbox *sandbox,
+                   bool is_restart)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct trouble_facts facts = registry_facts(sandbox);
+    bool was_stable = registry_age_ms(sandbox) >= TROUBLE_STABLE_MS;
+    int rv;
+
+    if (!apply_has_version(apply, COMMAND_VERSION_4)) {
+        return 0;
+    }
+    facts.restarts = is_restart ? one_more(facts.restarts) : 0;
+    facts.crashes = is_restart ? facts.crashes : one_more(facts.crashes);
+    rv = registry_put_facts(registry, sandbox, facts);
+    if (rv == 0 && was_stable) {
+        sandbox->was_lost = false;
+    }
+    return rv;
+}
+
+void troubles_renewed(struct apply *apply, struct worker *worker)
+{
+    struct list *next;
+
+    for (struct list *item = worker->troubles.next; item != &worker->troubles;
+         item = next) {
+        const struct trouble *trouble =
+            LIST_ENTRY(item, struct trouble, worker_link);
+        struct trouble_facts facts = trouble->facts;
+        bool is_running = trouble->sandbox->status == SANDBOX_RUNNING;
+        uint32_t age_ms = registry_age_ms(trouble->sandbox);
+
+        next = item->next;
+        if (is_running && age_ms >= TROUBLE_STABLE_MS) {
+            update(apply, trouble->sandbox, (struct trouble_facts){0});
+        } else if (facts.is_on_probation &&
+                   age_ms >=
+                       probation_ms(&facts) + (is_running ? 0 : STARTING_MS)) {
+            facts.is_on_probation = false;
+            update(apply, trouble->sandbox, facts);
+        }
+    }
+}
+
+/* --- Lost nodes ----------------------------------------------------------- */
+
+/* The only node of a cluster is often halted on purpose, by scripts and during
+ * development. */
+static bool is_death(const struct apply *apply, const struct worker *worker)
+{
+    const struct command_machine *machine = apply->machine;
+
+    return apply_has_version(apply, COMMAND_VERSION_4) &&
+           apply->command->type != COMMAND_RECOVER &&
+           worker->serves != SERVES_NONE &&
+           (machine->directory.count > 1 ||
+            machine->registry.workers.count > 1);
+}
+
+void troubles_lease_ends(struct apply *apply, const struct worker *worker)
+{
+    struct command_loss loss = {.is_death = is_death(apply, worker)};
+
+    LIST_FOREACH (item, &worker->troubles) {
+        const struct trouble_facts *facts =
+            &LIST_ENTRY(item, struct trouble, worker_link)->facts;
+
+        loss.on_probation += facts->is_on_probation;
+        if (facts->losses > loss.most_losses) {
+            loss.most_losses = facts->losses;
+            loss.with_most = 0;
+        }
+        loss.with_most += facts->losses == loss.most_losses;
+    }
+    apply->machine->loss = loss;
+}
+
+static bool is_similar(uint32_t a_ms, uint32_t b_ms)
+{
+    uint32_t difference = a_ms > b_ms ? a_ms - b_ms : b_ms - a_ms;
+
+    return difference <= a_ms / 4 + MARGIN_MS;
+}
+
+/* Returns the facts after the sandbox's node has died. */
+static struct trouble_facts judge(const struct command_loss *loss,
+                                  const struct sandbox *sandbox,
+                                  struct trouble_facts facts)
+{
+    uint32_t age_ms = registry_age_ms(sandbox);
+    uint8_t losses = facts.losses > 0 ? facts.losses : sandbox->was_lost;
+    bool is_quick = facts.is_on_probation || age_ms <= QUICK_MS;
+    bool is_alone;
+
+    if (losses == 0 || (age_ms >= TROUBLE_STABLE_MS && !is_quick)) {
+        return facts;
+    }
+    if (loss->on_probation > 0 && !facts.is_on_probation) {
+        /* Others explain this loss, unless its probation was too short. */
+        if (facts.quick > 0 && age_ms <= 2 * probation_ms(&facts)) {
+            facts.is_on_probation = true;
+            facts.age_ms = age_ms;
+        }
+        return facts;
+    }
+    if (!is_quick && losses < loss->most_losses) {
+        return facts;
+    }
+    is_alone = is_quick ? loss->on_probation == 1
+                        : facts.losses > 0 && loss->with_most == 1 &&
+                              is_similar(facts.age_ms, age_ms);
+    facts.losses = one_more(losses);
+    facts.quick = is_quick ? one_more(facts.quick) : 0;
+    facts.alone = is_alone ? one_more(facts.alone) : 0;
+    facts.is_on_probation = is_quick;
+    facts.age_ms = age_ms < TROUBLE_STABLE_MS ? age_ms : TROUBLE_STABLE_MS;
+    facts.process = checksum_of(sandbox->worker->process);
+    return facts;
+}
+
+void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox)
+{
+    struct registry *registry = &apply->machine->registry;
+    const struct command_loss *loss = &apply->machine->loss;
+    bool is_lost = loss->is_death && sandbox->status != SANDBOX_STOPPING;
+
+    if (is_lost && (sandbox->was_lost || sandbox->trouble != NULL) &&
+        registry_put_facts(registry, sandbox,
+                           judge(loss, sandbox, registry_facts(sandbox))) !=
+            0) {
+        apply->lacks_memory = true;
+    }
+    apply_lose_owner(apply, sandbox);
+    if (is_lost) {
+        sandbox->was_lost = true;
+    }
+}
+
+/* Takes back the last loss. */
+static struct trouble_facts without_last_loss(struct trouble_facts facts)
+{
+    facts.losses = facts.losses > 2 ? one_less(facts.losses) : 0;
+    facts.quick = facts.losses > 0 ? one_less(facts.quick) : 0;
+    facts.alone = facts.losses > 0 ? one_less(facts.alone) : 0;
+    facts.is_on_probation = facts.is_on_probation && facts.quick > 0;
+    facts.process = 0;
+    return facts;
+}
+
+void troubles_attached(struct apply *apply, const struct worker *worker,
+                       struct bytes process)
+{
+    struct list *troubled = &apply->machine->registry.troubled;
+    uint32_t checksum = checksum_of(process);
+    struct sandbox *released = NULL;
+    struct list *next;
+
+    if (checksum == 0 || !bytes_equal(process, worker->process)) {
+        return;
+    }
+    for (struct list *item = troubled->next; item != troubled; item = next) {
+        const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
+
+        next = item->next;
+        if (trouble->facts.process != checksum) {
+            continue;
+        }
+        /* One loss quarantines one sandbox. Should checksums collide, the id
+         * decides, since the order of the list differs between members. */
+        if (!trouble->facts.is_quarantined) {
+            update(apply, trouble->sandbox, without_last_loss(trouble->facts));
+        } else if (released == NULL ||
+                   bytes_compare(trouble->sandbox->id, released->id) < 0) {
+            released = trouble->sandbox;
+        }
+    }
+    if (released != NULL) {
+        apply_try_again(apply, released);
+    }
+}
+
+/* --- Quarantine ----------------------------------------------------------- */
+
+int apply_quarantine(struct apply *apply)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct sandbox *sandbox = registry_sandbox(registry, apply->command->id);
+    struct trouble_facts facts;
+    int rv;
+
+    if (sandbox == NULL) {
+        return ERR_NOT_FOUND;
+    }
+    apply->result->sandbox = sandbox;
+    facts = registry_facts(sandbox);
+    if (sandbox->epoch != apply->command->epoch ||
+        sandbox->status != SANDBOX_UNPLACED || !trouble_is_poison(&facts)) {
+        return ERR_STALE_EPOCH;
+    }
+    rv = registry_put_failures(registry, sandbox, sandbox->failures,
+                               bytes_of(quarantined, sizeof(quarantined)));
+    if (rv != 0) {
+        return rv;
+    }
+    facts.is_on_probation = false;
+    facts.is_quarantined = true;
+    update(apply, sandbox, facts);
+    apply_forget_restore(apply, sandbox);
+    registry_fail_sandbox(registry, sandbox);
+    apply_emit_sandbox(apply, EVENT_START_FAILED, sandbox, NULL);
+    return 0;
+}
+
+void troubles_retry(struct apply *apply, struct sandbox *sandbox)
+{
+    struct trouble_facts facts = registry_facts(sandbox);
+
+    if (facts.is_quarantined) {
+        /* If it is still poison, one more loss quarantines it again. */
+        facts.is_quarantined = false;
+        facts.is_on_probation = true;
+        facts = without_last_loss(facts);
+    }
+    facts.crashes = 0;
+    update(apply, sandbox, facts);
+}

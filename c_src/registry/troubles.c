@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "registry/troubles.h"
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "registry/iterator.h"
+
+enum {
+    POISON_QUICK = 3, /* quick losses, the last of them alone */
+    POISON_ALONE = 5, /* losses alone, at any age */
+    LOOP_CRASHES = 3,
+    LOOP_RESTARTS = 10,
+};
+
+struct trouble_facts registry_facts(const struct sandbox *sandbox)
+{
+    const struct trouble *trouble = sandbox->trouble;
+
+    return trouble == NULL ? (struct trouble_facts){0} : trouble->facts;
+}
+
+static void count(struct registry *registry, struct trouble *trouble,
+                  struct trouble_facts facts)
+{
+    registry->quarantined_count -= trouble->facts.is_quarantined;
+    trouble->facts = facts;
+    registry->quarantined_count += facts.is_quarantined;
+}
+
+void troubles_follow_owner(struct sandbox *sandbox)
+{
+    struct trouble *trouble = sandbox->trouble;
+
+    if (trouble != NULL) {
+        list_remove(&trouble->worker_link);
+        if (sandbox->worker != NULL) {
+            list_append(&sandbox->worker->troubles, &trouble->worker_link);
+        }
+    }
+}
+
+void troubles_forget(struct registry *registry, struct sandbox *sandbox)
+{
+    struct trouble *trouble = sandbox->trouble;
+
+    if (trouble != NULL) {
+        count(registry, trouble, (struct trouble_facts){0});
+        list_remove(&trouble->link);
+        list_remove(&trouble->worker_link);
+        registry->troubled_count--;
+        sandbox->trouble = NULL;
+        mem_free(trouble);
+    }
+}
+
+int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
+                       struct trouble_facts facts)
+{
+    struct trouble *trouble = sandbox->trouble;
+
+    registry_iterator_before_change(registry, &sandbox->item);
+    if (facts.crashes == 0 && facts.restarts == 0 && facts.losses == 0) {
+        troubles_forget(registry, sandbox);
+        return 0;
+    }
+    if (trouble == NULL) {
+        trouble = mem_alloc(sizeof(*trouble));
+        if (trouble == NULL) {
+            return ERR_NOMEM;
+        }
+        trouble->sandbox = sandbox;
+        list_init(&trouble->link);
+        list_init(&trouble->worker_link);
+        list_append(&registry->troubled, &trouble->link);
+        registry->troubled_count++;
+        sandbox->trouble = trouble;
+        troubles_follow_owner(sandbox);
+    }
+    count(registry, trouble, facts);
+    return 0;
+}
+
+void troubles_close(struct registry *registry)
+{
+    struct list *first;
+
+    while ((first = list_take_first(&registry->troubled)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct trouble, link));
+    }
+    registry->troubled_count = 0;
+    registry->quarantined_count = 0;
+}
+
+/* Ticks begin at 1, and wrap after eight years. */
+static uint32_t tick_of(const struct worker *worker)
+{
+    return (uint32_t)(worker->renewed_clock / TROUBLE_TICK_MS) + 1;
+}
+
+void registry_note_start(struct registry *registry, struct sandbox *sandbox)
+{
+    registry_iterator_before_change(registry, &sandbox->item);
+    sandbox->started_tick = tick_of(sandbox->worker);
+}
+
+uint32_t registry_age_ms(const struct sandbox *sandbox)
+{
+    uint32_t ticks = tick_of(sandbox->worker) - sandbox->started_tick;
+
+    return sandbox->started_tick == 0 || ticks > UINT32_MAX / TROUBLE_TICK_MS
+               ? UINT32_MAX
+               : ticks * TROUBLE_TICK_MS;
+}
+
+bool trouble_is_poison(const struct trouble_facts *facts)
+{
+    return (facts->quick >= POISON_QUICK && facts->alone > 0) ||
+           facts->alone >= POISON_ALONE;
+}
+
+bool trouble_is_crash_loop(const struct trouble_facts *facts)
+{
+    return facts->crashes >= LOOP_CRASHES || facts->restarts >= LOOP_RESTARTS;
+}

@@ -1,0 +1,61 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Records of the few sandboxes that crashed recently, or that are suspected of
+ * taking nodes down. command/command_troubles.c has the rules. Since cluster
+ * version 4. */
+#ifndef QUORATE_REGISTRY_TROUBLES_H
+#define QUORATE_REGISTRY_TROUBLES_H
+
+#include "registry/registry.h"
+
+enum {
+    /* After running this long, a sandbox's crashes and lost nodes are
+     * forgotten. */
+    TROUBLE_STABLE_MS = 60000,
+    TROUBLE_TICK_MS = 64, /* unit of sandbox->started_tick */
+};
+
+/* The counters stop at 255. */
+struct trouble_facts {
+    uint8_t crashes;  /* ownerships in a row that ended with a failure */
+    uint8_t restarts; /* restarts in a row on its worker */
+    uint8_t losses;   /* nodes in a row that died with it; 0, or at least 2 */
+    uint8_t quick;    /* the last of these that died right after its start */
+    uint8_t alone;    /* the last of these on which it was the only suspect */
+    bool is_on_probation; /* has yet to outlive the age of the last loss */
+    bool is_quarantined;
+    uint32_t age_ms;  /* from its start to the last loss */
+    uint32_t process; /* checksum of the process of that node; 0: unknown */
+};
+
+struct trouble {
+    struct trouble_facts facts;
+    struct sandbox *sandbox;
+    struct list link;        /* in registry->troubled, in no order */
+    struct list worker_link; /* in worker->troubles, in no order, if owned */
+};
+
+/* All zero if the sandbox has no record. */
+struct trouble_facts registry_facts(const struct sandbox *sandbox);
+
+/* Creates or changes the record, or removes it if nothing is counted.
+ * ERR_NOMEM, only when it is created. */
+int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
+                       struct trouble_facts facts) MUST_USE;
+
+/* Notes that a sandbox is started on its worker now. */
+void registry_note_start(struct registry *registry, struct sandbox *sandbox);
+
+/* Returns the time from the start of an owned sandbox to the last renewal of
+ * its worker's lease; UINT32_MAX: unknown, or longer. */
+uint32_t registry_age_ms(const struct sandbox *sandbox);
+
+/* Returns whether the evidence against a sandbox justifies its quarantine. */
+bool trouble_is_poison(const struct trouble_facts *facts);
+bool trouble_is_crash_loop(const struct trouble_facts *facts);
+
+/* Private to registry/. */
+void troubles_follow_owner(struct sandbox *sandbox);
+void troubles_forget(struct registry *registry, struct sandbox *sandbox);
+void troubles_close(struct registry *registry);
+
+#endif

@@ -1,0 +1,190 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Sandboxes that crash right after their start, can't start any more, or take their node down.
+-module(crashes_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 5000}).
+-define(NEIGHBOURS, 1000).
+
+suite() ->
+    [{timetrap, {seconds, 240}}].
+
+all() ->
+    [a_crash_loop_backs_off, the_specification_is_replaced, many_sleep_at_once,
+     poison_is_quarantined].
+
+init_per_suite(Config) ->
+    ct_cluster:start(quorate_ct:start(crashes), ["--log-level", "debug"], Config).
+
+end_per_suite(Config) ->
+    ct_cluster:stop(Config).
+
+init_per_testcase(Case, Config) ->
+    ct_cluster:workers(ct_cluster:names(Case, 2), ?CAPACITY, [], Config).
+
+end_per_testcase(_, Config) ->
+    ct_cluster:clear(Config).
+
+%% Each ownership starts well, so only a count that outlives a start can slow the loop down.
+a_crash_loop_backs_off(Config) ->
+    [W | _] = ?config(workers, Config),
+    File = file_of(loop, Config),
+    {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
+                              [<<"loop">>, {?MODULE, start_crashing, [File]},
+                               #{restarts => #{max => 0}}]),
+    Starts = quorate_ct:await(six_starts, fun() ->
+        {ok, Times} = file:consult(File),
+        length(Times) >= 6 andalso {true, Times}
+    end),
+    ?assert(lists:nth(6, Starts) - lists:nth(5, Starts) >= 1500),
+    ?assertMatch([#{detail := <<"failed ", _:1/binary, " times in a row: \"loop\"">>}],
+                 findings(sandbox_crash_loop, Config)),
+    ?assert(is_logged("sandbox_start_failed id=\"loop\".* crashes=3 reason=\"'no_luck'\"", Config)),
+    %% A new specification ends the backoff, and the finding.
+    ok = quorate_ct:call(W, quorate, change_sandbox, [<<"loop">>, #{spec => ct_counter:spec()}]),
+    quorate_ct:await(runs, fun() ->
+        quorate_ct:call(W, quorate, call, [<<"loop">>, get]) =:= {ok, 0}
+    end),
+    quorate_ct:await(healthy, fun() -> findings(sandbox_crash_loop, Config) =:= [] end).
+
+the_specification_is_replaced(Config) ->
+    [W | _] = ?config(workers, Config),
+    Call = fun(Function, Args) -> quorate_ct:call(W, quorate, Function, [<<"s">> | Args]) end,
+    Log = file_of(warnings, Config),
+    ok = quorate_ct:call(W, logger, set_primary_config, [level, warning]),
+    ok = quorate_ct:call(W, logger, add_handler, [log, logger_std_h, #{config => #{file => Log}}]),
+    {ok, #{pid := Pid}} = Call(create_sandbox, [ct_counter:spec()]),
+    {ok, _} = quorate_ct:on(W, fun() -> gen_server:call(Pid, add) end),
+    {ok, _} = save(W, <<"s">>, 7),
+    ?assertMatch({error, {badarg, {bad_spec, none}}}, Call(change_sandbox, [#{spec => none}])),
+    Largest = binary:copy(<<0>>, 65000),
+    Broken = {?MODULE, start_in_vain, [fun() -> Largest end]},
+    ok = Call(change_sandbox, [#{spec => Broken, priority => 3}]),
+    ok = quorate_ct:call(W, logger_std_h, filesync, [log]),
+    ?assertMatch({match, _}, re:run(element(2, file:read_file(Log)),
+                                    "anonymous function of module crashes_SUITE")),
+    ?assertMatch({ok, #{pid := Pid}}, Call(sandbox, [])),
+    %% Each restart would use the first specification until the worker has the second.
+    quorate_ct:await(the_reason, fun() ->
+        _ = [quorate_ct:call(W, erlang, exit, [P, kill])
+             || {ok, #{pid := P}} <- [Call(sandbox, [])], is_pid(P)],
+        Call(call, [get, 1000]) =:= {error, {start_failed, outdated}}
+    end),
+    ok = Call(change_sandbox, [#{spec => ct_counter:spec()}]),
+    ?assertEqual({ok, 7}, Call(call, [get, 20000])).
+
+%% More than the log lets fall asleep at a time: none ends before all have been asked.
+many_sleep_at_once(Config) ->
+    [W | _] = Workers = ?config(workers, Config),
+    Ids = fill(W, 600, #{checkpoint => #{}}),
+    Client = ?config(client, Config),
+    [#{node := Member} | _] = ?config(members, Config),
+    _ = [quorate_ct:call(N, ?MODULE, all_sandboxes, [suspend]) || N <- Workers],
+    Results = quorate_ct:on(Client, fun() ->
+        Calls = [erpc:send_request(Member, quorate, sleep, [Id]) || Id <- Ids],
+        %% It is applied after the first attempts of all of them.
+        ok = erpc:call(Member, quorate, unpin, [hd(Ids)]),
+        [erpc:cast(Node, ?MODULE, all_sandboxes, [resume]) || #{node := Node} <- Workers],
+        [erpc:receive_response(Call) || Call <- Calls]
+    end),
+    ?assertEqual([ok], lists:usort(Results)),
+    quorate_ct:await(logged, fun() -> is_logged("sandbox_sleeps id=\"n[0-9]+\"", Config) end).
+
+poison_is_quarantined(Config) ->
+    [W | _] = ?config(workers, Config),
+    File = file_of(poison, Config),
+    Ids = fill(W, ?NEIGHBOURS, #{}),
+    {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
+                              [<<"bad">>, {?MODULE, start_poison, [File]}]),
+    {ok, _} = save(W, <<"bad">>, 13),
+    ok = file:write_file(File, <<>>),
+    [Left | _] = Workers = replace_until_quarantined(?config(workers, Config), Config),
+    ?assertEqual(4, filelib:file_size(File)),
+    ?assertMatch([#{detail := <<"took down 4 nodes: \"bad\"">>}],
+                 quorate_ct:await(finding, fun() ->
+                     Found = findings(sandbox_quarantined, Config),
+                     Found =/= [] andalso {true, Found}
+                 end)),
+    ?assert(is_logged("level=error event=sandbox_quarantined id=\"bad\"", Config)),
+    ?assertEqual({error, {start_failed, quarantined}},
+                 quorate_ct:call(Left, quorate, call, [<<"bad">>, get])),
+    ?assertEqual([{ok, 0}], quorate_ct:on(Left, fun() ->
+        lists:usort([quorate:call(Id, get, 50000) || Id <- Ids])
+    end)),
+    %% Released too early, it takes down one more node.
+    ok = quorate_ct:call(Left, quorate, retry_sandbox, [<<"bad">>]),
+    [Last | _] = replace_until_quarantined(Workers, Config),
+    ?assertEqual(5, filelib:file_size(File)),
+    ok = file:delete(File),
+    ok = quorate_ct:call(Last, quorate, retry_sandbox, [<<"bad">>]),
+    ?assertEqual({ok, 13}, quorate_ct:call(Last, quorate, call, [<<"bad">>, get, 50000])).
+
+%% Starts a new worker for each one that dies, as a platform does.
+replace_until_quarantined(Workers, Config) ->
+    [Member | _] = Members = ?config(members, Config),
+    Next = quorate_ct:await(a_death, fun() ->
+        {ok, #{status := Status}} =
+            quorate_ct:ask(?config(client, Config), Member, {quorate, sandbox}, [<<"bad">>]),
+        case [W || #{peer := Peer} = W <- Workers, not is_process_alive(Peer)] of
+            [Dead | _] -> {true, Dead};
+            [] -> Status =:= {failed, quarantined} andalso {true, done}
+        end
+    end, 120000),
+    case Next of
+        done ->
+            Workers;
+        Dead ->
+            Name = lists:concat([w, erlang:unique_integer([positive])]),
+            New = quorate_ct:node(?config(context, Config), Name),
+            _ = catch quorate_ct:attach(New, Members, ?CAPACITY), % it may die at once
+            replace_until_quarantined([New | Workers -- [Dead]], Config)
+    end.
+
+%% Children
+
+start_crashing(File, _) ->
+    ok = file:write_file(File, io_lib:format("~b.~n", [os:system_time(millisecond)]), [append]),
+    {ok, spawn_link(erlang, exit, [no_luck])}.
+
+start_in_vain(_, _) ->
+    {error, outdated}.
+
+%% Halts its node as soon as the file exists, and adds a byte to it.
+start_poison(File, Context) ->
+    _ = spawn(fun Wait() ->
+                  receive after 100 -> ok end,
+                  filelib:is_file(File) orelse Wait(),
+                  ok = file:write_file(File, "x", [append]),
+                  erlang:halt(137, [{flush, false}])
+              end),
+    ct_counter:start_link(#{}, Context).
+
+%% Helpers
+
+all_sandboxes(Function) ->
+    [ok = sys:Function(Sandbox) || #{sandbox := Sandbox} <- quorate_node_table:list()].
+
+fill(W, Count, Options) ->
+    Ids = [<<"n", (integer_to_binary(N))/binary>> || N <- lists:seq(1, Count)],
+    _ = quorate_ct:on(W, fun() ->
+        [{ok, _} = quorate:create_sandbox(Id, ct_counter:spec(), Options) || Id <- Ids]
+    end),
+    Ids.
+
+save(W, Id, Value) ->
+    {ok, #{epoch := Epoch}} = quorate_ct:call(W, quorate, sandbox, [Id]),
+    quorate_ct:call(W, quorate, replicate_state, [Id, Epoch, Value]).
+
+file_of(Name, Config) ->
+    filename:join(maps:get(work, ?config(context, Config)), Name).
+
+findings(Check, Config) ->
+    Report = quorate_ct:ask(?config(client, Config), hd(?config(members, Config)),
+                            {health_checker, perform_health_check}, []),
+    [Finding || #{name := C} = Finding <- maps:get(findings, Report), C =:= Check].
+
+is_logged(Pattern, Config) ->
+    lists:any(fun(M) -> re:run(quorate_ct:log_of(?config(context, Config), M), Pattern) =/= nomatch
+              end, ?config(members, Config)).

@@ -1,0 +1,271 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Who is suspected when nodes die, and who is not. */
+#include "command/command_restore.h"
+#include "command/command_snapshot.h"
+#include "machine.h"
+#include "registry/troubles.h"
+
+#include <stdio.h>
+
+/* The worker that is killed again and again is "a". */
+static char incarnation[REGISTRY_INCARNATION_SIZE + 1];
+static unsigned runs;
+
+static void attach(struct fixture *f, bool is_same_process)
+{
+    static char process[32];
+    struct command command;
+
+    (void)snprintf(incarnation, sizeof(incarnation), "%016u", ++runs);
+    if (!is_same_process) {
+        (void)snprintf(process, sizeof(process), "process %u", runs);
+    }
+    command = attach_of("a", incarnation);
+    command.type = COMMAND_ATTACH_PROCESS;
+    command.agent.process = text(process);
+    assert_ok(apply(f, command));
+}
+
+static void given(struct fixture *f, uint32_t version, bool has_others)
+{
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = version}));
+    if (has_others) {
+        (void)given_worker(f, "b");
+    }
+    attach(f, false);
+    (void)given_running(f, "x", "a", worker_of(f, "a")->lease);
+}
+
+static void pass(struct fixture *f, uint64_t ms)
+{
+    struct command renew =
+        lease_of(COMMAND_RENEW, "a", worker_of(f, "a")->lease);
+
+    renew.agent.clock = worker_of(f, "a")->renewed_clock + ms;
+    assert_ok(apply(f, renew));
+}
+
+static void start(struct fixture *f, const char *id)
+{
+    assert_ok(apply(f, place_of(id, sandbox_of(f, id)->epoch, "a",
+                                worker_of(f, "a")->lease)));
+    assert_ok(apply(f, started_of(id, sandbox_of(f, id)->epoch, "pid")));
+}
+
+static void release(struct fixture *f)
+{
+    assert_ok(
+        apply(f, lease_of(COMMAND_RELEASE, "a", worker_of(f, "a")->lease)));
+    buf_clear(&f->trace);
+}
+
+static struct trouble_facts facts(const struct fixture *f, const char *id)
+{
+    return registry_facts(sandbox_of(f, id));
+}
+
+static int quarantine(struct fixture *f, const char *id)
+{
+    return apply(f, (struct command){.type = COMMAND_QUARANTINE,
+                                     .id = text(id),
+                                     .epoch = sandbox_of(f, id)->epoch});
+}
+
+/* The next node runs "x" for so long, and dies. Returns how many have died when
+ * "x" can be quarantined; 0: never. */
+static unsigned losses_until_quarantine(struct fixture *f, uint64_t ms,
+                                        uint64_t odd_ms)
+{
+    for (unsigned count = 1; count <= 20; count++) {
+        pass(f, count % 2 == 0 ? ms : odd_ms);
+        release(f);
+        if (quarantine(f, "x") == 0) {
+            return count;
+        }
+        attach(f, false);
+        start(f, "x");
+    }
+    return 0;
+}
+
+static void four_quick_losses_and_a_retry(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_FAILED);
+    assert_int_equal(f->machine.registry.quarantined_count, 1);
+    assert_ok(
+        apply(f, (struct command){.type = COMMAND_RETRY, .id = text("x")}));
+    assert_int_equal(f->machine.registry.quarantined_count, 0);
+    attach(f, false);
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 1);
+}
+
+static void slow_losses_need_more_evidence_and_delay_nothing(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    assert_int_equal(losses_until_quarantine(f, 30000, 5000), 0);
+    assert_false(facts(f, "x").is_on_probation);
+    assert_int_equal(losses_until_quarantine(f, 61000, 61000), 0);
+    assert_null(sandbox_of(f, "x")->trouble);
+    assert_int_equal(losses_until_quarantine(f, 10000, 11000), 6);
+}
+
+static void companions_are_never_quarantined(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    (void)given_running(f, "y", "a", worker_of(f, "a")->lease);
+    for (int i = 0; i < 20; i++) {
+        pass(f, i < 10 ? 5000 : 100);
+        release(f);
+        assert_err(quarantine(f, "x"), ERR_STALE_EPOCH);
+        attach(f, false);
+        start(f, "x");
+        start(f, "y");
+    }
+    /* Once "y" has outlived its probation, the next loss is not its fault. */
+    release(f);
+    attach(f, false);
+    start(f, "y");
+    pass(f, 10000);
+    start(f, "x");
+    release(f);
+    assert_err(quarantine(f, "y"), ERR_STALE_EPOCH);
+    assert_false(facts(f, "y").is_on_probation);
+    assert_ok(quarantine(f, "x"));
+}
+
+static void graceful_stops_and_partitions_do_not_count(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    for (int i = 0; i < 20; i++) {
+        struct command leave =
+            lease_of(COMMAND_SERVE, "a", worker_of(f, "a")->lease);
+        bool is_graceful = i < 10;
+
+        leave.agent.serves = SERVES_NONE;
+        if (is_graceful) {
+            assert_ok(apply(f, leave));
+        }
+        release(f);
+        attach(f, !is_graceful);
+        assert_null(sandbox_of(f, "x")->trouble);
+        start(f, "x");
+    }
+}
+
+static void a_node_that_returns_ends_the_quarantine(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    assert_int_equal(losses_until_quarantine(f, 0, 0), 4);
+    attach(f, true);
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_UNPLACED);
+}
+
+static void the_only_node_may_halt(void **state)
+{
+    given(*state, COMMAND_VERSION_4, false);
+    assert_int_equal(losses_until_quarantine(*state, 0, 0), 0);
+}
+
+static void version_3_counts_nothing(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_3, true);
+    assert_int_equal(losses_until_quarantine(f, 0, 0), 0);
+    assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, "why")));
+    assert_null(sandbox_of(f, "x")->trouble);
+    assert_int_equal(sandbox_of(f, "x")->started_tick, 0);
+}
+
+static void crashes_count_until_it_has_run_for_a_while(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    for (int i = 1; i <= 3; i++) {
+        pass(f, TROUBLE_STABLE_MS - 1000);
+        assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, "why")));
+        start(f, "x");
+        assert_int_equal(facts(f, "x").crashes, i);
+    }
+    pass(f, TROUBLE_STABLE_MS + 1000);
+    assert_int_equal(f->machine.registry.troubled_count, 0);
+}
+
+/* Replaces the machine by one that is restored from its snapshot. */
+static void through_a_snapshot(struct fixture *f)
+{
+    struct command_snapshot snapshot;
+    struct command_restore restore;
+    struct command_machine restored;
+
+    command_snapshot_init(&snapshot);
+    assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
+    assert_ok(command_snapshot_make(&snapshot, 1 << 20));
+    command_restore_begin(&restore, &restored, 5);
+    assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
+    assert_ok(command_restore_finish(&restore));
+    command_restore_close(&restore);
+    command_snapshot_close(&snapshot);
+    command_machine_close(&f->machine);
+    command_machine_move(&f->machine, &restored, trace_event, f);
+}
+
+static void snapshots_keep_the_evidence_and_the_specification(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    assert_ok(apply(
+        f, (struct command){.type = COMMAND_CHANGE,
+                            .id = text("x"),
+                            .sandbox.spec = text("new"),
+                            .sandbox.options = bytes_of("t\0\0\0\0", 5)}));
+    for (int i = 0; i < 4; i++) {
+        if (i > 0) {
+            attach(f, false);
+            start(f, "x");
+        }
+        through_a_snapshot(f);
+        release(f);
+        through_a_snapshot(f);
+    }
+    assert_ok(quarantine(f, "x"));
+    through_a_snapshot(f);
+    assert_int_equal(f->machine.registry.quarantined_count, 1);
+    assert_bytes(sandbox_of(f, "x")->spec, "new", 3);
+}
+
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, set_up_machine, tear_down_machine)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(four_quick_losses_and_a_retry),
+        TEST(slow_losses_need_more_evidence_and_delay_nothing),
+        TEST(companions_are_never_quarantined),
+        TEST(graceful_stops_and_partitions_do_not_count),
+        TEST(a_node_that_returns_ends_the_quarantine),
+        TEST(the_only_node_may_halt),
+        TEST(version_3_counts_nothing),
+        TEST(crashes_count_until_it_has_run_for_a_while),
+        TEST(snapshots_keep_the_evidence_and_the_specification),
+    };
+
+    return cmocka_run_group_tests_name("command_troubles", tests, NULL, NULL);
+}
