@@ -163,6 +163,9 @@
         "make DIR a new cluster of one member",                                \
         "quorate recover apply /var/lib/quorate --cluster 0123456789abcdef "   \
         "--position 7:4711")                                                   \
+    ASK(RECOVER_STATES, "recover states", client_run, recover_states_question, \
+        NULL, 0, ASKS, "accept the surviving copies of lost states",           \
+        "quorate recover states -t q1@10.0.0.1")                               \
     RUN(VERIFY, "verify", verify_run, "FILE|DIR...", OPTIONS_WORDS_MAX,        \
         TAKES(OUTPUT), "check that sandboxes had one owner at a time",         \
         "quorate verify /var/lib/quorate journals/host2 journals/host3")       \

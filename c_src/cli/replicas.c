@@ -20,3 +20,10 @@ const struct question replicas_question = {
     .columns = columns,
     .column_count = sizeof(columns) / sizeof(columns[0]),
 };
+
+/* `quorate recover states`: node/states/survivors.c. */
+const struct question recover_states_question = {
+    .module = "quorum_manager",
+    .function = "accept_surviving_replicas",
+    .name = "recover_states",
+};

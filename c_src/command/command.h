@@ -232,11 +232,11 @@ struct command_machine {
  * 2 only if it has never run. */
 enum { COMMAND_START_FAILURES_MAX = 5 };
 
-/* The number that a recovery adds to all later epochs. The lost members may
- * have committed entries that the remaining one never got, and no epoch may be
- * granted twice. 2^40 entries take more than a year at 20,000 a second, and
- * after 6,000 recoveries epochs are still below 2^53, the limit for exact
- * numbers in JSON. */
+/* What a recovery adds to all later epochs if the clock is behind them. The
+ * lost members may have committed entries that the remaining one never got, and
+ * no epoch may be granted twice. 2^40 entries take more than a year at 20,000 a
+ * second, and after 6,000 recoveries epochs are still below 2^53, the limit for
+ * exact numbers in JSON. */
 #define COMMAND_EPOCH_JUMP (UINT64_C(1) << 40)
 #define COMMAND_EPOCH_MAX  ((uint64_t)INT64_MAX)
 

@@ -18,6 +18,7 @@ struct recover {
     size_t count;      /* opened directories, in the given order */
     size_t newest;     /* index of the most advanced log */
     uint32_t left;     /* remaining voters of the newest membership */
+    uint64_t epoch;    /* recover_apply(): all later epochs are greater */
     uint32_t left_old; /* the same, of its old half */
 };
 

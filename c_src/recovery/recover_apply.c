@@ -189,6 +189,28 @@ static uint64_t recovery_index(const struct survivor *survivor)
     return survivor->last_index + 2;
 }
 
+/* Returns an epoch above all that the lost members, or an earlier recovery from
+ * a copy of these directories, may have granted. Epochs begin at the clock, and
+ * grow more slowly than it, so the clock is such a number, and a later cluster
+ * begins above it. If the clock is behind the known epochs, it only tells two
+ * recoveries apart. */
+static uint64_t choose_epoch(const struct recover *recover)
+{
+    uint64_t now_ms = sys_wall_ms();
+    uint64_t now = (now_ms / 1000 << 20) + (now_ms % 1000 << 20) / 1000;
+    uint64_t known = 0;
+
+    for (size_t i = 0; i < recover->count; i++) {
+        const struct survivor *survivor = &recover->survivors[i];
+        uint64_t epoch =
+            command_epoch(&survivor->machine, recovery_index(survivor));
+
+        known = epoch > known ? epoch : known;
+    }
+    return now > known ? now
+                       : known + COMMAND_EPOCH_JUMP + now % COMMAND_EPOCH_JUMP;
+}
+
 static void make_descriptor(struct survivor *survivor)
 {
     struct descriptor *next = &survivor->next;
@@ -250,10 +272,16 @@ static int take_state(struct recover *recover, const struct sandbox *sandbox)
     if (rv != 0) {
         return rv;
     }
+    if (holder != NULL) {
+        /* An interrupted recovery may have chosen a greater epoch. */
+        uint64_t seen = state.stamp.home > state.stamp.version.epoch
+                            ? state.stamp.home
+                            : state.stamp.version.epoch;
+
+        recover->epoch = seen > recover->epoch ? seen : recover->epoch;
+    }
     if (holder != NULL && holder != target) {
-        uint64_t epoch =
-            command_epoch(&target->machine, recovery_index(target)) +
-            COMMAND_EPOCH_JUMP;
+        uint64_t epoch = recover->epoch;
 
         state.stamp = (struct state_stamp){
             .home = target->machine.version >= COMMAND_VERSION_3 ? epoch : 0,
@@ -341,10 +369,12 @@ static int write_log(struct recover *recover)
     struct survivor *target = &recover->survivors[0];
     const struct membership alone = {.voters = {target->descriptor.id},
                                      .voter_count = 1};
-    struct command command = {.type = COMMAND_RECOVER,
-                              .recovery.member = target->descriptor.id,
-                              .recovery.jump = COMMAND_EPOCH_JUMP,
-                              .recovery.cluster = target->next.cluster};
+    struct command command = {
+        .type = COMMAND_RECOVER,
+        .recovery.member = target->descriptor.id,
+        .recovery.jump = recover->epoch - command_epoch(&target->machine,
+                                                        recovery_index(target)),
+        .recovery.cluster = target->next.cluster};
     uint8_t config[MEMBERSHIP_SIZE_MAX];
     struct buf batch;
     int rv;
@@ -387,6 +417,7 @@ int recover_apply(struct recover *recover,
         rv = begin(target, error);
     }
     if (rv == 0 && !target->is_recovered) {
+        recover->epoch = choose_epoch(recover);
         rv = take_states(recover, error);
         rv = rv == 0 ? write_log(recover) : rv;
     }

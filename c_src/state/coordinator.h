@@ -67,6 +67,10 @@ struct state_request {
     uint64_t seq;   /* WRITE; 0: the one after the newest version, which is read
                        first ... */
     bool is_brief;  /* ... without its value: since cluster version 3 */
+    /* A READ with `is_brief` only finds the newest version of a majority, and
+     * writes nothing back. */
+    bool
+        asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
     uint64_t granted; /* MOVE: the state's epoch when the move began, or a later
@@ -101,6 +105,8 @@ struct state_completion {
                ERR_NO_SPACE, ERR_IO, ERR_CORRUPT (no majority without) */
     struct state_version version;
     struct state_version found; /* SEAL: the newest version of a majority */
+    uint64_t found_home;        /* the replica set that `found` was sent to */
+    bool is_upkeep;             /* a brief READ, or a repair */
     bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
     struct blob *blob;          /* holds `value`; NULL: not in a blob */

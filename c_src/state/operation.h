@@ -93,6 +93,9 @@ static inline uint32_t operation_needed(const struct operation *operation)
 {
     uint32_t majority = operation_majority(operation);
 
+    if (operation->phase == OPERATION_QUERY && operation->request.asks_all) {
+        return operation->request.replica_count;
+    }
     return operation->phase == OPERATION_QUERY && operation->damaged != 0
                ? operation->request.replica_count - majority + 1
                : majority;

@@ -203,12 +203,17 @@ void table_complete(struct state_table *table, struct operation *operation,
     ensure(operation->phase != OPERATION_OVER);
     ensure(table->completion_count < TABLE_TICK_OPERATIONS_MAX);
     table->completion_count++;
-    *completion = (struct state_completion){.user = operation->request.user,
-                                            .type = operation->request.type,
-                                            .rv = status,
-                                            .version = version,
-                                            .found = operation->newest.version,
-                                            .has_value = has_value};
+    *completion = (struct state_completion){
+        .user = operation->request.user,
+        .type = operation->request.type,
+        .rv = status,
+        .version = version,
+        .found = operation->newest.version,
+        .found_home = operation->newest.home,
+        .is_upkeep =
+            operation->request.type == STATE_READ &&
+            (operation->request.is_brief || operation->request.is_repair),
+        .has_value = has_value};
     if (has_value) {
         completion->value = operation->blob != NULL
                                 ? operation->value

@@ -74,7 +74,8 @@ three_of_five_are_lost(Config) ->
     [?assertMatch({ok, #{status := {failed, state_lost}}},
                   quorate_ct:ask(Client, First, {quorate, sandbox}, [Id])) || Id <- Gone],
     {ok, Later} = quorate_ct:ask(Client, First, {quorum_manager, token}, []),
-    ?assert(Later > Token + (1 bsl 40)),
+    ?assert(Later > Token + (1 bsl 10)),
+    ?assert(Later =< (os:system_time(second) + 1) bsl 20),
     %% The ghost is refused, by it and as a new member.
     ok = file:rename(Aside, maps:get(dir, Ghost)),
     _ = quorate_ct:start_member(Context, Ghost),
@@ -135,7 +136,8 @@ from_a_snapshot(Config) ->
     comes_back(Config, A, New, <<"kept">>, Before),
     ok = cut(Config, A),
     {ok, Later} = quorate_ct:ask(Client, A, {quorum_manager, token}, []),
-    ?assert(Later > Token + (1 bsl 40)),
+    ?assert(Later > Token + (1 bsl 10)),
+    ?assert(Later =< (os:system_time(second) + 1) bsl 20),
     ok = quorate_ct:kill_member(Context, A),
     _ = quorate_ct:start_member(Context, A),
     _ = quorate_ct:await_leader(Client, [A]),
@@ -177,7 +179,7 @@ comes_back(Config, First, Worker, Id, #{epoch := Epoch}) ->
     Client = ?config(client, Config),
     Pid = quorate_ct:await({running, Id}, fun() ->
         case quorate_ct:ask(Client, First, {quorate, sandbox}, [Id]) of
-            {ok, #{status := running, pid := Pid, epoch := Now}} when Now > Epoch + (1 bsl 40) ->
+            {ok, #{status := running, pid := Pid, epoch := Now}} when Now > Epoch + (1 bsl 10) ->
                 {true, Pid};
             {ok, _} ->
                 false

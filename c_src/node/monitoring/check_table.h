@@ -168,6 +168,11 @@
           "A sandbox that stops is restarted only once its state is "          \
           "reachable.",                                                        \
           "Bring back the missing members.")                                   \
+    CHECK(replicas_stale, CLUSTER, WARNING, 0,                                 \
+          "This member has missed writes, so some of its replicas are stale.", \
+          "The member copies the newest states from the other replicas.",      \
+          "Run `quorate wait --for replicas` before you stop another member "  \
+          "or copy this member's directory.")                                  \
     CHECK(sandbox_quarantined, CLUSTER, WARNING, 0,                            \
           "Several nodes in a row died soon after they started this sandbox.", \
           "The sandbox is not started again, but keeps its state.",            \

@@ -3,6 +3,7 @@
  * million sandboxes, so it checks some in each tick, and only while a member is
  * missing. */
 #include "node/monitoring/internal.h"
+#include "node/states/states.h"
 
 enum {
     SANDBOXES_A_TICK = 1000,
@@ -65,5 +66,19 @@ void check_replicas_missing(const struct node *node, struct findings *findings)
     if (count > 0) {
         findings_add(findings, bytes_of(NULL, 0), "count: %llu",
                      (unsigned long long)count);
+    }
+}
+
+void check_replicas_stale(const struct node *node, struct findings *findings)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+        struct states_lag lag = states_lag(node, member);
+
+        if (lag.has_stale && lag.count > 0) {
+            findings_add(findings, member->name,
+                         "left to check or repair: %llu",
+                         (unsigned long long)lag.count);
+        }
     }
 }

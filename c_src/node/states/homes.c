@@ -151,14 +151,40 @@ bool homes_is_complete(const struct node *node, const struct home *home)
                        count);
 }
 
+/* Returns how many of a set's `count` states lack an up-to-date replica.
+ * Members report only totals, of which `lags` has what is left for further
+ * sets. */
+static uint32_t take_lagging(const struct node *node,
+                             const struct home_set *set, uint32_t count,
+                             uint64_t lags[MEMBERS_MAX])
+{
+    uint32_t most = 0;
+
+    for (uint32_t i = 0; set->count > 2 && i < node->members.count; i++) {
+        if (lags[i] > 0 &&
+            home_set_has(set, members_at(&node->members, i)->id)) {
+            uint32_t taken = lags[i] < count ? (uint32_t)lags[i] : count;
+
+            lags[i] -= taken;
+            most = taken > most ? taken : most;
+        }
+    }
+    return most;
+}
+
 struct homes_report homes_report(const struct node *node, uint64_t member)
 {
     const struct homes *homes = &node->machine.registry.homes;
     struct homes_report report = {0};
+    uint64_t lags[MEMBERS_MAX] = {0};
 
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        lags[i] = states_lag(node, members_at(&node->members, i)).count;
+    }
     for (uint32_t i = 0; i < homes->count; i++) {
         const struct home_set *set = &homes->sets[i];
         uint32_t still = set->states - set->moving;
+        uint32_t lagging = take_lagging(node, set, still, lags);
         uint64_t members[MEMBERSHIP_VOTERS_MAX];
         uint32_t count = homes_members(node, set->wanted, members);
 
@@ -172,7 +198,8 @@ struct homes_report homes_report(const struct node *node, uint64_t member)
         if (is_complete(set->members, set->count, set->wanted, members,
                         count) &&
             count_staying(node, set->members, set->count) == set->count) {
-            report.complete += still;
+            report.complete += still - lagging;
+            report.waiting += lagging;
         } else if (!homes_has_majority(node, set->members, set->count)) {
             report.unreachable += still;
         } else {
@@ -198,7 +225,7 @@ bool homes_are_to_move(const struct node *node)
             return true;
         }
     }
-    return homes->moving > 0;
+    return homes->moving > 0 || node->states->accepts_survivors;
 }
 
 /* --- Answers -------------------------------------------------------------- */

@@ -47,7 +47,48 @@ struct full_member {
     uint64_t until_ms;
 };
 
+/* What another member has reported, and was told; catch_up.c */
+struct peer_lag {
+    uint64_t id; /* 0: the entry is free */
+    bool is_known;
+    struct states_lag lag;
+    uint64_t told;
+    uint64_t tell_ms;
+};
+
+/* The comparison of this member's replicas with the others; catch_up.c */
+struct catch_up {
+    struct list ready; /* checks that wait for their next question */
+    struct list stale; /* for their repair */
+    struct list asked; /* for an answer */
+    uint32_t check_count;
+    uint32_t asking;
+    uint32_t repairing;
+    uint32_t window; /* repairs at a time */
+    size_t big_size; /* of recent repairs */
+    bool is_due;     /* writes may have been missed since the pass began */
+    bool is_passing;
+    bool is_routine;    /* no state counts as missing during this pass */
+    bool has_stale;     /* one was found, and not all are current yet */
+    bool has_sandboxes; /* the pass has reached the conflict copies */
+    bool has_removed;   /* a sandbox was removed since the last tick */
+    bool has_gaps;      /* the map has grown during the pass */
+    size_t position;
+    size_t layout;
+    uint64_t copy;    /* number of the last conflict copy in the pass */
+    uint64_t current; /* states found or made current in the pass */
+    uint64_t failed;
+    uint64_t failed_before; /* in the previous pass; UINT64_MAX: unknown */
+    uint32_t doublings;
+    uint64_t again_ms;
+    uint64_t repaired; /* since the start */
+    uint64_t repaired_told;
+    struct peer_lag peers[MEMBERS_MAX];
+};
+
 struct states {
+    struct catch_up catch_up;
+    bool accepts_survivors; /* leader: survivors.c */
     struct state_db *db;
     int db_trouble;          /* last reported error of the store */
     uint64_t db_unreadable;  /* last reported number of damaged blocks */
@@ -112,6 +153,26 @@ bool homes_keep_majority(const struct node *node, const uint64_t *replicas,
 bool homes_is_complete(const struct node *node, const struct home *home);
 bool homes_has_majority(const struct node *node, const uint64_t *replicas,
                         size_t count);
+
+void catch_up_open(struct node *node);
+void catch_up_close(struct node *node);
+void catch_up_tick(struct node *node);
+void catch_up_turn(struct node *node);
+/* Called when this member may have missed writes. */
+void catch_up_again(struct node *node);
+void catch_up_member_up(struct node *node, struct member *member);
+int catch_up_receive(struct node *node, struct link *link, struct bytes message,
+                     struct blob *shared) MUST_USE;
+
+/* survivors.c: returns whether an operator has accepted that a state with these
+ * replicas moves without a majority of them. */
+bool survivors_suffice(const struct node *node, const uint64_t *replicas,
+                       size_t count);
+/* Makes such a move read from the surviving replicas. */
+void survivors_ask(const struct node *node, struct state_request *move);
+void survivors_tick(struct node *node);
+void survivors_forget(struct node *node);
+extern const struct handler survivors_handlers[];
 
 void damaged_note(struct damaged *damaged, struct bytes id, bool is_value);
 void damaged_tick(struct node *node);

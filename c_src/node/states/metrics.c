@@ -8,6 +8,7 @@ METRIC_READ(states_moving, homes_report(node, 0).moving)
 METRIC_READ(states_waiting, homes_report(node, 0).waiting)
 METRIC_READ(states_unreachable, homes_report(node, 0).unreachable)
 METRIC_READ(states_moved, node->states->rehoming.done)
+METRIC_READ(states_repaired, node->states->catch_up.repaired)
 METRIC_READ(requests, state_db_figures(node->states->db)->requests)
 METRIC_READ(used_size, state_db_figures(node->states->db)->used_size)
 METRIC_READ(size, state_db_figures(node->states->db)->size_max)
@@ -36,6 +37,9 @@ const struct metric states_metrics[] = {
     {"quorate_states_moved_total", METRIC_COUNTER, METRIC_COUNT,
      "States that this member, as leader, has moved to other replicas.",
      .read = read_states_moved},
+    {"quorate_states_repaired_total", METRIC_COUNTER, METRIC_COUNT,
+     "Stale replicas on this member that it has brought up to date.",
+     .read = read_states_repaired},
     {"quorate_states_flush_duration_seconds", METRIC_HISTOGRAM,
      METRIC_MICROSECONDS, "Time to write and fsync a batch of states to disk.",
      .read = read_flushes, .is_main = true},

@@ -4,6 +4,7 @@
 
 static void open_states(struct node *node)
 {
+    catch_up_open(node);
     list_init(&node->states->waiting_applied);
     list_init(&node->states->rehoming.moves);
     (void)pthread_mutex_init(&node->states->damaged.lock, NULL);
@@ -13,6 +14,7 @@ static void close_states(struct node *node)
 {
     states_close(node);
     rehoming_close(node);
+    catch_up_close(node);
 }
 
 static void tick(struct node *node)
@@ -21,13 +23,22 @@ static void tick(struct node *node)
     sizes_tick(node);
     full_tick(node);
     store_tick(node);
+    survivors_tick(node);
     rehoming_tick(node);
+    catch_up_tick(node);
+}
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    node->states->catch_up.has_removed |= event->type == EVENT_REMOVED;
+    rehoming_event(node, event);
 }
 
 static const struct member_message messages[] = {
     {.kind = "replica", .is_binary = true, .receive = states_receive},
     {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
     {.kind = "full", .is_binary = true, .receive = full_receive},
+    {.kind = "lag", .is_binary = true, .receive = catch_up_receive},
     {.kind = NULL},
 };
 
@@ -36,11 +47,15 @@ const struct part states_part = {
     .size = sizeof(struct states),
     .metrics = states_metrics,
     .place = offsetof(struct node, states),
-    .handlers = PART_HANDLERS(states_handlers, homes_handlers),
+    .handlers =
+        PART_HANDLERS(states_handlers, homes_handlers, survivors_handlers),
     .messages = messages,
     .open = open_states,
     .close = close_states,
     .tick = tick,
-    .event = rehoming_event,
+    .member_up = catch_up_member_up,
+    .state_restored = catch_up_again,
+    .members_changed = survivors_forget,
+    .event = on_event,
     .applied = states_applied,
     .sandbox_replaced = states_sandbox_replaced};

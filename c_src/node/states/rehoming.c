@@ -183,6 +183,7 @@ static void begun(struct node *node, void *arg,
     request.next_count = home.next->count;
     memcpy(request.next, home.next->replicas,
            home.next->count * sizeof(home.next->replicas[0]));
+    survivors_ask(node, &request);
     if (states_start(node, &request) != 0) {
         end_move(node, move);
     }
@@ -286,7 +287,8 @@ static bool choose(const struct node *node, struct bytes key,
          command->replica_count < least)) {
         return false; /* it is complete, or another member has to come first */
     }
-    if (!homes_has_majority(node, home->replicas, home->count)) {
+    if (!homes_has_majority(node, home->replicas, home->count) &&
+        !survivors_suffice(node, home->replicas, home->count)) {
         return false;
     }
     if (!homes_has_majority(node, command->replicas, command->replica_count)) {

@@ -143,7 +143,8 @@ static void carry_out(struct node *node, const struct state_effects *effects)
     for (size_t i = 0; i < effects->completion_count; i++) {
         const struct state_completion *done = &effects->completions[i];
 
-        if (done->type == STATE_SEAL || done->type == STATE_MOVE) {
+        if (done->type == STATE_SEAL || done->type == STATE_MOVE ||
+            (done->is_upkeep && done->user != 0)) {
             struct states_task *seal =
                 (struct states_task *)(uintptr_t)done->user;
 
@@ -266,6 +267,7 @@ void states_turn(struct node *node)
         state_tick(node->states->table, node->now_ms, &effects) == 0) {
         carry_out(node, &effects);
     }
+    catch_up_turn(node);
 }
 
 bool states_find_home(void *arg, struct state_request *request)

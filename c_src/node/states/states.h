@@ -6,6 +6,8 @@
  *   store.c      the replicas on this member
  *   homes.c      which states have all of their replicas
  *   rehoming.c   the leader gives them other replicas
+ *   catch_up.c   repairs the replicas on this member that missed writes
+ *   survivors.c  states that have lost a majority of their replicas
  *   damaged.c    damaged replicas on this member
  *   full.c       members whose disks are full
  *   sizes.c      the biggest states on this member, and the scrub */
@@ -79,6 +81,14 @@ struct homes_held {
         needed; /* the members that stay are no majority of their replicas */
 };
 struct homes_held homes_held(const struct node *node);
+
+/* The replicas on a connected member that are not known to be up to date. */
+struct states_lag {
+    uint64_t count; /* UINT64_MAX: all; it has not reported yet */
+    bool has_stale; /* some are known to be stale */
+};
+struct states_lag states_lag(const struct node *node,
+                             const struct member *member);
 
 /* Deletes this member's replica under a key, up to an epoch. ERR_BUSY: try
  * again later. */

@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * States that have permanently lost a majority of their replicas can't be read
+ * or written. An operator can accept their newest surviving copies, which may
+ * lack acknowledged writes. The leader then re-replicates these states from all
+ * surviving replicas instead of from a majority.
+ *
+ * A replica counts as lost only once its member is removed from the cluster.
+ * The decision ends with the next change of the members or the leader. */
+#include "etf/writer.h"
+#include "node/states/internal.h"
+
+static bool is_member(const struct node *node, uint64_t id)
+{
+    const struct member *member = members_by_id(&node->members, id);
+
+    return membership_roles(consensus_membership(node), id) != 0 ||
+           (member != NULL && member->is_up);
+}
+
+enum fate {
+    FATE_SAFE,    /* a majority is connected */
+    FATE_AWAITED, /* a member that is down may return */
+    FATE_SURVIVES,
+    FATE_LOST,
+    FATES
+};
+
+static enum fate fate_of(const struct node *node, const uint64_t *replicas,
+                         size_t count)
+{
+    size_t left = 0;
+
+    if (count == 0 || homes_has_majority(node, replicas, count)) {
+        return FATE_SAFE;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (is_member(node, replicas[i]) &&
+            !homes_has_majority(node, &replicas[i], 1)) {
+            return FATE_AWAITED;
+        }
+        left += is_member(node, replicas[i]);
+    }
+    return left > 0 ? FATE_SURVIVES : FATE_LOST;
+}
+
+static void count_fates(const struct node *node, uint64_t counts[FATES])
+{
+    const struct homes *homes = &node->machine.registry.homes;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+
+        counts[fate_of(node, set->members, set->count)] += set->states;
+    }
+}
+
+bool survivors_suffice(const struct node *node, const uint64_t *replicas,
+                       size_t count)
+{
+    return node->states->accepts_survivors &&
+           fate_of(node, replicas, count) == FATE_SURVIVES;
+}
+
+static void add_survivor(const struct node *node, struct state_request *move,
+                         uint64_t id)
+{
+    for (uint32_t i = 0; i < move->replica_count; i++) {
+        if (move->replicas[i] == id) {
+            return;
+        }
+    }
+    if (move->replica_count < STATE_REPLICAS_MAX &&
+        homes_has_majority(node, &id, 1)) {
+        move->replicas[move->replica_count++] = id;
+    }
+}
+
+void survivors_ask(const struct node *node, struct state_request *move)
+{
+    const struct state_request before = *move;
+
+    if (!survivors_suffice(node, before.replicas, before.replica_count)) {
+        return;
+    }
+    move->asks_all = true;
+    move->replica_count = 0;
+    for (uint32_t i = 0; i < before.replica_count; i++) {
+        add_survivor(node, move, before.replicas[i]);
+    }
+    /* An interrupted move may have left a newer copy on them. */
+    for (uint32_t i = 0; i < before.next_count; i++) {
+        add_survivor(node, move, before.next[i]);
+    }
+}
+
+void survivors_forget(struct node *node)
+{
+    node->states->accepts_survivors = false;
+}
+
+void survivors_tick(struct node *node)
+{
+    uint64_t counts[FATES] = {0};
+
+    if (node->states->accepts_survivors) {
+        count_fates(node, counts);
+        node->states->accepts_survivors =
+            consensus_is_leader(node) && counts[FATE_SURVIVES] > 0;
+    }
+}
+
+static void accept_survivors(struct node *node, const struct api_request *api,
+                             struct buf *result)
+{
+    uint64_t counts[FATES] = {0};
+
+    (void)api;
+    count_fates(node, counts);
+    if (counts[FATE_SURVIVES] > 0) {
+        node->states->accepts_survivors = true;
+        node->states->rehoming.due_ms = node->now_ms;
+        log_line(LOG_WARN, "survivors_accepted", "states=%llu",
+                 (unsigned long long)counts[FATE_SURVIVES]);
+    }
+    etf_put_map(result, 3);
+    etf_put_atom(result, "accepted");
+    etf_put_u64(result, counts[FATE_SURVIVES]);
+    etf_put_atom(result, "awaiting_members");
+    etf_put_u64(result, counts[FATE_AWAITED]);
+    etf_put_atom(result, "without_copy");
+    etf_put_u64(result, counts[FATE_LOST]);
+}
+
+const struct handler survivors_handlers[] = {
+    {.type = API_ACCEPT_SURVIVORS,
+     .repeat = HANDLER_AGAIN,
+     .lead = request_read,
+     .answer = accept_survivors},
+    {0},
+};
