@@ -146,13 +146,14 @@ create(Count, #{node := Node} = Member, Config) ->
 
 write(Boxes, #{node := Node}, Tag, Config) ->
     _ = each(Boxes, Config, fun({Id, Epoch}) ->
-        {ok, _} = erpc:call(Node, quorate, replicate_state, [Id, Epoch, {Tag, <<0:32768>>}])
+        {ok, _} = erpc:call(Node, state_replicator, replicate_state,
+                            [Id, Epoch, {Tag, <<0:32768>>}])
     end),
     ok.
 
 read(Boxes, #{node := Node}, Function, Config) ->
     lists:usort(each(Boxes, Config, fun({Id, _}) ->
-        case erpc:call(Node, quorate, Function, [Id]) of
+        case erpc:call(Node, state_replicator, Function, [Id]) of
             {ok, {Tag, _}, _} -> Tag;
             Other -> Other
         end

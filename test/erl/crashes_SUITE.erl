@@ -6,14 +6,13 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 5000}).
--define(NEIGHBOURS, 1000).
 
 suite() ->
     [{timetrap, {seconds, 240}}].
 
 all() ->
     [a_crash_loop_backs_off, the_specification_is_replaced, many_sleep_at_once,
-     poison_is_quarantined].
+     poison_is_quarantined, poison_among_a_thousand].
 
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(crashes), ["--log-level", "debug"], Config).
@@ -22,7 +21,10 @@ end_per_suite(Config) ->
     ct_cluster:stop(Config).
 
 init_per_testcase(Case, Config) ->
-    ct_cluster:workers(ct_cluster:names(Case, 2), ?CAPACITY, [], Config).
+    ct_cluster:workers(ct_cluster:names(Case, workers(Case)), ?CAPACITY, [], Config).
+
+workers(poison_among_a_thousand) -> 3;
+workers(_) -> 2.
 
 end_per_testcase(_, Config) ->
     ct_cluster:clear(Config).
@@ -93,14 +95,22 @@ many_sleep_at_once(Config) ->
     quorate_ct:await(logged, fun() -> is_logged("sandbox_sleeps id=\"n[0-9]+\"", Config) end).
 
 poison_is_quarantined(Config) ->
+    poison_among(12, Config).
+
+poison_among_a_thousand(Config) ->
+    poison_among(1000, Config).
+
+poison_among(Count, Config) ->
     [W | _] = ?config(workers, Config),
     File = file_of(poison, Config),
-    Ids = fill(W, ?NEIGHBOURS, #{}),
+    Ids = fill(W, Count, #{}),
     {ok, _} = quorate_ct:call(W, quorate, create_sandbox,
                               [<<"bad">>, {?MODULE, start_poison, [File]}]),
     {ok, _} = save(W, <<"bad">>, 13),
     ok = file:write_file(File, <<>>),
+    Since = erlang:monotonic_time(millisecond),
     [Left | _] = Workers = replace_until_quarantined(?config(workers, Config), Config),
+    ct:pal("quarantined after ~b ms", [erlang:monotonic_time(millisecond) - Since]),
     ?assertEqual(4, filelib:file_size(File)),
     ?assertMatch([#{detail := <<"took down 4 nodes: \"bad\"">>}],
                  quorate_ct:await(finding, fun() ->
@@ -155,8 +165,8 @@ start_in_vain(_, _) ->
 start_poison(File, Context) ->
     _ = spawn(fun Wait() ->
                   receive after 100 -> ok end,
-                  filelib:is_file(File) orelse Wait(),
-                  ok = file:write_file(File, "x", [append]),
+                  prim_file:read_file(File) =:= {error, enoent} andalso Wait(),
+                  ok = file:write_file(File, "x", [append, raw]),
                   erlang:halt(137, [{flush, false}])
               end),
     ct_counter:start_link(#{}, Context).

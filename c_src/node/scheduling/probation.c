@@ -9,8 +9,8 @@
 enum {
     TURN_MS = 50,
     PLACED_MAX = 512,   /* in a turn */
-    ROUNDS = 4,         /* of batches after the first quick loss */
-    ROUNDS_ALONE = 16,  /* the same, with only one worker */
+    ROUNDS_MIN = 4,     /* of batches after the first quick loss */
+    ROUNDS_MAX = 16,    /* the same; and of single starts, if it can be done */
     SINGLE_ROUNDS = 64, /* after further losses */
     SILENT_MS = 1500,   /* three keep-alives */
 };
@@ -37,12 +37,16 @@ static uint32_t *peak_of(struct node *node, const struct trouble_facts *facts)
 /* Returns how many such suspects may be on probation on one worker. */
 static uint32_t batch_of(struct node *node, const struct trouble_facts *facts)
 {
-    uint32_t workers = node->scheduling->probation.workers;
-    uint32_t rounds = workers > 1 ? ROUNDS : ROUNDS_ALONE;
-    uint32_t batches = (facts->quick > 1 ? SINGLE_ROUNDS : rounds) *
-                       (workers > 0 ? workers : 1);
+    uint32_t workers = node->scheduling->probation.workers > 0
+                           ? node->scheduling->probation.workers
+                           : 1;
     uint32_t peak = *peak_of(node, facts);
+    uint32_t rounds = peak / (ROUNDS_MAX * workers * workers) + 1;
+    uint32_t batches;
 
+    rounds = rounds < ROUNDS_MIN ? ROUNDS_MIN : rounds;
+    rounds = rounds > ROUNDS_MAX ? ROUNDS_MAX : rounds;
+    batches = (facts->quick > 1 ? SINGLE_ROUNDS : rounds) * workers;
     return peak > batches ? (peak + batches - 1) / batches : 1;
 }
 
@@ -206,9 +210,20 @@ static uint32_t count_room(struct node *node)
     return room > 0 ? PLACED_MAX : 0;
 }
 
-/* Tries to place at most `*budget` suspects: those that callers wait for, or
- * the others. A suspect that was tried goes to the end of the line. */
-static void place(struct node *node, bool is_awaited, uint32_t *budget)
+/* Suspects that callers wait for go first, then batches, then single starts. */
+enum rank { RANK_AWAITED, RANK_BATCH, RANK_SINGLE, RANKS };
+
+static enum rank rank_of(const struct sandbox_note *note)
+{
+    if (!list_is_empty(&note->waiters)) {
+        return RANK_AWAITED;
+    }
+    return note->sandbox->trouble->facts.quick > 1 ? RANK_SINGLE : RANK_BATCH;
+}
+
+/* Tries to place at most `*budget` suspects of one rank. A suspect that was
+ * tried goes to the end of the line. */
+static void place(struct node *node, enum rank rank, uint32_t *budget)
 {
     struct list *troubled = &node->machine.registry.troubled;
     struct list *item = troubled->next;
@@ -224,7 +239,7 @@ static void place(struct node *node, bool is_awaited, uint32_t *budget)
                 : NULL;
 
         item = item->next;
-        if (note != NULL && list_is_empty(&note->waiters) != is_awaited &&
+        if (note != NULL && rank_of(note) == rank &&
             note->place_after_ms <= node->now_ms &&
             !scheduler_is_proposed(node, note)) {
             *budget =
@@ -252,6 +267,7 @@ void probation_turn(struct node *node)
     probation->due_ms =
         node->now_ms + TURN_MS + registry->troubled_count / 1000;
     budget = survey(node) ? count_room(node) : 0;
-    place(node, true, &budget);
-    place(node, false, &budget);
+    for (int rank = 0; rank < RANKS; rank++) {
+        place(node, (enum rank)rank, &budget);
+    }
 }
