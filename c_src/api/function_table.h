@@ -134,8 +134,8 @@
          A(NODE), API_OPTION_TIMEOUT, A(NODE, OPTIONS))                        \
     BOTH(TRANSFER_LEADERSHIP, 1, MANAGER, "transfer_leadership", 1, LEADER,    \
          MANAGE, A(NODE), API_OPTION_TIMEOUT, A(NODE, OPTIONS))                \
-    ONE(ACCEPT_SURVIVORS, 3, MANAGER, "accept_surviving_replicas", 0, LEADER,  \
-        MANAGE, A(0), 0)                                                       \
+    ONE(ACCEPT_SURVIVORS, 3, MANAGER, "accept_surviving_replicas", 1, LEADER,  \
+        MANAGE, A(NODES), 0)                                                   \
     ONE(CONFLICTS, 1, RESOLVER, "conflicts", 0, READ, READ, A(0), 0)           \
     ONE(COPIES, 1, RESOLVER, "copies", 1, READ, READ, A(ID), 0)                \
     BOTH(COPY, 1, RESOLVER, "copy", 2, STATE, READ, A(ID, COPY),               \

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate replicas`: which states have all of their replicas, by member. */
 #include "cli/commands.h"
+#include "config/value.h"
+#include "etf/writer.h"
 
 static const struct ask_column columns[] = {
     {"NAME", "name", NULL, NULL},
@@ -22,8 +24,37 @@ const struct question replicas_question = {
 };
 
 /* `quorate recover states`: node/states/survivors.c. */
+
+static int read_lost(struct options *options, struct buf *error)
+{
+    int rv = 0;
+
+    for (size_t i = 0; rv == 0 && i < options->local.word_count; i++) {
+        rv = value_name(bytes_of_string(options->local.words[i]),
+                        options->subject.name, error);
+    }
+    return rv;
+}
+
+static void put_accept(struct buf *out, const struct options *options)
+{
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, "quorum_manager");
+    etf_put_atom(out, "accept_surviving_replicas");
+    etf_put_list(out, 1);
+    if (options->local.word_count > 0) {
+        etf_put_list(out, (uint32_t)options->local.word_count);
+    }
+    for (size_t i = 0; i < options->local.word_count; i++) {
+        etf_put_atom(out, options->local.words[i]);
+    }
+    etf_put_nil(out);
+    etf_put_nil(out);
+}
+
 const struct question recover_states_question = {
-    .module = "quorum_manager",
-    .function = "accept_surviving_replicas",
+    .put_call = put_accept,
+    .read_words = read_lost,
+    .may_lack_words = true,
     .name = "recover_states",
 };

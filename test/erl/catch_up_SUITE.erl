@@ -43,7 +43,7 @@ a_returning_member_catches_up(Config) ->
     ?assertEqual([new], read(Boxes, Away, get_state, Config)),
     ok = quorate_ct:says(quorate_ct:log_of(Context, Away), "replicas_caught_up", ["repaired="]).
 
-%% Two of five members are lost and removed. Some states had two of their three replicas there.
+%% Two of five members are lost. Some states had two of their three replicas there.
 the_surviving_copy_is_accepted(Config) ->
     Context = ?config(context, Config),
     [A, B, C | Lost] = start(["b1", "b2", "b3", "b4", "b5"], Config),
@@ -56,7 +56,7 @@ the_surviving_copy_is_accepted(Config) ->
     [await_complete(M, Config) || M <- [A, B, C]],
     [ok = quorate_ct:kill_member(Context, M) || M <- Lost],
     Leader = quorate_ct:await_leader(?config(client, Config), [A, B, C]),
-    Accept = fun() -> ask(Leader, {quorum_manager, accept_surviving_replicas}, [], Config) end,
+    Accept = fun() -> ask(Leader, {quorum_manager, accept_surviving_replicas}, [[]], Config) end,
     Stranded = quorate_ct:await(noticed, fun() ->
         case ask(Leader, {quorate, status}, [], Config) of
             #{members_up := 3, states_unreachable := N} -> {true, N};
@@ -65,15 +65,20 @@ the_surviving_copy_is_accepted(Config) ->
     end),
     ?assert(Stranded > 0),
     ?assertEqual(#{accepted => 0, awaiting_members => Stranded, without_copy => 0}, Accept()),
-    [{ok, _} = ask(Leader, {quorum_manager, remove_member}, [Node], Config)
-     || #{node := Node} <- Lost],
-    ?assertMatch(#{states_unreachable := Stranded}, ask(Leader, {quorate, status}, [], Config)),
     #{node := Name, port := Port} = A,
     {0, Json, _} = quorate_ct:run(Context, quorate,
                                   ["recover", "states", "-o", "json", "--cookie-file",
                                    filename:join(maps:get(work, Context), "cookie"),
-                                   "--target", lists:concat([Name, "=127.0.0.1:", Port])]),
+                                   "--target", lists:concat([Name, "=127.0.0.1:", Port])
+                                   | [atom_to_list(Node) || #{node := Node} <- Lost]]),
     ?assertNotEqual(nomatch, string:find(Json, lists:concat(["\"accepted\":", Stranded]))),
+    true = quorate_ct:await(moved, fun() ->
+        maps:with([states_unreachable, states_moving], ask(Leader, {quorate, status}, [], Config))
+            =:= #{states_unreachable => 0, states_moving => 0}
+    end),
+    [{ok, _} = quorate_ct:call(?config(client, Config), erpc, call,
+                               [Name, quorum_manager, remove_member, [Node, #{timeout => 30000}]])
+     || #{node := Node} <- Lost],
     await_complete(Leader, Config),
     ?assertEqual([new], read(Boxes, A, recover_state, Config)),
     ok = write(Boxes, A, later, Config),

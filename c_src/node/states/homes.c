@@ -15,10 +15,12 @@ uint32_t homes_members(const struct node *node, uint32_t wanted,
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < now->voter_count; i++) {
-        left -= now->voters[i] == leaving;
+        left -= now->voters[i] == leaving ||
+                survivors_give_up(node, now->voters[i]);
     }
     for (uint32_t i = 0; i < now->voter_count; i++) {
-        if (now->voters[i] == leaving) {
+        if (now->voters[i] == leaving ||
+            survivors_give_up(node, now->voters[i])) {
             continue;
         }
         if (left > wanted && full_is(node, now->voters[i])) {

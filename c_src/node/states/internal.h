@@ -89,6 +89,8 @@ struct catch_up {
 struct states {
     struct catch_up catch_up;
     bool accepts_survivors; /* leader: survivors.c */
+    uint32_t lost_count;
+    uint64_t lost[MEMBERS_MAX]; /* members that the operator has given up */
     struct state_db *db;
     int db_trouble;          /* last reported error of the store */
     uint64_t db_unreadable;  /* last reported number of damaged blocks */
@@ -170,6 +172,8 @@ bool survivors_suffice(const struct node *node, const uint64_t *replicas,
                        size_t count);
 /* Makes such a move read from the surviving replicas. */
 void survivors_ask(const struct node *node, struct state_request *move);
+/* Returns whether the operator has given up a member that is down. */
+bool survivors_give_up(const struct node *node, uint64_t id);
 void survivors_tick(struct node *node);
 void survivors_forget(struct node *node);
 extern const struct handler survivors_handlers[];

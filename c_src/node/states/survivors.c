@@ -4,16 +4,29 @@
  * lack acknowledged writes. The leader then re-replicates these states from all
  * surviving replicas instead of from a majority.
  *
- * A replica counts as lost only once its member is removed from the cluster.
- * The decision ends with the next change of the members or the leader. */
+ * A replica counts as lost if its member was removed from the cluster, or is
+ * down and named by the operator. The decision ends when these states have
+ * moved, or with the next change of the members or the leader. */
+#include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/states/internal.h"
+
+bool survivors_give_up(const struct node *node, uint64_t id)
+{
+    for (uint32_t i = 0; i < node->states->lost_count; i++) {
+        if (node->states->lost[i] == id) {
+            return !homes_has_majority(node, &id, 1);
+        }
+    }
+    return false;
+}
 
 static bool is_member(const struct node *node, uint64_t id)
 {
     const struct member *member = members_by_id(&node->members, id);
 
-    return membership_roles(consensus_membership(node), id) != 0 ||
+    return (membership_roles(consensus_membership(node), id) != 0 &&
+            !survivors_give_up(node, id)) ||
            (member != NULL && member->is_up);
 }
 
@@ -96,6 +109,7 @@ void survivors_ask(const struct node *node, struct state_request *move)
 void survivors_forget(struct node *node)
 {
     node->states->accepts_survivors = false;
+    node->states->lost_count = 0;
 }
 
 void survivors_tick(struct node *node)
@@ -104,8 +118,29 @@ void survivors_tick(struct node *node)
 
     if (node->states->accepts_survivors) {
         count_fates(node, counts);
-        node->states->accepts_survivors =
-            consensus_is_leader(node) && counts[FATE_SURVIVES] > 0;
+    }
+    if (counts[FATE_SURVIVES] == 0 || !consensus_is_leader(node)) {
+        survivors_forget(node);
+    }
+}
+
+static void name_lost(struct node *node, struct bytes nodes)
+{
+    struct etf_reader reader = etf_reader_of(nodes);
+    struct states *states = node->states;
+    struct etf_list list;
+    struct bytes name;
+    bool more;
+    int rv = etf_list_begin(&reader, &list);
+
+    survivors_forget(node);
+    while (rv == 0 && etf_list_next(&list, &more) == 0 && more &&
+           etf_read_atom(&list.element, &name) == 0) {
+        const struct member *member = members_by_name(&node->members, name);
+
+        if (member != NULL && states->lost_count < MEMBERS_MAX) {
+            states->lost[states->lost_count++] = member->id;
+        }
     }
 }
 
@@ -114,7 +149,7 @@ static void accept_survivors(struct node *node, const struct api_request *api,
 {
     uint64_t counts[FATES] = {0};
 
-    (void)api;
+    name_lost(node, api->nodes);
     count_fates(node, counts);
     if (counts[FATE_SURVIVES] > 0) {
         node->states->accepts_survivors = true;

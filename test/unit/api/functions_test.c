@@ -72,7 +72,7 @@ static const struct {
      API_LEADER},
     {"quorum_manager", "transfer_leadership", 2, API_TRANSFER_LEADERSHIP,
      API_LEADER},
-    {"quorum_manager", "accept_surviving_replicas", 0, API_ACCEPT_SURVIVORS,
+    {"quorum_manager", "accept_surviving_replicas", 1, API_ACCEPT_SURVIVORS,
      API_LEADER},
     {"conflict_resolver", "conflicts", 0, API_CONFLICTS, API_READ},
     {"conflict_resolver", "copies", 1, API_COPIES, API_READ},
