@@ -135,7 +135,9 @@ a_boot_ends_after_a_merge(Config) ->
         gen_server:call(quorate_agent, hand_back, ?WAIT_MS)
     end),
     true = await(booted, fun() -> not call(Node, quorate_node_table, is_booting, []) end),
-    kept(Node, create(Node, box)).
+    true = await(serves_all, fun() ->
+        [all] =:= [Serves || #{up := true, serves := Serves} <- call(Node, quorate, workers, [])]
+    end).
 
 three_hundred_nodes_join() ->
     [{timetrap, {minutes, 9}}].
@@ -149,7 +151,8 @@ three_hundred_nodes_join(Config) ->
     true = await(voters, fun() -> maps:get(voters, look(First)) =:= 3 end),
     _ = await_one(Voters),
     Box = create(First, box),
-    Players = [ct_nodes:boot(?config(context, Config), lists:concat([player, N]))
+    Players = [ct_nodes:boot(?config(context, Config), lists:concat([player, N]),
+                             #{name => false})
                || N <- lists:seq(1, ?PLAYERS)],
     Play = fun(From, To) ->
         ok = visit_all(Players, From, To, First, Settings),
@@ -179,10 +182,8 @@ call_long(Node, M, F, A) -> quorate_ct:call(Node, M, F, A, 2 * ?WAIT_MS).
 
 %% On a player.
 visit(N, Peer, Settings) ->
-    Cookie = erlang:get_cookie(),
     _ = net_kernel:stop(),
     {ok, _} = net_kernel:start([list_to_atom(lists:concat([new, N, "@127.0.0.1"])), longnames]),
-    true = erlang:set_cookie(Cookie),
     ok = application:set_env([{quorate, Settings}]),
     {ok, _} = application:ensure_all_started(quorate),
     true = net_kernel:connect_node(Peer),
