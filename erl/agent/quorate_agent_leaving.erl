@@ -108,9 +108,11 @@ let_go(#state{leavers = Leavers} = State) ->
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Leavers),
     State#state{leavers = []}.
 
+%% A member on this host that misses it takes the node for hung, and kills it.
 detach(#state{lease = Lease, sender = Sender} = State) ->
-    _ = quorate_agent_reports:report({detach, #{incarnation => quorate_lease:incarnation(Lease)}},
-                                     State),
+    Body = #{incarnation => quorate_lease:incarnation(Lease)},
+    _ = lists:foldl(fun(Member, S) -> quorate_agent_reports:say(Member, detach, Body, S) end,
+                    State, quorate_lease:holders(Lease)),
     quorate_sender:flush(Sender).
 
 %% Waits until the log has released the lease, so that another node can get this node's names

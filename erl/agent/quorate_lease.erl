@@ -34,7 +34,7 @@
 -module(quorate_lease).
 
 -export([new/3, step/3, deadline/1, until/1, ends/1, id/1, may_act/3, granted_after/1,
-         member/1, home/1, members/1, incarnation/1, cluster/1]).
+         member/1, home/1, holders/1, members/1, incarnation/1, cluster/1]).
 
 -export_type([lease/0, event/0, effect/0, clock/0, incarnation/0]).
 
@@ -160,6 +160,12 @@ member(#lease{}) -> undefined.
 %% @doc Returns the member that granted the lease, or undefined without a lease.
 -spec home(lease()) -> node() | undefined.
 home(#lease{home = Home}) -> Home.
+
+%% @doc Returns the members that hold the lease or may be about to. There are several while the
+%% node changes its member.
+-spec holders(lease()) -> [node()].
+holders(#lease{home = Home, pending = Pending}) ->
+    lists:usort([Home || Home =/= undefined] ++ [Member || {_, Member} <- Pending]).
 
 %% @doc Returns all known members in the order in which they are tried.
 -spec members(lease()) -> [node()].

@@ -16,7 +16,7 @@ suite() ->
 all() ->
     [a_worker_ignores_a_member_of_another_cluster, a_node_outlives_the_disk_of_its_member,
      a_name_passes_on_while_a_member_is_down, all_known_members_were_replaced,
-     a_recovery_rebinds_a_running_worker].
+     a_recovery_rebinds_a_running_worker, a_stop_between_two_members_releases_the_lease].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(binding)} | Config].
@@ -133,6 +133,22 @@ a_recovery_rebinds_a_running_worker(Config) ->
     _ = quorate_ct:start_member(Context, Survivor),
     true = await(rebound, fun() -> call(Worker, quorate_node_table, cluster, []) =/= Before end),
     kept(Worker, create(Worker, box)).
+
+%% The agent has asked another member, which doesn't answer. Without the release, the member that
+%% holds the lease would kill the node as hung.
+a_stop_between_two_members_releases_the_lease(Config) ->
+    Server = start(Config, "sa", []),
+    #{node := Name} = Worker = start(Config, "sb", [{member, {existing, [member(Server)]}}]),
+    _ = await_one([Server, Worker]),
+    ok = quorate_ct:on(Worker, fun() ->
+        true = register(quorate, self()),
+        ok = quorate_agent:member_ready(node()),
+        receive {quorate, 1, attach, _} -> application:stop(quorate) end
+    end),
+    true = await(released, fun() ->
+        [up || #{name := N, up := true} <- call(Server, quorate, workers, []), N =:= Name] =:= []
+    end),
+    ?assertEqual(Name, call(Worker, erlang, node, [])).
 
 %% Internals
 
