@@ -44,7 +44,7 @@ const struct metric states_metrics[] = {
      METRIC_MICROSECONDS, "Time to write and fsync a batch of states to disk.",
      .read = read_flushes, .is_main = true},
     {"quorate_states_written_total", METRIC_COUNTER, METRIC_COUNT,
-     "State requests in flushed batches.", .read = read_requests},
+     "State requests in fsynced batches.", .read = read_requests},
     {"quorate_states_used_bytes", METRIC_GAUGE, METRIC_BYTES,
      "Bytes in use in the files of states. The files may be larger; their free "
      "space is reused.",
