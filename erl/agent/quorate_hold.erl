@@ -27,11 +27,12 @@ ask(Boxes, {Member, Ms}, Answer) ->
             Until = erlang:monotonic_time(millisecond) + Ms - ?ANSWER_MS,
             Pid = spawn(?MODULE, run, [Boxes, Until, {Member, Answer}]),
             true = register(?MODULE, Pid),
-            Pid ! go;
+            Pid ! go,
+            ok;
         Pid ->
-            Pid ! {ask, Member, Answer}
-    end,
-    ok.
+            Pid ! {ask, Member, Answer},
+            ok
+    end.
 
 %% @doc Returns whether the sandboxes of this node are held. Waits while they are being saved.
 -spec await() -> boolean().

@@ -78,7 +78,8 @@ try agent_omitted erl/sandbox/quorate_process_kind.erl \
 try tree_not_suspended erl/sandbox/quorate_handover.erl \
     's/Tree <- Trees, Pid/{server, _} = Tree <- Trees, Pid/' \
     worker_property_SUITE trees
-try deferred_reply_ignored erl/sandbox/quorate_callers.erl 's/-> Own =\/= Leader;/-> Own =:= Leader;/' \
+try deferred_reply_ignored erl/sandbox/quorate_callers.erl \
+    's/-> Own =\/= Leader;/-> Own =:= Leader;/' \
     worker_property_SUITE servers
 try little_time_to_stop erl/agent/quorate_agent_leaving.erl \
     's/Until - ?TERMINATE_MS/min(Until, erlang:monotonic_time(millisecond) + 1000)/' \
