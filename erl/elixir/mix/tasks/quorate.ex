@@ -21,6 +21,8 @@ defmodule Mix.Tasks.Quorate do
 
   use Mix.Task
 
+  @offline ~w(help --help version --version cookie pki verify recover settings)
+
   # Ends the program when this virtual machine exits, which closes descriptor 3.
   @wrapper """
   exec 5<&0
@@ -77,6 +79,10 @@ defmodule Mix.Tasks.Quorate do
   end
 
   defp has_target?(_args, %{"--node" => _}), do: false
+
+  # These commands ask no member.
+  defp has_target?([], _options), do: true
+  defp has_target?([command | _], _options) when command in @offline, do: true
 
   defp has_target?(args, _options) do
     Enum.any?(args, &(&1 =~ ~r/^(-t|-c|--target|--config)/)) or
