@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Supervises the parts of a worker. Each can restart alone, since it asks the others
-%% for what it has to know. They stop in reverse order: the agent hands over, then the
-%% sandboxes end, then the own member.
+%% @doc Supervises the parts of a worker. Each can restart alone, since it asks the others for
+%% what it has to know. They stop in reverse order: the agent hands over, then the sandboxes end,
+%% then the embedded member.
 -module(quorate_sup).
 -behaviour(supervisor).
 
@@ -241,7 +241,7 @@ started(ignore) -> {error, ignore}.
 neighbours(Own, Cluster, WaitMs) ->
     #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own), wait_ms => WaitMs}.
 
-%% Whether the own member belongs to a cluster that was set up by a list.
+%% Whether the embedded member belongs to a cluster that was set up by a list.
 is_listed(#{members := [], join := []}) -> false;
 is_listed(_) -> true.
 

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Decides whether this node can take one more sandbox now. The leader chooses by reports
-%% that may be a second old, and by what sandboxes said they need, so a node that has nothing
-%% left refuses, and another one gets the sandbox.
+%% that may be a second old, and by what sandboxes said they need, so a node that has nothing left
+%% refuses, and another worker gets the sandbox.
 -module(quorate_admission).
 
 -export([new/3, put_cpu/2, check/2]).
@@ -14,7 +14,8 @@
 -type lack() :: cpu | memory | sandboxes.
 
 -define(MEMORY_MAX, 95).
-%% One reading serves all starts of so many milliseconds, or so many for each percent that is left.
+%% One reading serves all starts of this many milliseconds, or this many for each percent that is
+%% left.
 -define(FRESH_MS, 50).
 -define(PERCENT_MS, 5).
 -define(WARN_AGAIN_MS, 60000).
@@ -38,7 +39,7 @@ new(MaxLoad, {SandboxesMax, ProcessesMax}, Groups) ->
                sandboxes_max = SandboxesMax, groups = Groups,
                processes_max = min(ProcessesMax, quorate_os:processes_max())}.
 
-%% @doc Notes the load of the processors. It is measured between two reports to the member.
+%% @doc Notes the load of the CPUs. It is measured between two reports to the member.
 -spec put_cpu(0..100, admission()) -> admission().
 put_cpu(Percent, Admission) ->
     Admission#admission{cpu = Percent}.

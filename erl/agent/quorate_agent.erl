@@ -27,8 +27,8 @@
 %%   quorate_agent_reports   tells the member
 %% '''
 %%
-%% Sandboxes of mode `available' outlive the lease. The next attach lists them under their
-%% old epochs, and the member decides about each: it goes on under a new epoch, or ends.
+%% Sandboxes of mode `available' outlive the lease. The next attach lists them under their old
+%% epochs, and the member decides about each: it keeps running under a new epoch, or stops.
 %%
 %% Provisional sandboxes start without a lease, under epoch 0: available ones, at the request
 %% of a member that has no majority. Once attached, the agent offers them repeatedly until
@@ -60,12 +60,12 @@
 start_link(Arguments) ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, Arguments, []).
 
-%% @doc Tells the agent that the own member serves, after its start or a restart.
+%% @doc Tells the agent that the embedded member serves, after its start or a restart.
 -spec member_ready(node()) -> ok.
 member_ready(Member) ->
     gen_server:cast(?MODULE, {member_ready, Member}).
 
-%% @doc Tells the agent that the own member has exited, has failed, or leads.
+%% @doc Tells the agent that the embedded member has exited, has failed, or leads.
 -spec member_event({member_exited | member_failed, node()}
                    | {member_leads, node(), quorate_lease:clock()}) -> ok.
 member_event(Event) ->
@@ -169,8 +169,8 @@ handle_call(run, _, #state{lease = Lease} = State) ->
     {reply, quorate_lease:incarnation(Lease), State};
 handle_call(leave, From, #state{leavers = Leavers} = State) ->
     noreply(quorate_agent_leaving:hand_over(State#state{leavers = [From | Leavers]}));
-%% The cluster goes over into another one (quorate_merge). This node hands over its sandboxes
-%% and gives its lease back, as if it left, and then looks for a new lease.
+%% The cluster merges into another cluster (quorate_merge). This node hands over its sandboxes and
+%% gives its lease back, as if it left, and then looks for a new lease.
 handle_call(hand_back, From, #state{returns = Returns} = State) ->
     noreply(quorate_agent_leaving:hand_over(State#state{returns = [From | Returns]}));
 handle_call(_, _, State) ->

@@ -37,8 +37,7 @@ memory(Groups) ->
         [] -> none
     end.
 
-%% @doc Returns the lowest limit of processor time, and what its group has used; `none'
-%% without a limit.
+%% @doc Returns the lowest limit of CPU time, and what its group has used; `none' without a limit.
 -spec cpu([group()]) -> cpu() | none.
 cpu(Groups) ->
     case lists:sort([{max(1, 1000 * Quota div Period), Used}

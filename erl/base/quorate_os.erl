@@ -3,11 +3,11 @@
 %% @doc Reads the operating system for the agent: the clock of leases, the identity of this
 %% virtual machine, and the load.
 %%
-%% Leases use `CLOCK_BOOTTIME', which goes on while a machine is suspended;
-%% `erlang:monotonic_time/0' may stand still then. The virtual machine does not offer that
-%% clock, but the first number of `/proc/uptime' is the same, cut to 10 ms: never ahead,
-%% which is the safe side. Without that file the monotonic clock is used, counted from the
-%% start of the virtual machine.
+%% Leases use `CLOCK_BOOTTIME', which advances while a machine is suspended;
+%% `erlang:monotonic_time/0' may stand still then. The virtual machine does not offer that clock,
+%% but the first number of `/proc/uptime' is the same, cut to 10 ms: never ahead, which is the
+%% safe side. Without that file the monotonic clock is used, counted from the start of the virtual
+%% machine.
 -module(quorate_os).
 
 -export([clock/0, hold_clock/0, identity/0, capacity/0, processes_max/0, cpu_sample/1,
@@ -92,8 +92,8 @@ processes_max() ->
 cpu_sample(Groups) ->
     {machine_ticks(), quorate_cgroup:cpu(Groups), erlang:monotonic_time(microsecond)}.
 
-%% @doc Returns the load of the processors between two samples, 0 to 100: of the machine, or of
-%% what this node may use of it, whichever is greater.
+%% @doc Returns the load of the CPUs between two samples, 0 to 100: of the machine, or of what
+%% this node may use of it, whichever is greater.
 -spec cpu_percent(cpu_sample(), cpu_sample()) -> 0..100.
 cpu_percent({{Busy1, Total1}, Group1, At1}, {{Busy2, Total2}, Group2, At2}) ->
     Machine = percent(Busy2 - Busy1, max(0, Total2 - Total1)),
@@ -131,8 +131,8 @@ is_alive(OsPid) ->
         error -> false
     end.
 
-%% @doc Returns whether an operating-system process runs and started at this time. Another
-%% one may have got its number.
+%% @doc Returns whether an operating-system process runs and started at this time. Another process
+%% may have reused its pid.
 -spec is_process(non_neg_integer(), non_neg_integer()) -> boolean().
 is_process(OsPid, StartTime) ->
     start_time("/proc/" ++ integer_to_list(OsPid) ++ "/stat") =:= {ok, StartTime}.

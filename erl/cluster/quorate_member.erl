@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Runs this node's own member, a program beside the virtual machine, and restarts it.
+%% @doc Runs this node's embedded member, a program beside the virtual machine, and restarts it.
 %%
 %% The first line of its standard input is the cookie, since other users can read a command
 %% line. After that the input stays open, and the member exits when it closes, which happens
@@ -32,7 +32,7 @@
 %% After a longer pause the lease is not extended: another program may run a member on the
 %% same data meanwhile, and that member would respect the lease for only 4 s.
 -define(PAUSE_ABSENT_MAX_MS, 1600).
-%% A member that has served for so long has failed for a new reason, so pauses start anew.
+%% A member that has served for so long has failed for a new reason, so the backoff is reset.
 -define(STABLE_MS, 30000).
 %% The member's last steps, after `stop_timeout'.
 -define(EXIT_MS, 4000).

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Finds the process of a sandbox for a call, and waits while the sandbox starts or
-%% moves away from a lost worker. Wakes one that sleeps.
+%% @doc Finds the process of a sandbox for a call, and waits while the sandbox starts or moves
+%% away from a lost worker. Wakes a sleeping sandbox.
 %%
 %% A former owner is never found: the members return the current owner, and a cached route
 %% ({@link quorate_routes}) ends before its owner's lease. The members learn of the loss of a

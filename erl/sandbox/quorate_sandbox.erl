@@ -12,9 +12,9 @@
 %% one that starts elsewhere. It has to wait until that state can be read, because an older
 %% state would undo acknowledged changes.
 %%
-%% A checkpoint is refused if there is a newer epoch. A strong sandbox then ends. An
-%% available one goes on and sends its agent `{sandbox, self(), stale}': the member decides
-%% about it.
+%% A checkpoint is refused if there is a newer epoch. A strong sandbox then ends. An available
+%% sandbox keeps running and sends its agent `{sandbox, self(), stale}': the member decides about
+%% it.
 -module(quorate_sandbox).
 -behaviour(gen_server).
 
@@ -83,9 +83,9 @@ stop(Sandbox, Reason) ->
 hand_over(Sandbox, Purpose, Until) ->
     gen_server:cast(Sandbox, {hand_over, Purpose, Until}).
 
-%% @doc As {@link hand_over/3}. But if a module of the user's forbids it, or the state can't be
-%% saved, the child goes on, and the agent gets `{sandbox, Sandbox, {stays, Why}}'. `nowhere': it
-%% sleeps, and goes on when somebody calls it.
+%% @doc As {@link hand_over/3}. But if the `allow_move' module forbids it, or the state can't be
+%% saved, the child keeps running, and the agent gets `{sandbox, Sandbox, {stays, Why}}'.
+%% `nowhere': it sleeps until it is called.
 -spec move(pid(), node() | undefined | nowhere) -> ok.
 move(Sandbox, To) ->
     gen_server:cast(Sandbox, {move, To}).

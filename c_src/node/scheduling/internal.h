@@ -38,7 +38,7 @@ struct decisions {
     uint64_t rows; /* workers in the records since then */
 };
 
-/* Moves that even out the load (rebalancer.c). Leader only. */
+/* Rebalancing moves (rebalancer.c). Leader only. */
 struct rebalancer {
     struct planner planner;
     struct placement_workers workers;
@@ -81,15 +81,15 @@ struct scheduling {
     uint32_t places_in_flight;  /* proposed, not applied */
     struct list proposed_moves; /* struct place: those of them that move */
     uint64_t due_ms;            /* time of the next search */
-    uint64_t admitted_ms; /* when the last cluster went over into this one */
-    bool is_placing;      /* the last one has placed sandboxes, or goes on */
+    uint64_t admitted_ms;       /* time of the last merge into this cluster */
+    bool is_placing; /* the last search placed sandboxes, or is unfinished */
     /* By priority: the sandbox at which the next search begins, by its
      * worker_link; NULL: the first one. */
     struct list *from[REGISTRY_PRIORITY_MAX + 1];
     struct restart_limit restarts;
     struct probation probation;
     struct list drains;     /* struct request: calls that wait for the end */
-    uint64_t drains_due_ms; /* time of the next look at drained workers */
+    uint64_t drains_due_ms; /* time of the next scan of draining workers */
     uint64_t hand_over_ms;  /* earliest time to offer the leadership again */
     struct rebalancer rebalancer;
     struct dry_run dry_run;
@@ -144,11 +144,11 @@ bool selector_prefer(struct node *node, const struct worker *worker) MUST_USE;
 bool selector_takes_move(struct node *node, const struct sandbox *sandbox,
                          const struct worker *worker) MUST_USE;
 
-/* As before, but what only demands resources may have any worker. */
+/* As above, but a sandbox without constraints may use any worker. */
 bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
                           const struct worker *worker) MUST_USE;
 
-/* Copies the figures of a worker, for a sandbox that any worker may run. */
+/* Copies the metrics of a worker, for a sandbox that any worker may run. */
 void selector_describe(struct node *node, struct worker *worker,
                        struct placement_candidate *ret_candidate);
 
@@ -173,7 +173,7 @@ int scheduler_place(struct node *node, struct sandbox_note *note) MUST_USE;
  * applied. */
 int scheduler_propose(struct node *node, struct sandbox *sandbox,
                       struct worker *worker, enum command_type type) MUST_USE;
-/* Returns whether that is under way. */
+/* Returns whether such a proposal is pending. */
 bool scheduler_is_proposed(const struct node *node,
                            const struct sandbox_note *note);
 /* Returns how many sandboxes are about to leave a worker, or proposed to. */
@@ -208,16 +208,16 @@ uint64_t controller_wall_s(const struct node *node);
 /* Returns whether any worker is being drained. */
 bool drains_are_under_way(const struct node *node);
 void drains_turn(struct node *node); /* leader only */
-/* Called when a sandbox was to move, and its worker could not save it. */
+/* Called when a move failed because the worker could not save the state. */
 void drains_stayed(const struct node *node, struct sandbox *sandbox);
 
 void rebalancer_turn(struct node *node); /* leader only */
 void rebalancer_event(struct node *node, const struct command_event *event);
-/* Forgets everything: this member leads no more, or has another state. */
+/* Resets everything after losing the leadership or installing a snapshot. */
 void rebalancer_reset(struct node *node);
 extern const struct handler rebalancer_handlers[];
 /* Offers at most `max` sandboxes of a worker to a planner, and returns their
- * number. `is_asked`: also those that don't move by themselves. */
+ * number. `is_asked`: including those that are not rebalanced automatically. */
 uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
                           const struct worker *worker, bool is_asked,
                           uint32_t max);
@@ -227,9 +227,9 @@ void dry_run_reset(struct node *node);
 extern const struct handler dry_run_handlers[];
 
 void plans_turn(struct node *node); /* leader only */
-/* Another member leads: it gets the calls. */
+/* Forwards the waiting calls to the new leader. */
 void plans_leave(struct node *node);
-/* Returns for how long nothing is to move for an even load; 0: no pause. */
+/* Returns for how long rebalancing is paused; 0: no pause. */
 uint64_t plans_paused_s(const struct node *node);
 extern const struct handler plans_handlers[];
 

@@ -20,8 +20,8 @@ enum {
     AWAIT_AGAIN_MS = 20,   /* for the worker that it had in another cluster */
     LOOKED_AT_A_MS = 2000, /* a fifth of the possible speed */
     LOOKED_MAX = 50000,    /* per tick; the next one continues there */
-    DEMANDING = 50, /* a search for one that demands more than resources takes
-                       as long as so many looks */
+    DEMANDING = 50, /* placing a sandbox with constraints costs as much as this
+                       many plain checks */
 };
 
 /* The data needed when a proposed placement was applied. */
@@ -283,7 +283,7 @@ struct search {
     struct unschedulable unschedulable;
 };
 
-/* Returns whether others may find one. */
+/* Returns whether other sandboxes may still find a worker. */
 static bool found_no_place(const struct sandbox *sandbox, struct search *search)
 {
     if (options_are_demanding(sandbox->options)) {
@@ -379,8 +379,8 @@ static void place_waited(struct node *node, struct search *search)
 }
 
 /* Places sandboxes by priority, then by waiting time. Those that don't fit are
- * skipped, since later ones may be smaller. The more it looks at, the later the
- * next search begins. */
+ * skipped, since later ones may be smaller. The more sandboxes it examines, the
+ * later the next search begins. */
 void scheduler_tick(struct node *node)
 {
     struct search search = {.budget = 0};

@@ -4,12 +4,12 @@
  *   controller.c     compares the registry with the wanted state
  *   scheduler.c      places sandboxes without a worker
  *   probation.c      places those that are suspected of taking nodes down
- *   arrivals.c       those of a cluster that has gone over stay where they were
+ *   arrivals.c       keeps sandboxes of a merged cluster on their workers
  *   selector.c       chooses a worker; worker_table.h: what it searches
  *   full_workers.c   workers that refused a start
  *   decisions.c      explains the last choices
  *   drains.c         moves the sandboxes of drained workers away
- *   rebalancer.c     evens out the load
+ *   rebalancer.c     rebalances the load
  *   dry_run.c        plans moves for that
  *   plans.c          carries out such plans, and pauses moves
  *   standing.c       calls about workers: cordon, drain, label
@@ -41,7 +41,7 @@ struct placement_view {
     size_t chosen;
 };
 
-/* A sandbox that isn't there yet. */
+/* A sandbox that doesn't exist yet. */
 struct scheduler_sandbox {
     struct bytes spec;      /* empty: unknown */
     struct bytes options;   /* a raw map; or empty */
@@ -81,8 +81,8 @@ void scheduler_place_waking(struct node *node, struct sandbox *sandbox);
 /* Forgets earlier refusals of a sandbox that runs now. */
 void scheduler_started(const struct sandbox *sandbox);
 
-/* Called when somebody waits for a sandbox: if it has no worker, it is placed
- * before those that nobody waits for. */
+/* Called when a caller waits for a sandbox. If it is unplaced, it is placed
+ * before sandboxes without callers. */
 void restart_limit_await(struct node *node, struct sandbox_note *note);
 
 /* Removes a note from its list before the note is freed. */

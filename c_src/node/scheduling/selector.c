@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Chooses a worker, among all of the table, by the rules for the sandbox. What
- * is proposed counts as if it was there. */
+ * Chooses a worker from the table, using the sandbox's filters. Proposed
+ * placements count as if they were applied. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
