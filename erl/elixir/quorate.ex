@@ -346,6 +346,9 @@ defmodule Quorate do
   `:restarts`, `:sleep_after` and `:placement`; see `create_sandbox/3`. Options that are not given
   keep their values. Errors: `:not_found`, `:no_capacity`, `{:badarg, :no_checkpoint}`.
 
+  `:spec` replaces the specification from the next start or restart on. A sandbox that has failed
+  or is in backoff is started at once, unless it is quarantined.
+
       iex> Quorate.change_sandbox("nobody", priority: 7)
       {:error, :not_found}
   """
