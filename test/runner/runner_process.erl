@@ -15,6 +15,8 @@
 -define(NAMESPACES, ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]).
 %% Ticks of CPU time in a second, as /proc counts them.
 -define(HZ, 100).
+%% Dozens of Erlang VMs share the CPUs, and would spend them spinning.
+-define(NO_BUSY_WAIT, "+sbwt none +sbwtdcpu none +sbwtdio none").
 -define(JOBS_PER_CPU, 6).
 -define(JOBS_WITHOUT_NAMESPACES, 2).
 %% These are for the runner, and must mean nothing inside a job.
@@ -72,7 +74,8 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
     ok = file:change_mode(Tmp, 8#1777),
     Env = [{"TMPDIR", Tmp}, {"XDG_DATA_HOME", filename:join(Tmp, "data")}, {"SEED", Seed},
            {"JOB_LOG", Log}, {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"TERM", "dumb"},
-           {"MAKEFLAGS", make_variables()} | [{Variable, false} || Variable <- ?UNSET]],
+           {"ERL_ZFLAGS", ?NO_BUSY_WAIT}, {"MAKEFLAGS", make_variables()}
+           | [{Variable, false} || Variable <- ?UNSET]],
     Start = erlang:monotonic_time(millisecond),
     Port = open_port({spawn_executable, filename:absname("test/runner/job")},
                      [{args, [Log, integer_to_list(Limit), nice(Job), Command | flags(Job, Host)]},

@@ -66,7 +66,8 @@ compare(Words, Shape) ->
         [{_, #{Label := Expected}}] ->
             Fits = compat_shape:fits(Expected, Shape),
             holds(Fits, ["quorate ", Label], Fits orelse compat_shape:why(Expected, Shape));
-        [_] -> holds(false, Label, no_such_label)
+        %% A metric that was added since.
+        [_] -> lists:prefix("metric ", Label) orelse holds(false, Label, no_such_label)
     end.
 
 %% JSON has one type of number: a load may be 0 now and 0.5 next time.
