@@ -48,7 +48,7 @@
         {member :: quorate_config:member(),
          port :: port() | undefined,
          ready_at :: integer() | undefined, % undefined: not yet
-         refusals = 0 :: non_neg_integer(), % of its configuration, at this start
+         was_free = false :: boolean(), % the port and the directory, after the last refusal
          pause = ?PAUSE_MIN_MS :: pos_integer()}).
 
 %% @doc Starts the member, and returns once it serves.
@@ -297,13 +297,11 @@ is_every_address(Host) ->
                         {0, 0, 0, 0, 0, 0, 0, 0}]).
 
 %% Retries after a refused configuration while the directory or the port is in use, and once
-%% in any case: they may have become free before they were checked.
-refused(#state{member = Member, refusals = Refusals} = State, Until) ->
-    case Refusals =:= 0 orelse is_taken(Member) of
-        true ->
-            start_again(State#state{refusals = Refusals + 1}, ?BAD_CONFIGURATION, Until);
-        false ->
-            {error, failed(State, ?BAD_CONFIGURATION)}
+%% more after that: they may have become free between the refusal and the check.
+refused(#state{member = Member, was_free = WasFree} = State, Until) ->
+    case not is_taken(Member) of
+        true when WasFree -> {error, failed(State, ?BAD_CONFIGURATION)};
+        IsFree -> start_again(State#state{was_free = IsFree}, ?BAD_CONFIGURATION, Until)
     end.
 
 is_taken(#{data_dir := Dir, listen := Address}) ->
