@@ -67,7 +67,7 @@ ERL_ROOT ?= $(eval ERL_ROOT := $$(or $$(shell erl -noshell -eval \
 SECS ?= 60
 SAN ?= 0
 LTO ?= yes
-# plain, san, fuzz (clang), analyzer: each has its own objects.
+# plain, dependency (packaging/build.sh), san, fuzz (clang), analyzer: each has its own objects.
 MODE ?= $(if $(filter 1,$(SAN)),san,plain)
 B := $(BUILD)/$(MODE)
 ifeq ($(origin CC),default)
@@ -123,6 +123,19 @@ OPTIMIZE_plain += -flto -ffat-lto-objects
 WHOLE_plain = \
     $(if $(filter %/quorate:yes,$@:$(LTO)),-flto=auto,-fno-lto)
 endif
+# As a dependency the program is compiled once on each machine, while somebody
+# waits: without debug information and warnings, and only the folders on the
+# path of a call are optimized as a whole.
+OPTIMIZE_dependency := -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
+ifeq ($(MODE),dependency)
+WARNINGS := -w
+COLD_FOLDERS := cli pki verify recovery json config http metrics security \
+    cluster store/snapshot node/monitoring node/merging node/membership \
+    node/partitions node/scheduling node/workers
+WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
+$(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
+    private HOT := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
+endif
 # -Wnull-dereference sees ghosts in the checks that sanitizers insert.
 OPTIMIZE_san := $(SANITIZE) -fsanitize=address,undefined
 # The analyzer is for C at -O1; more inlining hides from it what it looks for.
@@ -137,7 +150,7 @@ endif
 # tests and checks, and nobody else's build. Not among the flags that are
 # remembered, so that `make test` uses what `make` has compiled.
 WERROR ?= $(if $(filter test test-all test-rest check unit,$(MAKECMDGOALS))$(filter-out \
-    plain,$(MODE)),yes)
+    plain dependency,$(MODE)),yes)
 ifeq ($(WERROR),yes)
 export WERROR
 endif
@@ -160,7 +173,7 @@ LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm
 progress = $(eval COMPILED += $@)$(if $(filter %00 %20 %40 %60 %80,0$(words \
     $(COMPILED))),$(info quorate: compiled $(words $(COMPILED)) files of C, \
     of $(words $(SOURCES))))
-compile = $(Q)$(CC) $(CPPFLAGS) $1 $(CFLAGS) \
+compile = $(Q)$(CC) $(CPPFLAGS) $1 $(CFLAGS) $(HOT) \
     $(if $(filter yes,$(WERROR)),-Werror) -MMD -MP -c -o $@ $<
 archive = $(Q)rm -f $@; $(AR) rcs $@ $(filter %.o,$^)
 link = $(Q)$(CC) $(CFLAGS) $(WHOLE_$(MODE)) $(LDFLAGS) $1 -o $@ \
@@ -214,7 +227,8 @@ $B/libquorate_core.a: $(CORE_OBJECTS) $B/link
 # For programs that need a file or two of it.
 $B/libquorate_shell.a: $(SHELL_OBJECTS) $B/link
 	$(archive)
-$B/quorate: $(MAIN_OBJECT) $(SHELL_OBJECTS) $B/libquorate_core.a $B/link
+# Not from the archive: ar needs a plugin for objects that have only LTO code.
+$B/quorate: $(MAIN_OBJECT) $(SHELL_OBJECTS) $(CORE_OBJECTS) $B/link
 	$(info quorate: linking the program)$(call link)
 
 # Renamed into place, so that a running member keeps its program. By what is in

@@ -49,13 +49,13 @@ if ! command -v make >/dev/null; then
     exec packaging/needs.sh
 fi
 if [ ! -e priv/quorate ]; then
-    echo "quorate: compiling the member's program; this takes a few minutes"
+    echo "quorate: compiling the member's program; this takes a minute or so"
 fi
 
 # Each job gets a process group of its own, which can be ended as a whole:
 # make, the compilers, and what these have started.
 set -m
-make -s all DEPS=no </dev/null &
+make -s priv/quorate MODE=dependency DEPS=no </dev/null &
 make=$!
 watch=
 # shellcheck disable=SC2086 # there may be no watch
