@@ -92,7 +92,7 @@ static int adopt_entry(struct node *node, const struct directory_entry *entry)
     return 0;
 }
 
-/* Returns how many members the table has with all those of the directory. */
+/* Returns the size of the table after adding the directory's members. */
 static uint32_t count_with(const struct node *node,
                            const struct directory *directory)
 {

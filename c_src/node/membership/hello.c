@@ -124,7 +124,7 @@ static size_t refusal_of(struct bytes code)
     return SIZE_MAX;
 }
 
-/* Returns the code for older programs if they don't know this one. */
+/* Returns a fallback code for older releases that don't know this code. */
 static const char *code_known(const struct link *link, const char *code)
 {
     return strcmp(code, "outdated") == 0 &&
@@ -178,8 +178,8 @@ static void refused(struct node *node, struct link *link, struct bytes code)
     }
 }
 
-/* Returns the code of what is wrong with the descriptor of a peer that has a
- * member's name, or NULL. */
+/* Validates the descriptor of a peer that has a member's name. Returns the
+ * refusal code, or NULL. */
 static const char *fault_of(const struct node *node,
                             const struct descriptor *descriptor)
 {
@@ -236,7 +236,8 @@ static void learn(struct node *node, const struct descriptor *descriptor)
         directory_adopt(node, &descriptor->directory);
         node->membership->has_news = true;
     } else if (descriptor->cluster == node->membership->descriptor.cluster) {
-        /* The member that noticed it may have had no majority for the log. */
+        /* The member that noticed it may have lacked the majority to commit
+         * it. */
         outdated_learn(node, &descriptor->directory);
     }
 }
@@ -264,7 +265,7 @@ static void accept(struct node *node, struct link *link,
         members_by_name(&node->members, link->inbox_peer.name);
 
     if (!versions_may_join(node, link)) {
-        return; /* another hello follows when it has told its versions */
+        return; /* another hello follows when it has sent its versions */
     }
     if (member == NULL) {
         member_change_greeted(node, descriptor);

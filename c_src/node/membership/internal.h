@@ -132,7 +132,7 @@ void identity_save_members(struct node *node);
 /* Returns a random number for a new data directory. */
 uint64_t identity_new_instance(void);
 
-/* Makes the identity of a member with an empty data directory. */
+/* Creates the identity of a member with an empty data directory. */
 void identity_make(const struct settings *settings,
                    struct descriptor *ret_descriptor);
 
@@ -142,7 +142,7 @@ bool identity_bind(struct node *node);
 
 /* --- lineage.c ------------------------------------------------------------ */
 
-/* Reads from which clusters this cluster was recovered. */
+/* Reads the clusters from which this cluster was recovered. */
 void lineage_open(struct node *node);
 
 /* Returns whether a cluster was merged into this cluster. */
@@ -155,7 +155,7 @@ bool hello_is_candidate(const struct node *node, const struct link *link);
 
 void hello_link_up(struct node *node, struct link *link);
 
-/* Shows the directory to a member that waits to be admitted. */
+/* Sends the directory to a member that waits to be admitted. */
 void hello_welcome(struct node *node, struct link *link);
 
 extern const struct member_message hello_messages[];
@@ -180,7 +180,7 @@ void reconnect_tick(struct node *node);
 void directory_adopt(struct node *node, const struct directory *directory);
 
 /* Gives a lost member its name back, since it has returned with its disk and
- * nobody else has the name. The leader tells the log. */
+ * nobody else has the name. The leader records that in the log. */
 void directory_take_back(struct node *node, struct link *link,
                          const struct descriptor *descriptor);
 
@@ -223,8 +223,9 @@ void member_change_voters(struct node *node,
 /* Counts the states that would have too few replicas without a member. */
 uint64_t replicas_count_needing(const struct node *node, uint64_t id);
 
-/* Returns whether to wait until no state needs the member that is removed: as
- * long as they become fewer. Before version 3, states keep their replicas. */
+/* Returns whether to keep waiting for states that need the removed member,
+ * which is the case while their number decreases. Before version 3, states keep
+ * their replicas. */
 bool replicas_may_leave(struct node *node, uint64_t count);
 
 /* --- newcomers.c ---------------------------------------------------------- */
@@ -237,14 +238,14 @@ void newcomers_tick(struct node *node);
 int newcomers_receive(struct node *node, struct link *link,
                       struct bytes content) MUST_USE;
 
-/* Return a member that waits, by its position or its id; NULL: none there. */
+/* Return a waiting member by position or by id, or NULL. */
 const struct newcomer *newcomers_at(const struct node *node, uint32_t position);
 const struct newcomer *newcomers_find(const struct node *node, uint64_t id);
 
 /* Forgets a newcomer that is stopping. */
 void newcomers_forget(struct node *node, struct link *link);
 
-/* Returns whether members that may vote wait beyond those in the table. */
+/* Returns whether more potential voters are waiting than fit into the table. */
 bool newcomers_overflow(const struct node *node);
 
 /* Delays the admission of a newcomer by this time. */
@@ -270,7 +271,7 @@ void dropped_tick(struct node *node);
 
 /* --- leaving.c ------------------------------------------------------------ */
 
-/* Returns whether the program of a peer knows the message `flags`. */
+/* Returns whether a peer's release knows the message `flags`. */
 bool leaving_knows_flags(const struct node *node, const struct link *link);
 
 /* Sends this member's flags, if it has any and the peer knows the message. */
@@ -302,7 +303,7 @@ void outdated_turn(struct node *node);
 /* Marks this member as outdated. The others ignore it, and it must ignore those
  * that don't know yet. */
 void outdated_give_up(struct node *node);
-/* Learns from another member or the log which data directories are void. */
+/* Learns from another member or the log which data directories are invalid. */
 void outdated_learn(struct node *node, const struct directory *directory);
 
 extern const struct metric membership_metrics[];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Transfers the leadership on request. The leader has
- * raft/leadership_transfer.c do it, and answers when the new leader is known.
- * If the transfer fails, it stays leader and answers with an error. */
+ * Transfers the leadership on request. The leader uses
+ * raft/leadership_transfer.c, and answers when the new leader is known. If the
+ * transfer fails, it stays leader and answers with an error. */
 #include "api/results.h"
 #include "base/err.h"
 #include "node/membership/internal.h"

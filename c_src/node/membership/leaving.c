@@ -5,7 +5,7 @@
  *                                         each new link
  *
  * The leader acts on them: voters.c moves the votes, node/states/rehoming.c the
- * replicas. Programs before cluster version 4 know only the message `leaving`,
+ * replicas. Releases before cluster version 4 know only the message `leaving`,
  * which they forget after a second. */
 #include "base/err.h"
 #include "node/membership/internal.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Members that wait to be admitted. They ask all members every second:
+ * Members waiting for admission. They ask all members every second:
  *
  *   newcomer ── join(descriptor) ──▶ each member ── the same ──▶ the leader
  *                                    it knows
@@ -9,7 +9,7 @@
  * say so, and it sends nothing.
  *
  * When all places are taken it waits for as long as it runs. The members then
- * show it each newer directory, so that it can always reach them. */
+ * send it each newer directory, so that it can always reach them. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "node/membership/internal.h"
@@ -82,7 +82,7 @@ uint32_t membership_awaited(const struct node *node)
     return without_vote < awaited ? awaited - without_vote : 1;
 }
 
-/* Older programs don't know the message. A member tells the version of its
+/* Older releases don't know the message. A member reports the version of its
  * cluster, which all members know. */
 static bool is_understood(const struct node *node, const struct link *link)
 {
@@ -187,7 +187,7 @@ void newcomers_put_off(struct node *node, uint64_t id, uint64_t ms)
     }
 }
 
-/* Returns the place of a newcomer, or a free one; NULL: there is none. */
+/* Returns a newcomer's slot, else a free slot, else NULL. */
 static struct newcomer *place_of(struct node *node, uint64_t id)
 {
     struct newcomer *newcomers = node->membership->voters.newcomers;
@@ -208,7 +208,7 @@ static struct newcomer *place_of(struct node *node, uint64_t id)
     return place;
 }
 
-/* Passes it on to the leader: a newcomer may only know this member. */
+/* Forwards it to the leader, since a newcomer may know only this member. */
 static void pass_on(struct node *node, const struct link *link,
                     struct bytes content)
 {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Members whose data directory is an old copy. They have forgotten promises:
- * entries, votes, states. So the directory becomes void permanently, on all
- * members: the log stores members_void_instance() in its place, which no
- * directory has, and members refuse a peer with the old one.
+ * entries, votes, states. So all members invalidate that directory permanently:
+ * the log stores members_void_instance() in its place, which no directory has,
+ * and members refuse a peer with the old one.
  *
  *   raft/lapse.c ──▶ the leader's table ──▶ directory_keep() ──▶ the log
  *                         │                                           │

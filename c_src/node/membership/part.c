@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The part `membership`: opening, and the order of its work. */
+ * The `membership` subsystem: initialization, and the order of its steps. */
 #include "node/consensus/consensus.h"
 #include "node/membership/internal.h"
 

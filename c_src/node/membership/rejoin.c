@@ -29,7 +29,8 @@ static void path_of(const char *dir, const char *name,
 
 /* --- Beginning ------------------------------------------------------------ */
 
-/* Copies the members of the other cluster, with which this one can reach it. */
+/* Copies the other cluster's members, through which this member can reach
+ * it. */
 static int add_members(struct descriptor *next, const struct descriptor *of)
 {
     const struct directory *directory = &of->directory;

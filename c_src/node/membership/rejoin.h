@@ -21,25 +21,27 @@ struct node;
  * the leader leaves first, and transfers what is left. */
 bool rejoin_is_early(const struct node *node) MUST_USE;
 
-/* Begins, for the cluster of the member with this descriptor. The caller then
- * ends the member. ERR_BADARG: it is of no cluster; errors of the disk. */
+/* Begins to rejoin the cluster of the member with this descriptor. The caller
+ * then stops the member. Returns ERR_BADARG if the descriptor has no cluster,
+ * or an I/O error. */
 int rejoin_begin(struct node *node, const struct descriptor *of) MUST_USE;
 
 /* The same for a new cluster of this member alone, as on an empty disk. */
 int rejoin_begin_anew(struct node *node) MUST_USE;
 
-/* At the start, before the identity is read: puts the old files aside if that
- * was begun. Returns whether there is a new identity, in `ret_descriptor`, or
- * an error with a sentence. ERR_NOT_FOUND: there is none. */
+/* At the start, before the identity is read: moves the old files aside if a
+ * rejoin has begun. Returns whether there is a new identity, in
+ * `ret_descriptor`, or an error with a sentence. ERR_NOT_FOUND: there is
+ * none. */
 int rejoin_continue(const char *dir, struct descriptor *ret_descriptor,
                     struct buf *error) MUST_USE;
 
 /* Once the new identity is saved. */
 void rejoin_end(const char *dir);
 
-/* Marks the files of a dropped member, before they are put aside, and removes
- * those of the time before. Else each restart of a voter that has a standby
- * would leave another folder. */
+/* Marks the files of a dropped member before they are moved aside, and removes
+ * the previous such folder. Otherwise each restart of a voter that has a
+ * standby would leave another folder. */
 void rejoin_mark_dropped(const char *dir);
 
 #endif

@@ -127,7 +127,7 @@ static bool put_version(struct node *node, uint32_t version)
     return node->membership->is_descriptor_saved;
 }
 
-/* Makes older programs refuse to start with this directory. */
+/* Makes older releases refuse to start with this directory. */
 static bool get_ready(struct node *node, uint32_t target, uint64_t term)
 {
     if (node->membership->versions.is_held || target > COMMAND_VERSION_MAX ||

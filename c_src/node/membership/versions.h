@@ -5,7 +5,7 @@
  *
  *   leader ── prepare 2 ──▶ each other voter and learner
  *          ◀── ready 2 ────   after saving it in the data directory, so that
- *                             older programs refuse to start there
+ *                             older releases refuse to start there
  *   all are ready: RAISE 2 is proposed
  *
  * Members send the versions that they support after each handshake; members of
@@ -39,11 +39,11 @@ struct versions {
 /* Reads from the data directory whether the version is held. */
 void versions_open(struct node *node);
 
-/* Send the own versions before a descriptor, or after a welcome. */
+/* Send this member's versions before a descriptor, or after a welcome. */
 void versions_before_descriptor(struct node *node, struct link *link);
 void versions_after_welcome(struct node *node, struct link *link);
 
-/* Returns whether a peer supports the version of the log. If it has not told
+/* Returns whether a peer supports the version of the log. If it has not sent
  * its versions yet, the handshake is repeated when it does. */
 bool versions_may_join(struct node *node, struct link *link);
 

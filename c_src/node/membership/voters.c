@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Carries out what the rule in cluster/voter_plan.h decides: the leader admits
- * waiting members, gives the cluster the wanted number of voters, and replaces
- * failed voters. member_change.c does each change, one at a time.
+ * Executes the decisions of cluster/voter_plan.h: the leader admits waiting
+ * members, gives the cluster the target number of voters, and replaces failed
+ * voters. member_change.c does each change, one at a time.
  *
  * Reachability is judged by all voters, not only by the leader. Every member
  * tracks how long the other members have been unreachable, so that frequently
@@ -108,7 +108,7 @@ static void forget_others(struct voters *voters, const struct membership *now)
     }
 }
 
-/* Returns the wanted number of voters. A new cluster that waits for its first
+/* Returns the target number of voters. A new cluster that waits for its first
  * members has one voter until they have joined, because only then can it still
  * be merged automatically. */
 static uint32_t wanted_voters(const struct node *node)
@@ -230,8 +230,8 @@ static bool is_name_taken(const struct node *node,
     return member != NULL && member->id != entry->id;
 }
 
-/* Frees the name of a lost member if a newcomer has it: a member with an empty
- * disk is a new member. Returns whether the log gets a change. */
+/* Frees the name of a lost member if a newcomer has it, since a member with an
+ * empty disk is a new member. Returns whether a change is proposed. */
 static bool free_name(struct node *node)
 {
     for (uint32_t i = 0; i < NEWCOMERS_MAX; i++) {
@@ -377,8 +377,8 @@ void voters_changed(struct node *node, bool is_done)
     }
 }
 
-/* Returns whether this member decides. A new leader first applies what earlier
- * ones have changed. */
+/* Returns whether this member may change the voters. A new leader first applies
+ * the changes of earlier leaders. */
 static bool may_decide(const struct node *node)
 {
     return voters_are_chosen(node) && consensus_is_leader(node) &&

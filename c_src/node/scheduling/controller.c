@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The leader's control loop. Each turn compares the registry with the wanted
+ * The leader's control loop. Each turn compares the registry with the desired
  * state, and proposes a command for each difference, whatever was tried
  * before. */
 #include "base/ensure.h"
@@ -8,8 +8,8 @@
 #include "io/sys.h"
 #include "node/scheduling/internal.h"
 
-/* Returns the term of a lease: the longer one of the settings of its member and
- * of this one, plus the worker's extension with 3 % for the rates of clocks. */
+/* Returns the duration of a lease: the longer of its member's setting and this
+ * member's setting, plus the worker's extension with 3 % for clock drift. */
 static uint32_t term_of(const struct node *node, const struct worker *worker)
 {
     uint32_t own = node->settings->ttl_leader_ms;
@@ -69,7 +69,7 @@ static uint32_t longest_term(const struct node *node)
 }
 
 /* Ends the pause after a recovery. Leases granted by lost members may be in use
- * for a full term. */
+ * for their full duration. */
 static void resume(struct node *node)
 {
     uint64_t held = node->machine.held_epoch;
@@ -180,7 +180,7 @@ static void count(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_STAYING) {
         scheduling->moves_failed++;
     } else if (event->type == EVENT_CLAIMED) {
-        /* Others are claimed by the end at the worker that they leave. */
+        /* Others are claimed when they stop on their previous worker. */
         scheduling->moves += node->command->type != COMMAND_CLAIM &&
                              node->command->type != COMMAND_PLACE;
     } else if (event->type == EVENT_STARTED &&

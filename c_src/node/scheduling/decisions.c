@@ -181,7 +181,7 @@ static void put_points(struct buf *result, const char *key, int64_t milli)
     etf_put_double(result, (double)milli / PLACEMENT_POINT);
 }
 
-/* Appends two pairs. Returns the points of the closeness, in thousandths. */
+/* Appends two pairs. Returns the closeness score, in thousandths. */
 static int32_t put_closeness(struct buf *result, uint32_t round_trip_us)
 {
     int32_t milli = (int32_t)closeness_steps(round_trip_us) *

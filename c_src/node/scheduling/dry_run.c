@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Plans moves without carrying them out (plans.c does that):
+ * Plans moves without executing them (plans.c does that):
  *
  *   call ──▶ begin: copy the workers ──▶ a worker's moves ... ──▶ answer
  *
- * The same planner chooses as for the moves of the rebalancer. After each
- * choice the copies are as if the sandboxes had moved. Several turns of the
- * loop share the work, and a change of the workers restarts it. */
+ * It uses the same planner as the rebalancer, and applies each chosen move to
+ * the copies. The work is spread over several loop iterations, and restarts if
+ * the workers change. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"

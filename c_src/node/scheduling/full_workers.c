@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A worker refuses to start a sandbox if it has no memory, CPU or slot left at
- * that moment (quorate_admission.erl). That is no failure: the sandbox goes to
- * the next worker at once. The refusing worker is skipped for a second, since
- * it would refuse other sandboxes too. */
+ * that moment (quorate_admission.erl). That is not a failure: the sandbox goes
+ * to the next worker at once. The refusing worker is skipped for a second,
+ * since it would refuse other sandboxes too. */
 #include "etf/reader.h"
 #include "io/sys.h"
 #include "node/scheduling/internal.h"
@@ -13,8 +13,8 @@ enum {
     WAIT_MS = 5000,
 };
 
-/* Returns what the worker lacked, by {refused, What}; NULL: this is something
- * else. */
+/* Returns what the worker lacked, by {refused, What}; NULL for any other
+ * reason. */
 static const char *lack_of(struct bytes reason)
 {
     static const char *const lacks[] = {"memory", "cpu", "sandboxes"};

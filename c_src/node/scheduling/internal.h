@@ -135,8 +135,8 @@ int selector_choose_move(struct node *node, const struct sandbox *sandbox,
                          uint64_t excluded_lease,
                          struct placement_view *ret_view) MUST_USE;
 
-/* Makes a worker the choice of the last selection. False: it can't have that
- * sandbox, and the choice stays. */
+/* Overrides the last selection with this worker. Returns false, and changes
+ * nothing, if the worker is not eligible. */
 bool selector_prefer(struct node *node, const struct worker *worker) MUST_USE;
 
 /* Returns whether a worker may get a sandbox that moves, and makes it the
@@ -190,9 +190,9 @@ void scheduler_start_failed(const struct node *node,
 /* Called when the owner gave a sandbox back, or a user asks to try it again. */
 void scheduler_returned(struct node *node, const struct command_event *event);
 
-/* Returns the worker that a sandbox had in the cluster that it comes from.
- * NULL: there is none that takes sandboxes; `*ret_is_awaited`: not yet, and it
- * is worth waiting for. */
+/* Returns a sandbox's worker in the source cluster, or NULL if that worker
+ * doesn't accept sandboxes. `*ret_is_awaited`: it has not attached yet, and is
+ * worth waiting for. */
 struct worker *arrivals_worker(const struct node *node,
                                const struct sandbox *sandbox,
                                bool *ret_is_awaited);

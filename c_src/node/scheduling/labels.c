@@ -31,7 +31,7 @@ void labels_close(struct label_index *index)
     index->domain = 0;
 }
 
-/* Returns the number of a key, from 1; 0: its sets aren't made. */
+/* Returns the 1-based number of a key, or 0 if it is not indexed. */
 static size_t number_of(const struct label_index *index, struct bytes key)
 {
     for (size_t i = 0; i < index->key_count; i++) {

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Carries out plans of moves (dry_run.c), and pauses rebalancing.
+ * Executes move plans (dry_run.c), and pauses rebalancing.
  *
  *   waiting ──RELOCATE──▶ moving ──▶ moved, or left where it is
  *      └──▶ outdated: the sandbox has ended, or another owner, since the plan
  *
- * A plan says where each sandbox is to be, so after a change of the leader the
- * same call is repeated, and the next leader continues. */
+ * A plan names each sandbox's destination, so after a leader change the same
+ * call is repeated, and the next leader continues. */
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -131,7 +131,7 @@ static int read_moves(struct bytes map, struct planned_move *moves,
 
 /* --- Moves ---------------------------------------------------------------- */
 
-/* Whether the limits for moves under way allow another one. */
+/* Whether the limits on concurrent moves allow another move. */
 static bool may_begin(struct node *node, const struct worker *from,
                       struct worker *to)
 {

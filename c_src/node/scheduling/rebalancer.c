@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Rebalances the load of the workers. placement/planner.h chooses the moves, a
- * few at a time, and looks at one worker in a turn. They are carried out as
- * those of a drain.
+ * few at a time, and examines one worker per loop iteration. The moves are
+ * executed like those of a drain.
  *
  *   calm ──▶ plan ──RELOCATE, ...──▶ applied ──▶ the next plan ... ──▶ even
  *
@@ -116,7 +116,7 @@ static bool has_joined(const struct registry *registry,
                registry->sandboxes.count;
 }
 
-/* Gives each worker a row. The rows stay as they are while sandboxes move. */
+/* Gives each worker a row. The rows don't change while sandboxes move. */
 static int number_workers(struct node *node)
 {
     struct rebalancer *rebalancer = &node->scheduling->rebalancer;

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What the workers have left of the custom resources that sandboxes ask for.
- * Their labels are read when a resource is first asked for. After that only the
- * workers that have changed are counted again. The table has columns for a few
- * resources, which keep those that were asked for last. */
+ * The workers' remaining custom resources. Their labels are read when a
+ * resource is first requested; after that only changed workers are recounted.
+ * The table has columns for the few most recently requested resources. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -11,8 +10,8 @@
 
 #include <assert.h>
 
-/* Each changed worker is searched among all users of a resource. With more of
- * them one walk through the users is faster. */
+/* Each changed worker is searched among all users of a resource. With more
+ * changed workers, a single pass over the users is faster. */
 enum { CHANGES_MAX = 32 };
 
 static_assert((int)CUSTOM_KINDS_MAX <= PLACEMENT_CUSTOM_MAX,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Limits how many sandboxes of lost workers are started at once. Agents and the
- * log work in the order of arrival, so a new request waits for everything
- * before it. Ten thousand restarts at once would delay it for seconds.
+ * log work in the order of arrival, so a new request waits for all earlier
+ * requests. Ten thousand restarts at once would delay it for seconds.
  *
  * Restarts come in batches: the next one begins when most of the last one have
  * started. One by one they would need several times as much CPU time, since
@@ -17,9 +17,9 @@
  * Then a batch begins every PERIOD_MS, and has at least PACED for each worker.
  * The agents spread it over that time (quorate_restarts.erl).
  *
- * Only recent starts count (YOUNG_MS). A start that takes longer waits for
- * something of its own, and delays nobody. Creations whose worker was lost are
- * not limited, because their callers wait. */
+ * Only recent starts count (YOUNG_MS). A slower start is blocked on its own
+ * work, and delays no others. Creations whose worker was lost are not limited,
+ * because their callers wait. */
 #include "base/ensure.h"
 #include "node/scheduling/internal.h"
 
@@ -181,8 +181,8 @@ static uint32_t at_least(uint32_t count, uint32_t limit)
     return count > limit ? count : limit;
 }
 
-/* Returns the size of the batch that is due. The periods keep their rhythm if
- * it is a little late. */
+/* Returns the size of the batch that is due. A slightly late batch doesn't
+ * shift the later periods. */
 static uint32_t paced_batch(struct node *node, uint32_t under_way,
                             uint32_t least, uint32_t most)
 {

@@ -243,7 +243,7 @@ int scheduler_place(struct node *node, struct sandbox_note *note)
 }
 
 /* Returns whether a placement is proposed. Proposals of earlier terms don't
- * count: the log settles them. */
+ * count, since the log decides them. */
 bool scheduler_is_proposed(const struct node *node,
                            const struct sandbox_note *note)
 {

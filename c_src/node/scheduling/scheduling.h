@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The leader's work: ends expired leases, and places sandboxes on workers.
  *
- *   controller.c     compares the registry with the wanted state
+ *   controller.c     compares the registry with the desired state
  *   scheduler.c      places sandboxes without a worker
  *   probation.c      places those that are suspected of taking nodes down
  *   arrivals.c       keeps sandboxes of a merged cluster on their workers

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The calls about workers: cordon, uncordon, drain, label. A drain is answered
- * once nothing runs there any more, or its time is over. */
+ * when the worker is empty, or at its timeout. */
 #include "api/results.h"
 #include "base/err.h"
 #include "etf/keys.h"
@@ -123,8 +123,8 @@ static int read_text(struct etf_reader *reader, struct bytes *ret_text)
                : etf_read_atom(reader, ret_text);
 }
 
-/* Makes binaries of all keys and values, so that a label is the same however it
- * was given. */
+/* Normalizes all keys and values to binaries, so that equal labels compare
+ * equal. */
 static int put_labels(struct buf *labels, struct bytes raw, struct rng *rng)
 {
     struct etf_reader reader = etf_reader_of(raw);

@@ -67,7 +67,7 @@ size_t worker_table_row(const struct worker_table *table,
                : SIZE_MAX;
 }
 
-/* Makes room for more rows, a whole block at a time. */
+/* Grows the table by a whole block of rows. */
 static int grow(struct worker_table *table)
 {
     size_t count = table->figures.count;

@@ -80,11 +80,11 @@ struct worker_table {
 void worker_table_init(struct node *node);
 void worker_table_close(struct node *node);
 
-/* Writes the rows of all workers that have changed. ERR_NOMEM: some are as they
- * were; the next call goes on. */
+/* Writes the rows of all workers that have changed. On ERR_NOMEM some rows are
+ * stale, and the next call continues. */
 int worker_table_refresh(struct node *node) MUST_USE;
 
-/* Forgets all rows: the registry has other workers. */
+/* Clears all rows after the registry was replaced. */
 void worker_table_reset(struct node *node);
 
 /* Returns the row of a worker, or SIZE_MAX. */
@@ -99,7 +99,7 @@ size_t worker_table_words(const struct worker_table *table);
 void labels_init(struct label_index *index, uint64_t seed);
 void labels_close(struct label_index *index);
 
-/* Makes the sets of all labels in the constraints. They are valid until labels
+/* Builds the sets of all labels in the constraints. They are valid until labels
  * change, or the next call. ERR_NOMEM. */
 int labels_prepare(struct worker_table *table,
                    const struct demands *demands) MUST_USE;
