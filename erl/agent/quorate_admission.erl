@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Decides whether this node can take one more sandbox now. The leader chooses by reports
-%% that may be a second old, and by what sandboxes said they need, so a node that has nothing left
-%% refuses, and another worker gets the sandbox.
+%% @doc Decides whether this node can take one more sandbox now. The leader decides by load
+%% reports that may be a second old, and by declared resources. So a node without free resources
+%% refuses the start, and another worker gets the sandbox.
 -module(quorate_admission).
 
 -export([new/3, put_cpu/2, check/2]).

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Attaches this node to a member as a worker, and carries out the member's orders.
+%% @doc Attaches this node to a member as a worker, and executes the member's orders.
 %%
 %% ```
 %%        attach, keepalive, started, failed, stopped, handed_over, detach, ...
@@ -18,7 +18,7 @@
 %% This module passes each message to one of the parts, which only call those below them:
 %%
 %% ```
-%%   quorate_agent_leaving   hands over everything, and gives the lease back
+%%   quorate_agent_leaving   hands over everything, and releases the lease
 %%   quorate_agent_surveys   answers questions of members
 %%   quorate_agent_starts    starts sandboxes
 %%   quorate_agent_stops     has them stop or move
@@ -35,9 +35,8 @@
 %% the member has decided about each.
 %%
 %% A sandbox needs the other applications of its node. So the agent tells the member which
-%% sandboxes it `serves': while the node starts, only those created here; from `leave' on,
-%% none. Then it hands over all sandboxes, and gives the lease back once nothing depends on
-%% it.
+%% sandboxes it `serves': while the node starts, only those created here; from `leave' on, none.
+%% Then it hands over all sandboxes, and releases the lease once nothing depends on it.
 -module(quorate_agent).
 -behaviour(gen_server).
 

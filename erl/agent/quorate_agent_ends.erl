@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The part of the agent that deals with the ends of sandboxes. A sandbox counts as ended,
-%% for the member and in the journal, only when its last process has ended.
+%% @doc The part of the agent that handles the exits of sandboxes. For the member and the journal,
+%% a sandbox has stopped only when its last process has exited.
 -module(quorate_agent_ends).
 
 -include("quorate_agent.hrl").

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The part of the agent that keeps the lease: it gives quorate_lease the time and the
-%% events, carries out its effects, and tells the fence when the lease ends.
+%% events, executes its effects, and tells the fence when the lease expires.
 -module(quorate_agent_lease).
 
 -include("quorate_agent.hrl").

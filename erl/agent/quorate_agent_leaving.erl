@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The part of the agent that hands over all sandboxes and gives the lease back: when the
-%% node stops, and when its cluster merges into another cluster.
+%% @doc The part of the agent that hands over all sandboxes and releases the lease: when the node
+%% stops, and when its cluster merges into another cluster.
 -module(quorate_agent_leaving).
 
 -include("quorate_agent.hrl").

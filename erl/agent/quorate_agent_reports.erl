@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The part of the agent that tells members what runs here, and what this node serves.
+%% @doc The part of the agent that reports to members which sandboxes run here, and which
+%% sandboxes this node accepts.
 -module(quorate_agent_reports).
 
 -include("quorate_agent.hrl").

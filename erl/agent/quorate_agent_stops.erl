@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The part of the agent that has sandboxes stop, move, or give way to another owner.
-%% quorate_agent_ends takes over when their processes end.
+%% @doc The part of the agent that stops and moves sandboxes, and stops duplicates.
+%% quorate_agent_ends takes over when their processes exit.
 -module(quorate_agent_stops).
 
 -include("quorate_agent.hrl").

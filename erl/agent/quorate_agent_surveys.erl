@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The part of the agent that answers questions of members (node/workers/surveys.c). Each
-%% question gets a process of its own, which sends the agent `{survey, Request}'.
+%% question runs in a separate process, which sends the agent `{survey, Request}'.
 -module(quorate_agent_surveys).
 
 -include("quorate_agent.hrl").

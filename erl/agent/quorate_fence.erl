@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Kills the sandboxes of this node at the end of its lease, even if the agent hangs.
+%% @doc Kills the sandboxes of this node when its lease expires, even if the agent hangs.
 %%
 %% The agent does the same, but it also takes orders, starts sandboxes and reads files, each
 %% of which may delay it. This process does nothing else, and waits for no other: messages

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Measures the load of this node, which the agent reports with its keep-alives. It is a
-%% process of its own, since reading a file can take long, and the agent must not block.
+%% separate process, since reading a file can take long, and the agent must not block.
 -module(quorate_load).
 -behaviour(gen_server).
 

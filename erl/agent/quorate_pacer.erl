@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Has many sandboxes take their final checkpoints, a limited number at a time. If all began
-%% at once, the renewal of the lease would wait behind their processes and their writes, and the
-%% end of the lease would kill them unsaved.
+%% @doc Limits how many sandboxes take their final checkpoints at a time. If all began at once,
+%% the renewal of the lease would wait behind their processes and their writes, and they would be
+%% killed unsaved when the lease expires.
 -module(quorate_pacer).
 
 -export([each/2]).

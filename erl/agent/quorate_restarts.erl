@@ -1,10 +1,10 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Lets new sandboxes pass those of a lost worker. Pure.
+%% @doc Prioritizes new sandboxes over the restarts of a lost worker's sandboxes. Pure.
 %%
-%% Orders for restarts come in batches. If a batch were carried out at once, its processes would
-%% fill the run queues and occupy the CPUs of the host, and a new sandbox would wait for all of
-%% them. So while sandboxes are created here, restarts queue up, and begin in short turns:
+%% Orders for restarts come in batches. If a batch were started at once, its processes would fill
+%% the run queues and occupy the CPUs of the host, and a new sandbox would wait for all of them.
+%% So while sandboxes are created here, restarts queue up, and begin in short turns:
 %%
 %% ```
 %%   new       |=|          |=|

@@ -2,10 +2,9 @@
 %% @private
 %% @doc The sandboxes of this node, and what an order means for them. Pure.
 %%
-%% Members repeat orders until they see the effect, so an order must be harmless the second
-%% time: a running sandbox is reported again, and one that has ended under an epoch never
-%% starts again under that epoch. So ends are remembered for longer than an order can be in
-%% transit.
+%% Members repeat orders until they see the effect, so orders must be idempotent: a running
+%% sandbox is reported again, and a sandbox that has stopped is never restarted under the same
+%% epoch. So exits are remembered for longer than an order can be in transit.
 -module(quorate_sandbox_table).
 
 -export([new/0, size/1, start/4, confirm/4, stop/4, add/5, started/3, take_over/3, stopping/2,

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The end of this node's lease, which every process reads without a message. The agent
-%% writes it whenever the lease changes.
+%% @doc The expiry time of this node's lease, which every process reads without a message. The
+%% agent writes it whenever the lease changes.
 %%
 %% The time is that of the monotonic clock, which stands still while a machine is suspended. Until
 %% the agent has read its own clock afterwards, a lease that is over may seem valid. So this says

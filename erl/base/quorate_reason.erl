@@ -1,8 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Logs and shortens the reason why a sandbox failed. The log of the members has no room
-%% for everything that a crash may contain, for example a state or the arguments of each
-%% call.
+%% @doc Logs and shortens the reason why a sandbox failed. The Raft log has no room for everything
+%% that a crash may contain, for example a state or the arguments of each call.
 -module(quorate_reason).
 
 -export([short/1, report/3]).

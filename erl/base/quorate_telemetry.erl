@@ -3,9 +3,9 @@
 %% @doc Publishes events with the library `telemetry', if the system includes it.
 %% docs/reference/telemetry.md lists them.
 %%
-%% Without the library an event costs one lookup. Handlers run in the process of the event:
-%% in the caller for calls, and in the sandbox for its starts. The end of a sandbox is
-%% published by a separate process, since the agent must not wait for handlers.
+%% Without the library an event costs one lookup. Handlers run in the process of the event: in the
+%% caller for calls, and in the sandbox for its starts. The exit of a sandbox is published by a
+%% separate process, since the agent must not wait for handlers.
 -module(quorate_telemetry).
 
 -export([find/0, now/0]).

@@ -3,8 +3,8 @@
 %% @doc Calls members, without a monitor for each call, and with one message for many of them.
 %%
 %% A monitor on a process of another node takes two messages, and much of the time of a short
-%% call. So one process for each member monitors it, and callers monitor that process, which is
-%% on their own node. It ends when the member can't be reached any more.
+%% call. So one process for each member monitors it, and callers monitor that process, which is on
+%% their own node. It exits when the member becomes unreachable.
 %%
 %% ```
 %%   caller ---- monitor ----> connection ---- monitor ----> member

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Reads lists that are longer than one answer, page by page, within one deadline. Each
-%% page is linearizable, but the pages are not of one moment.
+%% @doc Reads lists that are longer than one answer, page by page, within one deadline. Each page
+%% is linearizable, but the pages together are not a snapshot.
 -module(quorate_pagination).
 
 -export([sandboxes/2, names/2]).

@@ -2,7 +2,7 @@
 %% @private
 %% @doc Merges two clusters. Nodes that start without settings bootstrap a cluster each. When two
 %% clusters discover each other, the source cluster merges into the target cluster. The node of
-%% the source's leader carries out the steps:
+%% the source's leader runs these steps:
 %%
 %% ```
 %%   bring     copies each sandbox with its state to the target, which keeps it apart; the

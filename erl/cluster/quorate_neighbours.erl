@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Makes one cluster of connected nodes. Each node sends its cluster info to the others, and
-%% the node of a source cluster's leader starts the merge (quorate_merge). Clusters that stay
+%% @doc Forms one cluster from connected nodes. Each node sends its cluster info to the others,
+%% and the node of a source cluster's leader starts the merge (quorate_merge). Clusters that stay
 %% separate are logged repeatedly, and become a health finding.
 -module(quorate_neighbours).
 -behaviour(gen_server).

@@ -4,9 +4,9 @@
 %% else by asking the cluster.
 %%
 %% An answer from memory says where to send, never who owns something. A process of this node is
-%% found there while it lives and the lease lasts, because it ends with the lease. Only the child
-%% of an available sandbox keeps running, and is found without a lease. Names on other nodes are
-%% cached ({@link quorate_name_cache}).
+%% found there while it lives and the lease lasts, because it is killed when the lease expires.
+%% Only the child of an available sandbox keeps running, and is found without a lease. Names on
+%% other nodes are cached ({@link quorate_name_cache}).
 %%
 %% Who asks ({@link quorate_lookup_caller}) decides how much is checked, because a check costs
 %% as much as a call:

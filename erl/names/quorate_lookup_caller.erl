@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Tells what the caller of `whereis_name/1' wants. OTP asks that same function before a
+%% @doc Detects what the caller of `whereis_name/1' wants. OTP asks that same function before a
 %% call and before a start, and only the stack shows which one it is.
 %%
 %% A stack trace costs time for each frame, above all for its file name. And it has 8

@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Monitors the processes of this node that have names in the cluster, and frees their
-%% names when they end, a few at a time. One supervisor may end with a hundred thousand of
-%% them, so the agent, which has a lease to renew, can't do this work.
+%% @doc Monitors the processes of this node that have names in the cluster, and frees their names
+%% when they exit, a few at a time. One supervisor may exit with a hundred thousand of them, so
+%% the agent, which has a lease to renew, can't do this work.
 %%
 %% The name keeper learns of a name before the member is asked for it. Otherwise a caller
 %% that is killed before it has the answer would leave the name registered until the lease

@@ -2,9 +2,9 @@
 %% @private
 %% @doc The processes of this node that have names in the cluster. Pure.
 %%
-%% A name is `expected' from before its registration is sent until the answer is known,
-%% because the caller may end in between, and the name must not outlive the process. Each
-%% process has one monitor, however many names it has; the monitor ends with its last name.
+%% A name is `expected' from before its registration is sent until the answer is known, because
+%% the caller may exit in between, and the name must not outlive the process. Each process has one
+%% monitor, however many names it has; the monitor ends with its last name.
 -module(quorate_name_table).
 
 -export([new/0, is_watched/2, watch/3, put/4, drop_expected/3, remove/3, ended/3, of_process/2]).

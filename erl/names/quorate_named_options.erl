@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Holds the options of a registry or a supervisor on this node, in a process under its
-%% name. The members hold the keys and the children, which stay when this process ends.
+%% @doc Holds the options of a registry or a supervisor on this node, in a process under its name.
+%% The members hold the keys and the children, which survive this process.
 -module(quorate_named_options).
 -behaviour(gen_server).
 

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Kills the processes that sandboxes leave behind when their child has ended.
+%% @doc Kills the processes that sandboxes leave behind when their child has exited.
 %%
 %% Without {@link quorate_process_index} a search examines every process of the node. If
 %% thousands of sandboxes stop at once, one search for each would keep the node busy for minutes.

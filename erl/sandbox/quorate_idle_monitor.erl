@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Polls the reductions of idle sandboxes, which then need no timers of their own. Reading
-%% reductions doesn't wake a process, and costs a hundredth of a checkpoint.
+%% @doc Polls the reductions of idle sandboxes, which then need no timers. Reading reductions
+%% doesn't wake a process, and costs a hundredth of a checkpoint.
 %%
 %% A sandbox gets the message `{quorate_idle_monitor, changed}' once, when one of its processes has
 %% run or exited, or when its state was written. Spurious messages are possible.

@@ -3,8 +3,8 @@
 %% `allow_move' of the sandbox.
 %%
 %% The sandbox stays unless the answer is `true'. The callback runs on the worker that has the
-%% sandbox, in a process of its own with a time limit and a memory limit, since callers are
-%% waiting, and it must not harm this node.
+%% sandbox, in a separate process with a time limit and a memory limit, since callers are waiting,
+%% and it must not harm this node.
 -module(quorate_move_policy).
 
 -export([ask/3]).

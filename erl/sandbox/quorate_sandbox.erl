@@ -4,9 +4,9 @@
 %% a few times if it fails, and stops it. {@link quorate_checkpoints} takes its checkpoints, and
 %% {@link quorate_handover} prepares a graceful stop.
 %%
-%% After each start of the child it sends the agent `{sandbox, self(), {started, Child}}'.
-%% Its own exit reason tells how the sandbox ended: `{shutdown, End}', or
-%% `{shutdown, {left, End}}' if some of its processes have not ended yet.
+%% After each start of the child it sends the agent `{sandbox, self(), {started, Child}}'. Its
+%% exit reason tells how the sandbox stopped: `{shutdown, End}', or `{shutdown, {left, End}}' if
+%% some of its processes have not ended yet.
 %%
 %% A child that is restarted under the same epoch gets the newest acknowledged state, like
 %% one that starts elsewhere. It has to wait until that state can be read, because an older

@@ -3,8 +3,8 @@
 %% @doc The parent of this node's sandboxes. It never restarts them: each sandbox restarts its own
 %% child, and after that the cluster restarts the sandbox. It kills them when it stops.
 %%
-%% An OTP supervisor would log a report for each sandbox that is killed at the end of a lease, which
-%% takes longer than killing them. This server answers the calls by which tools walk a tree.
+%% An OTP supervisor would log a report for each sandbox that is killed when a lease expires,
+%% which takes longer than killing them. This server answers the calls by which tools walk a tree.
 -module(quorate_sandbox_sup).
 -behaviour(gen_server).
 
