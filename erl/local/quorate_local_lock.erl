@@ -73,7 +73,7 @@ in(Dir, Name, Fun) ->
         _ ->
             Link = "/tmp/quorate-" ++ random(),
             case file:make_symlink(filename:absname(Dir), Link) of
-                ok -> try Fun(filename:join(Link, Name)) after file:delete(Link) end;
+                ok -> try Fun(filename:join(Link, Name)) after _ = file:delete(Link) end;
                 {error, Reason} -> {error, Reason}
             end
     end.

@@ -197,7 +197,8 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
             {Spec, Given} = quorate_server_options:sandbox(Address, Options),
             Timeout = max(1, left(Call)),
             case quorate:ensure_sandbox(Id, Spec, Given#{timeout => Timeout}) of
-                {ok, _} -> again(timeout, Call);
+                %% At once: a server without a state is removed when it is idle.
+                {ok, _} -> again(timeout, Call#call{pause_ms = 0});
                 %% Its predecessor is being removed.
                 {error, Reason} when Reason =:= busy; Reason =:= not_found -> again(busy, Call);
                 {error, timeout} -> again(timeout, Call);

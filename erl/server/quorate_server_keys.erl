@@ -7,7 +7,7 @@
 -export([list/2]).
 
 -define(PAGE, 1000).
--define(ASK_MS, 1000).
+-define(ASK_MS, 3000).
 
 -spec list(term(), term()) -> {ok, [binary()]} | {error, quorate_server:reason()}.
 list(Module, Options) when is_atom(Module) ->

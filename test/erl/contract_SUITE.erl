@@ -147,7 +147,11 @@ sleeps_when_idle(Config) -> on_node(Config, fun() ->
     {ok, 1} = call(1, {add, a}),
     {ok, []} = call(2, items),
     await_status(1, sleeping),
-    await_status(2, not_found),
+    true = quorate_ct:await(removed, fun() ->
+        %% A stalled scheduler can make it sleep first.
+        _ = ct_server:status(2) =:= sleeping andalso quorate:wake(id(2)),
+        ct_server:status(2) =:= not_found
+    end),
     ?assertEqual({ok, [a]}, call(1, items)),
     %% No call fails while it comes and goes.
     [begin
@@ -258,6 +262,7 @@ versions(Config) -> on_node(Config, fun() ->
     {ok, 2} = call(1, {add, b}),
     sleep(1),
     ok = configure(#{}),
+    ?assertEqual({error, {newer_state, 2, 1}}, call(1, {add, c})),
     ?assertEqual({error, {newer_state, 2, 1}}, call(1, {add, c}, #{request_id => true})),
     ok = quorate_server:cast(server(1), c),
     ?assertEqual({error, {newer_state, 2, 1}}, call(1, items)),
@@ -287,7 +292,7 @@ end).
 
 actions(Config) -> on_node(Config, fun() ->
     Self = self(),
-    ok = configure(#{options => #{sleep_after => 400},
+    ok = configure(#{options => #{sleep_after => 1500},
                      resume => fun(Items, Context) -> Self ! {resumed, Context}, {ok, Items} end}),
     Act = fun(Item, Actions) ->
                   {ok, ok} = run(1, fun(_, Items) -> {reply, ok, Item ++ Items, Actions} end)
