@@ -151,6 +151,11 @@ three_hundred_nodes_join(Config) ->
     true = await(voters, fun() -> maps:get(voters, look(First)) =:= 3 end),
     _ = await_one(Voters),
     Box = create(First, box),
+    %% A snapshot has the outcomes of a member's last 8,192 calls, which footprint/2 would add to.
+    ok = quorate_ct:on(First, fun() ->
+        Fills = [erpc:send_request(node(), fun fill_log/0) || _ <- lists:seq(1, 82)],
+        lists:foreach(fun erpc:receive_response/1, Fills)
+    end),
     Players = [ct_nodes:boot(?config(context, Config), lists:concat([player, N]),
                              #{name => false})
                || N <- lists:seq(1, ?PLAYERS)],
