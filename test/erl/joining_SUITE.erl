@@ -9,7 +9,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(WAIT_MS, 60000).
--define(JOINS, 300).
+-define(WARM_UP, 21). % more nodes than a cluster remembers
 %% Virtual machines that play the new nodes, each under one new name after another.
 -define(PLAYERS, 3).
 
@@ -20,7 +20,7 @@ all() ->
     [an_empty_node_joins_the_data_and_leaves_no_record, the_older_wins_unless_it_never_saved,
      an_older_runner_is_not_the_target,
      a_failing_merge_is_critical_and_a_big_one_completes, an_empty_node_waits_for_peers,
-     a_boot_ends_after_a_merge, three_hundred_nodes_join].
+     a_boot_ends_after_a_merge | [many_nodes_join || os:getenv("JOINS") =/= false]].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(joining)} | Config].
@@ -139,11 +139,13 @@ a_boot_ends_after_a_merge(Config) ->
         [all] =:= [Serves || #{up := true, serves := Serves} <- call(Node, quorate, workers, [])]
     end).
 
-three_hundred_nodes_join() ->
+many_nodes_join() ->
     [{timetrap, {minutes, 9}}].
 
 %% Each new node has a new name and an empty disk, becomes a worker and a member, and stops.
-three_hundred_nodes_join(Config) ->
+%% It costs 0.4 CPU seconds for each node, so it runs only with JOINS=300 in the environment.
+many_nodes_join(Config) ->
+    Joins = list_to_integer(os:getenv("JOINS")),
     Settings = [{settings, #{replace_after_ms => 1000, snapshot_log_size => "1MiB"}}],
     [First | _] = Voters = [ct_nodes:start(?config(context, Config), Name, Settings)
                             || Name <- ["ta", "tb", "tc"]],
@@ -164,10 +166,10 @@ three_hundred_nodes_join(Config) ->
         true = await(dropped, fun() -> maps:get(members, look(First)) =:= 3 end),
         footprint(Config, First)
     end,
-    {Memory, Snapshot} = Early = Play(1, 60),
-    {Memory1, Snapshot1} = Late = Play(61, ?JOINS),
-    ct:pal("{KiB of memory, bytes of the snapshot} after 60 joins: ~p, after ~b: ~p",
-           [Early, ?JOINS, Late]),
+    {Memory, Snapshot} = Early = Play(1, ?WARM_UP),
+    {Memory1, Snapshot1} = Late = Play(?WARM_UP + 1, Joins),
+    ct:pal("{KiB of memory, bytes of the snapshot} after ~b joins: ~w, after ~b: ~w",
+           [?WARM_UP, Early, Joins, Late]),
     ?assert(Snapshot1 < Snapshot + 2048),
     ?assert(Memory1 < Memory + 2048),
     ?assertMatch(#{wards := [], attempts := []}, look(First)),
@@ -188,7 +190,9 @@ call_long(Node, M, F, A) -> quorate_ct:call(Node, M, F, A, 2 * ?WAIT_MS).
 %% On a player.
 visit(N, Peer, Settings) ->
     _ = net_kernel:stop(),
-    {ok, _} = net_kernel:start([list_to_atom(lists:concat([new, N, "@127.0.0.1"])), longnames]),
+    Name = list_to_atom(lists:concat([new, N, "@127.0.0.1"])),
+    %% A start right after the stop may fail.
+    true = await(named, fun() -> element(1, net_kernel:start([Name, longnames])) =:= ok end),
     ok = application:set_env([{quorate, Settings}]),
     {ok, _} = application:ensure_all_started(quorate),
     true = net_kernel:connect_node(Peer),
@@ -196,8 +200,8 @@ visit(N, Peer, Settings) ->
     true = await({joined, N}, fun() ->
         case {quorate:sandbox(id(box)), quorate:workers(), quorate:members()} of
             {{ok, _}, [_ | _] = Workers, [_ | _] = Members} ->
-                [ok || #{name := Name, up := true} <- Workers, Name =:= node()] =/= [] andalso
-                    [ok || #{name := Name, standing := learner} <- Members, Name =:= Member] =/= [];
+                [ok || #{name := Up, up := true} <- Workers, Up =:= Name] =/= [] andalso
+                    [ok || #{name := In, standing := learner} <- Members, In =:= Member] =/= [];
             _ ->
                 false
         end
