@@ -18,8 +18,8 @@
 -define(PROLONGED_MAX_MS, 30000).
 -define(DISCOVERY, [{libcluster, 'Elixir.Cluster.Supervisor'}, {dns_cluster, 'Elixir.DNSCluster'}]).
 
--opaque wait() :: #{ms := pos_integer(), since := integer(), until := integer(),
-                    has_caller := boolean()}.
+-type wait() :: #{ms := pos_integer(), since := integer(), until := integer(),
+                  has_caller := boolean()}.
 
 %% @doc Returns the wait for this setting and embedded member; 0: none. Only a member that is about
 %% to bootstrap a cluster needs one.
