@@ -122,11 +122,15 @@ save_all(Node, Count, State) ->
 %% Asserts that all states of fill/2 can be read from a majority of their replicas.
 -spec kept(ct_node(), pos_integer()) -> ok.
 kept(Node, Count) ->
+    %% An election may interrupt a read. A lost state fails every attempt.
     Read = fun(Id) ->
-        case quorate:recover_state(Id, 10000) of
-            {ok, State, _} -> {ok, State};
-            {error, Reason} -> exit({unreadable, Id, Reason})
-        end
+        quorate_ct:await({read, Id}, fun() ->
+            case quorate:recover_state(Id, 10000) of
+                {ok, State, _} -> {true, {ok, State}};
+                {error, Reason} when Reason =:= no_quorum; Reason =:= timeout -> false;
+                {error, Reason} -> exit({unreadable, Id, Reason})
+            end
+        end)
     end,
     true = quorate_ct:await(readable, fun() ->
         element(1, quorate_ct:call(Node, quorate, sandbox, [<<"1">>])) =:= ok

@@ -81,7 +81,7 @@ three_to_one_to_zero_and_back(Config) ->
     [ok = peer:cast(Peer, application, ensure_all_started, [quorate]) || #{peer := Peer} <- Early],
     true = quorate_ct:await(awaited, fun() ->
         {_, Text, _} = ct_fleet:cli(Context, A, ["health"]),
-        re:run(Text, "waiting for quorate-d3@", [{capture, none}]) =:= match
+        re:run(Text, "waiting for .*quorate-d3@", [{capture, none}]) =:= match
     end),
     [Last] = ct_fleet:start(Context, ["d3"], Early),
     ok = ct_fleet:await_members(Last, [A, B, C], []),

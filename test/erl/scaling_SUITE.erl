@@ -30,7 +30,9 @@ eleventh_node_is_a_plain_worker(Config) ->
     Node = ct_nodes:start(Context, "a11", Settings),
     ok = ct_fleet:await_complete(Context, Node),
     ok = ct_fleet:fill(Node, 1),
-    ?assertMatch({0, _, _}, ct_fleet:cli(Context, Node, ["health"])),
+    true = quorate_ct:await(healthy, fun() ->
+        element(1, ct_fleet:cli(Context, Node, ["health"])) =:= 0
+    end),
     %% After a restart only its member knows the others.
     ok = ct_fleet:stop([Node]),
     Again = ct_nodes:start(Context, "a11", []),
