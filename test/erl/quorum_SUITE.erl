@@ -255,7 +255,7 @@ by_the_application(Config) ->
                  Execute([{erlang, node, []}, #{node => nobody@nowhere}])),
     [?assertEqual({error, {badarg, What}}, Execute(Args))
      || {Args, What} <- [{[not_work], mfa}, {[{erlang, node, [a | b]}], mfa},
-                         {[fun(_) -> x end], mfa}, {[{erlang, node, []}, []], options},
+                         {[fun(_) -> x end], mfa}, {[{erlang, node, []}, 7], options},
                          {[{erlang, node, []}, #{node => "w"}], node},
                          {[{erlang, node, []}, #{timeout => 0}], timeout},
                          {[{erlang, node, []}, #{colour => 1}], {unknown_option, colour}}]],
