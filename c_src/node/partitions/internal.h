@@ -30,8 +30,10 @@ struct partitions_picture {
 struct partitions {
     struct reach reach;
     struct partitions_picture picture;
-    uint64_t since_ms; /* time of the last change of the verdict */
-    uint32_t logged;   /* last verdict in the log */
+    uint64_t since_ms;   /* time of the last change of the verdict */
+    uint32_t logged;     /* last verdict in the log */
+    bool was_planned;    /* ... at level info */
+    uint64_t resized_ms; /* last change of the number of expected nodes */
     uint64_t looked_ms;
     uint64_t ticked_ms;
     struct bytes expected; /* owned; raw list of atoms; empty: none */

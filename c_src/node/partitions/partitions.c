@@ -182,44 +182,59 @@ static void end_links(struct node *node, uint16_t cut)
     }
 }
 
-/* Returns whether only members are missing that have announced their stop. */
+static bool is_recent(const struct node *node, uint64_t at_ms)
+{
+    return at_ms != 0 && node->now_ms - at_ms < PARTITIONS_START_MS;
+}
+
+/* Returns whether the verdict is due to normal operation: a node has just come
+ * or gone gracefully, or the missing members have announced their stop. */
 static bool is_planned(const struct node *node,
                        const struct partitions_picture *picture)
 {
-    uint32_t stopped = 0;
+    bool is_changing = is_recent(node, node->partitions->resized_ms);
+    bool has_stopped = false;
 
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
 
         if ((member->flags & MEMBER_STOPPING) != 0) {
-            stopped++;
-        } else if (member != node->self && !member->is_up) {
+            has_stopped = true;
+            is_changing = is_changing || is_recent(node, member->stopping_ms);
+        } else if (member != node->self && !member->is_up &&
+                   member->changed_ms != 0) {
             return false;
         }
+        is_changing = is_changing || is_recent(node, member->changed_ms);
     }
-    return stopped > 0 && picture->has_quorum && picture->missing_workers == 0;
+    return is_changing || (has_stopped && picture->has_quorum &&
+                           picture->missing_workers == 0);
 }
 
-/* Logs a new verdict. Right after the start some members are still starting,
- * which isn't logged. */
 static void log_verdict(struct node *node)
 {
     struct partitions *partitions = node->partitions;
     const struct partitions_picture *picture = &partitions->picture;
+    bool is_normal =
+        picture->verdict != PARTITION_NONE && is_planned(node, picture);
 
-    if (picture->verdict == partitions->logged ||
+    /* What looked planned and lasts is logged again, as a warning. */
+    if ((picture->verdict == partitions->logged &&
+         (is_normal || !partitions->was_planned)) ||
         (partitions->logged == PARTITION_NONE &&
          node->now_ms - node->started_ms < PARTITIONS_START_MS)) {
         return;
     }
     partitions->logged = picture->verdict;
+    partitions->was_planned = is_normal;
     if (picture->verdict == PARTITION_NONE) {
         log_line(LOG_INFO, "partition_healed", "expected=%u",
                  picture->expected);
-    } else if (is_planned(node, picture)) {
+    } else if (is_normal) {
         log_line(
-            LOG_INFO, "partition", "verdict=%s quorum=yes",
-            partition_verdict_name((enum partition_verdict)picture->verdict));
+            LOG_INFO, "partition", "verdict=%s quorum=%s",
+            partition_verdict_name((enum partition_verdict)picture->verdict),
+            picture->has_quorum ? "yes" : "no");
     } else {
         log_line(
             LOG_WARN, "partition", "verdict=%s quorum=%s",
@@ -253,6 +268,9 @@ static void look(struct node *node)
 
     partitions->looked_ms = node->now_ms;
     report_picture(node, new);
+    if (new->expected != old.expected) {
+        partitions->resized_ms = node->now_ms;
+    }
     log_verdict(node);
     if (is_same_picture(&old, new)) {
         return;
