@@ -12,7 +12,7 @@ suite() ->
 
 all() ->
     [a_crash_loop_backs_off, the_specification_is_replaced, many_sleep_at_once,
-     poison_is_quarantined, poison_among_a_thousand].
+     a_wave_of_kills_is_no_poison, poison_is_quarantined, poison_among_a_thousand].
 
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(crashes), ["--log-level", "debug"], Config).
@@ -24,6 +24,7 @@ init_per_testcase(Case, Config) ->
     ct_cluster:workers(ct_cluster:names(Case, workers(Case)), ?CAPACITY, [], Config).
 
 workers(poison_among_a_thousand) -> 3;
+workers(a_wave_of_kills_is_no_poison) -> 3;
 workers(_) -> 2.
 
 end_per_testcase(_, Config) ->
@@ -93,6 +94,36 @@ many_sleep_at_once(Config) ->
     end),
     ?assertEqual([ok], lists:usort(Results)),
     quorate_ct:await(logged, fun() -> is_logged("sandbox_sleeps id=\"n[0-9]+\"", Config) end).
+
+%% Many nodes are killed in quick succession, and the sandbox fails over to the next victim.
+a_wave_of_kills_is_no_poison(Config) ->
+    Context = ?config(context, Config),
+    Client = ?config(client, Config),
+    [Member | _] = Members = ?config(members, Config),
+    More = [quorate_ct:worker(Context, Name, Members, ?CAPACITY) || Name <- ["wave4", "wave5"]],
+    _ = [quorate_ct:await_worker(Client, Member, W) || W <- More],
+    Workers = More ++ ?config(workers, Config),
+    {ok, _} = quorate_ct:ask(Client, Member, {quorate, create_sandbox},
+                             [<<"innocent">>, ct_counter:spec()]),
+    [Left | _] = kill_owners(Workers, erlang:monotonic_time(millisecond) + 1500, Config),
+    ?assertEqual({ok, 0}, quorate_ct:call(Left, quorate, call, [<<"innocent">>, get, 50000])).
+
+%% The wave ends when the sandbox has had no new owner for 1.5 s.
+kill_owners([_] = Workers, _, _) ->
+    Workers;
+kill_owners(Workers, Until, Config) ->
+    {ok, #{worker := Node}} = quorate_ct:ask(?config(client, Config), hd(?config(members, Config)),
+                                             {quorate, sandbox}, [<<"innocent">>]),
+    Now = erlang:monotonic_time(millisecond),
+    case [W || #{node := N} = W <- Workers, N =:= Node] of
+        _ when Now > Until ->
+            Workers;
+        [Owner] ->
+            ok = quorate_ct:kill_node(?config(context, Config), Owner),
+            kill_owners(Workers -- [Owner], Now + 1500, Config);
+        [] ->
+            receive after 10 -> kill_owners(Workers, Until, Config) end
+    end.
 
 poison_is_quarantined(Config) ->
     poison_among(12, Config).

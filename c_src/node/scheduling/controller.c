@@ -212,6 +212,10 @@ static void on_event(struct node *node, const struct command_event *event)
         if (note != NULL) {
             note->renewed_ms = node->now_ms;
         }
+    } else if (event->type == EVENT_LEASE_ENDED) {
+        if (node->machine.loss.is_death && event->worker->sandbox_count > 0) {
+            node->scheduling->node_lost_ms = node->now_ms;
+        }
     } else if (event->type == EVENT_WORKER_REMOVED) {
         mem_free(map_remove(&node->worker_notes, event->worker->name));
         event->worker->user_data = NULL;

@@ -88,6 +88,7 @@ struct scheduling {
     struct list *from[REGISTRY_PRIORITY_MAX + 1];
     struct restart_limit restarts;
     struct probation probation;
+    uint64_t node_lost_ms;  /* when a node with sandboxes last died */
     struct list drains;     /* struct request: calls that wait for the end */
     uint64_t drains_due_ms; /* time of the next scan of draining workers */
     uint64_t hand_over_ms;  /* earliest time to offer the leadership again */

@@ -12,7 +12,10 @@ enum {
     ROUNDS_MIN = 4,     /* of batches after the first quick loss */
     ROUNDS_MAX = 16,    /* the same; and of single starts, if it can be done */
     SINGLE_ROUNDS = 64, /* after further losses */
-    SILENT_MS = 1500,   /* three keep-alives */
+    /* Single starts wait this long after any node has died, so that the next
+     * victim of a wave of failures doesn't convict an innocent sandbox. */
+    CALM_MS = 2000,
+    SILENT_MS = 1500, /* three keep-alives */
 };
 
 static struct trouble_facts facts_of(const struct node *node,
@@ -221,6 +224,14 @@ static enum rank rank_of(const struct sandbox_note *note)
     return note->sandbox->trouble->facts.quick > 1 ? RANK_SINGLE : RANK_BATCH;
 }
 
+static bool is_due(const struct node *node, const struct sandbox_note *note)
+{
+    return note->place_after_ms <= node->now_ms &&
+           !scheduler_is_proposed(node, note) &&
+           (note->sandbox->trouble->facts.quick <= 1 ||
+            node->now_ms >= node->scheduling->node_lost_ms + CALM_MS);
+}
+
 /* Tries to place at most `*budget` suspects of one rank. A suspect that was
  * tried goes to the end of the line. */
 static void place(struct node *node, enum rank rank, uint32_t *budget)
@@ -239,9 +250,7 @@ static void place(struct node *node, enum rank rank, uint32_t *budget)
                 : NULL;
 
         item = item->next;
-        if (note != NULL && rank_of(note) == rank &&
-            note->place_after_ms <= node->now_ms &&
-            !scheduler_is_proposed(node, note)) {
+        if (note != NULL && rank_of(note) == rank && is_due(node, note)) {
             *budget =
                 scheduler_place(node, note) == ERR_NOT_LEADER ? 0 : *budget - 1;
             list_remove(&trouble->link);
