@@ -16,7 +16,11 @@ resolve(<<"duplicate", _/binary>>, _, _) -> duplicate;
 resolve(<<"crash", _/binary>>, _, _) -> error(no_idea);
 resolve(<<"rubbish", _/binary>>, _, _) -> {merge, a, b};
 resolve(<<"exit", _/binary>>, _, _) -> exit({answer, neither});
-resolve(<<"hog", _/binary>>, _, _) -> hog([]);
+resolve(<<"hog", _/binary>>, _, _) -> hog();
 resolve(<<"hang", _/binary>>, _, _) -> receive after infinity -> ok end.
 
-hog(All) -> hog([All, lists:seq(1, 1000) | All]).
+%% Asks for a heap of 512 MiB in one step. Filling it could take longer than the time limit.
+hog() ->
+    _ = process_flag(min_heap_size, 64 * 1024 * 1024),
+    true = garbage_collect(),
+    receive after infinity -> ok end.
