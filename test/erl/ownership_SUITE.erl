@@ -260,10 +260,10 @@ awaited_one_is_before_many_others(Config) ->
     end),
     Booted = quorate_ct:node(Context, "other"),
     Tell = self(),
+    Spec = ct_counter:spec(#{hang_on => maps:get(node, Lost)}),
     _ = spawn_link(fun() ->
         Tell ! {created, quorate_ct:ask(Client, M, {quorate, create_sandbox},
-                                        [<<"awaited">>, ct_counter:spec(#{wait => 500}),
-                                         #{timeout => 20000}])}
+                                        [<<"awaited">>, Spec, #{timeout => 20000}])}
     end),
     _ = quorate_ct:await(begun, fun() -> element(1, sandbox(Client, M, <<"awaited">>)) =:= ok end),
     Other = attach(Config, Booted, #{sandboxes => 2 * ?MANY}),

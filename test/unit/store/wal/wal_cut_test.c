@@ -137,7 +137,7 @@ static void nothing_may_be_missing_behind_the_snapshot(void **state)
     memcpy(text, fixture->error.data, fixture->error.size);
     text[fixture->error.size] = '\0';
     assert_non_null(strstr(text, "no complete snapshot covers"));
-    assert_non_null(strstr(text, "up to 20"));
+    assert_non_null(strstr(text, "ends at 20"));
     fixture->covered = 0;
     assert_err(fixture_open(fixture), ERR_CORRUPT);
     fixture->covered = 45;
