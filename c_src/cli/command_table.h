@@ -164,8 +164,7 @@
         "quorate recover apply /var/lib/quorate --cluster 0123456789abcdef "   \
         "--position 7:4711")                                                   \
     ASK(RECOVER_STATES, "recover states", client_run, recover_states_question, \
-        "[NAME@HOST...]", 7, ASKS,                                             \
-        "accept the surviving copies of lost states",                          \
+        "[NAME@HOST...]", 7, ASKS, "accept surviving copies of lost states",   \
         "quorate recover states q4@10.0.0.4 q5@10.0.0.5 -t q1@10.0.0.1")       \
     RUN(VERIFY, "verify", verify_run, "FILE|DIR...", OPTIONS_WORDS_MAX,        \
         TAKES(OUTPUT), "check that sandboxes had one owner at a time",         \

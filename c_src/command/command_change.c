@@ -65,7 +65,7 @@ static void replace_spec(struct apply *apply, struct sandbox *sandbox,
 
     registry_put_spec(registry, sandbox, owned);
     if (sandbox->status != SANDBOX_SLEEPING &&
-        !registry_facts(sandbox).is_quarantined) {
+        !registry_facts(&apply->machine->registry, sandbox).is_quarantined) {
         apply_try_again(apply, sandbox);
     }
 }

@@ -51,7 +51,7 @@ static void put_extras(struct command_snapshot *snapshot,
                        const struct extra *table, const void *item)
 {
     if (snapshot->version >= SNAPSHOT_STATE_VERSION_4) {
-        extras_put(&snapshot->bytes, table, item);
+        extras_put(snapshot->machine, &snapshot->bytes, table, item);
     }
 }
 

@@ -76,7 +76,8 @@ int troubles_crash(struct apply *apply, struct sandbox *sandbox,
                    bool is_restart)
 {
     struct registry *registry = &apply->machine->registry;
-    struct trouble_facts facts = registry_facts(sandbox);
+    struct trouble_facts facts =
+        registry_facts(&apply->machine->registry, sandbox);
     bool was_stable = registry_age_ms(sandbox) >= TROUBLE_STABLE_MS;
     int rv;
 
@@ -198,10 +199,11 @@ void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox)
     const struct command_loss *loss = &apply->machine->loss;
     bool is_lost = loss->is_death && sandbox->status != SANDBOX_STOPPING;
 
-    if (is_lost && (sandbox->was_lost || sandbox->trouble != NULL) &&
-        registry_put_facts(registry, sandbox,
-                           judge(loss, sandbox, registry_facts(sandbox))) !=
-            0) {
+    if (is_lost && (sandbox->was_lost || sandbox->is_troubled) &&
+        registry_put_facts(
+            registry, sandbox,
+            judge(loss, sandbox,
+                  registry_facts(&apply->machine->registry, sandbox))) != 0) {
         apply->lacks_memory = true;
     }
     apply_lose_owner(apply, sandbox);
@@ -266,7 +268,7 @@ int apply_quarantine(struct apply *apply)
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
-    facts = registry_facts(sandbox);
+    facts = registry_facts(&apply->machine->registry, sandbox);
     if (sandbox->epoch != apply->command->epoch ||
         sandbox->status != SANDBOX_UNPLACED || !trouble_is_poison(&facts)) {
         return ERR_STALE_EPOCH;
@@ -287,7 +289,8 @@ int apply_quarantine(struct apply *apply)
 
 void troubles_retry(struct apply *apply, struct sandbox *sandbox)
 {
-    struct trouble_facts facts = registry_facts(sandbox);
+    struct trouble_facts facts =
+        registry_facts(&apply->machine->registry, sandbox);
 
     if (facts.is_quarantined) {
         /* If it is still poison, one more loss quarantines it again. */

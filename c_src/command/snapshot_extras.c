@@ -5,10 +5,10 @@
 
 /* --- The cluster ---------------------------------------------------------- */
 
-static void put_first_epoch(struct buf *bytes, const void *item)
+static void put_first_epoch(const struct command_machine *machine,
+                            struct buf *bytes, const void *item)
 {
-    const struct command_machine *machine = item;
-
+    (void)item;
     if (machine->first_epoch != 0) {
         buf_put_u64(bytes, machine->first_epoch);
     }
@@ -29,10 +29,12 @@ const struct extra machine_extras[] = {
 
 /* --- Workers -------------------------------------------------------------- */
 
-static void put_extension(struct buf *bytes, const void *item)
+static void put_extension(const struct command_machine *machine,
+                          struct buf *bytes, const void *item)
 {
     const struct worker *worker = (const struct worker *)item;
 
+    (void)machine;
     if (worker->extension_ms != 0) {
         buf_put_u32(bytes, worker->extension_ms);
     }
@@ -56,12 +58,14 @@ const struct extra worker_extras[] = {
 /* --- Sandboxes ------------------------------------------------------------ */
 
 /* started_tick:32 was_lost:8 */
-static void put_start(struct buf *bytes, const void *item)
+static void put_start(const struct command_machine *machine, struct buf *bytes,
+                      const void *item)
 {
     const struct sandbox *sandbox = item;
 
-    if (sandbox->started_tick != 0 || sandbox->was_lost) {
-        buf_put_u32(bytes, sandbox->started_tick);
+    (void)machine;
+    if (sandbox->item.started_tick != 0 || sandbox->was_lost) {
+        buf_put_u32(bytes, sandbox->item.started_tick);
         buf_put_u8(bytes, sandbox->was_lost);
     }
 }
@@ -72,26 +76,28 @@ static int take_start(struct command_machine *machine, struct fields *value,
     struct sandbox *sandbox = item;
 
     (void)machine;
-    sandbox->started_tick = take_u32(value);
+    sandbox->item.started_tick = take_u32(value) & TROUBLE_TICK_MAX;
     sandbox->was_lost = take_u8(value) != 0;
     return 0;
 }
 
 /* The fields of struct trouble_facts, in their order. */
-static void put_trouble(struct buf *bytes, const void *item)
+static void put_trouble(const struct command_machine *machine,
+                        struct buf *bytes, const void *item)
 {
-    const struct trouble *trouble = ((const struct sandbox *)item)->trouble;
+    const struct sandbox *sandbox = item;
+    struct trouble_facts facts = registry_facts(&machine->registry, sandbox);
 
-    if (trouble != NULL) {
-        buf_put_u8(bytes, trouble->facts.crashes);
-        buf_put_u8(bytes, trouble->facts.restarts);
-        buf_put_u8(bytes, trouble->facts.losses);
-        buf_put_u8(bytes, trouble->facts.quick);
-        buf_put_u8(bytes, trouble->facts.alone);
-        buf_put_u8(bytes, trouble->facts.is_on_probation);
-        buf_put_u8(bytes, trouble->facts.is_quarantined);
-        buf_put_u32(bytes, trouble->facts.age_ms);
-        buf_put_u32(bytes, trouble->facts.process);
+    if (sandbox->is_troubled) {
+        buf_put_u8(bytes, facts.crashes);
+        buf_put_u8(bytes, facts.restarts);
+        buf_put_u8(bytes, facts.losses);
+        buf_put_u8(bytes, facts.quick);
+        buf_put_u8(bytes, facts.alone);
+        buf_put_u8(bytes, facts.is_on_probation);
+        buf_put_u8(bytes, facts.is_quarantined);
+        buf_put_u32(bytes, facts.age_ms);
+        buf_put_u32(bytes, facts.process);
     }
 }
 
@@ -126,14 +132,15 @@ const struct extra sandbox_extras[] = {
 
 enum { HEAD_SIZE = 1 + 4 };
 
-void extras_put(struct buf *bytes, const struct extra *table, const void *item)
+void extras_put(const struct command_machine *machine, struct buf *bytes,
+                const struct extra *table, const void *item)
 {
     for (const struct extra *row = table; row->tag != 0; row++) {
         size_t start = bytes->size;
 
         buf_put_u8(bytes, row->tag);
         buf_put_u32(bytes, 0);
-        row->put(bytes, item);
+        row->put(machine, bytes, item);
         if (buf_error(bytes) != 0) {
             return;
         }

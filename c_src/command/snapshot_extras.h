@@ -19,7 +19,8 @@
 struct extra {
     uint8_t tag; /* from 1 */
     /* Appends the value, or nothing for the default. */
-    void (*put)(struct buf *bytes, const void *item);
+    void (*put)(const struct command_machine *machine, struct buf *bytes,
+                const void *item);
     /* Reads and checks the value; the item is in the registry already. 0,
      * ERR_MALFORMED, ERR_NOMEM. The caller checks fields_end(). */
     int (*take)(struct command_machine *machine, struct fields *value,
@@ -30,7 +31,8 @@ extern const struct extra machine_extras[];
 extern const struct extra worker_extras[];
 extern const struct extra sandbox_extras[];
 
-void extras_put(struct buf *bytes, const struct extra *table, const void *item);
+void extras_put(const struct command_machine *machine, struct buf *bytes,
+                const struct extra *table, const void *item);
 
 /* Reads `bytes` to their end. ERR_MALFORMED, ERR_NOMEM; ERR_UNSUPPORTED: an
  * unknown tag. */

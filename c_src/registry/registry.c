@@ -32,6 +32,7 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->groups, REGISTRY_SANDBOXES_MAX, seed + 3);
     map_init(&registry->resources,
              (size_t)CUSTOM_KINDS_MAX * REGISTRY_SANDBOXES_MAX, seed + 3);
+    map_init(&registry->troubles, REGISTRY_SANDBOXES_MAX, seed + 5);
     list_init(&registry->troubled);
     homes_init(&registry->homes);
     registry_iterator_init(&registry->walk);

@@ -114,10 +114,11 @@ enum sandbox_mode {
 struct registry_item {
     struct list link; /* in a list of struct registry_iterator */
     uint32_t round;   /* the last iteration that it is done with */
-    bool is_name;
+    bool is_name : 1;
+    /* Of a sandbox, in spare bits: its worker's clock at its last start
+     * (troubles.h); 0: unknown, or no owner. Since cluster version 4. */
+    unsigned started_tick : 31;
 };
-
-struct trouble;
 
 struct sandbox {
     struct bytes id;          /* owned, the map's key */
@@ -149,15 +150,12 @@ struct sandbox {
     bool owns_options : 1; /* they have a block of their own: options.c */
     bool falls_asleep : 1; /* it sleeps after its move: sleeping.h */
     bool has_group : 1;    /* groups.h */
-    bool has_run;          /* has run; known since cluster version 2 */
-    bool never_ran; /* its first start failed; known since cluster version 2 */
-    /* Since cluster version 4: its worker's clock at its last start, see
-     * troubles.h; 0: unknown, or no owner. */
-    uint32_t started_tick;
-    bool was_lost : 1;       /* the node of its previous ownership died */
-    bool owns_spec : 1;      /* it has a block of its own */
-    struct trouble *trouble; /* owned; NULL: none */
-    void *user_data;         /* the caller's own record; not used here */
+    bool has_run : 1;      /* known since cluster version 2 */
+    bool never_ran : 1;    /* its first start failed; known since version 2 */
+    bool was_lost : 1;     /* the node of its previous ownership died */
+    bool is_troubled : 1;  /* has a record in troubles.h */
+    bool owns_spec : 1;    /* it has a block of its own */
+    void *user_data;       /* the caller's own record; not used here */
 };
 
 struct registered_name {
@@ -205,8 +203,8 @@ struct registry {
     struct map groups;    /* of struct group, by name */
     struct map resources; /* the same for custom resources */
     struct list changed;  /* of struct worker: registry_worker_changed() */
-    struct list troubled; /* of struct trouble */
-    uint32_t troubled_count;
+    struct map troubles;  /* of struct trouble, by id */
+    struct list troubled; /* the same records */
     uint32_t quarantined_count;
     struct registry_iterator walk;
 };

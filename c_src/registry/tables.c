@@ -124,7 +124,7 @@ static void join_owner(struct registry *registry, struct sandbox *sandbox,
     sandbox->worker = owner;
     join_ring(registry, &owner->sandboxes, sandbox);
     owners_add(registry, sandbox);
-    troubles_follow_owner(sandbox);
+    troubles_follow_owner(registry, sandbox);
 }
 
 static void leave_owner(struct registry *registry, struct sandbox *sandbox)
@@ -133,9 +133,9 @@ static void leave_owner(struct registry *registry, struct sandbox *sandbox)
     owners_subtract(registry, sandbox);
     list_remove(&sandbox->worker_link);
     sandbox->worker = NULL;
-    sandbox->started_tick = 0;
+    sandbox->item.started_tick = 0;
     sandbox->was_lost = false;
-    troubles_follow_owner(sandbox);
+    troubles_follow_owner(registry, sandbox);
 }
 
 static void leave_unplaced(struct registry *registry, struct sandbox *sandbox)

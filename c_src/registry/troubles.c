@@ -12,9 +12,17 @@ enum {
     LOOP_RESTARTS = 10,
 };
 
-struct trouble_facts registry_facts(const struct sandbox *sandbox)
+static struct trouble *find(const struct registry *registry,
+                            const struct sandbox *sandbox)
 {
-    const struct trouble *trouble = sandbox->trouble;
+    return sandbox->is_troubled ? map_get(&registry->troubles, sandbox->id)
+                                : NULL;
+}
+
+struct trouble_facts registry_facts(const struct registry *registry,
+                                    const struct sandbox *sandbox)
+{
+    const struct trouble *trouble = find(registry, sandbox);
 
     return trouble == NULL ? (struct trouble_facts){0} : trouble->facts;
 }
@@ -27,9 +35,10 @@ static void count(struct registry *registry, struct trouble *trouble,
     registry->quarantined_count += facts.is_quarantined;
 }
 
-void troubles_follow_owner(struct sandbox *sandbox)
+void troubles_follow_owner(const struct registry *registry,
+                           struct sandbox *sandbox)
 {
-    struct trouble *trouble = sandbox->trouble;
+    struct trouble *trouble = find(registry, sandbox);
 
     if (trouble != NULL) {
         list_remove(&trouble->worker_link);
@@ -41,14 +50,14 @@ void troubles_follow_owner(struct sandbox *sandbox)
 
 void troubles_forget(struct registry *registry, struct sandbox *sandbox)
 {
-    struct trouble *trouble = sandbox->trouble;
+    struct trouble *trouble = find(registry, sandbox);
 
     if (trouble != NULL) {
         count(registry, trouble, (struct trouble_facts){0});
         list_remove(&trouble->link);
         list_remove(&trouble->worker_link);
-        registry->troubled_count--;
-        sandbox->trouble = NULL;
+        (void)map_remove(&registry->troubles, sandbox->id);
+        sandbox->is_troubled = false;
         mem_free(trouble);
     }
 }
@@ -56,7 +65,7 @@ void troubles_forget(struct registry *registry, struct sandbox *sandbox)
 int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
                        struct trouble_facts facts)
 {
-    struct trouble *trouble = sandbox->trouble;
+    struct trouble *trouble = find(registry, sandbox);
 
     registry_iterator_before_change(registry, &sandbox->item);
     if (facts.crashes == 0 && facts.restarts == 0 && facts.losses == 0) {
@@ -65,16 +74,17 @@ int registry_put_facts(struct registry *registry, struct sandbox *sandbox,
     }
     if (trouble == NULL) {
         trouble = mem_alloc(sizeof(*trouble));
-        if (trouble == NULL) {
+        if (trouble == NULL ||
+            map_put(&registry->troubles, sandbox->id, trouble) != 0) {
+            mem_free(trouble);
             return ERR_NOMEM;
         }
         trouble->sandbox = sandbox;
         list_init(&trouble->link);
         list_init(&trouble->worker_link);
         list_append(&registry->troubled, &trouble->link);
-        registry->troubled_count++;
-        sandbox->trouble = trouble;
-        troubles_follow_owner(sandbox);
+        sandbox->is_troubled = true;
+        troubles_follow_owner(registry, sandbox);
     }
     count(registry, trouble, facts);
     return 0;
@@ -87,27 +97,30 @@ void troubles_close(struct registry *registry)
     while ((first = list_take_first(&registry->troubled)) != NULL) {
         mem_free(LIST_ENTRY(first, struct trouble, link));
     }
-    registry->troubled_count = 0;
+    map_close(&registry->troubles);
     registry->quarantined_count = 0;
 }
 
-/* Ticks begin at 1, and wrap after eight years. */
+/* Ticks begin at 1, and wrap after four years. */
 static uint32_t tick_of(const struct worker *worker)
 {
-    return (uint32_t)(worker->renewed_clock / TROUBLE_TICK_MS) + 1;
+    return (uint32_t)(worker->renewed_clock / TROUBLE_TICK_MS + 1) &
+           TROUBLE_TICK_MAX;
 }
 
 void registry_note_start(struct registry *registry, struct sandbox *sandbox)
 {
     registry_iterator_before_change(registry, &sandbox->item);
-    sandbox->started_tick = tick_of(sandbox->worker);
+    sandbox->item.started_tick = tick_of(sandbox->worker) & TROUBLE_TICK_MAX;
 }
 
 uint32_t registry_age_ms(const struct sandbox *sandbox)
 {
-    uint32_t ticks = tick_of(sandbox->worker) - sandbox->started_tick;
+    uint32_t ticks = (tick_of(sandbox->worker) - sandbox->item.started_tick) &
+                     TROUBLE_TICK_MAX;
 
-    return sandbox->started_tick == 0 || ticks > UINT32_MAX / TROUBLE_TICK_MS
+    return sandbox->item.started_tick == 0 ||
+                   ticks > UINT32_MAX / TROUBLE_TICK_MS
                ? UINT32_MAX
                : ticks * TROUBLE_TICK_MS;
 }

@@ -11,8 +11,10 @@ enum {
     /* After running this long, a sandbox's crashes and lost nodes are
      * forgotten. */
     TROUBLE_STABLE_MS = 60000,
-    TROUBLE_TICK_MS = 64, /* unit of sandbox->started_tick */
+    TROUBLE_TICK_MS = 64, /* unit of sandbox->item.started_tick */
 };
+
+#define TROUBLE_TICK_MAX UINT32_C(0x7fffffff)
 
 /* The counters stop at 255. */
 struct trouble_facts {
@@ -35,7 +37,8 @@ struct trouble {
 };
 
 /* All zero if the sandbox has no record. */
-struct trouble_facts registry_facts(const struct sandbox *sandbox);
+struct trouble_facts registry_facts(const struct registry *registry,
+                                    const struct sandbox *sandbox);
 
 /* Creates or changes the record, or removes it if nothing is counted.
  * ERR_NOMEM, only when it is created. */
@@ -54,7 +57,8 @@ bool trouble_is_poison(const struct trouble_facts *facts);
 bool trouble_is_crash_loop(const struct trouble_facts *facts);
 
 /* Private to registry/. */
-void troubles_follow_owner(struct sandbox *sandbox);
+void troubles_follow_owner(const struct registry *registry,
+                           struct sandbox *sandbox);
 void troubles_forget(struct registry *registry, struct sandbox *sandbox);
 void troubles_close(struct registry *registry);
 

@@ -60,7 +60,7 @@ static void finish_read_query(struct state_table *table,
 {
     if (!operation->has_newest) {
         table_complete(table, operation, 0, NOTHING);
-    } else if (operation->request.is_brief) {
+    } else if (operation->request.only_version) {
         table_complete(table, operation, 0, operation->newest.version);
     } else if (operation_count(operation->holds) <
                operation_majority(operation)) {

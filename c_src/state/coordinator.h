@@ -67,8 +67,9 @@ struct state_request {
     uint64_t seq;   /* WRITE; 0: the one after the newest version, which is read
                        first ... */
     bool is_brief;  /* ... without its value: since cluster version 3 */
-    /* A READ with `is_brief` only finds the newest version of a majority, and
-     * writes nothing back. */
+    /* READ: only finds the newest version of a majority, without its value, and
+     * writes nothing back; since cluster version 3. */
+    bool only_version;
     bool
         asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
@@ -106,7 +107,7 @@ struct state_completion {
     struct state_version version;
     struct state_version found; /* SEAL: the newest version of a majority */
     uint64_t found_home;        /* the replica set that `found` was sent to */
-    bool is_upkeep;             /* a brief READ, or a repair */
+    bool is_upkeep;             /* `only_version` or `is_repair` */
     bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
     struct blob *blob;          /* holds `value`; NULL: not in a blob */

@@ -125,8 +125,8 @@ static int encode_query(const struct operation *operation, struct buf *buf)
         .kind = type == STATE_SEAL || type == STATE_MOVE ? STATE_KIND_PROMISE
                                                          : STATE_KIND_READ,
         .is_move = type == STATE_MOVE,
-        .is_brief = (type == STATE_WRITE || type == STATE_READ) &&
-                    operation->request.is_brief,
+        .is_brief = type == STATE_WRITE ? operation->request.is_brief
+                                        : operation->request.only_version,
         .birth = operation->request.birth,
         .stamp = {.home = operation->request.home,
                   .version.epoch = operation->request.epoch},

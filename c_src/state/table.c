@@ -212,7 +212,7 @@ void table_complete(struct state_table *table, struct operation *operation,
         .found_home = operation->newest.home,
         .is_upkeep =
             operation->request.type == STATE_READ &&
-            (operation->request.is_brief || operation->request.is_repair),
+            (operation->request.only_version || operation->request.is_repair),
         .has_value = has_value};
     if (has_value) {
         completion->value = operation->blob != NULL

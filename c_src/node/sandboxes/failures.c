@@ -47,10 +47,11 @@ static void describe(struct bytes reason, char text[REASON_SIZE_MAX])
     buf_close(&json);
 }
 
-void failures_log(const struct command_event *event)
+void failures_log(const struct node *node, const struct command_event *event)
 {
     const struct sandbox *sandbox = event->sandbox;
-    struct trouble_facts facts = registry_facts(sandbox);
+    struct trouble_facts facts =
+        registry_facts(&node->machine.registry, sandbox);
     struct sandbox_label id = sandboxes_label(sandbox);
     struct bytes worker =
         event->worker == NULL ? bytes_of_string("") : event->worker->name;

@@ -45,7 +45,7 @@ void sleeping_tick(struct node *node);
 void sleeping_wake(struct node *node, struct request *request,
                    struct sandbox *sandbox);
 /* failures.c: logs a failed start. */
-void failures_log(const struct command_event *event);
+void failures_log(const struct node *node, const struct command_event *event);
 /* Answers with the reason of the last failure, if the next start comes too late
  * for the request. Returns whether it has. */
 bool failures_answer(struct node *node, struct request *request,

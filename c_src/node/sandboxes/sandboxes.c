@@ -387,7 +387,7 @@ static void on_event(struct node *node, const struct command_event *event)
     /* Only the leader logs it; the others, and a replayed log, would repeat
      * it. */
     if (event->type == EVENT_START_FAILED && consensus_is_leader(node)) {
-        failures_log(event);
+        failures_log(node, event);
     }
 
     if (event->is_woken || event->type == EVENT_STARTED) {

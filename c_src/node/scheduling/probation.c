@@ -21,8 +21,9 @@ enum {
 static struct trouble_facts facts_of(const struct node *node,
                                      const struct sandbox *sandbox)
 {
-    return node->settings->quarantine ? registry_facts(sandbox)
-                                      : (struct trouble_facts){0};
+    return node->settings->quarantine
+               ? registry_facts(&node->machine.registry, sandbox)
+               : (struct trouble_facts){0};
 }
 
 bool probation_holds(const struct node *node, const struct sandbox *sandbox)
@@ -216,19 +217,20 @@ static uint32_t count_room(struct node *node)
 /* Suspects that callers wait for go first, then batches, then single starts. */
 enum rank { RANK_AWAITED, RANK_BATCH, RANK_SINGLE, RANKS };
 
-static enum rank rank_of(const struct sandbox_note *note)
+static enum rank rank_of(const struct node *node,
+                         const struct sandbox_note *note)
 {
     if (!list_is_empty(&note->waiters)) {
         return RANK_AWAITED;
     }
-    return note->sandbox->trouble->facts.quick > 1 ? RANK_SINGLE : RANK_BATCH;
+    return facts_of(node, note->sandbox).quick > 1 ? RANK_SINGLE : RANK_BATCH;
 }
 
 static bool is_due(const struct node *node, const struct sandbox_note *note)
 {
     return note->place_after_ms <= node->now_ms &&
            !scheduler_is_proposed(node, note) &&
-           (note->sandbox->trouble->facts.quick <= 1 ||
+           (facts_of(node, note->sandbox).quick <= 1 ||
             node->now_ms >= node->scheduling->node_lost_ms + CALM_MS);
 }
 
@@ -239,7 +241,7 @@ static void place(struct node *node, enum rank rank, uint32_t *budget)
     struct list *troubled = &node->machine.registry.troubled;
     struct list *item = troubled->next;
 
-    for (size_t left = node->machine.registry.troubled_count;
+    for (size_t left = node->machine.registry.troubles.count;
          left > 0 && *budget > 0; left--) {
         struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
         struct sandbox_note *note =
@@ -250,7 +252,7 @@ static void place(struct node *node, enum rank rank, uint32_t *budget)
                 : NULL;
 
         item = item->next;
-        if (note != NULL && rank_of(note) == rank && is_due(node, note)) {
+        if (note != NULL && rank_of(node, note) == rank && is_due(node, note)) {
             *budget =
                 scheduler_place(node, note) == ERR_NOT_LEADER ? 0 : *budget - 1;
             list_remove(&trouble->link);
@@ -274,7 +276,7 @@ void probation_turn(struct node *node)
         return;
     }
     probation->due_ms =
-        node->now_ms + TURN_MS + registry->troubled_count / 1000;
+        node->now_ms + TURN_MS + registry->troubles.count / 1000;
     budget = survey(node) ? count_room(node) : 0;
     for (int rank = 0; rank < RANKS; rank++) {
         place(node, (enum rank)rank, &budget);

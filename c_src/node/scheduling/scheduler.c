@@ -256,7 +256,7 @@ static bool is_due(const struct node *node, const struct sandbox *sandbox)
     const struct sandbox_note *note =
         (const struct sandbox_note *)sandbox->user_data;
 
-    if (sandbox->trouble != NULL && probation_holds(node, sandbox)) {
+    if (sandbox->is_troubled && probation_holds(node, sandbox)) {
         return false;
     }
     return note == NULL || (!scheduler_is_proposed(node, note) &&
@@ -416,7 +416,8 @@ void scheduler_start_failed(const struct node *node,
 {
     struct sandbox_note *note = sandbox_note(event->sandbox);
     /* Unlike `failures`, they are not reset by a successful start. */
-    uint8_t crashes = registry_facts(event->sandbox).crashes;
+    uint8_t crashes =
+        registry_facts(&node->machine.registry, event->sandbox).crashes;
     uint8_t failures = event->sandbox->failures;
 
     if (note != NULL) {

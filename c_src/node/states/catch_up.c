@@ -128,7 +128,7 @@ static void ask(struct node *node, struct check *check)
         .type = STATE_READ,
         .id = check->key,
         .birth = check->birth,
-        .is_brief = check->step != STEP_REPAIR,
+        .only_version = check->step != STEP_REPAIR,
         .is_repair = check->step == STEP_REPAIR,
         .deadline_ms = node->now_ms +
                        ((uint64_t)TIMEOUT_MS

@@ -62,7 +62,7 @@ static void release(struct fixture *f)
 
 static struct trouble_facts facts(const struct fixture *f, const char *id)
 {
-    return registry_facts(sandbox_of(f, id));
+    return registry_facts(&f->machine.registry, sandbox_of(f, id));
 }
 
 static int quarantine(struct fixture *f, const char *id)
@@ -113,7 +113,7 @@ static void slow_losses_need_more_evidence_and_delay_nothing(void **state)
     assert_int_equal(losses_until_quarantine(f, 30000, 5000), 0);
     assert_false(facts(f, "x").is_on_probation);
     assert_int_equal(losses_until_quarantine(f, 61000, 61000), 0);
-    assert_null(sandbox_of(f, "x")->trouble);
+    assert_false(sandbox_of(f, "x")->is_troubled);
     assert_int_equal(losses_until_quarantine(f, 10000, 11000), 6);
 }
 
@@ -159,7 +159,7 @@ static void graceful_stops_and_partitions_do_not_count(void **state)
         }
         release(f);
         attach(f, !is_graceful);
-        assert_null(sandbox_of(f, "x")->trouble);
+        assert_false(sandbox_of(f, "x")->is_troubled);
         start(f, "x");
     }
 }
@@ -187,8 +187,8 @@ static void version_3_counts_nothing(void **state)
     given(f, COMMAND_VERSION_3, true);
     assert_int_equal(losses_until_quarantine(f, 0, 0), 0);
     assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, "why")));
-    assert_null(sandbox_of(f, "x")->trouble);
-    assert_int_equal(sandbox_of(f, "x")->started_tick, 0);
+    assert_false(sandbox_of(f, "x")->is_troubled);
+    assert_int_equal(sandbox_of(f, "x")->item.started_tick, 0);
 }
 
 static void crashes_count_until_it_has_run_for_a_while(void **state)
@@ -203,7 +203,7 @@ static void crashes_count_until_it_has_run_for_a_while(void **state)
         assert_int_equal(facts(f, "x").crashes, i);
     }
     pass(f, TROUBLE_STABLE_MS + 1000);
-    assert_int_equal(f->machine.registry.troubled_count, 0);
+    assert_int_equal(f->machine.registry.troubles.count, 0);
 }
 
 /* Replaces the machine by one that is restored from its snapshot. */

@@ -69,7 +69,7 @@ static void a_copy_keeps_it_awake(void **state)
                      "[\"a\", %llu]",
                      strtoull(kept + strlen("{ok,"), NULL, 10));
     await(f, remote_count(worker, "stop") == 2);
-    assert_has(remote_heard(worker, "stop"), "reason=>restore}");
+    assert_has(remote_heard(worker, "stop"), "reason=>restore,cluster=>");
     remote_tell(worker, "quorate", "handed_over", "{\"a\", %llu, shutdown}",
                 epoch);
     await(f, remote_count(worker, "start") == 2);
