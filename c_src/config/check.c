@@ -70,7 +70,7 @@ static int check_members(const struct settings *settings, struct buf *error)
     if (settings->member_count % 2 == 0) {
         buf_printf(error,
                    "there are %" PRIu32 " members; an even number adds no "
-                                        "fault tolerance: give 1, 3, 5 or 7",
+                   "fault tolerance: give 1, 3, 5 or 7",
                    settings->member_count);
         return ERR_BADARG;
     }
