@@ -23,8 +23,9 @@ struct trouble_facts registry_facts(const struct registry *registry,
                                     const struct sandbox *sandbox)
 {
     const struct trouble *trouble = find(registry, sandbox);
+    const struct trouble_facts none = {0};
 
-    return trouble == NULL ? (struct trouble_facts){0} : trouble->facts;
+    return trouble == NULL ? none : trouble->facts;
 }
 
 static void count(struct registry *registry, struct trouble *trouble,

@@ -29,7 +29,7 @@ static void copy_printable(char *text, size_t room, struct bytes bytes,
 
 struct sandbox_label sandboxes_label(const struct sandbox *sandbox)
 {
-    struct sandbox_label label;
+    struct sandbox_label label = {.text = ""};
 
     copy_printable(label.text, sizeof(label.text), sandbox->id, '?');
     return label;
