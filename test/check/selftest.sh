@@ -129,7 +129,7 @@ fresh
 mkdir "$work/tree/c_src"/{cli,node,pki}
 touch "$work/tree/c_src/node/two.h"
 append c_src/pki/two.c '#include "node/two.h"'
-refuses 'pki \(rank 5\) must not include node \(rank 16\)' ranks
+refuses 'pki \(rank 5\) must not include node \(rank [0-9]+\)' ranks
 mv "$work/tree/c_src"/{pki,cli}/two.c
 accepts ranks
 fresh
