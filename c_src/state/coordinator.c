@@ -16,6 +16,21 @@ static bool is_unanimous(const struct operation *operation)
            (operation->refused | operation->failed) == 0;
 }
 
+/* Continues a seal whose version is not on a majority yet. */
+static void keep_or_store(struct state_table *table,
+                          struct operation *operation, struct state_stamp seal,
+                          uint64_t now_ms)
+{
+    if (!operation->request.may_keep || !is_unanimous(operation)) {
+        table_begin_store(table, operation, seal, 0, now_ms);
+    } else if (operation_count(operation->holds) ==
+               operation->request.replica_count) {
+        table_complete(table, operation, 0, operation->newest.version);
+    } else {
+        table_await_all(table, operation, now_ms);
+    }
+}
+
 static int finish_seal_query(struct state_table *table,
                              struct operation *operation, uint64_t now_ms)
 {
@@ -44,13 +59,8 @@ static int finish_seal_query(struct state_table *table,
         /* An earlier seal of this epoch was complete, and the owner has written
          * since. */
         table_begin_store(table, operation, newest, operation->holds, now_ms);
-    } else if (!operation->request.may_keep || !is_unanimous(operation)) {
-        table_begin_store(table, operation, seal, 0, now_ms);
-    } else if (operation_count(operation->holds) ==
-               operation->request.replica_count) {
-        table_complete(table, operation, 0, newest.version);
     } else {
-        table_await_all(table, operation, now_ms);
+        keep_or_store(table, operation, seal, now_ms);
     }
     return 0;
 }
