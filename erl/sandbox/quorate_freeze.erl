@@ -16,6 +16,9 @@
 
 -export_type([freeze/0, turn/0]).
 
+%% The tag of a request that is answered by way of an alias.
+-dialyzer({no_improper_lists, [unanswered/1, exclusive_turn/4]}).
+
 -type set() :: #{pid() => true}.
 -type turn() :: full | {only, Callers :: set()}.
 

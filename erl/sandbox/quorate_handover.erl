@@ -24,6 +24,9 @@
 
 -export_type([options/0]).
 
+%% The tag of a request that is answered by way of an alias.
+-dialyzer({no_improper_lists, [ask/1]}).
+
 %% Other calls that have found the process before the move began arrive within this time. A
 %% busy machine delays them, and this process as well, which then waits for longer.
 -define(GRACE_MS, 2).

@@ -10,6 +10,9 @@
 
 -export_type([kind/0]).
 
+%% The tag of a request that is answered by way of an alias.
+-dialyzer({no_improper_lists, [probe/1]}).
+
 -type kind() :: supervisor | server | task | plain | ended.
 %% A `server' answers system messages. A `task' has no state by design. A `plain' process may
 %% have a state, but it can't be read.
