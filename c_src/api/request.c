@@ -200,6 +200,16 @@ static int take_of_guest(struct bytes raw, enum api_argument argument,
                                      : guest_take_wards(raw, request, reason);
 }
 
+static int take_about(struct bytes raw, struct api_request *request,
+                      struct buf *reason)
+{
+    return take_term(raw,
+                     request->type == API_RESTORED
+                         ? REGISTRY_REASON_SIZE_MAX
+                         : REGISTRY_COPY_ABOUT_SIZE_MAX,
+                     "about", &request->meta, reason);
+}
+
 static int take_argument(struct bytes raw, enum api_argument argument,
                          struct api_request *request, struct buf *reason)
 {
@@ -245,11 +255,7 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_COPY:
         return take_number(raw, "copy", &request->copy, reason);
     case API_ARG_ABOUT:
-        return take_term(raw,
-                         request->type == API_RESTORED
-                             ? REGISTRY_REASON_SIZE_MAX
-                             : REGISTRY_COPY_ABOUT_SIZE_MAX,
-                         "about", &request->meta, reason);
+        return take_about(raw, request, reason);
     case API_ARG_PART:
         return take_atom(raw, "part", &request->part, reason);
     case API_ARG_LEVEL:

@@ -138,7 +138,8 @@ void check_sandboxes_filling(const struct node *node, struct findings *findings)
 {
     size_t count = node->machine.registry.sandboxes.count;
 
-    add_count(findings, count >= REGISTRY_SANDBOXES_MAX / 5 * 4 ? count : 0);
+    add_count(findings,
+              count >= (size_t)REGISTRY_SANDBOXES_MAX / 5 * 4 ? count : 0);
 }
 
 static void add_problem(struct findings *findings, struct bytes about,
