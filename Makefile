@@ -281,8 +281,9 @@ $B/test/%.o: test/%.c $B/flags | deps-test
 	@mkdir -p $(@D)
 	$(call compile,-Itest)
 # Optimizing a test takes four times as long as compiling it, and gains nothing.
+# Without it gcc takes a buffer that is filled later for an uninitialized one.
 $(UNIT_TESTS:%=%.o): private CFLAGS += -O0 -U_FORTIFY_SOURCE \
-    $(if $(IS_CLANG),,-fno-lto)
+    $(if $(IS_CLANG),,-fno-lto -Wno-maybe-uninitialized)
 
 # A program takes from it what it refers to.
 UNIT_ARCHIVE := $B/unit.a
