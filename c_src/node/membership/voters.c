@@ -294,6 +294,7 @@ struct membership_outlook membership_outlook(struct node *node)
 
     /* Such a member enters the table with its next message. */
     if (newcomers_overflow(node)) {
+        /* cppcheck-suppress unreadVariable ; `input` points to the array */
         members[input.count++] =
             (struct voter_plan_member){.id = UINT64_MAX, .is_heard = true};
     }
