@@ -15,7 +15,7 @@
 -define(BEGUN_KIB, 4096).
 
 suite() ->
-    [{timetrap, {seconds, 240}}].
+    [{timetrap, {seconds, 360}}].
 
 all() ->
     [{group, plain}, {group, tls}].
@@ -209,12 +209,13 @@ a_start_with_a_big_state(Config) ->
     Other = quorate_ct:worker(Context, "w2", Members, #{}),
     _ = quorate_ct:await_worker(Client, A, Other),
     ok = quorate_ct:kill_node(Context, ?config(worker, Config)),
+    %% The sandboxes of the cases before are recovered too, with states of the same size.
     Pid = quorate_ct:await(moved, fun() ->
         case quorate_ct:ask(Client, A, {quorate, sandbox}, [Id]) of
             {ok, #{epoch := E, status := running, pid := P}} when E > Epoch -> {true, P};
             _ -> false
         end
-    end),
+    end, 3 * ?CALL_MS),
     ?assertEqual(?BIG, quorate_ct:call(Other, ?MODULE, size_of_state, [Pid], ?CALL_MS)).
 
 write_counter(Node, Id, Epoch) ->
