@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Clusters that go over into another one (docs/start/three-nodes.md). One of
- * them is the guest, which brings its sandboxes and ends, the other one is the
+ * Cluster merges (docs/start/three-nodes.md). The source cluster, named guest
+ * here, transfers its sandboxes and stops. The target cluster is named the
  * host:
  *
  *   host   RECEIVE ──> OPEN ──BRING, BRING, ...──ADMIT──> ADMITTED

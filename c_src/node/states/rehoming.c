@@ -7,7 +7,7 @@
  *
  * Writes of a state wait while it moves. So a move only begins while most of
  * its replicas are connected, the old ones and the next ones. A leader that
- * takes over first begins anew what was moving.
+ * takes over first restarts the moves in progress.
  *
  * While a leaver waits, only its states move, and without pauses. Their sizes
  * are not known before, so the number of moves at a time grows with each move,

@@ -180,7 +180,7 @@ static void send_stop(struct node *node, const struct agent *agent,
 
 /* Tells the agent the options and the specification, if they have changed since
  * the claim. The start order may have had the earlier ones, and so may a
- * sandbox that goes on under a new epoch. */
+ * sandbox that continues under a new epoch. */
 void orders_options(struct node *node, const struct sandbox *sandbox)
 {
     const struct agent *agent = orders_agent_of(node, sandbox);
