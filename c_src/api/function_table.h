@@ -155,26 +155,26 @@
          A(ID, EPOCH, STATE, ABOUT, OPTIONS))                                  \
     ONE(RESTORED, 1, RESOLVER, "restored", 4, LEADER, STATE,                   \
         A(ID, EPOCH, COPY, ABOUT), 0)                                          \
-    /* The next ones are for nodes whose cluster goes over into another one.   \
+    /* The next ones are for nodes whose cluster merges into another one.      \
      */                                                                        \
     ONE(MERGE_LOOK, 1, MERGER, "look", 0, LOCAL, READ, A(0), 0)                \
     /* The node has met clusters that can't become one with this one. */       \
-    ONE(MERGE_APART, 1, MERGER, "apart", 1, LOCAL, MANAGE, A(WARDS), 0)        \
+    ONE(MERGE_APART, 1, MERGER, "apart", 1, LOCAL, MANAGE, A(MERGED), 0)       \
     ONE(MERGE_PLAN, 1, MERGER, "plan", 0, LOCAL, READ, A(0), 0)                \
-    /* A person wants this cluster to go over into that one. */                \
+    /* A person wants this cluster to merge into that one. */                  \
     ONE(MERGE_AGREE, 3, MERGER, "agree", 1, LEADER, MANAGE, A(CLUSTER), 0)     \
     ONE(MERGE_RECEIVE, 3, MERGER, "receive_guest", 1, LEADER, MANAGE,          \
-        A(GUEST), 0)                                                           \
+        A(MERGE), 0)                                                           \
     ONE(MERGE_BRING, 3, MERGER, "bring", 4, LEADER, MANAGE,                    \
-        A(GUEST, RECORD, EPOCH, STATE), 0)                                     \
+        A(MERGE, RECORD, EPOCH, STATE), 0)                                     \
     ONE(MERGE_ADMIT, 3, MERGER, "admit", 4, LEADER, MANAGE,                    \
-        A(GUEST, EPOCH, COUNT, WARDS), 0)                                      \
-    ONE(MERGE_DISMISS, 3, MERGER, "dismiss", 1, LEADER, MANAGE, A(GUEST), 0)   \
-    ONE(MERGE_SUSPEND, 3, MERGER, "suspend", 1, STATE, MANAGE, A(GUEST), 0)    \
+        A(MERGE, EPOCH, COUNT, MERGED), 0)                                     \
+    ONE(MERGE_DISMISS, 3, MERGER, "dismiss", 1, LEADER, MANAGE, A(MERGE), 0)   \
+    ONE(MERGE_SUSPEND, 3, MERGER, "suspend", 1, STATE, MANAGE, A(MERGE), 0)    \
     ONE(MERGE_DEPART, 3, MERGER, "depart", 2, STATE, MANAGE,                   \
-        A(GUEST, IDENTITY), 0)                                                 \
-    ONE(MERGE_REMAIN, 3, MERGER, "remain", 1, STATE, MANAGE, A(GUEST), 0)      \
-    ONE(MERGE_STAY, 3, MERGER, "stay", 1, STATE, MANAGE, A(GUEST), 0)          \
+        A(MERGE, IDENTITY), 0)                                                 \
+    ONE(MERGE_REMAIN, 3, MERGER, "remain", 1, STATE, MANAGE, A(MERGE), 0)      \
+    ONE(MERGE_STAY, 3, MERGER, "stay", 1, STATE, MANAGE, A(MERGE), 0)          \
     ONE(MERGE_TAKE, 3, MERGER, "take", 1, STATE, MANAGE, A(ID), 0)             \
     /* TAKE, without the state if it still has this version. */                \
     ONE(MERGE_TAKE_CHANGED, 3, MERGER, "take_changed", 2, STATE, MANAGE,       \

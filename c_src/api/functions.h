@@ -52,12 +52,12 @@ enum api_argument {
     API_ARG_LEVEL,  /* of the log; or `default` */
     API_ARG_PLAN,   /* of moves, as load_rebalancer:plan() returns it */
     API_ARG_PERIOD, /* ms */
-    /* Of a cluster that goes over into another one (api/guest.h): */
-    API_ARG_GUEST,
+    /* Of a cluster that merges into another one (api/merge.h): */
+    API_ARG_MERGE,
     API_ARG_CLUSTER,
     API_ARG_RECORD,
     API_ARG_COUNT,
-    API_ARG_WARDS,
+    API_ARG_MERGED,
     API_ARG_SEEN,       /* a version of a state: {Epoch, Seq} */
     API_ARG_CHECKPOINT, /* as the option of that name */
     API_ARG_IDENTITY,   /* of a member, as in its file */

@@ -3,7 +3,7 @@
 #include "api/request.h"
 
 #include "api/arguments.h"
-#include "api/guest.h"
+#include "api/merge.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/keys.h"
@@ -181,23 +181,23 @@ static int take_checkpoint(struct bytes raw, struct api_request *request,
     return is_valid ? 0 : arguments_fail(reason, "checkpoint");
 }
 
-static int take_of_guest(struct bytes raw, enum api_argument argument,
-                         struct api_request *request, struct buf *reason)
+static int take_of_source(struct bytes raw, enum api_argument argument,
+                          struct api_request *request, struct buf *reason)
 {
-    if (argument == API_ARG_GUEST) {
-        return guest_take(raw, request, reason);
+    if (argument == API_ARG_MERGE) {
+        return merge_take(raw, request, reason);
     }
     if (argument == API_ARG_CLUSTER) {
-        return guest_take_host(raw, request, reason);
+        return merge_take_target(raw, request, reason);
     }
     if (argument == API_ARG_RECORD) {
-        return guest_take_record(raw, request, reason);
+        return merge_take_record(raw, request, reason);
     }
     if (argument == API_ARG_SEEN) {
-        return guest_take_seen(raw, request, reason);
+        return merge_take_seen(raw, request, reason);
     }
-    return argument == API_ARG_COUNT ? guest_take_count(raw, request, reason)
-                                     : guest_take_wards(raw, request, reason);
+    return argument == API_ARG_COUNT ? merge_take_count(raw, request, reason)
+                                     : merge_take_merged(raw, request, reason);
 }
 
 static int take_about(struct bytes raw, struct api_request *request,
@@ -265,13 +265,13 @@ static int take_argument(struct bytes raw, enum api_argument argument,
         return 0;
     case API_ARG_PERIOD:
         return take_period(raw, request, reason);
-    case API_ARG_GUEST:
+    case API_ARG_MERGE:
     case API_ARG_CLUSTER:
     case API_ARG_RECORD:
     case API_ARG_COUNT:
-    case API_ARG_WARDS:
+    case API_ARG_MERGED:
     case API_ARG_SEEN:
-        return take_of_guest(raw, argument, request, reason);
+        return take_of_source(raw, argument, request, reason);
     case API_ARG_CHECKPOINT:
         return take_checkpoint(raw, request, reason);
     case API_ARG_IDENTITY:

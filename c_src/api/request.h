@@ -96,11 +96,11 @@ struct api_request {
     struct {
         uint64_t cluster; /* its number */
         uint64_t attempt;
-        uint64_t host;     /* number of the cluster that it goes over into */
-    } guest;               /* MERGE_...: all but LOOK, TAKE, JOIN */
+        uint64_t target;   /* number of the cluster that it merges into */
+    } merge;               /* MERGE_...: all but LOOK, TAKE, JOIN */
     bool has_run;          /* MERGE_BRING: the sandbox has */
     uint32_t count;        /* MERGE_ADMIT: sandboxes */
-    struct bytes wards;    /* MERGE_ADMIT: a raw list */
+    struct bytes merged;   /* MERGE_ADMIT: a raw list */
     struct bytes identity; /* MERGE_DEPART, MERGE_JOIN: text */
 
     struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate cluster merge`: shows the clusters that connected nodes belong to,
- * and lets this one go over into another one. The nodes do it then. */
+ * and lets this one merge into another one. The nodes do it then. */
 #include "base/err.h"
 #include "cli/commands.h"
 #include "cli/render.h"

@@ -22,18 +22,18 @@ enum command_mutation {
     COMMAND_MUTATION_STALE_REPORT, /* accepts reports of older owners */
     COMMAND_MUTATION_ATTACH_LATE,  /* an old attach replaces a new one */
     COMMAND_MUTATION_ATTACH_ENDS, /* a new run ends the lease of the last one */
-    COMMAND_MUTATION_DEPART_EARLY,  /* before the workers have ended */
-    COMMAND_MUTATION_GOING_WORKS,   /* a cluster works on while it goes over */
-    COMMAND_MUTATION_ATTEMPT_AGAIN, /* a refused attempt may begin again */
-    COMMAND_MUTATION_EPOCHS_STAY,   /* below those of the guest */
-    COMMAND_MUTATION_GUEST_GIVES_WAY, /* its state, if the host has the id */
+    COMMAND_MUTATION_DEPART_EARLY,     /* before the workers have ended */
+    COMMAND_MUTATION_SOURCE_WORKS,     /* a cluster works on while it merges */
+    COMMAND_MUTATION_ATTEMPT_AGAIN,    /* a refused attempt may begin again */
+    COMMAND_MUTATION_EPOCHS_STAY,      /* below those of the source */
+    COMMAND_MUTATION_SOURCE_GIVES_WAY, /* its state, if the target has the id */
     /* 12 and 13: state/mutation.h */
     COMMAND_MUTATION_MOVED_LATE = 14, /* though a newer move has begun */
     COMMAND_MUTATION_ADMIT_EARLY,     /* before the states are there */
     /* 16: state/mutation.h */
     COMMAND_MUTATION_PASS_EARLY = 17,   /* a sandbox moves before its end */
     COMMAND_MUTATION_SLEEP_EARLY = 18,  /* it sleeps before its end */
-    COMMAND_MUTATION_ADMIT_REMOVED = 30 /* with more than the guest has */
+    COMMAND_MUTATION_ADMIT_REMOVED = 30 /* with more than the source has */
 };
 
 #ifdef RAFT_MUTATIONS
@@ -148,8 +148,8 @@ void apply_drop_copy(struct apply *apply, struct copy *copy);
 /* Returns the number for a new copy. */
 uint64_t apply_next_copy(const struct apply *apply);
 
-/* command_guests.c: returns whether the command is allowed now. While this
- * cluster goes over into another one, only those are that end something here;
+/* command_merges.c: returns whether the command is allowed now. While this
+ * cluster merges into another one, only those are that end something here;
  * while it waits for its first members, those are not that create something. */
 bool apply_is_allowed(const struct apply *apply);
 
@@ -166,7 +166,7 @@ void apply_emit_copy(struct apply *apply, enum command_event_type type,
                      struct copy *copy);
 void apply_emit_members(struct apply *apply);
 void apply_emit_raised(struct apply *apply);
-void apply_emit_guest(struct apply *apply, enum command_event_type type,
+void apply_emit_merge(struct apply *apply, enum command_event_type type,
                       uint64_t cluster);
 void apply_emit_home(struct apply *apply, enum command_event_type type,
                      const uint64_t *left, size_t left_count);

@@ -21,7 +21,7 @@
 #include "command/command_subjects.h"
 #include "command/command_table.h"
 #include "command/sessions.h"
-#include "registry/guests.h"
+#include "registry/merges.h"
 #include "registry/registry.h"
 
 #include <stdbool.h>
@@ -137,12 +137,12 @@ enum command_event_type {
     EVENT_COPY_KEPT,       /* copy */
     EVENT_COPY_DROPPED,    /* copy: freed after the callback */
     EVENT_VERSION_RAISED,
-    EVENT_GUEST_ADMITTED, /* its sandboxes are those of this cluster now */
-    EVENT_GUEST_REFUSED,  /* its sandboxes are dropped */
-    EVENT_GOING_CHANGED,  /* this cluster goes over into another one, or
-                             doesn't any more */
-    EVENT_MOVING,         /* key: its state is to get another home */
-    EVENT_MOVED,          /* key: its state has got it */
+    EVENT_SOURCE_ADMITTED, /* its sandboxes are those of this cluster now */
+    EVENT_SOURCE_REFUSED,  /* its sandboxes are dropped */
+    EVENT_MERGE_PHASE,     /* this cluster merges into another one, or
+                                doesn't any more */
+    EVENT_MOVING,          /* key: its state is to get another home */
+    EVENT_MOVED,           /* key: its state has got it */
 };
 
 /* An event. It is reported while the command is being applied, so use only the
@@ -156,7 +156,7 @@ struct command_event {
     struct sandbox *sandbox;      /* NULL if none */
     struct registered_name *name; /* NULL if none */
     struct copy *copy;            /* NULL if none */
-    uint64_t cluster;             /* GUEST_...: its number */
+    uint64_t cluster;             /* SOURCE_...: its number */
     uint64_t lease;               /* LEASE_ENDED: its id */
     bool is_returned;             /* UNPLACED: its owner gave it back */
     bool is_woken;                /* UNPLACED: it has slept */
@@ -199,14 +199,14 @@ struct command_loss {
 
 struct command_machine {
     struct registry registry;
-    struct directory directory; /* the members, by the log so far */
-    struct sessions sessions;   /* outcomes of earlier commands */
-    struct guests guests;       /* clusters that go over into this one */
-    struct going going;         /* this cluster goes over into another one */
+    struct directory directory;     /* the members, by the log so far */
+    struct sessions sessions;       /* outcomes of earlier commands */
+    struct merge_sources sources;   /* clusters that merge into this one */
+    struct outgoing_merge outgoing; /* this cluster merges into another one */
     /* The members that a new cluster must have before it creates anything; 0:
      * it has them, or needs no number. */
     uint32_t awaited_members;
-    bool is_founded; /* it had to wait for them, and has them */
+    bool is_bootstrapped; /* it had to wait for them, and has them */
     uint64_t applied_index;
     uint32_t version; /* of the cluster */
     /* Of the entry that raised the version to 2; 0: none. */
@@ -251,7 +251,8 @@ uint64_t command_epoch(const struct command_machine *machine, uint64_t index);
 /* Returns whether the cluster may create sandboxes and names. */
 static inline bool command_may_create(const struct command_machine *machine)
 {
-    return machine->going.phase == GOING_NOT && machine->awaited_members == 0;
+    return machine->outgoing.phase == MERGE_NONE &&
+           machine->awaited_members == 0;
 }
 
 /* Returns whether epochs begin at the first index still. Users have epochs in
@@ -269,7 +270,7 @@ static inline bool command_is_new(const struct command_machine *machine)
 {
     const struct registry *registry = &machine->registry;
 
-    return !machine->is_founded && !machine->going.has_grown &&
+    return !machine->is_bootstrapped && !machine->outgoing.has_grown &&
            registry->workers.count == 0 && registry->sandboxes.count == 0;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The state machine: creates it, ends it, and calls the function of each
  * command. The commands are in command_leases.c, command_sandboxes.c,
- * command_names.c, command_copies.c, command_members.c and command_guests.c;
+ * command_names.c, command_copies.c, command_members.c and command_merges.c;
  * command_repeat.c recognizes repeated ones. */
 #include "base/ensure.h"
 #include "base/err.h"
@@ -26,7 +26,7 @@ void command_machine_close(struct command_machine *machine)
     if (machine != NULL) {
         registry_close(&machine->registry);
         sessions_close(&machine->sessions);
-        guests_close(&machine->guests);
+        merge_sources_close(&machine->sources);
     }
 }
 
@@ -84,7 +84,7 @@ void apply_emit_members(struct apply *apply)
     emit(apply, &(struct command_event){.type = EVENT_MEMBERS_CHANGED});
 }
 
-void apply_emit_guest(struct apply *apply, enum command_event_type type,
+void apply_emit_merge(struct apply *apply, enum command_event_type type,
                       uint64_t cluster)
 {
     emit(apply, &(struct command_event){.type = type, .cluster = cluster});

@@ -100,9 +100,9 @@ struct field {
 #define NONCE    U64(member.nonce, 1, UINT64_MAX)
 
 #define VERSION U32(cluster.version, COMMAND_VERSION_2, UINT32_MAX)
-#define AWAITED                                    \
-    U32(cluster.awaited, 0, GUESTS_SANDBOXES_MAX), \
-        BYTES(cluster.unused, 0, GUESTS_WARDS_SIZE_MAX)
+#define AWAITED                                   \
+    U32(cluster.awaited, 0, MERGE_SANDBOXES_MAX), \
+        BYTES(cluster.unused, 0, MERGE_ENTRIES_SIZE_MAX)
 #define EPOCH_BASE   U64(cluster.epoch_base, 0, UINT64_MAX)
 #define PAUSED_UNTIL U64(cluster.paused_until, 0, UINT64_MAX)
 
@@ -113,9 +113,9 @@ struct field {
 #define CLUSTER \
     U64(merge.cluster, 1, UINT64_MAX), U64(merge.attempt, 1, INT64_MAX)
 #define LAST_EPOCH U64(merge.last_epoch, 0, UINT64_MAX)
-#define WARDS                                  \
-    U32(merge.count, 0, GUESTS_SANDBOXES_MAX), \
-        BYTES(merge.wards, 0, GUESTS_WARDS_SIZE_MAX)
+#define MERGED                                \
+    U32(merge.count, 0, MERGE_SANDBOXES_MAX), \
+        BYTES(merge.merged, 0, MERGE_ENTRIES_SIZE_MAX)
 #define MERGE_SPEC                                          \
     BYTES(merge.spec, 0, REGISTRY_SPEC_SIZE_MAX),           \
         BYTES(merge.options, 0, REGISTRY_OPTIONS_SIZE_MAX), \

@@ -99,7 +99,7 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox)
     apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, owner);
     if (target != NULL && target->serves != SERVES_NONE &&
         sandbox->epoch < apply->index &&
-        apply->machine->going.phase == GOING_NOT) {
+        apply->machine->outgoing.phase == MERGE_NONE) {
         registry_place_sandbox(registry, sandbox, target, apply->index);
         troubles_start(apply, sandbox);
         apply_emit_sandbox(apply, EVENT_CLAIMED, sandbox, target);

@@ -4,7 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "command/guests_record.h"
+#include "command/merges_record.h"
 #include "command/restore_copies.h"
 #include "command/restore_home.h"
 #include "command/sessions_record.h"
@@ -388,7 +388,8 @@ static int restore_end(struct command_restore *restore, struct fields *fields)
         restore->worker_count != restore->worker_total ||
         registry->sandboxes.count != restore->sandbox_total ||
         registry->names.count != restore->name_total ||
-        !guests_are_whole(&machine->guests) || !restore_has_copies(restore)) {
+        !merge_sources_are_whole(&machine->sources) ||
+        !restore_has_copies(restore)) {
         return ERR_MALFORMED;
     }
     restore->is_whole = true;
@@ -422,9 +423,9 @@ static int restore_record(struct command_restore *restore, struct bytes record)
         rv = restore_name(restore, &fields);
     } else if (kind == SNAPSHOT_COPY) {
         rv = restore_add_copy(restore, &fields);
-    } else if (kind >= SNAPSHOT_GUEST && kind <= SNAPSHOT_GOING &&
+    } else if (kind >= SNAPSHOT_SOURCE && kind <= SNAPSHOT_MERGE &&
                restore->version >= SNAPSHOT_STATE_VERSION_3) {
-        rv = guests_take_record(restore->machine, (enum snapshot_record)kind,
+        rv = merges_take_record(restore->machine, (enum snapshot_record)kind,
                                 &fields);
     } else if (kind == SNAPSHOT_PAUSE &&
                restore->version >= SNAPSHOT_STATE_VERSION_3) {

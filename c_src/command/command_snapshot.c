@@ -5,7 +5,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "command/guests_record.h"
+#include "command/merges_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
 #include "command/snapshot_record.h"
@@ -327,15 +327,15 @@ static void put_copy(struct command_snapshot *snapshot, const struct copy *copy)
     close_record(snapshot, start);
 }
 
-static void put_going(struct command_snapshot *snapshot)
+static void put_merge(struct command_snapshot *snapshot)
 {
     size_t start;
 
     if (snapshot->version < SNAPSHOT_STATE_VERSION_3) {
         return;
     }
-    start = open_record(snapshot, SNAPSHOT_GOING);
-    going_put(&snapshot->bytes, snapshot->machine);
+    start = open_record(snapshot, SNAPSHOT_MERGE);
+    merges_put_outgoing(&snapshot->bytes, snapshot->machine);
     close_record(snapshot, start);
 }
 
@@ -351,19 +351,19 @@ static void put_pause(struct command_snapshot *snapshot)
     close_record(snapshot, start);
 }
 
-static void put_guests(struct command_snapshot *snapshot)
+static void put_sources(struct command_snapshot *snapshot)
 {
-    const struct guests *guests = &snapshot->machine->guests;
+    const struct merge_sources *sources = &snapshot->machine->sources;
 
-    for (uint32_t i = 0; i < guests->count; i++) {
-        size_t start = open_record(snapshot, SNAPSHOT_GUEST);
+    for (uint32_t i = 0; i < sources->count; i++) {
+        size_t start = open_record(snapshot, SNAPSHOT_SOURCE);
 
-        guest_put(&snapshot->bytes, guests->items[i]);
+        merges_put_source(&snapshot->bytes, sources->items[i]);
         close_record(snapshot, start);
-        LIST_FOREACH (link, &guests->items[i]->sandboxes) {
-            start = open_record(snapshot, SNAPSHOT_GUEST_SANDBOX);
-            guest_put_sandbox(&snapshot->bytes,
-                              LIST_ENTRY(link, struct guest_sandbox, link));
+        LIST_FOREACH (link, &sources->items[i]->sandboxes) {
+            start = open_record(snapshot, SNAPSHOT_SOURCE_SANDBOX);
+            merges_put_sandbox(&snapshot->bytes,
+                               LIST_ENTRY(link, struct merge_sandbox, link));
             close_record(snapshot, start);
         }
     }
@@ -401,7 +401,7 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     put_header(snapshot);
     put_version(snapshot);
     put_recovery(snapshot);
-    put_going(snapshot);
+    put_merge(snapshot);
     put_pause(snapshot);
     for (uint32_t i = 0; i < machine->directory.count; i++) {
         put_member(snapshot, &machine->directory.entries[i]);
@@ -412,7 +412,7 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     LIST_FOREACH (link, &machine->registry.copies) {
         put_copy(snapshot, LIST_ENTRY(link, struct copy, link));
     }
-    put_guests(snapshot);
+    put_sources(snapshot);
     rv = buf_error(&snapshot->bytes);
     registry_iterator_begin(&machine->registry, visit, snapshot);
     if (rv != 0) {

@@ -101,7 +101,7 @@ struct command_merge {
     /* ADMIT */
     uint64_t last_epoch; /* the greatest epoch of the source cluster */
     uint32_t count;      /* of its sandboxes */
-    struct bytes wards;  /* clusters merged into it: id:64 attempt:64 each */
+    struct bytes merged; /* clusters merged into it: id:64 attempt:64 each */
     /* BRING: a sandbox, and its state as a conflict copy. */
     struct bytes spec;
     struct bytes options;

@@ -9,7 +9,7 @@
  *
  * Columns: name, number, needed cluster version, apply_...(), fields in the
  * order of the log (command_fields.h), answer to a repeated command
- * (command_repeat.c), effect (command_guests.c).
+ * (command_repeat.c), effect (command_merges.c).
  *
  * The effect says when a command is refused: CREATES until a new cluster has
  * its first members, CREATES and CHANGES while the cluster merges into another
@@ -83,30 +83,30 @@
     ROW(MOVE, 29, 3, move, (ID, BIRTH, REPLICAS), SANDBOX, CHANGES)            \
     /* They have it. Ignored if a newer move has begun. */                     \
     ROW(MOVED, 30, 3, moved, (ID, HOME), SANDBOX, CHANGES)                     \
-    /* Another cluster, the guest, is to go over into this one. */             \
+    /* Another cluster, the source, is to merge into this one. */              \
     ROW(RECEIVE, 31, 3, receive, (CLUSTER), NOTHING, CHANGES)                  \
-    /* A sandbox of the guest, kept apart until ADMIT. */                      \
+    /* A sandbox of the source, kept apart until ADMIT. */                     \
     ROW(BRING, 32, 3, bring,                                                   \
         (MERGE_TIME, ID, EPOCH, MERGE_SPEC, REPLICAS, MERGE_ABOUT, CLUSTER,    \
          PAST),                                                                \
         NOTHING, CHANGES)                                                      \
-    /* The answer to the guest: yes, if all of its sandboxes are here. */      \
-    ROW(ADMIT, 33, 3, admit, (LAST_EPOCH, CLUSTER, WARDS), NOTHING, CHANGES)   \
-    /* The answer to the guest: no. */                                         \
+    /* The answer to the source: yes, if all of its sandboxes are here. */     \
+    ROW(ADMIT, 33, 3, admit, (LAST_EPOCH, CLUSTER, MERGED), NOTHING, CHANGES)  \
+    /* The answer to the source: no. */                                        \
     ROW(DISMISS, 34, 3, dismiss, (CLUSTER), NOTHING, ENDS)                     \
-    /* This cluster is to go over into another one: it grants nothing more. */ \
+    /* This cluster is to merge into another one: it grants nothing more. */   \
     ROW(SUSPEND, 35, 3, suspend, (CLUSTER), NOTHING, ENDS)                     \
     /* All of its workers have ended; from here on the other one decides. */   \
     ROW(DEPART, 36, 3, depart, (CLUSTER), NOTHING, ENDS)                       \
-    /* It doesn't go over, and works on. */                                    \
+    /* It doesn't merge, and works on. */                                      \
     ROW(REMAIN, 37, 3, remain, (CLUSTER), NOTHING, ENDS)                       \
-    /* The cluster has several voters, so it never goes over any more. */      \
+    /* The cluster has several voters, so it never merges any more. */         \
     ROW(GROW, 38, 3, grow, (NO_FIELDS), NOTHING, CHANGES)                      \
     /* A new cluster creates nothing before it has so many members. */         \
     ROW(AWAIT, 39, 3, await, (AWAITED), NOTHING, CHANGES)                      \
     /* It has them. */                                                         \
     ROW(FOUND, 40, 3, found, (NO_FIELDS), NOTHING, CHANGES)                    \
-    /* A person wants this cluster to go over, although it has grown. */       \
+    /* A person wants this cluster to merge, although it has grown. */         \
     ROW(AGREE, 41, 3, agree, (CLUSTER), NOTHING, CHANGES)                      \
     /* The epochs of a new cluster begin after this one. */                    \
     ROW(BEGIN, 42, 3, begin, (EPOCH_BASE), NOTHING, CHANGES)                   \

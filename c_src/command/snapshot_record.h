@@ -60,14 +60,14 @@ enum snapshot_record {
     SNAPSHOT_VERSION = 11,
     /* || cluster attempt, 64 bits each; answer:8; the number of its sandboxes,
      * 32 bits. The oldest first, after the COPYs. */
-    SNAPSHOT_GUEST = 12,
-    /* || One of the last GUEST: number epoch time_s size, 64 bits each; id
+    SNAPSHOT_SOURCE = 12,
+    /* || One of the last SOURCE: number epoch time_s size, 64 bits each; id
      * about spec options need.cpu:32 need.memory:32 priority:8 has_run:8
      * replica_count:8, then as many ids of 64 bits. */
-    SNAPSHOT_GUEST_SANDBOX = 13,
+    SNAPSHOT_SOURCE_SANDBOX = 13,
     /* || phase:8 cluster:64 attempt:64 has_grown:8 agreed:64
-     * awaited_members:32 is_founded:8; after the header. */
-    SNAPSHOT_GOING = 14,
+     * awaited_members:32 is_bootstrapped:8; after the header. */
+    SNAPSHOT_MERGE = 14,
     /* || until:64, Unix time in seconds: no sandbox moves for an even load.
      * After the header, if there has been a pause. */
     SNAPSHOT_PAUSE = 15,

@@ -52,7 +52,7 @@ enum journal_type {
     JOURNAL_STOPPING = 22,
     JOURNAL_REMOVED = 23,
     JOURNAL_RESTORED = 24, /* a snapshot replaced entries */
-    /* A cluster goes over into another one (registry/guests.h). */
+    /* A cluster merges into another one (registry/merges.h). */
     JOURNAL_ADMITTED = 25,  /* here: all that `other` had is this cluster's */
     JOURNAL_SUSPENDED = 26, /* into `other`: nothing is granted any more */
     JOURNAL_DEPARTED = 27,  /* all owners have ended, and `other` decides */

@@ -109,7 +109,7 @@ static void catch_up(struct node *node)
 }
 
 /* Returns whether this member has looked for the others long enough. They may
- * stay away for hours, or its cluster may have gone over into another one,
+ * stay away for hours, or its cluster may have merged into another one,
  * which the application finds once it runs. */
 static bool is_left_alone(const struct node *node)
 {

@@ -204,7 +204,7 @@ static void report(struct node *node, const struct remains *remains)
     } else if (needed > 0 && members_up(&node->members) == 1 &&
                consensus_membership(node)->voter_count == 1) {
         /* A member that has always been alone surprises nobody. */
-        log_line(node->machine.going.has_grown ||
+        log_line(node->machine.outgoing.has_grown ||
                          membership_descriptor(node)->voter_count == 0
                      ? LOG_WARN
                      : LOG_INFO,

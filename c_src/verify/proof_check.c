@@ -103,8 +103,9 @@ static void check_claims(struct proof *proof,
                          const struct sorted *sorted)
 {
     const struct proof_claim *last = NULL;
-    uint64_t departure =
-        subject->cluster->host == NULL ? 0 : proof_departure(subject->cluster);
+    uint64_t departure = subject->cluster->target == NULL
+                             ? 0
+                             : proof_departure(subject->cluster);
 
     for (size_t i = 0; i < sorted->claim_count; i++) {
         const struct proof_claim *claim = sorted->claims[i];
@@ -357,7 +358,7 @@ static void check_last_owners(struct proof *proof,
     const struct proof_span *next = proof_next_owner(proof, subject);
     bool is_over = true;
 
-    if (subject->cluster->host == NULL) {
+    if (subject->cluster->target == NULL) {
         return;
     }
     LIST_FOREACH (item, &subject->spans) {

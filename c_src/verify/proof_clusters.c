@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Which cluster a record belongs to, and clusters that go over into others. */
+ * Which cluster a record belongs to, and clusters that merge into others. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "verify/proof_parts.h"
@@ -98,7 +98,7 @@ void proof_count_clusters(struct proof *proof)
 
     while ((cluster = map_next(&proof->clusters, &at)) != NULL) {
         proof->counts.clusters += cluster->is_seen;
-        proof->counts.taken_over += cluster->is_seen && cluster->host != NULL;
+        proof->counts.taken_over += cluster->is_seen && cluster->target != NULL;
     }
 }
 
@@ -159,33 +159,33 @@ int proof_enter(struct proof *proof, const struct journal_record *record)
     return 0;
 }
 
-/* --- Clusters that go over into others ------------------------------------ */
+/* --- Clusters that merge into others ------------------------------------ */
 
 static bool is_among_hosts(const struct proof_cluster *cluster,
-                           const struct proof_cluster *host)
+                           const struct proof_cluster *target)
 {
-    while (host != NULL && host != cluster) {
-        host = host->host;
+    while (target != NULL && target != cluster) {
+        target = target->target;
     }
-    return host == cluster;
+    return target == cluster;
 }
 
-/* Adds when a member applied that a guest was taken in. Later ones of its clock
- * are from restarts. */
+/* Adds when a member applied that a source was taken in. Later ones of its
+ * clock are from restarts. */
 static int admit(struct proof *proof, const struct journal_record *record,
                  struct proof_place place)
 {
-    struct proof_cluster *guest = get(proof, record->other);
+    struct proof_cluster *source = get(proof, record->other);
     struct proof_order *order;
 
-    if (guest == NULL) {
+    if (source == NULL) {
         return ERR_NOMEM;
     }
-    if (is_among_hosts(guest, proof->run->cluster)) {
+    if (is_among_hosts(source, proof->run->cluster)) {
         return ERR_MALFORMED;
     }
-    guest->host = proof->run->cluster;
-    guest->admitted = record->index;
+    source->target = proof->run->cluster;
+    source->admitted = record->index;
     order = mem_alloc(sizeof(*order));
     if (order == NULL) {
         return ERR_NOMEM;
@@ -193,11 +193,11 @@ static int admit(struct proof *proof, const struct journal_record *record,
     order->run = proof->run;
     order->clock = record->clock;
     order->place = place;
-    list_append(&guest->admissions, &order->link);
+    list_append(&source->admissions, &order->link);
     return 0;
 }
 
-int proof_add_going(struct proof *proof, const struct journal_record *record,
+int proof_add_merge(struct proof *proof, const struct journal_record *record,
                     struct proof_place place)
 {
     struct proof_cluster *cluster = proof->run->cluster;
@@ -247,12 +247,12 @@ const struct proof_span *proof_next_owner(const struct proof *proof,
     const struct proof_cluster *cluster = subject->cluster;
     const struct proof_span *next = NULL;
 
-    while (next == NULL && cluster->host != NULL) {
+    while (next == NULL && cluster->target != NULL) {
         const struct proof_subject *there =
-            proof_find_subject(proof, cluster->host, subject->id);
+            proof_find_subject(proof, cluster->target, subject->id);
 
         next = there == NULL ? NULL : first_after(there, cluster->admitted);
-        cluster = cluster->host;
+        cluster = cluster->target;
     }
     return next;
 }

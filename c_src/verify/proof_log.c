@@ -277,7 +277,7 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
     case JOURNAL_SUSPENDED:
     case JOURNAL_DEPARTED:
     case JOURNAL_REMAINED:
-        return proof_add_going(proof, record, place);
+        return proof_add_merge(proof, record, place);
     case JOURNAL_ACCEPTED:
     case JOURNAL_PROMISED:
     case JOURNAL_FORGOTTEN:

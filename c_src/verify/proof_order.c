@@ -25,7 +25,7 @@ static void order(struct proof_judgement *judgement, enum proof_basis basis)
 }
 
 /* Returns whether an entry of this cluster's log came before the second owner
- * began. The log of a cluster that has gone over into another one had all up to
+ * began. The log of a cluster that has merged into another one had all up to
  * its departure before that. */
 static bool is_earlier(const struct proof_cluster *cluster, uint64_t index,
                        const struct proof_span *before,

@@ -26,8 +26,8 @@ struct proof_cluster {
     uint64_t suspended; /* the first one after which it granted nothing */
     uint64_t departed;  /* the last one by which all owners had ended */
     uint64_t remained;  /* the last one after which it worked on */
-    /* The one that it has gone over into; NULL: none. */
-    const struct proof_cluster *host;
+    /* The one that it has merged into; NULL: none. */
+    const struct proof_cluster *target;
     uint64_t admitted;      /* entry of the host's log */
     struct list admissions; /* struct proof_order: when it was applied */
 };
@@ -274,17 +274,17 @@ const struct proof_life *proof_find_life(const struct proof *proof,
                                          const uint8_t *key);
 
 /* proof_clusters.c: proof_enter() finds the cluster of a record, and makes it
- * that of its run. proof_add_going() adds a record of a cluster that goes over
+ * that of its run. proof_add_merge() adds a record of a cluster that merges
  * into another one. */
 int proof_enter(struct proof *proof,
                 const struct journal_record *record) MUST_USE;
-int proof_add_going(struct proof *proof, const struct journal_record *record,
+int proof_add_merge(struct proof *proof, const struct journal_record *record,
                     struct proof_place place) MUST_USE;
 const struct proof_cluster *proof_find_cluster(const struct proof *proof,
                                                uint64_t number);
 void proof_count_clusters(struct proof *proof);
 
-/* Returns the first owner of a sandbox after its cluster had gone over into
+/* Returns the first owner of a sandbox after its cluster had merged into
  * another one. NULL: none. */
 const struct proof_span *proof_next_owner(const struct proof *proof,
                                           const struct proof_subject *subject);

@@ -145,7 +145,7 @@ static void violate(struct proof *proof, const struct proof_subject *subject,
 }
 
 /* Returns where a state was written without a grant; offset 0: nowhere. A
- * cluster that goes over into another one reads its states once more, under
+ * cluster that merges into another one reads its states once more, under
  * epochs that nobody has. */
 static struct proof_place stray_write(const struct proof_subject *subject,
                                       const struct proof_claim *claim)

@@ -16,7 +16,7 @@
 %%   join      the source's member moves its files aside, and joins the target
 %% '''
 %%
-%% The logs of the two clusters enforce the rules (c_src/registry/guests.h). This module finds the
+%% The logs of the two clusters enforce the rules (c_src/registry/merges.h). This module finds the
 %% next step, and quorate_merge_transfer copies the sandboxes.
 %%
 %% A target can't drop a single copied sandbox, only a whole attempt. So if a sandbox was removed

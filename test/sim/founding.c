@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Each node begins with a cluster of its own, as without settings but for
  * `cluster_size`. Two clusters of which both have a majority on one side of a
- * cut may meet; then one goes over into the other, step by step, and each of
+ * cut may meet; then one merges into the other, step by step, and each of
  * its nodes joins when it hears of it. A node that loses its disk begins again
  * with a new cluster, and the old one goes on listing it. One that others wait
  * for doesn't lose it: they would need a person.
@@ -15,7 +15,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/rng.h"
-#include "cluster/founding.h"
+#include "cluster/bootstrap_rule.h"
 #include "command/command.h"
 
 #include <stddef.h>
@@ -96,7 +96,7 @@ static int apply(struct cluster *cluster, const struct command *command)
     cluster->index++;
     rv = command_apply(&cluster->machine, cluster->index, command, &result);
     ensure(rv == 0);
-    guests_check(&cluster->machine.guests);
+    merge_sources_check(&cluster->machine.sources);
     return result.rv;
 }
 
@@ -126,7 +126,7 @@ static void lose_disk(struct world *w, struct founder *node)
 
     if (w->cluster_count < CLUSTERS && node->cluster != w->founded &&
         (!is_voter || (now->voter_count + now->learner_count == 1 &&
-                       node->cluster->machine.guests.count == 0))) {
+                       node->cluster->machine.sources.count == 0))) {
         begin(w, node);
     }
 }
@@ -147,33 +147,33 @@ static void drop_lost(const struct world *w, struct cluster *cluster,
 }
 
 static void join(const struct world *w, struct founder *node,
-                 struct cluster *host, uint64_t id)
+                 struct cluster *target, uint64_t id)
 {
-    struct membership *now = &host->now;
+    struct membership *now = &target->now;
 
-    if (!has_majority(w, host, node->side)) {
+    if (!has_majority(w, target, node->side)) {
         return;
     }
     if (now->learner_count == MEMBERSHIP_LEARNERS_MAX) {
-        drop_lost(w, host, node->side);
+        drop_lost(w, target, node->side);
     }
     if (now->learner_count < MEMBERSHIP_LEARNERS_MAX) {
         now->learners[now->learner_count++] = id;
         node->id = id;
-        node->cluster = host;
+        node->cluster = target;
     }
 }
 
 /* --- Clusters ------------------------------------------------------------- */
 
 /* Gives votes to learners that are heard, once there are enough members. */
-static void grow(struct cluster *cluster, const struct founding *founding)
+static void grow(struct cluster *cluster, const struct bootstrap_rule *rule)
 {
     struct membership *now = &cluster->now;
 
-    for (uint32_t i = 0; founding_count(founding) >= founding->awaited &&
+    for (uint32_t i = 0; bootstrap_rule_count(rule) >= rule->awaited &&
                          i < now->learner_count && now->voter_count < VOTERS;) {
-        if (founding->is_heard(founding->arg, now->learners[i])) {
+        if (rule->is_heard(rule->arg, now->learners[i])) {
             now->voters[now->voter_count++] = now->learners[i];
             now->learners[i] = now->learners[--now->learner_count];
         } else {
@@ -186,15 +186,15 @@ static void found(struct world *w, struct cluster *cluster, uint32_t side)
 {
     const struct command command = {.type = COMMAND_FOUND};
     struct ear ear = {.world = w, .cluster = cluster, .side = side};
-    struct founding founding = {.now = &cluster->now,
-                                .awaited = w->awaited,
-                                .voters = VOTERS,
-                                .is_heard = is_heard,
-                                .arg = &ear};
+    struct bootstrap_rule rule = {.now = &cluster->now,
+                                  .awaited = w->awaited,
+                                  .voters = VOTERS,
+                                  .is_heard = is_heard,
+                                  .arg = &ear};
 
     if (cluster->machine.awaited_members > 0) {
-        grow(cluster, &founding);
-        if (founding_is_complete(&founding)) {
+        grow(cluster, &rule);
+        if (bootstrap_rule_is_met(&rule)) {
             (void)apply(cluster, &command);
         }
     }
@@ -206,67 +206,68 @@ static void found(struct world *w, struct cluster *cluster, uint32_t side)
     }
 }
 
-/* Returns whether a cluster has gone over into this one. */
-static bool is_ward(uint64_t number, const struct cluster *host)
+/* Returns whether a cluster has merged into this one. */
+static bool is_merged(uint64_t number, const struct cluster *target)
 {
-    const struct guest *guest = guests_find(&host->machine.guests, number);
+    const struct merge_source *source =
+        merge_sources_find(&target->machine.sources, number);
 
-    return guest != NULL && guest->answer == GUEST_ADMITTED;
+    return source != NULL && source->answer == SOURCE_ADMITTED;
 }
 
-static void put_wards(const struct guests *guests, struct buf *wards)
+static void put_merged(const struct merge_sources *sources, struct buf *merged)
 {
-    for (uint32_t i = 0; i < guests->count; i++) {
-        if (guests->items[i]->answer == GUEST_ADMITTED) {
-            buf_put_u64(wards, guests->items[i]->cluster);
-            buf_put_u64(wards, guests->items[i]->attempt);
+    for (uint32_t i = 0; i < sources->count; i++) {
+        if (sources->items[i]->answer == SOURCE_ADMITTED) {
+            buf_put_u64(merged, sources->items[i]->cluster);
+            buf_put_u64(merged, sources->items[i]->attempt);
         }
     }
 }
 
-static bool ask(struct cluster *guest, struct cluster *host)
+static bool ask(struct cluster *source, struct cluster *target)
 {
-    struct buf wards;
+    struct buf merged;
     struct command admit = {.type = COMMAND_ADMIT,
-                            .merge.cluster = guest->number,
-                            .merge.attempt = guest->machine.going.attempt,
-                            .merge.last_epoch = guest->index};
+                            .merge.cluster = source->number,
+                            .merge.attempt = source->machine.outgoing.attempt,
+                            .merge.last_epoch = source->index};
     int rv;
 
-    buf_init(&wards, GUESTS_WARDS_SIZE_MAX);
-    put_wards(&guest->machine.guests, &wards);
-    admit.merge.wards = buf_bytes(&wards);
-    rv = apply(host, &admit);
-    buf_close(&wards);
+    buf_init(&merged, MERGE_ENTRIES_SIZE_MAX);
+    put_merged(&source->machine.sources, &merged);
+    admit.merge.merged = buf_bytes(&merged);
+    rv = apply(target, &admit);
+    buf_close(&merged);
     return rv == 0;
 }
 
-/* One step of a cluster that goes over, as quorate_merge.erl takes them. */
-static void go(struct world *w, struct cluster *guest, struct cluster *host)
+/* One step of a cluster that merges, as quorate_merge.erl takes them. */
+static void go(struct world *w, struct cluster *source, struct cluster *target)
 {
-    const struct going *going = &guest->machine.going;
-    struct command command = {.merge.cluster = host->number,
-                              .merge.attempt = going->phase == GOING_NOT
-                                                   ? guest->index
-                                                   : going->attempt};
+    const struct outgoing_merge *outgoing = &source->machine.outgoing;
+    struct command command = {.merge.cluster = target->number,
+                              .merge.attempt = outgoing->phase == MERGE_NONE
+                                                   ? source->index
+                                                   : outgoing->attempt};
     const struct command receive = {.type = COMMAND_RECEIVE,
-                                    .merge.cluster = guest->number,
+                                    .merge.cluster = source->number,
                                     .merge.attempt = command.merge.attempt};
 
-    if (going->phase == GOING_NOT) {
+    if (outgoing->phase == MERGE_NONE) {
         command.type = COMMAND_SUSPEND;
-        if (apply(host, &receive) == 0) {
-            (void)apply(guest, &command);
+        if (apply(target, &receive) == 0) {
+            (void)apply(source, &command);
         }
-    } else if (going->phase == GOING_STOPS) {
+    } else if (outgoing->phase == MERGE_STOPPING) {
         command.type =
             rng_below(&w->rng, 4) == 0 ? COMMAND_REMAIN : COMMAND_DEPART;
-        command.merge.cluster = going->cluster;
-        (void)apply(guest, &command);
-    } else if (!ask(guest, host)) {
+        command.merge.cluster = outgoing->cluster;
+        (void)apply(source, &command);
+    } else if (!ask(source, target)) {
         command.type = COMMAND_REMAIN;
-        command.merge.cluster = going->cluster;
-        (void)apply(guest, &command);
+        command.merge.cluster = outgoing->cluster;
+        (void)apply(source, &command);
     }
 }
 
@@ -274,44 +275,47 @@ static void go(struct world *w, struct cluster *guest, struct cluster *host)
 static void give_up(struct world *w, struct founder *node)
 {
     struct cluster *cluster = node->cluster;
-    const struct going *going = &cluster->machine.going;
+    const struct outgoing_merge *outgoing = &cluster->machine.outgoing;
     const struct command command = {.type = COMMAND_REMAIN,
-                                    .merge.cluster = going->cluster,
-                                    .merge.attempt = going->attempt};
+                                    .merge.cluster = outgoing->cluster,
+                                    .merge.attempt = outgoing->attempt};
 
-    if (going->phase == GOING_STOPS) {
+    if (outgoing->phase == MERGE_STOPPING) {
         (void)apply(cluster, &command);
-    } else if (going->phase == GOING_WAITS) {
+    } else if (outgoing->phase == MERGE_WAITING) {
         lose_disk(w, node);
     }
 }
 
-/* The host has taken this cluster in, which works on all the same. */
-static void follow(struct cluster *guest, const struct cluster *host)
+/* The target has taken this cluster in, which works on all the same. */
+static void follow(struct cluster *source, const struct cluster *target)
 {
     struct command command = {.type = COMMAND_SUSPEND,
-                              .merge.cluster = host->number,
-                              .merge.attempt = guest->index};
+                              .merge.cluster = target->number,
+                              .merge.attempt = source->index};
 
-    if (apply(guest, &command) == 0) {
+    if (apply(source, &command) == 0) {
         command.type = COMMAND_DEPART;
-        (void)apply(guest, &command);
+        (void)apply(source, &command);
     }
 }
 
-/* Returns whether the first one goes over into the second one. */
-static bool goes_into(const struct cluster *guest, const struct cluster *host)
+/* Returns whether the first one merges into the second one. */
+static bool goes_into(const struct cluster *source,
+                      const struct cluster *target)
 {
-    const struct going *going = &guest->machine.going;
+    const struct outgoing_merge *outgoing = &source->machine.outgoing;
 
-    if (host->machine.going.phase != GOING_NOT) {
+    if (target->machine.outgoing.phase != MERGE_NONE) {
         return false;
     }
-    if (going->phase == GOING_WAITS) {
-        return going->cluster == host->number || is_ward(going->cluster, host);
+    if (outgoing->phase == MERGE_WAITING) {
+        return outgoing->cluster == target->number ||
+               is_merged(outgoing->cluster, target);
     }
-    return guest->machine.awaited_members > 0 &&
-           (host->machine.awaited_members == 0 || guest->number > host->number);
+    return source->machine.awaited_members > 0 &&
+           (target->machine.awaited_members == 0 ||
+            source->number > target->number);
 }
 
 /* Nodes of two clusters see each other. */
@@ -324,8 +328,8 @@ static void meet(struct world *w, struct founder *node, struct founder *other)
     if (node->side != other->side || ours == theirs) {
         return;
     }
-    if (is_ward(ours->number, theirs)) {
-        if (is_alive && ours->machine.going.phase == GOING_NOT) {
+    if (is_merged(ours->number, theirs)) {
+        if (is_alive && ours->machine.outgoing.phase == MERGE_NONE) {
             follow(ours, theirs);
         } else {
             join(w, node, theirs, ++w->last_id);

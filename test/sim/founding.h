@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * New clusters that wait for members (cluster/founding.h), meet, and go over
- * into one another, while nodes are cut off and lose their disks. */
+ * New clusters that wait for members (cluster/bootstrap_rule.h), meet, and
+ * merge into one another, while nodes are cut off and lose their disks. */
 #ifndef QUORATE_TEST_SIM_FOUNDING_H
 #define QUORATE_TEST_SIM_FOUNDING_H
 

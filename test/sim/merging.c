@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The guest has one worker and some sandboxes, each with a state that grows
+ * The source has one worker and some sandboxes, each with a state that grows
  * with every write; they are removed and created again. Its node carries out
- * the steps (merging_node.c). A call to the host that was not answered may
+ * the steps (merging_node.c). A call to the target that was not answered may
  * arrive at any later time, and so may all others again, but for the copies
  * that were answered.
  *
- * Demanded, from the host's yes on:
- *   - no worker has a lease of the guest, and no sandbox an owner there;
- *   - the host has every state that the guest has acknowledged, and no sandbox
- *     that the guest has removed;
- *   - each sandbox that the guest had starts under an epoch above all of it.
- * And in the end, when all goes well, the guest works on or is taken over. */
+ * Demanded, from the target's yes on:
+ *   - no worker has a lease of the source, and no sandbox an owner there;
+ *   - the target has every state that the source has acknowledged, and no
+ * sandbox that the source has removed;
+ *   - each sandbox that the source had starts under an epoch above all of it.
+ * And in the end, when all goes well, the source works on or is taken over. */
 #include "sim/merging.h"
 
 #include "base/ensure.h"
@@ -48,25 +48,26 @@ static struct command_result apply(struct command_machine *machine,
     rv = command_apply(machine, *index, command, &result);
     ensure(rv == 0);
     registry_check(&machine->registry);
-    guests_check(&machine->guests);
+    merge_sources_check(&machine->sources);
     return result;
 }
 
-int merging_in_guest(struct world *w, struct command command)
+int merging_in_source(struct world *w, struct command command)
 {
-    return apply(&w->guest, &w->guest_index, &command).rv;
+    return apply(&w->source, &w->source_index, &command).rv;
 }
 
 const struct sandbox *merging_sandbox(const struct world *w, int i)
 {
-    return registry_sandbox(&w->guest.registry, text(merging_ids[i]));
+    return registry_sandbox(&w->source.registry, text(merging_ids[i]));
 }
 
 static bool is_admitted(const struct world *w)
 {
-    const struct guest *guest = guests_find(&w->host.guests, GUEST);
+    const struct merge_source *source =
+        merge_sources_find(&w->target.sources, SOURCE);
 
-    return guest != NULL && guest->answer == GUEST_ADMITTED;
+    return source != NULL && source->answer == SOURCE_ADMITTED;
 }
 
 static struct worker *worker_of(const struct command_machine *machine)
@@ -81,7 +82,7 @@ static struct worker *worker_of(const struct command_machine *machine)
 /* The size of a copy stands for the version of the state. */
 static bool has_state(const struct world *w, int i)
 {
-    LIST_FOREACH (link, &w->host.registry.copies) {
+    LIST_FOREACH (link, &w->target.registry.copies) {
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
         if (bytes_is(copy->id, merging_ids[i]) &&
@@ -94,7 +95,7 @@ static bool has_state(const struct world *w, int i)
 
 static bool has_copy(const struct world *w, int i)
 {
-    LIST_FOREACH (link, &w->host.registry.copies) {
+    LIST_FOREACH (link, &w->target.registry.copies) {
         if (bytes_is(LIST_ENTRY(link, struct copy, link)->id, merging_ids[i])) {
             return true;
         }
@@ -116,12 +117,12 @@ static void check_yes(struct world *w)
 
 static void check(struct world *w)
 {
-    if (is_admitted(w) && worker_of(&w->guest) != NULL) {
+    if (is_admitted(w) && worker_of(&w->source) != NULL) {
         w->fault = "a worker has a lease of the guest after the yes";
     }
     for (int i = 0; is_admitted(w) && i < IDS; i++) {
         const struct sandbox *sandbox =
-            registry_sandbox(&w->guest.registry, text(merging_ids[i]));
+            registry_sandbox(&w->source.registry, text(merging_ids[i]));
 
         if (sandbox != NULL && sandbox->worker != NULL) {
             w->fault = "a sandbox has an owner in the guest after the yes";
@@ -129,7 +130,8 @@ static void check(struct world *w)
     }
 }
 
-/* --- The guest at work ---------------------------------------------------- */
+/* --- The source at work ----------------------------------------------------
+ */
 
 static struct command attach(struct world *w, uint8_t incarnation[16])
 {
@@ -146,7 +148,7 @@ static struct command attach(struct world *w, uint8_t incarnation[16])
 static void grant(struct world *w, int i)
 {
     const struct sandbox *sandbox =
-        registry_sandbox(&w->guest.registry, text(merging_ids[i]));
+        registry_sandbox(&w->source.registry, text(merging_ids[i]));
 
     if (sandbox != NULL && sandbox->epoch > w->epochs[i]) {
         w->epochs[i] = sandbox->epoch;
@@ -183,42 +185,42 @@ static void work_on(struct world *w, struct command_machine *machine,
     (void)apply(machine, index, &command);
 }
 
-static void guest_works(struct world *w, int i)
+static void source_works(struct world *w, int i)
 {
     const struct sandbox *sandbox;
 
-    work_on(w, &w->guest, &w->guest_index, i);
+    work_on(w, &w->source, &w->source_index, i);
     grant(w, i);
-    sandbox = registry_sandbox(&w->guest.registry, text(merging_ids[i]));
+    sandbox = registry_sandbox(&w->source.registry, text(merging_ids[i]));
     if (sandbox != NULL && sandbox->worker != NULL) {
         w->versions[i] = ++w->writes; /* a write, which is acknowledged */
     }
 }
 
 /* The sandbox ends, or its worker loses the lease. */
-static void guest_ends(struct world *w, int i)
+static void source_ends(struct world *w, int i)
 {
     const struct sandbox *sandbox =
-        registry_sandbox(&w->guest.registry, text(merging_ids[i]));
-    const struct worker *worker = worker_of(&w->guest);
+        registry_sandbox(&w->source.registry, text(merging_ids[i]));
+    const struct worker *worker = worker_of(&w->source);
 
     if (sandbox != NULL && sandbox->worker != NULL && !merging_chance(w, 4)) {
-        (void)merging_in_guest(
+        (void)merging_in_source(
             w, (struct command){.type = COMMAND_RETURN,
                                 .id = sandbox->id,
                                 .epoch = sandbox->epoch,
                                 .report.reason =
                                     bytes_of(normal, sizeof(normal))});
     } else if (worker != NULL) {
-        (void)merging_in_guest(w, (struct command){.type = COMMAND_RELEASE,
-                                                   .worker = worker->name,
-                                                   .lease = worker->lease});
+        (void)merging_in_source(w, (struct command){.type = COMMAND_RELEASE,
+                                                    .worker = worker->name,
+                                                    .lease = worker->lease});
     }
 }
 
 /* Somebody stops the sandbox, or it ends by itself, which it may also do after
  * the cluster has stopped. */
-static void guest_removes(struct world *w, int i)
+static void source_removes(struct world *w, int i)
 {
     const struct sandbox *sandbox = merging_sandbox(w, i);
     struct command command = {.type = COMMAND_STOP, .id = text(merging_ids[i])};
@@ -228,20 +230,21 @@ static void guest_removes(struct world *w, int i)
         command.epoch = sandbox->epoch;
         command.report.reason = bytes_of(normal, sizeof(normal));
     }
-    (void)merging_in_guest(w, command);
+    (void)merging_in_source(w, command);
     if (merging_sandbox(w, i) == NULL) {
         w->versions[i] = 0;
         w->epochs[i] = 0;
     }
 }
 
-/* --- The host ------------------------------------------------------------- */
+/* --- The target -------------------------------------------------------------
+ */
 
 static struct command_result arrive(struct world *w,
                                     const struct command *command)
 {
     bool was_admitted = is_admitted(w);
-    struct command_result result = apply(&w->host, &w->host_index, command);
+    struct command_result result = apply(&w->target, &w->host_index, command);
 
     if (!was_admitted && is_admitted(w)) {
         check_yes(w);
@@ -280,15 +283,16 @@ static void arrive_late(struct world *w)
     }
 }
 
-/* The host waits no longer for its present guest. */
+/* The target waits no longer for its present source. */
 static void host_gives_up(struct world *w)
 {
-    const struct guest *guest = guests_find(&w->host.guests, GUEST);
+    const struct merge_source *source =
+        merge_sources_find(&w->target.sources, SOURCE);
 
-    if (guest != NULL && guest->answer == GUEST_OPEN) {
+    if (source != NULL && source->answer == SOURCE_OPEN) {
         (void)arrive(w, &(struct command){.type = COMMAND_DISMISS,
-                                          .merge.cluster = GUEST,
-                                          .merge.attempt = guest->attempt});
+                                          .merge.cluster = SOURCE,
+                                          .merge.attempt = source->attempt});
     }
 }
 
@@ -297,10 +301,10 @@ static void host_works(struct world *w, int i)
     const struct sandbox *sandbox;
     uint64_t before;
 
-    sandbox = registry_sandbox(&w->host.registry, text(merging_ids[i]));
+    sandbox = registry_sandbox(&w->target.registry, text(merging_ids[i]));
     before = sandbox == NULL ? 0 : sandbox->epoch;
-    work_on(w, &w->host, &w->host_index, i);
-    sandbox = registry_sandbox(&w->host.registry, text(merging_ids[i]));
+    work_on(w, &w->target, &w->host_index, i);
+    sandbox = registry_sandbox(&w->target.registry, text(merging_ids[i]));
     if (is_admitted(w) && sandbox != NULL && sandbox->epoch != before &&
         sandbox->epoch <= w->epochs[i]) {
         w->fault = "a sandbox starts under an epoch that its former owner had";
@@ -316,13 +320,13 @@ static void step(struct world *w)
     switch (rng_below(&w->rng, 8)) {
     case 0:
     case 1:
-        guest_works(w, i);
+        source_works(w, i);
         break;
     case 2:
         if (merging_chance(w, 5)) {
-            guest_removes(w, i);
+            source_removes(w, i);
         } else {
-            guest_ends(w, i);
+            source_ends(w, i);
         }
         break;
     case 3:
@@ -357,12 +361,12 @@ const char *merging_run(uint64_t seed)
     static struct world world;
     struct world *w = &world;
 
-    *w = (struct world){.guest_index = 1000 + seed % 7 * 1000};
+    *w = (struct world){.source_index = 1000 + seed % 7 * 1000};
     rng_init(&w->rng, seed);
-    command_machine_init(&w->guest, 1, NULL, NULL);
-    command_machine_init(&w->host, 2, NULL, NULL);
-    (void)apply(&w->guest, &w->guest_index, &raise);
-    (void)apply(&w->host, &w->host_index, &raise);
+    command_machine_init(&w->source, 1, NULL, NULL);
+    command_machine_init(&w->target, 2, NULL, NULL);
+    (void)apply(&w->source, &w->source_index, &raise);
+    (void)apply(&w->target, &w->host_index, &raise);
     for (int i = 0; w->fault == NULL && i < STEPS + CALM_STEPS; i++) {
         w->is_calm = i >= STEPS;
         step(w);
@@ -370,7 +374,7 @@ const char *merging_run(uint64_t seed)
     if (w->fault == NULL && !is_admitted(w)) {
         w->fault = "all goes well, and the guest is never taken over";
     }
-    command_machine_close(&w->guest);
-    command_machine_close(&w->host);
+    command_machine_close(&w->source);
+    command_machine_close(&w->target);
     return w->fault;
 }

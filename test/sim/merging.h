@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A cluster goes over into another one, under the rules of
- * command/command_guests.c: two command machines, whose commands come in any
+ * A cluster merges into another one, under the rules of
+ * command/command_merges.c: two command machines, whose commands come in any
  * order that a network, crashes and impatience allow. */
 #ifndef QUORATE_TEST_SIM_MERGING_H
 #define QUORATE_TEST_SIM_MERGING_H

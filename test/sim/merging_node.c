@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The node of the guest carries out the steps of quorate_merge.erl. It may
+ * The node of the source carries out the steps of quorate_merge.erl. It may
  * forget everything at any time. Now and then it is wrong in a way that the
  * logs have to notice: it asks too early, or overlooks a removed sandbox. */
 #include "base/err.h"
@@ -17,17 +17,17 @@ enum merging_mutation merging_mutation;
 
 static struct command of(const struct world *w, enum command_type type)
 {
-    bool is_for_guest = type == COMMAND_SUSPEND || type == COMMAND_DEPART ||
-                        type == COMMAND_REMAIN;
+    bool is_for_source = type == COMMAND_SUSPEND || type == COMMAND_DEPART ||
+                         type == COMMAND_REMAIN;
 
     return (struct command){.type = type,
-                            .merge.cluster = is_for_guest ? HOST : GUEST,
+                            .merge.cluster = is_for_source ? TARGET : SOURCE,
                             .merge.attempt = w->node.attempt};
 }
 
 static void remain(struct world *w)
 {
-    (void)merging_in_guest(w, of(w, COMMAND_REMAIN));
+    (void)merging_in_source(w, of(w, COMMAND_REMAIN));
     w->node.attempt = 0;
 }
 
@@ -98,8 +98,8 @@ static void ask(struct world *w)
 {
     struct command admit = of(w, COMMAND_ADMIT);
 
-    admit.merge.last_epoch = command_epoch(&w->guest, w->guest_index);
-    admit.merge.count = (uint32_t)w->guest.registry.sandboxes.count;
+    admit.merge.last_epoch = command_epoch(&w->source, w->source_index);
+    admit.merge.count = (uint32_t)w->source.registry.sandboxes.count;
     (void)merging_send(w, admit);
     if (w->node.has_answer && w->node.answer != 0) {
         remain(w);
@@ -109,14 +109,14 @@ static void ask(struct world *w)
 /* After a crash it has only what the member tells. */
 void merging_node_forget(struct world *w)
 {
-    w->node = (struct merging_node){.attempt = w->guest.going.attempt};
-    if (w->guest.going.phase == GOING_STOPS) {
+    w->node = (struct merging_node){.attempt = w->source.outgoing.attempt};
+    if (w->source.outgoing.phase == MERGE_STOPPING) {
         remain(w);
     }
 }
 
-/* A refusal ends the attempt: the host may have waited in vain for it, after an
- * answer that was lost. */
+/* A refusal ends the attempt: the target may have waited in vain for it, after
+ * an answer that was lost. */
 static void announce(struct world *w)
 {
     int rv = merging_send(w, of(w, COMMAND_RECEIVE));
@@ -139,7 +139,7 @@ static void step_stopped(struct world *w)
         remain(w);
     } else if ((!w->node.has_brought && is_wrong(w, 16)) || bring_rest(w)) {
         /* The worker may still have its lease. */
-        (void)merging_in_guest(w, of(w, COMMAND_DEPART));
+        (void)merging_in_source(w, of(w, COMMAND_DEPART));
     } else if (merging_chance(w, 20)) {
         (void)merging_send(w, of(w, COMMAND_DISMISS));
         remain(w);
@@ -150,19 +150,19 @@ void merging_node_step(struct world *w)
 {
     struct merging_node *node = &w->node;
 
-    if (w->guest.going.phase == GOING_WAITS) {
+    if (w->source.outgoing.phase == MERGE_WAITING) {
         ask(w);
     } else if (node->attempt == 0) {
         *node = (struct merging_node){
-            .attempt = w->guest_index + 1,
+            .attempt = w->source_index + 1,
             .removals = node->removals,
             .ahead = node->removals < AHEAD_MAX && !is_wrong(w, 4) ? 0 : IDS};
     } else if (!node->is_received) {
         announce(w);
     } else if (node->ahead < IDS) {
         bring_ahead(w);
-    } else if (w->guest.going.phase == GOING_NOT) {
-        (void)merging_in_guest(w, of(w, COMMAND_SUSPEND));
+    } else if (w->source.outgoing.phase == MERGE_NONE) {
+        (void)merging_in_source(w, of(w, COMMAND_SUSPEND));
     } else {
         step_stopped(w);
     }

@@ -195,18 +195,18 @@ static void add_sandbox(struct node *node, const struct command_event *event,
     journal_add(node->audit->journal, record);
 }
 
-/* Records that this cluster goes over into another one, or doesn't. */
-static void add_going(struct node *node, const struct command_event *event)
+/* Records that this cluster merges into another one, or doesn't. */
+static void add_merge(struct node *node, const struct command_event *event)
 {
     static const enum journal_type types[] = {
-        [GOING_NOT] = JOURNAL_REMAINED,
-        [GOING_STOPS] = JOURNAL_SUSPENDED,
-        [GOING_WAITS] = JOURNAL_DEPARTED,
+        [MERGE_NONE] = JOURNAL_REMAINED,
+        [MERGE_STOPPING] = JOURNAL_SUSPENDED,
+        [MERGE_WAITING] = JOURNAL_DEPARTED,
     };
-    const struct journal_record record = {.type =
-                                              types[node->machine.going.phase],
-                                          .index = event->index,
-                                          .other = event->cluster};
+    const struct journal_record record = {
+        .type = types[node->machine.outgoing.phase],
+        .index = event->index,
+        .other = event->cluster};
 
     journal_add(node->audit->journal, &record);
 }
@@ -245,13 +245,13 @@ static void audit_event(struct node *node, const struct command_event *event)
     case EVENT_REMOVED:
         record.type = JOURNAL_REMOVED;
         break;
-    case EVENT_GUEST_ADMITTED:
+    case EVENT_SOURCE_ADMITTED:
         record.type = JOURNAL_ADMITTED;
         record.other = event->cluster;
         journal_add(node->audit->journal, &record);
         return;
-    case EVENT_GOING_CHANGED:
-        add_going(node, event);
+    case EVENT_MERGE_PHASE:
+        add_merge(node, event);
         return;
     case EVENT_LEASE_RENEWED:
     case EVENT_NAME_REGISTERED:
@@ -265,7 +265,7 @@ static void audit_event(struct node *node, const struct command_event *event)
     case EVENT_COPY_KEPT:
     case EVENT_COPY_DROPPED:
     case EVENT_VERSION_RAISED:
-    case EVENT_GUEST_REFUSED:
+    case EVENT_SOURCE_REFUSED:
     case EVENT_MOVING:
     case EVENT_MOVED:
         return;

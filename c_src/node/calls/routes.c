@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Chooses where a call is answered: by this member, the leader, or the next
- * leader. While this cluster goes over into another one (registry/guests.h),
+ * leader. While this cluster merges into another one (registry/merges.h),
  * calls wait for the end of that. */
 #include "base/ensure.h"
 #include "base/err.h"
@@ -156,7 +156,7 @@ static void start_as_leader(struct node *node, struct request *request)
     } else if (node_awaits_members(node) && !is_about_members(request)) {
         request_fail(node, request, ERR_NO_QUORUM);
     } else if (consensus_has_quorum(node) &&
-               node->machine.going.phase == GOING_NOT) {
+               node->machine.outgoing.phase == MERGE_NONE) {
         handler_of(node, &request->api)->lead(node, request);
     } else {
         park(node, request);
@@ -167,7 +167,7 @@ static void start_as_leader(struct node *node, struct request *request)
  * it which index to apply first. */
 static void start_read(struct node *node, struct request *request)
 {
-    if (node->machine.going.phase != GOING_WAITS &&
+    if (node->machine.outgoing.phase != MERGE_WAITING &&
         (consensus_is_leader(node) || leader_link(node) != NULL)) {
         request_read(node, request);
     } else {

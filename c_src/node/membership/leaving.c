@@ -82,7 +82,7 @@ void membership_announce_stop(struct node *node, bool is_graceful)
     enum settings_on_stop how = node->settings->on_stop;
     uint8_t flags = node->self->flags | MEMBER_STOPPING;
 
-    if (voters_are_chosen(node) && node->machine.going.phase == GOING_NOT) {
+    if (voters_are_chosen(node) && node->machine.outgoing.phase == MERGE_NONE) {
         if (how == SETTINGS_STOP_LEAVE) {
             flags |= MEMBER_LEAVING;
         } else if (how == SETTINGS_STOP_AUTO && is_graceful) {

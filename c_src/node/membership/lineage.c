@@ -41,9 +41,10 @@ void lineage_open(struct node *node)
 
 bool lineage_has_merged(const struct node *node, uint64_t cluster)
 {
-    const struct guest *source = guests_find(&node->machine.guests, cluster);
+    const struct merge_source *source =
+        merge_sources_find(&node->machine.sources, cluster);
 
-    return source != NULL && source->answer == GUEST_ADMITTED;
+    return source != NULL && source->answer == SOURCE_ADMITTED;
 }
 
 bool membership_continues(const struct node *node, uint64_t cluster)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A new cluster that waits for `cluster_size` members: the leader completes the
- * bootstrap once they are there (cluster/founding.h), and until then logs who
- * is. If the voters are gone nobody can complete it, and the other members log
- * that. */
+ * bootstrap once they are there (cluster/bootstrap_rule.h), and until then logs
+ * who is. If the voters are gone nobody can complete it, and the other members
+ * log that. */
+#include "cluster/bootstrap_rule.h"
 #include "cluster/descriptor.h"
-#include "cluster/founding.h"
 #include "etf/writer.h"
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
@@ -192,26 +192,26 @@ static void propose_bootstrap(struct node *node)
         .type = COMMAND_AWAIT,
         .cluster.awaited = (uint32_t)size_min(node->settings->cluster_size,
                                               MEMBERSHIP_VOTERS_MAX)};
-    const struct founding founding = {.now = consensus_membership(node),
-                                      .awaited = membership_awaited(node),
-                                      .voters = node->settings->voters,
-                                      .is_heard = is_heard,
-                                      .arg = node};
+    const struct bootstrap_rule rule = {.now = consensus_membership(node),
+                                        .awaited = membership_awaited(node),
+                                        .voters = node->settings->voters,
+                                        .is_heard = is_heard,
+                                        .arg = node};
     const struct command found = {.type = COMMAND_FOUND};
     const struct command *command = NULL;
 
     if (!node_awaits_members(node) || !consensus_is_leader(node) ||
         !consensus_is_caught_up(node) ||
         node->machine.version < COMMAND_VERSION_3 ||
-        node->machine.going.phase != GOING_NOT) {
+        node->machine.outgoing.phase != MERGE_NONE) {
         return;
     }
     if (node->machine.awaited_members == 0) {
         command = &await;
-    } else if (founding_is_complete(&founding)) {
+    } else if (bootstrap_rule_is_met(&rule)) {
         command = &found;
     } else if (is_time_to_tell(node)) {
-        tell_awaited(node, founding_count(&founding) +
+        tell_awaited(node, bootstrap_rule_count(&rule) +
                                membership_count_waiting(node));
     }
     if (command != NULL && node->now_ms >= node->merging->propose_ms) {

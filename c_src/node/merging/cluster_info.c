@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The cluster info that nodes exchange, to decide which cluster is the target
  * of a merge; and the clusters that stay separate. */
-#include "api/guest.h"
+#include "api/merge.h"
 #include "api/results.h"
 #include "cluster/descriptor.h"
 #include "etf/writer.h"
@@ -15,11 +15,11 @@ enum { INFO_KEYS = 24 };
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
 
-static const char *phase_name(enum going_phase phase)
+static const char *phase_name(enum merge_phase phase)
 {
-    static const char *const names[] = {[GOING_NOT] = "works",
-                                        [GOING_STOPS] = "stops",
-                                        [GOING_WAITS] = "waits"};
+    static const char *const names[] = {[MERGE_NONE] = "works",
+                                        [MERGE_STOPPING] = "stops",
+                                        [MERGE_WAITING] = "waits"};
 
     return names[phase];
 }
@@ -29,22 +29,22 @@ static void put_cluster_or_none(struct buf *result, uint64_t cluster)
     if (cluster == 0) {
         etf_put_atom(result, "none");
     } else {
-        guest_put_cluster(result, cluster);
+        merge_put_cluster(result, cluster);
     }
 }
 
 /* Appends [{Cluster, Attempt}] of the clusters merged earlier, or of those
  * that have only tried. */
-static void put_sources(const struct guests *guests, bool are_admitted,
+static void put_sources(const struct merge_sources *sources, bool are_admitted,
                         struct buf *result)
 {
-    for (uint32_t i = 0; i < guests->count; i++) {
-        const struct guest *source = guests->items[i];
+    for (uint32_t i = 0; i < sources->count; i++) {
+        const struct merge_source *source = sources->items[i];
 
-        if ((source->answer == GUEST_ADMITTED) == are_admitted) {
+        if ((source->answer == SOURCE_ADMITTED) == are_admitted) {
             etf_put_list(result, 1);
             etf_put_tuple(result, 2);
-            guest_put_cluster(result, source->cluster);
+            merge_put_cluster(result, source->cluster);
             etf_put_u64(result, source->attempt);
         }
     }
@@ -100,7 +100,7 @@ static void look(struct node *node, const struct api_request *api,
                  struct buf *result)
 {
     const struct descriptor *descriptor = membership_descriptor(node);
-    const struct going *going = &node->machine.going;
+    const struct outgoing_merge *outgoing = &node->machine.outgoing;
     const struct membership *now = consensus_membership(node);
 
     (void)api;
@@ -110,15 +110,15 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_atom(result, "version");
     etf_put_u64(result, node->machine.version);
     etf_put_atom(result, "phase");
-    etf_put_atom(result, phase_name(going->phase));
+    etf_put_atom(result, phase_name(outgoing->phase));
     etf_put_atom(result, "host");
-    put_cluster_or_none(result, going->cluster);
+    put_cluster_or_none(result, outgoing->cluster);
     etf_put_atom(result, "host_members");
     target_file_put(node, result);
     etf_put_atom(result, "agreed");
-    put_cluster_or_none(result, going->agreed);
+    put_cluster_or_none(result, outgoing->agreed);
     etf_put_atom(result, "attempt");
-    etf_put_u64(result, going->attempt);
+    etf_put_u64(result, outgoing->attempt);
     etf_put_atom(result, "voters");
     etf_put_u64(result, now->voter_count);
     etf_put_atom(result, "has_grown");
@@ -155,9 +155,9 @@ static void look(struct node *node, const struct api_request *api,
     etf_put_u64(result,
                 command_epoch(&node->machine, node->machine.applied_index));
     etf_put_atom(result, "wards");
-    put_sources(&node->machine.guests, true, result);
+    put_sources(&node->machine.sources, true, result);
     etf_put_atom(result, "attempts");
-    put_sources(&node->machine.guests, false, result);
+    put_sources(&node->machine.sources, false, result);
     etf_put_atom(result, "identity");
     put_identity(node, result);
 }
@@ -182,7 +182,7 @@ static void put_apart(struct node *node, struct buf *result)
 
     for (uint64_t i = 0; i < count; i++) {
         etf_put_list(result, 1);
-        guest_put_cluster(result, node->merging->apart[i]);
+        merge_put_cluster(result, node->merging->apart[i]);
     }
     etf_put_nil(result);
 }
@@ -230,12 +230,12 @@ static void apart(struct node *node, const struct api_request *api,
     uint64_t cluster;
     uint64_t attempt;
 
-    buf_init(&packed, GUESTS_WARDS_SIZE_MAX);
-    guest_pack_wards(api->wards, &packed);
+    buf_init(&packed, MERGE_ENTRIES_SIZE_MAX);
+    merge_pack_merged(api->merged, &packed);
     cursor = cursor_of(buf_bytes(&packed));
     merging->apart_ms = node->now_ms;
     merging->apart_count = 0;
-    while (merging->apart_count < GUESTS_OPEN_MAX &&
+    while (merging->apart_count < MERGE_OPEN_MAX &&
            cursor_u64(&cursor, &cluster) == 0 &&
            cursor_u64(&cursor, &attempt) == 0) {
         /* The node may know several members of one cluster. */
@@ -263,7 +263,7 @@ static void plan(struct node *node, const struct api_request *api,
     etf_put_atom(result, "names");
     etf_put_u64(result, node->machine.registry.names.count);
     etf_put_atom(result, "goes_into");
-    put_cluster_or_none(result, node->machine.going.agreed);
+    put_cluster_or_none(result, node->machine.outgoing.agreed);
     etf_put_atom(result, "apart");
     put_apart(node, result);
 }

@@ -2,7 +2,7 @@
  * Exports the source cluster's sandboxes and conflict copies during a merge. A
  * sandbox is exported twice: by `peek` while it runs, and by `take` or
  * `take_changed` once it has no owner. */
-#include "api/guest.h"
+#include "api/merge.h"
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -24,7 +24,7 @@ static void put_sandbox(struct buf *result, const struct sandbox *sandbox,
                         uint32_t further)
 {
     results_put_ok_tuple(result, 3 + further);
-    guest_put_record(result, sandbox);
+    merge_put_record(result, sandbox);
     etf_put_u64(result, sandbox->epoch);
 }
 
@@ -158,7 +158,7 @@ static void take(struct node *node, struct request *request)
     struct state_request seal = {0};
     const struct copy *copy;
 
-    if (node->machine.going.phase == GOING_NOT || sandbox == NULL ||
+    if (node->machine.outgoing.phase == MERGE_NONE || sandbox == NULL ||
         sandbox->worker != NULL) {
         request_fail(node, request, sandbox == NULL ? ERR_NOT_FOUND : ERR_BUSY);
         return;
@@ -251,7 +251,7 @@ static void take_copy(struct node *node, struct request *request)
         request_fail(node, request, ERR_NOT_FOUND);
         return;
     }
-    if (node->machine.going.phase == GOING_NOT) {
+    if (node->machine.outgoing.phase == MERGE_NONE) {
         request_fail(node, request, ERR_BUSY);
         return;
     }

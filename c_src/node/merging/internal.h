@@ -16,7 +16,7 @@ struct awaited {
 };
 
 struct merging {
-    struct awaited awaited[GUESTS_OPEN_MAX];
+    struct awaited awaited[MERGE_OPEN_MAX];
     bool is_growing; /* GROW is proposed */
     bool has_begun;  /* BEGIN is proposed */
     uint64_t
@@ -25,7 +25,7 @@ struct merging {
     uint64_t told_ms;    /* last line about missing members */
     uint64_t stuck_ms;   /* since when a new cluster lacks its voters; 0: no */
     /* Clusters that stay apart, as the node has told ... */
-    uint64_t apart[GUESTS_OPEN_MAX];
+    uint64_t apart[MERGE_OPEN_MAX];
     size_t apart_count;
     uint64_t apart_ms;  /* ... then */
     bool is_restarting; /* the process ends, to start as a new member */

@@ -7,7 +7,7 @@ enum { BEGIN_MS = 1000 };
 
 bool merging_has_grown(const struct node *node)
 {
-    return node->machine.going.has_grown ||
+    return node->machine.outgoing.has_grown ||
            (consensus_membership(node)->voter_count > 1 &&
             !node_awaits_members(node));
 }
@@ -18,7 +18,7 @@ static void grow(struct node *node)
     const struct command command = {.type = COMMAND_GROW};
 
     if (consensus_is_leader(node) && !node->merging->is_growing &&
-        !node->machine.going.has_grown && merging_has_grown(node) &&
+        !node->machine.outgoing.has_grown && merging_has_grown(node) &&
         node->machine.version >= COMMAND_VERSION_3) {
         node->merging->is_growing =
             consensus_propose(node, &command, NULL, NULL) == 0;
@@ -75,17 +75,17 @@ static void on_event(struct node *node, const struct command_event *event)
 {
     unsigned long long cluster = (unsigned long long)event->cluster;
 
-    if (event->type == EVENT_GUEST_ADMITTED) {
+    if (event->type == EVENT_SOURCE_ADMITTED) {
         log_line(LOG_INFO, "cluster_taken_over", "cluster=%016llx", cluster);
-    } else if (event->type == EVENT_GUEST_REFUSED) {
+    } else if (event->type == EVENT_SOURCE_REFUSED) {
         log_line(LOG_INFO, "cluster_not_taken_over", "cluster=%016llx",
                  cluster);
-    } else if (event->type == EVENT_GOING_CHANGED) {
+    } else if (event->type == EVENT_MERGE_PHASE) {
         log_line(LOG_INFO, "cluster_goes_over", "into=%016llx phase=%s",
                  cluster,
-                 node->machine.going.phase == GOING_NOT     ? "remains"
-                 : node->machine.going.phase == GOING_STOPS ? "stops"
-                                                            : "waits");
+                 node->machine.outgoing.phase == MERGE_NONE       ? "remains"
+                 : node->machine.outgoing.phase == MERGE_STOPPING ? "stops"
+                                                                  : "waits");
     }
 }
 

@@ -27,10 +27,10 @@ static void propose(struct node *node, struct request *request,
 {
     const struct api_request *api = &request->api;
     const struct command command = {.type = type,
-                                    .merge.cluster = api->guest.host,
-                                    .merge.attempt = api->guest.attempt};
+                                    .merge.cluster = api->merge.target,
+                                    .merge.attempt = api->merge.attempt};
 
-    if (api->guest.cluster != membership_descriptor(node)->cluster) {
+    if (api->merge.cluster != membership_descriptor(node)->cluster) {
         request_fail(node, request, ERR_NOT_FOUND);
     } else {
         request_propose(node, request, &command, applied);
@@ -40,7 +40,7 @@ static void propose(struct node *node, struct request *request,
 static void suspend(struct node *node, struct request *request)
 {
     if ((!merging_has_grown(node) ||
-         node->machine.going.agreed == request->api.guest.host) &&
+         node->machine.outgoing.agreed == request->api.merge.target) &&
         !membership_is_joint(consensus_membership(node))) {
         propose(node, request, COMMAND_SUSPEND);
     } else {
@@ -51,10 +51,10 @@ static void suspend(struct node *node, struct request *request)
 static void agree(struct node *node, struct request *request)
 {
     const struct command command = {.type = COMMAND_AGREE,
-                                    .merge.cluster = request->api.guest.host,
+                                    .merge.cluster = request->api.merge.target,
                                     .merge.attempt = 1};
 
-    if (request->api.guest.host == membership_descriptor(node)->cluster) {
+    if (request->api.merge.target == membership_descriptor(node)->cluster) {
         request_fail(node, request, ERR_EXISTS);
     } else {
         request_propose(node, request, &command, applied);
@@ -88,9 +88,9 @@ static bool is_empty_and_waiting(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
 
-    return node->machine.going.phase == GOING_WAITS &&
+    return node->machine.outgoing.phase == MERGE_WAITING &&
            node->machine.registry.sandboxes.count == 0 &&
-           node->machine.guests.count == 0 &&
+           node->machine.sources.count == 0 &&
            now->voter_count + now->learner_count == 1;
 }
 
@@ -105,10 +105,10 @@ static void restart_as_new_member(struct node *node)
  * be gone permanently; but an empty source may restart as on an empty disk. */
 static void give_up(struct node *node)
 {
-    const struct going *going = &node->machine.going;
+    const struct outgoing_merge *outgoing = &node->machine.outgoing;
     const struct command command = {.type = COMMAND_STAY,
-                                    .merge.cluster = going->cluster,
-                                    .merge.attempt = going->attempt};
+                                    .merge.cluster = outgoing->cluster,
+                                    .merge.attempt = outgoing->attempt};
     int rv = is_empty_and_waiting(node)
                  ? rejoin_begin_anew(node)
                  : consensus_propose(node, &command, NULL, NULL);
@@ -133,7 +133,7 @@ void source_tick(struct node *node)
         /* A tick later, so that the caller got its answer. */
         node->is_stopping = true;
         loop_stop(node->loop);
-    } else if (node->machine.going.phase != GOING_STOPS &&
+    } else if (node->machine.outgoing.phase != MERGE_STOPPING &&
                !is_empty_and_waiting(node)) {
         merging->suspended_ms = 0;
     } else if (merging->suspended_ms == 0) {
@@ -146,12 +146,12 @@ void source_tick(struct node *node)
 /* --- The end -------------------------------------------------------------- */
 
 /* Returns whether the cluster needs this member's data no more: the target has
- *, or this member never had a vote. A voter that was down meanwhile hears
- * it from the target only, when its own cluster is gone. */
+ * it, or this member never had a vote. A voter that was down during the merge
+ * learns of it from the target only, when its own cluster is gone. */
 static bool may_join(const struct node *node)
 {
     return !rejoin_is_early(node) &&
-           (node->machine.going.phase == GOING_WAITS ||
+           (node->machine.outgoing.phase == MERGE_WAITING ||
             !consensus_has_quorum(node) ||
             (membership_roles(consensus_membership(node), node->self->id) &
              ROLES_VOTING) == 0);

@@ -2,7 +2,7 @@
  * The target cluster of a merge. It stores the states of the source's sandboxes
  * with its replicas, under separate keys, until its log has answered the
  * source. */
-#include "api/guest.h"
+#include "api/merge.h"
 #include "api/results.h"
 #include "base/err.h"
 #include "cluster/descriptor.h"
@@ -40,15 +40,15 @@ static void applied(struct node *node, struct request *request,
 /* Returns whether this is the cluster that is asked. */
 static bool is_asked(const struct node *node, const struct request *request)
 {
-    return request->api.guest.host == membership_descriptor(node)->cluster;
+    return request->api.merge.target == membership_descriptor(node)->cluster;
 }
 
 static struct command command_of(const struct request *request,
                                  enum command_type type)
 {
     return (struct command){.type = type,
-                            .merge.cluster = request->api.guest.cluster,
-                            .merge.attempt = request->api.guest.attempt};
+                            .merge.cluster = request->api.merge.cluster,
+                            .merge.attempt = request->api.merge.attempt};
 }
 
 static void receive_source(struct node *node, struct request *request)
@@ -78,10 +78,10 @@ static void dismiss(struct node *node, struct request *request)
 static void received(struct node *node, struct request *request,
                      const struct command_result *result)
 {
-    const struct guest *source =
-        guests_find(&node->machine.guests, request->api.guest.cluster);
-    const struct guest_sandbox *sandbox =
-        source == NULL ? NULL : guest_sandbox(source, request->api.id);
+    const struct merge_source *source =
+        merge_sources_find(&node->machine.sources, request->api.merge.cluster);
+    const struct merge_sandbox *sandbox =
+        source == NULL ? NULL : merge_source_sandbox(source, request->api.id);
     struct state_request write = {.type = STATE_WRITE,
                                   .seq = STATE_SEQ,
                                   .value = request->api.state,
@@ -125,7 +125,7 @@ static void put_about(struct buf *about, const struct api_request *api)
 {
     etf_put_map(about, api->worker.size > 0 ? 2 : 1);
     etf_put_atom(about, "guest");
-    guest_put_cluster(about, api->guest.cluster);
+    merge_put_cluster(about, api->merge.cluster);
     if (api->worker.size > 0) {
         etf_put_atom(about, "worker");
         etf_put_atom_bytes(about, api->worker);
@@ -172,16 +172,17 @@ static void bring(struct node *node, struct request *request)
  * merged. */
 static int answer_for(const struct node *node, const struct request *request)
 {
-    const struct guests *guests = &node->machine.guests;
-    const struct guest *target = guests_find(guests, request->api.guest.host);
-    const struct guest *source =
-        guests_find(guests, request->api.guest.cluster);
+    const struct merge_sources *sources = &node->machine.sources;
+    const struct merge_source *target =
+        merge_sources_find(sources, request->api.merge.target);
+    const struct merge_source *source =
+        merge_sources_find(sources, request->api.merge.cluster);
 
-    if (target == NULL || target->answer != GUEST_ADMITTED) {
+    if (target == NULL || target->answer != SOURCE_ADMITTED) {
         return ERR_NOT_FOUND;
     }
-    return source != NULL && source->answer == GUEST_ADMITTED &&
-                   source->attempt == request->api.guest.attempt
+    return source != NULL && source->answer == SOURCE_ADMITTED &&
+                   source->attempt == request->api.merge.attempt
                ? 0
                : ERR_CLOSED;
 }
@@ -203,29 +204,30 @@ static void admitted(struct node *node, struct request *request,
 static void admit(struct node *node, struct request *request)
 {
     struct command command = command_of(request, COMMAND_ADMIT);
-    struct buf wards;
+    struct buf merged;
 
     if (!is_asked(node, request)) {
         request_read(node, request);
         return;
     }
-    buf_init(&wards, GUESTS_WARDS_SIZE_MAX);
-    guest_pack_wards(request->api.wards, &wards);
-    if (buf_error(&wards) != 0) {
-        buf_close(&wards);
+    buf_init(&merged, MERGE_ENTRIES_SIZE_MAX);
+    merge_pack_merged(request->api.merged, &merged);
+    if (buf_error(&merged) != 0) {
+        buf_close(&merged);
         request_fail(node, request, ERR_NOMEM);
         return;
     }
-    command.merge.wards = buf_bytes(&wards);
+    command.merge.merged = buf_bytes(&merged);
     command.merge.count = request->api.count;
     command.merge.last_epoch = request->api.epoch;
     request_propose(node, request, &command, admitted);
-    buf_close(&wards);
+    buf_close(&merged);
 }
 
 /* --- Sources that have given up ------------------------------------------- */
 
-static bool has_changed(struct awaited *awaited, const struct guest *source)
+static bool has_changed(struct awaited *awaited,
+                        const struct merge_source *source)
 {
     return awaited->cluster != source->cluster ||
            awaited->attempt != source->attempt ||
@@ -233,7 +235,7 @@ static bool has_changed(struct awaited *awaited, const struct guest *source)
 }
 
 static void wait_for(struct node *node, struct awaited *awaited,
-                     const struct guest *source)
+                     const struct merge_source *source)
 {
     const struct command command = {.type = COMMAND_DISMISS,
                                     .merge.cluster = source->cluster,
@@ -252,16 +254,16 @@ static void wait_for(struct node *node, struct awaited *awaited,
 
 void target_tick(struct node *node)
 {
-    const struct guests *guests = &node->machine.guests;
+    const struct merge_sources *sources = &node->machine.sources;
     uint32_t open = 0;
 
     if (!consensus_is_leader(node) || !consensus_is_caught_up(node)) {
         memset(node->merging->awaited, 0, sizeof(node->merging->awaited));
         return;
     }
-    for (uint32_t i = 0; i < guests->count && open < GUESTS_OPEN_MAX; i++) {
-        if (guests->items[i]->answer == GUEST_OPEN) {
-            wait_for(node, &node->merging->awaited[open], guests->items[i]);
+    for (uint32_t i = 0; i < sources->count && open < MERGE_OPEN_MAX; i++) {
+        if (sources->items[i]->answer == SOURCE_OPEN) {
+            wait_for(node, &node->merging->awaited[open], sources->items[i]);
             open++;
         }
     }

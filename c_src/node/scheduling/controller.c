@@ -91,7 +91,7 @@ void controller_turn(struct node *node)
     }
     resume(node);
     expire_leases(node);
-    if (node->machine.going.phase == GOING_NOT) {
+    if (node->machine.outgoing.phase == MERGE_NONE) {
         scheduler_tick(node);
         probation_turn(node);
         drains_turn(node);
@@ -230,7 +230,7 @@ static void on_event(struct node *node, const struct command_event *event)
         scheduler_returned(node, event);
     } else if (event->type == EVENT_STAYING) {
         drains_stayed(node, event->sandbox);
-    } else if (event->type == EVENT_GUEST_ADMITTED) {
+    } else if (event->type == EVENT_SOURCE_ADMITTED) {
         node->scheduling->admitted_ms = node->now_ms;
     }
     restart_limit_event(node, event);

@@ -386,7 +386,7 @@ void agents_command_refused(struct node *node, const struct command *command,
         return;
     }
     if (rv == ERR_BUSY) {
-        return; /* this cluster goes over into another one: leases run out */
+        return; /* this cluster merges into another one: leases run out */
     }
     if (is_attach ? agent_is_incarnation(agent, command->agent.incarnation)
                   : agent->lease == command->lease && agent->lease != 0) {

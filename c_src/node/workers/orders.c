@@ -351,9 +351,9 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_WORKER_CHANGED:
     case EVENT_MEMBERS_CHANGED:
     case EVENT_VERSION_RAISED:
-    case EVENT_GUEST_ADMITTED:
-    case EVENT_GUEST_REFUSED:
-    case EVENT_GOING_CHANGED:
+    case EVENT_SOURCE_ADMITTED:
+    case EVENT_SOURCE_REFUSED:
+    case EVENT_MERGE_PHASE:
     case EVENT_MOVING:
     case EVENT_MOVED:
         break;

@@ -4,7 +4,7 @@
  * A seed that fails is named in one line that runs it again. Alone, it is told
  * what happened, and which of its faults are enough for that. With mutations
  * compiled in, MUTATION=number puts one of them in place. */
-#include "cluster/founding.h"
+#include "cluster/bootstrap_rule.h"
 #include "command/apply.h"
 #include "raft/internal.h"
 #include "sim/cluster.h"
@@ -328,7 +328,7 @@ static void put_mutation(uint64_t number)
     } else if (number < 400) {
         wal_mutation = (enum wal_mutation)(number - 300);
     } else {
-        founding_is_mutated = number == 400;
+        bootstrap_rule_is_mutated = number == 400;
         merging_mutation = (enum merging_mutation)(number - 400);
     }
 }

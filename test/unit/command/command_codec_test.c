@@ -41,7 +41,7 @@ static struct command_merge full_merge(void)
                                   .attempt = 0x1abbccddeeff0011,
                                   .last_epoch = EPOCH,
                                   .count = 7000,
-                                  .wards = text("the wards"),
+                                  .merged = text("the wards"),
                                   .spec = text("the spec"),
                                   .options = text("the options"),
                                   .need = {.cpu = 4000, .memory = 5000},

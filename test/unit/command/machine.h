@@ -46,9 +46,9 @@ static const char *const event_names[] = {
     [EVENT_VERSION_RAISED] = "raised",
     [EVENT_MOVING] = "moving",
     [EVENT_MOVED] = "moved",
-    [EVENT_GUEST_ADMITTED] = "admitted",
-    [EVENT_GUEST_REFUSED] = "refused",
-    [EVENT_GOING_CHANGED] = "going",
+    [EVENT_SOURCE_ADMITTED] = "admitted",
+    [EVENT_SOURCE_REFUSED] = "refused",
+    [EVENT_MERGE_PHASE] = "going",
 };
 
 /* "claimed s1 by a": the bytes that are named are read, so that a use after

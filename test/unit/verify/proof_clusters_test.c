@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Journals of several clusters: owners are compared within one, and those of a
- * cluster that goes over into another one have ended by then. */
+ * cluster that merges into another one have ended by then. */
 #include "unit/verify/proof_fixture.h"
 
-enum { GUEST = 70, HOST = 80, M3 = 3 };
+enum { SOURCE = 70, TARGET = 80, M3 = 3 };
 
 /* Entry `index` of a log, at ten times that on the clock. */
-static void going(struct world *world, enum journal_type type, uint64_t index,
-                  uint64_t other)
+static void outgoing(struct world *world, enum journal_type type,
+                     uint64_t index, uint64_t other)
 {
     add(world,
         (struct journal_record){
@@ -15,16 +15,16 @@ static void going(struct world *world, enum journal_type type, uint64_t index,
 }
 
 /* Both clusters have an owner of one id, under epoch 5 and lease 3. */
-static void guest_log(struct world *world)
+static void source_log(struct world *world)
 {
-    world->cluster = GUEST;
+    world->cluster = SOURCE;
     file(world, M1, "m1", "host1");
     claimed(world, 5, 0, "w1", A1, 3);
 }
 
 static void host_log(struct world *world)
 {
-    world->cluster = HOST;
+    world->cluster = TARGET;
     file(world, M2, "m2", "host1");
     claimed(world, 5, 0, "w2", A2, 3);
 }
@@ -42,10 +42,10 @@ static void owners_of_two_clusters_are_not_compared(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
+    source_log(world);
     host_log(world);
-    worker(world, W1, GUEST, 1000, 3000);
-    worker(world, W2, HOST, 1000, 3000);
+    worker(world, W1, SOURCE, 1000, 3000);
+    worker(world, W2, TARGET, 1000, 3000);
     expect_nothing(world);
     assert_int_equal(world->counts.clusters, 2);
     assert_int_equal(world->counts.taken_over, 0);
@@ -57,11 +57,11 @@ static void owners_of_one_cluster_are(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
+    source_log(world);
     claimed(world, 9, 5, "w2", A2, 4);
     host_log(world);
-    worker(world, W1, GUEST, 1000, 3000);
-    world->cluster = GUEST;
+    worker(world, W1, SOURCE, 1000, 3000);
+    world->cluster = SOURCE;
     file(world, W2, "w2", "host1");
     starting(world, 9, A2, 4, 2000);
     expect(world, PROOF_VIOLATION, "overlap",
@@ -73,28 +73,28 @@ static void grant_of_another_cluster_does_not_count(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
-    world->cluster = HOST;
+    source_log(world);
+    world->cluster = TARGET;
     file(world, M2, "m2", "host1");
     claimed(world, 4, 0, "w9", A2, 3);
     applied(world, JOURNAL_UNPLACED, JOURNAL_CAUSE_STOPPED, 9, 4);
-    worker(world, W1, HOST, 1000, 3000);
+    worker(world, W1, TARGET, 1000, 3000);
     expect(world, PROOF_VIOLATION, "grant",
            "it was started under an epoch that was not granted");
 }
 
-/* The guest's owner ends at this time. Entry 300 of the host's log takes its
+/* The source's owner ends at this time. Entry 300 of the target's log takes its
  * cluster in at 3000, and the next owner begins at 3100. */
 static void take_over(struct world *world, uint64_t end, uint64_t until)
 {
-    guest_log(world);
-    going(world, JOURNAL_SUSPENDED, 100, HOST);
-    state(world, JOURNAL_ACCEPTED, 100, 0); /* shown to the host */
-    going(world, JOURNAL_DEPARTED, 110, HOST);
+    source_log(world);
+    outgoing(world, JOURNAL_SUSPENDED, 100, TARGET);
+    state(world, JOURNAL_ACCEPTED, 100, 0); /* shown to the target */
+    outgoing(world, JOURNAL_DEPARTED, 110, TARGET);
     host_log(world);
-    going(world, JOURNAL_ADMITTED, 300, GUEST);
+    outgoing(world, JOURNAL_ADMITTED, 300, SOURCE);
     claimed(world, 305, 5, "w2", A2, 3);
-    world->cluster = GUEST;
+    world->cluster = SOURCE;
     file(world, W1, "w1", "host1");
     starting(world, 5, A1, 3, 1000);
     if (end != 0) {
@@ -102,7 +102,7 @@ static void take_over(struct world *world, uint64_t end, uint64_t until)
     } else {
         of_run(world, JOURNAL_LEASE, 103, 120, until);
     }
-    world->cluster = HOST;
+    world->cluster = TARGET;
     file(world, W2, "w2", "host1");
     starting(world, 5, A2, 3, 1000);
     ended(world, 5, 3050, 3500);
@@ -153,11 +153,11 @@ static void grant_after_the_departure_is_a_violation(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
-    going(world, JOURNAL_DEPARTED, 110, HOST);
+    source_log(world);
+    outgoing(world, JOURNAL_DEPARTED, 110, TARGET);
     claimed(world, 111, 5, "w1", A1, 3);
     host_log(world);
-    going(world, JOURNAL_ADMITTED, 300, GUEST);
+    outgoing(world, JOURNAL_ADMITTED, 300, SOURCE);
     expect(world, PROOF_VIOLATION, "cluster",
            "it was granted after its cluster had merged into another cluster");
 }
@@ -167,12 +167,12 @@ static void departure_before_it_remained_does_not_count(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
-    going(world, JOURNAL_DEPARTED, 110, HOST);
-    going(world, JOURNAL_REMAINED, 120, HOST);
+    source_log(world);
+    outgoing(world, JOURNAL_DEPARTED, 110, TARGET);
+    outgoing(world, JOURNAL_REMAINED, 120, TARGET);
     claimed(world, 130, 5, "w1", A1, 3);
     host_log(world);
-    going(world, JOURNAL_ADMITTED, 300, GUEST);
+    outgoing(world, JOURNAL_ADMITTED, 300, SOURCE);
     expect_nothing(world);
 }
 
@@ -181,32 +181,32 @@ static void cluster_that_remains_works_on(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
-    going(world, JOURNAL_SUSPENDED, 100, HOST);
-    going(world, JOURNAL_DEPARTED, 110, HOST);
-    going(world, JOURNAL_REMAINED, 120, HOST);
+    source_log(world);
+    outgoing(world, JOURNAL_SUSPENDED, 100, TARGET);
+    outgoing(world, JOURNAL_DEPARTED, 110, TARGET);
+    outgoing(world, JOURNAL_REMAINED, 120, TARGET);
     claimed(world, 130, 5, "w1", A1, 3);
     expect_nothing(world);
     assert_int_equal(world->counts.taken_over, 0);
 }
 
-/* On two clocks: the lease was given back before the guest departed. */
-static void log_of_the_guest_orders(void **state)
+/* On two clocks: the lease was given back before the source departed. */
+static void log_of_the_source_orders(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
+    source_log(world);
     death(world, JOURNAL_CAUSE_DETACHED, A1, 900);
     lease_ended(world, 105, JOURNAL_CAUSE_RELEASED, 3, 1000, 1010);
-    going(world, JOURNAL_DEPARTED, 110, HOST);
+    outgoing(world, JOURNAL_DEPARTED, 110, TARGET);
     host_log(world);
-    going(world, JOURNAL_ADMITTED, 300, GUEST);
+    outgoing(world, JOURNAL_ADMITTED, 300, SOURCE);
     claimed(world, 305, 0, "w2", A2, 3);
-    world->cluster = GUEST;
+    world->cluster = SOURCE;
     file(world, W1, "w1", "host8");
     starting(world, 5, A1, 3, 700000);
     ended(world, 5, 800000, 900000);
-    world->cluster = HOST;
+    world->cluster = TARGET;
     file(world, W2, "w2", "host9");
     starting(world, 305, A2, 3, 50);
     expect_nothing(world);
@@ -219,14 +219,14 @@ static void lease_from_before_the_end_proves_nothing(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
+    source_log(world);
     host_log(world);
-    going(world, JOURNAL_ADMITTED, 300, GUEST);
+    outgoing(world, JOURNAL_ADMITTED, 300, SOURCE);
     claimed(world, 305, 0, "w2", A2, 3);
-    world->cluster = GUEST;
+    world->cluster = SOURCE;
     file(world, W1, "w1", "host8");
     starting(world, 5, A1, 3, 1000);
-    world->cluster = HOST;
+    world->cluster = TARGET;
     of_run(world, JOURNAL_LEASE, A1, 200, 1100);
     ended(world, 5, 1200, 2000);
     of_run(world, JOURNAL_LEASE, A1, 200, 1300);
@@ -240,15 +240,15 @@ static void lease_from_after_the_end_orders(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
+    source_log(world);
     host_log(world);
-    going(world, JOURNAL_ADMITTED, 300, GUEST);
+    outgoing(world, JOURNAL_ADMITTED, 300, SOURCE);
     claimed(world, 305, 0, "w2", A2, 3);
-    world->cluster = GUEST;
+    world->cluster = SOURCE;
     file(world, W1, "w1", "host8");
     starting(world, 5, A1, 3, 1000);
     ended(world, 5, 1200, 2000);
-    world->cluster = HOST;
+    world->cluster = TARGET;
     of_run(world, JOURNAL_LEASE, A1, 302, 1300);
     file(world, W2, "w2", "host9");
     starting(world, 305, A2, 3, 50);
@@ -262,13 +262,13 @@ static void unnamed_records_belong_to_the_only_cluster(void **state)
 {
     struct world *world = *state;
 
-    assert_ok(proof_announce(world->proof, GUEST, 0));
+    assert_ok(proof_announce(world->proof, SOURCE, 0));
     file(world, M2, "m2", "host1");
     claimed(world, 5, 0, "w1", A1, 3);
-    guest_log(world);
+    source_log(world);
     claimed(world, 9, 5, "w2", A2, 4);
     worker(world, W1, 0, 1000, 3000);
-    world->cluster = GUEST;
+    world->cluster = SOURCE;
     file(world, W2, "w2", "host1");
     starting(world, 9, A2, 4, 2000);
     expect(world, PROOF_VIOLATION, "overlap",
@@ -281,7 +281,7 @@ static void worker_of_an_older_release_is_found(void **state)
 {
     struct world *world = *state;
 
-    guest_log(world);
+    source_log(world);
     host_log(world);
     worker(world, W1, 0, 1000, 3000);
     worker(world, W2, 0, 1000, 3000);
@@ -295,14 +295,14 @@ static void recovered_cluster_is_compared_with_the_former(void **state)
 {
     struct world *world = *state;
 
-    assert_ok(proof_announce(world->proof, HOST, GUEST));
-    guest_log(world);
-    world->cluster = HOST;
+    assert_ok(proof_announce(world->proof, TARGET, SOURCE));
+    source_log(world);
+    world->cluster = TARGET;
     file(world, M3, "m1", "host1");
     claimed(world, 5, 0, "w1", A1, 3);
     claimed(world, 9, 5, "w2", A2, 4);
-    worker(world, W1, GUEST, 1000, 3000);
-    world->cluster = HOST;
+    worker(world, W1, SOURCE, 1000, 3000);
+    world->cluster = TARGET;
     file(world, W2, "w2", "host1");
     starting(world, 9, A2, 4, 2000);
     expect(world, PROOF_VIOLATION, "overlap",
@@ -315,15 +315,15 @@ static void what_a_recovery_gave_up_is_undecided(void **state)
 {
     struct world *world = *state;
     struct proof_replicas replicas = {
-        .cluster = HOST, .id = bytes_of_string("box"), .count = 1};
+        .cluster = TARGET, .id = bytes_of_string("box"), .count = 1};
 
-    assert_ok(proof_announce(world->proof, HOST, GUEST));
-    guest_log(world);
+    assert_ok(proof_announce(world->proof, TARGET, SOURCE));
+    source_log(world);
     add(world, (struct journal_record){.type = JOURNAL_ACKNOWLEDGED,
                                        .id = replicas.id,
                                        .epoch = 5,
                                        .seq = 4});
-    worker(world, W1, GUEST, 1000, 1200);
+    worker(world, W1, SOURCE, 1000, 1200);
     assert_ok(proof_add_replicas(world->proof, &replicas));
     expect(world, PROOF_UNDECIDED, "state",
            "what was acknowledged before `quorate recover` is lost");
@@ -333,16 +333,16 @@ static void what_is_lost_after_a_recovery_is_a_violation(void **state)
 {
     struct world *world = *state;
     struct proof_replicas replicas = {
-        .cluster = HOST, .id = bytes_of_string("box"), .count = 1};
+        .cluster = TARGET, .id = bytes_of_string("box"), .count = 1};
 
-    assert_ok(proof_announce(world->proof, HOST, GUEST));
-    guest_log(world);
-    world->cluster = HOST;
+    assert_ok(proof_announce(world->proof, TARGET, SOURCE));
+    source_log(world);
+    world->cluster = TARGET;
     add(world, (struct journal_record){.type = JOURNAL_ACKNOWLEDGED,
                                        .id = replicas.id,
                                        .epoch = 5,
                                        .seq = 4});
-    worker(world, W1, GUEST, 1000, 1200);
+    worker(world, W1, SOURCE, 1000, 1200);
     assert_ok(proof_add_replicas(world->proof, &replicas));
     expect(world, PROOF_VIOLATION, "state",
            "no majority of its replicas has what was acknowledged");
@@ -363,7 +363,7 @@ int main(void)
         TEST(grant_after_the_departure_is_a_violation),
         TEST(departure_before_it_remained_does_not_count),
         TEST(cluster_that_remains_works_on),
-        TEST(log_of_the_guest_orders),
+        TEST(log_of_the_source_orders),
         TEST(lease_from_before_the_end_proves_nothing),
         TEST(lease_from_after_the_end_orders),
         TEST(unnamed_records_belong_to_the_only_cluster),

@@ -6,8 +6,8 @@
  * have lost its disk since, and belong to another new cluster by now.
  *
  * Pure. */
-#ifndef QUORATE_CLUSTER_FOUNDING_H
-#define QUORATE_CLUSTER_FOUNDING_H
+#ifndef QUORATE_CLUSTER_BOOTSTRAP_RULE_H
+#define QUORATE_CLUSTER_BOOTSTRAP_RULE_H
 
 #include "consensus/membership.h"
 
@@ -17,10 +17,10 @@
 #ifdef RAFT_MUTATIONS
 /* A deliberate bug that the simulator must find: members that are gone count.
  */
-extern bool founding_is_mutated;
+extern bool bootstrap_rule_is_mutated;
 #endif
 
-struct founding {
+struct bootstrap_rule {
     const struct membership *now;
     uint32_t awaited; /* members */
     uint32_t voters;  /* wanted: 1, 3, 5 or 7 */
@@ -29,10 +29,10 @@ struct founding {
 };
 
 /* Returns the number of members that are heard. */
-uint32_t founding_count(const struct founding *founding);
+uint32_t bootstrap_rule_count(const struct bootstrap_rule *rule);
 
 /* Returns whether the awaited members are there, and as many of them vote as
  * may. */
-bool founding_is_complete(const struct founding *founding);
+bool bootstrap_rule_is_met(const struct bootstrap_rule *rule);
 
 #endif

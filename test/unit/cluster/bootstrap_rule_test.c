@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cluster/founding.h"
+#include "cluster/bootstrap_rule.h"
 #include "lib/test.h"
 
 /* Members below 10 are heard. */
@@ -11,10 +11,10 @@ static bool is_heard(void *arg, uint64_t id)
 
 static bool is_complete(const struct membership *now, uint32_t awaited)
 {
-    const struct founding founding = {
+    const struct bootstrap_rule rule = {
         .now = now, .awaited = awaited, .voters = 3, .is_heard = is_heard};
 
-    return founding_is_complete(&founding);
+    return bootstrap_rule_is_met(&rule);
 }
 
 static void all_must_be_heard(void **state)

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "api/guest.h"
+#include "api/merge.h"
 
 #include "api/arguments.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
-#include "registry/guests.h"
+#include "registry/merges.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -54,26 +54,26 @@ static int read_attempt(struct etf_reader *reader, uint64_t *ret_attempt)
                : ERR_BADARG;
 }
 
-int guest_take(struct bytes raw, struct api_request *request,
+int merge_take(struct bytes raw, struct api_request *request,
                struct buf *reason)
 {
     struct etf_reader reader = etf_reader_of(raw);
     int rv = etf_read_tuple_of(&reader, 3);
 
-    rv = rv == 0 ? read_cluster(&reader, &request->guest.cluster) : rv;
-    rv = rv == 0 ? read_attempt(&reader, &request->guest.attempt) : rv;
-    rv = rv == 0 ? read_cluster(&reader, &request->guest.host) : rv;
-    return rv == 0 && request->guest.cluster != request->guest.host
+    rv = rv == 0 ? read_cluster(&reader, &request->merge.cluster) : rv;
+    rv = rv == 0 ? read_attempt(&reader, &request->merge.attempt) : rv;
+    rv = rv == 0 ? read_cluster(&reader, &request->merge.target) : rv;
+    return rv == 0 && request->merge.cluster != request->merge.target
                ? 0
                : arguments_fail(reason, "guest");
 }
 
-int guest_take_host(struct bytes raw, struct api_request *request,
-                    struct buf *reason)
+int merge_take_target(struct bytes raw, struct api_request *request,
+                      struct buf *reason)
 {
     struct etf_reader reader = etf_reader_of(raw);
 
-    return read_cluster(&reader, &request->guest.host) == 0
+    return read_cluster(&reader, &request->merge.target) == 0
                ? 0
                : arguments_fail(reason, "cluster");
 }
@@ -87,7 +87,7 @@ static int read_term(struct etf_reader *reader, size_t size_max,
     return rv == 0 && ret_raw->size <= size_max ? 0 : ERR_BADARG;
 }
 
-int guest_take_record(struct bytes raw, struct api_request *request,
+int merge_take_record(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
     struct etf_reader reader = etf_reader_of(raw);
@@ -122,19 +122,19 @@ int guest_take_record(struct bytes raw, struct api_request *request,
     return arguments_resources(resources, &request->resources, reason);
 }
 
-int guest_take_count(struct bytes raw, struct api_request *request,
+int merge_take_count(struct bytes raw, struct api_request *request,
                      struct buf *reason)
 {
     uint64_t count;
 
-    if (arguments_number(raw, 0, GUESTS_SANDBOXES_MAX, &count) != 0) {
+    if (arguments_number(raw, 0, MERGE_SANDBOXES_MAX, &count) != 0) {
         return arguments_fail(reason, "count");
     }
     request->count = (uint32_t)count;
     return 0;
 }
 
-int guest_take_seen(struct bytes raw, struct api_request *request,
+int merge_take_seen(struct bytes raw, struct api_request *request,
                     struct buf *reason)
 {
     struct etf_reader reader = etf_reader_of(raw);
@@ -146,7 +146,7 @@ int guest_take_seen(struct bytes raw, struct api_request *request,
 }
 
 /* Reads the list, and appends what it has to `packed`, which may be NULL. */
-static int read_wards(struct bytes raw, struct buf *packed)
+static int read_merged(struct bytes raw, struct buf *packed)
 {
     struct etf_reader reader = etf_reader_of(raw);
     struct etf_list list;
@@ -158,7 +158,7 @@ static int read_wards(struct bytes raw, struct buf *packed)
         uint64_t cluster = 0;
         uint64_t attempt = 0;
 
-        rv = list.is_string || ++count > GUESTS_ADMITTED_MAX
+        rv = list.is_string || ++count > MERGE_ADMITTED_MAX
                  ? ERR_BADARG
                  : etf_read_tuple_of(&list.element, 2);
         rv = rv == 0 ? read_cluster(&list.element, &cluster) : rv;
@@ -171,24 +171,24 @@ static int read_wards(struct bytes raw, struct buf *packed)
     return rv;
 }
 
-int guest_take_wards(struct bytes raw, struct api_request *request,
-                     struct buf *reason)
+int merge_take_merged(struct bytes raw, struct api_request *request,
+                      struct buf *reason)
 {
-    if (read_wards(raw, NULL) != 0) {
+    if (read_merged(raw, NULL) != 0) {
         return arguments_fail(reason, "wards");
     }
-    request->wards = raw;
+    request->merged = raw;
     return 0;
 }
 
-void guest_pack_wards(struct bytes raw, struct buf *ret_packed)
+void merge_pack_merged(struct bytes raw, struct buf *ret_packed)
 {
-    int rv = read_wards(raw, ret_packed);
+    int rv = read_merged(raw, ret_packed);
 
     ensure(rv == 0);
 }
 
-void guest_put_cluster(struct buf *buf, uint64_t cluster)
+void merge_put_cluster(struct buf *buf, uint64_t cluster)
 {
     char text[CLUSTER_DIGITS + 1];
 
@@ -196,7 +196,7 @@ void guest_put_cluster(struct buf *buf, uint64_t cluster)
     etf_put_binary(buf, bytes_of_string(text));
 }
 
-void guest_put_record(struct buf *buf, const struct sandbox *sandbox)
+void merge_put_record(struct buf *buf, const struct sandbox *sandbox)
 {
     etf_put_tuple(buf, 6);
     etf_put_binary(buf, sandbox->id);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A cluster goes over into another one: what the host answers, what the guest
- * still does, and which epochs follow. going_over_test.c tries all of it in
+ * A cluster merges into another one: what the target answers, what the source
+ * still does, and which epochs follow. test/sim/merging.c tries all of it in
  * random order. */
 #include "command/command_restore.h"
 #include "command/command_snapshot.h"
@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-enum { GUEST = 77, BYTES_MAX = 1 << 20 };
+enum { SOURCE = 77, BYTES_MAX = 1 << 20 };
 
 static void given_version_3(struct fixture *f)
 {
@@ -21,7 +21,7 @@ static void given_version_3(struct fixture *f)
 static struct command of(enum command_type type, uint64_t attempt)
 {
     return (struct command){
-        .type = type, .merge.cluster = GUEST, .merge.attempt = attempt};
+        .type = type, .merge.cluster = SOURCE, .merge.attempt = attempt};
 }
 
 static struct command bring_of(const char *id, uint64_t epoch)
@@ -72,7 +72,7 @@ static void its_sandboxes_are_taken_over(void **state)
     f->index++;
     assert_ok(command_apply(&f->machine, f->index,
                             &(struct command){.type = COMMAND_ADMIT,
-                                              .merge.cluster = GUEST,
+                                              .merge.cluster = SOURCE,
                                               .merge.attempt = 1,
                                               .merge.count = 1,
                                               .merge.last_epoch = 9000},
@@ -89,8 +89,8 @@ static void its_sandboxes_are_taken_over(void **state)
     assert_int_equal(copy->number, number);
     assert_int_equal(copy->how, COPY_TAKE);
     registry_check(&f->machine.registry);
-    guests_check(&f->machine.guests);
-    /* Every later grant is above all of the guest. */
+    merge_sources_check(&f->machine.sources);
+    /* Every later grant is above all of the source. */
     f->index++;
     assert_ok(command_apply(&f->machine, f->index,
                             &(struct command){.type = COMMAND_PLACE,
@@ -114,7 +114,7 @@ static void its_sandboxes_are_taken_over(void **state)
     assert_int_equal(f->machine.registry.copy_count, 0);
 }
 
-/* The one of the host goes on, under a new epoch, and no state is lost. */
+/* The one of the target goes on, under a new epoch, and no state is lost. */
 static void of_two_with_one_id_the_host_s_goes_on(void **state)
 {
     struct fixture *f = *state;
@@ -180,37 +180,37 @@ static void each_attempt_has_one_answer(void **state)
     assert_err(apply(f, of(COMMAND_DISMISS, 2)), ERR_NOT_FOUND);
     assert_ok(apply(f, of(COMMAND_RECEIVE, 3)));
     assert_ok(apply(f, (struct command){.type = COMMAND_ADMIT,
-                                        .merge.cluster = GUEST,
+                                        .merge.cluster = SOURCE,
                                         .merge.attempt = 3}));
     assert_ok(apply(f, (struct command){.type = COMMAND_ADMIT,
-                                        .merge.cluster = GUEST,
+                                        .merge.cluster = SOURCE,
                                         .merge.attempt = 3}));
     assert_events(f, "refused\nadmitted\n");
     /* It doesn't exist any more. */
     assert_err(apply(f, of(COMMAND_RECEIVE, 4)), ERR_CLOSED);
 }
 
-/* A cluster that the guest had taken in gets its answer here. */
-static void the_guest_s_guests_belong_to_the_host(void **state)
+/* A cluster that the source had taken in gets its answer here. */
+static void clusters_merged_earlier_belong_to_the_target(void **state)
 {
-    static const uint8_t ward[GUESTS_WARD_SIZE] = {0, 0, 0, 0, 0, 0, 0, 5,
+    static const uint8_t ward[MERGE_ENTRY_SIZE] = {0, 0, 0, 0, 0, 0, 0, 5,
                                                    0, 0, 0, 0, 0, 0, 0, 6};
     struct fixture *f = *state;
     struct command admit = admit_of(0, 1);
-    const struct guest *guest;
+    const struct merge_source *source;
 
     given_version_3(f);
     assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
-    admit.merge.wards = bytes_of(ward, sizeof(ward));
+    admit.merge.merged = bytes_of(ward, sizeof(ward));
     assert_ok(apply(f, admit));
-    guest = guests_find(&f->machine.guests, 5);
-    assert_non_null(guest);
-    assert_int_equal(guest->attempt, 6);
-    assert_int_equal(guest->answer, GUEST_ADMITTED);
+    source = merge_sources_find(&f->machine.sources, 5);
+    assert_non_null(source);
+    assert_int_equal(source->attempt, 6);
+    assert_int_equal(source->answer, SOURCE_ADMITTED);
 }
 
 /* It lets its workers end what they have, and begins nothing. */
-static void the_guest_stops_first(void **state)
+static void the_source_stops_first(void **state)
 {
     struct fixture *f = *state;
     struct command serve;
@@ -245,18 +245,18 @@ static void the_guest_stops_first(void **state)
     assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", lease)));
     assert_err(apply(f, of(COMMAND_DEPART, 2)), ERR_CLOSED);
     assert_ok(apply(f, of(COMMAND_DEPART, 1)));
-    assert_int_equal(f->machine.going.phase, GOING_WAITS);
+    assert_int_equal(f->machine.outgoing.phase, MERGE_WAITING);
     assert_err(apply(f, lease_of(COMMAND_RENEW, "a", lease)), ERR_BUSY);
     assert_err(apply(f, of(COMMAND_STAY, 1)), ERR_CLOSED);
     assert_ok(apply(f, of(COMMAND_REMAIN, 1)));
     assert_err(apply(f, of(COMMAND_REMAIN, 1)), ERR_CLOSED);
     assert_ok(apply(f, of(COMMAND_SUSPEND, 2)));
     assert_ok(apply(f, of(COMMAND_STAY, 2)));
-    assert_int_equal(f->machine.going.phase, GOING_NOT);
+    assert_int_equal(f->machine.outgoing.phase, MERGE_NONE);
     (void)given_worker(f, "b");
 }
 
-/* Otherwise clusters could go over in a circle. */
+/* Otherwise clusters could merge in a circle. */
 static void who_had_several_voters_stays(void **state)
 {
     struct fixture *f = *state;
@@ -267,7 +267,7 @@ static void who_had_several_voters_stays(void **state)
     assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
     /* Unless a person wants it. */
     assert_ok(apply(f, (struct command){.type = COMMAND_AGREE,
-                                        .merge.cluster = GUEST + 1,
+                                        .merge.cluster = SOURCE + 1,
                                         .merge.attempt = 1}));
     assert_err(apply(f, of(COMMAND_SUSPEND, 1)), ERR_FORBIDDEN);
     assert_ok(apply(f, of(COMMAND_AGREE, 1)));
@@ -337,8 +337,8 @@ static void a_snapshot_has_all_of_it(void **state)
     struct fixture *f = *state;
     struct command_machine restored;
     struct command_snapshot snapshot;
-    const struct guest_sandbox *sandbox;
-    const struct guest *guest;
+    const struct merge_sandbox *sandbox;
+    const struct merge_source *source;
 
     given_version_3(f);
     assert_ok(apply(f, (struct command){.type = COMMAND_RECEIVE,
@@ -356,17 +356,18 @@ static void a_snapshot_has_all_of_it(void **state)
     assert_ok(command_snapshot_make(&snapshot, BYTES_MAX));
     assert_true(snapshot.is_whole);
     restore(&restored, buf_bytes(&snapshot.bytes));
-    assert_int_equal(restored.going.phase, GOING_STOPS);
-    assert_int_equal(restored.going.cluster, GUEST);
-    assert_int_equal(guests_find(&restored.guests, 5)->answer, GUEST_REFUSED);
-    guest = guests_find(&restored.guests, GUEST);
-    assert_int_equal(guest->answer, GUEST_OPEN);
-    assert_int_equal(guest->by_id.count, 2);
-    sandbox = guest_sandbox(guest, text("y"));
+    assert_int_equal(restored.outgoing.phase, MERGE_STOPPING);
+    assert_int_equal(restored.outgoing.cluster, SOURCE);
+    assert_int_equal(merge_sources_find(&restored.sources, 5)->answer,
+                     SOURCE_REFUSED);
+    source = merge_sources_find(&restored.sources, SOURCE);
+    assert_int_equal(source->answer, SOURCE_OPEN);
+    assert_int_equal(source->by_id.count, 2);
+    sandbox = merge_source_sandbox(source, text("y"));
     assert_int_equal(sandbox->copy.epoch, 6);
     assert_int_equal(sandbox->copy.replicas[0], 9);
     assert_true(bytes_is(sandbox->options, "its options"));
-    guests_check(&restored.guests);
+    merge_sources_check(&restored.sources);
     command_machine_close(&restored);
     command_snapshot_close(&snapshot);
 }
@@ -396,7 +397,7 @@ static void the_oldest_merged_clusters_are_forgotten(void **state)
     struct fixture *f = *state;
 
     given_version_3(f);
-    for (uint64_t cluster = 1; cluster <= GUESTS_ADMITTED_MAX; cluster++) {
+    for (uint64_t cluster = 1; cluster <= MERGE_ADMITTED_MAX; cluster++) {
         assert_ok(merge(f, cluster));
     }
     assert_err(merge(f, 200), ERR_LIMIT);
@@ -404,11 +405,12 @@ static void the_oldest_merged_clusters_are_forgotten(void **state)
     for (uint64_t cluster = 1001; cluster <= 1300; cluster++) {
         assert_ok(merge(f, cluster));
     }
-    guests_check(&f->machine.guests);
-    assert_int_equal(f->machine.guests.count, GUESTS_ADMITTED_MAX + 1);
-    assert_null(guests_find(&f->machine.guests, 1300 - GUESTS_ADMITTED_MAX));
+    merge_sources_check(&f->machine.sources);
+    assert_int_equal(f->machine.sources.count, MERGE_ADMITTED_MAX + 1);
+    assert_null(
+        merge_sources_find(&f->machine.sources, 1300 - MERGE_ADMITTED_MAX));
     assert_non_null(
-        guests_find(&f->machine.guests, 1301 - GUESTS_ADMITTED_MAX));
+        merge_sources_find(&f->machine.sources, 1301 - MERGE_ADMITTED_MAX));
 }
 
 static void an_empty_source_only_raises_the_epochs(void **state)
@@ -418,7 +420,7 @@ static void an_empty_source_only_raises_the_epochs(void **state)
     given_version_4(f);
     assert_err(apply_far(f, admit_of(1, 9000)), ERR_CLOSED);
     assert_ok(apply_far(f, admit_of(0, 9000)));
-    assert_int_equal(f->machine.guests.count, 0);
+    assert_int_equal(f->machine.sources.count, 0);
     assert_true(command_epoch(&f->machine, f->index) > 9000);
 }
 
@@ -434,9 +436,9 @@ static void a_target_that_merges_itself_says_no(void **state)
     assert_ok(apply(f, of(COMMAND_SUSPEND, 1)));
     assert_ok(apply(f, of(COMMAND_DEPART, 1)));
     assert_err(apply(f, admit_of(1, 5)), ERR_CLOSED);
-    assert_int_equal(guests_find(&f->machine.guests, GUEST)->answer,
-                     GUEST_REFUSED);
-    empty.merge.cluster = GUEST + 1;
+    assert_int_equal(merge_sources_find(&f->machine.sources, SOURCE)->answer,
+                     SOURCE_REFUSED);
+    empty.merge.cluster = SOURCE + 1;
     assert_err(apply(f, empty), ERR_CLOSED);
 }
 
@@ -489,8 +491,8 @@ int main(void)
         TEST(of_two_with_one_id_the_host_s_goes_on),
         TEST(a_copy_that_lasts_gives_way_to_nobody),
         TEST(each_attempt_has_one_answer),
-        TEST(the_guest_s_guests_belong_to_the_host),
-        TEST(the_guest_stops_first),
+        TEST(clusters_merged_earlier_belong_to_the_target),
+        TEST(the_source_stops_first),
         TEST(who_had_several_voters_stays),
         TEST(a_new_cluster_waits_for_its_members),
         TEST(epochs_begin_at_the_time_of_birth),
@@ -502,5 +504,5 @@ int main(void)
         TEST(few_departed_workers_are_remembered),
     };
 
-    return cmocka_run_group_tests_name("command_guests", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("command_merges", tests, NULL, NULL);
 }

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The snapshot records of source clusters and of the outgoing merge
+ * (snapshot_record.h). Private to command/. */
+#ifndef QUORATE_COMMAND_MERGES_RECORD_H
+#define QUORATE_COMMAND_MERGES_RECORD_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "command/command.h"
+#include "command/snapshot_fields.h"
+#include "command/snapshot_record.h"
+
+#include <stdbool.h>
+
+void merges_put_outgoing(struct buf *bytes,
+                         const struct command_machine *machine);
+void merges_put_source(struct buf *bytes, const struct merge_source *source);
+void merges_put_sandbox(struct buf *bytes, const struct merge_sandbox *sandbox);
+
+/* Restores one of these records. ERR_MALFORMED, ERR_NOMEM. */
+int merges_take_record(struct command_machine *machine,
+                       enum snapshot_record kind,
+                       struct fields *fields) MUST_USE;
+
+/* Returns whether each source has as many sandboxes as its record says. */
+bool merge_sources_are_whole(const struct merge_sources *sources);
+
+#endif
