@@ -129,7 +129,7 @@ endif
 OPTIMIZE_dependency := -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
 ifeq ($(MODE),dependency)
 WARNINGS := -w
-COLD_FOLDERS := cli pki verify recovery json config http metrics security \
+COLD_FOLDERS := outbound cli pki verify recovery json config http metrics security \
     cluster store/snapshot node/monitoring node/merging node/membership \
     node/partitions node/scheduling node/workers
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
@@ -167,7 +167,7 @@ CFLAGS := -std=c11 $(OPTIMIZE_$(MODE)) $(WARNINGS) $(HARDENING) $(EXTRA_CFLAGS)
 # musl takes the default stack size of threads from the program; else it is 128 KiB.
 LDFLAGS += $(if $(filter fuzz,$(MODE)),,-pie) -Wl,-z,relro,-z,now \
     -Wl,-z,noexecstack,-z,stack-size=1048576 -L$(EI)/lib
-LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm
+LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm -ldl
 
 # A sign of life with each twentieth file, since all of them take minutes.
 progress = $(eval COMPILED += $@)$(if $(filter %00 %20 %40 %60 %80,0$(words \
@@ -200,6 +200,13 @@ $(LLHTTP_ARCHIVE): | deps-build
 	    done; \
 	    rm -f $@; $(AR) rcs $@ $(@D)/llhttp/{api,http,llhttp}.o; \
 	else echo 'INPUT(-lllhttp)' >$@; fi
+# Optional libraries (c_src/io/library.h): the files that ask for one are compiled
+# again when its header comes or goes.
+OPTIONAL_HEADERS := curl/curl.h zstd.h
+$B/optional: FORCE | deps-build
+	$(call remember,"$$(printf '\043if __has_include(<%s>)\n1\n\043else\n0\n\043endif\n' \
+	    $(OPTIONAL_HEADERS) | $(CC) $(CPPFLAGS) -E -P -xc -)")
+$(call objects,$(shell grep -rl --include='*.c' HAS_LIB c_src)): $B/optional
 $B/link: FORCE $(LLHTTP_ARCHIVE)
 	$(call remember,'$(CC) $(LDFLAGS) $(LDLIBS) $(value WHOLE_$(MODE)) $(LTO)' $(SOURCES))
 

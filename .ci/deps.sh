@@ -52,6 +52,11 @@ missing() {
     installed=$(packages | xargs dpkg-query -W \
         -f='${db:Status-Status} ${Package}\n' 2>/dev/null |
         sed -n 's/^installed //p') || true
+    # These conflict with libcurl4-openssl-dev, and have the same headers.
+    if dpkg-query -W -f='${db:Status-Status}\n' 'libcurl4-*-dev' 2>/dev/null |
+        grep -x installed >/dev/null; then
+        installed+=$'\nlibcurl4-openssl-dev'
+    fi
     comm -23 <(packages | sort -u) <(sort -u <<<"$installed")
 }
 

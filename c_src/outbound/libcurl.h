@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * libcurl, which is optional (io/library.h). After libcurl_load() has
+ * succeeded, curl_NAME() is called as libcurl.NAME(). Code that does so is
+ * inside `#if HAS_LIBCURL`.
+ *
+ * libcurl's macros don't check the values of options through these pointers:
+ * pass a long as 1L, and a size as curl_off_t. */
+#ifndef QUORATE_OUTBOUND_LIBCURL_H
+#define QUORATE_OUTBOUND_LIBCURL_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+
+#define HAS_LIBCURL 0
+#if defined(__has_include) && !defined(QUORATE_WITHOUT_LIBCURL)
+#if __has_include(<curl/curl.h>)
+#include <curl/curl.h>
+#if LIBCURL_VERSION_NUM >= 0x074400 /* 7.68 has curl_multi_wakeup() */
+#undef HAS_LIBCURL
+#define HAS_LIBCURL 1
+#endif
+#endif
+#endif
+
+/* Loads and initializes libcurl, once. 0; or ERR_UNSUPPORTED, and `error` gets
+ * a sentence with the package to install. */
+int libcurl_load(struct buf *error) MUST_USE;
+
+#if HAS_LIBCURL
+
+#define LIBCURL_FUNCTIONS(X) \
+    X(global_init)           \
+    X(version_info)          \
+    X(free)                  \
+    X(easy_init)             \
+    X(easy_setopt)           \
+    X(easy_getinfo)          \
+    X(easy_perform)          \
+    X(easy_pause)            \
+    X(easy_reset)            \
+    X(easy_cleanup)          \
+    X(easy_strerror)         \
+    X(multi_init)            \
+    X(multi_setopt)          \
+    X(multi_add_handle)      \
+    X(multi_remove_handle)   \
+    X(multi_perform)         \
+    X(multi_poll)            \
+    X(multi_wakeup)          \
+    X(multi_info_read)       \
+    X(multi_cleanup)         \
+    X(multi_strerror)        \
+    X(slist_append)          \
+    X(slist_free_all)        \
+    X(url)                   \
+    X(url_set)               \
+    X(url_get)               \
+    X(url_cleanup)
+
+struct libcurl {
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): it is a declarator */
+#define X(name) __typeof__(curl_##name) *name;
+    LIBCURL_FUNCTIONS(X)
+#undef X
+};
+
+extern struct libcurl libcurl;
+
+/* Sets the URL of a handle, and what all of our requests have in common: only
+ * http and https, no redirects, no signals, no proxy for the loopback, no wait
+ * for a name lookup that has timed out, and our user agent. 0, ERR_NOMEM, or
+ * ERR_BADARG with a sentence in `error` that doesn't contain the URL. */
+int libcurl_set_url(CURL *easy, const char *url, struct buf *error) MUST_USE;
+
+#endif
+#endif
