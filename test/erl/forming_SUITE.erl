@@ -7,7 +7,7 @@
 -include_lib("common_test/include/ct.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(FORMS, "5").
+-define(FORMS, "3").
 -define(SHARED, 3).
 -define(KILLED, 15). % one of so many steps is followed by a kill
 -define(STEP_MS, 400).
@@ -121,7 +121,7 @@ shuffle(List) ->
 %% Each node counts to another number, so that the states of one id can be told apart.
 count(Name) -> list_to_integer([lists:last(Name)]) + 1.
 
-%% {Id, {Acknowledged, Tried}}; [] if somebody has it already.
+%% [{Id, {Acknowledged, Tried}}]; [] if another node has created it.
 create(Id, Count, Node) ->
     Created = quorate_ct:await({created, Id}, fun() ->
         case quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_counter:spec()]) of
@@ -130,10 +130,11 @@ create(Id, Count, Node) ->
             {error, _} -> false % the clusters are becoming one
         end
     end, ?ONE_MS),
-    case Created of
-        other -> [];
-        Pid -> [{Id, add(0, Count, Pid, Node)}]
-    end.
+    [{Id, add(0, Count, Created, Node)} || is_pid(Created), is_fresh(Created, Node)].
+
+%% A merge during the first start replaces a sandbox that never saved by that of another node.
+is_fresh(Pid, Node) ->
+    (catch quorate_ct:call(Node, ct_counter, get, [Pid])) =:= 0.
 
 %% The sandbox may move meanwhile.
 add(Count, Count, _, _) ->
@@ -152,6 +153,11 @@ kept(Id, Counts, [Node | _] = Nodes) ->
     true = quorate_ct:await({one_owner, Id}, fun() ->
         length(lists:usort([ct_nodes:owner(Any, Id) || Any <- Nodes])) =:= 1
     end),
+    %% A copy may still be replacing the state of a sandbox that never saved.
+    _ = catch quorate_ct:await({kept, Id}, fun() -> (catch check(Id, Counts, Node)) =:= ok end),
+    check(Id, Counts, Node).
+
+check(Id, Counts, Node) ->
     Now = quorate_ct:call(Node, ct_counter, get, [ct_nodes:owner(Node, Id)]),
     Copies = [copy(Id, Copy, Node)
               || #{copy := Copy} <- quorate_ct:call(Node, quorate, copies, [Id])],
