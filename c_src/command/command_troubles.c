@@ -6,12 +6,16 @@
  * The log can't see why a node died. A sandbox becomes a suspect when a second
  * node dies soon after starting it:
  *
- *   1st loss   all sandboxes of the node restart at once
- *   2nd loss   within QUICK_MS of their start: they are on probation, and the
- *              leader starts them in a few batches
- * (node/scheduling/probation.c) 3rd loss   during a batch's probation: that
- * batch is started one by one 4th loss   during the probation of one sandbox:
- * the leader quarantines it
+ * 1. After the first loss, all sandboxes of the node restart at once.
+ * 2. After a second loss within QUICK_MS of their start they are on probation,
+ *    and the leader starts them in a few batches (node/scheduling/probation.c).
+ * 3. After a loss during a batch's probation, that batch is started one by one.
+ * 4. After a loss during the probation of one sandbox, the leader quarantines
+ *    that sandbox.
+ *
+ * The last loss may have had another cause. One culprit explains the loss of a
+ * batch, so the rest of the batch needs two further losses; and if they happen,
+ * the sandbox that was quarantined first gets a second trial.
  *
  * Slower losses look like ordinary failures, so they delay nothing. Each loss
  * narrows the suspects down, since they restart on different workers. The last
@@ -28,6 +32,7 @@
 
 enum {
     QUICK_MS = 2048,
+    QUICK_BATCH = 2,     /* quick losses, after the loss during a batch */
     MARGIN_MS = 1500,    /* the error of two ages */
     STARTING_MS = 10000, /* more probation for a start that hasn't returned */
 };
@@ -190,6 +195,10 @@ static struct trouble_facts judge(const struct command_loss *loss,
     facts.is_on_probation = is_quick;
     facts.age_ms = age_ms < TROUBLE_STABLE_MS ? age_ms : TROUBLE_STABLE_MS;
     facts.process = checksum_of(sandbox->worker->process);
+    if (facts.quick == QUICK_BATCH && !is_alone && facts.batch == 0) {
+        facts.batch = checksum_of(
+            bytes_of(sandbox->worker->incarnation, REGISTRY_INCARNATION_SIZE));
+    }
     return facts;
 }
 
@@ -244,7 +253,10 @@ void troubles_attached(struct apply *apply, const struct worker *worker,
         /* One loss quarantines one sandbox. Should checksums collide, the id
          * decides, since the order of the list differs between members. */
         if (!trouble->facts.is_quarantined) {
-            update(apply, trouble->sandbox, without_last_loss(trouble->facts));
+            struct trouble_facts facts = without_last_loss(trouble->facts);
+
+            facts.batch = facts.quick >= QUICK_BATCH ? facts.batch : 0;
+            update(apply, trouble->sandbox, facts);
         } else if (released == NULL ||
                    bytes_compare(trouble->sandbox->id, released->id) < 0) {
             released = trouble->sandbox;
@@ -256,6 +268,35 @@ void troubles_attached(struct apply *apply, const struct worker *worker,
 }
 
 /* --- Quarantine ----------------------------------------------------------- */
+
+/* Lets a culprit explain the loss of its batch. At most one other sandbox of
+ * the batch is quarantined after a single trial, since each quarantine releases
+ * the previous one; so the order of the list doesn't matter. */
+static void acquit_batch(struct apply *apply, const struct sandbox *culprit,
+                         uint32_t batch)
+{
+    struct list *troubled = &apply->machine->registry.troubled;
+    struct sandbox *released = NULL;
+    struct list *next;
+
+    for (struct list *item = troubled->next; item != troubled; item = next) {
+        const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
+        struct trouble_facts facts = trouble->facts;
+
+        next = item->next;
+        if (facts.batch != batch || trouble->sandbox == culprit) {
+            continue;
+        }
+        if (facts.is_quarantined && facts.alone == 1) {
+            released = trouble->sandbox;
+        } else if (facts.alone == 0 && facts.quick >= QUICK_BATCH) {
+            update(apply, trouble->sandbox, without_last_loss(facts));
+        }
+    }
+    if (released != NULL) {
+        apply_try_again(apply, released);
+    }
+}
 
 int apply_quarantine(struct apply *apply)
 {
@@ -284,6 +325,9 @@ int apply_quarantine(struct apply *apply)
     apply_forget_restore(apply, sandbox);
     registry_fail_sandbox(registry, sandbox);
     apply_emit_sandbox(apply, EVENT_START_FAILED, sandbox, NULL);
+    if (facts.batch != 0) {
+        acquit_batch(apply, sandbox, facts.batch);
+    }
     return 0;
 }
 
@@ -296,6 +340,7 @@ void troubles_retry(struct apply *apply, struct sandbox *sandbox)
         /* If it is still poison, one more loss quarantines it again. */
         facts.is_quarantined = false;
         facts.is_on_probation = true;
+        facts.batch = 0;
         facts = without_last_loss(facts);
     }
     facts.crashes = 0;

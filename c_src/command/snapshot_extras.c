@@ -81,7 +81,8 @@ static int take_start(struct command_machine *machine, struct fields *value,
     return 0;
 }
 
-/* The fields of struct trouble_facts, in their order. */
+/* The fields of struct trouble_facts, in their order; `batch` unless it is 0.
+ */
 static void put_trouble(const struct command_machine *machine,
                         struct buf *bytes, const void *item)
 {
@@ -99,6 +100,9 @@ static void put_trouble(const struct command_machine *machine,
         buf_put_u32(bytes, facts.age_ms);
         buf_put_u32(bytes, facts.process);
     }
+    if (facts.batch != 0) {
+        buf_put_u32(bytes, facts.batch);
+    }
 }
 
 static int take_trouble(struct command_machine *machine, struct fields *value,
@@ -115,6 +119,7 @@ static int take_trouble(struct command_machine *machine, struct fields *value,
     facts.is_quarantined = take_u8(value) != 0;
     facts.age_ms = take_u32(value);
     facts.process = take_u32(value);
+    facts.batch = cursor_left(&value->cursor) > 0 ? take_u32(value) : 0;
     if (facts.age_ms > TROUBLE_STABLE_MS ||
         (facts.is_quarantined && sandbox->status != SANDBOX_FAILED)) {
         return ERR_MALFORMED;

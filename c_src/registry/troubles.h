@@ -27,6 +27,8 @@ struct trouble_facts {
     bool is_quarantined;
     uint32_t age_ms;  /* from its start to the last loss */
     uint32_t process; /* checksum of the process of that node; 0: unknown */
+    /* The same for all suspects that lost a node in one batch; 0: none. */
+    uint32_t batch;
 };
 
 struct trouble {

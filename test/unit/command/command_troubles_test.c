@@ -225,6 +225,55 @@ static void through_a_snapshot(struct fixture *f)
     command_machine_move(&f->machine, &restored, trace_event, f);
 }
 
+/* "x" and "y" lose three nodes together, the last one as a batch. */
+static void given_a_batch(struct fixture *f)
+{
+    given(f, COMMAND_VERSION_4, true);
+    (void)given_running(f, "y", "a", worker_of(f, "a")->lease);
+    for (int i = 0; i < 2; i++) {
+        release(f);
+        attach(f, false);
+        start(f, "x");
+        start(f, "y");
+    }
+    release(f);
+}
+
+/* Returns whether the loss of the next node quarantines the sandbox. */
+static bool dies_alone(struct fixture *f, const char *id)
+{
+    attach(f, false);
+    start(f, id);
+    release(f);
+    through_a_snapshot(f);
+    return quarantine(f, id) == 0;
+}
+
+static void an_unrelated_loss_after_the_culprit_convicts_nobody(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_batch(f);
+    assert_true(dies_alone(f, "x"));
+    assert_false(dies_alone(f, "y"));
+    assert_true(facts(f, "x").is_quarantined);
+}
+
+static void the_culprit_releases_the_victim_of_an_unrelated_loss(void **state)
+{
+    struct fixture *f = *state;
+
+    given_a_batch(f);
+    assert_true(dies_alone(f, "y"));
+    assert_false(dies_alone(f, "x"));
+    assert_true(dies_alone(f, "x"));
+    assert_int_equal(sandbox_of(f, "y")->status, SANDBOX_UNPLACED);
+    assert_int_equal(f->machine.registry.quarantined_count, 1);
+    /* If both are poison, the second trial is the last. */
+    assert_true(dies_alone(f, "y"));
+    assert_int_equal(f->machine.registry.quarantined_count, 2);
+}
+
 static void snapshots_keep_the_evidence_and_the_specification(void **state)
 {
     struct fixture *f = *state;
@@ -264,6 +313,8 @@ int main(void)
         TEST(the_only_node_may_halt),
         TEST(version_3_counts_nothing),
         TEST(crashes_count_until_it_has_run_for_a_while),
+        TEST(an_unrelated_loss_after_the_culprit_convicts_nobody),
+        TEST(the_culprit_releases_the_victim_of_an_unrelated_loss),
         TEST(snapshots_keep_the_evidence_and_the_specification),
     };
 
