@@ -136,10 +136,9 @@ void check_sandbox_crash_loop(const struct node *node,
 
 void check_sandboxes_filling(const struct node *node, struct findings *findings)
 {
-    size_t count = node->machine.registry.sandboxes.count;
+    const struct map *all = &node->machine.registry.sandboxes;
 
-    add_count(findings,
-              count >= (size_t)REGISTRY_SANDBOXES_MAX / 5 * 4 ? count : 0);
+    add_count(findings, all->count >= all->count_max / 5 * 4 ? all->count : 0);
 }
 
 static void add_problem(struct findings *findings, struct bytes about,

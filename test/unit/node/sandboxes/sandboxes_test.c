@@ -186,6 +186,38 @@ static void a_function_runs_where_it_is_asked_for(void **state)
     assert_int_equal(f->node->sandboxes->executions.count, 0);
 }
 
+static bool is_filling(struct fixture *f, struct remote *caller)
+{
+    return strstr(
+               ask(f, caller, "health_checker", "perform_health_check", "[]"),
+               "sandboxes_filling") != NULL;
+}
+
+static void a_full_registry_warns_and_then_refuses(void **state)
+{
+    static const char *const ids[] = {"a", "b", "c", "d", "e"};
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    struct map *sandboxes = &f->node->machine.registry.sandboxes;
+
+    assert_int_equal(sandboxes->count_max, REGISTRY_SANDBOXES_MAX);
+    sandboxes->count_max = 5;
+    for (size_t i = 0; i < 5; i++) {
+        assert_has(worker_create(f, worker, ids[i], "#{}"), "{ok,");
+        assert_int_equal(is_filling(f, worker), i + 1 >= 4);
+    }
+    assert_string_equal(
+        fixture_await_answer(f, worker, create(worker, "create_sandbox", "f")),
+        "{error,too_many_sandboxes}");
+    assert_string_equal(
+        fixture_await_answer(f, worker, create(worker, "ensure_sandbox", "f")),
+        "{error,too_many_sandboxes}");
+    assert_null(find(f, "f"));
+    assert_has(
+        fixture_await_answer(f, worker, create(worker, "ensure_sandbox", "a")),
+        "{ok,");
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -197,6 +229,7 @@ int main(void)
         TEST(a_stop_is_told_when_it_has_ended),
         TEST(another_state_ends_the_waiting),
         TEST(lists_are_in_order_and_go_on),
+        TEST(a_full_registry_warns_and_then_refuses),
         TEST(a_name_has_one_bearer),
         TEST(a_function_runs_where_it_is_asked_for),
     };
