@@ -302,7 +302,7 @@ call(Target, Request, Timeout) ->
     quorate_owner_call:call(id(Target), Request, quorate_input:timeout(Timeout)).
 
 create(Function, Id, Spec, Options) ->
-    case check(Function, Spec, Options) of
+    case unless_exists(Id, check(Function, Spec, Options)) of
         ok ->
             ok = quorate_node_table:creating(Id),
             once(quorate, Function, [Id, Spec, Options], timeout(Options));
@@ -326,6 +326,15 @@ check(Function, Spec, Options) ->
         [Reason | _] ->
             {error, {badarg, Reason}}
     end.
+
+%% An existing sandbox keeps its own specification.
+unless_exists(Id, {error, {start_failed, _}} = Error) ->
+    case sandbox(Id) of
+        {ok, _} -> ok;
+        {error, _} -> Error
+    end;
+unless_exists(_, Checked) ->
+    Checked.
 
 %% @doc Stops a sandbox, and <em>deletes it with its state</em>. To free its memory and keep the
 %% state, use {@link sleep/1}. Errors: `not_found'.
@@ -515,8 +524,9 @@ recover_state(Id) -> recover_state(Id, ?TIMEOUT_MS).
 recover_state(Id, Timeout) ->
     quorate_client:recover_state(id(Id), quorate_input:timeout(Timeout)).
 
-%% @doc Reads the state from the member's local replica, which may be stale. Errors: `not_found',
-%% also if this member is not a replica of the state.
+%% @doc Reads the state from the member's local replica, which may be stale. A state that has not
+%% changed since the sandbox woke keeps its earlier version here. Errors: `not_found', also if this
+%% member is not a replica of the state.
 -spec get_state(any_id()) -> {ok, term(), version()} | {error, reason()}.
 get_state(Id) -> read(state_replicator, get_state, [id(Id)]).
 

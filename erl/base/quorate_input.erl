@@ -47,8 +47,12 @@ check_start({Module, Function, Args}) when length(Args) >= 0 ->
     case not erlang:function_exported(Module, Function, Arity)
         andalso (erlang:function_exported(Module, Function, Arity - 1)
                  orelse (Function =:= start_link andalso erlang:module_loaded(Module))) of
-        true -> {error, {start_failed, {undef, hint(Module, Function, Arity)}}};
-        false -> ok
+        true ->
+            %% As the reason of a start that was tried.
+            Frame = {Module, Function, Arity, [{hint, hint(Module, Function, Arity)}]},
+            {error, {start_failed, {error, undef, [Frame]}}};
+        false ->
+            ok
     end;
 check_start(_) ->
     ok.

@@ -107,14 +107,12 @@ recover(Id, Epoch, Timeout) ->
 %% Internals
 
 %% Members number the writes that come from other nodes, so such a write may have taken this
-%% number. Then this write continues after it, unless a later write of this node has begun.
-write_next(Counters, [_, Epoch, _] = Args, #{seq := Seq} = Options) ->
+%% number. The caller learns that, and the next write continues after it.
+write_next(Counters, [_, Epoch, _] = Args, Options) ->
     case send(Counters, Args, Options) of
         {error, {stale_version, {Epoch, Stored}}} = Stale ->
-            case quorate_node_table:replace_write(Counters, Seq, Stored + 1) of
-                true -> send(Counters, Args, Options#{seq := Stored + 1});
-                false -> Stale
-            end;
+            ok = quorate_node_table:raise(Counters, begun, Stored),
+            Stale;
         Answer ->
             Answer
     end.

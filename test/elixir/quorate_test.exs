@@ -87,7 +87,9 @@ defmodule QuorateTest do
   end
 
   test "a start function without the context gets a hint, and leaves the id free" do
-    assert {:error, {:start_failed, {:undef, hint}}} = Quorate.create_sandbox("plain", Plain)
+    assert {:error, {:start_failed, {:error, :undef, [{Plain, :start_link, 2, [hint: hint]}]}}} =
+             Quorate.create_sandbox("plain", Plain)
+
     assert hint =~ "QuorateTest.Plain.start_link/2 is not exported"
     assert Quorate.sandbox("plain") == {:error, :not_found}
   end
