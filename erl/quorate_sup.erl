@@ -12,8 +12,8 @@
 %% How long the start waits for a lease. Voters of a new cluster may start in any order, so a
 %% longer wait is no failure.
 -define(ATTACH_MS, 5000).
-%% Time for the last checkpoints and the ends of the sandboxes.
--define(HANDOVER_MS, 15000).
+%% After `stop_timeout': time for killing the last sandboxes, and for releasing the lease.
+-define(RELEASE_MS, 5000).
 -define(CLUSTER_ONLY, [quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
@@ -121,7 +121,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_sandbox_sup, type => supervisor, shutdown => infinity,
                 start => {quorate_sandbox_sup, start_link, []}},
               #{id => quorate_agent, start => {quorate_agent, start_link, [Agent]},
-                shutdown => ?HANDOVER_MS}]}}.
+                shutdown => quorate_leaving:left_ms() + ?RELEASE_MS}]}}.
 
 %% Internals
 

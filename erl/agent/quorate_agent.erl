@@ -81,12 +81,12 @@ await_attached(Timeout) ->
                           "~0tp)", [quorate_node_table:members()])
     end.
 
-%% @doc Hands over all sandboxes before the node stops. Returns when they have ended; after
-%% 12 s the rest is killed.
+%% @doc Hands over all sandboxes before the node stops. Returns when they have ended. Those
+%% that miss their deadlines ({@link quorate_pacer}) are killed.
 -spec leave() -> ok.
 leave() ->
     try
-        gen_server:call(?MODULE, leave, ?HANDOVER_MS + ?CALL_MS)
+        gen_server:call(?MODULE, leave, quorate_leaving:left_ms() + ?CALL_MS)
     catch
         exit:_ -> ok % There is no agent, or it has ended meanwhile.
     end.
@@ -260,7 +260,8 @@ from_member(confirm, #{id := Id, epoch := Epoch}, State) ->
 from_member(Kind, Body, State)
   when Kind =:= attached; Kind =:= renewed; Kind =:= members; Kind =:= lease_lost;
        Kind =:= refused; Kind =:= probe ->
-    quorate_agent_starts:release_held(quorate_agent_lease:step({Kind, Body}, State));
+    State1 = quorate_agent_lease:step({Kind, Body}, State),
+    quorate_agent_starts:release_held(quorate_agent_surveys:renewed(Body, State1));
 from_member(Kind, _, State) ->
     unknown(?VERSION, Kind, State).
 
@@ -304,10 +305,12 @@ from_node(leave_overdue, #state{leave_until = Until} = State) when Until =/= und
     quorate_agent_leaving:overdue(State);
 from_node({survey, Request}, State) ->
     quorate_agent_surveys:handle(Request, State);
+from_node({member_has_exited, _, process, _, _}, State) ->
+    quorate_agent_surveys:member_has_exited(State);
 from_node({drain, Drain, stop_accepting}, #state{drain = Drain} = State) ->
     quorate_agent_leaving:stop_accepting(State);
-from_node({'EXIT', Drain, _}, #state{drain = Drain} = State) ->
-    quorate_agent_leaving:drained(State);
+from_node({'EXIT', Drain, Reason}, #state{drain = Drain} = State) ->
+    quorate_agent_leaving:drained(Reason, State);
 from_node({'EXIT', Boot, _}, #state{boot = Boot} = State) ->
     quorate_agent_starts:has_booted(State#state{boot = undefined});
 from_node({fenced, Incarnation}, State) ->
@@ -317,28 +320,23 @@ from_node(_, State) ->
 
 leave(Reason, State)
   when Reason =:= shutdown; Reason =:= normal; element(1, Reason) =:= shutdown ->
-    #state{leave_until = Until} = State1 = quorate_agent_leaving:hand_over(State),
-    drain(State1, Until);
+    drain(quorate_agent_leaving:hand_over(State));
 leave(_, State) ->
     State.
 
 %% Waits for the sandboxes to end, and keeps the lease meanwhile: handles messages as the
 %% server did.
-drain(#state{table = Table} = State, Until) ->
-    Left = Until - erlang:monotonic_time(millisecond),
-    case quorate_sandbox_table:size(Table) of
-        0 -> State;
-        _ when Left =< 0 -> State;
-        _ -> drain_one(State, Until, Left)
+drain(#state{table = Table, leave_timer = Timer} = State) ->
+    case quorate_sandbox_table:size(Table) > 0 andalso is_reference(Timer) of
+        true -> drain_one(State);
+        false -> State
     end.
 
-drain_one(State, Until, Left) ->
+drain_one(State) ->
     receive
         Message ->
             case handle_info(Message, State) of
-                {noreply, State1} -> drain(State1, Until);
+                {noreply, State1} -> drain(State1);
                 {stop, _, State1} -> State1
             end
-    after Left ->
-        State
     end.

@@ -3,8 +3,6 @@
 
 %% Of the messages between agents and members.
 -define(VERSION, 1).
-%% Time for all sandboxes to move when this node leaves.
--define(HANDOVER_MS, 12000).
 
 -record(state,
         {lease :: quorate_lease:lease(),
@@ -27,13 +25,16 @@
          serves :: quorate_boot:serves(),
          is_serves_due = false :: boolean(),           % to be sent to the member
          boot :: pid() | undefined,                    % ends when this node has started
-         held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot', or
-                                                       % for a longer budget
+         held = #{} :: #{quorate:id() => map()},       % orders that wait for `boot', for
+                                                       % a longer budget, or for `closing'
+         %% The majority is about to end: how many members have said so and still run, and
+         %% the time after which a renewal shows that there is a majority.
+         closing :: {non_neg_integer(), quorate_lease:clock()} | undefined,
          restarts :: quorate_restarts:restarts(),
          turn_timer :: reference() | undefined,        % runs unless `restarts' is idle
          unsent :: {node(), [term(), ...]} | undefined, % reports of restarts, newest first
          leave_until :: integer() | undefined,         % undefined: this node doesn't leave
-         leave_timer :: reference() | undefined,
+         leave_timer :: reference() | undefined,       % runs until the rest is killed
          drain :: pid() | undefined,                   % quorate_node_drain, while it runs
          leavers = [] :: [gen_server:from()],          % callers of leave
          returns = [] :: [gen_server:from()],          % callers of hand_back

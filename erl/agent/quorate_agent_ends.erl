@@ -9,6 +9,9 @@
 -export([ended/3, kill/3, kill_late/1, gone/4, end_leased/2, end_rest/0, end_all/1]).
 
 -define(KILL_MS, 100).
+-define(KILL_ALL_MS, 1000).
+%% Logger drops messages after 500 in a second.
+-define(IDS_A_LINE, 250).
 
 %% @doc Handles the end of a sandbox's process. Other monitors are ignored.
 -spec ended(pid(), term(), #state{}) -> #state{}.
@@ -28,7 +31,10 @@ kill(Box, Reason, State) ->
 kill_late(#state{table = Table} = State) ->
     {Boxes, _} = quorate_sandbox_table:take_all(Table),
     Late = [Box || #{lingers := false} = Box <- Boxes],
-    End = case quorate_process_tree:reap([target(Box) || Box <- Late], #{timeout => ?KILL_MS}) of
+    ok = log_unsaved("the time for this node's stop is over; raise stop_timeout, or drain the "
+                     "node first", Late),
+    Options = #{patience => ?KILL_MS, timeout => ?KILL_ALL_MS},
+    End = case quorate_process_tree:reap([target(Box) || Box <- Late], Options) of
               ok -> fun gone/4;
               {left, _} -> fun await_end/4
           end,
@@ -63,8 +69,8 @@ end_leased(Why, #state{table = Table, fence = Fence} = State) ->
     State1 = lists:foldl(fun(Box, S) ->
                                  quorate_agent_reports:tell_asked(failed, killed, Box, S)
                          end, State, Boxes),
-    ok = log_unsaved([Id || State#state.leave_until =/= undefined, #{id := Id} <- Boxes,
-                            quorate_node_table:is_unsaved(Id)]),
+    ok = log_unsaved("the lease expired while this node was stopping",
+                     [Box || State#state.leave_until =/= undefined, Box <- Boxes]),
     ok = delete(Boxes),
     %% A node that stops or merges has handed over its sandboxes, and gives its lease back.
     Level = case {State#state.serves, Boxes} of
@@ -92,12 +98,22 @@ end_all(#state{table = Table, fence = Fence}) ->
 
 %% Internals
 
-log_unsaved([]) ->
+log_unsaved(Why, Boxes) ->
+    case [Id || #{id := Id} <- Boxes, quorate_node_table:is_unsaved(Id)] of
+        [] ->
+            ok;
+        Ids ->
+            logger:error("quorate: ~b sandboxes stopped without a final checkpoint, and lose their "
+                         "changes since the last checkpoint: ~ts", [length(Ids), Why]),
+            log_ids(Ids, length(Ids))
+    end.
+
+log_ids(_, 0) ->
     ok;
-log_unsaved(Ids) ->
-    logger:error("quorate: the lease expired while this node was stopping, and ~b sandboxes "
-                 "stopped without a final checkpoint: ~0tP; their changes since the last "
-                 "checkpoint are lost", [length(Ids), Ids, 30]).
+log_ids(Ids, Count) ->
+    {Line, Rest} = lists:split(min(Count, ?IDS_A_LINE), Ids),
+    logger:error("quorate: sandboxes without a final checkpoint: ~0tp", [Line]),
+    log_ids(Rest, Count - length(Line)).
 
 ended_box(Box, {shutdown, {left, End}}, State) ->
     await_end(Box, cause(End), End, State);
@@ -127,9 +143,10 @@ told({failed, Reason}, #{id := Id, epoch := Epoch}) ->
 told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
     case quorate_node_table:is_unsaved(Id) of
         true ->
-            logger:error("quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
-                         "(~0tp); its changes since the last checkpoint are lost",
-                         [Id, Epoch, Reason]),
+            _ = Reason =:= killed orelse % kill_late/1 has logged it
+                logger:error("quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
+                             "(~0tp); its changes since the last checkpoint are lost",
+                             [Id, Epoch, Reason]),
             %% The members make the finding `final_checkpoints_missing' of it.
             {handed_over, {not_saved, os:system_time(second)}};
         false ->

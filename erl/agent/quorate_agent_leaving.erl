@@ -6,7 +6,7 @@
 
 -include("quorate_agent.hrl").
 
--export([hand_over/1, stop_accepting/1, drained/1, check/1, overdue/1, release/1]).
+-export([hand_over/1, stop_accepting/1, drained/2, check/1, overdue/1, release/1]).
 
 %% Time for the release of the lease to reach the log.
 -define(RELEASE_MS, 1000).
@@ -17,16 +17,14 @@
 %% @doc Begins to hand over all sandboxes, unless that has begun.
 -spec hand_over(#state{}) -> #state{}.
 hand_over(#state{leave_until = undefined} = State) ->
-    Ms = case quorate_leaving:is_announced() of
-             true -> max(2 * ?TERMINATE_MS, min(?HANDOVER_MS, quorate_leaving:left_ms()));
-             false -> ?HANDOVER_MS
-         end,
-    Until = erlang:monotonic_time(millisecond) + Ms,
-    State1 = State#state{leave_until = Until,
-                         leave_timer = erlang:send_after(Ms, self(), leave_overdue)},
+    Ms = max(2 * ?TERMINATE_MS, quorate_leaving:left_ms()),
+    State1 = kill_after(Ms, State#state{leave_until = erlang:monotonic_time(millisecond) + Ms}),
     case boxes(State1) of
-        [] -> accept_none(State1);
-        Boxes -> State1#state{drain = quorate_node_drain:start_link(Boxes, Until - ?TERMINATE_MS)}
+        [] ->
+            accept_none(State1);
+        Boxes ->
+            Limits = quorate_pacer:limits(Ms - ?TERMINATE_MS),
+            State1#state{drain = quorate_node_drain:start_link(Boxes, Limits)}
     end;
 hand_over(State) ->
     State.
@@ -37,9 +35,13 @@ stop_accepting(#state{drain = Drain} = State) ->
     Drain ! {accepts_none, boxes(State)},
     accept_none(State).
 
-%% @doc Handles the exit of {@link quorate_node_drain}. Sandboxes are left only if it has crashed.
--spec drained(#state{}) -> #state{}.
-drained(#state{leave_until = Until} = State) ->
+%% @doc Handles the exit of {@link quorate_node_drain}. After a normal exit, the sandboxes that are
+%% left have missed their deadlines.
+-spec drained(term(), #state{}) -> #state{}.
+drained(normal, #state{leave_until = Until} = State) ->
+    Left = max(0, Until - erlang:monotonic_time(millisecond)),
+    kill_after(min(Left, ?TERMINATE_MS), State#state{drain = undefined});
+drained(_, #state{leave_until = Until} = State) ->
     State1 = accept_none(State#state{drain = undefined}),
     lists:foreach(fun(#{sandbox := Sandbox}) ->
                           ok = quorate_sandbox:hand_over(Sandbox, leave, Until - ?TERMINATE_MS)
@@ -74,7 +76,8 @@ check(State) ->
 -spec overdue(#state{}) -> #state{}.
 overdue(#state{drain = Drain} = State) ->
     _ = is_pid(Drain) andalso exit(Drain, kill),
-    let_go(check(quorate_agent_ends:kill_late(accept_none(State#state{drain = undefined})))).
+    State1 = without_timer(State#state{drain = undefined}),
+    let_go(check(quorate_agent_ends:kill_late(accept_none(State1)))).
 
 %% @doc Gives the lease back permanently, after everything has ended.
 -spec release(#state{}) -> ok.
@@ -87,15 +90,21 @@ release(State) ->
 boxes(#state{table = Table}) ->
     element(1, quorate_sandbox_table:take_all(Table)).
 
+kill_after(Ms, State) ->
+    (without_timer(State))#state{leave_timer = erlang:send_after(Ms, self(), leave_overdue)}.
+
+without_timer(#state{leave_timer = Timer} = State) ->
+    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+    State#state{leave_timer = undefined}.
+
 accept_none(#state{serves = none} = State) -> State;
 accept_none(State) -> quorate_agent_reports:serve(none, State#state{held = #{}}).
 
 %% Releases the lease, and asks for a new lease.
-begin_again(#state{returns = Returns, leave_timer = Timer, lease = Lease} = State) ->
-    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+begin_again(#state{returns = Returns, lease = Lease} = State) ->
     State1 = quorate_agent_lease:step(
                {lease_lost, #{incarnation => quorate_lease:incarnation(Lease)}},
-               State#state{returns = [], leave_until = undefined, leave_timer = undefined}),
+               without_timer(State#state{returns = [], leave_until = undefined})),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Returns),
     Serves = case {quorate_boot:serves(), State1#state.boot} of
                  {none, _} -> none;

@@ -67,8 +67,7 @@ stale(Sandbox, #state{lease = Lease, table = Table} = State) ->
 %% @doc Tells under which epoch a sandbox runs, if the agent has this incarnation.
 -spec tell_running(term(), quorate:id(), #state{}) -> #state{}.
 tell_running(I, Id, #state{lease = Lease, table = Table} = State) ->
-    Running = [Row || {Present, _, _} = Row <- quorate_sandbox_table:running(Table),
-                      Present =:= Id],
+    Running = quorate_sandbox_table:running(Id, Table),
     case {quorate_lease:member(Lease), quorate_lease:incarnation(Lease)} of
         {Member, I} when Member =/= undefined -> say(Member, running, {I, Running}, State);
         _ -> State

@@ -44,7 +44,7 @@ has_booted(State) ->
 %% @doc Carries out the orders that have waited, if nothing holds them any more.
 -spec release_held(#state{}) -> #state{}.
 release_held(#state{held = Held, serves = Serves} = State) ->
-    case map_size(Held) > 0 andalso Serves =/= own andalso is_covered(State) of
+    case map_size(Held) > 0 andalso Serves =/= own andalso is_open(State) of
         true ->
             lists:foldl(fun(Order, S) -> carry_out(Order, quorate_agent_lease:on_time(S)) end,
                         State#state{held = #{}}, maps:values(Held));
@@ -124,12 +124,12 @@ admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
             quorate_agent_reports:report(Report, State#state{admission = Admission, table = Table1})
     end.
 
-%% An order waits here until the stop budget covers this node's processes. Older members ignore
-%% `serves' and send all orders at once, so an order for a sandbox of another node also waits until
-%% this node has started.
+%% An order waits here until the stop budget covers this node's processes, and while the majority
+%% is about to end. Older members ignore `serves' and send all orders at once, so an order for a
+%% sandbox of another node also waits until this node has started.
 start_or_hold(#{id := Id, epoch := Epoch} = Order, State) ->
     #state{serves = Serves, held = Held} = State1 = quorate_agent_lease:extend_budget(State),
-    MayStart = is_covered(State1)
+    MayStart = is_open(State1)
         andalso (Serves =/= own orelse quorate_node_table:is_created_here(Id)),
     case Held of
         #{Id := #{epoch := Later}} when Later > Epoch -> State1;
@@ -137,8 +137,9 @@ start_or_hold(#{id := Id, epoch := Epoch} = Order, State) ->
         #{} -> State1#state{held = Held#{Id => Order}}
     end.
 
-is_covered(#state{budget = Budget}) ->
-    quorate_stop_budget:covers(erlang:system_info(process_count), Budget).
+is_open(#state{budget = Budget, closing = Closing}) ->
+    Closing =:= undefined
+        andalso quorate_stop_budget:covers(erlang:system_info(process_count), Budget).
 
 %% A provisional sandbox keeps running as the new sandbox if both have the same specification and
 %% options.

@@ -6,7 +6,10 @@
 
 -include("quorate_agent.hrl").
 
--export([asked/2, handle/2]).
+-export([asked/2, handle/2, member_has_exited/1, renewed/2]).
+
+%% A member's last steps, after the time that it gives for final checkpoints.
+-define(EXIT_MS, 4000).
 
 -type envelope() :: {Origin :: term(), Number :: term(), Worker :: term(), term()}.
 
@@ -28,6 +31,22 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
             _ ->
                 Answer(no_answer)
         end,
+    close(Question, State).
+
+%% @doc Handles the exit of a member that has asked for final checkpoints.
+-spec member_has_exited(#state{}) -> #state{}.
+member_has_exited(#state{closing = {Count, After}} = State) when Count > 1 ->
+    State#state{closing = {Count - 1, After}};
+member_has_exited(#state{closing = {_, _}} = State) ->
+    State#state{closing = {0, quorate_os:clock()}};
+member_has_exited(State) ->
+    State.
+
+%% @doc Lets sandboxes start again if this answer of a member shows that there is a majority.
+-spec renewed(term(), #state{}) -> #state{}.
+renewed(#{lease := _, clock := Clock}, #state{closing = {_, After}} = State) when Clock >= After ->
+    State#state{closing = undefined};
+renewed(_, State) ->
     State.
 
 -spec handle(term(), #state{}) -> #state{}.
@@ -43,6 +62,18 @@ handle({confirm, Id, Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State).
 
 %% Internals
+
+%% A sandbox that starts after the final checkpoints would answer calls, and be killed at the end
+%% of the lease without having saved them.
+close({save, Member, Ms}, #state{closing = Closing} = State) ->
+    _ = erlang:monitor(process, {quorate, Member}, [{tag, member_has_exited}]),
+    Count = case Closing of
+                {Before, _} -> Before;
+                undefined -> 0
+            end,
+    State#state{closing = {Count + 1, quorate_os:clock() + Ms + ?EXIT_MS}};
+close(_, State) ->
+    State.
 
 %% A node that is stopping takes its final checkpoints anyway.
 await_handover(Boxes) ->

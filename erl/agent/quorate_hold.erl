@@ -13,7 +13,8 @@
 
 %% Of the time that a member gives, this much is left for the answer.
 -define(ANSWER_MS, 200).
-%% The longest wait for a member's exit, and for the next majority.
+%% The longest wait for a member's exit and for the next majority, unless the member gives
+%% more time: it waits for the slowest worker.
 -define(HOLD_MS, 30000).
 -define(QUORUM_LOOK_MS, 50).
 
@@ -24,13 +25,13 @@
 ask(Boxes, {Member, Ms}, Answer) ->
     case whereis(?MODULE) of
         undefined ->
-            Until = erlang:monotonic_time(millisecond) + Ms - ?ANSWER_MS,
-            Pid = spawn(?MODULE, run, [Boxes, Until, {Member, Answer}]),
+            Limits = quorate_pacer:limits(Ms - ?ANSWER_MS),
+            Pid = spawn(?MODULE, run, [Boxes, Limits, {ask, {Member, Ms}, Answer}]),
             true = register(?MODULE, Pid),
             Pid ! go,
             ok;
         Pid ->
-            Pid ! {ask, Member, Answer},
+            Pid ! {ask, {Member, Ms}, Answer},
             ok
     end.
 
@@ -45,17 +46,20 @@ await() ->
         {'DOWN', Ref, process, _, _} -> false
     end.
 
--spec run([quorate_sandbox_table:box()], integer(), {node(), answer()}) -> ok.
-run(Boxes, Until, {Member, Answer}) ->
+%% A sandbox that is still starting has callers that wait for it, and would answer them.
+-spec run([quorate_sandbox_table:box()], quorate_pacer:limits(),
+          {ask, {node(), pos_integer()}, answer()}) -> ok.
+run(Boxes, Limits, {ask, _, Answer} = Ask) ->
     receive go -> ok end,
-    case [Box || #{id := Id, stopping := false} = Box <- Boxes,
-                 quorate_node_table:is_unsaved(Id)] of
+    case [Box || #{id := Id, stopping := false, child := Child} = Box <- Boxes,
+                 Child =:= undefined orelse quorate_node_table:is_unsaved(Id)] of
         [] ->
             true = unregister(?MODULE),
             lists:foreach(fun(Each) -> ok = Each(0) end, [Answer | other_answers()]);
         Unsaved ->
-            self() ! {ask, Member, Answer},
-            hold(0, save(Unsaved, Until), erlang:monotonic_time(millisecond) + ?HOLD_MS)
+            Failed = save(Unsaved, Limits),
+            self() ! Ask,
+            hold(0, Failed, erlang:monotonic_time(millisecond) + ?HOLD_MS)
     end.
 
 %% Internals
@@ -63,16 +67,15 @@ run(Boxes, Until, {Member, Answer}) ->
 other_answers() ->
     receive {ask, _, Answer} -> [Answer | other_answers()] after 0 -> [] end.
 
-save(Boxes, Until) ->
-    Since = erlang:monotonic_time(millisecond),
+save(Boxes, Limits) ->
     Children = [Child || #{child := Child} <- Boxes, is_pid(Child)],
     Purpose = case length(Children) > 1 andalso
-                  quorate_handover:quiesce(Children, Since + 3 * (Until - Since) div 4) of
+                  quorate_handover:quiesce(Children, quorate_pacer:patience(75, Limits)) of
                   ok -> quiesced;
                   _ -> leave
               end,
-    quorate_pacer:each(fun(Sandbox) -> quorate_sandbox:hold(Sandbox, Purpose, Until) end,
-                       [Sandbox || #{sandbox := Sandbox} <- Boxes]).
+    quorate_pacer:each(fun(Sandbox, Until) -> quorate_sandbox:hold(Sandbox, Purpose, Until) end,
+                       Boxes, Limits).
 
 %% `Running' counts the members that have asked and have not exited yet.
 hold(Running, Failed, Until) ->
@@ -81,10 +84,10 @@ hold(Running, Failed, Until) ->
         {ask, none, Answer} ->
             ok = Answer(Failed),
             hold(Running, Failed, Until);
-        {ask, Member, Answer} ->
+        {ask, {Member, Ms}, Answer} ->
             _ = erlang:monitor(process, {quorate, Member}, [{tag, exited}]),
             ok = Answer(Failed),
-            hold(Running + 1, Failed, erlang:monotonic_time(millisecond) + ?HOLD_MS);
+            hold(Running + 1, Failed, erlang:monotonic_time(millisecond) + max(Ms, ?HOLD_MS));
         {exited, _, process, _, _} ->
             hold(Running - 1, Failed, Until);
         _ ->

@@ -21,34 +21,34 @@
 %% If a sandbox is still busy after this time, the others take a checkpoint, so that little is
 %% left to save when the wait ends.
 -define(QUICK_MS, 250).
-%% That many at a time, with pauses.
--define(EARLY_COUNT, 128).
--define(EARLY_MS, 25).
+%% That many at a time. A sandbox that takes longer makes way for the next sandbox.
+-define(EARLY_COUNT, 32).
+-define(EARLY_MS, 500).
 -define(ASK_MS, 1000).
 
 %% @doc Sends the agent `{drain, Pid, stop_accepting}', which the agent answers with
-%% `{accepts_none, Boxes}'. The process exits normally when all these sandboxes have stopped.
--spec start_link([quorate_sandbox_table:box()], Until :: integer()) -> pid().
-start_link(Boxes, Until) ->
-    spawn_link(?MODULE, run, [self(), Boxes, Until]).
+%% `{accepts_none, Boxes}'. The process exits normally when all these sandboxes have stopped, or
+%% have missed their deadlines.
+-spec start_link([quorate_sandbox_table:box()], quorate_pacer:limits()) -> pid().
+start_link(Boxes, Limits) ->
+    spawn_link(?MODULE, run, [self(), Boxes, Limits]).
 
--spec run(pid(), [quorate_sandbox_table:box()], integer()) -> ok.
-run(Agent, Boxes, Until) ->
-    Since = erlang:monotonic_time(millisecond),
+-spec run(pid(), [quorate_sandbox_table:box()], quorate_pacer:limits()) -> ok.
+run(Agent, Boxes, Limits) ->
     %% Sandboxes that are held have saved everything, and must not run again.
     IsHeld = quorate_hold:await(),
-    _ = IsHeld orelse await_current_work(Boxes, Since + ?QUICK_MS,
-                                         Since + (Until - Since) div 3),
+    _ = IsHeld orelse await_current_work(Boxes, quorate_pacer:patience(0, Limits) + ?QUICK_MS,
+                                         quorate_pacer:patience(33, Limits)),
     Agent ! {drain, self(), stop_accepting},
     Rest = receive {accepts_none, Current} -> Current end,
     Children = children(Rest),
     Purpose = case length(Children) > 1 andalso not IsHeld andalso is_last_worker() andalso
-                  quorate_handover:quiesce(Children, Since + 3 * (Until - Since) div 4) of
+                  quorate_handover:quiesce(Children, quorate_pacer:patience(75, Limits)) of
                   ok -> quiesced;
                   _ -> leave
               end,
-    _ = quorate_pacer:each(fun(Sandbox) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
-                           [Sandbox || #{sandbox := Sandbox} <- Rest]),
+    HandOver = fun(Sandbox, Until) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
+    _ = quorate_pacer:each(HandOver, Rest, Limits),
     ok.
 
 %% Internals
@@ -61,19 +61,18 @@ await_current_work(Boxes, Quick, Until) ->
         ok ->
             ok;
         timeout ->
-            Early = spawn(fun() -> checkpoints(Boxes, 0) end),
+            Early = [spawn(fun() -> lists:foreach(fun checkpoint/1, Share) end)
+                     || Share <- shares([Sandbox || #{id := Id, sandbox := Sandbox} <- Boxes,
+                                                    quorate_node_table:is_unsaved(Id)])],
             _ = quorate_handover:await_current_work(children(Boxes), Until),
-            true = exit(Early, kill),
-            ok
+            lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Early)
     end.
 
-checkpoints([], _) ->
-    ok;
-checkpoints(Boxes, ?EARLY_COUNT) ->
-    receive after ?EARLY_MS -> checkpoints(Boxes, 0) end;
-checkpoints([#{sandbox := Sandbox} | Boxes], Count) ->
-    ok = quorate_sandbox:checkpoint(Sandbox),
-    checkpoints(Boxes, Count + 1).
+shares(Sandboxes) ->
+    maps:values(maps:groups_from_list(fun(Pid) -> erlang:phash2(Pid, ?EARLY_COUNT) end, Sandboxes)).
+
+checkpoint(Sandbox) ->
+    quorate_sandbox:checkpoint(Sandbox, ?EARLY_MS).
 
 is_last_worker() ->
     case quorate_client:repeatable(quorate, workers, [], ?ASK_MS) of

@@ -1,43 +1,143 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Limits how many sandboxes take their final checkpoints at a time. If all began at once,
-%% the renewal of the lease would wait behind their processes and their writes, and they would be
-%% killed unsaved when the lease expires.
+%% @doc Divides the time of a stop among the sandboxes of a node, and limits how many take their
+%% final checkpoints at a time. If all began at once, the renewal of the lease would wait behind
+%% their writes, and all would miss their deadlines together.
+%%
+%% Each sandbox has a deadline that counts from its own turn. So a node with many sandboxes uses
+%% the whole time while it makes progress, and one sandbox that hangs doesn't.
+%%
+%% The window is the set of sandboxes that keep the node or the members busy. It grows while they
+%% finish well within their deadlines, and stays small for big states. A sandbox that only waits,
+%% for example in a long call, leaves the window.
 -module(quorate_pacer).
 
--export([each/2]).
+-export([limits/1, patience/2, each/3]).
 
--define(WINDOW, 128).
-%% Sandboxes in long calls must not hold up the others. So the window grows whenever no sandbox
-%% has finished for this time, unless the node is busy.
--define(STALLED_MS, 25).
+-export_type([limits/0]).
 
-%% @doc Calls `Begin' with the process of each sandbox, and waits until each has exited or has sent
-%% `{held, Sandbox, IsSaved}'. Returns how many have sent `false'.
--spec each(fun((pid()) -> ok), [pid()]) -> non_neg_integer().
-each(Begin, Sandboxes) ->
-    more(?WINDOW, Begin, Sandboxes, #{}, 0).
+-opaque limits() :: {Since :: integer(), PatienceMs :: non_neg_integer(), Until :: integer()}.
+-type start() :: fun((Sandbox :: pid(), Until :: integer()) -> ok).
+
+%% The time for one sandbox, unless half of the whole time is longer.
+-define(PATIENCE_MS, 11000).
+%% What it keeps of that, however long the steps before the first turn took.
+-define(TURN_MIN_MS, 5000).
+%% Time for a sandbox to say that it has missed its deadline.
+-define(ANSWER_MS, 100).
+-define(WINDOW_MIN, 16).
+-define(WINDOW_MAX, 128).
+-define(LOOK_MS, 25).
+%% With this many runnable processes, a sandbox that doesn't write may be waiting for the CPU.
+-define(BUSY_QUEUE, 64).
+-define(BUSY_MS, 500).
+
+-record(pacer,
+        {start :: start(),
+         rest :: [quorate_sandbox_table:box()],
+         open = #{} :: #{pid() => reference()},
+         window = #{} :: #{pid() => {quorate:id(), Since :: integer()}},
+         size = ?WINDOW_MIN :: pos_integer(),
+         failed = 0 :: non_neg_integer(),
+         turn_ms :: pos_integer(),
+         look :: integer(),    % when the window is examined next
+         last :: integer(),    % the deadline of the latest turn
+         until :: integer()}).
+
+%% @doc Returns the limits of a stop that begins now, and has this many ms in all.
+-spec limits(integer()) -> limits().
+limits(Ms) ->
+    Now = now_ms(),
+    {Now, max(0, min(Ms, max(?PATIENCE_MS, Ms div 2 - 1000))), Now + Ms}.
+
+%% @doc Returns when this share of the time for one sandbox is over, counted from the beginning.
+-spec patience(Percent :: 0..100, limits()) -> integer().
+patience(Percent, {Since, PatienceMs, _}) ->
+    Since + PatienceMs * Percent div 100.
+
+%% @doc Calls `Start' with the process and the deadline of each sandbox. Waits until each has
+%% exited or has sent `{held, Sandbox, IsSaved}', or until the last deadline. Returns how many have
+%% sent `false', or have not finished.
+-spec each(start(), [quorate_sandbox_table:box()], limits()) -> non_neg_integer().
+each(Start, Boxes, {_, _, Until} = Limits) ->
+    Now = now_ms(),
+    run(#pacer{start = Start, rest = changed_first(Boxes), look = Now, last = Now, until = Until,
+               turn_ms = max(?TURN_MIN_MS, patience(100, Limits) - Now)}).
 
 %% Internals
 
-more(Count, Begin, [Sandbox | Rest], Open, Failed) when Count > 0 ->
-    ok = Begin(Sandbox),
-    more(Count - 1, Begin, Rest, Open#{Sandbox => erlang:monitor(process, Sandbox)}, Failed);
-more(_, _, [], Open, Failed) when map_size(Open) =:= 0 ->
-    Failed;
-more(_, Begin, Rest, Open, Failed) ->
+now_ms() -> erlang:monotonic_time(millisecond).
+
+%% If the time runs out, the sandboxes that are left have the least to lose.
+changed_first(Boxes) ->
+    Saved = maps:from_keys(quorate_idle_monitor:saved(), true),
+    {Last, First} = lists:partition(fun(#{sandbox := Pid}) -> is_map_key(Pid, Saved) end, Boxes),
+    First ++ Last.
+
+run(Before) ->
+    Now = now_ms(),
+    #pacer{open = Open, rest = Rest, failed = Failed} = Pacer = fill(Now, look(Now, Before)),
+    case is_over(Now, Pacer) of
+        true -> Failed + map_size(Open) + length(Rest);
+        false -> run(await(Pacer))
+    end.
+
+is_over(Now, #pacer{rest = [_ | _], until = Until}) when Now < Until -> false;
+is_over(Now, #pacer{open = Open, last = Last}) ->
+    map_size(Open) =:= 0 orelse Now > Last + ?ANSWER_MS.
+
+fill(Now, #pacer{rest = [#{id := Id, sandbox := Sandbox} | Rest], window = Window, size = Size,
+                 start = Start, open = Open, turn_ms = TurnMs, until = Until} = Pacer)
+  when map_size(Window) < Size, Now < Until ->
+    Last = min(Now + TurnMs, Until),
+    ok = Start(Sandbox, Last),
+    fill(Now, Pacer#pacer{rest = Rest, last = Last, window = Window#{Sandbox => {Id, Now}},
+                          open = Open#{Sandbox => erlang:monitor(process, Sandbox)}});
+fill(_, Pacer) ->
+    Pacer.
+
+await(#pacer{open = Open, failed = Failed} = Pacer) ->
     receive
         {held, Sandbox, IsSaved} when is_map_key(Sandbox, Open) ->
             true = erlang:demonitor(map_get(Sandbox, Open)),
-            finished(Sandbox, Begin, Rest, Open, Failed + length([Sandbox || not IsSaved]));
+            finished(Sandbox, Pacer#pacer{failed = Failed + length([Sandbox || not IsSaved])});
         {'DOWN', _, process, Sandbox, _} when is_map_key(Sandbox, Open) ->
-            finished(Sandbox, Begin, Rest, Open, Failed)
-    after ?STALLED_MS ->
-        case erlang:statistics(total_run_queue_lengths) < ?WINDOW div 2 of
-            true -> more(?WINDOW, Begin, Rest, Open, Failed);
-            false -> more(0, Begin, Rest, Open, Failed)
-        end
+            finished(Sandbox, Pacer)
+    after ?LOOK_MS ->
+        Pacer
     end.
 
-finished(Sandbox, Begin, Rest, Open, Failed) ->
-    more(1, Begin, Rest, maps:remove(Sandbox, Open), Failed).
+finished(Sandbox, #pacer{open = Open} = Pacer) ->
+    leave_window(Sandbox, now_ms(), Pacer#pacer{open = maps:remove(Sandbox, Open)}).
+
+leave_window(Sandbox, Now, #pacer{window = Window, size = Size, turn_ms = TurnMs} = Pacer) ->
+    case maps:take(Sandbox, Window) of
+        {{_, Since}, Others} when Now - Since < TurnMs div 4 ->
+            Pacer#pacer{window = Others, size = min(Size + 1, ?WINDOW_MAX)};
+        {_, Others} ->
+            Pacer#pacer{window = Others, size = max(Size - 1, ?WINDOW_MIN)};
+        error ->
+            Pacer
+    end.
+
+look(Now, #pacer{look = Look} = Pacer) when Now < Look ->
+    Pacer;
+look(Now, #pacer{window = Window, turn_ms = TurnMs} = Pacer) ->
+    WaitMs = case erlang:statistics(total_run_queue_lengths) < ?BUSY_QUEUE of
+                 true -> ?LOOK_MS;
+                 false -> ?BUSY_MS
+             end,
+    Waiting = [Sandbox || {Sandbox, {Id, Since}} <- maps:to_list(Window), Now - Since >= WaitMs,
+                          Now - Since >= TurnMs div 2 orelse not is_writing(Id)],
+    lists:foldl(fun(Sandbox, P) -> leave_window(Sandbox, Now, P) end,
+                Pacer#pacer{look = Now + ?LOOK_MS}, Waiting).
+
+is_writing(Id) ->
+    case quorate_node_table:counters(Id) of
+        {ok, Counters} ->
+            quorate_node_table:writes(Counters, begun)
+                > quorate_node_table:writes(Counters, acknowledged)
+                andalso not quorate_checkpoint_health:is_failing(Id);
+        error ->
+            false
+    end.

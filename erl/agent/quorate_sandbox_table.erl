@@ -9,7 +9,7 @@
 
 -export([new/0, size/1, start/4, confirm/4, stop/4, add/5, started/3, take_over/3, stopping/2,
          staying/2, lingering/2, ended/5, refused/5, find/2, current/3, take_all/1, take_others/2,
-         running/1, forget/2, mode_of/1]).
+         running/1, running/2, forget/2, mode_of/1]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
 -export_type([table/0, box/0, report/0, ending/0, mode/0, terms/0, asked/0]).
@@ -284,6 +284,11 @@ take_others(Leaders, #table{boxes = Boxes, ids = Ids} = Table) ->
 running(#table{boxes = Boxes}) ->
     [{Id, Epoch, Child} || {Id, #{epoch := Epoch, child := Child}} <- maps:to_list(Boxes),
                            is_pid(Child), Epoch > 0].
+
+%% @doc As {@link running/1}, for one id.
+-spec running(quorate:id(), table()) -> [{quorate:id(), quorate:epoch(), pid()}].
+running(Id, #table{boxes = Boxes} = Table) ->
+    running(Table#table{boxes = maps:with([Id], Boxes)}).
 
 %% @doc Forgets old ends.
 -spec forget(integer(), table()) -> table().

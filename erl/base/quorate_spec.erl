@@ -7,7 +7,7 @@
 %% the sandbox.
 -module(quorate_spec).
 
--export([parse/1, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
+-export([parse/1, adapt/2, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
 -export([warn_of_local_funs/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
@@ -15,10 +15,11 @@
 -type child() :: #{start := {module(), atom(), [term()]},
                    restart := restart(),
                    shutdown := brutal_kill | timeout(),
-                   type := worker | supervisor}.
+                   type := worker | supervisor,
+                   is_untyped => true}.
 %% `unless_stopped' is the default of a process tree. Its supervisor exits with `shutdown'
 %% when it gives up. For a `transient' child that would be a normal end, which deletes the
-%% state.
+%% state. `is_untyped': the specification has neither `type' nor `restart'; see {@link adapt/2}.
 -type restart() :: permanent | transient | temporary | unless_stopped.
 -type checkpoint() :: #{interval := pos_integer(),
                         callback := {module(), atom()} | get_state}.
@@ -39,9 +40,10 @@
 -spec parse(term()) -> {ok, child()} | {error, reason()}.
 parse(#{start := Start} = Map) ->
     Type = maps:get(type, Map, worker),
-    check(#{start => Start, type => Type,
-            restart => maps:get(restart, Map, restart(Type)),
-            shutdown => maps:get(shutdown, Map, shutdown(Type))});
+    Untyped = maps:from_keys([is_untyped || maps:with([type, restart], Map) =:= #{}], true),
+    check(Untyped#{start => Start, type => Type,
+                   restart => maps:get(restart, Map, restart(Type)),
+                   shutdown => maps:get(shutdown, Map, shutdown(Type))});
 parse({_, Start, Restart, Shutdown, Type, _}) ->
     check(#{start => Start, type => Type, restart => Restart,
             shutdown => Shutdown});
@@ -49,6 +51,17 @@ parse({Module, Function, Args}) ->
     parse(#{start => {Module, Function, Args}});
 parse(Other) ->
     {error, {bad_spec, Other}}.
+
+%% @doc Gives a running child the `restart' of a supervisor if it is a supervisor, and its
+%% specification doesn't say what it is.
+-spec adapt(child(), pid() | undefined) -> child().
+adapt(#{is_untyped := true} = Child, Pid) when is_pid(Pid) ->
+    case proc_lib:translate_initial_call(Pid) of
+        {supervisor, _, _} -> Child#{restart := restart(supervisor)};
+        _ -> Child
+    end;
+adapt(Child, _) ->
+    Child.
 
 %% @doc Returns the checkpoint settings in the options of a sandbox.
 -spec checkpoint(term()) -> {ok, checkpoint() | manual | none} | {error, reason()}.

@@ -5,7 +5,7 @@
 %% `checkpoints_failing' and `checkpoints_incomplete'. A problem is logged when it changes.
 -module(quorate_checkpoint_health).
 
--export([new/0, failed/3, succeeded/1, omitted/3, forget/1, summary/0]).
+-export([new/0, failed/3, succeeded/1, omitted/3, forget/1, is_failing/1, summary/0]).
 
 -define(FAILING, quorate_checkpoints_failing).
 -define(INCOMPLETE, quorate_checkpoints_incomplete).
@@ -49,6 +49,10 @@ omitted(Id, Epoch, Paths) ->
 forget(Id) ->
     ok = delete(?FAILING, Id),
     delete(?INCOMPLETE, Id).
+
+-spec is_failing(quorate:id()) -> boolean().
+is_failing(Id) ->
+    ets:member(?FAILING, Id).
 
 %% @doc Returns the keys for a keep-alive: for each problem the number of sandboxes, and one id.
 -spec summary() -> #{checkpoints_failing | checkpoints_incomplete => {integer(), quorate:id()}}.

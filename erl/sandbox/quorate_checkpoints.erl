@@ -95,12 +95,10 @@ follow(Watch, #checkpoints{is_parked = Before, timer = Timer} = Checkpoints) ->
             schedule(Checkpoints#checkpoints{is_parked = IsParked, timer = undefined})
     end.
 
-%% @doc Takes a checkpoint now. The caller, if there is one, gets `ok' once a state from after
-%% this call is acknowledged.
--spec request({gen_server:from(), Until :: integer()} | nobody, pid() | undefined,
+%% @doc Takes a checkpoint now. The caller gets `ok' once a state from after this call is
+%% acknowledged.
+-spec request({gen_server:from(), Until :: integer()}, pid() | undefined,
               quorate_idleness:watch(), checkpoints()) -> step().
-request(nobody, Child, Watch, Checkpoints) ->
-    start(Child, Watch, Checkpoints);
 request({From, Until}, Child, Watch, #checkpoints{id = Id, epoch = Epoch} = Checkpoints) ->
     Waiters = [{From, quorate_writer:mark(Id, Epoch), Until}],
     case Checkpoints of

@@ -39,6 +39,7 @@
 -define(SAVE_MS, 2000).
 -define(PAUSE_MAX_MS, 50).
 -define(RETRY_MS, 100).
+%% How long an available sandbox waits for a majority when its node has no lease.
 -define(NO_QUORUM_MS, 3000).
 %% After this time a checkpoint callback is taken to wait for a server through another process.
 -define(INDIRECT_MS, 200).
@@ -152,7 +153,10 @@ retry(Reason, #handover{purpose = Purpose, since = Since, until = Until} = Hando
                    {restarting, _} -> Until;
                    _ when MustStop, Reason =:= busy orelse Reason =:= timeout -> Until;
                    _ when MustStop, Reason =:= no_quorum orelse Reason =:= no_member ->
-                       min(Until, Since + ?NO_QUORUM_MS);
+                       case quorate_lease_end:is_ahead() of
+                           true -> Until;
+                           false -> min(Until, Since + ?NO_QUORUM_MS)
+                       end;
                    _ -> Since
                end,
     Pause = case Reason of superseded -> 1; _ -> ?RETRY_MS end,

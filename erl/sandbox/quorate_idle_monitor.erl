@@ -8,7 +8,7 @@
 -module(quorate_idle_monitor).
 -behaviour(gen_server).
 
--export([start_link/0, add/3, delete/1]).
+-export([start_link/0, add/3, delete/1, saved/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 -export([poll/2]).
 
@@ -52,6 +52,15 @@ delete(Key) ->
         true -> ok
     catch
         error:badarg -> ok
+    end.
+
+%% @doc Returns the sandboxes whose saved state was current at the last poll.
+-spec saved() -> [pid()].
+saved() ->
+    try
+        ets:select(?MODULE, [{{{'_', '$1'}, '_', {'_', '_'}}, [], ['$1']}])
+    catch
+        error:badarg -> []
     end.
 
 %% The state is the list of the periods that are being polled.

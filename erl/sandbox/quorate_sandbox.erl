@@ -19,7 +19,7 @@
 -behaviour(gen_server).
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
-         change/2, change_spec/2, checkpoint/1, checkpoint/2, hold/3]).
+         change/2, change_spec/2, checkpoint/2, hold/3]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -111,11 +111,6 @@ change(Sandbox, Options) ->
 change_spec(Sandbox, Spec) ->
     gen_server:cast(Sandbox, {change_spec, Spec}).
 
-%% @doc Starts a checkpoint, if the sandbox has checkpoints.
--spec checkpoint(pid()) -> ok.
-checkpoint(Sandbox) ->
-    gen_server:cast(Sandbox, checkpoint).
-
 %% @doc Takes a checkpoint, and returns once it is acknowledged.
 -spec checkpoint(pid(), pos_integer()) -> ok | {error, term()}.
 checkpoint(Sandbox, Timeout) ->
@@ -158,7 +153,10 @@ handle_cast({hold, Holder, Purpose, Until}, State) ->
     {noreply, hold(Holder, Purpose, Until, State)};
 handle_cast({hand_over, _, _}, #state{held = {Freeze, _}} = State) ->
     stop_settled(Freeze, handed_over, State);
-handle_cast(Request, #state{held = {_, _}} = State) when Request =/= checkpoint ->
+handle_cast({move, _}, #state{held = {_, _}} = State) ->
+    stay(not_saved, State);
+handle_cast(Request, #state{held = {_, _}} = State)
+  when element(1, Request) =:= stop; element(1, Request) =:= surrender ->
     handle_cast(Request, release(State));
 handle_cast({start, Order}, State) ->
     try read(Order) of
@@ -173,13 +171,11 @@ handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     #state{checkpoints = Checkpoints} = State1 = without_saver(State),
     Checkpoints1 = quorate_checkpoints:take_over(Epoch, Checkpoints),
     {noreply, note_unsaved(State1#state{epoch = Epoch, checkpoints = Checkpoints1})};
-handle_cast(checkpoint, State) ->
-    request_checkpoint(nobody, State);
 handle_cast({change, Options}, State) ->
     {noreply, changed(binary_to_term(Options), State)};
 handle_cast({change_spec, Spec}, State) ->
     case quorate_spec:parse(binary_to_term(Spec)) of
-        {ok, Child} -> {noreply, State#state{child = Child}};
+        {ok, Child} -> {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}};
         {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
     end;
 handle_cast({stop, restore}, State) ->
@@ -268,9 +264,11 @@ start_child({Value, Version}, #state{id = Id, epoch = Epoch, child = Child} = St
 %% Usually linked already; linking again changes nothing.
 started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
     true = link(Pid),
+    Child = quorate_spec:adapt(State#state.child, Pid),
+    State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child}),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
-    {noreply, note_unsaved(watch(State#state{pid = Pid, last = [Pid]})), hibernate}.
+    {noreply, watch(State1), hibernate}.
 
 %% The members have checked the option.
 watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
@@ -290,7 +288,7 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     #state{id = Id, epoch = Epoch} = State,
     Now = erlang:monotonic_time(millisecond),
     Recent = [At || At <- State#state.restarts, Now - At < Period],
-    case {quorate_spec:restarts(Restart, Reason), length(Recent) < Max} of
+    case {quorate_spec:restarts(during_stop(Restart), Reason), length(Recent) < Max} of
         {false, _} ->
             ok = log_deletion(Reason, State),
             finish({stopped, final(Restart, Reason)}, State);
@@ -300,6 +298,13 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
         {true, false} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
             failed(Reason, State)
+    end.
+
+%% Sandboxes that are handed over send `shutdown' to all processes that are linked to them.
+during_stop(Restart) ->
+    case Restart =:= transient andalso quorate_leaving:is_announced() of
+        true -> unless_stopped;
+        false -> Restart
     end.
 
 log_deletion(Reason, #state{id = Id, epoch = Epoch, child = #{restart := Restart}}) ->
@@ -453,7 +458,11 @@ stop_settled(Freeze, End, #state{id = Id} = State) ->
 
 hold(Holder, Purpose, Until, #state{mode = Mode} = State) ->
     State1 = without_saver(release(State)),
-    case settle(Purpose, Until, State1) of
+    case quorate_checkpoints:is_automatic(State1#state.checkpoints)
+        andalso settle(Purpose, Until, State1) of
+        false ->
+            Holder ! {held, self(), true},
+            State1;
         {ok, Freeze} when Mode =:= strong ->
             Holder ! {held, self(), true},
             State1#state{held = {Freeze, erlang:monitor(process, Holder, [{tag, released}])}};

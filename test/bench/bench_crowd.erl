@@ -1,12 +1,13 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Workers with very many sandboxes or processes: the cost of a stop, the cost of idle sandboxes,
-%% and fencing. The crowd suites are shorter. QUORATE_BENCH_ROWS selects some of `stop', `idle',
-%% `cut' and `majority', and QUORATE_BENCH_SANDBOXES replaces their numbers of sandboxes.
+%% fencing, and final checkpoints. The crowd suites are shorter. QUORATE_BENCH_ROWS selects some of
+%% the rows, and QUORATE_BENCH_SANDBOXES replaces their numbers of sandboxes.
 -module(bench_crowd).
 
 -export([measure/1]).
 
 -define(WAIT_MS, 600000).
+-define(ROWS, "stop idle cut majority shutdown").
 -define(STOPS, 200).
 -define(CROWD, 50000).
 %% The default interval of checkpoints.
@@ -17,11 +18,12 @@
 measure(State) ->
     io:format("~nlarge workers~n"),
     lists:foreach(fun(Row) -> row(Row, State) end,
-                  string:lexemes(os:getenv("QUORATE_BENCH_ROWS", "stop idle cut majority"), " ,")).
+                  string:lexemes(os:getenv("QUORATE_BENCH_ROWS", ?ROWS), " ,")).
 
 row("stop", State) -> with_worker(State, 1, [], [], fun stop/2);
 row("idle", State) -> with_worker(State, 1, [], ?MANY_PROCESSES, fun idle/2);
 row("majority", State) -> with_worker(State, 3, [], [], fun majority/2);
+row("shutdown", State) -> with_worker(State, 3, [], [], fun shutdown/2);
 row("cut", State) ->
     %% Nobody kills or halts the worker, as on a host without a member.
     [with_worker(State, 1, ["--on-hung-worker", "report"], Flags,
@@ -92,6 +94,20 @@ majority(#{members := [_ | Others]}, {Node, OsPid}) ->
     test_cluster:is_running(OsPid) orelse throw({failed, "the worker was killed"}),
     io:format("majority lost with ~b sandboxes: the application survives; all killed after ~b ms; "
               "budget extended by ~b ms~n", [Count, Took, Extension]).
+
+%% No sandbox has a saved state before the stop.
+shutdown(#{members := [{Member, _} | _]}, {Node, _}) ->
+    Count = count(30000),
+    ok = call(Node, test_crowd, create, ["s", Count, #{checkpoint => #{interval => 3600000}}]),
+    {Us, ok} = timer:tc(fun() -> call(Node, application, stop, [quorate]) end),
+    Requests = fun(First) ->
+        [erpc:send_request(Member, state_replicator, recover_state, [lists:concat([s, N])])
+         || N <- lists:seq(First, min(Count, First + 99))]
+    end,
+    Saved = [ok || First <- lists:seq(1, Count, 100), Request <- Requests(First),
+                   {ok, 0, _} <- [erpc:receive_response(Request, ?WAIT_MS)]],
+    io:format("a worker with ~b sandboxes stops: ~b final checkpoints in ~b ms~n",
+              [Count, length(Saved), Us div 1000]).
 
 %% The time from a fault until the agent has removed the sandboxes; it includes the lease.
 fenced(Node, Fault) ->

@@ -4,6 +4,7 @@
 -module(crowd_fencing_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 -import(ct_crowd, [members/3, worker/5, call/4, await/1]).
 
@@ -19,7 +20,8 @@ init_per_testcase(_, Config) ->
 end_per_testcase(_, Config) ->
     ct_cluster:stop(Config).
 
-%% Nobody kills or halts the worker, as on a host without a member.
+%% Nobody kills or halts the worker, so only the speed of its fence prevents two owners. A worker
+%% without enough CPU time overruns its budget; by default it then halts (crowd_SUITE).
 a_cut_off_worker_stops_before_the_next_owner_starts(Config) ->
     [#{node := Node}] = Members = members(["q1"], ["--on-hung-worker", "report"], Config),
     Old = worker("old", Members, #{}, [], Config),
@@ -31,7 +33,7 @@ a_cut_off_worker_stops_before_the_next_owner_starts(Config) ->
     ok = call(Old, test_crowd, cut, [[Node]]),
     await(fun() -> length(test_crowd:epochs(File)) =:= 2 end),
     await(fun() -> call(Old, quorate_node_table, list, []) =:= [] end),
-    ?assertMatch(Ms when Ms < 0, test_crowd:overlap(File)).
+    ?assertWithin(0, test_crowd:overlap(File)).
 
 %% With a short base budget, which this worker would overrun.
 a_lost_majority_kills_no_node(Config) ->

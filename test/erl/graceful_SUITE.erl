@@ -20,6 +20,8 @@ all() ->
      waiting_caller_keeps_it_awake, deletion_is_logged, terminate_may_call_a_sibling,
      failed_move_resumes_the_tree, write_from_another_node, deleted_state_is_saved_again,
      checkpoints_on_request, problems_are_findings, registry_conflicts_are_resolved,
+     wrong_pids_and_dead_names_are_resolved, supervisor_that_gives_up_is_not_deleted,
+     linked_sandboxes_outlive_their_node, existing_sandbox_ignores_a_wrong_start_function,
      missing_final_checkpoint_is_a_finding].
 
 init_per_suite(Config) ->
@@ -118,13 +120,16 @@ failed_move_resumes_the_tree(Config) ->
         quorate:stop_sandbox(stays)
     end).
 
-%% Members number such writes, and the owner's node continues after them.
+%% Members number such writes. The owner is told of them once, and continues after them.
 write_from_another_node(Config) ->
     on(Config, fun() ->
         #{pid := Pid, epoch := Epoch} = create(shared, ct_ledger:spec(server),
                                                #{checkpoint => #{}}),
         Foreign = fun() -> [{ok, _} = quorate:replicate_state(shared, Epoch, N) || N <- [a, b]] end,
         _ = Foreign(),
+        ?assertEqual({error, {stale_version, {Epoch, 2}}},
+                     erpc:call(node(Pid), quorate, replicate_state, [shared, Epoch, own])),
+        ?assertMatch({ok, b, _}, quorate:recover_state(shared)),
         ok = gen_server:call(Pid, {save, {add, 1}}),
         ?assertMatch({ok, [1], _}, quorate:recover_state(shared)),
         _ = Foreign(),
@@ -230,6 +235,74 @@ registry_conflicts_are_resolved(Config) ->
         [ok = quorate:stop_sandbox(Id) || Id <- [twice, lost]]
     end).
 
+%% The agent reports a pid that is not the child's, and the name monitor misses an exit.
+wrong_pids_and_dead_names_are_resolved(Config) ->
+    on(Config, fun() ->
+        #{worker := Worker, epoch := Epoch, pid := Pid} = create(odd, ct_ledger:spec(server), #{}),
+        [Other, Named] = [spawn(Worker, timer, sleep, [infinity]) || _ <- [1, 2]],
+        HasPid = fun(Wanted) ->
+            true = quorate_ct:await({pid, Wanted}, fun() ->
+                maps:get(pid, element(2, quorate:sandbox(odd))) =:= Wanted
+            end)
+        end,
+        Names = fun() -> [Name || #{name := Name} <- quorate:names()] end,
+        yes = erpc:call(Worker, quorate, register_name, [ghost, Named]),
+        ok = erpc:call(Worker, ?MODULE, exit_unnoticed, [Named]),
+        {quorate_agent, Worker} ! {survey, {running, [{<<"odd">>, Epoch, Other}]}},
+        HasPid(Other),
+        ?assertEqual([ghost], Names()),
+        {ok, Found} = quorate:resolve_registry_conflicts(#{timeout => ?WAIT_MS}),
+        ?assertEqual(lists:sort([#{kind => wrong_pid, id => <<"odd">>, epoch => Epoch,
+                                   worker => Worker},
+                                 #{kind => dead_name, name => ghost, worker => Worker}]),
+                     lists:sort(Found)),
+        HasPid(Pid),
+        ?assertEqual([], Names()),
+        true = exit(Other, kill),
+        quorate:stop_sandbox(odd)
+    end).
+
+%% Its specification doesn't say that it is a supervisor, which exits with `shutdown' then.
+supervisor_that_gives_up_is_not_deleted(Config) ->
+    on(Config, fun() ->
+        #{pid := Tree} = create(untyped, {ct_ledger, start_link, [tree]}, #{}),
+        ok = gen_server:call(ct_ledger:front(Tree), {save, {add, 1}}),
+        Ref = monitor(process, Tree),
+        true = exit(ct_ledger:front(Tree), kill),
+        receive {'DOWN', Ref, process, _, Reason} -> ?assertEqual(shutdown, Reason) end,
+        {ok, #{pid := Next}} = quorate:await_sandbox(untyped, #{timeout => ?WAIT_MS}),
+        ?assertEqual([1], gen_server:call(ct_ledger:front(Next), get)),
+        quorate:stop_sandbox(untyped)
+    end).
+
+%% The first sandbox gets the exit signal of the second sandbox before its own turn.
+linked_sandboxes_outlive_their_node(Config) ->
+    on(Config, fun() ->
+        #{worker := Worker} = create(first, test_crowd:spec(), #{}),
+        _ = create(second, test_crowd:spec(), #{}),
+        {ok, #{pid := Second}} = quorate:move_sandbox(second, Worker, #{timeout => ?WAIT_MS}),
+        {ok, {ok, _}} = quorate:call(first, {run, fun() -> quorate:replicate_state(7) end}),
+        {ok, true} = quorate:call(first, {run, fun() -> link(Second) end}),
+        {ok, Sandbox, _} = erpc:call(Worker, quorate_node_table, sandbox, [first]),
+        {ok, #{pid := First}} = quorate:sandbox(first),
+        ok = erpc:call(Worker, ?MODULE, pause_until_exit, [Sandbox, First]),
+        ok = erpc:call(Worker, application, stop, [quorate]),
+        ok = erpc:call(Worker, application, start, [quorate]),
+        ?assertMatch({ok, 7, _}, quorate:recover_state(first)),
+        [ok = quorate:stop_sandbox(Id) || Id <- [first, second]]
+    end).
+
+existing_sandbox_ignores_a_wrong_start_function(Config) ->
+    on(Config, fun() ->
+        Wrong = {test_crowd, start_link, [too, many]},
+        ?assertMatch({error, {start_failed, {error, undef, [{test_crowd, start_link, 3, _}]}}},
+                     quorate:create_sandbox(kept, Wrong)),
+        #{pid := Pid} = create(kept, test_crowd:spec(), #{}),
+        ?assertMatch({ok, #{pid := Pid}}, quorate:ensure_sandbox(kept, Wrong)),
+        ?assertMatch({error, {already_exists, _}}, quorate:create_sandbox(kept, Wrong)),
+        quorate:stop_sandbox(kept)
+    end).
+
 missing_final_checkpoint_is_a_finding(Config) ->
     on(Config, fun() ->
         ?assertEqual([], finding(final_checkpoints_missing)),
@@ -285,6 +358,25 @@ log(#{msg := {Format, Args}}, #{config := {Test, Part}}) when is_list(Format) ->
     ok;
 log(_, _) ->
     ok.
+
+%% Kills a process, and takes the news out of the name monitor's mailbox.
+exit_unnoticed(Pid) ->
+    _ = sys:replace_state(quorate_namekeeper, fun(State) ->
+        true = exit(Pid, kill),
+        receive {'DOWN', _, process, Pid, _} -> State end
+    end, ?WAIT_MS),
+    ok.
+
+%% Keeps a sandbox's own process waiting until its child has exited. The exit is its next message.
+pause_until_exit(Sandbox, Child) ->
+    Caller = self(),
+    _ = spawn(sys, replace_state, [Sandbox, fun(State) ->
+        Caller ! paused,
+        receive {'EXIT', Child, _} = Exit -> self() ! Exit end,
+        receive {'$gen_cast', _} = HandOver -> self() ! HandOver end,
+        State
+    end, infinity]),
+    receive paused -> ok end.
 
 %% Ends a sandbox behind the back of its agent.
 lose(Id, Child) ->

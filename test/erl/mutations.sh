@@ -82,10 +82,10 @@ try deferred_reply_ignored erl/sandbox/quorate_callers.erl \
     's/-> Own =\/= Leader;/-> Own =:= Leader;/' \
     worker_property_SUITE servers
 try little_time_to_stop erl/agent/quorate_agent_leaving.erl \
-    's/Until - ?TERMINATE_MS/min(Until, erlang:monotonic_time(millisecond) + 1000)/' \
+    's/limits(Ms - ?TERMINATE_MS)/limits(1000)/' \
     worker_property_SUITE long_calls
 try callee_stops_first erl/agent/quorate_agent_leaving.erl \
-    's/quorate_node_drain:start_link(Boxes, [^)]*)/spawn_link(fun() -> Boxes end)/' \
+    's/quorate_node_drain:start_link(Boxes, Limits)/spawn_link(erlang, exit, [{Boxes, Limits}])/' \
     worker_property_SUITE stopping_nodes
 try majority_ends_unsaved erl/agent/quorate_agent_surveys.erl \
     's/quorate_hold:ask(Boxes,/quorate_hold:ask([],/' \

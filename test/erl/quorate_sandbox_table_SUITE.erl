@@ -231,8 +231,8 @@ ends_are_forgotten_after_a_while(_) ->
 specifications_are_taken_apart(_) ->
     Start = {m, f, [1]},
     Expected = #{start => Start, restart => transient, shutdown => 5000, type => worker},
-    ?assertEqual({ok, Expected}, quorate_spec:parse(Start)),
-    ?assertEqual({ok, Expected}, quorate_spec:parse(#{id => x, start => Start})),
+    ?assertEqual({ok, Expected#{is_untyped => true}}, quorate_spec:parse(Start)),
+    ?assertEqual({ok, Expected}, quorate_spec:parse(#{id => x, start => Start, type => worker})),
     ?assertEqual({ok, Expected#{type := supervisor, shutdown := infinity,
                                 restart := unless_stopped}},
                  quorate_spec:parse(#{start => Start, type => supervisor})),

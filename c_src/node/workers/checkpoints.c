@@ -10,7 +10,6 @@
 
 enum {
     QUESTION_SIZE_MAX = REGISTRY_ID_SIZE_MAX + REGISTRY_NODE_SIZE_MAX + 128,
-    SAVE_MS = 12000, /* as for a worker that stops */
     /* How long a missing final checkpoint is reported. */
     MISSING_S = 3600,
 };
@@ -127,7 +126,6 @@ bool workers_have_saved(struct node *node, uint64_t deadline_ms)
     if (node->workers->saving != SAVING_NOT_BEGUN || left_ms == 0) {
         return node->workers->saving == SAVING_DONE || left_ms == 0;
     }
-    left_ms = left_ms < SAVE_MS ? left_ms : SAVE_MS;
     buf_init(&question, QUESTION_SIZE_MAX);
     etf_put_tuple(&question, 3);
     etf_put_atom(&question, "save");
