@@ -20,7 +20,6 @@
 %% unknown), `no_member', `not_distributed', `busy', `forbidden', `unsupported' and `{badarg,
 %% What}'. docs/reference/errors.md says what to do about each.
 -module(quorate).
--compile({no_auto_import, [whereis/1]}).
 
 -export([version/0, status/0, status/1, members/0, workers/0]).
 -export([create_sandbox/2, create_sandbox/3, ensure_sandbox/2, ensure_sandbox/3,
@@ -232,7 +231,7 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% Reason}'. After `timeout', {@link sandbox/1} tells whether the sandbox was created.
 -spec create_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 create_sandbox(Id, Spec, Options) ->
-    with_options(Options, fun(Map) -> create(create_sandbox, id(Id), Spec, Map) end).
+    with_options(Options, fun(Map) -> quorate_creation:create(id(Id), Spec, Map) end).
 
 %% @equiv ensure_sandbox(Id, Spec, #{})
 -spec ensure_sandbox(any_id(), spec()) -> result(sandbox()).
@@ -243,13 +242,7 @@ ensure_sandbox(Id, Spec) -> ensure_sandbox(Id, Spec, #{}).
 %% `already_exists'.
 -spec ensure_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 ensure_sandbox(Id, Spec, Options) ->
-    Asked = erlang:monotonic_time(millisecond),
-    with_options(Options, fun(Map) ->
-        case create(ensure_sandbox, id(Id), Spec, Map) of
-            {ok, Sandbox} -> quorate_locator:await(id(Id), Sandbox, Asked + timeout(Map));
-            Error -> Error
-        end
-    end).
+    with_options(Options, fun(Map) -> quorate_creation:ensure(id(Id), Spec, Map) end).
 
 %% @equiv await_sandbox(Id, #{})
 -spec await_sandbox(any_id()) -> result(sandbox()).
@@ -301,41 +294,6 @@ call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 call(Target, Request, Timeout) ->
     quorate_owner_call:call(id(Target), Request, quorate_input:timeout(Timeout)).
 
-create(Function, Id, Spec, Options) ->
-    case unless_exists(Id, check(Function, Spec, Options)) of
-        ok ->
-            ok = quorate_node_table:creating(Id),
-            once(quorate, Function, [Id, Spec, Options], timeout(Options));
-        {error, Reason} ->
-            {error, Reason}
-    end.
-
-%% Members don't read these terms, so errors in them must be found here, before the sandbox
-%% exists.
-check(Function, Spec, Options) ->
-    Parsed = quorate_spec:parse(Spec),
-    case [Reason || {error, Reason} <- [Parsed, quorate_spec:checkpoint(Options),
-                                        quorate_spec:restarts(Options),
-                                        quorate_spec:sleep_after(Options)]] of
-        [] ->
-            {ok, #{start := {Module, _, _} = Start}} = Parsed,
-            %% Searching the code path is too slow for ensure_sandbox, which may precede each call.
-            _ = Function =:= create_sandbox andalso code:ensure_loaded(Module),
-            ok = quorate_spec:warn_of_local_funs(Start),
-            quorate_input:check_start(Start);
-        [Reason | _] ->
-            {error, {badarg, Reason}}
-    end.
-
-%% An existing sandbox keeps its own specification.
-unless_exists(Id, {error, {start_failed, _}} = Error) ->
-    case sandbox(Id) of
-        {ok, _} -> ok;
-        {error, _} -> Error
-    end;
-unless_exists(_, Checked) ->
-    Checked.
-
 %% @doc Stops a sandbox, and <em>deletes it with its state</em>. To free its memory and keep the
 %% state, use {@link sleep/1}. Errors: `not_found'.
 -spec stop_sandbox(any_id()) -> ok | {error, reason()}.
@@ -371,24 +329,7 @@ move_sandbox(Id, Worker, Options) ->
 %% or is in backoff is started at once, unless it is quarantined.
 -spec change_sandbox(any_id(), opts(changes())) -> ok | {error, reason()}.
 change_sandbox(Id, Options) ->
-    with_options(Options, fun(Map) ->
-        case {quorate_spec:checkpoint(Map), quorate_spec:restarts(Map),
-              quorate_spec:sleep_after(Map)} of
-            {{error, _}, _, _} -> {error, {badarg, checkpoint}};
-            {_, {error, _}, _} -> {error, {badarg, restarts}};
-            {_, _, {error, {bad_spec, _}}} -> {error, {badarg, sleep_after}};
-            %% It may have checkpoints already, which the members know.
-            _ -> change(id(Id), Map)
-        end
-    end).
-
-change(Id, #{spec := Spec} = Changes) ->
-    case check(create_sandbox, Spec, #{}) of
-        ok -> repeatable(quorate, change_sandbox, [Id, Changes], ?TIMEOUT_MS);
-        {error, Reason} -> {error, Reason}
-    end;
-change(Id, Changes) ->
-    repeatable(quorate, change_sandbox, [Id, Changes], ?TIMEOUT_MS).
+    with_options(Options, fun(Map) -> quorate_creation:change(id(Id), Map) end).
 
 %% @doc Puts a sandbox to sleep, without waiting: its state is saved and its processes are
 %% stopped. A sleeping sandbox uses no capacity on any worker. {@link call/3}, {@link via/2} and
@@ -487,16 +428,7 @@ replicate_state(State) -> replicate_state(State, #{}).
 %% @doc As {@link replicate_state/1}, with the option `timeout'.
 -spec replicate_state(term(), opts(#{timeout => time_limit()})) -> result(map()).
 replicate_state(State, Options) ->
-    with_options(Options, fun(Map) ->
-        case quorate_node_table:context(group_leader()) of
-            {ok, Id, Epoch} -> replicate_state(Id, Epoch, State, Map);
-            error ->
-                case quorate_client:no_member() of
-                    not_distributed -> {error, not_distributed};
-                    no_member -> {error, {badarg, not_in_sandbox}}
-                end
-        end
-    end).
+    with_options(Options, fun(Map) -> quorate_current:write(State, Map) end).
 
 %% @equiv replicate_state(Id, Epoch, State, #{})
 -spec replicate_state(any_id(), epoch(), term()) -> result(map()).
@@ -568,68 +500,40 @@ replicas(Id) -> read(state_replicator, replicas, [id(Id)]).
 %% @doc Returns the epoch of the sandbox that the calling process belongs to. Raises the
 %% error `not_in_sandbox' in any other process.
 -spec epoch() -> epoch().
-epoch() ->
-    {_, Epoch} = own_context(),
-    Epoch.
+epoch() -> quorate_current:epoch().
 
 %% @doc Returns the id of the sandbox that the calling process belongs to. Raises the
 %% error `not_in_sandbox' in any other process.
 -spec sandbox_id() -> id().
-sandbox_id() ->
-    {Id, _} = own_context(),
-    Id.
+sandbox_id() -> quorate_current:id().
 
 %% @doc Checks that an epoch belongs to the current owner of a sandbox. Code that guards a
 %% resource uses it to reject a former owner; docs/fencing.md says when that is sufficient.
 %% Errors: `{stale_epoch, Current}', `not_found'.
 -spec check_epoch(any_id(), epoch()) -> {ok, current} | {error, reason()}.
-check_epoch(Id, Epoch) ->
-    case sandbox(Id) of
-        {ok, #{epoch := Epoch}} -> {ok, current};
-        {ok, #{epoch := Current}} -> {error, {stale_epoch, Current}};
-        {error, Reason} -> {error, Reason}
-    end.
+check_epoch(Id, Epoch) -> quorate_client:check_epoch(id(Id), Epoch).
 
 %% @doc Registers a process under a name that is unique in the cluster, for
 %% `{via, quorate, Name}'. The name is freed when the process ends. The process is killed
 %% if its node loses its lease, since another node may get the name then. Returns `no'
 %% if the name is taken, or without a majority.
 -spec register_name(name(), pid()) -> yes | no.
-register_name({quorate_sandbox, _, _}, _) ->
-    no;
-register_name(Name, Pid) when is_pid(Pid) ->
-    case register(Name, Pid, #{}) of
-        {ok, _} -> yes;
-        {error, _} -> no
-    end.
+register_name(Name, Pid) -> quorate_via:register_name(Name, Pid).
 
 %% @doc Returns the process with this name, or `undefined'. For a name from {@link via/2} it
 %% returns the process of the sandbox. Lookups are cached on this node, so the result may be up to
 %% one lease period old (docs/guarantees.md). {@link whereis/1} always asks the cluster.
 -spec whereis_name(name()) -> pid() | undefined.
-whereis_name({quorate_sandbox, Id, Timeout}) ->
-    quorate_locator:process(id(Id), Timeout);
-whereis_name(Name) ->
-    quorate_lookup:name(Name).
+whereis_name(Name) -> quorate_via:whereis_name(Name).
 
 %% @doc Unregisters a name, whichever process has it.
 -spec unregister_name(name()) -> ok.
-unregister_name({quorate_sandbox, _, _}) ->
-    ok;
-unregister_name(Name) ->
-    case whereis(Name) of
-        {ok, Pid, _} -> _ = unregister(Name, Pid), ok;
-        {error, _} -> ok
-    end.
+unregister_name(Name) -> quorate_via:unregister_name(Name).
 
 %% @doc Sends a message to the process with this name. Exits with
 %% `{badarg, {Name, Message}}' if there is none.
 -spec send(name(), term()) -> pid().
-send(Name, Message) ->
-    case receiver(Name) of
-        undefined -> exit({badarg, {Name, Message}});
-        Pid -> Pid ! Message, Pid
-    end.
+send(Name, Message) -> quorate_via:send(Name, Message).
 
 %% @doc Registers a process under a cluster-wide unique name, and returns its epoch, the fencing
 %% token. The process must run on a worker node, and is killed if that node loses its lease.
@@ -1005,12 +909,3 @@ with_options(Options, Fun) ->
 
 read_with(Module, Function, Args, Options) ->
     with_options(Options, fun(Map) -> read(Module, Function, Args ++ [Map], Map) end).
-
-receiver({quorate_sandbox, _, _} = Name) -> whereis_name(Name);
-receiver(Name) -> quorate_lookup:receiver(Name).
-
-own_context() ->
-    case quorate_node_table:context(group_leader()) of
-        {ok, Id, Epoch} -> {Id, Epoch};
-        error -> error(not_in_sandbox)
-    end.

@@ -6,7 +6,7 @@
 -compile({no_auto_import, [whereis/1]}).
 
 -export([read/3, read/4, repeatable/4, once/4, timeout/1, no_member/0]).
--export([sandbox/2, sandboxes/1, sleep/1, wake/2, recover_state/2]).
+-export([sandbox/2, sandboxes/1, check_epoch/2, sleep/1, wake/2, recover_state/2]).
 -export([whereis/1, whereis/2, names/1, token/1]).
 
 -define(TIMEOUT_MS, 5000).
@@ -53,6 +53,15 @@ sandboxes(Options) ->
     case read(quorate, sandboxes, [Options], Options) of
         {error, {badarg, {unknown_option, prefix}}} -> by_prefix(Options);
         Answer -> Answer
+    end.
+
+%% @doc See {@link quorate:check_epoch/2}.
+-spec check_epoch(quorate:any_id(), quorate:epoch()) -> {ok, current} | {error, quorate:reason()}.
+check_epoch(Id, Epoch) ->
+    case read(quorate, sandbox, [Id]) of
+        {ok, #{epoch := Epoch}} -> {ok, current};
+        {ok, #{epoch := Current}} -> {error, {stale_epoch, Current}};
+        {error, Reason} -> {error, Reason}
     end.
 
 %% @doc See {@link quorate:sleep/1}.

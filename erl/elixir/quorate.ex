@@ -216,7 +216,7 @@ defmodule Quorate do
   @spec create_sandbox(id(), spec(), options()) :: {:ok, sandbox()} | {:error, reason()}
   def create_sandbox(id, spec, options \\ %{}) do
     with :ok <- Options.check_id(id),
-         do: :quorate.create_sandbox(id, child(spec), Options.to_map(options))
+         do: :quorate.create_sandbox(id, Options.child(spec), Options.to_map(options))
   end
 
   @doc """
@@ -248,7 +248,7 @@ defmodule Quorate do
   @spec ensure_sandbox(id(), spec(), options()) :: {:ok, sandbox()} | {:error, reason()}
   def ensure_sandbox(id, spec, options \\ %{}) do
     with :ok <- Options.check_id(id),
-         do: :quorate.ensure_sandbox(id, child(spec), Options.to_map(options))
+         do: :quorate.ensure_sandbox(id, Options.child(spec), Options.to_map(options))
   end
 
   @doc """
@@ -355,11 +355,8 @@ defmodule Quorate do
   @spec change_sandbox(id(), options()) :: :ok | {:error, reason()}
   def change_sandbox(id, options) do
     with :ok <- Options.check_id(id),
-         do: :quorate.change_sandbox(id, with_child(Options.to_map(options)))
+         do: :quorate.change_sandbox(id, Options.changes(options))
   end
-
-  defp with_child(%{spec: spec} = changes), do: %{changes | spec: child(spec)}
-  defp with_child(changes), do: changes
 
   @doc """
   Puts a sandbox to sleep, without waiting.
@@ -690,16 +687,6 @@ defmodule Quorate do
   @doc "Sends a message to the process with this name; exits with `{:badarg, _}` if there is none."
   @spec send(term(), term()) :: pid()
   defdelegate send(name, message), to: :quorate
-
-  # A module or {module, argument} means the module's own child_spec/1.
-  defp child({module, function, args} = mfa)
-       when is_atom(module) and is_atom(function) and is_list(args),
-       do: mfa
-
-  defp child(spec) when is_atom(spec) or tuple_size(spec) == 2,
-    do: Supervisor.child_spec(spec, [])
-
-  defp child(spec), do: spec
 
   @doc """
   Subscribes a process to events.

@@ -35,6 +35,21 @@ defmodule Quorate.Options do
     end
   end
 
+  # The argument of change_sandbox.
+  @spec changes(Enumerable.t()) :: map()
+  def changes(options), do: Map.replace_lazy(to_map(options), :spec, &child/1)
+
+  # A module or {module, argument} means the module's own child_spec/1.
+  @spec child(term()) :: term()
+  def child({module, function, args} = mfa)
+      when is_atom(module) and is_atom(function) and is_list(args),
+      do: mfa
+
+  def child(spec) when is_atom(spec) or tuple_size(spec) == 2,
+    do: Supervisor.child_spec(spec, [])
+
+  def child(spec), do: spec
+
   # As an id, nil would be the sandbox "nil", shared by all callers that lack an id.
   @spec check_id(term()) :: :ok | {:error, {:badarg, :id}}
   def check_id(nil), do: {:error, {:badarg, :id}}

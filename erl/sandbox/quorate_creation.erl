@@ -1,0 +1,81 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Creates and changes sandboxes. Checks the parts of specifications and options that members
+%% store unread.
+-module(quorate_creation).
+
+-export([create/3, ensure/3, change/2]).
+
+%% @doc See {@link quorate:create_sandbox/3}.
+-spec create(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
+create(Id, Spec, Options) ->
+    request(create_sandbox, Id, Spec, Options).
+
+%% @doc See {@link quorate:ensure_sandbox/3}.
+-spec ensure(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
+ensure(Id, Spec, Options) ->
+    Asked = erlang:monotonic_time(millisecond),
+    case request(ensure_sandbox, Id, Spec, Options) of
+        {ok, Sandbox} ->
+            quorate_locator:await(Id, Sandbox, Asked + quorate_client:timeout(Options));
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc See {@link quorate:change_sandbox/2}.
+-spec change(quorate:any_id(), map()) -> ok | {error, quorate:reason()}.
+change(Id, Changes) ->
+    case check_changes(Changes) of
+        ok ->
+            quorate_client:repeatable(quorate, change_sandbox, [Id, Changes],
+                                      quorate_client:timeout(#{}));
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% Internals
+
+request(Function, Id, Spec, Options) ->
+    case unless_exists(Id, check(Function, Spec, Options)) of
+        ok ->
+            ok = quorate_node_table:creating(Id),
+            quorate_client:once(quorate, Function, [Id, Spec, Options],
+                                quorate_client:timeout(Options));
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+check(Function, Spec, Options) ->
+    Parsed = quorate_spec:parse(Spec),
+    case [Reason || {error, Reason} <- [Parsed, quorate_spec:checkpoint(Options),
+                                        quorate_spec:restarts(Options),
+                                        quorate_spec:sleep_after(Options)]] of
+        [] ->
+            {ok, #{start := {Module, _, _} = Start}} = Parsed,
+            %% Searching the code path is too slow for ensure_sandbox, which may precede each call.
+            _ = Function =:= create_sandbox andalso code:ensure_loaded(Module),
+            ok = quorate_spec:warn_of_local_funs(Start),
+            quorate_input:check_start(Start);
+        [Reason | _] ->
+            {error, {badarg, Reason}}
+    end.
+
+%% An existing sandbox keeps its own specification.
+unless_exists(Id, {error, {start_failed, _}} = Error) ->
+    case quorate_client:read(quorate, sandbox, [Id]) of
+        {ok, _} -> ok;
+        {error, _} -> Error
+    end;
+unless_exists(_, Checked) ->
+    Checked.
+
+%% Only the members know whether a sandbox that gets `sleep_after' has checkpoints already.
+check_changes(Changes) ->
+    case {quorate_spec:checkpoint(Changes), quorate_spec:restarts(Changes),
+          quorate_spec:sleep_after(Changes), Changes} of
+        {{error, _}, _, _, _} -> {error, {badarg, checkpoint}};
+        {_, {error, _}, _, _} -> {error, {badarg, restarts}};
+        {_, _, {error, {bad_spec, _}}, _} -> {error, {badarg, sleep_after}};
+        {_, _, _, #{spec := Spec}} -> check(create_sandbox, Spec, #{});
+        _ -> ok
+    end.
