@@ -18,6 +18,10 @@
 %% When a node that grants no routes is asked again.
 -define(RETRY_MS, 10000).
 -define(DRAIN_LOOK_MS, 1).
+%% A request to a node that has just frozen times out, and can't be sent again. So only this much
+%% of a session is used, or this many round trips.
+-define(TRUST_MS, 50).
+-define(TRUST_ROUND_TRIPS, 4).
 
 %% `route' is undefined until it is granted. `fetching' is `false' unless a request is on its way.
 -record(entry, {id :: quorate:id(),
@@ -94,7 +98,8 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
-handle_info({renewed, SentAt, Ms}, #state{session = Session} = State) ->
+handle_info({renewed, SentAt, Granted}, #state{session = Session} = State) ->
+    Ms = min(Granted, max(?TRUST_MS, ?TRUST_ROUND_TRIPS * (now_ms() - SentAt))),
     ok = atomics:put(Session, ?UNTIL, SentAt + Ms),
     ok = atomics:put(Session, ?RENEW_AT, SentAt + Ms div 2),
     {noreply, renewed(State)};

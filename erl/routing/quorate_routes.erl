@@ -11,6 +11,7 @@
 %% The members say who the owner is; the owner's node then grants the route. All routes to a node
 %% are valid during one session, which that node extends on request by at most 500 ms, and never
 %% beyond its lease. So no route leads to a former owner. A node that makes no calls sends nothing.
+%% The holder uses only the first part of a session, so that few requests go to a frozen node.
 %%
 %% Before a graceful move, sleep or stop the owner revokes the route. The holder closes it, waits
 %% until the callers that have entered it have sent their requests, and confirms.
@@ -130,7 +131,8 @@ is_connected(Pid) ->
 has_session(#route{session = Session, holder = Holder}, Timeout) ->
     Now = erlang:monotonic_time(millisecond),
     RenewAt = atomics:get(Session, ?RENEW_AT),
-    case Now < atomics:get(Session, ?UNTIL) of
+    Until = atomics:get(Session, ?UNTIL),
+    case Now < Until of
         true when Now < RenewAt ->
             true;
         true ->
@@ -139,7 +141,9 @@ has_session(#route{session = Session, holder = Holder}, Timeout) ->
                 andalso gen_server:cast(Holder, renew),
             true;
         false ->
-            ask(Holder, renew, min(?RENEW_MS, Timeout div 4), false)
+            %% A node that has answered a moment ago is unlikely to have a successor.
+            Wait = max(?RENEW_MS, Until + ?SESSION_MS - Now),
+            ask(Holder, renew, min(Wait, Timeout div 4), false)
                 andalso erlang:monotonic_time(millisecond) < atomics:get(Session, ?UNTIL)
     end.
 

@@ -59,6 +59,8 @@ an_undelivered_call_is_sent_again(Config) ->
     on_caller(Config, fun(Id, _) ->
         {Pid, Holder} = cached(Id),
         ok = sys:suspend(Holder),
+        [{route, _, _, _, _, Session}] = ets:lookup(quorate_routes, Id),
+        [ok = atomics:put(Session, I, erlang:monotonic_time(millisecond) + 500) || I <- [1, 2]],
         Monitor = monitor(process, Pid),
         true = exit(Pid, kill),
         receive {'DOWN', Monitor, _, _, killed} -> ok end,
