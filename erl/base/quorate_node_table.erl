@@ -315,7 +315,7 @@ take(Key) ->
 index(begun) -> ?WRITES;
 index(acknowledged) -> ?ACKNOWLEDGED.
 
-%% As in lookup/2.
+%% As in lookup/1.
 insert(Row) ->
     try
         true = ets:insert(?TABLE, Row),
@@ -324,7 +324,7 @@ insert(Row) ->
         error:badarg -> ok
     end.
 
-%% As in lookup/2.
+%% As in lookup/1.
 delete_match(Pattern) ->
     try
         true = ets:match_delete(?TABLE, Pattern),
@@ -333,16 +333,10 @@ delete_match(Pattern) ->
         error:badarg -> ok
     end.
 
+%% There is no table while Quorate doesn't run.
 lookup(Key) ->
-    case ets:whereis(?TABLE) of
-        undefined -> [];
-        Table -> lookup(Table, Key)
-    end.
-
-%% The table may disappear between the two calls, when the application stops.
-lookup(Table, Key) ->
     try
-        ets:lookup(Table, Key)
+        ets:lookup(?TABLE, Key)
     catch
         error:badarg -> []
     end.

@@ -36,7 +36,7 @@
 %% {@link send/3} has to follow at once.
 -spec known(quorate:any_id(), pos_integer()) -> {ok, pid(), way()} | none.
 known(Id, Timeout) ->
-    case quorate_lookup:own_sandbox(Id) of
+    case quorate_lookup:own_child(Id) of
         undefined ->
             case quorate_routes:enter(Id, Timeout) of
                 {ok, Pid, Route} -> {ok, Pid, {route, Route}};

@@ -57,8 +57,11 @@ without_reply({error, Reason}) -> {error, Reason}.
 
 request(Server, Body, Options, Allowed) ->
     case prepare(Server, Body, Options, Allowed) of
-        {ok, #call{address = #{id := Id}, until = Until} = Call} ->
-            quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end);
+        {ok, #call{address = #{id := Id}, meta = Meta, until = Until} = Call} ->
+            case quorate_server_nested:is_server() of
+                true -> quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end);
+                false -> attempt(Call, maps:get(timeout, Meta, ?TIMEOUT_MS))
+            end;
         {error, Reason} ->
             {error, Reason}
     end.
@@ -120,8 +123,10 @@ option(_, _, _, _) ->
 
 left(#call{until = Until}) -> Until - erlang:monotonic_time(millisecond).
 
-attempt(#call{attempt_ms = Ms} = Call) ->
-    case send(Call, max(1, min(Ms, left(Call)))) of
+attempt(Call) -> attempt(Call, left(Call)).
+
+attempt(#call{attempt_ms = Ms} = Call, Left) ->
+    case send(Call, max(1, min(Ms, Left))) of
         {ok, {ok, Reply}} -> {ok, Reply};
         {ok, {retry, Reason}} -> again(Reason, Call);
         {ok, {error, Reason}} -> refused(Reason, Call);

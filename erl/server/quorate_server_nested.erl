@@ -8,7 +8,7 @@
 %% each other at the same moment, at least one sees the cycle, since both publish first.
 -module(quorate_server_nested).
 
--export([become_server/1, before_callback/1, after_callback/0, call/3]).
+-export([become_server/1, is_server/0, before_callback/1, after_callback/0, call/3]).
 
 -define(SERVER, '$quorate_server').
 -define(COMMIT, '$quorate_server_commit').
@@ -22,6 +22,9 @@
 become_server(Id) ->
     _ = put(?SERVER, Id),
     ok.
+
+-spec is_server() -> boolean().
+is_server() -> get(?SERVER) =/= undefined.
 
 %% @doc Leaves the function that commits the batch, in case the callback calls a server.
 -spec before_callback(fun(() -> {ok | {error, term()}, Committed :: term()})) -> ok.
@@ -37,11 +40,10 @@ after_callback() ->
         _ -> none
     end.
 
-%% @doc Makes a call to the server `Target', from any process.
+%% @doc Makes a call to the server `Target', from another server.
 -spec call(quorate:id(), integer(), fun(() -> Result)) -> Result | {error, term()}.
 call(Target, Until, Call) ->
     case get(?SERVER) of
-        undefined -> Call();
         Target -> {error, {deadlock, [Target, Target]}};
         Id -> from_server(commit(get(?COMMIT)), {Id, Target, Until}, Call)
     end.

@@ -47,9 +47,10 @@ check(Given) ->
 -spec address(term()) -> {ok, address()} | {error, {badarg, term()}}.
 address({Module, Given}) when is_atom(Module) ->
     Scope = quorate_server_table:scope(),
-    case {prefix(Module, Scope), key(Given)} of
-        {{ok, Prefix}, {ok, Key}} when byte_size(Prefix) + byte_size(Key) =< ?ID_MAX ->
-            {ok, #{id => iolist_to_binary([Prefix, Key]), module => Module, key => Key,
+    case {module_name(Module), key(Given)} of
+        {{ok, Name}, {ok, Key}}
+          when byte_size(Scope) + byte_size(Name) + 1 + byte_size(Key) =< ?ID_MAX ->
+            {ok, #{id => iolist_to_binary([Scope, Name, $/, Key]), module => Module, key => Key,
                    scope => Scope}};
         {{error, Reason}, _} ->
             {error, Reason};
@@ -62,10 +63,9 @@ address(_) ->
 %% @doc Returns what the ids of a module's servers begin with.
 -spec prefix(module(), binary()) -> {ok, binary()} | {error, {badarg, term()}}.
 prefix(Module, Scope) ->
-    case is_loaded(Module) andalso name(given(Module), Module) of
+    case module_name(Module) of
         {ok, Name} -> {ok, iolist_to_binary([Scope, Name, $/])};
-        error -> {error, {badarg, name}};
-        false -> {error, {badarg, {no_module, Module}}}
+        {error, Reason} -> {error, Reason}
     end.
 
 -spec key(term()) -> {ok, binary()} | error.
@@ -98,6 +98,13 @@ given(Module) ->
     case erlang:function_exported(Module, options, 0) of
         true -> Module:options();
         false -> #{}
+    end.
+
+module_name(Module) ->
+    case is_loaded(Module) andalso name(given(Module), Module) of
+        {ok, _} = Name -> Name;
+        error -> {error, {badarg, name}};
+        false -> {error, {badarg, {no_module, Module}}}
     end.
 
 name(#{name := Name}, _) -> name(Name);

@@ -160,8 +160,8 @@ checked(Size, Store) ->
 
 replicate(Until, #store{id = Id, epoch = Epoch, value = Value} = Store) ->
     Left = Until - erlang:monotonic_time(millisecond),
-    case quorate:replicate_state(Id, Epoch, {quorate_server, ?FORMAT, Value},
-                                 #{timeout => max(1, Left)}) of
+    case quorate_writer:write(Id, Epoch, {quorate_server, ?FORMAT, Value},
+                              #{timeout => max(1, Left)}) of
         {ok, _} ->
             {ok, Store};
         {error, {badarg, Reason}} ->

@@ -21,6 +21,7 @@
 start([First | _] = Nodes) ->
     {ok, _} = erpc:call(First, quorate, create_sandbox, [<<"by-hand">>, {?MODULE, start_link, []}]),
     Create = fun(Key) -> {ok, _} = quorate_server:call({?MODULE, Key}, add, ?CALL_MS) end,
+    Read = fun(Key) -> {ok, _} = quorate_server:call({?MODULE, Key}, get, ?CALL_MS) end,
     _ = erpc:call(First, lists, map, [Create, [<<"one">> | lists:seq(1, ?KEYS)]], infinity),
     [begin
          {ok, _} = erpc:call(First, quorate, move_sandbox, [Id, First]),
@@ -32,6 +33,8 @@ start([First | _] = Nodes) ->
          [ok = erpc:call(Node, persistent_term, put, [{?MODULE, Store}, list_to_tuple(Pids)])
           || Node <- Nodes]
      end || Store <- [ra, mnesia, mnesia_fsync]],
+    %% The other contenders know their pids by now, so each node gets its routes.
+    [erpc:call(Node, lists, foreach, [Read, lists:seq(1, ?KEYS)], infinity) || Node <- Nodes],
     ok.
 
 %% The contenders, as bench_server:load/3 takes them.
