@@ -351,7 +351,13 @@ uint64_t operation_patience_ms(const struct operation *operation)
     if (operation->phase == OPERATION_QUERY) {
         return (uint64_t)STATE_RETRY_MS << doublings;
     }
-    return STATE_RETRY_MS +
+    /* Seals and moves come by the thousand. If their replicas are only slow,
+     * repetitions at a fixed rate would make them slower still. */
+    if (operation->request.type != STATE_SEAL &&
+        operation->request.type != STATE_MOVE) {
+        doublings = 0;
+    }
+    return ((uint64_t)STATE_RETRY_MS << doublings) +
            operation_store_size(operation) / PATIENCE_BYTES_PER_MS;
 }
 

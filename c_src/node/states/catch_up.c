@@ -408,8 +408,9 @@ void catch_up_tick(struct node *node)
     if (node->machine.version < COMMAND_VERSION_3 || node->states->db == NULL) {
         return;
     }
-    /* A failing store has refused writes. */
-    up->is_due |= node->states->db_trouble != 0;
+    /* A failing store has refused writes. A leaver abandons its pass, which
+     * would slow its handover. */
+    up->is_due |= node->states->db_trouble != 0 || node->is_leaving;
     if (!up->is_passing && node->is_ready && !node->is_leaving &&
         node->states->db_trouble == 0 &&
         (up->is_due || node->now_ms >= up->again_ms)) {

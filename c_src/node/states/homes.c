@@ -107,6 +107,22 @@ bool homes_are_urgent(const struct node *node)
     return false;
 }
 
+bool homes_depend_on_leavers(const struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+
+        if (set->states > 0 &&
+            !homes_keep_majority(node, set->members, set->count) &&
+            homes_is_urgent(node, set->members, set->count)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct homes_held homes_held(const struct node *node)
 {
     const struct homes *homes = &node->machine.registry.homes;

@@ -82,6 +82,9 @@ struct homes_held {
 };
 struct homes_held homes_held(const struct node *node);
 
+/* Returns whether states would be lost if the leavers exited now. */
+bool homes_depend_on_leavers(const struct node *node);
+
 /* The replicas on a connected member that are not known to be up to date. */
 struct states_lag {
     uint64_t count; /* UINT64_MAX: all; it has not reported yet */

@@ -30,7 +30,9 @@ struct workers {
     struct list orders;        /* struct sandbox_note; the oldest first */
     struct list seals;         /* seals.c: under way */
     struct list seals_waiting; /* the oldest first */
+    struct list seals_bulk;    /* the same, of those that nobody waits for */
     uint64_t seal_count;       /* under way */
+    uint64_t seal_bulk_count;  /* of these, in the window of bulk recoveries */
     uint64_t seal_size;        /* of a state, bytes: a mean of the last ones */
     struct list reconciling;   /* struct agent */
     uint64_t reconcile_number; /* last number given out */
@@ -223,6 +225,8 @@ void orders_confirmed(struct sandbox *sandbox, uint64_t epoch);
 enum {
     SEALS_BYTES = 128 * 1024 * 1024, /* states that are recovered at a time */
     SEALS_MIN = 8,                   /* at a time, however big they are */
+    SEALS_BULK_MAX = 256, /* at a time, of those that nobody waits for ... */
+    SEALS_BULK_LEAVING_MAX = 32, /* ... and while states depend on leavers */
 };
 void seals_init(struct node *node);
 void seals_close(struct node *node);

@@ -2,7 +2,11 @@
  * Recovers the states of sandboxes for their start orders. When a worker is
  * lost, hundreds are needed at once, and their sizes are only known afterwards.
  * So as many are recovered at a time as should fit into SEALS_BYTES, by the
- * mean size of the last ones. */
+ * mean size of the last ones.
+ *
+ * Bulk recoveries, for which no caller is known to wait, are also limited in
+ * number. Thousands of them would fill the queues of the replicas, so that they
+ * time out and start again, and delay writes and a leaver's handover. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/workers/internal.h"
@@ -11,7 +15,8 @@ enum {
     TIMEOUT_MS = 5000,
     DOUBLINGS_MAX = 5, /* of that time: a big state may need a slow link */
     BIG_SIZE = 256 * 1024,
-    BIG_REST = 10, /* times as long as its recovery took, until another one */
+    REST_FACTOR = 10, /* times as long as a recovery took, until the next */
+    SMALL_REST_MAX_MS = 4000,
     SIZE_FIRST = 1024 * 1024, /* expected before any is known, bytes */
     MEAN_OF = 8,              /* the last states, about */
 };
@@ -19,8 +24,10 @@ enum {
 /* A recovery that is under way or waits. */
 struct seal {
     struct states_task states;
-    struct list link; /* in node->workers->seals or seals_waiting */
+    struct list link; /* in node->workers->seals, seals_waiting or seals_bulk */
     uint64_t epoch;
+    bool is_in_window; /* counted in seal_bulk_count */
+    uint64_t added_ms;
     uint64_t began_ms;
     struct bytes id; /* after this structure */
 };
@@ -29,6 +36,7 @@ void seals_init(struct node *node)
 {
     list_init(&node->workers->seals);
     list_init(&node->workers->seals_waiting);
+    list_init(&node->workers->seals_bulk);
     node->workers->seal_size = SIZE_FIRST;
 }
 
@@ -45,6 +53,7 @@ void seals_close(struct node *node)
 {
     free_all(&node->workers->seals);
     free_all(&node->workers->seals_waiting);
+    free_all(&node->workers->seals_bulk);
 }
 
 /* Returns the sandbox, if it still needs this recovery. */
@@ -97,16 +106,18 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
 }
 
 /* While a sandbox is slow to start, its order is repeated, each time with a
- * recovery. Those of a big state would leave nothing of the links. */
-static void rest_if_big(const struct node *node, const struct seal *seal,
+ * recovery. Those of a big state, or of many, would saturate the links. */
+static void rest(const struct node *node, const struct seal *seal,
                         const struct sandbox *sandbox, size_t size)
 {
     struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
 
-    if (size >= BIG_SIZE) {
-        note->start_again_ms =
-            node->now_ms + BIG_REST * (node->now_ms - seal->began_ms);
-    }
+    note->start_again_ms =
+        node->now_ms +
+        (size >= BIG_SIZE
+             ? REST_FACTOR * (node->now_ms - seal->began_ms)
+             : size_min(REST_FACTOR * (node->now_ms - seal->added_ms),
+                        SMALL_REST_MAX_MS));
 }
 
 static void sealed(struct node *node, struct states_task *states,
@@ -117,6 +128,7 @@ static void sealed(struct node *node, struct states_task *states,
     struct workers *workers = node->workers;
 
     workers->seal_count--;
+    workers->seal_bulk_count -= seal->is_in_window;
     if (done->rv == 0) {
         workers->seal_size -= workers->seal_size / MEAN_OF;
         workers->seal_size += done->value.size / MEAN_OF;
@@ -135,7 +147,7 @@ static void sealed(struct node *node, struct states_task *states,
         if (done->has_value && done->version.epoch < seal->epoch) {
             begun.version = (struct state_version){.epoch = seal->epoch};
         }
-        rest_if_big(node, seal, sandbox, done->value.size);
+        rest(node, seal, sandbox, done->value.size);
         orders_recovered(node, sandbox, &begun);
     }
     forget(seal, sandbox);
@@ -180,9 +192,11 @@ static int start(struct node *node, struct seal *seal,
     list_append(&node->workers->seals, &seal->link);
     seal->began_ms = node->now_ms;
     node->workers->seal_count++;
+    node->workers->seal_bulk_count += seal->is_in_window;
     rv = states_start(node, &request);
     if (rv != 0) {
         node->workers->seal_count--;
+        node->workers->seal_bulk_count -= seal->is_in_window;
     }
     return rv;
 }
@@ -199,8 +213,12 @@ void seals_add(struct node *node, const struct sandbox *sandbox)
     seal->id = bytes_of(seal + 1, sandbox->id.size);
     seal->epoch = sandbox->epoch;
     seal->states.done = sealed;
+    seal->added_ms = node->now_ms;
     note->sealing_epoch = sandbox->epoch;
-    list_append(&node->workers->seals_waiting, &seal->link);
+    list_append(note->is_waking || !list_is_empty(&note->waiters)
+                    ? &node->workers->seals_waiting
+                    : &node->workers->seals_bulk,
+                &seal->link);
 }
 
 static bool has_room(const struct workers *workers)
@@ -209,17 +227,39 @@ static bool has_room(const struct workers *workers)
            workers->seal_count * workers->seal_size < SEALS_BYTES;
 }
 
+static void start_first(struct node *node, struct list *waiting, bool is_bulk)
+{
+    struct seal *seal = LIST_ENTRY(waiting->next, struct seal, link);
+    struct sandbox *sandbox = needs(node, seal);
+
+    if (sandbox == NULL || sandbox->epoch != seal->epoch ||
+        sandbox->status == SANDBOX_RUNNING) {
+        forget(seal, sandbox);
+        return;
+    }
+    /* A recovery that waits for lost replicas loads nobody. */
+    seal->is_in_window =
+        is_bulk && 2 * count_reached(node, sandbox) > sandbox->replica_count;
+    if (start(node, seal, sandbox) != 0) {
+        forget(seal, sandbox);
+    }
+}
+
 void seals_turn(struct node *node)
 {
-    struct list *waiting = &node->workers->seals_waiting;
+    struct workers *workers = node->workers;
+    uint64_t window;
 
-    while (!list_is_empty(waiting) && has_room(node->workers)) {
-        struct seal *seal = LIST_ENTRY(waiting->next, struct seal, link);
-        struct sandbox *sandbox = needs(node, seal);
-
-        if (sandbox == NULL || sandbox->epoch != seal->epoch ||
-            start(node, seal, sandbox) != 0) {
-            forget(seal, sandbox);
-        }
+    while (!list_is_empty(&workers->seals_waiting) && has_room(workers)) {
+        start_first(node, &workers->seals_waiting, false);
+    }
+    if (list_is_empty(&workers->seals_bulk)) {
+        return;
+    }
+    window =
+        homes_depend_on_leavers(node) ? SEALS_BULK_LEAVING_MAX : SEALS_BULK_MAX;
+    while (!list_is_empty(&workers->seals_bulk) && has_room(workers) &&
+           workers->seal_bulk_count < window) {
+        start_first(node, &workers->seals_bulk, true);
     }
 }

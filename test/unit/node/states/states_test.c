@@ -176,6 +176,47 @@ static void the_longest_head_is_sent_with_a_big_value(void **state)
     assert_int_equal(links_member(f->node, send.to)->chunks.out_count, 1);
 }
 
+/* --- Replicas that have missed a write ------------------------------------ */
+
+static bool has_stale_finding(struct fixture *f, struct remote *admin)
+{
+    return strstr(ask(f, admin, "health_checker", "perform_health_check", "[]"),
+                  "replicas_stale") != NULL;
+}
+
+static void a_stale_replica_is_a_finding_until_it_is_repaired(void **state)
+{
+    struct fixture *f = *state;
+    const struct catch_up *catch_up;
+    struct remote *worker;
+    struct remote *admin;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    fixture_stop(f, 2);
+    (void)fixture_leader(f);
+    worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    assert_has(fixture_await_answer(f, worker,
+                                    replicate(worker, own(f, worker), "one")),
+               "{ok,");
+    fixture_start(f, 2);
+    catch_up = &f->members[2].node->states->catch_up;
+    await(f, catch_up->has_stale);
+    /* The repair needs the other members. */
+    f->members[0].stands_still = true;
+    f->members[1].stands_still = true;
+    admin = fixture_connect(f, 1, "admin@127.0.0.1", 2);
+    assert_true(has_stale_finding(f, admin));
+    f->members[0].stands_still = false;
+    f->members[1].stands_still = false;
+    await(f, !catch_up->has_stale);
+    assert_false(has_stale_finding(f, admin));
+    assert_has(ask(f, admin, "state_replicator", "get_state", "[\"a\"]"),
+               "{ok,one,");
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -189,6 +230,9 @@ int main(void)
         TEST(a_read_takes_its_time_as_an_option),
         cmocka_unit_test_setup_teardown(
             the_longest_head_is_sent_with_a_big_value, fixture_three,
+            fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_stale_replica_is_a_finding_until_it_is_repaired, fixture_three,
             fixture_close),
     };
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * How much time the recovery of a state gets. */
+ * How much time the recovery of a state gets, and how many run at a time. */
 #include "node/workers/internal.h"
 #include "unit/node/fixture.h"
 
@@ -7,7 +7,8 @@
 
 enum { TIMEOUT_MS = 5000, TRIES_MAX = 64 };
 
-/* Creates sandboxes until one has its only replica at another member. */
+/* Creates sandboxes until one has its only replica at another member. None of
+ * them is reported as started. */
 static struct sandbox *given_sandbox(struct fixture *f)
 {
     struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
@@ -19,11 +20,10 @@ static struct sandbox *given_sandbox(struct fixture *f)
 
         assert_true(count < TRIES_MAX);
         (void)snprintf(id, sizeof(id), "s%d", count++);
-        assert_has(worker_create(f, worker, id, "#{rf => 1}"), "{ok,");
-        sandbox =
-            registry_sandbox(&f->node->machine.registry, bytes_of_string(id));
-        /* Its note is freed when this member learns that it runs. */
-        await(f, sandbox->status == SANDBOX_RUNNING);
+        (void)remote_ask(worker, "quorate", "create_sandbox",
+                         "[\"%s\", {m, f, []}, #{rf => 1}]", id);
+        await(f, (sandbox = registry_sandbox(&f->node->machine.registry,
+                                             bytes_of_string(id))) != NULL);
     } while (sandbox->replicas[0] == f->node->self->id);
     return sandbox;
 }
@@ -43,9 +43,8 @@ static void assert_gets(struct node *node, struct sandbox *sandbox, uint64_t ms)
     assert_int_equal(note->sealing_epoch, 0);
 }
 
-static void slow_replicas_get_more_time_and_lost_ones_none(void **state)
+static struct sandbox *given_cluster(struct fixture *f)
 {
-    struct fixture *f = *state;
     struct sandbox *sandbox;
 
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
@@ -54,21 +53,76 @@ static void slow_replicas_get_more_time_and_lost_ones_none(void **state)
     (void)fixture_leader(f);
     sandbox = given_sandbox(f);
     await(f, parts_are_hearing(f->node, sandbox->replicas[0]));
-    assert_gets(f->node, sandbox, TIMEOUT_MS);
-    assert_gets(f->node, sandbox, UINT64_C(2) * TIMEOUT_MS);
+    return sandbox;
+}
+
+static void lose_replica(struct fixture *f, const struct sandbox *sandbox)
+{
     fixture_stop(f,
                  sandbox->replicas[0] == f->members[1].node->self->id ? 1 : 2);
     await(f, links_member(f->node, sandbox->replicas[0]) == NULL);
+}
+
+static void slow_replicas_get_more_time_and_lost_ones_none(void **state)
+{
+    struct fixture *f = *state;
+    struct sandbox *sandbox = given_cluster(f);
+
+    assert_gets(f->node, sandbox, TIMEOUT_MS);
+    assert_gets(f->node, sandbox, UINT64_C(2) * TIMEOUT_MS);
+    lose_replica(f, sandbox);
     assert_gets(f->node, sandbox, UINT64_C(4) * TIMEOUT_MS);
     assert_gets(f->node, sandbox, TIMEOUT_MS);
 }
 
+/* Asks for recoveries of small states; returns how many are in progress. */
+static uint64_t add_many(struct node *node, struct sandbox *sandbox, int count)
+{
+    assert_non_null(sandbox_note(sandbox));
+    node->workers->seal_size = 1;
+    for (int i = 0; i < count; i++) {
+        seals_add(node, sandbox);
+    }
+    seals_turn(node);
+    return node->workers->seal_count;
+}
+
+static void bulk_recoveries_yield_to_leavers_and_callers(void **state)
+{
+    struct fixture *f = *state;
+    struct sandbox *sandbox = given_cluster(f);
+    struct member *replica =
+        members_by_id(&f->node->members, sandbox->replicas[0]);
+
+    replica->flags = MEMBER_STOPPING | MEMBER_LEAVING;
+    assert_int_equal(add_many(f->node, sandbox, 2 * SEALS_BULK_MAX),
+                     SEALS_BULK_LEAVING_MAX);
+    replica->flags = 0;
+    assert_int_equal(add_many(f->node, sandbox, 0), SEALS_BULK_MAX);
+    sandbox_note(sandbox)->is_waking = true;
+    assert_int_equal(add_many(f->node, sandbox, 1), SEALS_BULK_MAX + 1);
+    sandbox_note(sandbox)->is_waking = false;
+}
+
+/* Else they would keep sandboxes with reachable states from starting. */
+static void lost_replicas_take_no_place_in_the_window(void **state)
+{
+    struct fixture *f = *state;
+    struct sandbox *sandbox = given_cluster(f);
+
+    lose_replica(f, sandbox);
+    assert_int_equal(add_many(f->node, sandbox, SEALS_BULK_MAX + 1),
+                     SEALS_BULK_MAX + 1);
+}
+
 int main(void)
 {
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, fixture_three, fixture_close)
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(
-            slow_replicas_get_more_time_and_lost_ones_none, fixture_three,
-            fixture_close),
+        TEST(slow_replicas_get_more_time_and_lost_ones_none),
+        TEST(bulk_recoveries_yield_to_leavers_and_callers),
+        TEST(lost_replicas_take_no_place_in_the_window),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
