@@ -125,16 +125,46 @@ struct remains {
     struct homes_held held;
 };
 
+/* Returns whether a member has vanished during this stop without announcing it.
+ * It has crashed or its link is broken, so it may be back in a moment. */
+static bool has_lost_member(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member->is_expected && !member->is_up &&
+            (member->flags & MEMBER_STOPPING) == 0 &&
+            member->changed_ms >= node->lifecycle->shutdown.since_ms) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A handover that has begun isn't over when it becomes impossible, unless all
+ * members are stopping: the missing members may return. */
 static struct remains find_remains(struct node *node)
 {
     struct remains remains = {.held = homes_held(node)};
     struct membership_outlook outlook = membership_outlook(node);
+    bool has_begun = node->lifecycle->shutdown.remaining > 0;
 
-    if (member_leaves(node->self) && outlook.goes_on &&
-        node->machine.version >= COMMAND_VERSION_3) {
-        remains.has_vote = outlook.needs_vote;
-    } else {
+    if (outlook.is_removed) {
+        return (struct remains){.has_vote = false};
+    }
+    if (!member_leaves(node->self) ||
+        node->machine.version < COMMAND_VERSION_3 ||
+        !(outlook.goes_on || (has_begun && has_lost_member(node)))) {
         remains.held.to_move = 0;
+        return remains;
+    }
+    remains.has_vote =
+        outlook.goes_on
+            ? outlook.needs_vote
+            : (membership_roles(consensus_membership(node), node->self->id) &
+               ROLES_VOTING) != 0;
+    if (has_begun && remains.held.to_move < remains.held.needed) {
+        remains.held.to_move = remains.held.needed;
     }
     return remains;
 }
@@ -171,9 +201,11 @@ static bool is_to_wait(struct node *node, const struct remains *remains)
     if (node->now_ms >= stopping->deadline_ms || membership_is_waiting(node)) {
         return false;
     }
-    /* Another member may be stopping too, and count on this one. */
+    /* Another member may be stopping too, and count on this member. */
     if (member_leaves(node->self) && members_up(&node->members) > 1 &&
-        node->now_ms - stopping->since_ms < MEMBERSHIP_SETTLE_MS) {
+        node->now_ms - stopping->since_ms < (membership_is_stop_known(node)
+                                                 ? MEMBERSHIP_SETTLE_MS
+                                                 : STALLED_MS)) {
         return true;
     }
     return is_needed_by_workers(node, &remains->held) ||

@@ -5,7 +5,6 @@
 
 -export([build_network/0, main/0]).
 
-%% Old and new pods run side by side.
 -define(HOSTS_MIN, 7).
 
 -spec build_network() -> no_return().
@@ -40,7 +39,8 @@ options() ->
     #{seed => Seed, is_full => IsFull, nodes => Nodes,
       states => number("STATES", case IsFull of true -> 10000; false -> 60 end),
       is_shipped => number("SHIPPED", Seed rem 2) =:= 1,
-      hosts => lists:seq(1, max(Nodes, ?HOSTS_MIN))}.
+      %% Old and new pods run side by side.
+      hosts => lists:seq(1, max(2 * Nodes, ?HOSTS_MIN))}.
 
 number(Name, Default) ->
     case os:getenv(Name, "") of

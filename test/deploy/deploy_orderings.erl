@@ -8,18 +8,30 @@
                           scale/2, await_ready/1, await_whole/1, shuffle/1, pick/1]).
 
 -define(SLOW_MS, 10000).
+-define(HANDOVER_MS, 600).
 
 -spec all() -> [atom()].
 all() ->
     [rolling, blue_green, one_container, stateful_set, scale, scale_to_zero, visitors,
-     slow_shutdown, sigkill].
+     slow_shutdown, sigkill, crash_in_handover, large_blue_green, large_to_zero].
 
 -spec run(atom(), deploy_platform:platform()) -> deploy_platform:platform().
 %% With a surge of one: the next pod starts while an old pod terminates.
 run(rolling, Platform) ->
     reap([0], roll(shuffle(pods(Platform)), Platform));
 run(blue_green, Platform) ->
-    remove(pods(Platform), await_ready(add(3, Platform)));
+    remove(pods(Platform), await_ready(add(length(pods(Platform)), Platform)));
+%% The members of two new pods crash while the old pods hand over.
+run(crash_in_handover, Platform) ->
+    {New, Both} = add(3, Platform),
+    Leaving = terminate(pods(Platform), await_ready({New, Both})),
+    ok = timer:sleep(rand:uniform(?HANDOVER_MS)),
+    lists:foreach(fun(Pod) -> ok = deploy_pod:signal(Pod, member, "KILL") end, tl(shuffle(New))),
+    reap([0], Leaving);
+run(large_blue_green, Platform) ->
+    with_most_pods(blue_green, Platform);
+run(large_to_zero, Platform) ->
+    with_most_pods(scale_to_zero, Platform);
 run(one_container, Platform) ->
     One = await_whole(scale(1, Platform)),
     scale(3, await_whole(remove(pods(One), await_ready(add(1, One)))));
@@ -56,6 +68,9 @@ run(sigkill, Platform) ->
     reap([killed], roll(shuffle(pods(Platform)), Platform)).
 
 %% Internals
+
+with_most_pods(Ordering, #{nodes := Most} = Platform) ->
+    scale(3, await_whole(run(Ordering, await_whole(scale(Most, Platform))))).
 
 roll(Old, Platform) ->
     lists:foldl(fun(Pod, P) -> terminate([Pod], await_ready(add(1, P))) end, Platform, Old).

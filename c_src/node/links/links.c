@@ -313,7 +313,9 @@ static void receive_message(struct node *node, struct link *link,
             node->counters.unknown_messages++;
             return;
         }
-    } else if (!access_allows_message(node, link, RIGHT_MEMBER, kind)) {
+    } else if ((link->member == NULL && link->join_ms != 0) ||
+               !access_allows_message(node, link, RIGHT_MEMBER, kind)) {
+        /* A newcomer raises no alarm: it may learn of its admission first. */
         return;
     } else if (link->member == NULL) {
         /* The peer doesn't know yet that it isn't treated as a member. */

@@ -100,6 +100,7 @@ bool dropped_refused(struct node *node, bool is_removed,
     }
     if (node->is_leaving) {
         if (is_removed) {
+            dropped->is_expelled = true;
             parts_expelled(node); /* another member needed its place */
         }
         return true;

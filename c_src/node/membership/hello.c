@@ -422,5 +422,6 @@ const struct member_message hello_messages[] = {
      .is_binary = true,
      .receive = receive_flags},
     {.kind = "leaving", .is_binary = true, .receive = receive_leaving},
+    {.kind = "stop_seen", .is_binary = true, .receive = leaving_receive_seen},
     {.kind = NULL},
 };

@@ -101,6 +101,7 @@ struct membership_part {
     bool has_news;                /* the log has changed the directory */
     bool is_outdated;             /* this member is */
     struct redial join_redials[SETTINGS_MEMBERS_MAX]; /* as settings->joins */
+    uint64_t informed[MEMBERS_MAX]; /* leaving.c: know that this member stops */
     struct member_change change;
     struct transfer_wait transfer;
     struct versions versions;
@@ -282,6 +283,8 @@ void leaving_tick(struct node *node);
 /* Handles the message `flags`. ERR_MALFORMED. */
 int leaving_receive(struct node *node, struct link *link,
                     struct bytes content) MUST_USE;
+int leaving_receive_seen(struct node *node, struct link *link,
+                         struct bytes content, struct blob *shared) MUST_USE;
 
 /* --- voters.c ------------------------------------------------------------- */
 

@@ -3,6 +3,10 @@
  *
  *   member ── flags(enum member_flag) ──▶ each member, when they change and on
  *                                         each new link
+ *          ◀── stop_seen ───────────────  if they say that it is stopping
+ *
+ * A link keeps the order of messages. So of two members that stop at the same
+ * time and wait for `stop_seen`, at least one knows that both are stopping.
  *
  * The leader acts on them: voters.c moves the votes, node/states/rehoming.c the
  * replicas. Releases before cluster version 4 know only the message `leaving`,
@@ -35,14 +39,68 @@ static void note(const struct node *node, struct member *member, uint8_t flags)
     member->flags = flags;
 }
 
+/* Returns the place of a member among those that have sent `stop_seen`, or
+ * MEMBERS_MAX. */
+static size_t find_informed(const struct node *node, uint64_t id)
+{
+    size_t i = 0;
+
+    while (i < MEMBERS_MAX && node->membership->informed[i] != id) {
+        i++;
+    }
+    return i;
+}
+
+int leaving_receive_seen(struct node *node, struct link *link,
+                         struct bytes content, struct blob *shared)
+{
+    uint64_t *informed = node->membership->informed;
+    size_t place = find_informed(node, link->member->id);
+
+    (void)content;
+    (void)shared;
+    for (size_t i = 0; place == MEMBERS_MAX && i < MEMBERS_MAX; i++) {
+        if (members_by_id(&node->members, informed[i]) == NULL) {
+            informed[i] = link->member->id;
+            break;
+        }
+    }
+    return 0;
+}
+
+bool membership_is_stop_known(const struct node *node)
+{
+    for (const struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        if (link->member != NULL && leaving_knows_flags(node, link) &&
+            find_informed(node, link->member->id) == MEMBERS_MAX) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void confirm(struct node *node, struct link *link)
+{
+    if ((link->flags & MEMBER_STOPPING) != 0 &&
+        leaving_knows_flags(node, link)) {
+        links_send_binary(node, link, "stop_seen", bytes_of(NULL, 0));
+    }
+}
+
 void leaving_member_up(struct node *node, struct member *member)
 {
     struct link *link = links_member(node, member->id);
+    size_t place = find_informed(node, member->id);
 
+    if (place < MEMBERS_MAX) {
+        node->membership->informed[place] = 0; /* it may have restarted */
+    }
     member->flags = 0;
     if (link != NULL) {
         note(node, member, link->flags);
         leaving_tell(node, link);
+        confirm(node, link);
     }
 }
 
@@ -54,6 +112,7 @@ int leaving_receive(struct node *node, struct link *link, struct bytes content)
     link->flags = content.data[0];
     if (link->member != NULL) {
         note(node, link->member, link->flags);
+        confirm(node, link);
     } else if ((link->flags & MEMBER_STOPPING) != 0) {
         newcomers_forget(node, link);
     }

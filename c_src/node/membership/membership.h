@@ -76,11 +76,16 @@ uint32_t membership_missing_voters(const struct node *node);
  * crash of its node. */
 void membership_announce_stop(struct node *node, bool is_graceful);
 
+/* Returns whether all connected members have confirmed the announcement. A
+ * member that had begun to stop before has told so by then. */
+bool membership_is_stop_known(const struct node *node);
+
 /* How long the members wait for further announcements before they act. */
 enum { MEMBERSHIP_SETTLE_MS = 300 };
 
 /* What this member, which is stopping, sees of the cluster. */
 struct membership_outlook {
+    bool is_removed; /* the cluster needs nothing of it; its log may lag */
     bool goes_on;    /* voter_plan_goes_on() */
     bool needs_vote; /* its vote is still to be handed over */
 };

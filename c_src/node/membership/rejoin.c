@@ -12,9 +12,8 @@
 #include <unistd.h>
 
 #define JOINING_FILE "joining"
-#define DROPPED_FILE                                        \
-    "dropped" /* marks files that the cluster needs no more \
-               */
+/* Marks files that the cluster needs no more. */
+#define DROPPED_FILE "dropped"
 
 enum { PATH_SIZE_MAX = SETTINGS_PATH_SIZE_MAX + 280 };
 

@@ -300,6 +300,7 @@ struct membership_outlook membership_outlook(struct node *node)
     }
     goes_on = voter_plan_goes_on(&input);
     return (struct membership_outlook){
+        .is_removed = node->membership->dropped.is_expelled,
         .goes_on = goes_on,
         .needs_vote = goes_on && (!voter_plan_may_end(&input, node->self->id) ||
                                   (consensus_is_leader(node) &&

@@ -108,7 +108,7 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
 /* While a sandbox is slow to start, its order is repeated, each time with a
  * recovery. Those of a big state, or of many, would saturate the links. */
 static void rest(const struct node *node, const struct seal *seal,
-                        const struct sandbox *sandbox, size_t size)
+                 const struct sandbox *sandbox, size_t size)
 {
     struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
 

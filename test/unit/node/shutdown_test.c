@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "node/consensus/consensus.h"
 #include "node/member.h"
+#include "node/membership/membership.h"
 #include "node/workers/agents.h"
 #include "unit/node/fixture.h"
 
@@ -14,6 +15,7 @@
 
 enum {
     EXIT_IOERR = 74,
+    EXIT_TEMPFAIL = 75,
     EXIT_CONFIG = 78,
     SOON_MS = 60,
     PATH_SIZE = 128,
@@ -124,6 +126,82 @@ static void a_member_may_end_at_any_time(void **state)
     }
 }
 
+/* --- Leavers -------------------------------------------------------------- */
+
+/* Starts members that choose their voters, and returns once they know each
+ * other. The first member is a voter. */
+static void start_fleet(struct fixture *f, size_t count)
+{
+    char join[PATH_SIZE];
+
+    (void)snprintf(join, sizeof(join), "q1@127.0.0.1=127.0.0.1:%u",
+                   (unsigned)f->members[0].port);
+    for (size_t i = 0; i < count; i++) {
+        fixture_set(f, i, "voters", "3");
+        fixture_set(f, i, "replace_well_ms", "0");
+        if (i > 0) {
+            fixture_set(f, i, "join", join);
+        }
+        fixture_start(f, i);
+    }
+    await(f, f->node->machine.version >= COMMAND_VERSION_4 &&
+                 members_up(&f->node->members) == count &&
+                 members_expected(&f->node->members) == count &&
+                 consensus_membership(f->node)->voter_count ==
+                     (count == 3 ? 3 : 1) &&
+                 !membership_is_joint(consensus_membership(f->node)) &&
+                 consensus_is_membership_committed(f->node));
+}
+
+/* Returns whether the member would begin its last steps this much later. */
+static bool would_exit(struct node *node, uint64_t ms)
+{
+    node->now_ms = node->lifecycle->shutdown.since_ms + ms;
+    shutdown_turn(node);
+    return node->lifecycle->shutdown.due_ms != 0;
+}
+
+/* Over a slow link the announcement of another leaver may be on its way, and
+ * each of the two would count on the other. */
+static void a_leaver_waits_until_its_stop_is_known(void **state)
+{
+    struct fixture *f = *state;
+
+    start_fleet(f, 3);
+    shutdown_begin(f->node, false);
+    assert_false(would_exit(f->node, UINT64_C(2) * MEMBERSHIP_SETTLE_MS));
+    await(f, membership_is_stop_known(f->node));
+    await(f, f->node->is_stopping);
+    assert_int_equal(f->node->exit_code, 0);
+}
+
+static void a_leaver_waits_for_a_successor_that_has_crashed(void **state)
+{
+    struct fixture *f = *state;
+
+    start_fleet(f, 2);
+    f->members[1].stands_still = true;
+    shutdown_begin(f->node, false);
+    assert_false(would_exit(f->node, 0));
+    fixture_stop(f, 1);
+    await(f, members_up(&f->node->members) == 1);
+    assert_false(would_exit(f->node, UINT64_C(10) * MEMBERSHIP_SETTLE_MS));
+    assert_true(would_exit(f->node, f->node->settings->stop_timeout_ms));
+    assert_int_equal(f->node->exit_code, EXIT_TEMPFAIL);
+}
+
+static void a_leaver_exits_when_its_successor_stops_too(void **state)
+{
+    struct fixture *f = *state;
+
+    start_fleet(f, 2);
+    shutdown_begin(f->node, false);
+    assert_false(would_exit(f->node, 0));
+    shutdown_begin(f->members[1].node, false);
+    await(f, f->node->is_stopping);
+    assert_int_equal(f->node->exit_code, 0);
+}
+
 /* --- Exit codes ----------------------------------------------------------- */
 
 /* Of a member in a process of its own, which does not get far. */
@@ -170,6 +248,9 @@ int main(void)
         TEST(who_has_no_majority_waits_for_nothing, fixture_three),
         TEST(to_be_told_twice_is_enough, start_three),
         TEST(a_member_may_end_at_any_time, fixture_idle),
+        TEST(a_leaver_waits_until_its_stop_is_known, fixture_idle),
+        TEST(a_leaver_waits_for_a_successor_that_has_crashed, fixture_idle),
+        TEST(a_leaver_exits_when_its_successor_stops_too, fixture_idle),
         TEST(a_start_that_fails_has_its_code, fixture_idle),
     };
 

@@ -46,7 +46,7 @@ static void one_becomes_three(void **state)
 }
 
 /* Says that it waits, and then does not answer. */
-static void newcomer_waits(struct fixture *f)
+static struct remote *newcomer_waits(struct fixture *f)
 {
     struct descriptor descriptor = {.instance = 7};
     struct remote *remote;
@@ -55,6 +55,20 @@ static void newcomer_waits(struct fixture *f)
     descriptor.id = members_id_of_added(bytes_of_string(NEWCOMER), 7);
     remote = fixture_connect(f, 0, NEWCOMER, 0);
     puppet_greet(remote, "join", &descriptor);
+    return remote;
+}
+
+static void an_early_message_of_a_newcomer_is_no_alarm(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *remote;
+
+    fixture_start(f, 0);
+    await(f, f->node->is_ready);
+    remote = newcomer_waits(f);
+    remote_tell_bytes(remote, "quorate_member", "lag", bytes_of(NULL, 0));
+    assert_has(ask(f, remote, "quorate", "status", "[]"), "#{");
+    assert_int_equal(f->node->counters.forbidden, 0);
 }
 
 static void a_person_goes_first(void **state)
@@ -119,6 +133,7 @@ int main(void)
     cmocka_unit_test_setup_teardown(name, fixture_idle, fixture_close)
     const struct CMUnitTest tests[] = {
         TEST(one_becomes_three),
+        TEST(an_early_message_of_a_newcomer_is_no_alarm),
         TEST(a_person_goes_first),
         TEST(one_that_cannot_be_reached_is_put_off),
         TEST(nobody_is_taken_in_unasked),
