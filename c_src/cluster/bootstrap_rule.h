@@ -2,8 +2,8 @@
  * When a new cluster has the members that it waits for.
  *
  * Of two new clusters only one may ever get so many, or the same sandbox could
- * begin in both. So a member counts only while it is heard: one that is not may
- * have lost its disk since, and belong to another new cluster by now.
+ * begin in both. So a member counts only while it is reachable: one that is not
+ * may have lost its disk since, and belong to another new cluster by now.
  *
  * Pure. */
 #ifndef QUORATE_CLUSTER_BOOTSTRAP_RULE_H
@@ -28,7 +28,7 @@ struct bootstrap_rule {
     void *arg;
 };
 
-/* Returns the number of members that are heard. */
+/* Returns the number of members that are reachable. */
 uint32_t bootstrap_rule_count(const struct bootstrap_rule *rule);
 
 /* Returns whether the awaited members are there, and as many of them vote as

@@ -25,7 +25,7 @@ static bool is_heard(const struct voter_plan_input *input, uint64_t id)
     return member != NULL && member->is_heard;
 }
 
-/* Returns whether a majority of these voters is heard. */
+/* Returns whether a majority of these voters is reachable. */
 static bool has_majority(const struct voter_plan_input *input,
                          const struct membership *membership)
 {
@@ -107,8 +107,8 @@ static void take_vote(struct membership *membership, uint64_t id)
 
 /* --- New voters ----------------------------------------------------------- */
 
-/* Returns the learner that may get a vote and has been heard for the longest
- * time, at least `well_ms`; NULL: none. */
+/* Returns the learner that may get a vote and has been reachable for the
+ * longest time, at least `well_ms`; NULL: none. */
 static const struct voter_plan_member *
 successor(const struct voter_plan_input *input,
           const struct membership *membership, uint32_t well_ms)
@@ -152,9 +152,9 @@ static void move_vote(struct voter_plan *plan, uint64_t loses, uint64_t gains)
         MEMBERSHIP_LEARNERS_MAX, loses);
 }
 
-/* Returns how long new voters must have been heard. A cluster with one voter
- * has one copy of everything, so it waits no longer than needed to see that
- * they stay. */
+/* Returns how long new voters must have been reachable. A cluster with one
+ * voter has one copy of everything, so it waits no longer than needed to see
+ * that they stay. */
 static uint32_t growth_ms(const struct voter_plan_input *input)
 {
     uint32_t well_ms = input->settings.well_ms;
@@ -184,7 +184,7 @@ static struct voter_plan plan_growth(const struct voter_plan_input *input)
 /* --- Voters that leave or are lost ---------------------------------------- */
 
 /* Returns the voter that has been silent for the longest time; NULL: all are
- * heard. */
+ * reachable. */
 static const struct voter_plan_member *
 silent_voter(const struct voter_plan_input *input,
              const struct membership *membership)
@@ -376,7 +376,7 @@ static struct voter_plan plan_learners(const struct voter_plan_input *input)
     return plan;
 }
 
-bool voter_plan_goes_on(const struct voter_plan_input *input)
+bool voter_plan_can_continue(const struct voter_plan_input *input)
 {
     return has_majority(input, input->now) &&
            (count_staying(input, input->now) > 0 || has_candidate(input));
@@ -386,7 +386,7 @@ struct voter_plan voter_plan_next(const struct voter_plan_input *input)
 {
     struct voter_plan plan;
 
-    if (membership_is_joint(input->now) || !voter_plan_goes_on(input)) {
+    if (membership_is_joint(input->now) || !voter_plan_can_continue(input)) {
         return none;
     }
     plan = plan_leaving(input);
@@ -399,7 +399,7 @@ bool voter_plan_may_end(const struct voter_plan_input *input, uint64_t id)
 {
     const struct voter_plan_member *member = find(input, id);
 
-    if (member == NULL || !voter_plan_goes_on(input)) {
+    if (member == NULL || !voter_plan_can_continue(input)) {
         return true;
     }
     if (membership_is_joint(input->now)) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Decides how a cluster changes its voters by itself. The leader asks again and
- * again, and carries out the next single change:
+ * Decides how a cluster changes its voters automatically. The leader asks again
+ * and again, and carries out the next single change:
  *
  *   take in    a member that waits becomes a learner and gets the log
  *   grow       1 voter becomes 3, 5 or 7 in one joint change, never 2
@@ -10,10 +10,10 @@
  *              are fewer voters
  *   drop       a learner that is lost or has left goes, once no state names it
  *
- * Nothing changes unless a majority of all voters is heard, lost ones included.
- * A lost voter without a successor keeps its vote, so a loss alone never makes
- * the number of voters smaller. Who loses its vote stays as a learner, since
- * its disk may have replicas of states.
+ * Nothing changes unless a majority of all voters is reachable, lost ones
+ * included. A lost voter without a successor keeps its vote, so a loss alone
+ * never makes the number of voters smaller. Who loses its vote stays as a
+ * learner, since its disk may have replicas of states.
  *
  * Pure. */
 #ifndef QUORATE_CLUSTER_VOTER_PLAN_H
@@ -34,7 +34,7 @@ enum {
 struct voter_plan_member {
     uint64_t id;
     bool is_heard;     /* by one of the voters that decide */
-    uint32_t since_ms; /* how long it has been heard, or not */
+    uint32_t since_ms; /* how long it has been reachable, or not */
     bool has_log;      /* learner: it has what is committed */
     bool is_named;     /* a state has a replica there */
     bool is_unfit;     /* must not get a vote */
@@ -47,7 +47,7 @@ struct voter_plan_member {
 struct voter_plan_settings {
     uint32_t voters;           /* wanted: 1, 3, 5 or 7 */
     uint32_t replace_after_ms; /* silence after which a member is lost */
-    uint32_t well_ms; /* how long a new voter must have been heard before */
+    uint32_t well_ms; /* how long a new voter must have been reachable before */
     /* How long a leaver keeps its vote in any case, so that members that are
      * stopped together are seen together; and how long it waits for a
      * successor that still lacks the log, before there are fewer voters. */
@@ -86,10 +86,10 @@ struct voter_plan voter_plan_next(const struct voter_plan_input *input);
 bool voter_plan_is_lost(const struct voter_plan_settings *settings,
                         const struct voter_plan_member *member);
 
-/* Returns whether the cluster can go on after those that are stopping: a
- * majority of the voters is heard, and a member stays that has or can get a
+/* Returns whether the cluster can continue after those that are stopping: a
+ * majority of the voters is reachable, and a member stays that has or can get a
  * vote. */
-bool voter_plan_goes_on(const struct voter_plan_input *input);
+bool voter_plan_can_continue(const struct voter_plan_input *input);
 
 /* Returns whether the vote of a leaver lets it exit: it has none any more, or
  * no change will take it. */

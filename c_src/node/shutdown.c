@@ -154,12 +154,12 @@ static struct remains find_remains(struct node *node)
     }
     if (!member_leaves(node->self) ||
         node->machine.version < COMMAND_VERSION_3 ||
-        !(outlook.goes_on || (has_begun && has_lost_member(node)))) {
+        !(outlook.can_continue || (has_begun && has_lost_member(node)))) {
         remains.held.to_move = 0;
         return remains;
     }
     remains.has_vote =
-        outlook.goes_on
+        outlook.can_continue
             ? outlook.needs_vote
             : (membership_roles(consensus_membership(node), node->self->id) &
                ROLES_VOTING) != 0;

@@ -62,7 +62,7 @@ bool dropped_ask(struct node *node, const struct descriptor *descriptor)
 
 /* --- Who returned --------------------------------------------------------- */
 
-static bool begin_anew(struct node *node, const char *why)
+static bool rejoin(struct node *node, const char *why)
 {
     int rv = rejoin_begin(node, &node->membership->descriptor);
 
@@ -82,7 +82,7 @@ static bool begin_anew(struct node *node, const char *why)
 
 /* Returns whether this member was removed by an operator, who is about to stop
  * it. A failed member may also return just when the cluster drops it. */
-static bool is_by_person(const struct node *node, const struct member *by)
+static bool is_by_operator(const struct node *node, const struct member *by)
 {
     return by != NULL && node->now_ms - by->redial.linked_ms >= THERE_MS;
 }
@@ -110,11 +110,11 @@ bool dropped_refused(struct node *node, bool is_removed,
         dropped->again_ms = node->now_ms + AGAIN_MS;
         return by == NULL;
     }
-    if (is_removed && is_by_person(node, by)) {
+    if (is_removed && is_by_operator(node, by)) {
         dropped->is_expelled = true;
     }
     if (is_removed && !dropped->is_expelled) {
-        if (!begin_anew(node, "it was replaced while it was away")) {
+        if (!rejoin(node, "it was replaced while it was away")) {
             return false;
         }
         rejoin_mark_dropped(node->settings->data_dir);
@@ -127,7 +127,7 @@ bool dropped_refused(struct node *node, bool is_removed,
     return false;
 }
 
-bool dropped_gone_over(struct node *node)
+bool dropped_merged(struct node *node)
 {
     if (node->begins_anew || !voters_are_chosen(node)) {
         return node->begins_anew;
@@ -136,7 +136,7 @@ bool dropped_gone_over(struct node *node)
         node->membership->dropped.again_ms = node->now_ms + AGAIN_MS;
         return true;
     }
-    return begin_anew(node, "its cluster was merged into another cluster");
+    return rejoin(node, "its cluster was merged into another cluster");
 }
 
 void dropped_tick(struct node *node)

@@ -155,7 +155,7 @@ static void refused(struct node *node, struct link *link, struct bytes code)
         is_removed = false; /* it has not been a member yet */
         code = bytes_of_string("unknown_member");
     }
-    if (bytes_is(code, "gone_over") && dropped_gone_over(node)) {
+    if (bytes_is(code, "gone_over") && dropped_merged(node)) {
         return;
     }
     i = refusal_of(code);

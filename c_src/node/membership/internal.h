@@ -24,7 +24,7 @@ enum member_change_phase {
 };
 
 enum member_change_kind {
-    MEMBER_CHANGE_ADD, /* a person adds a voter */
+    MEMBER_CHANGE_ADD, /* an operator adds a voter */
     MEMBER_CHANGE_REMOVE,
     MEMBER_CHANGE_TAKE_IN, /* the cluster itself adds a learner */
     MEMBER_CHANGE_VOTERS,  /* it changes the voters */
@@ -73,7 +73,7 @@ enum { NEWCOMERS_MAX = DIRECTORY_MAX };
 /* The leader's automatic changes of voters: voters.c. */
 struct voters {
     uint64_t term;          /* in which it counts; 0: it doesn't lead */
-    uint64_t looked_ms;     /* time of the last look */
+    uint64_t looked_ms;     /* time of the last check */
     uint64_t due_ms;        /* no change before, after one that failed */
     bool is_due;            /* the next check is due immediately */
     uint64_t committed;     /* commit index at the last check */
@@ -267,7 +267,7 @@ bool dropped_refused(struct node *node, bool is_removed,
 /* Called when this member was refused because its cluster was merged into the
  * peer's cluster. Returns whether it joins that cluster automatically, now or
  * later. */
-bool dropped_gone_over(struct node *node);
+bool dropped_merged(struct node *node);
 void dropped_tick(struct node *node);
 
 /* --- leaving.c ------------------------------------------------------------ */

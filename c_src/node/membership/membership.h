@@ -85,9 +85,9 @@ enum { MEMBERSHIP_SETTLE_MS = 300 };
 
 /* What this member, which is stopping, sees of the cluster. */
 struct membership_outlook {
-    bool is_removed; /* the cluster needs nothing of it; its log may lag */
-    bool goes_on;    /* voter_plan_goes_on() */
-    bool needs_vote; /* its vote is still to be handed over */
+    bool is_removed;   /* the cluster needs nothing of it; its log may lag */
+    bool can_continue; /* voter_plan_can_continue() */
+    bool needs_vote;   /* its vote is still to be handed over */
 };
 struct membership_outlook membership_outlook(struct node *node);
 

@@ -84,7 +84,7 @@ int rejoin_begin(struct node *node, const struct descriptor *of)
     return rv == 0 ? save(node, &next) : rv;
 }
 
-int rejoin_begin_anew(struct node *node)
+int rejoin_begin_alone(struct node *node)
 {
     struct descriptor next;
 
@@ -193,7 +193,7 @@ static int move_files(const char *dir, const char *to)
 }
 
 /* The identity goes last: its absence shows that the other files were moved. */
-static int put_aside(const char *dir, const struct descriptor *old)
+static int move_aside(const char *dir, const struct descriptor *old)
 {
     char name[40];
     char to[PATH_SIZE_MAX];
@@ -231,7 +231,7 @@ int rejoin_continue(const char *dir, struct descriptor *ret_descriptor,
             rejoin_end(dir); /* all was done but this */
             return ERR_NOT_FOUND;
         }
-        rv = rv == 0 ? put_aside(dir, &old) : rv;
+        rv = rv == 0 ? move_aside(dir, &old) : rv;
     }
     if (rv != 0) {
         buf_printf(error, "the old files in %s cannot be put aside: %s", dir,

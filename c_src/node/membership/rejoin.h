@@ -27,7 +27,7 @@ bool rejoin_is_early(const struct node *node) MUST_USE;
 int rejoin_begin(struct node *node, const struct descriptor *of) MUST_USE;
 
 /* The same for a new cluster of this member alone, as on an empty disk. */
-int rejoin_begin_anew(struct node *node) MUST_USE;
+int rejoin_begin_alone(struct node *node) MUST_USE;
 
 /* At the start, before the identity is read: moves the old files aside if a
  * rejoin has begun. Returns whether there is a new identity, in

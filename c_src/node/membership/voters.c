@@ -41,7 +41,7 @@ bool voters_are_chosen(const struct node *node)
 
 /* Returns whether the cluster was bootstrapped from a list of members. Only
  * then do several members have an id that comes from the name alone. */
-static bool has_founders(const struct node *node)
+static bool has_member_list(const struct node *node)
 {
     uint32_t count = 0;
 
@@ -63,7 +63,7 @@ static struct voter_plan_settings settings_of(const struct node *node)
                                          .settle_ms = MEMBERSHIP_SETTLE_MS,
                                          .patience_ms = PATIENCE_MS};
 
-    if (!is_given(settings, "replace_after_ms") && !has_founders(node)) {
+    if (!is_given(settings, "replace_after_ms") && !has_member_list(node)) {
         result.replace_after_ms = REPLACE_AFTER_MS;
     }
     return result;
@@ -81,7 +81,7 @@ uint32_t membership_missing_voters(const struct node *node)
     return count < node->settings->voters ? node->settings->voters - count : 0;
 }
 
-/* --- Who is heard --------------------------------------------------------- */
+/* --- Who is reachable ----------------------------------------------------- */
 
 static struct sight *sight_of(struct voters *voters, uint64_t id)
 {
@@ -219,7 +219,7 @@ static void judge(struct node *node, const struct voter_plan_settings *settings,
 
 /* --- The next change ------------------------------------------------------ */
 
-/* Returns whether another member has the name: then the directory has no room
+/* Returns whether another member has the name: then the directory has no place
  * for this one. */
 static bool is_name_taken(const struct node *node,
                           const struct directory_entry *entry)
@@ -290,7 +290,7 @@ struct membership_outlook membership_outlook(struct node *node)
 {
     struct voter_plan_member members[VOTER_PLAN_MEMBERS_MAX];
     struct voter_plan_input input = gather(node, members);
-    bool goes_on;
+    bool can_continue;
 
     /* Such a member enters the table with its next message. */
     if (newcomers_overflow(node)) {
@@ -298,13 +298,14 @@ struct membership_outlook membership_outlook(struct node *node)
         members[input.count++] =
             (struct voter_plan_member){.id = UINT64_MAX, .is_heard = true};
     }
-    goes_on = voter_plan_goes_on(&input);
+    can_continue = voter_plan_can_continue(&input);
     return (struct membership_outlook){
         .is_removed = node->membership->dropped.is_expelled,
-        .goes_on = goes_on,
-        .needs_vote = goes_on && (!voter_plan_may_end(&input, node->self->id) ||
-                                  (consensus_is_leader(node) &&
-                                   !consensus_is_membership_committed(node)))};
+        .can_continue = can_continue,
+        .needs_vote =
+            can_continue && (!voter_plan_may_end(&input, node->self->id) ||
+                             (consensus_is_leader(node) &&
+                              !consensus_is_membership_committed(node)))};
 }
 
 static struct voter_plan find_plan(struct node *node)

@@ -25,7 +25,7 @@ static bool is_heard(void *arg, uint64_t id)
     return id == node->self->id || parts_are_hearing(node, id);
 }
 
-/* Only the leader surely knows whom the voters hear. */
+/* Only the leader surely knows whom the voters reach. */
 static bool is_there(const struct node *node, const struct member *member)
 {
     if (!consensus_is_leader(node)) {

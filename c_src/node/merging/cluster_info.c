@@ -96,8 +96,8 @@ static uint64_t count_leases(const struct registry *registry)
     return count;
 }
 
-static void look(struct node *node, const struct api_request *api,
-                 struct buf *result)
+static void put_info(struct node *node, const struct api_request *api,
+                     struct buf *result)
 {
     const struct descriptor *descriptor = membership_descriptor(node);
     const struct outgoing_merge *outgoing = &node->machine.outgoing;
@@ -281,6 +281,6 @@ const struct metric merging_metrics[] = {
 const struct handler cluster_info_handlers[] = {
     {.type = API_MERGE_APART, .answer = apart},
     {.type = API_MERGE_PLAN, .answer = plan},
-    {.type = API_MERGE_LOOK, .answer = look},
+    {.type = API_MERGE_LOOK, .answer = put_info},
     {0},
 };

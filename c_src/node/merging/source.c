@@ -110,7 +110,7 @@ static void give_up(struct node *node)
                                     .merge.cluster = outgoing->cluster,
                                     .merge.attempt = outgoing->attempt};
     int rv = is_empty_and_waiting(node)
-                 ? rejoin_begin_anew(node)
+                 ? rejoin_begin_alone(node)
                  : consensus_propose(node, &command, NULL, NULL);
 
     if (rv != 0) {

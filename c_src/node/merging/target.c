@@ -13,7 +13,7 @@
 
 enum {
     STATE_SEQ = 1, /* each state is written once */
-    /* A source that has made no progress for this long is refused. It hears
+    /* A source that has made no progress for this long is refused. It learns
      * that when it asks. */
     SILENT_MS = 10 * 60 * 1000,
 };
@@ -132,7 +132,7 @@ static void put_about(struct buf *about, const struct api_request *api)
     }
 }
 
-static void bring(struct node *node, struct request *request)
+static void receive_sandbox(struct node *node, struct request *request)
 {
     const struct api_request *api = &request->api;
     struct command command = command_of(request, COMMAND_BRING);
@@ -275,7 +275,7 @@ const struct handler target_handlers[] = {
      .lead = receive_source},
     {.type = API_MERGE_BRING,
      .repeat = HANDLER_AGAIN,
-     .lead = bring,
+     .lead = receive_sandbox,
      .stored = stored},
     {.type = API_MERGE_ADMIT,
      .repeat = HANDLER_AGAIN,
