@@ -54,7 +54,9 @@ chosen(Name, All, Seed) ->
         {"", _} ->
             deploy_platform:shuffle(All);
         {_, {Count, ""}} ->
-            deploy_platform:shuffle([lists:nth((Seed * Count + N) rem length(All) + 1, All)
+            %% The shift varies the settings and the faults that an ordering meets.
+            First = Seed * Count + Seed div length(All),
+            deploy_platform:shuffle([lists:nth((First + N) rem length(All) + 1, All)
                                      || N <- lists:seq(1, Count)]);
         {Text, _} ->
             Names = [list_to_atom(Word) || Word <- string:lexemes(Text, ", ")],
