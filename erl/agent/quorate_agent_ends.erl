@@ -6,10 +6,12 @@
 
 -include("quorate_agent.hrl").
 
--export([ended/3, kill/3, kill_late/1, gone/4, end_leased/2, end_rest/0, end_all/1]).
+-export([ended/3, kill/3, kill_late/2, gone/4, end_leased/2, end_rest/0, end_all/1,
+         log_unsaved/2]).
 
 -define(KILL_MS, 100).
--define(KILL_ALL_MS, 1000).
+%% Without progress.
+-define(PATIENCE_MS, 500).
 %% Logger drops messages after 500 in a second.
 -define(IDS_A_LINE, 250).
 
@@ -26,14 +28,12 @@ ended(Sandbox, Reason, #state{table = Table} = State) ->
 kill(Box, Reason, State) ->
     kill_box(Box, killed, {stopped, Reason}, State).
 
-%% @doc Kills the sandboxes that did not end within the time that a host has to stop.
--spec kill_late(#state{}) -> #state{}.
-kill_late(#state{table = Table} = State) ->
-    {Boxes, _} = quorate_sandbox_table:take_all(Table),
-    Late = [Box || #{lingers := false} = Box <- Boxes],
-    ok = log_unsaved("the time for this node's stop is over; raise stop_timeout, or drain the "
-                     "node first", Late),
-    Options = #{patience => ?KILL_MS, timeout => ?KILL_ALL_MS},
+%% @doc Kills those of these sandboxes that are still here, because their node has to stop.
+-spec kill_late([quorate_sandbox_table:box()], #state{}) -> #state{}.
+kill_late(Boxes, #state{table = Table} = State) ->
+    Late = [Box || #{sandbox := Sandbox} <- Boxes,
+                   {ok, #{lingers := false} = Box} <- [quorate_sandbox_table:find(Sandbox, Table)]],
+    Options = #{patience => ?PATIENCE_MS},
     End = case quorate_process_tree:reap([target(Box) || Box <- Late], Options) of
               ok -> fun gone/4;
               {left, _} -> fun await_end/4
@@ -96,8 +96,8 @@ end_all(#state{table = Table, fence = Fence}) ->
     _ = quorate_fence:end_all(Fence),
     delete(Boxes).
 
-%% Internals
-
+%% @doc Logs the ids of those of these sandboxes that lose changes when they are killed.
+-spec log_unsaved(string(), [quorate_sandbox_table:box()]) -> ok.
 log_unsaved(Why, Boxes) ->
     case [Id || #{id := Id} <- Boxes, quorate_node_table:is_unsaved(Id)] of
         [] ->
@@ -107,6 +107,8 @@ log_unsaved(Why, Boxes) ->
                          "changes since the last checkpoint: ~ts", [length(Ids), Why]),
             log_ids(Ids, length(Ids))
     end.
+
+%% Internals
 
 log_ids(_, 0) ->
     ok;
@@ -143,7 +145,7 @@ told({failed, Reason}, #{id := Id, epoch := Epoch}) ->
 told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
     case quorate_node_table:is_unsaved(Id) of
         true ->
-            _ = Reason =:= killed orelse % kill_late/1 has logged it
+            _ = Reason =:= killed orelse % log_unsaved/2 has named it
                 logger:error("quorate: sandbox ~ts, epoch ~b, stopped without a final checkpoint "
                              "(~0tp); its changes since the last checkpoint are lost",
                              [Id, Epoch, Reason]),

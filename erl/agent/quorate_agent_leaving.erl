@@ -13,6 +13,8 @@
 -define(RELEASE_LOOK_MS, 5).
 %% Of the time for the handover, this much is left for the children to terminate.
 -define(TERMINATE_MS, 1000).
+%% Sandboxes that are killed between two renewals of the lease.
+-define(KILL_COUNT, 1000).
 
 %% @doc Begins to hand over all sandboxes, unless that has begun.
 -spec hand_over(#state{}) -> #state{}.
@@ -77,7 +79,10 @@ check(State) ->
 overdue(#state{drain = Drain} = State) ->
     _ = is_pid(Drain) andalso exit(Drain, kill),
     State1 = without_timer(State#state{drain = undefined}),
-    let_go(check(quorate_agent_ends:kill_late(accept_none(State1)))).
+    Late = [Box || #{lingers := false} = Box <- boxes(State1)],
+    ok = quorate_agent_ends:log_unsaved("the time for this node's stop is over; raise "
+                                        "stop_timeout, or drain the node first", Late),
+    let_go(check(kill(Late, length(Late), accept_none(State1)))).
 
 %% @doc Gives the lease back permanently, after everything has ended.
 -spec release(#state{}) -> ok.
@@ -89,6 +94,14 @@ release(State) ->
 
 boxes(#state{table = Table}) ->
     element(1, quorate_sandbox_table:take_all(Table)).
+
+%% The lease has to last until the members know of each unsaved sandbox.
+kill(_, 0, State) ->
+    State;
+kill(Boxes, Count, State) ->
+    {Some, Rest} = lists:split(min(Count, ?KILL_COUNT), Boxes),
+    kill(Rest, Count - length(Some),
+         quorate_agent_ends:kill_late(Some, quorate_agent_lease:on_time(State))).
 
 kill_after(Ms, State) ->
     (without_timer(State))#state{leave_timer = erlang:send_after(Ms, self(), leave_overdue)}.

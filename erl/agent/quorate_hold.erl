@@ -74,8 +74,8 @@ save(Boxes, Limits) ->
                   ok -> quiesced;
                   _ -> leave
               end,
-    quorate_pacer:each(fun(Sandbox, Until) -> quorate_sandbox:hold(Sandbox, Purpose, Until) end,
-                       Boxes, Limits).
+    Hold = fun(Sandbox, Until) -> quorate_sandbox:hold(Sandbox, self(), Purpose, Until) end,
+    quorate_pacer:each(Hold, Boxes, Limits).
 
 %% `Running' counts the members that have asked and have not exited yet.
 hold(Running, Failed, Until) ->

@@ -8,7 +8,7 @@
 %%   1. all sandboxes finish the messages that they have now; the node works as usual
 %%   2. the agent stops accepting sandboxes
 %%   3. if no other worker accepts sandboxes, no callee would get a next owner: so all
-%%      sandboxes are suspended together
+%%      sandboxes are suspended together, and all are saved before the first one stops
 %%   4. each sandbox is handed over
 %% '''
 %%
@@ -48,10 +48,24 @@ run(Agent, Boxes, Limits) ->
                   _ -> leave
               end,
     HandOver = fun(Sandbox, Until) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
-    _ = quorate_pacer:each(HandOver, Rest, Limits),
+    _ = quorate_pacer:each(HandOver, save_first(Purpose, Agent, Rest, Limits), Limits),
     ok.
 
 %% Internals
+
+%% Stopping a sandbox costs more than saving it, and can be replaced by a kill if the time runs out.
+%% Returns the saved sandboxes last.
+save_first(leave, _, Boxes, _) ->
+    Boxes;
+save_first(quiesced, Agent, Boxes, Limits) ->
+    {Unsaved, Others} =
+        lists:partition(fun(#{id := Id, mode := Mode, stopping := IsStopping}) ->
+                                Mode =:= strong andalso not IsStopping
+                                    andalso quorate_node_table:is_unsaved(Id)
+                        end, Boxes),
+    Hold = fun(Sandbox, Until) -> quorate_sandbox:hold(Sandbox, Agent, quiesced, Until) end,
+    _ = quorate_pacer:each(Hold, Unsaved, Limits),
+    Others ++ Unsaved.
 
 children(Boxes) ->
     [Child || #{child := Child, stopping := false} <- Boxes, is_pid(Child)].

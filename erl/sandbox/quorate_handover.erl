@@ -169,12 +169,24 @@ retry(Reason, #handover{purpose = Purpose, since = Since, until = Until} = Hando
 
 %% Lists the trees again after each step, since a supervisor may have started children before it
 %% was suspended.
-suspend(#handover{roots = Roots, until = Until, freeze = Freeze} = Handover) ->
-    Trees = [tree(Root, Handover) || Root <- Roots],
+suspend(#handover{roots = Roots} = Handover) ->
+    suspend([tree(Root, Handover) || Root <- Roots], Handover).
+
+suspend(Trees, #handover{roots = Roots, until = Until, freeze = Freeze} = Handover) ->
     case [Pid || Tree <- Trees, Pid <- quorate_checkpoint:servers(Tree),
                  not quorate_freeze:is_held(Pid, Freeze)] of
-        [] -> {Trees, Handover};
-        Pids -> suspend(turns(held(quorate_freeze:add(Pids, Until, Freeze), Handover)))
+        [] ->
+            {Trees, Handover};
+        Pids ->
+            Next = turns(held(quorate_freeze:add(Pids, Until, Freeze), Handover)),
+            suspend(lists:zipwith(fun(Root, Tree) -> tree_again(Root, Tree, Next) end,
+                                  Roots, Trees), Next)
+    end.
+
+tree_again(Root, Tree, #handover{freeze = Freeze} = Handover) ->
+    case Tree =:= {server, Root} andalso quorate_freeze:is_held(Root, Freeze) of
+        true -> Tree;
+        false -> tree(Root, Handover)
     end.
 
 tree(Root, #handover{until = Until, freeze = Freeze, purpose = Purpose} = Handover) ->

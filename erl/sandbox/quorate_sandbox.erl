@@ -19,7 +19,7 @@
 -behaviour(gen_server).
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
-         change/2, change_spec/2, checkpoint/2, hold/3]).
+         change/2, change_spec/2, checkpoint/2, hold/4]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -121,12 +121,11 @@ checkpoint(Sandbox, Timeout) ->
         exit:_ -> {error, busy} % it has just stopped
     end.
 
-%% @doc Takes a final checkpoint because the majority is about to end, and sends the caller
-%% `{held, Sandbox, IsSaved}'. A strong sandbox then stays suspended until the caller exits: it
-%% is killed at the end of the lease, and would lose what it answers until then.
--spec hold(pid(), leave | quiesced, Until :: integer()) -> ok.
-hold(Sandbox, Purpose, Until) ->
-    gen_server:cast(Sandbox, {hold, self(), Purpose, Until}).
+%% @doc Takes a final checkpoint, and sends the caller `{held, Sandbox, IsSaved}'. A strong sandbox
+%% then stays suspended until it is handed over or `Holder' exits, so a kill loses nothing.
+-spec hold(pid(), Holder :: pid(), leave | quiesced, Until :: integer()) -> ok.
+hold(Sandbox, Holder, Purpose, Until) ->
+    gen_server:cast(Sandbox, {hold, {self(), Holder}, Purpose, Until}).
 
 -spec init(arguments()) -> no_return().
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
@@ -149,9 +148,12 @@ handle_call(_, _, State) ->
 -spec handle_cast(term(), #state{}) ->
           {noreply, #state{}} | {noreply, #state{}, hibernate}
         | {stop, {shutdown, term()}, #state{}}.
-handle_cast({hold, Holder, Purpose, Until}, State) ->
-    {noreply, hold(Holder, Purpose, Until, State)};
-handle_cast({hand_over, _, _}, #state{held = {Freeze, _}} = State) ->
+handle_cast({hold, {Caller, Holder}, Purpose, Until}, State) ->
+    {IsSaved, State1} = save_and_hold(Holder, Purpose, Until, without_saver(release(State))),
+    Caller ! {held, self(), IsSaved},
+    {noreply, note_unsaved(State1)};
+handle_cast({hand_over, _, _}, #state{id = Id, leader = Leader, held = {Freeze, _}} = State) ->
+    ok = quorate_gate:close(Id, Leader),
     stop_settled(Freeze, handed_over, State);
 handle_cast({move, _}, #state{held = {_, _}} = State) ->
     stay(not_saved, State);
@@ -389,9 +391,9 @@ configure(Checkpoint, #state{checkpoints = Checkpoints} = State) ->
     note_unsaved(State#state{checkpoints = quorate_checkpoints:configure(Checkpoint, Checkpoints)}).
 
 %% The agent reports a sandbox that is handed over while this is set.
-note_unsaved(#state{id = Id, pid = Pid, checkpoints = Checkpoints} = State) ->
+note_unsaved(#state{id = Id, checkpoints = Checkpoints} = State) ->
     ok = quorate_node_table:put_unsaved(
-           Id, is_pid(Pid) andalso quorate_checkpoints:is_automatic(Checkpoints)),
+           Id, is_pid(running(State)) andalso quorate_checkpoints:is_automatic(Checkpoints)),
     State.
 
 %% The child, if a checkpoint can be taken of it now.
@@ -456,31 +458,27 @@ stop_settled(Freeze, End, #state{id = Id} = State) ->
     ok = stop_child(Freeze, State),
     finish({stopped, End}, State).
 
-hold(Holder, Purpose, Until, #state{mode = Mode} = State) ->
-    State1 = without_saver(release(State)),
-    case quorate_checkpoints:is_automatic(State1#state.checkpoints)
-        andalso settle(Purpose, Until, State1) of
+save_and_hold(Holder, Purpose, Until, #state{mode = Mode, checkpoints = Checkpoints} = State) ->
+    case quorate_checkpoints:is_automatic(Checkpoints) andalso settle(Purpose, Until, State) of
         false ->
-            Holder ! {held, self(), true},
-            State1;
+            {true, State};
         {ok, Freeze} when Mode =:= strong ->
-            Holder ! {held, self(), true},
-            State1#state{held = {Freeze, erlang:monitor(process, Holder, [{tag, released}])}};
+            Ref = erlang:monitor(process, Holder, [{tag, released}]),
+            {true, State#state{held = {Freeze, Ref}}};
         {ok, Freeze} ->
             ok = quorate_freeze:thaw(Freeze),
-            Holder ! {held, self(), true},
-            State1;
+            {true, State};
         {error, Reason} ->
-            Holder ! {held, self(), false},
-            complain({hold, Reason}, State1)
+            {false, complain({hold, Reason}, State)}
     end.
 
 release(#state{held = none} = State) ->
     State;
 release(#state{held = {Freeze, Ref}} = State) ->
     true = erlang:demonitor(Ref),
+    State1 = note_unsaved(State#state{held = none}),
     ok = quorate_freeze:thaw(Freeze),
-    State#state{held = none}.
+    State1.
 
 stay(Why, #state{agent = Agent} = State) ->
     Agent ! {sandbox, self(), {stays, Why}},
@@ -513,7 +511,7 @@ complain({What, Reason} = Complaint, #state{id = Id, epoch = Epoch} = State) ->
 explain(move) -> "not moved, because its calls or its final checkpoint did not finish";
 explain(sleep) -> "stays awake, because its calls or its final checkpoint did not finish";
 explain(not_settled) -> "is stopped although its calls or its final checkpoint did not finish";
-explain(hold) -> "no final checkpoint, although the majority of the members is about to end";
+explain(hold) -> "no final checkpoint, although its node or the majority is about to stop";
 explain(allow_move) -> "not moved, because its allow_move callback failed";
 explain(options) -> "keeps its options, because the new options are invalid";
 explain(recovery) -> "its restart waits until its state can be read";

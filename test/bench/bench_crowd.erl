@@ -10,8 +10,10 @@
 -define(ROWS, "stop idle cut majority shutdown").
 -define(STOPS, 200).
 -define(CROWD, 50000).
-%% The default interval of checkpoints.
--define(INTERVAL_MS, 30000).
+%% The period in which idle sandboxes are polled.
+-define(INTERVAL_MS, 20000).
+%% Nobody kills or halts the worker, as on a host without a member.
+-define(UNWATCHED, ["--on-hung-worker", "report"]).
 -define(MANY_PROCESSES, ["+P", "1000000"]).
 
 -spec measure(map()) -> ok.
@@ -21,15 +23,10 @@ measure(State) ->
                   string:lexemes(os:getenv("QUORATE_BENCH_ROWS", ?ROWS), " ,")).
 
 row("stop", State) -> with_worker(State, 1, [], [], fun stop/2);
-row("idle", State) -> with_worker(State, 1, [], ?MANY_PROCESSES, fun idle/2);
+row("idle", State) -> with_worker(State, 1, ?UNWATCHED, ?MANY_PROCESSES, fun idle/2);
 row("majority", State) -> with_worker(State, 3, [], [], fun majority/2);
 row("shutdown", State) -> with_worker(State, 3, [], [], fun shutdown/2);
-row("cut", State) ->
-    %% Nobody kills or halts the worker, as on a host without a member.
-    [with_worker(State, 1, ["--on-hung-worker", "report"], Flags,
-                 fun(Cluster, Worker) -> cut(Count, Cluster, Worker) end)
-     || {Count, Flags} <- lists:ukeysort(1, [{count(30000), []},
-                                             {count(100000), ?MANY_PROCESSES}])].
+row("cut", State) -> with_worker(State, 1, ?UNWATCHED, [], fun cut/2).
 
 count(Default) ->
     list_to_integer(os:getenv("QUORATE_BENCH_SANDBOXES", integer_to_list(Default))).
@@ -53,12 +50,15 @@ spread(Format, Values) ->
     io_lib:format(lists:concat([Format, " (", Format, " to ", Format, ")"]),
                   [quorate_bench:median(Values), lists:min(Values), lists:max(Values)]).
 
-%% After the first checkpoints, which write the states.
-idle(_, {Node, OsPid}) ->
+%% After the first checkpoints, which write the states. Then this worker is cut off too.
+idle(Cluster, {Node, OsPid} = Worker) ->
     Count = count(100000),
     Empty = call(Node, erlang, memory, [total]),
     ok = call(Node, test_crowd, create, ["s", Count, #{checkpoint => #{}, sleep_after => 3600000}]),
-    timer:sleep(3 * ?INTERVAL_MS),
+    _ = test_cluster:await("the first checkpoints", fun() ->
+        timer:sleep(2000),
+        length(call(Node, quorate_idle_monitor, saved, [])) =:= Count
+    end, ?WAIT_MS),
     Percents = [begin
                     Before = cpu_us([OsPid]),
                     timer:sleep(?INTERVAL_MS),
@@ -66,12 +66,17 @@ idle(_, {Node, OsPid}) ->
                 end || _ <- [1, 2, 3]],
     io:format("~b idle sandboxes: ~s % of a core (target 3), ~b bytes each (target 8,192)~n",
               [Count, spread("~.1f", Percents),
-               (call(Node, erlang, memory, [total]) - Empty) div Count]).
+               (call(Node, erlang, memory, [total]) - Empty) div Count]),
+    cut(Count, Cluster, Worker).
+
+cut(Cluster, {Node, _} = Worker) ->
+    Count = count(30000),
+    ok = call(Node, test_crowd, create, ["s", Count, #{}]),
+    cut(Count, Cluster, Worker).
 
 cut(Count, #{state := #{work := Work}, members := Members} = Cluster, {Node, _}) ->
     File = filename:join(Work, "writes" ++ unique()),
     {ok, _} = call(Node, quorate, create_sandbox, [w, test_crowd:writer(File), #{priority => 9}]),
-    ok = call(Node, test_crowd, create, ["s", Count, #{}]),
     ok = call(Node, quorate, pause_moves, [?WAIT_MS]),
     Extension = extension(Node),
     {_, NextPid} = worker(Cluster, ["-quorate", "capacity", "#{sandboxes=>1}"]),
