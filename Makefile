@@ -16,7 +16,8 @@ define HELP
 make            priv/quorate (member and command line), _build/libquorate_core.a
 make erl        the Erlang application and the Elixir wrapper
 make demo       a cluster on this machine, killed and healed before your eyes;
-                TLS=1: over TLS; EPMD=0: without the port mapper
+                TLS=1: over TLS; EPMD=0: without the port mapper;
+                STAY=1: it keeps running, for its dashboard
 make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
                 then, and whose writes are taken
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
@@ -99,7 +100,8 @@ objects = $(patsubst %.c,$B/%.o,$1)
 
 SOURCES := $(call sources,$(ALL_FOLDERS))
 CORE_OBJECTS := $(call objects,$(call sources,$(CORE_FOLDERS)))
-SHELL_OBJECTS := $(filter-out $(CORE_OBJECTS),$(call objects,$(SOURCES)))
+WWW_FILES := $(sort $(wildcard c_src/node/dashboard/www/*.*))
+SHELL_OBJECTS := $(filter-out $(CORE_OBJECTS),$(call objects,$(SOURCES))) $B/www.o
 MAIN_OBJECT := $B/c_src/cli/main.o
 
 # --- How to compile ----------------------------------------------------------
@@ -132,7 +134,7 @@ ifeq ($(MODE),dependency)
 WARNINGS := -w
 COLD_FOLDERS := outbound cli pki verify recovery json config http metrics security \
     cluster store/snapshot node/monitoring node/merging node/membership \
-    node/partitions node/scheduling node/workers
+    node/dashboard node/partitions node/scheduling node/workers
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
 $(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
     private HOT := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
@@ -230,6 +232,19 @@ deps-test:
 $B/c_src/%.o: c_src/%.c $B/flags | deps-build
 	@mkdir -p $(@D)
 	$(progress)$(call compile)
+# The files of the dashboard are part of the program, as arrays of bytes.
+$B/www.list: FORCE
+	$(call remember,$(WWW_FILES))
+$B/www.c: $(WWW_FILES) $B/www.list
+	$(Q){ echo '#include "http/site.h"'; \
+	    echo 'const struct http_file dashboard_files[] = {'; \
+	    for file in $(WWW_FILES); do \
+	        echo "{\"/$${file##*/}\", (const uint8_t[]){"; \
+	        od -An -v -tu1 "$$file" | sed 's/[0-9][0-9]*/&,/g'; \
+	        echo "}, $$(wc -c <"$$file")},"; \
+	    done; echo '{0}};'; } >$@
+$B/www.o: $B/www.c c_src/http/site.h $B/flags | deps-build
+	$(call compile)
 $B/libquorate_core.a: $(CORE_OBJECTS) $B/link
 	$(archive)
 # For programs that need a file or two of it.
@@ -281,7 +296,7 @@ deb: deps-package all
 
 UNIT_SOURCES := $(foreach f,$(FOLDERS),$(wildcard test/unit/$f/*_test.c))
 UNIT_TESTS := $(patsubst %.c,$B/%,$(UNIT_SOURCES))
-UNIT_OBJECTS := $(call objects,$(SOURCES) \
+UNIT_OBJECTS := $B/www.o $(call objects,$(SOURCES) \
     $(wildcard test/lib/*.c test/replay/*.c test/sim/*.c) \
     $(filter-out %_test.c,$(foreach f,$(ALL_FOLDERS),$(wildcard test/unit/$f/*.c))))
 
@@ -436,7 +451,8 @@ test-rest: deps-check $(TESTED)
 check: deps-check all erl
 	$(Q)$(runner) $@ check
 demo: all erl
-	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run
+	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' \
+	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run
 .PHONY: demo-freeze
 demo-freeze: all erl
 	$(Q)$(if $(ROUNDS),ROUNDS='$(ROUNDS)') $(if $(PARTS),PARTS='$(PARTS)') \

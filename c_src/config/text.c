@@ -76,6 +76,20 @@ bool text_is(struct bytes text, const char *word)
     return i == text.size && word[i] == '\0';
 }
 
+bool text_is_among(struct bytes word, const char *words)
+{
+    while (*words != '\0') {
+        const char *blank = strchr(words, ' ');
+        size_t size = blank == NULL ? strlen(words) : (size_t)(blank - words);
+
+        if (bytes_equal(word, bytes_of(words, size))) {
+            return true;
+        }
+        words += blank == NULL ? size : size + 1;
+    }
+    return false;
+}
+
 bool text_names(struct bytes text, const char *name)
 {
     size_t i = 0;

@@ -24,6 +24,10 @@ bool text_next_part(struct bytes *rest, struct bytes *ret_part);
 /* Returns whether the text is this word, in upper or lower case. */
 bool text_is(struct bytes text, const char *word);
 
+/* Returns whether a list of words, separated by blanks, has exactly this word.
+ */
+bool text_is_among(struct bytes word, const char *words);
+
 /* Returns whether the text is this name: "Data-Dir" is "data_dir". */
 bool text_names(struct bytes text, const char *name);
 

@@ -71,10 +71,20 @@ static bool is_authorization(const struct http_request *request)
     return is_text(request->field, request->field_size, "authorization");
 }
 
+static bool is_host(const struct http_request *request)
+{
+    return is_text(request->field, request->field_size, "host");
+}
+
 static int on_value(llhttp_t *parser, const char *at, size_t size)
 {
     struct http_request *request = (struct http_request *)parser->data;
 
+    if (is_host(request)) {
+        size = size_min(size, sizeof(request->host) - request->host_size);
+        memcpy(request->host + request->host_size, at, size);
+        request->host_size = (uint8_t)(request->host_size + size);
+    }
     if (!is_authorization(request)) {
         return 0;
     }
@@ -98,6 +108,9 @@ static int on_value_end(llhttp_t *parser)
 
     request->has_authorization =
         request->has_authorization || is_authorization(request);
+    if (is_host(request) && request->host_count < 2) {
+        request->host_count++;
+    }
     request->field_size = 0;
     return 0;
 }
@@ -261,6 +274,41 @@ static size_t decode(struct bytes value, char *ret_text)
     return size;
 }
 
+struct bytes http_request_value(const struct http_request *request,
+                                const char *name,
+                                char room[HTTP_TARGET_SIZE_MAX])
+{
+    struct bytes value;
+
+    return http_request_query(request, name, &value)
+               ? bytes_of(room, decode(value, room))
+               : bytes_of(NULL, 0);
+}
+
+bool http_request_number(const struct http_request *request, const char *name,
+                         uint64_t min, uint64_t max, uint64_t *number)
+{
+    struct bytes digits;
+    uint64_t value = 0;
+
+    if (!http_request_query(request, name, &digits) || digits.size == 0) {
+        return true;
+    }
+    for (size_t i = 0; i < digits.size; i++) {
+        uint64_t digit = (uint64_t)digits.data[i] - '0';
+
+        if (digit > 9 || value > (UINT64_MAX - digit) / 10) {
+            return false;
+        }
+        value = value * 10 + digit;
+    }
+    if (value < min || value > max) {
+        return false;
+    }
+    *number = value;
+    return true;
+}
+
 bool http_request_lists(const struct http_request *request, const char *name,
                         const char *item)
 {
@@ -302,4 +350,37 @@ struct bytes http_request_token(const struct http_request *request)
         size--;
     }
     return bytes_of(text + at, size - at);
+}
+
+static bool has_only(const char *text, size_t size, const char *characters)
+{
+    for (size_t i = 0; i < size; i++) {
+        if (text[i] == '\0' || strchr(characters, text[i]) == NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool http_request_names_host(const struct http_request *request)
+{
+    const char *host = request->host;
+    size_t size = request->host_size;
+    size_t end = size;
+
+    if (request->host_count != 1 || size == sizeof(request->host)) {
+        return request->host_count != 0;
+    }
+    while (end > 0 && has_only(host + end - 1, 1, "0123456789")) {
+        end--;
+    }
+    if (end > 0 && host[end - 1] == ':') {
+        size = end - 1; /* without the port */
+    }
+    if (size > 2 && host[0] == '[' && host[size - 1] == ']') {
+        return !has_only(host + 1, size - 2, "0123456789abcdefABCDEF:.");
+    }
+    /* Browsers take digits and dots for an address, and never look them up. */
+    return !is_text(host, size, "localhost") &&
+           !has_only(host, size, "0123456789.");
 }

@@ -16,6 +16,7 @@ enum {
     HTTP_TARGET_SIZE_MAX = 1024,   /* bytes; more gets 414 */
     HTTP_FIELD_SIZE_MAX = 16,      /* longest field name in use */
     HTTP_AUTHORIZATION_SIZE_MAX = 1024,
+    HTTP_HOST_SIZE_MAX = 64, /* more than any address with a port has */
 };
 
 struct http_request {
@@ -29,9 +30,12 @@ struct http_request {
     uint16_t target_size;
     uint16_t authorization_size;
     uint8_t field_size;
+    uint8_t host_count; /* fields Host; stops at 2 */
+    uint8_t host_size;
     char field[HTTP_FIELD_SIZE_MAX]; /* name of the current field */
     char target[HTTP_TARGET_SIZE_MAX];
     char authorization[HTTP_AUTHORIZATION_SIZE_MAX];
+    char host[HTTP_HOST_SIZE_MAX]; /* a longer value fills it */
 };
 
 /* Prepares for the first or the next request. */
@@ -52,6 +56,17 @@ struct bytes http_request_path(const struct http_request *request);
 bool http_request_query(const struct http_request *request, const char *name,
                         struct bytes *ret_value);
 
+/* Returns the value of a parameter, percent-decoded into `room`; empty if the
+ * query doesn't have it. */
+struct bytes http_request_value(const struct http_request *request,
+                                const char *name,
+                                char room[HTTP_TARGET_SIZE_MAX]);
+
+/* Reads a parameter as a decimal number. An absent or empty parameter leaves
+ * `number` as it is. False: it is no number from `min` to `max`. */
+bool http_request_number(const struct http_request *request, const char *name,
+                         uint64_t min, uint64_t max, uint64_t *number) MUST_USE;
+
 /* Returns whether any parameter of this name has `item` in its list, which is
  * separated by commas and may be percent-encoded: "?exclude=a%2Cb&exclude=c".
  */
@@ -60,5 +75,10 @@ bool http_request_lists(const struct http_request *request, const char *name,
 
 /* Returns the token after "Bearer" in the field Authorization; empty: none. */
 struct bytes http_request_token(const struct http_request *request);
+
+/* Returns whether the field Host has a name that somebody else could point at
+ * this server (DNS rebinding): anything but `localhost` or an IP address. A
+ * request without the field is not from a browser, and so has no such name. */
+bool http_request_names_host(const struct http_request *request);
 
 #endif

@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The pages of an HTTP server: a table of paths, and the answers to all other
- * requests. */
+ * requests.
+ *
+ * A site may also have files and an API, for browsers. A browser can't send
+ * the token when it opens a page, so the files need none. Where there is no
+ * token at all, both are served only to `localhost` and to IP addresses, since
+ * a foreign page could otherwise read them under its own name. */
 #ifndef QUORATE_HTTP_SITE_H
 #define QUORATE_HTTP_SITE_H
 
@@ -9,7 +14,7 @@
 
 enum {
     HTTP_BODY_SIZE_MAX = 4 * 1024 * 1024, /* bytes of an answer's body */
-    HTTP_ANSWER_HEAD_SIZE_MAX = 512,
+    HTTP_ANSWER_HEAD_SIZE_MAX = 768,
 };
 
 struct http_answer {
@@ -28,8 +33,18 @@ struct http_page {
     http_page_fn *write;
 };
 
+struct http_file {
+    const char *path; /* "/index.html" is also "/"; NULL: end of the table */
+    const uint8_t *data;
+    size_t size;
+};
+
+#define HTTP_API_PATH "/api/"
+
 struct http_site {
     const struct http_page *pages;
+    const struct http_file *files; /* NULL: none */
+    http_page_fn *api;  /* for all paths below HTTP_API_PATH; NULL: none */
     struct bytes token; /* required in every request; empty: not required */
     void *arg;          /* passed to the pages */
     /* The paths whose status is shown without the token, but not their bodies.

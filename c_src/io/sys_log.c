@@ -6,6 +6,7 @@
 #include "config/settings.h"
 #include "config/text.h"
 #include "io/log_levels.h"
+#include "io/log_recent.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -188,12 +189,14 @@ static size_t put_text(char line[LINE_MAX_SIZE], const struct head *head,
 struct object {
     char *line;
     size_t size;
+    size_t size_max;    /* `line` has room for a quote behind that */
+    const char *fields; /* the only keys to put; NULL: all */
     bool is_full;
 };
 
 static void put(struct object *object, const char *text, size_t size)
 {
-    size_t room = LINE_MAX_SIZE - SUPPRESSED_ROOM - object->size;
+    size_t room = object->size_max - size_min(object->size, object->size_max);
 
     object->is_full = object->is_full || size > room;
     if (!object->is_full) {
@@ -380,7 +383,13 @@ static void put_members(struct object *object, const char *format,
 
         if (format[key_size] == '=' && key_size > 0 &&
             key_size <= KEY_SIZE_MAX) {
+            struct bytes key = bytes_of(format, key_size);
+            size_t size = object->size;
+
             format = put_member(object, format, key_size, arguments);
+            if (object->fields != NULL && !text_is_among(key, object->fields)) {
+                object->size = size;
+            }
         } else if (strncmp(format, "%s", 2) == 0 && arguments != NULL) {
             /* "%s" alone: the members were put together before. */
             struct argument ready;
@@ -398,7 +407,8 @@ static void put_members(struct object *object, const char *format,
 static size_t put_json(char line[LINE_MAX_SIZE], const struct head *head,
                        const char *format, struct arguments *arguments)
 {
-    struct object object = {.line = line};
+    struct object object = {.line = line,
+                            .size_max = LINE_MAX_SIZE - SUPPRESSED_ROOM};
 
     object.size =
         written(snprintf(line, LINE_MAX_SIZE,
@@ -415,6 +425,24 @@ static size_t put_json(char line[LINE_MAX_SIZE], const struct head *head,
     }
     line[object.size++] = '}';
     return object.size;
+}
+
+/* Adds a line to the recent events, with the fields that they keep. */
+static void keep_recent(const struct head *head, const struct timespec *now,
+                        const char *format, struct arguments *arguments)
+{
+    struct log_event event = {.time_ms = (uint64_t)now->tv_sec * 1000 +
+                                         (uint64_t)now->tv_nsec / 1000000,
+                              .level = head->level,
+                              .suppressed = head->suppressed};
+    struct object object = {.line = event.fields,
+                            .size_max = sizeof(event.fields) - 2,
+                            .fields = log_recent_fields()};
+
+    (void)snprintf(event.name, sizeof(event.name), "%s", head->event);
+    put_members(&object, format, arguments);
+    event.fields[object.size] = '\0';
+    log_recent_add(&event);
 }
 
 /* --- Both ----------------------------------------------------------------- */
@@ -450,22 +478,33 @@ void log_write(const char *file, enum log_level level, const char *event,
     struct timespec now = {0};
     enum settings_log_format form;
     bool to_supervisor;
+    bool is_kept = level <= LOG_INFO && log_recent_fields() != NULL;
+    bool is_written;
     bool is_due;
     size_t size;
     ssize_t sent;
 
     ensure(level >= LOG_ERROR && level <= LOG_DEBUG);
-    if (!log_levels_want(level, file)) {
+    is_written = log_levels_want(level, file);
+    if (!is_written && !is_kept) {
         return;
     }
     (void)clock_gettime(CLOCK_REALTIME, &now); /* this clock always exists */
     (void)pthread_mutex_lock(&logger.mutex);
     to_supervisor = logger.to_supervisor;
-    is_due = (!to_supervisor || logger.is_level_chosen || level <= LOG_WARN) &&
+    is_written &= !to_supervisor || logger.is_level_chosen || level <= LOG_WARN;
+    is_due = (is_written || is_kept) &&
              take_budget(event, now.tv_sec, &head.suppressed);
     form = logger.format;
     (void)pthread_mutex_unlock(&logger.mutex);
-    if (!is_due) {
+    if (is_due && is_kept) {
+        struct arguments again = {.is_lost = false};
+
+        va_start(again.list, format);
+        keep_recent(&head, &now, format, &again);
+        va_end(again.list);
+    }
+    if (!is_due || !is_written) {
         return;
     }
     format_time(&now, head.time);

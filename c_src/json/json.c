@@ -308,7 +308,24 @@ static bool put_separator(struct buf *text, struct level *level)
     return is_key;
 }
 
-static int walk(struct buf *text, struct level *levels, size_t level_count)
+/* Returns whether the next element is the key of a field that is left out. */
+static bool is_left_out(const struct level *level, const char *fields)
+{
+    struct etf_reader ahead = level->reader;
+    enum etf_type type;
+    struct bytes name;
+
+    if (fields == NULL || level->kind != LEVEL_OBJECT || level->left % 2 == 0 ||
+        etf_peek(&ahead, &type) != 0 || type != ETF_ATOM) {
+        return false;
+    }
+    return etf_read_atom(&ahead, &name) != 0 || name.size == 0 ||
+           (memchr(name.data, '@', name.size) == NULL &&
+            !text_is_among(name, fields));
+}
+
+static int walk(struct buf *text, struct level *levels, size_t level_count,
+                const char *fields)
 {
     size_t depth = 1;
     int rv = 0;
@@ -321,6 +338,10 @@ static int walk(struct buf *text, struct level *levels, size_t level_count)
         if (reader == NULL) {
             buf_put_u8(text, level->kind == LEVEL_OBJECT ? '}' : ']');
             depth--;
+        } else if (is_left_out(level, fields)) {
+            level->left--;
+            rv = etf_skip(reader);
+            rv = rv != 0 ? rv : etf_skip(reader);
         } else if (put_separator(text, level)) {
             rv = put_key(text, reader);
         } else if (depth == level_count) {
@@ -335,6 +356,11 @@ static int walk(struct buf *text, struct level *levels, size_t level_count)
 
 int json_put_term(struct buf *text, struct bytes raw)
 {
+    return json_put_fields(text, raw, NULL);
+}
+
+int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
+{
     struct level *levels;
     struct etf_reader reader = etf_reader_of(raw);
     bool has_begun = false;
@@ -346,7 +372,7 @@ int json_put_term(struct buf *text, struct bytes raw)
     }
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
-        rv = walk(text, levels, ETF_DEPTH_MAX + 1);
+        rv = walk(text, levels, ETF_DEPTH_MAX + 1, fields);
     }
     mem_free(levels);
     return rv != 0 ? rv : buf_error(text);

@@ -15,6 +15,12 @@
  * buffer; `text` is then incomplete. */
 int json_put_term(struct buf *text, struct bytes raw) MUST_USE;
 
+/* As json_put_term(), with only these fields of maps, at any depth: `fields`
+ * are atoms, separated by blanks. Keys that are data stay: node names, and
+ * terms other than atoms. */
+int json_put_fields(struct buf *text, struct bytes raw,
+                    const char *fields) MUST_USE;
+
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters
  * that control a terminal are escaped. */
 void json_put_string(struct buf *text, struct bytes bytes);

@@ -16,7 +16,7 @@ main([Program, Ebin, Work, Cookie | How]) ->
     State = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
     test_cluster:main(Work, fun demo_words:say/2, fun() -> story(how(State, How)) end).
 
-%% `tls' and `noepmd': see test/demo/run.
+%% `tls', `noepmd' and `stay': see test/demo/run.
 how(State, []) ->
     State;
 how(#{work := Work} = State, ["tls" | How]) ->
@@ -24,9 +24,12 @@ how(#{work := Work} = State, ["tls" | How]) ->
     how(State#{pki => filename:join(Work, "pki")}, How);
 how(State, ["noepmd" | How]) ->
     say("~nNobody uses epmd; nodes find one another by quorate_epmd.", []),
-    how(State, How).
+    how(State, How);
+how(State, ["stay" | How]) ->
+    how(State#{stays => true}, How).
 
-story(State) ->
+story(Given) ->
+    State = with_ports(Given),
     Started = erlang:monotonic_time(millisecond),
     say("~n== 1. Three members and three workers on this machine", []),
     Members = start_members(State),
@@ -35,6 +38,7 @@ story(State) ->
         length([W || #{up := true} = W <- ask(Members, quorate, workers, [])]) =:= 3
     end),
     show_members(Members),
+    show_dashboards(State),
     say("~n== 2. ~b sandboxes from three nodes at once; ~b ids from two nodes at the same time", [
         ?SANDBOXES, ?RACED
     ]),
@@ -77,12 +81,52 @@ story(State) ->
     say("~n== 5. What was claimed, checked", []),
     verdict(Log3, Owned2, Others),
     say("   took ~.1f s", [(erlang:monotonic_time(millisecond) - Started) / 1000]),
+    case State of
+        #{stays := true} -> stay(State, Leader, Others);
+        #{} -> say("~n`make demo STAY=1` keeps the cluster running, for its dashboard.", [])
+    end,
     0.
+
+-spec stay(map(), node(), [{node(), pos_integer()}]) -> no_return().
+stay(#{program := Program, work := Work} = State, Killed, [{Node, OsPid} | _]) ->
+    say("~n== 6. ~s starts again, and the cluster keeps running until Ctrl-C", [Killed]),
+    _ = start_member(State, hd(string:split(atom_to_list(Killed), "@"))),
+    show_dashboards(State),
+    say("   to freeze ~s: kill -STOP ~b; to let it continue: kill -CONT ~b", [Node, OsPid, OsPid]),
+    is_map_key(pki, State) orelse
+        say("   for the dashboard's commands: export PATH=~ts:$PATH QUORATE_COOKIE_FILE=~ts", [
+            filename:dirname(Program), filename:join(Work, "cookie")
+        ]),
+    discard().
+
+%% The sandboxes keep reporting.
+discard() ->
+    receive
+        _ -> discard()
+    end.
 
 %% Members and workers.
 
-start_members(State) ->
-    Members = test_cluster:start_members(State, ["q1", "q2", "q3"]),
+with_ports(State) ->
+    Voters = test_cluster:place(State, ["q1", "q2", "q3"]),
+    {Names, Taken} = lists:unzip(Voters),
+    Http = lists:sublist(test_cluster:free_ports(6) -- Taken, 3),
+    State#{voters => Voters, http_ports => maps:from_list(lists:zip(Names, Http))}.
+
+show_dashboards(#{http_ports := Ports} = State) ->
+    Scheme = if is_map_key(pki, State) -> "https"; true -> "http" end,
+    [
+        say("   dashboard of ~s: ~s://~s:~b/", [Name, Scheme, test_cluster:host(State), Port])
+     || {Name, Port} <- maps:to_list(Ports)
+    ].
+
+start_member(#{voters := Voters} = State, Name) ->
+    {Name, Port} = lists:keyfind(Name, 1, Voters),
+    Node = list_to_atom(Name ++ "@" ++ test_cluster:host(State)),
+    {Node, test_cluster:start_member(State, Name, Port, Voters)}.
+
+start_members(#{voters := Voters} = State) ->
+    Members = [start_member(State, Name) || {Name, _} <- Voters],
     await("the members to elect a leader", fun() ->
         case ask(Members, quorate, status, []) of
             #{leader := L, quorum := true} -> L =/= undefined;

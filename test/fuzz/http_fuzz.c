@@ -14,9 +14,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void write_page(void *arg, const struct http_request *request,
                        struct http_answer *answer)
 {
+    char room[HTTP_TARGET_SIZE_MAX];
+    uint64_t number = 1;
     struct bytes value;
 
     (void)arg;
+    buf_put_bytes(&answer->body, http_request_value(request, "id", room));
+    (void)http_request_number(request, "limit", 1, 9, &number);
+    ensure(number >= 1 && number <= 9);
     if (http_request_query(request, "verbose", &value)) {
         buf_put_bytes(&answer->body, value);
     }
@@ -33,6 +38,7 @@ static void answer(const struct http_request *request)
 
     buf_init(&answer.body, HTTP_BODY_SIZE_MAX);
     buf_init(&head, HTTP_ANSWER_HEAD_SIZE_MAX);
+    (void)http_request_names_host(request);
     http_site_answer(&site, request, &answer);
     http_answer_put_head(&answer, request->is_kept_alive, &head);
     ensure(buf_error(&head) == 0);

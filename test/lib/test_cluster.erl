@@ -18,7 +18,8 @@
     work := file:filename(),
     cookie := string(),
     pki => file:filename(),
-    member_arguments => [string()]
+    member_arguments => [string()],
+    http_ports => #{Name :: string() => inet:port_number()}
 }.
 
 -spec host(context()) -> string().
@@ -50,7 +51,8 @@ start_member(#{program := Program, work := Work} = Context, Name, Port, Voters) 
                 ["--member", io_lib:format("~s=127.0.0.1:~b", [node_of(Context, N), P])]
              || {N, P} <- Voters, length(Voters) > 1
             ]) ++
-            member_files(Context, Name) ++ maps:get(member_arguments, Context, []),
+            member_files(Context, Name) ++ http(Context, Name) ++
+            maps:get(member_arguments, Context, []),
     spawn_os(Context, Name, Program, Args).
 
 %% Anything else, from the search path.
@@ -96,6 +98,11 @@ member_files(#{pki := Pki} = Context, Name) ->
         ]
     ]);
 member_files(_, _) ->
+    [].
+
+http(#{http_ports := Ports}, Name) ->
+    ["--http-listen", "127.0.0.1:" ++ integer_to_list(maps:get(Name, Ports))];
+http(_, _) ->
     [].
 
 %% How a node speaks to others.

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "config/text.h"
 #include "io/http_server.h"
+#include "node/dashboard/dashboard.h"
 #include "node/links/links.h"
 #include "node/monitoring/internal.h"
 
@@ -113,11 +114,14 @@ int monitoring_listen(struct node *node, struct buf *error)
 {
     const struct settings *settings = node->settings;
     struct monitoring *monitoring = node->monitoring;
-    struct http_server_config config = {
-        .address = settings->http_listen.host,
-        .port = settings->http_listen.port,
-        .tls = links_tls(node),
-        .site = {.pages = pages, .probes = probes, .arg = node}};
+    struct http_server_config config = {.address = settings->http_listen.host,
+                                        .port = settings->http_listen.port,
+                                        .tls = links_tls(node),
+                                        .site = {.pages = pages,
+                                                 .files = dashboard_files,
+                                                 .api = dashboard_api,
+                                                 .probes = probes,
+                                                 .arg = node}};
     struct buf token;
     int rv = metrics_check(monitoring->rows, error);
 

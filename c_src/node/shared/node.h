@@ -30,6 +30,7 @@ struct request;
 struct audit;
 struct calls;
 struct consensus;
+struct dashboard;
 struct lifecycle;
 struct links;
 struct membership_part;
@@ -92,6 +93,7 @@ struct node {
     struct audit *audit;
     struct calls *calls;
     struct consensus *consensus;
+    struct dashboard *dashboard;
     struct lifecycle *lifecycle; /* member.c */
     struct links *links;
     struct membership_part *membership;

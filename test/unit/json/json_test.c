@@ -171,6 +171,31 @@ static void a_truncated_term_is_an_error(void **state)
     }
 }
 
+static void only_named_fields_are_written(void **state)
+{
+    static const char *const keys[] = {"spec", "id", "i", "q@h", "", "state"};
+    struct fixture *fixture = (struct fixture *)*state;
+    struct buf *term = &fixture->term;
+
+    etf_put_map(term, 1);
+    etf_put_atom(term, "rows");
+    etf_put_list(term, 1);
+    etf_put_map(term, 7);
+    etf_put_string_binary(term, "zone");
+    etf_put_atom(term, "spec");
+    for (size_t i = 0; i < 6; i++) {
+        etf_put_atom(term, keys[i]);
+        etf_put_tuple(term, 1);
+        etf_put_u64(term, i);
+    }
+    etf_put_nil(term);
+    assert_ok(json_put_fields(&fixture->text, buf_bytes(term), "id rows"));
+    buf_put_u8(&fixture->text, 0);
+    assert_string_equal(
+        (char *)fixture->text.data,
+        "{\"rows\":[{\"zone\":\"spec\",\"id\":[1],\"q@h\":[3]}]}");
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -178,6 +203,7 @@ int main(void)
         TEST(plain_terms_are_plain_json),
         TEST(strings_are_escaped),
         TEST(containers_nest),
+        TEST(only_named_fields_are_written),
         TEST(character_lists_are_arrays),
         TEST(keys_that_are_containers_are_only_named),
         TEST(improper_lists_are_only_named),

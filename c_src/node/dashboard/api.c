@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The paths of the JSON API. Most are the answer of a member function, reduced
+ * to the fields in their row, so that a new field of a function is not served
+ * until somebody has named it here. */
+#include "base/ensure.h"
+#include "etf/writer.h"
+#include "metrics/history.h"
+#include "node/calls/handlers.h"
+#include "node/dashboard/internal.h"
+
+#include "json/json.h"
+
+enum { ARGUMENTS_SIZE_MAX = 1024 };
+
+/* A member function that answers from memory. */
+struct source {
+    const char *module;
+    const char *function;
+    const char *fields;
+};
+
+struct path {
+    const char *name;
+    struct source source; /* for a row without a page */
+    void (*page)(struct node *node, const struct http_request *request,
+                 struct http_answer *answer);
+};
+
+void dashboard_refuse(struct http_answer *answer, unsigned status,
+                      const char *message)
+{
+    answer->status = status;
+    buf_printf(&answer->body, "{\"error\":\"%s\",\"message\":",
+               status == 404 ? "not_found" : "badarg");
+    json_put_string(&answer->body, bytes_of_string(message));
+    buf_printf(&answer->body, "}");
+}
+
+/* Appends the answer of a function. `argument` is a raw term, or empty. */
+static void put_answer(struct node *node, const struct source *source,
+                       struct bytes argument, struct buf *body)
+{
+    struct api_request api;
+    struct buf arguments;
+    struct buf *result = result_begin(node);
+    int rv;
+
+    buf_init(&arguments, ARGUMENTS_SIZE_MAX);
+    if (argument.size > 0) {
+        etf_put_list(&arguments, 1);
+        etf_put_raw(&arguments, argument);
+    }
+    etf_put_nil(&arguments);
+    rv = buf_error(&arguments);
+    rv = rv != 0 ? rv
+                 : api_decode(bytes_of_string(source->module),
+                              bytes_of_string(source->function),
+                              buf_bytes(&arguments), argument.size > 0 ? 1 : 0,
+                              &api, result);
+    if (rv == 0) {
+        api.route = API_LOCAL;
+        ensure(handler_answer(node, &api, result));
+        rv = buf_error(result);
+    }
+    body->error =
+        rv != 0 ? rv : json_put_fields(body, buf_bytes(result), source->fields);
+    result_end(node);
+    buf_close(&arguments);
+}
+
+/* The ages of the points count back from `uptime_ms`, so that a client can join
+ * the points of several answers. */
+static void page_metrics(struct node *node, const struct http_request *request,
+                         struct http_answer *answer)
+{
+    static const struct source source = {"quorate", "history", "names points"};
+    uint64_t limit = HISTORY_POINTS;
+    struct buf options;
+
+    if (!http_request_number(request, "limit", 1, HISTORY_POINTS, &limit)) {
+        dashboard_refuse(answer, 400, "limit must be a number from 1 to 900");
+        return;
+    }
+    buf_init(&options, ARGUMENTS_SIZE_MAX);
+    etf_put_map(&options, 1);
+    etf_put_atom(&options, "limit");
+    etf_put_u64(&options, limit);
+    answer->body.error = buf_error(&options);
+    buf_printf(&answer->body, "{\"uptime_ms\":%llu,\"history\":",
+               (unsigned long long)(node->now_ms - node->started_ms));
+    if (buf_error(&answer->body) == 0) {
+        put_answer(node, &source, buf_bytes(&options), &answer->body);
+    }
+    buf_printf(&answer->body, "}");
+    buf_close(&options);
+}
+
+static const struct path paths[] = {
+    {"status",
+     .source = {"quorate", "status",
+                "name version cluster_version role leader term commit_index "
+                "applied_index quorum members members_up failure_tolerance "
+                "workers store sandboxes sandboxes_failed sandboxes_sleeping "
+                "provisional conflict_copies names moving states "
+                "states_complete uptime_ms memory_bytes"}},
+    {"health", .source = {"health_checker", "perform_health_check",
+                          "verdict member findings more name severity about "
+                          "since detail meaning action advice"}},
+    {"members", .source = {"quorate", "members",
+                           "name up role standing outdated address version "
+                           "silent_ms lost"}},
+    {"partitions", .source = {"partition_detector", "partition_report",
+                              "verdict since quorum deadline expected missing "
+                              "unheard groups one_way rtt last median"}},
+    {"replicas", .source = {"quorate", "replicas",
+                            "name up stores states complete moving waiting "
+                            "unreachable"}},
+    {"workers", .source = {"quorate", "workers",
+                           "name member up serves standing sandboxes capacity "
+                           "committed load cpu memory run_queue cpu_pressure "
+                           "memory_pressure age_ms silent_ms labels"}},
+    {"heaviest", .source = {"quorate", "heaviest",
+                            "memory reductions messages state missing id "
+                            "worker value"}},
+    {"metrics", .page = page_metrics},
+    {"sandboxes", .page = dashboard_sandboxes},
+    {"sandbox", .page = dashboard_sandbox},
+    {"events", .page = dashboard_events},
+};
+
+enum { PATHS = sizeof(paths) / sizeof(paths[0]) };
+
+static void refuse_path(struct http_answer *answer)
+{
+    struct buf message;
+
+    buf_init(&message, ARGUMENTS_SIZE_MAX);
+    buf_printf(&message, "there is");
+    for (size_t i = 0; i < PATHS; i++) {
+        buf_printf(&message, " " HTTP_API_PATH "%s", paths[i].name);
+    }
+    buf_put_u8(&message, 0);
+    answer->body.error = buf_error(&message);
+    if (buf_error(&message) == 0) {
+        dashboard_refuse(answer, 404, (const char *)message.data);
+    }
+    buf_close(&message);
+}
+
+void dashboard_api(void *arg, const struct http_request *request,
+                   struct http_answer *answer)
+{
+    struct node *node = (struct node *)arg;
+    struct bytes path = http_request_path(request);
+    size_t skipped = strlen(HTTP_API_PATH);
+    struct bytes name = bytes_of(path.data + skipped, path.size - skipped);
+    size_t i = 0;
+
+    while (i < PATHS && !bytes_is(name, paths[i].name)) {
+        i++;
+    }
+    answer->content_type = "application/json";
+    if (i == PATHS) {
+        refuse_path(answer);
+    } else if (paths[i].page != NULL) {
+        paths[i].page(node, request, answer);
+    } else {
+        put_answer(node, &paths[i].source, bytes_of(NULL, 0), &answer->body);
+    }
+    buf_printf(&answer->body, "\n");
+}

@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Records the ends of ownerships as the log is applied. */
+#include "node/dashboard/internal.h"
+
+enum cause {
+    CAUSE_LEASE_EXPIRED,
+    CAUSE_WORKER_EXITED,
+    CAUSE_HANDED_OVER,
+    CAUSE_SLEPT,
+    CAUSE_FAILED,
+    CAUSE_STOPPED,
+};
+
+const char *dashboard_cause_name(uint8_t cause)
+{
+    static const char *const names[] = {
+        [CAUSE_LEASE_EXPIRED] = "lease_expired",
+        [CAUSE_WORKER_EXITED] = "worker_exited",
+        [CAUSE_HANDED_OVER] = "handed_over",
+        [CAUSE_SLEPT] = "slept",
+        [CAUSE_FAILED] = "failed",
+        [CAUSE_STOPPED] = "stopped",
+    };
+
+    return names[cause];
+}
+
+static enum cause cause_of(const struct command *command,
+                           const struct command_event *event)
+{
+    if (event->type == EVENT_REMOVED) {
+        return CAUSE_STOPPED;
+    }
+    if (command->type == COMMAND_EXPIRE) {
+        return CAUSE_LEASE_EXPIRED;
+    }
+    if (command->type == COMMAND_RELEASE || command->type == COMMAND_ATTACH ||
+        command->type == COMMAND_ATTACH_PROCESS) {
+        return CAUSE_WORKER_EXITED;
+    }
+    if (event->type == EVENT_START_FAILED) {
+        return CAUSE_FAILED;
+    }
+    return event->sandbox->status == SANDBOX_SLEEPING ? CAUSE_SLEPT
+                                                      : CAUSE_HANDED_OVER;
+}
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    struct past_owners *owners = &node->dashboard->owners;
+
+    if (owners->capacity == 0 || event->worker == NULL ||
+        (event->type != EVENT_UNPLACED && event->type != EVENT_START_FAILED &&
+         event->type != EVENT_REMOVED)) {
+        return;
+    }
+    /* The log has no times, so those of replayed entries are unknown. */
+    past_owners_add(
+        owners, event->sandbox->id,
+        &(struct ownership){.worker = event->worker->name,
+                            .epoch = event->sandbox->epoch,
+                            .ended_ms = node->is_ready ? sys_wall_ms() : 0,
+                            .cause = (uint8_t)cause_of(node->command, event)});
+}
+
+/* What ended before a snapshot was never seen here. */
+static void note_gap(struct node *node)
+{
+    node->dashboard->owners.since_ms = sys_wall_ms();
+}
+
+static void open_dashboard(struct node *node)
+{
+    if (node->settings->http_listen.text[0] == '\0') {
+        return;
+    }
+    dashboard_keep_events();
+    if (past_owners_init(&node->dashboard->owners, DASHBOARD_OWNERS_MAX,
+                         rng_next(&node->rng)) != 0) {
+        log_line(LOG_WARN, "history_off", "why=\"out of memory\"");
+    }
+    note_gap(node);
+}
+
+static void close_dashboard(struct node *node)
+{
+    past_owners_close(&node->dashboard->owners);
+}
+
+const struct part dashboard_part = {.name = "dashboard",
+                                    .size = sizeof(struct dashboard),
+                                    .place = offsetof(struct node, dashboard),
+                                    .open = open_dashboard,
+                                    .close = close_dashboard,
+                                    .event = on_event,
+                                    .state_restored = note_gap};

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * /api/sandboxes and /api/sandbox. A search examines a slice of the table, and
+ * says where the next slice begins; the client merges the slices. */
+#include "base/smallest.h"
+#include "config/text.h"
+#include "node/dashboard/internal.h"
+#include "registry/troubles.h"
+
+#include "json/json.h"
+
+enum { ROWS_DEFAULT = 100, OWNERS_SHOWN = 32 };
+
+static const char *const statuses[] = {
+    [SANDBOX_STARTING] = "starting", [SANDBOX_RUNNING] = "running",
+    [SANDBOX_UNPLACED] = "unplaced", [SANDBOX_STOPPING] = "stopping",
+    [SANDBOX_FAILED] = "failed",     [SANDBOX_SLEEPING] = "sleeping",
+};
+
+enum { STATUSES = sizeof(statuses) / sizeof(statuses[0]) };
+
+static uint8_t lower(uint8_t byte)
+{
+    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
+}
+
+static const char *name_of(bool value)
+{
+    return value ? "true" : "false";
+}
+
+/* Appends an id as a query has it. Unlike a JSON string, that is exact also for
+ * ids that are not UTF-8. */
+static void put_key(struct buf *body, struct bytes id)
+{
+    for (size_t i = 0; i < id.size; i++) {
+        uint8_t byte = id.data[i];
+
+        if ((lower(byte) >= 'a' && lower(byte) <= 'z') ||
+            (byte >= '0' && byte <= '9') || byte == '-' || byte == '_' ||
+            byte == '.') {
+            buf_put_u8(body, byte);
+        } else {
+            buf_printf(body, "%%%02X", (unsigned)byte);
+        }
+    }
+}
+
+/* Appends the object of a sandbox, without its closing brace. */
+static void begin_sandbox(struct buf *body, const struct sandbox *sandbox)
+{
+    buf_printf(body, "{\"id\":");
+    json_put_string(body, sandbox->id);
+    buf_printf(body, ",\"key\":\"");
+    put_key(body, sandbox->id);
+    buf_printf(body,
+               "\",\"status\":\"%s\",\"epoch\":%llu,\"moving\":%s,"
+               "\"pinned\":%s,\"worker\":",
+               statuses[sandbox->status], (unsigned long long)sandbox->epoch,
+               name_of(sandbox->is_moving), name_of(sandbox->is_pinned));
+    if (sandbox->worker == NULL) {
+        buf_printf(body, "null");
+    } else {
+        json_put_string(body, sandbox->worker->name);
+    }
+}
+
+/* --- Searching ------------------------------------------------------------ */
+
+struct search {
+    struct bytes text;
+    struct bytes after;
+    struct bytes worker; /* empty: any */
+    size_t status;       /* STATUSES: any */
+    uint64_t limit;
+    uint64_t from;
+    char room[3][HTTP_TARGET_SIZE_MAX];
+};
+
+/* Returns what is wrong with the query, or NULL. */
+static const char *read_search(const struct http_request *request,
+                               struct search *search)
+{
+    struct bytes status =
+        http_request_value(request, "status", search->room[0]);
+
+    search->status = 0;
+    while (search->status < STATUSES &&
+           !text_is(status, statuses[search->status])) {
+        search->status++;
+    }
+    if (status.size > 0 && search->status == STATUSES) {
+        return "status must be starting, running, unplaced, stopping, failed "
+               "or sleeping";
+    }
+    search->text = http_request_value(request, "search", search->room[0]);
+    search->after = http_request_value(request, "after", search->room[1]);
+    search->worker = http_request_value(request, "worker", search->room[2]);
+    if (!http_request_number(request, "limit", 1, DASHBOARD_ROWS_MAX,
+                             &search->limit)) {
+        return "limit must be a number from 1 to 1000";
+    }
+    return http_request_number(request, "from", 0, UINT32_MAX, &search->from)
+               ? NULL
+               : "from must be the value of next in the previous answer";
+}
+
+/* Ignores the case of ASCII letters. */
+static bool contains(struct bytes id, struct bytes text)
+{
+    for (size_t at = 0; at + text.size <= id.size; at++) {
+        size_t same = 0;
+
+        while (same < text.size &&
+               lower(id.data[at + same]) == lower(text.data[same])) {
+            same++;
+        }
+        if (same == text.size) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the position of the next slice; 0: this was the last slice. */
+static size_t scan(const struct map *sandboxes, const struct search *search,
+                   struct smallest *found, uint32_t counts[STATUSES])
+{
+    size_t position = (size_t)search->from;
+
+    for (size_t i = 0; i < DASHBOARD_SCAN_MAX; i++) {
+        const struct sandbox *sandbox = map_next(sandboxes, &position);
+
+        if (sandbox == NULL) {
+            return 0;
+        }
+        if ((search->worker.size > 0 &&
+             (sandbox->worker == NULL ||
+              !bytes_equal(sandbox->worker->name, search->worker))) ||
+            !contains(sandbox->id, search->text)) {
+            continue;
+        }
+        counts[sandbox->status]++;
+        if ((search->status == STATUSES ||
+             search->status == (size_t)sandbox->status) &&
+            bytes_compare(sandbox->id, search->after) > 0) {
+            smallest_add(found, sandbox->id, sandbox);
+        }
+    }
+    return position;
+}
+
+void dashboard_sandboxes(struct node *node, const struct http_request *request,
+                         struct http_answer *answer)
+{
+    struct buf *body = &answer->body;
+    struct search search = {.limit = ROWS_DEFAULT};
+    const char *problem = read_search(request, &search);
+    uint32_t counts[STATUSES] = {0};
+    struct smallest found;
+    size_t next;
+
+    if (problem != NULL) {
+        dashboard_refuse(answer, 400, problem);
+        return;
+    }
+    body->error = smallest_init(&found, (size_t)search.limit);
+    if (body->error != 0) {
+        return;
+    }
+    next = scan(&node->machine.registry.sandboxes, &search, &found, counts);
+    smallest_sort(&found);
+    buf_printf(body, "{\"sandboxes\":[");
+    for (size_t i = 0; i < found.count; i++) {
+        begin_sandbox(body, found.entries[i].value);
+        buf_printf(body, "}%s", i + 1 < found.count ? "," : "");
+    }
+    smallest_close(&found);
+    buf_printf(body, "],\"counts\":");
+    for (size_t i = 0; i < STATUSES; i++) {
+        buf_printf(body, "%s\"%s\":%u", i == 0 ? "{" : ",", statuses[i],
+                   (unsigned)counts[i]);
+    }
+    if (next == 0) {
+        buf_printf(body, "},\"next\":null}");
+    } else {
+        buf_printf(body, "},\"next\":%zu}", next);
+    }
+}
+
+/* --- One sandbox ---------------------------------------------------------- */
+
+static void put_details(struct node *node, const struct sandbox *sandbox,
+                        struct buf *body)
+{
+    struct trouble_facts facts =
+        registry_facts(&node->machine.registry, sandbox);
+
+    begin_sandbox(body, sandbox);
+    buf_printf(body, ",\"pid\":");
+    if (sandbox->pid.size == 0) {
+        buf_printf(body, "null");
+    } else {
+        body->error = json_put_term(body, sandbox->pid);
+    }
+    buf_printf(body,
+               ",\"mode\":\"%s\",\"priority\":%u,\"cpu\":%u,\"memory\":%u,"
+               "\"failures\":%u,\"crashes\":%u,\"quarantined\":%s,"
+               "\"replicas\":[",
+               registry_mode_name(sandbox->mode), (unsigned)sandbox->priority,
+               (unsigned)sandbox->need.cpu, (unsigned)sandbox->need.memory,
+               (unsigned)sandbox->failures,
+               (unsigned)(facts.crashes + facts.restarts),
+               name_of(facts.is_quarantined));
+    for (size_t i = 0; i < sandbox->replica_count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, sandbox->replicas[i]);
+
+        buf_printf(body, "%s", i == 0 ? "" : ",");
+        if (member == NULL) {
+            buf_printf(body, "null");
+        } else {
+            json_put_string(body, member->name);
+        }
+    }
+    buf_printf(body, "]}");
+}
+
+static void put_owners(const struct past_owners *owners, struct bytes id,
+                       struct buf *body)
+{
+    struct ownership found[OWNERS_SHOWN];
+    size_t count = past_owners_find(owners, id, found, OWNERS_SHOWN);
+    uint64_t since_ms = owners->since_ms;
+
+    buf_printf(body, "\"owners\":[");
+    for (size_t i = 0; i < count; i++) {
+        buf_printf(body, "%s{\"worker\":", i == 0 ? "" : ",");
+        json_put_string(body, found[i].worker);
+        buf_printf(body, ",\"epoch\":%llu,\"cause\":\"%s\",\"ended\":",
+                   (unsigned long long)found[i].epoch,
+                   dashboard_cause_name(found[i].cause));
+        if (found[i].ended_ms == 0) {
+            buf_printf(body, "null}");
+        } else {
+            buf_printf(body, "%llu}", (unsigned long long)found[i].ended_ms);
+        }
+    }
+    if (count == OWNERS_SHOWN && found[count - 1].ended_ms > since_ms) {
+        since_ms = found[count - 1].ended_ms;
+    }
+    buf_printf(body, "],\"owners_since\":%llu", (unsigned long long)since_ms);
+}
+
+void dashboard_sandbox(struct node *node, const struct http_request *request,
+                       struct http_answer *answer)
+{
+    char room[HTTP_TARGET_SIZE_MAX];
+    struct bytes id = http_request_value(request, "id", room);
+    struct buf *body = &answer->body;
+    const struct sandbox *sandbox;
+
+    if (id.size == 0 || id.size > REGISTRY_ID_SIZE_MAX) {
+        dashboard_refuse(answer, 400, "id must have 1 to 255 bytes");
+        return;
+    }
+    sandbox = registry_sandbox(&node->machine.registry, id);
+    buf_printf(body, "{\"sandbox\":");
+    if (sandbox == NULL) {
+        buf_printf(body, "null");
+    } else {
+        put_details(node, sandbox, body);
+    }
+    buf_printf(body, ",");
+    put_owners(&node->dashboard->owners, id, body);
+    buf_printf(body, "}");
+}

@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+// The frame of the page, and what it requests when.
+//
+// A view has a `path`, a `title`, and `render(data, cluster, params)`. `cluster` has what all
+// views need. `load(get, params, previous data)` gets the view's own data, every second or after
+// `pauseMs(data)`. `params` are those of the address, still percent-encoded. A view with a
+// `parent` has no tab.
+
+import {poller, token} from './api.js';
+import {h, patch} from './dom.js';
+import events from './events.js';
+import findings from './findings.js';
+import {duration, time} from './format.js';
+import network from './network.js';
+import overview, {verdictOf} from './overview.js';
+import sandbox from './sandbox.js';
+import sandboxes from './sandboxes.js';
+import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
+import workers from './workers.js';
+
+const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, events];
+const TABS = VIEWS.filter((view) => !view.parent);
+const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
+
+const state = {
+  cluster: null, // {status, health, members, partitions, loaded}
+  error: null, // of the last request for it
+  route: null, // {view, params}
+  page: null, // {view, params, data} or {view, params, error}; an earlier route until it loads
+};
+
+// --- The frame ---
+
+function switchTheme() {
+  const root = document.documentElement;
+  const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
+  const next = (root.dataset.theme || system) === 'dark' ? 'light' : 'dark';
+  root.dataset.theme = next === system ? '' : next;
+  localStorage.setItem('theme', root.dataset.theme);
+}
+
+function tab(view, i) {
+  const {health} = state.cluster;
+  const current = state.route.view;
+  return h('a', {href: link(view.path), title: `Key ${i + 1}`,
+    'aria-current': (view === current || view.path === current.parent) && 'page'},
+  view.title,
+  view === findings && health.findings.length > 0 &&
+    h('span.badge', {class: health.verdict}, health.findings.length + health.more));
+}
+
+const topBar = (cluster) => h('header.top', h('.inner',
+  h('a.brand', {href: link('')}, h('img', {src: 'icon.svg', alt: '', width: 24, height: 24}), 'Quorate'),
+  h('nav.tabs', {'aria-label': 'Views'}, cluster && TABS.map(tab)),
+  h('span.source', {title: 'The member that serves this page'}, cluster && [
+    h('i.dot', {class: state.error ? 'idle' : verdictOf(cluster).tone}), nodeName(cluster.status.name)]),
+  h('button.button', {type: 'button', onclick: switchTheme, title: 'Light or dark', 'aria-label': 'Light or dark'},
+    icon('theme'))));
+
+function banner() {
+  const {cluster, error, page} = state;
+  const show = (tone, title, ...rest) =>
+    h('.banner', {class: tone}, mark(tone), h('p', h('strong.text', title), ' ', rest));
+  if (error) {
+    return show('critical', error.status ? error.message : 'This member doesn’t answer.',
+      cluster && `The page shows ${time(cluster.loaded)}. `,
+      'Trying again; every other member has a dashboard too.');
+  }
+  if (!cluster || !page || [overview, findings].includes(page.view)) return null;
+  const {tone, title} = verdictOf(cluster);
+  return tone !== 'ok' && show(tone, `${title}.`,
+    !cluster.status.quorum && 'This page may be out of date. ', more(link('findings'), 'What to do'));
+}
+
+function signIn() {
+  const onsubmit = (event) => {
+    event.preventDefault();
+    token.set(event.target.elements.token.value);
+    state.error = null;
+    refresh();
+  };
+  return h('form.card.sign-in', {onsubmit},
+    h('h1', 'Enter the token'),
+    h('p.muted', 'It is in the file that the setting ', h('code', 'http_token_file'),
+      ' names. Only this tab keeps it.'),
+    h('input', {type: 'password', name: 'token', 'aria-label': 'Token', autocomplete: 'current-password',
+      required: true, autofocus: true, maxlength: 1000}),
+    h('p.critical', {role: 'alert'}, token.get() ? 'The member refuses this token.' : ''),
+    h('button.button.primary', 'Open the dashboard'));
+}
+
+function content({cluster, page}) {
+  if (!cluster || !page) return null;
+  if (page.error) return h('section.card', empty('This view can’t be shown', page.error.message));
+  return page.view.render(page.data, cluster, page.params);
+}
+
+const isLocked = () => Boolean(state.error) && state.error.status === 401;
+
+function draw() {
+  const cluster = isLocked() ? null : state.cluster;
+  const {page} = state;
+  // A hidden page requests nothing, so its title would keep an old verdict.
+  const verdict = cluster && !state.error && !document.hidden && verdictOf(cluster);
+  document.title = [verdict && verdict.tone !== 'ok' ? verdict.title : state.route.view.title,
+    cluster && cluster.status.name, 'Quorate'].filter(Boolean).join(' · ');
+  patch(document.getElementById('app'), [
+    topBar(cluster),
+    h('.inner', {role: 'status'}, !isLocked() && banner()),
+    h('main.inner', {class: cluster && state.error && 'stale', 'data-view': cluster && page && page.view.title},
+      isLocked() ? signIn() : content(state)),
+    h('footer.inner', cluster && [
+      muted(`Quorate ${cluster.status.version} · up for ${duration(cluster.status.uptime_ms)}`),
+      muted('Read-only, from this member’s memory')]),
+  ]);
+}
+
+// --- Requests ---
+
+const linksOf = ({groups, unheard, missing, quorum, one_way: oneWay}) =>
+  JSON.stringify([groups, unheard, missing, quorum, oneWay]);
+
+// The links are requested often, and the rest once a second or when the links have changed.
+async function loadCluster(get) {
+  const before = state.error ? null : state.cluster;
+  const partitions = await get('partitions');
+  if (!before || linksOf(before.partitions) !== linksOf(partitions) ||
+      Math.abs(Date.now() - before.loaded) > 1000 - PROBE_MS / 2) {
+    const [status, health, members] = await Promise.all(['status', 'health', 'members'].map((name) => get(name)));
+    Object.assign(state, {cluster: {status, health, members, partitions, loaded: Date.now()}, error: null});
+    draw();
+  }
+  return PROBE_MS;
+}
+
+async function loadPage(get) {
+  if (isLocked()) return 1000;
+  const {route: {view, params}, page: before} = state;
+  const isSameView = before && before.view === view;
+  const data = view.load && await view.load(get, params, isSameView ? before.data : undefined);
+  Object.assign(state, {page: {view, params, data}});
+  draw();
+  if (before && (!isSameView || before.params.after !== params.after)) scrollTo(0, 0);
+  return view.pauseMs ? view.pauseMs(data) : 1000;
+}
+
+const pollCluster = poller(loadCluster, (error) => {
+  state.error = error;
+  draw();
+});
+
+const pollPage = poller(loadPage, (error) => {
+  // The banner tells of a member that doesn't answer.
+  if (error.status && error.status !== 401) state.page = {...state.route, error};
+  draw();
+});
+
+function refresh() {
+  pollCluster();
+  pollPage();
+  draw();
+}
+
+function readAddress() {
+  const [, path, search] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/);
+  const params = Object.fromEntries(search.split('&').filter(Boolean).map((pair) => pair.split(/=(.*)/, 2)));
+  state.route = {view: VIEWS.find((view) => view.path === path) || overview, params};
+}
+
+function onKey(event) {
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  const field = document.querySelector('input[type=search]');
+  if (event.target.localName === 'input') {
+    if (event.key === 'Escape') event.target.blur();
+  } else if (event.key === '/' && field) {
+    event.preventDefault();
+    field.select();
+  } else if (event.key === '/') {
+    event.preventDefault();
+    location.hash = link('sandboxes');
+  } else if (TABS[event.key - 1]) {
+    location.hash = link(TABS[event.key - 1].path);
+  }
+}
+
+document.documentElement.dataset.theme = localStorage.getItem('theme') || '';
+document.addEventListener('keydown', onKey);
+document.addEventListener('visibilitychange', refresh);
+window.addEventListener('redraw', draw);
+window.addEventListener('hashchange', () => {
+  readAddress();
+  pollPage();
+  draw();
+});
+readAddress();
+refresh();

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// The findings of the health checks, each with the commands that help.
+
+import {h} from './dom.js';
+import {duration, plural, shortName, words} from './format.js';
+import {command, commandLine, empty, heading, link, mark, more, muted, nodeName, prose}
+  from './widgets.js';
+
+// For each check: its title, in which NODE is the node that it is about; the view that shows
+// more; and its commands. A command that begins with `quorate` asks this member. A check that
+// is not here gets its name as the title, and the commands in its advice.
+const CHECKS = {
+  no_quorum: ['No majority', 'network', 'quorate partitions'],
+  member_down: ['Member NODE is down', 'network', 'journalctl -u quorate'],
+  member_silent: ['Member NODE doesn’t answer', 'network', 'quorate partitions'],
+  member_refused: ['NODE is refused as a member', 'events', 'quorate members'],
+  member_outdated: ['Member NODE is outdated', 'network', 'quorate member remove NODE'],
+  members_apart: ['Two members can’t reach each other', 'network', 'quorate partitions'],
+  no_failure_tolerance: ['The next failure stops the cluster', 'network', 'quorate members'],
+  clusters_apart: ['Nodes belong to another cluster', null, 'quorate cluster merge plan'],
+  few_voters: ['Too few voters', 'network', 'quorate members'],
+  leader_changes: ['The leader changes often', 'events', 'quorate top'],
+  log_full: ['The disk of NODE is full'],
+  disk_filling: ['The disk of NODE is almost full'],
+  clock_differs: ['The clock of NODE differs', null, 'timedatectl'],
+  worker_silent: ['Worker NODE doesn’t answer', 'workers', 'quorate workers'],
+  worker_hung: ['Worker NODE hangs', 'workers', 'quorate workers'],
+  drain_stuck: ['The drain of NODE is stuck', 'workers', 'quorate workers',
+    'quorate worker uncordon NODE'],
+  replicas_missing: ['States are unreachable', 'network', 'quorate replicas'],
+  replicas_stale: ['NODE has stale replicas', 'network', 'quorate wait --for replicas'],
+  sandbox_quarantined: ['A sandbox is quarantined', 'sandboxes?status=failed',
+    'quorate sandbox show ID', 'quorate sandbox retry ID'],
+  sandbox_crash_loop: ['A sandbox keeps crashing', null,
+    'quorate sandbox show ID', 'quorate sandbox retry ID'],
+  sandboxes_unplaced: ['Sandboxes wait for a worker', 'sandboxes?status=unplaced', 'quorate workers'],
+  sandboxes_failed: ['Sandboxes have failed', 'sandboxes?status=failed'],
+  not_ready: ['Member NODE is not ready', 'network', 'quorate wait --for ready'],
+  releases_differ: ['NODE runs another release', 'network', 'quorate cluster version'],
+};
+
+function describe({name, advice}) {
+  // Only commands of one word are complete and harmless, whatever the check is.
+  return CHECKS[name] || [words(name), null, ...(advice.match(/(?<=`)quorate [a-z]+(?=`)/g) || [])];
+}
+
+export function titleOf(finding, cluster) {
+  const {about} = finding;
+  const isMember = cluster.members.some((member) => member.name === about);
+  const name = isMember ? shortName(about, cluster.members) : about;
+  return describe(finding)[0].replace('NODE', () => name);
+}
+
+// The id in the detail of a finding about one sandbox. A question mark may replace a byte.
+const sandboxOf = (finding) => (finding.detail.match(/: "([^"?]+)"$/) || [])[1];
+
+export function commandsOf(finding, cluster) {
+  const values = {NODE: finding.about, ID: sandboxOf(finding)};
+  return describe(finding).slice(2).flatMap((template) => {
+    const [, verb, variable] = template.match(/^quorate (.*?)(?: (NODE|ID))?$/) || [];
+    if (!verb) return [template];
+    if (!variable) return [commandLine(cluster, verb)];
+    return values[variable] ? [commandLine(cluster, verb, encodeURIComponent(values[variable]))] : [];
+  });
+}
+
+export function linkOf(finding) {
+  const id = sandboxOf(finding);
+  const view = describe(finding)[1];
+  if (id) return more(link('sandbox', {id: encodeURIComponent(id)}), 'Open the sandbox');
+  return view && more(`#/${view}`, `Show the ${view.split('?')[0]}`);
+}
+
+function findingCard(finding, cluster) {
+  return h('article.card.finding', {'data-name': finding.name},
+    h('header', mark(finding.severity), h('h2', titleOf(finding, cluster)),
+      muted(`for ${duration(finding.since)}`)),
+    h('p.about', h('code', finding.name), finding.about && nodeName(finding.about),
+      finding.detail && h('span.text', finding.detail)),
+    h('.columns',
+      h('div', h('h3', 'What it means'), h('p', prose(finding.meaning))),
+      h('div', h('h3', 'What Quorate does'), h('p', prose(finding.action))),
+      h('div', h('h3', 'What you can do'), h('p', prose(finding.advice), ' ', linkOf(finding)))),
+    commandsOf(finding, cluster).map(command));
+}
+
+export default {
+  path: 'findings',
+  title: 'Findings',
+  render(data, cluster) {
+    const {findings, more: left} = cluster.health;
+    return [
+      heading('Findings', 'Problems that the health checks see now, the most serious first.'),
+      findings.map((finding) => findingCard(finding, cluster)),
+      left > 0 && h('p.muted', `${plural(left, 'more finding')} didn’t fit.`),
+      findings.length === 0 && h('section.card.calm', mark('ok'),
+        empty('All checks pass', 'To ask from a script or a terminal:'),
+        command(commandLine(cluster, 'health'))),
+    ];
+  },
+};

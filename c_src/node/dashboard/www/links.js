@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+// Who reaches whom: derived from the partition report, and drawn as a ring of members.
+
+import {h} from './dom.js';
+import {shortName} from './format.js';
+
+// The members that the report is about, by name.
+export const linkedMembers = ({members, partitions}) =>
+  members.filter((member) => partitions.expected.includes(member.name))
+    .sort((a, b) => a.name.localeCompare(b.name, 'en', {numeric: true}));
+
+// What becomes of messages from one member to another: 'ok', 'cut', 'one-way' (they arrive, but
+// the answers don't), or 'unknown' (both members are beyond a partition).
+export function linkState({groups, unheard, one_way: oneWay}, from, to) {
+  if (groups.some((group) => group.includes(from) && group.includes(to))) return 'ok';
+  if (oneWay.some(([a, b]) => a === from && b === to)) return 'one-way';
+  return unheard.includes(from) && unheard.includes(to) ? 'unknown' : 'cut';
+}
+
+export function partitionKind({groups, unheard, one_way: oneWay}) {
+  if (oneWay.length > 0) return 'one-way';
+  if (unheard.length > 0) return 'full';
+  return groups.length > 1 ? 'partial' : 'none';
+}
+
+// Whether a group of members has most of the voters.
+export function isMajority(group, members) {
+  const voters = members.filter((member) => ['voter', 'leaving'].includes(member.standing));
+  return voters.filter((voter) => group.includes(voter.name)).length * 2 > voters.length;
+}
+
+function place(members) {
+  const n = members.length;
+  const radius = n === 1 ? 0 : n === 3 ? 88 : 80;
+  return members.map((member, i) => {
+    const angle = (2 * Math.PI * i) / n - (n === 2 ? Math.PI : Math.PI / 2);
+    const x = Math.round(radius * Math.cos(angle) * (n > 3 ? 1.3 : 1.1));
+    return {...member, x, y: Math.round(radius * Math.sin(angle)) + (n === 3 ? 22 : 0)};
+  });
+}
+
+function edge(partitions, a, b) {
+  const [from, to] = linkState(partitions, b.name, a.name) === 'one-way' ? [b, a] : [a, b];
+  const state = linkState(partitions, from.name, to.name);
+  const degrees = (Math.atan2(to.y - from.y, to.x - from.x) * 180) / Math.PI;
+  const middle = `translate(${(a.x + b.x) / 2} ${(a.y + b.y) / 2})`;
+  return h('g.edge', {class: state},
+    h('line', {x1: from.x, y1: from.y, x2: to.x, y2: to.y}),
+    state === 'cut' && h('g', {transform: middle}, h('circle', {r: 8}), h('path', {d: 'M-3-3l6 6M3-3l-6 6'})),
+    state === 'one-way' && h('g', {transform: `${middle} rotate(${degrees})`},
+      h('circle', {r: 9}), h('path', {d: 'M-4 0h8M1-3l3 3-3 3'})));
+}
+
+function vertex(member, cluster, size) {
+  const isSelf = member.name === cluster.status.name;
+  const isLeader = member.name === cluster.status.leader && cluster.status.quorum;
+  const isAway = cluster.partitions.unheard.includes(member.name);
+  const name = shortName(member.name, cluster.members);
+  const notes = [isLeader && 'leader', isSelf && 'this member', isAway && 'unreachable'].filter(Boolean);
+  const isAbove = member.y < -10;
+  const hasNotes = notes.length > 0 && size > 10;
+  const y = isAbove ? -size - (hasNotes ? 30 : 15) : size + 24;
+  return h('g.vertex',
+    {class: isAway ? 'away' : isLeader ? 'leader' : '', transform: `translate(${member.x} ${member.y})`},
+    h('title', [member.name, ...notes].join(', ')),
+    h('circle', {r: size}),
+    isLeader && h('path', {d: 'M-6 4.5h12l1-8-4 2.5-3-4.5-3 4.5-4-2.5z', transform: `scale(${size / 15})`}),
+    h('text', {y}, name.length > 18 ? `…${name.slice(-17)}` : name),
+    hasNotes && h('text.note', {y: y + 14}, notes.join(' · ')));
+}
+
+export function ring(cluster) {
+  const {partitions} = cluster;
+  const members = place(linkedMembers(cluster));
+  const size = members.length > 7 ? 9 : 15;
+  const hull = (group) => h('path.hull', {
+    class: isMajority(group, cluster.members) ? 'ok' : 'critical',
+    'stroke-width': size * 2 + 18,
+    d: `M${members.filter((m) => group.includes(m.name)).map((m) => `${m.x} ${m.y}`).join('L')}h0z`,
+  });
+  return h('svg.ring', {viewBox: '-180 -136 360 272', role: 'img', 'aria-label': 'Links between the members'},
+    h('g', partitions.groups.map(hull)),
+    h('g', members.map((a, i) => members.slice(i + 1).map((b) => edge(partitions, a, b)))),
+    h('g', members.map((member) => vertex(member, cluster, size))));
+}

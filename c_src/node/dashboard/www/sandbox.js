@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+// One sandbox: its owner, its earlier owners, and the commands for it.
+
+import {h} from './dom.js';
+import {count, textOf, time, words} from './format.js';
+import {statusOf} from './sandboxes.js';
+import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
+
+const CAUSES = {
+  lease_expired: ['warning', 'Its lease expired'],
+  worker_exited: ['warning', 'The worker exited, or gave up its lease'],
+  handed_over: ['idle', 'Handed over'],
+  slept: ['idle', 'The sandbox went to sleep'],
+  failed: ['critical', 'The sandbox failed there'],
+  stopped: ['idle', 'The sandbox was stopped'],
+};
+
+const COMMANDS = {
+  failed: [['Show why it failed', 'sandbox show'], ['Start it again', 'sandbox retry']],
+  unplaced: [['Show why no worker takes it', 'explain'], ['Show its last failure', 'sandbox show']],
+  sleeping: [['Wake it', 'sandbox wake']],
+  other: [['Show it', 'sandbox show'], ['Show why it has this worker', 'explain']],
+};
+
+const owner = (tone, worker, epoch, what, when) =>
+  h('li', h('i.dot', {class: tone}),
+    h('div', nodeName(worker), h('p.muted', what)),
+    h('div', h('time', when), h('p.id.muted', `epoch ${epoch}`)));
+
+function owners({sandbox, owners: earlier, owners_since: since}, {status}) {
+  const [tone, title] = status.quorum ? ['ok', 'Current owner'] : ['idle', 'Last known owner'];
+  return card('Owners', muted(`since ${time(since)}`),
+    h('ol.owners',
+      sandbox && sandbox.worker && owner(tone, sandbox.worker, sandbox.epoch, title, 'now'),
+      earlier.map(({worker, epoch, cause, ended}) => owner(CAUSES[cause][0], worker, epoch, CAUSES[cause][1],
+        ended === null ? 'before this member started' : `until ${time(ended)}`))),
+    earlier.length === 0 && h('p.muted', 'This member has seen no earlier owner.'));
+}
+
+function details(sandbox) {
+  const reserved = [sandbox.cpu > 0 && `${count(sandbox.cpu)} millicores`,
+    sandbox.memory > 0 && `${count(sandbox.memory)} MiB`].filter(Boolean);
+  return card('Details', null, facts([
+    ['Owner', nodeName(sandbox.worker)],
+    ['Process', sandbox.pid ? h('span.id', sandbox.pid) : none()],
+    ['Epoch', h('span.id', sandbox.epoch)],
+    ['Mode', words(sandbox.mode)],
+    ['Priority', sandbox.priority],
+    ['Reserved', reserved.join(', ') || none()],
+    ['Replicas', sandbox.replicas.map((name) => h('div', name ? nodeName(name) : muted('a removed member')))],
+    sandbox.failures > 0 && ['Failed starts in a row', sandbox.failures],
+    sandbox.crashes > 0 && ['Recent crashes', sandbox.crashes],
+  ]));
+}
+
+export default {
+  path: 'sandbox',
+  parent: 'sandboxes',
+  title: 'Sandbox',
+  load: (get, {id}) => get('sandbox', {id}),
+  render(data, cluster, {id}) {
+    const {sandbox} = data;
+    return [
+      h('header.heading', h('div',
+        h('a.back', {href: link('sandboxes')}, 'Sandboxes'),
+        h('h1', h('span.id', textOf(id)), sandbox && statusOf(sandbox, cluster)))),
+      h('.pair',
+        sandbox ? details(sandbox)
+          : h('section.card', empty('No such sandbox', 'It was stopped, or it never existed.')),
+        owners(data, cluster)),
+      sandbox && card('Commands', null, (COMMANDS[sandbox.status] || COMMANDS.other).map(([what, verb]) =>
+        h('.step', h('p.muted', what), command(commandLine(cluster, verb, sandbox.key))))),
+    ];
+  },
+};
