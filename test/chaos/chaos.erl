@@ -54,7 +54,12 @@ story(Net, Top, Work, Secs, Seed) ->
     Begin = now_ms(),
     _ = spawn_link(fun() -> progress(Context) end),
     Replacer = chaos_replace:start(Seed, Context),
-    Times = rounds(1, Seed, Options, Begin + 1000 * Secs, Context, []),
+    Times = case styles() of
+                [] -> rounds(1, Seed, Options, Begin + 1000 * Secs, Context, []);
+                Styles -> [round(Number, Seed, Options#{style => Style},
+                                 now_ms() + 1000 * Secs div length(Styles), Context)
+                           || {Number, Style} <- lists:enumerate(Styles)]
+            end,
     Replaced = chaos_replace:stop(Replacer),
     chaos_log:say("all mended, ~b members were replaced for good; looking at what has been",
                   [Replaced]),
@@ -64,6 +69,19 @@ story(Net, Top, Work, Secs, Seed) ->
     conclude(Seed).
 
 is_short() -> os:getenv("SHORT") =:= "1".
+
+styles() ->
+    Known = chaos_plan:styles(),
+    case string:lexemes(string:lowercase(os:getenv("STYLES", "")), ", ") of
+        ["all"] -> Known;
+        Names -> [style(Name, Known) || Name <- Names]
+    end.
+
+style(Name, Known) ->
+    case [Style || Style <- Known, atom_to_list(Style) =:= Name] of
+        [Style] -> Style;
+        [] -> error({unknown_style, Name, Known})
+    end.
 
 %% Whoever was lost has a successor, and all states have all of their replicas.
 await_settled(Context, What) ->
@@ -225,16 +243,23 @@ rounds(Number, Seed, Options, EndMs, Context, Times) ->
         false ->
             Times;
         true ->
-            #{style := Style, faults := Faults} = Plan =
-                chaos_plan:round(Seed, Number, Options),
-            chaos_log:say("round ~b: ~s, ~b faults", [Number, Style, length(Faults)]),
-            lists:foreach(fun(Fault) -> chaos_log:event("planned ~0p", [Fault]) end, Faults),
-            ok = chaos_faults:round(Plan, EndMs, Context),
-            ok = chaos_faults:mend(Context),
-            Mended = now_ms(),
-            ok = await_well(Context, io_lib:format("round ~b", [Number]), ?RECOVER_MS),
-            rounds(Number + 1, Seed, Options, EndMs, Context, [now_ms() - Mended | Times])
+            Ms = round(Number, Seed, Options, EndMs, Context),
+            rounds(Number + 1, Seed, Options, EndMs, Context, [Ms | Times])
     end.
+
+%% Returns how long the recovery took.
+round(Number, Seed, Options, EndMs, #{work := Work} = Context) ->
+    #{style := Style, faults := Faults} = Plan = chaos_plan:round(Seed, Number, Options),
+    chaos_log:say("round ~b: ~s, ~b faults", [Number, Style, length(Faults)]),
+    lists:foreach(fun(Fault) -> chaos_log:event("planned ~0p", [Fault]) end, Faults),
+    Mark = chaos_server:mark(Work),
+    ok = chaos_faults:round(Plan, EndMs, Context),
+    chaos_log:say("round ~b: ~b replies of servers under its faults",
+                  [Number, chaos_server:replies_since(Mark)]),
+    ok = chaos_faults:mend(Context),
+    Mended = now_ms(),
+    ok = await_well(Context, io_lib:format("round ~b", [Number]), ?RECOVER_MS),
+    now_ms() - Mended.
 
 await_well(Context, What, TimeoutMs) ->
     await_well(Context, What, TimeoutMs, now_ms()).

@@ -5,7 +5,7 @@
 %% from the beginning of its round.
 -module(chaos_plan).
 
--export([round/3, hosts/0]).
+-export([round/3, styles/0, hosts/0]).
 
 -export_type([fault/0, plan/0]).
 
@@ -37,17 +37,21 @@
                   ms := ms()}.
 
 -define(CLIENT, 9).
+-define(STYLES, [single, single, nets, freezes, kills, disks, rolling, moves, storm, storm]).
 
 -spec hosts() -> [host()].
 hosts() -> [1, 2, 3, 4, 5].
 
+-spec styles() -> [atom()].
+styles() -> lists:uniq(?STYLES).
+
 %% Options: those with a disk of their own that can be filled; whether there are delays,
-%% and clocks that are wrong.
+%% and clocks that are wrong; a style in place of the one that is drawn.
 -spec round(integer(), pos_integer(), map()) -> plan().
 round(Seed, Number, Options) ->
     Rand = rand:seed_s(exsss, erlang:phash2({Seed, Number}, 1 bsl 32)),
-    {Style, Rand1} = pick([single, single, nets, freezes, kills, disks, rolling, moves, storm,
-                           storm], Rand),
+    {Drawn, Rand1} = pick(?STYLES, Rand),
+    Style = maps:get(style, Options, Drawn),
     {Seconds, Rand2} = between(20, 40, Rand1),
     Faults = faults(Style, 500, Seconds * 1000, Options, Rand2, []),
     #{round => Number, style => Style, faults => Faults, ms => Seconds * 1000}.

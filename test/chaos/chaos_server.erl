@@ -10,7 +10,7 @@
 -module(chaos_server).
 -behaviour(quorate_server).
 
--export([client/1, is_server/1, check/2, items/1]).
+-export([client/1, is_server/1, mark/1, replies_since/1, check/2, items/1]).
 -export([options/0, init/1, handle_call/3]).
 
 -define(CALL_EVERY_MS, 40).
@@ -80,6 +80,18 @@ note({error, Reason}, Key, File) -> write(File, {failed, Key, Reason}).
 
 write(File, Term) -> file:write(File, io_lib:format("~w.~n", [Term])).
 
+records(Work) -> filelib:wildcard(filename:join(Work, "servers*")).
+
+%% Returns where the records end now.
+-spec mark(file:filename()) -> [{file:filename(), non_neg_integer()}].
+mark(Work) -> [{Path, filelib:file_size(Path)} || Path <- records(Work)].
+
+-spec replies_since([{file:filename(), non_neg_integer()}]) -> non_neg_integer().
+replies_since(Mark) ->
+    lists:sum([length(binary:matches(New, <<"{at,">>))
+               || {Path, Size} <- Mark,
+                  {ok, <<_:Size/binary, New/binary>>} <- [file:read_file(Path)]]).
+
 %% Runs on a worker, at the end.
 -spec items([integer()]) -> [{integer(), {ok, [term()]} | {error, term()}}].
 items(Keys) -> [{Key, call(Key, items, #{request_id => true})} || Key <- Keys].
@@ -87,8 +99,7 @@ items(Keys) -> [{Key, call(Key, items, #{request_id => true})} || Key <- Keys].
 %% Compares the records with the final states, which `Items' returns for a list of keys.
 -spec check(file:filename(), fun(([integer()]) -> [{integer(), term()}])) -> ok.
 check(Work, Items) ->
-    Lines = lists:append([element(2, {ok, _} = file:consult(Path))
-                          || Path <- filelib:wildcard(filename:join(Work, "servers*"))]),
+    Lines = lists:append([element(2, {ok, _} = file:consult(Path)) || Path <- records(Work)]),
     ByKey = maps:groups_from_list(fun(Line) -> element(2, Line) end, Lines),
     Counts = [check(Key, Final, maps:get(Key, ByKey))
               || Key <- maps:keys(ByKey), {_, Final} <- Items([Key])],
