@@ -150,11 +150,24 @@ change(register, [Name, Pid, Meta], _, #state{sandboxes = Before, names = Names}
 change(unregister, [Name, Pid], _, #state{names = Names} = State) ->
     {Answer, Next} = quorate_local_names:unregister(Name, Pid, Names),
     {Answer, State#state{names = Next}};
+change(checkpoint_now, [Id, Given], From, #state{sandboxes = Sandboxes} = State) ->
+    Timeout = quorate_client:timeout(options([Given], [])),
+    {checkpoint(quorate_local_sandboxes:get(Id, Sandboxes), Timeout, From), State};
 change(Function, Args, From, #state{sandboxes = Sandboxes} = State) ->
     case change_sandbox(Function, Args, From, Sandboxes) of
         {Answer, Next} -> {Answer, State#state{sandboxes = Next}};
         none -> {read(Function, Args, State), State}
     end.
+
+%% The agent first passes on the orders that it has got, such as new options.
+checkpoint(#{status := running, id := Id, epoch := Epoch}, Timeout, From) ->
+    _ = spawn(fun() ->
+                      _ = quorate_agent:run(),
+                      gen_server:reply(From, quorate_checkpointer:here(Id, Epoch, Timeout))
+              end),
+    later;
+checkpoint(#{status := sleeping}, _, _) -> ok;
+checkpoint(#{}, _, _) -> {error, busy}.
 
 change_sandbox(Function, [Id, Spec, Options], From, All)
   when Function =:= create_sandbox; Function =:= ensure_sandbox ->

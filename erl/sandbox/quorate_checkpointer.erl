@@ -16,9 +16,9 @@ now(Id, Options) ->
         {{ok, Child, _}, _} when Child =:= self() ->
             {error, {badarg, calling_self}};
         {{ok, _, strong}, {ok, Sandbox, _}} when IsPlain ->
-            quorate_sandbox:checkpoint(Sandbox, Timeout);
+            confirmed(quorate_sandbox:checkpoint(Sandbox, Timeout), Id, Options);
         _ ->
-            quorate_client:repeatable(state_checkpointer, checkpoint_now, [Id, Options], Timeout)
+            ask_members(Id, Options)
     end.
 
 %% @doc Takes the checkpoint that a member asks for.
@@ -28,3 +28,20 @@ here(Id, Epoch, Timeout) ->
         {ok, Sandbox, Epoch} -> quorate_sandbox:checkpoint(Sandbox, Timeout);
         _ -> {error, busy}
     end.
+
+%% Internals
+
+ask_members(Id, Options) ->
+    quorate_client:repeatable(state_checkpointer, checkpoint_now, [Id, Options],
+                              quorate_client:timeout(Options)).
+
+%% The options that were just changed may be on their way to the sandbox. A request through the
+%% members comes after them.
+confirmed({error, {badarg, no_checkpoint}} = Error, Id, Options) ->
+    case ask_members(Id, Options) of
+        {error, unsupported} -> Error;
+        {error, {undef, _}} -> Error;
+        Answer -> Answer
+    end;
+confirmed(Answer, _, _) ->
+    Answer.
