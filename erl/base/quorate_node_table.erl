@@ -10,7 +10,8 @@
 %%   members                 the nodes to call, best first
 %%   cluster                 the id of the cluster that this node is bound to
 %%   is_booting              whether the system is starting
-%%   {created, Id}           by a process of this node, meanwhile
+%%   {created, Id}           or called as a server, by a process of this node, meanwhile
+%%   {creator, Id}           the context of a process that is creating it (quorate_origin)
 %%   {leader, GroupLeader}   Id, Epoch of the sandbox whose processes have it
 %%   {id, Id}                Epoch, GroupLeader, its process, its counters
 %%   {child, Id}             GroupLeader, the child of the sandbox, its mode
@@ -32,6 +33,7 @@
 -export([cluster/0, put_cluster/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
 -export([put_booting/1, is_booting/0, creating/1, is_created_here/1]).
+-export([put_creator/2, creator/2, delete_creator/1]).
 -export([put_connection/3, connection/1, delete_connection/2, delete_connections/0]).
 -export([put_heaviest/1, take_heaviest/0, put_load/1, take_load/0]).
 -export([put_round_trips/1, take_round_trips/0]).
@@ -100,11 +102,11 @@ is_booting() ->
     lookup(is_booting) =/= [].
 
 %% @doc Notes, while this node is starting, that one of its processes is about to create a
-%% sandbox.
+%% sandbox, or to call a server.
 -spec creating(quorate:any_id()) -> ok.
 creating(AnyId) ->
-    case {lookup(is_booting), id(AnyId)} of
-        {[_], {ok, Id}} -> insert({{created, Id}});
+    case is_booting() andalso id(AnyId) of
+        {ok, Id} -> insert({{created, Id}});
         _ -> ok
     end.
 
@@ -113,6 +115,21 @@ creating(AnyId) ->
 -spec is_created_here(quorate:id()) -> boolean().
 is_created_here(Id) ->
     lookup({created, Id}) =/= [].
+
+-spec put_creator(quorate:id(), term()) -> ok.
+put_creator(Id, Context) ->
+    insert({{creator, Id}, Context}).
+
+-spec creator(quorate:id(), Default :: term()) -> term().
+creator(Id, Default) ->
+    case lookup({creator, Id}) of
+        [{_, Context}] -> Context;
+        [] -> Default
+    end.
+
+-spec delete_creator(quorate:id()) -> ok.
+delete_creator(Id) ->
+    delete_match({{creator, Id}, '_'}).
 
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.

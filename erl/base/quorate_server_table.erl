@@ -9,7 +9,7 @@
 -module(quorate_server_table).
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
--export([scope/0, adopt_scope/1, put_scope/2, delete_scope/1]).
+-export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
 
 -export_type([wait/0]).
 
@@ -101,6 +101,11 @@ put_scope(Pid, Scope) ->
     ok = persistent_term:put(?SCOPES, true),
     true = ets:insert(?SCOPES, {Pid, Scope}),
     ok.
+
+%% @doc Returns the processes that were given a scope.
+-spec scope_users(binary()) -> [pid()].
+scope_users(<<>>) -> [];
+scope_users(Scope) -> lists:append(ets:match(?SCOPES, {'$1', Scope})).
 
 -spec delete_scope(binary()) -> ok.
 delete_scope(Scope) ->

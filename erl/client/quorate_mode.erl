@@ -4,7 +4,7 @@
 %% starts after `net_kernel:start' (quorate_starter).
 -module(quorate_mode).
 
--export([facts/0, choose/2, can_call/0, address/1]).
+-export([facts/0, is_release/0, choose/2, can_call/0, address/1]).
 -export([expect_name/1, await_member/1]).
 
 -export_type([facts/0]).
@@ -12,14 +12,26 @@
 -type facts() :: #{has_name := boolean(), is_linux := boolean(), is_development := boolean()}.
 
 -define(STARTER, quorate_starter).
+-define(IS_RELEASE, quorate_is_release).
 
 %% @doc `is_development': Mix or rebar3 runs this node. A release may contain Mix, too.
 -spec facts() -> facts().
 facts() ->
     IsTool = whereis('Elixir.Mix.State') =/= undefined orelse erlang:module_loaded(rebar3),
-    IsRelease = code:get_mode() =:= embedded orelse init:get_argument(boot_var) =/= error,
     #{has_name => is_alive(), is_linux => os:type() =:= {unix, linux},
-      is_development => IsTool andalso not IsRelease}.
+      is_development => IsTool andalso not is_release()}.
+
+%% @doc Returns whether a boot script of a release has started this node.
+-spec is_release() -> boolean().
+is_release() ->
+    case persistent_term:get(?IS_RELEASE, undefined) of
+        undefined ->
+            IsRelease = code:get_mode() =:= embedded orelse init:get_argument(boot_var) =/= error,
+            ok = persistent_term:put(?IS_RELEASE, IsRelease),
+            IsRelease;
+        IsRelease ->
+            IsRelease
+    end.
 
 %% @doc Returns the mode for the setting `member'. Whoever has configured members gets local mode
 %% only by asking for it.

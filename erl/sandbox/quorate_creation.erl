@@ -39,8 +39,10 @@ request(Function, Id, Spec, Options) ->
     case unless_exists(Id, check(Function, Spec, Options)) of
         ok ->
             ok = quorate_node_table:creating(Id),
-            quorate_client:once(quorate, Function, [Id, Spec, Options],
-                                quorate_client:timeout(Options));
+            quorate_origin:as_creator(Id, fun() ->
+                quorate_client:once(quorate, Function, [Id, Spec, Options],
+                                    quorate_client:timeout(Options))
+            end);
         {error, Reason} ->
             {error, Reason}
     end.

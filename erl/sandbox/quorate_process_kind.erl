@@ -6,7 +6,7 @@
 %% there. So the exports of that module decide, and otherwise the bottom of the call stack.
 -module(quorate_process_kind).
 
--export([of_process/1]).
+-export([of_process/1, is_behaviour_now/1]).
 
 -export_type([kind/0]).
 
@@ -32,6 +32,21 @@ of_process(Pid) ->
             by_initial_call(lists:keyfind('$initial_call', 1, Dictionary), Pid);
         undefined ->
             ended
+    end.
+
+%% @doc Returns true if one look shows that a process is a gen_server, a gen_statem or a
+%% supervisor. It never waits, and sends no message.
+-spec is_behaviour_now(pid()) -> boolean().
+is_behaviour_now(Pid) ->
+    case sample(Pid) of
+        Unknown when Unknown =:= deep; Unknown =:= hibernating ->
+            case proc_lib:translate_initial_call(Pid) of
+                {supervisor, _, _} -> true;
+                {Module, init, 1} -> is_behaviour(Module);
+                _ -> false
+            end;
+        Kind ->
+            Kind =:= server
     end.
 
 %% Internals

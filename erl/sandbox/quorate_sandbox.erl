@@ -131,6 +131,7 @@ hold(Sandbox, Holder, Purpose, Until) ->
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
     _ = process_flag(trap_exit, true),
     true = group_leader(Leader, self()),
+    ok = quorate_origin:adopt(Id),
     gen_server:enter_loop(?MODULE, [], #state{id = Id, epoch = Epoch, mode = Mode, agent = Agent,
                                               leader = Leader,
                                               checkpoints = quorate_checkpoints:new(Id, Epoch)}).
@@ -266,6 +267,7 @@ start_child({Value, Version}, #state{id = Id, epoch = Epoch, child = Child} = St
 %% Usually linked already; linking again changes nothing.
 started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
     true = link(Pid),
+    ok = quorate_origin:pass_on(Id, Pid),
     Child = quorate_spec:adapt(State#state.child, Pid),
     State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child}),
     Agent ! {sandbox, self(), {started, Pid}},

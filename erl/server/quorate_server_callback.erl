@@ -4,7 +4,7 @@
 %% without letting an exception through, and with its result checked.
 -module(quorate_server_callback).
 
--export([become/3, run/3, result/3, start_task/1, describe/1]).
+-export([become/4, run/3, result/3, start_task/1, describe/1]).
 
 -export_type([context/0, result/0, exception/0]).
 
@@ -16,9 +16,11 @@
 
 -define(LOG_CHARACTERS, 4000).
 
-%% @doc Labels the calling process for Logger, Observer and crash reports.
--spec become(quorate:id(), module(), binary()) -> ok.
-become(Id, Module, Key) ->
+%% @doc Labels the calling process for Logger, Observer and crash reports. Callbacks that no
+%% process of this node has asked for get the test of the scope as their `$callers'.
+-spec become(quorate:id(), module(), binary(), Scope :: binary()) -> ok.
+become(Id, Module, Key, Scope) ->
+    _ = [put('$callers', Pids) || [_ | _] = Pids <- [quorate_server_table:scope_users(Scope)]],
     _ = put('$process_label', {Module, Key}),
     logger:set_process_metadata(#{sandbox => Id}).
 
@@ -74,6 +76,7 @@ describe({exception, Class, Reason, Stack}) ->
 %% Internals
 
 enter(Context) ->
+    Callers = get('$callers'),
     _ = case Context of
             #{caller := Caller} when node(Caller) =:= node() ->
                 put('$callers', [Caller | maps:get(callers, Context, [])]);
@@ -87,12 +90,15 @@ enter(Context) ->
             #{} ->
                 none
         end,
-    Own.
+    {Callers, Own}.
 
 %% Metadata that a callback sets lasts for that callback. The server has to keep trapping exits:
 %% it saves at its stop, and a linked process must not end it.
-leave(Own) ->
-    _ = erase('$callers'),
+leave({Callers, Own}) ->
+    _ = case Callers of
+            undefined -> erase('$callers');
+            _ -> put('$callers', Callers)
+        end,
     %% Reading the flag costs a tenth of setting it.
     _ = process_info(self(), trap_exit) =:= {trap_exit, true} orelse process_flag(trap_exit, true),
     logger:set_process_metadata(metadata(Own)).

@@ -135,6 +135,7 @@ attempt(#call{attempt_ms = Ms} = Call, Left) ->
     end.
 
 send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta = Meta}, Ms) ->
+    ok = quorate_node_table:creating(Id),
     case {quorate_server_options:read(Module), quorate:whereis_name({quorate_sandbox, Id, Ms})} of
         {{error, Reason}, _} ->
             {error, Reason};
@@ -149,8 +150,12 @@ send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta
 send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
     Request = {?REQUEST, Body, Meta},
     case quorate_lookup:own_child(Id) of
-        undefined -> quorate:call(Id, Request, Ms);
-        Pid -> send_here(Pid, Id, Request, Ms)
+        undefined ->
+            %% The caller may be the start of an application, which a server must not wait for.
+            ok = quorate_node_table:creating(Id),
+            quorate:call(Id, Request, Ms);
+        Pid ->
+            send_here(Pid, Id, Request, Ms)
     end.
 
 %% Needs none of the precautions of quorate:call/3: a server's exit reason tells whether the

@@ -17,7 +17,7 @@
 -include("quorate_server_process.hrl").
 
 -export([start_link/2]).
--export([init/3, loop/1]).
+-export([init/4, loop/1]).
 -export([system_continue/3, system_terminate/4, system_get_state/1, system_replace_state/2,
          system_code_change/4]).
 
@@ -36,13 +36,14 @@
 
 -spec start_link(quorate_server_options:arguments(), quorate:context()) -> {ok, pid()}.
 start_link(Arguments, Context) ->
-    proc_lib:start_link(?MODULE, init, [self(), Arguments, Context]).
+    proc_lib:start_link(?MODULE, init, [self(), Arguments, Context, quorate_origin:context()]).
 
--spec init(pid(), quorate_server_options:arguments(), quorate:context()) -> no_return().
-init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Context) ->
+-spec init(pid(), quorate_server_options:arguments(), quorate:context(),
+           Creator :: quorate_server_callback:context()) -> no_return().
+init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Context, Creator) ->
     #{id := Id, epoch := Epoch} = Context,
     _ = process_flag(trap_exit, true),
-    ok = quorate_server_callback:become(Id, Module, Key),
+    ok = quorate_server_callback:become(Id, Module, Key, Scope),
     ok = quorate_server_nested:become_server(Id),
     ok = quorate_server_table:adopt_scope(Scope),
     Store = quorate_server_store:new(Context),
@@ -57,7 +58,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     %% A server with resume/2 may have work to continue.
     _ = code:ensure_loaded(Module),
     case erlang:function_exported(Module, resume, 2) of
-        true -> loop(element(2, load(#{}, Server)));
+        true -> loop(element(2, load(Creator, Server)));
         false -> loop(read_options(Server))
     end.
 

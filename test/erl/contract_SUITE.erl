@@ -20,8 +20,10 @@ groups() ->
              no_exit_reason_deletes, sleeps_when_idle, request_ids, request_ids_are_bounded,
              later_replies, state_that_cannot_be_saved, versions, options_follow_the_code, actions,
              deleting_and_listing, deadlocks, a_held_reply_is_no_deadlock, flood, wrong_arguments,
-             plain_messages, sandboxes, failed_starts, checkpoints_and_sleep, states, names,
-             restart_of_the_application],
+             plain_messages, sandboxes, failed_starts, checkpoints_and_sleep,
+             a_checkpoint_follows_new_options, the_creator_reaches_a_sandbox,
+             the_caller_reaches_a_server, states, names, restart_of_the_application,
+             called_by_a_starting_application],
     [{member, [], Cases}, {local, [], Cases}].
 
 init_per_group(Mode, Config) ->
@@ -490,8 +492,80 @@ checkpoints_and_sleep(Config) -> on_node(Config, fun() ->
                  quorate:replicate_state(c, Epoch, 1))
 end).
 
+%% The new options and the request for a checkpoint reach the sandbox by different ways.
+a_checkpoint_follows_new_options(Config) -> on_node(Config, fun() ->
+    {ok, _} = quorate:create_sandbox(n, {?MODULE, start_keeper, []}, #{timeout => 30000}),
+    ?assertEqual({error, {badarg, no_checkpoint}}, quorate:checkpoint_now(n)),
+    [begin
+         ok = quorate:change_sandbox(n, #{checkpoint => manual}),
+         true = quorate_ct:await(manual, fun() -> quorate:checkpoint_now(n) =/= ok end),
+         ok = quorate:schedule_checkpoints(n, #{}),
+         ?assertEqual(ok, quorate:checkpoint_now(n, #{timeout => 30000}))
+     end || _ <- lists:seq(1, 20)],
+    ok = quorate:sleep(n),
+    true = quorate_ct:await(asleep, fun() -> maps:get(status, row(n)) =:= sleeping end),
+    ?assertEqual(ok, quorate:checkpoint_now(n)),
+    ?assertEqual({error, not_found}, quorate:checkpoint_now(nobody))
+end).
+
+row(Id) -> element(2, {ok, _} = quorate:sandbox(Id)).
+
+origin() -> {get('$callers'), logger:get_process_metadata(), get('$process_label')}.
+
+origin(Pid) ->
+    Self = self(),
+    _ = sys:replace_state(Pid, fun(State) -> Self ! {origin, origin()}, State end),
+    receive {origin, Origin} -> Origin end.
+
+%% A supervisor with a gen_server, and a plain process, which must get no message.
+start_tree(Test, _) ->
+    Test ! {starting, origin()},
+    supervisor:start_link(?MODULE, tree).
+
+start_plain() -> {ok, proc_lib:spawn_link(timer, sleep, [infinity])}.
+
+the_creator_reaches_a_sandbox(Config) -> on_node(Config, fun() ->
+    Callers = [self(), group_leader()],
+    _ = put('$callers', tl(Callers)),
+    ok = logger:set_process_metadata(#{request => 7}),
+    {ok, #{pid := Top}} = quorate:create_sandbox(o, {?MODULE, start_tree, [self()]},
+                                                 #{timeout => 30000}),
+    Origin = {Callers, #{request => 7, sandbox => <<"o">>}, {quorate_sandbox, <<"o">>}},
+    [{plain, Plain, _, _}, {keeper, Keeper, _, _}] = supervisor:which_children(Top),
+    ?assertEqual([Origin, Origin, Origin],
+                 [receive {starting, Start} -> Start end, origin(Top), origin(Keeper)]),
+    ?assertEqual({messages, []}, process_info(Plain, messages)),
+    true = exit(Top, kill),
+    receive {starting, _} -> ok end,
+    {ok, #{pid := Restarted}} = quorate:await_sandbox(o, #{timeout => 30000}),
+    ?assertEqual(Origin, origin(Restarted)),
+    ?assertEqual([], ets:match(quorate_node_table, {{creator, '_'}, '_'})),
+    ok = quorate:stop_sandbox(o)
+end).
+
+%% With resume/2 the state is loaded before the first request arrives.
+the_caller_reaches_a_server(Config) -> on_node(Config, fun() ->
+    Self = self(),
+    ok = configure(#{resume => fun(Items, _) -> Self ! {resumed, origin()}, {ok, Items} end}),
+    ok = logger:set_process_metadata(#{request => 7}),
+    Origin = {[Self], #{request => 7, sandbox => id(1)}, {ct_server, <<"1">>}},
+    ?assertEqual({ok, Origin}, run(1, fun(_, Items) -> {reply, origin(), Items} end)),
+    ?assertEqual(Origin, receive {resumed, First} -> First end),
+    %% A wake-up has no creator, but the servers of a test know the test.
+    ok = quorate_server_table:put_scope(Self, <<"scope:">>),
+    {ok, 1} = call(2, {add, a}),
+    receive {resumed, _} -> ok end,
+    sleep(2),
+    {ok, [a]} = call(2, items),
+    ?assertMatch({[Self], _, _}, receive {resumed, Woken} -> Woken end),
+    ok = quorate_server_table:delete_scope(<<"scope:">>)
+end).
+
 %% A gen_server that never saves by itself.
 start_keeper(#{state := State}) -> gen_server:start_link(?MODULE, State, []).
+init(tree) ->
+    {ok, {#{}, [#{id => keeper, start => {?MODULE, start_keeper, [#{state => undefined}]}},
+                #{id => plain, start => {?MODULE, start_plain, []}}]}};
 init(undefined) -> {ok, 0};
 init({ok, Value}) -> {ok, Value}.
 handle_call({put, New}, _, Value) -> {reply, Value, New}.
@@ -543,4 +617,21 @@ restart_of_the_application(Config) -> on_node(Config, fun() ->
     ?assertEqual([{ok, 1}, {ok, 1}, {error, reply_lost}],
                  [call(Key, {add, a}, #{request_id => x}) || Key <- [1, 2, 3]]),
     ?assertEqual([{ok, [a]}, {ok, [a]}, {ok, []}], [call(Key, items) || Key <- [1, 2, 3]])
+end).
+
+%% One server was running when the node stopped, and one was sleeping. The start of the system
+%% ends only after their replies.
+called_by_a_starting_application(Config) -> on_node(Config, fun() ->
+    [{ok, 1} = call(Key, {add, a}) || Key <- [1, 2, 3]],
+    sleep(2),
+    Spec = {?MODULE, start_keeper, []},
+    {ok, _} = quorate:create_sandbox(e, Spec, #{timeout => 30000}),
+    ok = application:stop(quorate),
+    Slow = ct_slow:begin_start(),
+    ok = application:start(quorate),
+    ?assertEqual([{ok, [a]}, {ok, [a]}], [call(Key, items) || Key <- [1, 2]]),
+    ?assertMatch({ok, #{status := running}}, quorate:ensure_sandbox(e, Spec, #{timeout => 30000})),
+    ?assertEqual(error, quorate_node_table:child(id(3))),
+    Slow ! go,
+    await_status(3, running)
 end).

@@ -186,6 +186,26 @@ static void wait_for_code(struct node *node, const struct sandbox *sandbox,
     }
 }
 
+/* Chooses a node that is still starting, if it waits for the sandbox: its start
+ * may not end before. Its agent decides whether the sandbox runs that early. */
+static int choose_caller(struct node *node, const struct sandbox_note *note,
+                         const struct placement_request *wanted,
+                         struct selector_choice *choice,
+                         struct placement_view *ret_view)
+{
+    LIST_FOREACH (item, &note->waiters) {
+        uint64_t origin = LIST_ENTRY(item, struct request, queue)->origin;
+
+        if (origin != choice->origin) {
+            choice->origin = origin;
+            if (selector_choose(node, wanted, choice, ret_view) == 0) {
+                return 0;
+            }
+        }
+    }
+    return ERR_NO_CAPACITY;
+}
+
 /* Avoids the worker of the last failed start, unless no other one can take
  * it. */
 int scheduler_choose(struct node *node, const struct sandbox *sandbox,
@@ -207,6 +227,9 @@ int scheduler_choose(struct node *node, const struct sandbox *sandbox,
         choice.excluded_lease = 0;
         choice.module = 0;
         rv = selector_choose(node, &wanted, &choice, ret_view);
+    }
+    if (rv == ERR_NO_CAPACITY && node->scheduling->table.starting_count > 0) {
+        rv = choose_caller(node, note, &wanted, &choice, ret_view);
     }
     return rv;
 }

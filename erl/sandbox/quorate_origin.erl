@@ -1,0 +1,90 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Gives the processes of a sandbox a label and the Logger metadata `sandbox'. Outside of
+%% releases they also get the `$callers' and the Logger metadata of a creator on the same node, so
+%% that mocks and database sandboxes treat them as part of its test. In production the metadata of
+%% one request would mislabel everything that the sandbox logs later.
+%%
+%% No process inherits these values from its parent. So the process of the sandbox takes them
+%% before it calls the start function, and passes them on by a system message afterwards.
+-module(quorate_origin).
+
+-export([as_creator/2, adopt/1, context/0, pass_on/2]).
+
+%% The tag of a request that is answered by way of an alias.
+-dialyzer({no_improper_lists, [tell/2]}).
+
+%% @doc Runs a function that creates or wakes a sandbox, and waits until the sandbox runs.
+-spec as_creator(quorate:any_id(), fun(() -> Result)) -> Result.
+as_creator(AnyId, Create) ->
+    case not quorate_mode:is_release() andalso quorate_node_table:id(AnyId) of
+        {ok, Id} ->
+            ok = quorate_node_table:put_creator(Id, {[self() | callers()], metadata()}),
+            try Create()
+            after quorate_node_table:delete_creator(Id)
+            end;
+        _ ->
+            Create()
+    end.
+
+%% @doc Sets the values in the process of a sandbox.
+-spec adopt(quorate:id()) -> ok.
+adopt(Id) ->
+    {Callers, Metadata} = quorate_node_table:creator(Id, {[], #{}}),
+    set(Id, Callers, Metadata#{sandbox => Id}).
+
+%% @doc Returns the values for a start function, in the form that servers use for their callers.
+-spec context() -> #{caller => pid(), callers => [pid()], logger => logger:metadata()}.
+context() ->
+    case callers() of
+        [Creator | Callers] -> #{caller => Creator, callers => Callers, logger => metadata()};
+        [] -> #{}
+    end.
+
+%% @doc Passes the values on to the OTP servers of a child that has just started, without waiting.
+-spec pass_on(quorate:id(), pid()) -> ok.
+pass_on(Id, Child) ->
+    {Callers, Metadata} = {callers(), metadata()},
+    Set = fun(State) -> ok = set(Id, Callers, Metadata), State end,
+    follow([Child], Set, #{self() => true}).
+
+%% Internals
+
+callers() ->
+    case get('$callers') of
+        Callers when is_list(Callers) -> Callers;
+        _ -> []
+    end.
+
+metadata() ->
+    case logger:get_process_metadata() of
+        undefined -> #{};
+        Metadata -> Metadata
+    end.
+
+%% What a process has set itself stays.
+set(Id, Callers, Metadata) ->
+    _ = Callers =/= [] andalso put_new('$callers', Callers),
+    _ = put_new('$process_label', {quorate_sandbox, Id}),
+    logger:set_process_metadata(maps:merge(Metadata, metadata())).
+
+put_new(Key, Value) ->
+    get(Key) =:= undefined andalso put(Key, Value).
+
+follow([], _, _) ->
+    ok;
+follow([Pid | More], Set, Seen) when not is_pid(Pid); is_map_key(Pid, Seen); node(Pid) =/= node() ->
+    follow(More, Set, Seen);
+follow([Pid | More], Set, Seen) ->
+    Leader = group_leader(),
+    case process_info(Pid, [group_leader, links]) of
+        [{_, Leader}, {_, Links}] ->
+            _ = quorate_process_kind:is_behaviour_now(Pid) andalso tell(Pid, Set),
+            follow(Links ++ More, Set, Seen#{Pid => true});
+        _ ->
+            follow(More, Set, Seen#{Pid => true})
+    end.
+
+%% The reference is no alias, so the answer is dropped.
+tell(Pid, Set) ->
+    Pid ! {system, {self(), [alias | make_ref()]}, {replace_state, Set}}.
