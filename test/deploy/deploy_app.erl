@@ -24,6 +24,7 @@ boot() ->
 start(_, _) ->
     {ok, proc_lib:spawn_link(fun() ->
         _ = spawn_link(fun() -> call_forever(list_to_integer(os:getenv("DEPLOY_STATES"))) end),
+        ok = timer:sleep(list_to_integer(os:getenv("DISCOVERY_MS", "500"))),
         discover_forever()
     end)}.
 
@@ -56,12 +57,11 @@ view() ->
 
 %% Internals
 
-%% The first query comes after the application's first calls.
 discover_forever() ->
-    ok = timer:sleep(?DISCOVER_MS),
     _ = [spawn(net_kernel, connect_node, [Node])
          || Listed <- [listed()], lists:member(node(), Listed),
             Node <- Listed -- [node() | nodes()]],
+    ok = timer:sleep(?DISCOVER_MS),
     discover_forever().
 
 listed() ->

@@ -36,18 +36,29 @@ run(packet_loss, Platform) ->
 %% other nodes know that name, and ask it when their own members crash.
 run(empty_disk, Platform) ->
     [#{node := Node} = Lost | Others] = shuffle(pods(Platform)),
-    {[New], Hidden} = add(1, hide([Node], kill(Lost, Platform#{settings := no_wait(Platform)}))),
+    {[New], Hidden} = add(1, hide([Node], kill(Lost, undiscovered(Others, Platform)))),
     _ = lists:keymember("QUORATE_FOUND", 1, maps:get(env, Platform))
         orelse deploy_platform:await_ready({[New], Hidden}),
-    lists:foreach(fun(Pod) -> ok = deploy_pod:signal(Pod, member, "KILL") end, Others),
-    ok = timer:sleep(5000),
+    %% A member restarts at once after its first crash, too soon for most calls to notice.
+    lists:foreach(fun(_) ->
+        lists:foreach(fun(Pod) -> ok = deploy_pod:signal(Pod, member, "KILL") end, Others),
+        ok = timer:sleep(400)
+    end, lists:seq(1, 5)),
+    ok = timer:sleep(3000),
+    [true = deploy_pod:call(New, erlang, set_cookie, [Peer, erlang:get_cookie()])
+     || #{node := Peer} <- Others],
     ok = join(New, hd(Others)),
-    hide([], Hidden#{settings := maps:get(settings, Platform)}).
+    hide([], maps:merge(Hidden, maps:with([settings, env], Platform))).
 
 %% Internals
 
-no_wait(#{settings := Settings}) ->
-    lists:keystore(bootstrap_wait, 1, Settings, {bootstrap_wait, 0}).
+%% The peers would connect to the new node as soon as they call a process that the former node of
+%% this name had. Other cookies prevent that; its member accepts them.
+undiscovered(Peers, #{settings := Settings, env := Env} = Platform) ->
+    Flags = lists:concat([lists:concat([" -setcookie ", Peer, " other"])
+                          || #{node := Peer} <- Peers]),
+    Platform#{settings := lists:keystore(bootstrap_wait, 1, Settings, {bootstrap_wait, 0}),
+              env := [{"ERL_FLAGS", Flags} | Env]}.
 
 %% Before the pod gets calls, which its own cluster would answer.
 join(#{node := Node} = Pod, #{node := Peer} = Established) ->

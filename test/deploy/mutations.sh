@@ -17,7 +17,8 @@ run_test() {
     sleep 1
     find erl -name '*.erl' -newer _build/prod/lib/quorate/ebin -exec touch {} +
     MIX_ENV=prod mix compile &&
-        TMPDIR=$copy SEED=2 SHIPPED=0 WAIT=60 ORDERINGS=$1 FAULTS=$2 test/deploy/run
+        TMPDIR=$copy SEED=2 SHIPPED=0 WAIT=60 DISCOVERY_MS=2500 ORDERINGS=$1 FAULTS=$2 \
+            test/deploy/run
 }
 
 has_failed() {
@@ -31,6 +32,9 @@ try leaver_does_not_stay erl/cluster/quorate_member.erl \
 try no_wait_for_peers erl/cluster/quorate_bootstrap.erl \
     's/false when Setting =\/= default -> Setting;/false when Setting =\/= default -> 0;/' \
     rolling 0
-try not_bound erl/agent/quorate_lease.erl 's/cluster = maps:get(cluster, Body, 0)/cluster = 0/' \
+try calls_not_bound erl/client/quorate_call.erl \
+    's/next(Mode, {Cluster, Request}, quorate_node/next(Mode, {0, Request}, quorate_node/' \
     0 empty_disk
+try leases_not_bound erl/agent/quorate_agent_lease.erl \
+    's/cluster => quorate_lease:cluster(State#state.lease)/cluster => 0/' 0 empty_disk
 conclude
