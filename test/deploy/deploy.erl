@@ -74,6 +74,8 @@ run(#{seed := Seed, states := States, is_shipped := IsShipped} = Options) ->
     [Pod | _] = deploy_platform:pods(Platform),
     %% The ledger compares each answer with the last acknowledged write.
     States = length(deploy_pod:call(Pod, deploy_app, read_all, [States])),
+    %% Else the pods would write to their disks while these are being removed.
+    _ = lists:foldl(fun deploy_platform:kill/2, Platform, deploy_platform:pods(Platform)),
     check().
 
 alternate([], Others) -> Others;
