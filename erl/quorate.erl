@@ -18,7 +18,8 @@
 %% map or a list of pairs. Errors are `{error, Reason}'. Besides the errors listed for it, any
 %% function may return `no_quorum' (no majority; nothing was changed), `timeout' (the outcome is
 %% unknown), `no_member', `not_distributed', `busy', `forbidden', `unsupported' and `{badarg,
-%% What}'. docs/reference/errors.md says what to do about each.
+%% What}'. docs/reference/errors.md says what to do about each. Every function with options also
+%% takes `traceparent', and then continues that trace; see {@link quorate_tracing}.
 -module(quorate).
 
 -export([version/0, status/0, status/1, members/0, workers/0]).
@@ -82,7 +83,7 @@
 %% epoch, whichever epoch wrote it.
 -type time_limit() :: pos_integer() | infinity.
 %% Milliseconds, at most one hour. `infinity' means one hour.
--type opts(Map) :: Map | [{atom(), term()}].
+-type opts(Map) :: Map | #{traceparent := term(), atom() => term()} | [{atom(), term()}].
 %% Options as a map, or as a list of the same pairs. Nested options may be lists, too.
 -type read_options() :: opts(#{consistency => local | linearizable, timeout => time_limit()}).
 -type status() :: starting | running | unplaced | stopping | sleeping | {failed, term()}
@@ -290,9 +291,21 @@ call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 %% The request is delivered at most once. It may have been processed after `{error, timeout}', and
 %% after `{error, {ended, Reason}}', which means that the process exited before it replied. Other
 %% errors: `not_found', `{start_failed, Reason}', `no_capacity', `unreachable'.
--spec call(quorate_owner_call:target(), term(), time_limit()) -> result(term()).
+%%
+%% The last argument is a timeout, or the options `timeout' and `traceparent'.
+-spec call(quorate_owner_call:target(), term(), time_limit() | opts(#{timeout => time_limit()})) ->
+          result(term()).
+call(Target, Request, Options) when is_map(Options); tuple_size(hd(Options)) =:= 2 ->
+    with_options(Options, fun(Map) ->
+        case maps:keys(Map) -- [timeout] of
+            [] -> call_within(id(Target), Request, timeout(Map));
+            [Key | _] -> {error, {badarg, {unknown_option, Key}}}
+        end
+    end);
+call(Target, Request, []) ->
+    call(Target, Request);
 call(Target, Request, Timeout) ->
-    quorate_owner_call:call(id(Target), Request, quorate_input:timeout(Timeout)).
+    call_within(id(Target), Request, quorate_input:timeout(Timeout)).
 
 %% @doc Stops a sandbox, and <em>deletes it with its state</em>. To free its memory and keep the
 %% state, use {@link sleep/1}. Errors: `not_found'.
@@ -345,7 +358,7 @@ wake(Id) -> wake(Id, #{}).
 %% @doc Wakes a sleeping sandbox on any worker, and returns it once it runs. Has no effect on a
 %% running sandbox. Errors: `not_found', `no_capacity', `{start_failed, Reason}'.
 -spec wake(any_id(), opts(#{timeout => time_limit()})) -> result(sandbox()).
-wake(Id, Options) -> quorate_client:wake(id(Id), options(Options)).
+wake(Id, Options) -> traced(Options, fun(Map) -> quorate_client:wake(id(Id), Map) end).
 
 %% @doc Pins a sandbox to its worker. The rebalancer leaves it there, and a drain moves it last.
 %% It still moves by {@link move_sandbox/2}, and if its worker fails. Errors: `not_found'.
@@ -399,7 +412,7 @@ sandbox(Id) -> read(quorate, sandbox, [id(Id)]).
 %% @doc As {@link sandbox/1}. With `consistency => local' the member answers from its local copy,
 %% and the result has `applied_index', the last log entry that the copy includes.
 -spec sandbox(any_id(), read_options()) -> result(sandbox()).
-sandbox(Id, Options) -> quorate_client:sandbox(id(Id), options(Options)).
+sandbox(Id, Options) -> traced(Options, fun(Map) -> quorate_client:sandbox(id(Id), Map) end).
 
 %% @doc Lists the first 10,000 sandboxes, sorted by id.
 -spec sandboxes() -> [sandbox()] | {error, reason()}.
@@ -412,7 +425,7 @@ sandboxes() -> read(quorate, sandboxes, []).
                   prefix => binary() | atom() | string(),
                   consistency => local | linearizable, timeout => time_limit()}) ->
           [sandbox()] | {error, reason()}.
-sandboxes(Options) -> quorate_client:sandboxes(options(Options)).
+sandboxes(Options) -> traced(Options, fun quorate_client:sandboxes/1).
 
 %% @doc Saves the state of the sandbox that the calling process belongs to; see {@link
 %% replicate_state/4}. Outside a sandbox it returns `{error, {badarg, not_in_sandbox}}'.
@@ -444,7 +457,7 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 -spec replicate_state(any_id(), epoch(), term(),
                       #{seq => pos_integer(), timeout => time_limit()}) -> result(map()).
 replicate_state(Id, Epoch, State, Options) ->
-    quorate_writer:write(id(Id), Epoch, State, options(Options)).
+    traced(Options, fun(Map) -> quorate_writer:write(id(Id), Epoch, State, Map) end).
 
 %% @doc Reads the last acknowledged state from a majority of the replicas. Errors: `not_found',
 %% `io', `corrupt'.
@@ -557,7 +570,7 @@ whereis(Name) -> quorate_client:whereis(Name).
 
 %% @doc As {@link whereis/1}. With `consistency => local' the member answers from its local copy.
 -spec whereis(name(), read_options()) -> {ok, pid(), epoch()} | {error, reason()}.
-whereis(Name, Options) -> quorate_client:whereis(Name, options(Options)).
+whereis(Name, Options) -> traced(Options, fun(Map) -> quorate_client:whereis(Name, Map) end).
 
 %% @doc Returns the process with this name, its epoch, and the `Meta' of its registration. The
 %% read is linearizable. Errors: `not_found'.
@@ -577,7 +590,7 @@ names() -> read(consistency_manager, names, []).
 -spec names(#{limit => pos_integer(), 'after' => name(), worker => node(),
               consistency => local | linearizable, timeout => time_limit()}) ->
           [entry()] | {error, reason()}.
-names(Options) -> quorate_client:names(options(Options)).
+names(Options) -> traced(Options, fun quorate_client:names/1).
 
 %% @doc Returns whether the member that this node is attached to can reach a majority.
 -spec has_quorum() -> boolean().
@@ -592,7 +605,7 @@ token() -> read(quorum_manager, token, []).
 %% included.
 -spec token(#{required => pos_integer(), timeout => time_limit()}) ->
           result(non_neg_integer()) | {error, quorate_execute:failure()}.
-token(Options) -> quorate_client:token(options(Options)).
+token(Options) -> traced(Options, fun quorate_client:token/1).
 
 %% @equiv execute_with_quorum(Work, #{})
 -spec execute_with_quorum(quorate_execute:work()) ->
@@ -610,7 +623,8 @@ execute_with_quorum(Work) -> execute_with_quorum(Work, #{}).
 -spec execute_with_quorum(quorate_execute:work(), quorate_execute:options()) ->
           {ok, term(), Token :: non_neg_integer()}
         | {error, reason() | quorate_execute:failure()}.
-execute_with_quorum(Work, Options) -> quorate_execute:execute(Work, options(Options)).
+execute_with_quorum(Work, Options) ->
+    traced(Options, fun(Map) -> quorate_execute:execute(Work, Map) end).
 
 %% @doc Returns whether expected members and workers are unreachable: none (`no_partition'), fewer
 %% than half (`minor_partition'), or at least half (`major_partition').
@@ -709,14 +723,19 @@ node_health_check() -> read(health_checker, node_health_check, []).
 %% nodes belong to a cluster that can't be merged with this cluster, and once with `[]'
 %% afterwards.
 %%
+%% With `traces', it gets `{quorate, trace, Span}' for each new span and event of the cluster;
+%% see {@link quorate_tracing}.
+%%
 %% The member `node(Reference)' stores the subscription. It is removed when the process exits or
 %% the connection to that member is lost; `erlang:monitor(process, {quorate, node(Reference)})'
 %% detects the latter. Errors: `limit' (256 subscribers).
--spec subscribe(partition | clusters, pid()) -> result(reference()).
+-spec subscribe(partition | clusters | traces, pid()) -> result(reference()).
 subscribe(Topic, Pid) -> once(quorate, subscribe, [Topic, Pid], ?TIMEOUT_MS).
 
 %% @doc Cancels a subscription. Errors: `not_found'.
 -spec unsubscribe(reference()) -> ok | {error, reason()}.
+unsubscribe(Reference) when node(Reference) =:= node(), is_reference(Reference) ->
+    once(quorate, unsubscribe, [Reference], ?TIMEOUT_MS); % local mode
 unsubscribe(Reference) when is_reference(Reference) ->
     quorate_call:at(node(Reference), quorate, unsubscribe, [Reference], ?TIMEOUT_MS);
 unsubscribe(_) ->
@@ -901,10 +920,21 @@ start_link(Settings) -> quorate_app:start_link(Settings).
 
 %% Internals
 
+call_within(Target, Request, Timeout) ->
+    quorate_trace:request(<<"call">>, Target,
+                          fun(_) -> quorate_owner_call:call(Target, Request, Timeout) end).
+
 with_options(Options, Fun) ->
+    traced(Options, fun(#{} = Map) -> Fun(Map);
+                       (_) -> {error, {badarg, options}}
+                    end).
+
+traced(Options, Fun) ->
     case options(Options) of
-        #{} = Map -> Fun(Map);
-        _ -> {error, {badarg, options}}
+        #{traceparent := Traceparent} = Map ->
+            quorate_trace:with(Traceparent, fun() -> Fun(maps:remove(traceparent, Map)) end);
+        Other ->
+            Fun(Other)
     end.
 
 read_with(Module, Function, Args, Options) ->

@@ -188,6 +188,14 @@
     ONE(MERGE_INTRODUCE, 1, MERGER, "introduce", 1, STATE, MANAGE,             \
         A(IDENTITY), 0)                                                        \
     ONE(MERGE_JOIN, 1, MERGER, "join", 1, STATE, MANAGE, A(IDENTITY), 0)       \
+    ONE(TRACE_OPERATION, 1, TRACING, "trace_operation", 3, LOCAL, SANDBOX,     \
+        A(ID, TERM, META), 0)                                                  \
+    ONE(LOCAL_TRACES, 1, TRACING, "get_local_traces", 1, LOCAL, READ, A(ID),   \
+        0)                                                                     \
+    BOTH(CORRELATE_TRACES, 1, TRACING, "correlate_traces", 1, STATE, READ,     \
+         A(ID), API_OPTION_TIMEOUT, A(ID, OPTIONS))                            \
+    BOTH(PROBLEM_TRACES, 1, TRACING, "slow_and_failed_requests", 0, STATE,     \
+         READ, A(0), API_OPTION_TIMEOUT, A(OPTIONS))                           \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \
     ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0),   \

@@ -21,6 +21,7 @@
 #define CHECKPOINTER NAME("state_checkpointer")
 #define MERGER       NAME("cluster_merger")
 #define REBALANCER   NAME("load_rebalancer")
+#define TRACING      NAME("tracing")
 
 #define CREATE_OPTIONS                                                      \
     (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |            \

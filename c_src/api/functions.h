@@ -43,7 +43,7 @@ enum api_argument {
     API_ARG_NODES,  /* a list of node names */
     API_ARG_LABELS, /* a map of texts */
     API_ARG_WORKER, /* the node name of a worker */
-    API_ARG_TOPIC,  /* of a subscription: `partition` or `clusters` */
+    API_ARG_TOPIC,  /* of a subscription: `partition`, `clusters`, `traces` */
     API_ARG_REFERENCE,
     API_ARG_MFA,    /* {Module, Function, Args} */
     API_ARG_COPY,   /* the number of a conflict copy */

@@ -328,6 +328,11 @@ static int read_option(struct bytes key, struct bytes value,
             option = &options[i];
         }
     }
+    /* Every function with options takes it, with any value. */
+    if (option == NULL && bytes_is(name, "traceparent")) {
+        request->traceparent = bytes_of(key.data, key.size + value.size);
+        return 0;
+    }
     if (option == NULL) {
         return arguments_fail_key(reason, key);
     }

@@ -72,7 +72,10 @@ static int take_topic(struct bytes raw, struct api_request *request,
         request->topic = API_TOPIC_PARTITION;
         return 0;
     }
-    reader = etf_reader_of(raw);
+    if (etf_take_atom(&reader, "traces")) {
+        request->topic = API_TOPIC_TRACES;
+        return 0;
+    }
     request->topic = API_TOPIC_CLUSTERS;
     return etf_take_atom(&reader, "clusters") ? 0
                                               : arguments_fail(reason, "topic");

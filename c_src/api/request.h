@@ -38,7 +38,7 @@ enum {
 };
 
 /* What a process may be informed of. */
-enum api_topic { API_TOPIC_PARTITION, API_TOPIC_CLUSTERS };
+enum api_topic { API_TOPIC_PARTITION, API_TOPIC_CLUSTERS, API_TOPIC_TRACES };
 
 /* A decoded call. Bytes are borrowed from the arguments, except for ids that
  * were given as strings, and arguments from a list of small integers: they are
@@ -50,6 +50,7 @@ struct api_request {
     enum api_route route; /* API_LOCAL if the caller asked for a local read */
     uint32_t since;       /* the cluster version that it needs */
     uint32_t timeout_ms;
+    struct bytes traceparent; /* that option: its raw key and value; or empty */
 
     struct bytes id;                /* 1..255 bytes */
     struct bytes spec;              /* raw, CREATE_SANDBOX */

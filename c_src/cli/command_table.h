@@ -104,6 +104,9 @@
     ASK(EXPLAIN, "explain", client_run, explain_question, "ID", 1, ASKS,       \
         "explain the placement of a sandbox",                                  \
         "quorate explain user-42 -t q1@10.0.0.1")                              \
+    ASK(TRACE, "trace", client_run, trace_question, "[ID]", 1, ASKS,           \
+        "show a trace, or slow and failed requests",                           \
+        "quorate trace user-42 -t q1@10.0.0.1")                                \
     ASK(REBALANCE, "rebalance", client_run, rebalance_question,                \
         "plan|run|pause TIME|resume", 2, ASKS,                                 \
         "plan, run or pause "                                                  \

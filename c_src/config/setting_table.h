@@ -199,6 +199,18 @@
           "data directory; created if it is missing; for only one member. On " \
           "another disk than the log, the journal continues when the log's "   \
           "disk is full")                                                      \
+    VALUE(NUMBER, trace_sample_one_in, START, "0", 0, 1000000000,              \
+          "trace one in this many requests; 0: none",                          \
+          "[trace](tracing.md) one in this many requests whose caller has no " \
+          "trace context; 100 is 1 %; 0: none")                                \
+    VALUE(NUMBER, trace_slow_ms, START, "1000", 1, 3600000,                    \
+          "requests that take this long are traced",                           \
+          "requests that take at least this long are always "                  \
+          "[traced](tracing.md)")                                              \
+    VALUE(SIZE, trace_buffer_size, START, "8MiB", 0, 256 * SETTING_MIB,        \
+          "the memory for traces; 0: tracing is off",                          \
+          "memory for the newest [spans](tracing.md); 0: tracing is off; "     \
+          "less than 1MiB counts as 1MiB; a multiple of 4 KiB")                \
     VALUE(NUMBER, requests_max, START, "65536", 1, 1000000,                    \
           "the maximum number of pending calls",                               \
           "maximum number of pending calls; further calls get `busy`")         \

@@ -21,8 +21,7 @@ static int read_request(struct bytes external, struct control *control,
         return rv;
     }
     reader = etf_reader_of(raw);
-    rv = etf_read_tuple_of(&reader, 3);
-    return rv != 0 ? rv : message_read_mfa(&reader, call);
+    return message_read_request(&reader, call);
 }
 
 bool inbox_open_batched(struct inbox *inbox, struct inbox_peer *peer,

@@ -70,6 +70,7 @@ struct call *call_copy(struct inbox *inbox, struct inbox_peer *peer,
     copy->module = bytes_of(NULL, 0);
     copy->function = bytes_of(NULL, 0);
     copy->args = bytes_of(NULL, 0);
+    copy->trace = bytes_of(NULL, 0);
     copy->spans = NULL;
     if (is_spawn(call)) {
         copy->process = &kept->process;

@@ -28,6 +28,7 @@ struct field_form {
 
 static const struct field_form field_forms[] = {
     [FIELD_SKIP] = {UINT32_MAX, NOWHERE},
+    [FIELD_TOKEN] = {UINT32_MAX, offsetof(struct control, token)},
     [FIELD_FROM] = {TYPE(ETF_PID), offsetof(struct control, from)},
     [FIELD_FROM_OR_NAME] = {TYPE(ETF_PID) | TYPE(ETF_ATOM),
                             offsetof(struct control, from)},
@@ -189,6 +190,9 @@ int control_decode_scanned(struct bytes frame, const struct control_scan *scan,
     if (scan->is_tuple_cut) {
         return control_fail_term(ERR_LIMIT, ret_cause);
     }
+    if (scan->outline.has_token && etf_read_raw(&reader, &control.token) != 0) {
+        return fail_type(ret_cause);
+    }
     if (!is_id_right(&control)) {
         return fail(ERR_MALFORMED, "the unlink id is not valid", ret_cause);
     }
@@ -272,7 +276,7 @@ static int take_fields(struct decoding *decoding, const char **ret_cause)
     struct bytes raw = {0};
     int rv = 0;
 
-    if (outline->has_reason) {
+    if (outline->has_any_term) {
         limits = control_term_limits(cursor_left(&decoding->cursor));
     }
     limits.depth_max--; /* the tuple itself */
@@ -292,7 +296,8 @@ static int take_fields(struct decoding *decoding, const char **ret_cause)
         }
     }
     if (outline->has_token) {
-        rv = take_field_term(decoding, &limits, &raw, &excess);
+        rv = take_field_term(decoding, &limits, &decoding->control->token,
+                             &excess);
     }
     if (rv == 0 && (size_t)(decoding->cursor.next - begin) > limits.size_max) {
         rv = ERR_LIMIT;

@@ -59,8 +59,9 @@ enum {
 };
 
 enum {
-    CONTROL_PASS_THROUGH = 112,   /* first byte of every frame */
-    CONTROL_SIZE_MAX = 64 * 1024, /* of the control tuple without a reason */
+    CONTROL_PASS_THROUGH = 112, /* first byte of every frame */
+    CONTROL_SIZE_MAX =
+        64 * 1024, /* of the control tuple without a reason or a token */
     CONTROL_DEPTH_MAX = 32,
     CONTROL_COUNT_MAX = 4096,
     /* Flags of SPAWN_REPLY. */
@@ -89,6 +90,7 @@ struct control {
     struct bytes name;      /* REG_SEND, EXIT2: the atom's characters */
     struct bytes module;    /* SPAWN_REQUEST: the atom's characters */
     struct bytes function;  /* SPAWN_REQUEST: the atom's characters */
+    struct bytes token;     /* of seq_trace, if the sender has one */
     uint64_t arity;         /* SPAWN_REQUEST */
     bool is_monitored;      /* SPAWN_REQUEST */
     bool is_linked;         /* SPAWN_REQUEST */

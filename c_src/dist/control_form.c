@@ -18,82 +18,111 @@ enum {
 #define FROM   FIELD_FROM
 #define TO     FIELD_TO
 #define SKIP   FIELD_SKIP
+#define TOKEN  FIELD_TOKEN
 #define REF    FIELD_REFERENCE
 #define REASON FIELD_REASON
 
 static const struct control_form forms[] = {
-    [1] = {CONTROL_LINK, PAYLOAD_NONE, {FROM, TO}, 0},
-    [2] = {CONTROL_SEND, PAYLOAD_TERM, {SKIP, TO}, 0},
-    [3] = {CONTROL_EXIT, PAYLOAD_NONE, {FROM, TO, REASON}, 0},
-    [4] = {CONTROL_UNLINK, PAYLOAD_NONE, {FROM, TO}, 0},
-    [6] = {CONTROL_REG_SEND, PAYLOAD_TERM, {FROM, SKIP, FIELD_NAME}, 0},
-    [7] = {CONTROL_GROUP_LEADER, PAYLOAD_NONE, {FROM, TO}, 0},
-    [8] = {CONTROL_EXIT2, PAYLOAD_NONE, {FROM, TO, REASON}, 0},
+    [1] = {CONTROL_LINK, PAYLOAD_NONE, {FROM, TO}, 0, false},
+    [2] = {CONTROL_SEND, PAYLOAD_TERM, {SKIP, TO}, 0, false},
+    [3] = {CONTROL_EXIT, PAYLOAD_NONE, {FROM, TO, REASON}, 0, true},
+    [4] = {CONTROL_UNLINK, PAYLOAD_NONE, {FROM, TO}, 0, false},
+    [6] = {CONTROL_REG_SEND, PAYLOAD_TERM, {FROM, SKIP, FIELD_NAME}, 0, false},
+    [7] = {CONTROL_GROUP_LEADER, PAYLOAD_NONE, {FROM, TO}, 0, false},
+    [8] = {CONTROL_EXIT2, PAYLOAD_NONE, {FROM, TO, REASON}, 0, true},
     /* With a trace token. */
-    [12] = {CONTROL_SEND, PAYLOAD_TERM, {SKIP, TO, SKIP}, 0},
-    [13] = {CONTROL_EXIT, PAYLOAD_NONE, {FROM, TO, SKIP, REASON}, 0},
-    [16] = {CONTROL_REG_SEND, PAYLOAD_TERM, {FROM, SKIP, FIELD_NAME, SKIP}, 0},
-    [18] = {CONTROL_EXIT2, PAYLOAD_NONE, {FROM, TO, SKIP, REASON}, 0},
+    [12] = {CONTROL_SEND, PAYLOAD_TERM, {SKIP, TO, TOKEN}, 0, true},
+    [13] = {CONTROL_EXIT, PAYLOAD_NONE, {FROM, TO, TOKEN, REASON}, 0, true},
+    [16] = {CONTROL_REG_SEND,
+            PAYLOAD_TERM,
+            {FROM, SKIP, FIELD_NAME, TOKEN},
+            0,
+            true},
+    [18] = {CONTROL_EXIT2, PAYLOAD_NONE, {FROM, TO, TOKEN, REASON}, 0, true},
     [19] = {CONTROL_MONITOR_P,
             PAYLOAD_NONE,
             {FROM, FIELD_TO_OR_NAME, REF},
-            DIST_FLAG_DIST_MONITOR},
+            DIST_FLAG_DIST_MONITOR,
+            false},
     [20] = {CONTROL_DEMONITOR_P,
             PAYLOAD_NONE,
             {FROM, FIELD_TO_OR_NAME, REF},
-            DIST_FLAG_DIST_MONITOR},
+            DIST_FLAG_DIST_MONITOR,
+            false},
     [21] = {CONTROL_MONITOR_P_EXIT,
             PAYLOAD_NONE,
             {FIELD_FROM_OR_NAME, TO, REF, REASON},
-            DIST_FLAG_DIST_MONITOR},
-    [22] = {CONTROL_SEND, PAYLOAD_TERM, {FROM, TO}, DIST_FLAG_SEND_SENDER},
+            DIST_FLAG_DIST_MONITOR,
+            true},
+    [22] =
+        {CONTROL_SEND, PAYLOAD_TERM, {FROM, TO}, DIST_FLAG_SEND_SENDER, false},
     [23] = {CONTROL_SEND,
             PAYLOAD_TERM,
-            {FROM, TO, SKIP},
-            DIST_FLAG_SEND_SENDER},
-    [24] = {CONTROL_EXIT, PAYLOAD_REASON, {FROM, TO}, DIST_FLAG_EXIT_PAYLOAD},
+            {FROM, TO, TOKEN},
+            DIST_FLAG_SEND_SENDER,
+            true},
+    [24] = {CONTROL_EXIT,
+            PAYLOAD_REASON,
+            {FROM, TO},
+            DIST_FLAG_EXIT_PAYLOAD,
+            false},
     [25] = {CONTROL_EXIT,
             PAYLOAD_REASON,
-            {FROM, TO, SKIP},
-            DIST_FLAG_EXIT_PAYLOAD},
-    [26] = {CONTROL_EXIT2, PAYLOAD_REASON, {FROM, TO}, DIST_FLAG_EXIT_PAYLOAD},
+            {FROM, TO, TOKEN},
+            DIST_FLAG_EXIT_PAYLOAD,
+            true},
+    [26] = {CONTROL_EXIT2,
+            PAYLOAD_REASON,
+            {FROM, TO},
+            DIST_FLAG_EXIT_PAYLOAD,
+            false},
     [27] = {CONTROL_EXIT2,
             PAYLOAD_REASON,
-            {FROM, TO, SKIP},
-            DIST_FLAG_EXIT_PAYLOAD},
+            {FROM, TO, TOKEN},
+            DIST_FLAG_EXIT_PAYLOAD,
+            true},
     [28] = {CONTROL_MONITOR_P_EXIT,
             PAYLOAD_REASON,
             {FIELD_FROM_OR_NAME, TO, REF},
-            DIST_FLAG_EXIT_PAYLOAD},
+            DIST_FLAG_EXIT_PAYLOAD,
+            false},
     [29] = {CONTROL_SPAWN_REQUEST,
             PAYLOAD_TERM,
             {REF, FROM, FIELD_LEADER, FIELD_FUNCTION, FIELD_OPTIONS},
-            DIST_FLAG_SPAWN},
+            DIST_FLAG_SPAWN,
+            false},
     [30] = {CONTROL_SPAWN_REQUEST,
             PAYLOAD_TERM,
-            {REF, FROM, FIELD_LEADER, FIELD_FUNCTION, FIELD_OPTIONS, SKIP},
-            DIST_FLAG_SPAWN},
+            {REF, FROM, FIELD_LEADER, FIELD_FUNCTION, FIELD_OPTIONS, TOKEN},
+            DIST_FLAG_SPAWN,
+            true},
     [31] = {CONTROL_SPAWN_REPLY,
             PAYLOAD_NONE,
             {REF, TO, FIELD_FLAGS, FIELD_RESULT},
-            DIST_FLAG_SPAWN},
+            DIST_FLAG_SPAWN,
+            false},
     [32] = {CONTROL_SPAWN_REPLY,
             PAYLOAD_NONE,
-            {REF, TO, FIELD_FLAGS, FIELD_RESULT, SKIP},
-            DIST_FLAG_SPAWN},
-    [33] = {CONTROL_ALIAS_SEND, PAYLOAD_TERM, {FROM, REF}, DIST_FLAG_ALIAS},
+            {REF, TO, FIELD_FLAGS, FIELD_RESULT, TOKEN},
+            DIST_FLAG_SPAWN,
+            true},
+    [33] =
+        {CONTROL_ALIAS_SEND, PAYLOAD_TERM, {FROM, REF}, DIST_FLAG_ALIAS, false},
     [34] = {CONTROL_ALIAS_SEND,
             PAYLOAD_TERM,
-            {FROM, REF, SKIP},
-            DIST_FLAG_ALIAS},
+            {FROM, REF, TOKEN},
+            DIST_FLAG_ALIAS,
+            true},
     [35] = {CONTROL_UNLINK_ID,
             PAYLOAD_NONE,
             {FIELD_ID, FROM, TO},
-            DIST_FLAG_UNLINK_ID},
+            DIST_FLAG_UNLINK_ID,
+            false},
     [36] = {CONTROL_UNLINK_ID_ACK,
             PAYLOAD_NONE,
             {FIELD_ID, FROM, TO},
-            DIST_FLAG_UNLINK_ID},
+            DIST_FLAG_UNLINK_ID,
+            false},
 };
 
 /* The operation with flags, by its kind (message or exit signal) and its target
@@ -101,17 +130,18 @@ static const struct control_form forms[] = {
 enum { ALTACT_TO_PID, ALTACT_TO_ALIAS, ALTACT_TO_NAME, ALTACT_TARGETS };
 
 static const struct control_form altact_forms[2][ALTACT_TARGETS] = {
-    {{CONTROL_SEND, PAYLOAD_TERM, {FROM, TO}, 0},
-     {CONTROL_ALIAS_SEND, PAYLOAD_TERM, {FROM, REF}, 0},
-     {CONTROL_REG_SEND, PAYLOAD_TERM, {FROM, FIELD_NAME}, 0}},
-    {{CONTROL_EXIT2, PAYLOAD_REASON, {FROM, TO}, 0},
-     {CONTROL_EXIT2, PAYLOAD_REASON, {FROM, REF}, 0},
-     {CONTROL_EXIT2, PAYLOAD_REASON, {FROM, FIELD_NAME}, 0}},
+    {{CONTROL_SEND, PAYLOAD_TERM, {FROM, TO}, 0, false},
+     {CONTROL_ALIAS_SEND, PAYLOAD_TERM, {FROM, REF}, 0, false},
+     {CONTROL_REG_SEND, PAYLOAD_TERM, {FROM, FIELD_NAME}, 0, false}},
+    {{CONTROL_EXIT2, PAYLOAD_REASON, {FROM, TO}, 0, false},
+     {CONTROL_EXIT2, PAYLOAD_REASON, {FROM, REF}, 0, false},
+     {CONTROL_EXIT2, PAYLOAD_REASON, {FROM, FIELD_NAME}, 0, false}},
 };
 
 #undef FROM
 #undef TO
 #undef SKIP
+#undef TOKEN
 #undef REF
 #undef REASON
 
@@ -136,14 +166,12 @@ static struct control_outline outline_of(const struct control_form *form,
 {
     bool has_payload = form->payload != PAYLOAD_NONE;
 
-    return (struct control_outline){
-        .form = form,
-        .head_size = head_size,
-        .has_token = has_token,
-        .has_payload = has_payload,
-        .has_reason = !has_payload &&
-                      (form->op == CONTROL_EXIT || form->op == CONTROL_EXIT2 ||
-                       form->op == CONTROL_MONITOR_P_EXIT)};
+    return (struct control_outline){.form = form,
+                                    .head_size = head_size,
+                                    .has_token = has_token,
+                                    .has_payload = has_payload,
+                                    .has_any_term =
+                                        has_token || form->has_any_term};
 }
 
 /* {37, Flags, Sender, To} or {37, Flags, Sender, To, Token} */

@@ -18,7 +18,8 @@ enum {
 
 enum field {
     FIELD_END,
-    FIELD_SKIP, /* unused places and trace tokens: any term */
+    FIELD_SKIP,  /* unused places: any term */
+    FIELD_TOKEN, /* of seq_trace: any term */
     FIELD_FROM,
     FIELD_FROM_OR_NAME,
     FIELD_TO,
@@ -41,7 +42,8 @@ struct control_form {
     uint8_t op;      /* the plain operation, enum control_op; 0: unknown */
     uint8_t payload; /* enum payload */
     uint8_t fields[CONTROL_FIELDS_MAX]; /* enum field */
-    uint64_t flag; /* distribution flag that the operation needs */
+    uint64_t flag;     /* distribution flag that the operation needs */
+    bool has_any_term; /* one of the fields is a reason or a token */
 };
 
 /* The layout of one frame, from the head of its control tuple. */
@@ -50,7 +52,7 @@ struct control_outline {
     uint8_t head_size; /* bytes before the fields */
     bool has_token;    /* a trace token follows the fields */
     bool has_payload;
-    bool has_reason; /* the tuple has a reason, which is any term */
+    bool has_any_term; /* the tuple has a reason or a token, of any size */
 };
 
 /* Finds the layout of a frame by the head of its tuple. 0, or an error as in

@@ -90,7 +90,7 @@ static int scan_head(struct control_scan *scan, struct bytes arrived,
     if (rv != 0) {
         return rv;
     }
-    if (scan->outline.has_reason) {
+    if (scan->outline.has_any_term) {
         limits = control_term_limits(frame_size);
     }
     etf_validator_init(&scan->validator, &limits);

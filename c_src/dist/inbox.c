@@ -259,7 +259,10 @@ int inbox_receive(struct inbox *inbox, struct inbox_peer *peer,
     if (rv != 0) {
         return rv;
     }
-    ret_event->type = INBOX_NONE;
+    delivery.event->type = INBOX_NONE;
     handle(&delivery);
+    if (control.token.size > 0 && delivery.event->type == INBOX_CALL) {
+        message_read_label(control.token, &ret_event->call);
+    }
     return 0;
 }

@@ -108,6 +108,8 @@ struct call {
     struct bytes function;         /* atom name, not raw */
     struct bytes args;             /* raw list (NIL, LIST or STRING) */
     const struct etf_spans *spans; /* of long `args`; borrowed; or NULL */
+    struct bytes trace; /* raw: the label of seq_trace, or the fourth element of
+                           the request; or empty */
     uint32_t arity;
     bool is_batched;         /* other calls are in the same frame */
     struct process *process; /* copies of spawned calls: the process */

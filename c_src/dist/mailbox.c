@@ -101,16 +101,14 @@ static void on_quorate(struct delivery *delivery)
         give_message(delivery, "quorate");
         break;
     case MESSAGE_CALL:
-        if (etf_read_tuple_of(&request, 3) == 0 &&
-            message_read_mfa(&request, &call) == 0) {
+        if (message_read_request(&request, &call) == 0) {
             give_call(delivery, CALL_GEN, &call);
         } else {
             mailbox_reply_bad(delivery, &call);
         }
         break;
     case MESSAGE_CAST:
-        if (etf_read_tuple_of(&request, 3) == 0 &&
-            message_read_mfa(&request, &call) == 0) {
+        if (message_read_request(&request, &call) == 0) {
             give_call(delivery, CALL_GEN_CAST, &call);
         }
         break;

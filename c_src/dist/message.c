@@ -37,6 +37,36 @@ int message_read_mfa(struct etf_reader *reader, struct call *call)
     return rv;
 }
 
+int message_read_request(struct etf_reader *reader, struct call *call)
+{
+    uint32_t arity = 0;
+    int rv = etf_read_tuple(reader, &arity);
+
+    rv = rv == 0 && arity != 3 && arity != 4 ? ERR_BADARG : rv;
+    rv = rv != 0 ? rv : message_read_mfa(reader, call);
+    if (rv == 0 && arity == 4) {
+        struct etf_reader trace = *reader;
+
+        rv = etf_read_tuple_of(&trace, 2) == 0 &&
+                     etf_take_atom(&trace, "traceparent")
+                 ? etf_read_raw(reader, &call->trace)
+                 : ERR_BADARG;
+    }
+    return rv;
+}
+
+/* A token is {Flags, Label, Serial, From, LastCount}. */
+void message_read_label(struct bytes token, struct call *call)
+{
+    struct etf_reader reader = etf_reader_of(token);
+    struct bytes label;
+
+    if (call->trace.size == 0 && etf_read_tuple_of(&reader, 5) == 0 &&
+        etf_skip(&reader) == 0 && etf_read_raw(&reader, &label) == 0) {
+        call->trace = label;
+    }
+}
+
 int message_read_from(struct etf_reader *reader, struct call *call)
 {
     enum etf_type type;

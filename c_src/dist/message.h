@@ -61,4 +61,10 @@ int message_read_spawn_apply(struct bytes payload,
 int message_read_args(struct bytes payload, uint64_t arity,
                       struct call *call) MUST_USE;
 
+/* Reads {M, F, Args} or {M, F, Args, {traceparent, Term}}. */
+int message_read_request(struct etf_reader *reader, struct call *call) MUST_USE;
+
+/* Sets `call->trace` to the label of a seq_trace token, unless it is set. */
+void message_read_label(struct bytes token, struct call *call);
+
 #endif

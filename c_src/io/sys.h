@@ -79,6 +79,7 @@ void sys_make_private(const char *dir);
 /* The wall clock, in seconds since 1970. Only for people to read. */
 uint64_t sys_wall_s(void);
 uint64_t sys_wall_ms(void); /* the same in milliseconds */
+uint64_t sys_wall_us(void); /* and in microseconds */
 
 /* Resident memory of this process in bytes; 0 if unknown. */
 uint64_t sys_resident_bytes(void);

@@ -337,10 +337,15 @@ uint64_t sys_wall_s(void)
 
 uint64_t sys_wall_ms(void)
 {
+    return sys_wall_us() / 1000;
+}
+
+uint64_t sys_wall_us(void)
+{
     struct timespec now;
 
     (void)clock_gettime(CLOCK_REALTIME, &now); /* the clock exists */
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
 }
 
 uint64_t sys_resident_bytes(void)

@@ -443,6 +443,7 @@ int state_receive(struct state_table *table, uint64_t from,
 {
     struct state_message answer;
     struct operation *operation;
+    uint64_t user;
     unsigned bit;
     int rv = state_message_decode(message, &answer);
 
@@ -463,8 +464,10 @@ int state_receive(struct state_table *table, uint64_t from,
         return ERR_MALFORMED;
     }
     answer.blob = blob;
+    user = operation->request.user;
     rv = note_answer(table, operation, bit, &answer, now_ms);
     table_end_call(table, effects);
+    effects->answered = user;
     /* Without room for its value the answer counts as lost, and the replica is
      * asked again. */
     return rv == ERR_BUSY ? 0 : rv;

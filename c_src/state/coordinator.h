@@ -118,6 +118,7 @@ struct state_effects {
     size_t send_count;
     const struct state_completion *completions;
     size_t completion_count;
+    uint64_t answered; /* state_receive(): `user` of the operation; or 0 */
 };
 
 struct state_table;

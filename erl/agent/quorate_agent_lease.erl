@@ -60,6 +60,7 @@ note_budget({Kind, #{lease := Id} = Body}, #state{lease = Lease, budget = Budget
     Incarnation = quorate_lease:incarnation(Lease),
     case {Kind, Body, quorate_lease:id(Lease)} of
         {attached, #{incarnation := Incarnation}, Id} ->
+            ok = quorate_trace:configure(Body),
             put_budget(quorate_stop_budget:attached(Body, Budget), State);
         {renewed, _, Id} ->
             put_budget(quorate_stop_budget:renewed(Body, Budget), State);
@@ -126,7 +127,7 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
             end,
     Extra = maps:merge(maps:merge(Heaviest, Names), quorate_checkpoint_health:summary()),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
-    Rare = maps:merge(Request, quorate_round_trips:take()),
+    Rare = maps:merge(maps:merge(Request, quorate_round_trips:take()), quorate_trace:take_counts()),
     quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Rare),
                               State1#state{budget = Budget1});
 effect({names, News, Until}, State) ->

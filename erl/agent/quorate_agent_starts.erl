@@ -179,7 +179,8 @@ start(#{id := Id, epoch := Epoch} = Order, Leader, State) ->
     _ = erlang:monitor(process, Sandbox),
     ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
     ok = quorate_fence:sandbox(State#state.fence, Leader, Sandbox),
-    ok = quorate_sandbox:start(Sandbox, maps:with([spec, options, state, restore], Order)),
+    ok = quorate_sandbox:start(Sandbox,
+                               maps:with([spec, options, state, restore, traceparent], Order)),
     Sandbox.
 
 %% Starts a group leader and tells the fence of it.

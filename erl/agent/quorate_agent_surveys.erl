@@ -11,6 +11,8 @@
 %% A member's last steps, after the time that it gives for final checkpoints.
 -define(EXIT_MS, 4000).
 
+-define(FLUSH_MS, 5000).
+
 -type envelope() :: {Origin :: term(), Number :: term(), Worker :: term(), term()}.
 
 -spec asked(envelope(), #state{}) -> #state{}.
@@ -22,6 +24,8 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
                 spawn(fun() -> Answer(quorate_checkpointer:here(Id, Epoch, Ms)) end);
             {compare, Ms} ->
                 spawn(fun() -> Answer(quorate_registry_check:run(Agent, Ms)) end);
+            report_spans ->
+                spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->
                 {Boxes, _} = quorate_sandbox_table:take_all(Table),
                 case Leaving of
@@ -62,6 +66,9 @@ handle({confirm, Id, Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State).
 
 %% Internals
+
+clock_after(ok) -> os:system_time(microsecond);
+clock_after({error, _}) -> no_answer.
 
 %% A sandbox that starts after the final checkpoints would answer calls, and be killed at the end
 %% of the lease without having saved them.

@@ -75,7 +75,10 @@ call(_, _, _) ->
 told(Mode, Request, To, Timeout) ->
     Since = quorate_telemetry:now(),
     Until = erlang:monotonic_time(millisecond) + Timeout + ?GRACE_MS,
-    Answer = first(Mode, Request, To, Until),
+    Answer = case To of
+                 any -> quorate_trace:member_call(Request, fun(R) -> first(Mode, R, To, Until) end);
+                 _ -> first(Mode, Request, To, Until)
+             end,
     ok = quorate_telemetry:called(Request, Since, Answer),
     Answer.
 
@@ -118,14 +121,25 @@ answer(lost, once, _, _, _) -> {error, timeout};
 answer(lost, {_, First}, Request, Others, Until) -> next({repeated, First}, Request, Others, Until);
 answer(late, _, _, _, _) -> {error, timeout}.
 
-attempt({_, Request}, local, Left) ->
+%% Local mode and members of earlier releases don't take a trace context.
+attempt({Cluster, {Module, Function, Args, _}} = Call, Member, Left) ->
+    case Member =/= local andalso attempt_at(Call, Member, Left) of
+        Refused when Refused =:= false; Refused =:= {answer, {error, {badarg, request}}} ->
+            attempt_at({Cluster, {Module, Function, Args}}, Member, Left);
+        Outcome ->
+            Outcome
+    end;
+attempt(Call, Member, Left) ->
+    attempt_at(Call, Member, Left).
+
+attempt_at({_, Request}, local, Left) ->
     try
         {answer, gen_server:call(quorate_mode:address(local), Request, Left)}
     catch
         exit:{noproc, _} -> unsent;
         exit:_ -> late
     end;
-attempt({Cluster, Request} = Call, Member, Left) ->
+attempt_at({Cluster, Request} = Call, Member, Left) ->
     case quorate_connection:call(Member, Cluster, Request, Left) of
         closed -> connect_and_send(Call, Member, Left);
         Outcome -> Outcome

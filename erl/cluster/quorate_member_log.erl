@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Passes the log lines of the embedded member to Logger, with the member's level and the
-%% metadata `quorate_event' and `quorate_member'.
+%% metadata `quorate_event', `quorate_member', and `trace_id' if the line has one.
 -module(quorate_member_log).
 
 -export([environment/0, log/2]).
@@ -19,12 +19,18 @@ log(Member, Line) ->
         [<<"level=", Level/binary>>, Text] ->
             [Event | _] = binary:split(Text, <<" ">>),
             logger:log(level(Level), "quorate: member event=~ts", [Text],
-                       #{quorate_event => Event, quorate_member => Member});
+                       with_trace(Text, #{quorate_event => Event, quorate_member => Member}));
         _ ->
             ok
     end.
 
 %% Internals
+
+with_trace(Text, Metadata) ->
+    case string:split(Text, <<" trace_id=">>, trailing) of
+        [_, <<Id:32/binary, _/binary>>] -> Metadata#{trace_id => Id};
+        _ -> Metadata
+    end.
 
 %% A member sends `info' and `debug' only on request, and Erlang's Logger hides both by default.
 level(<<"error">>) -> error;

@@ -274,6 +274,7 @@ defmodule Quorate do
   The request is delivered at most once. It may have been processed after `{:error, :timeout}`,
   and after `{:error, {:ended, reason}}`, which means that the process exited before it replied.
   Other errors: `:not_found`, `{:start_failed, reason}`, `:no_capacity`, `:unreachable`.
+  The last argument is a timeout, or the options `:timeout` and `:traceparent`.
 
       iex> {:ok, _} = Quorate.create_sandbox("grace", {MyApp.Counter, 41})
       iex> Quorate.call("grace", :next)
@@ -283,7 +284,7 @@ defmodule Quorate do
       iex> Quorate.call("grace", :next)
       {:error, :not_found}
   """
-  @spec call(id() | {:via, module(), term()}, term(), timeout()) ::
+  @spec call(id() | {:via, module(), term()}, term(), timeout() | keyword()) ::
           {:ok, term()} | {:error, reason()}
   def call(target, request, timeout \\ 5000) do
     with :ok <- Options.check_id(target),
@@ -693,7 +694,8 @@ defmodule Quorate do
 
   With `:partition` the process gets `{:quorate, :partition, report}` and `{:quorate, :healed,
   report}`. With `:clusters` it gets `{:quorate, :clusters_apart, [cluster]}` while connected
-  nodes belong to a cluster that can't be merged with this cluster.
+  nodes belong to a cluster that can't be merged with this cluster. With `:traces` it gets
+  `{:quorate, :trace, span}`; see `Quorate.Tracing`.
 
   The member `node(reference)` stores the subscription until the process exits or the connection
   to that member is lost.
@@ -702,7 +704,8 @@ defmodule Quorate do
       iex> Quorate.unsubscribe(reference)
       :ok
   """
-  @spec subscribe(:partition | :clusters, pid()) :: {:ok, reference()} | {:error, reason()}
+  @spec subscribe(:partition | :clusters | :traces, pid()) ::
+          {:ok, reference()} | {:error, reason()}
   defdelegate subscribe(topic, pid), to: :quorate
 
   @doc "Cancels a subscription."

@@ -18,6 +18,7 @@
 
 -record(state, {sandboxes :: quorate_local_sandboxes:sandboxes(),
                 names = quorate_local_names:new() :: quorate_local_names:names(),
+                traces = quorate_local_traces:new() :: quorate_local_traces:traces(),
                 attachment :: map() | undefined,  % the agent's last `attach'
                 lease = 0 :: non_neg_integer(),
                 is_retired = false :: boolean()}).
@@ -71,6 +72,8 @@ handle_info({quorate, 1, Kind, Body}, State) ->
     {noreply, from_agent(Kind, Body, State)};
 handle_info({timeout, Timer, Id}, #state{sandboxes = Sandboxes} = State) ->
     {noreply, State#state{sandboxes = quorate_local_sandboxes:timeout(Timer, Id, Sandboxes)}};
+handle_info({'DOWN', Ref, process, _, _}, #state{traces = Traces} = State) ->
+    {noreply, State#state{traces = quorate_local_traces:down(Ref, Traces)}};
 handle_info({nodeup, Node}, State) when Node =/= node() ->
     _ = check_peer(Node),
     {noreply, State};
@@ -92,7 +95,8 @@ from_agent(attach, #{pid := Agent, incarnation := Run, clock := Clock} = Attach,
                                     end,
     Agent ! {quorate, 1, attached, #{incarnation => Run, lease => Lease, clock => Clock,
                                      ttl_owner => ?LEASE_MS, keepalive_interval => ?KEEPALIVE_MS,
-                                     members => [local]}},
+                                     members => [local],
+                                     tracing => quorate_local_traces:settings()}},
     serves(State#state{attachment = Attach});
 from_agent(keepalive, #{incarnation := Run, clock := Clock},
            #state{attachment = #{incarnation := Run, pid := Agent}, lease = Lease} = State) ->
@@ -107,6 +111,8 @@ from_agent(Kind, #{incarnation := Run}, #state{attachment = #{incarnation := Run
 from_agent(Kind, {Id, Epoch, Detail}, #state{sandboxes = Sandboxes} = State)
   when Kind =:= started; Kind =:= failed; Kind =:= stopped; Kind =:= handed_over; Kind =:= stays ->
     State#state{sandboxes = quorate_local_sandboxes:report(Kind, {Id, Epoch}, Detail, Sandboxes)};
+from_agent(spans, {_, Spans}, #state{traces = Traces} = State) ->
+    State#state{traces = lists:foldl(fun quorate_local_traces:add/2, Traces, Spans)};
 from_agent(all_started, Reports, State) ->
     lists:foldl(fun(Report, Acc) -> from_agent(started, Report, Acc) end, State, Reports);
 from_agent(_, _, State) ->
@@ -156,6 +162,12 @@ change(checkpoint_now, [Id, Given], From, #state{sandboxes = Sandboxes} = State)
 change(Function, Args, From, #state{sandboxes = Sandboxes} = State) ->
     case change_sandbox(Function, Args, From, Sandboxes) of
         {Answer, Next} -> {Answer, State#state{sandboxes = Next}};
+        none -> answer(Function, Args, State)
+    end.
+
+answer(Function, Args, #state{traces = Traces} = State) ->
+    case quorate_local_traces:answer(Function, Args, Traces) of
+        {Answer, Next} -> {Answer, State#state{traces = Next}};
         none -> {read(Function, Args, State), State}
     end.
 

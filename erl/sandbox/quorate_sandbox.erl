@@ -29,7 +29,8 @@
 %% The user's terms stay in external term format, since not every node can decode them all.
 -type order() :: #{spec := binary(), options := binary(),
                    state := none | {quorate:version(), binary()},
-                   restore => none | {pos_integer(), take | resolve}}.
+                   restore => none | {pos_integer(), take | resolve},
+                   traceparent => binary()}.
 
 -type ending() :: {failed | stopped, Reason :: term()}.
 
@@ -161,6 +162,9 @@ handle_cast({move, _}, #state{held = {_, _}} = State) ->
 handle_cast(Request, #state{held = {_, _}} = State)
   when element(1, Request) =:= stop; element(1, Request) =:= surrender ->
     handle_cast(Request, release(State));
+handle_cast({start, #{traceparent := Traceparent} = Order}, #state{id = Id} = State) ->
+    quorate_trace:serve(quorate_trace_context:parse(Traceparent), start_function, Id,
+                        fun() -> handle_cast({start, maps:remove(traceparent, Order)}, State) end);
 handle_cast({start, Order}, State) ->
     try read(Order) of
         {Spec, Options, Recovered, Restore} ->

@@ -49,9 +49,9 @@
 %% messages, calls get `busy' (10,000). `keep_request_ids': for how many ms (60,000), and
 %% `max_request_ids': how many (10,000). The rest is as in {@link quorate:options()}.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
-                          create => boolean()}.
+                          create => boolean(), traceparent => term()}.
 %% `request_id => true' generates an id. With `create => false' a key without a saved state
-%% answers `not_found'.
+%% answers `not_found'. `traceparent': see {@link quorate_tracing}.
 -type request_id() :: term().
 %% At most 255 bytes in the external term format.
 -type from() :: gen_server:from().
@@ -103,7 +103,7 @@ cast(Server, Request) -> cast(Server, Request, #{}).
 
 %% @doc Puts a request for `handle_cast/2' into the mailbox of a server, and starts or wakes the
 %% server if necessary. The request is lost if the server exits before it has saved the result.
--spec cast(server(), term(), timeout() | #{timeout => timeout()} | [{timeout, timeout()}]) ->
+-spec cast(server(), term(), timeout() | quorate:opts(#{timeout => timeout()})) ->
           ok | {error, reason()}.
 cast(Server, Request, Options) -> quorate_server_client:cast(Server, Request, Options).
 
@@ -112,7 +112,7 @@ cast(Server, Request, Options) -> quorate_server_client:cast(Server, Request, Op
 delete(Server) -> delete(Server, #{}).
 
 %% @doc Deletes the state of a server, if it has one. The next call starts from `init/1'.
--spec delete(server(), timeout() | #{timeout => timeout()} | [{timeout, timeout()}]) ->
+-spec delete(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
           ok | {error, reason()}.
 delete(Server, Options) -> quorate_server_client:delete(Server, Options).
 

@@ -26,6 +26,9 @@ become(Id, Module, Key, Scope) ->
 
 %% @doc Runs a function, and logs its exception under the name `What'.
 -spec run(atom(), context(), fun(() -> Value)) -> {ok, Value} | {error, exception()}.
+run(What, #{trace := Trace} = Context, Fun) ->
+    Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<>>),
+    quorate_trace:serve(Trace, What, Id, fun() -> run(What, maps:remove(trace, Context), Fun) end);
 run(What, Context, Fun) ->
     Own = enter(Context),
     try
@@ -54,7 +57,7 @@ result(Module, Callback, Returned) ->
 start_task(Fun) ->
     Scope = quorate_server_table:scope(),
     Context = #{caller => self(), callers => callers(get('$callers')),
-                logger => logger:get_process_metadata()},
+                logger => logger:get_process_metadata(), trace => quorate_trace:current()},
     Label = get('$process_label'),
     Server = self(),
     spawn_link(fun() ->

@@ -21,6 +21,7 @@
                body :: {call | cast, term()} | delete,
                meta :: map(),
                until :: integer(),
+               traceparent = none :: term(),
                attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
                pause_ms = 0 :: non_neg_integer(),
                %% The error of an earlier attempt that may have run.
@@ -33,7 +34,7 @@ call(Server, Request, Options) ->
 -spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
 cast(Server, Request, Options) ->
     case prepare(Server, {cast, Request}, Options, [timeout]) of
-        {ok, Call} -> without_reply(attempt(Call));
+        {ok, Call} -> without_reply(traced(<<"cast">>, Call, fun attempt/1));
         {error, Reason} -> {error, Reason}
     end.
 
@@ -57,14 +58,23 @@ without_reply({error, Reason}) -> {error, Reason}.
 
 request(Server, Body, Options, Allowed) ->
     case prepare(Server, Body, Options, Allowed) of
-        {ok, #call{address = #{id := Id}, meta = Meta, until = Until} = Call} ->
-            case quorate_server_nested:is_server() of
-                true -> quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end);
-                false -> attempt(Call, maps:get(timeout, Meta, ?TIMEOUT_MS))
-            end;
-        {error, Reason} ->
-            {error, Reason}
+        {ok, Call} when Body =:= delete -> traced(<<"delete">>, Call, fun request/1);
+        {ok, Call} -> traced(<<"call">>, Call, fun request/1);
+        {error, Reason} -> {error, Reason}
     end.
+
+request(#call{address = #{id := Id}, meta = Meta, until = Until} = Call) ->
+    case quorate_server_nested:is_server() of
+        true -> quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end);
+        false -> attempt(Call, maps:get(timeout, Meta, ?TIMEOUT_MS))
+    end.
+
+traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Call, Run) ->
+    quorate_trace:request(Name, Id, fun(none) -> Run(Call);
+                                       (Trace) -> Run(Call#call{meta = Meta#{trace => Trace}})
+                                    end);
+traced(Name, #call{traceparent = Given} = Call, Run) ->
+    quorate_trace:with(Given, fun() -> traced(Name, Call#call{traceparent = none}, Run) end).
 
 prepare(Server, Body, Options, Allowed) ->
     case quorate_server_options:address(Server) of
@@ -89,6 +99,8 @@ pairs(Timeout) -> [{timeout, Timeout}].
 
 options([], _, _, Call) ->
     {ok, Call};
+options([{traceparent, Value} | Rest], Allowed, Now, Call) ->
+    options(Rest, Allowed, Now, Call#call{traceparent = Value});
 options([{Key, Value} | Rest], Allowed, Now, Call) ->
     case lists:member(Key, Allowed) andalso option(Key, Value, Now, Call) of
         #call{} = Next -> options(Rest, Allowed, Now, Next);
@@ -153,7 +165,7 @@ send(#call{address = #{id := Id}, body = Body, meta = Meta}, Ms) ->
         undefined ->
             %% The caller may be the start of an application, which a server must not wait for.
             ok = quorate_node_table:creating(Id),
-            quorate:call(Id, Request, Ms);
+            quorate_owner_call:call(Id, Request, Ms);
         Pid ->
             send_here(Pid, Id, Request, Ms)
     end.
@@ -164,7 +176,7 @@ send_here(Pid, Id, Request, Ms) ->
     try
         {ok, gen_server:call(Pid, Request, Ms)}
     catch
-        exit:{noproc, _} -> quorate:call(Id, Request, Ms);
+        exit:{noproc, _} -> quorate_owner_call:call(Id, Request, Ms);
         exit:{timeout, _} -> {error, timeout};
         exit:{Reason, _} -> {error, {ended, quorate_reason:short(Reason)}}
     end.

@@ -272,6 +272,7 @@ carry_out({_, Next, Actions}, Meta, Server) ->
                   {stop, State} -> effect(sleep, Meta, put_state(State, Server));
                   delete -> delete(Server)
               end,
+    _ = [quorate_trace:share(Trace) || Changed#server.batch =/= none, #{trace := Trace} <- [Meta]],
     lists:foldl(fun({reply, {_, {?LATER, Ticket}}, Reply}, S) -> answer_later(Ticket, Reply, S);
                    ({reply, From, Reply}, S) -> answer({From, plain}, {ok, Reply}, S);
                    (Effect, S) -> effect(Effect, Meta, S)
@@ -347,7 +348,7 @@ relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) 
 %% Internals: effects
 
 settle(Before) ->
-    case commit(Before) of
+    case quorate_trace:shared(save, Before#server.id, fun() -> commit(Before) end) of
         {{error, Reason}, unknown} ->
             exit({not_saved, Reason});
         {_, #server{effects = Effects} = Server} ->

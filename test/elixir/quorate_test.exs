@@ -13,6 +13,7 @@ defmodule QuorateTest do
   doctest Quorate.QuorumManager
   doctest Quorate.StateCheckpointer
   doctest Quorate.StateReplicator
+  doctest Quorate.Tracing
 
   defp sandbox(spec, options \\ %{}) do
     id = "test-#{System.unique_integer([:positive])}"

@@ -24,6 +24,8 @@ void forwards_pass(struct node *node, struct request *request,
 {
     const struct api_function *function = request->api.function;
     bool has_origin = node->machine.version >= COMMAND_VERSION_2;
+    bool has_trace = node->machine.version >= COMMAND_VERSION_4 &&
+                     trace_id_is_set(request->trace.parent.trace);
     struct buf head;
     int rv = 0;
 
@@ -37,20 +39,27 @@ void forwards_pass(struct node *node, struct request *request,
     }
 
     node->counters.forwarded++;
+    request_phase(node, request, PHASE_FORWARD);
     request->passed_to = leader->member->id;
     request->passed_term = consensus_term(node);
     buf_init(&head, FORWARD_HEAD_MAX);
     etf_put_tuple(&head, 6);
     etf_put_u64(&head, request->number);
     etf_put_u64(&head, time_left_ms(node, request));
-    /* The fifth element exists since version 2 of the cluster. */
-    etf_put_tuple(&head, has_origin ? 5 : 4);
+    /* The fifth element exists since cluster version 2, the sixth since 4. */
+    etf_put_tuple(&head, 4U + has_origin + has_trace);
     etf_put_u64(&head, request->passed_term);
     etf_put_u64(&head, request->id.session);
     etf_put_u64(&head, request->id.number);
     etf_put_atom(&head, request->is_unknown ? "true" : "false");
     if (has_origin) {
         etf_put_u64(&head, request->origin);
+    }
+    if (has_trace) {
+        const struct trace_context context = traces_forwarded(request);
+        const struct trace_text traceparent = traceparent_text(&context);
+
+        etf_put_string_binary(&head, traceparent.text);
     }
     etf_put_atom_bytes(&head, function->module);
     etf_put_atom_bytes(&head, function->function);
@@ -94,6 +103,7 @@ struct forward {
     struct request_id id;
     uint64_t origin; /* the calling node; 0: not given */
     bool is_unknown;
+    struct bytes traceparent; /* empty: none */
     struct bytes module;
     struct bytes function;
     struct bytes args;
@@ -106,16 +116,20 @@ static int read_forward(struct bytes body, struct forward *ret_forward)
     int rv = etf_read_tuple_of(&reader, 6);
 
     ret_forward->origin = 0;
+    ret_forward->traceparent = bytes_of(NULL, 0);
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->number) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->timeout_ms) : rv;
     rv = rv == 0 ? etf_read_tuple(&reader, &arity) : rv;
-    rv = rv == 0 && arity != 4 && arity != 5 ? ERR_MALFORMED : rv;
+    rv = rv == 0 && (arity < 4 || arity > 6) ? ERR_MALFORMED : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->term) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->id.session) : rv;
     rv = rv == 0 ? etf_read_u64(&reader, &ret_forward->id.number) : rv;
     rv = rv == 0 ? etf_read_bool(&reader, &ret_forward->is_unknown) : rv;
-    rv = rv == 0 && arity == 5 ? etf_read_u64(&reader, &ret_forward->origin)
+    rv = rv == 0 && arity >= 5 ? etf_read_u64(&reader, &ret_forward->origin)
                                : rv;
+    rv = rv == 0 && arity == 6
+             ? etf_read_binary(&reader, &ret_forward->traceparent)
+             : rv;
     rv = rv == 0 ? etf_read_atom(&reader, &ret_forward->module) : rv;
     rv = rv == 0 ? etf_read_atom(&reader, &ret_forward->function) : rv;
     rv = rv == 0 ? etf_read_raw(&reader, &ret_forward->args) : rv;
@@ -182,6 +196,7 @@ int forwards_receive(struct node *node, struct link *link, struct bytes body,
                      struct blob *shared)
 {
     struct forward forward;
+    struct trace_context parent;
     struct request *request = NULL;
     int rv = read_forward(body, &forward);
 
@@ -207,6 +222,9 @@ int forwards_receive(struct node *node, struct link *link, struct bytes body,
     }
     request->forward_number = forward.number;
     request->origin = forward.origin;
+    if (traceparent_read(forward.traceparent, &parent)) {
+        traces_adopt(node, request, &parent, loop_clock_us());
+    }
     if (forward.id.number != 0) {
         request->id = forward.id;
         request->id.member = link->member->id;

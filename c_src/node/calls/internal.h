@@ -22,7 +22,16 @@ struct own_session {
     uint64_t due_ms; /* time to send the command again */
 };
 
+/* The trace context of the call that is arriving. */
+struct call_arrival {
+    bool has_context;
+    struct trace_context parent;
+    uint64_t us;
+};
+
 struct calls {
+    uint64_t until_sample; /* calls until the next sampled one */
+    struct call_arrival arrival;
     const struct handler *handlers[API_TYPES];
     struct map requests; /* struct request, by number */
     struct heap deadlines;
@@ -119,6 +128,34 @@ bool retries_may(const struct node *node, const struct request *request);
  * False: the command was never applied. The whole log must be applied
  * before. */
 bool retries_answer(struct node *node, struct request *request);
+
+/* traces.c. traces_arrive() sets calls->arrival from the call, or samples it
+ * once `until_sample` is 0; traces_take_option() sets it from the option. */
+void traces_plan_sample(struct node *node);
+void traces_arrive(struct node *node, const struct call *call);
+void traces_take_option(struct node *node, const struct api_request *api);
+/* Replaces a new request by one without the option, which must be neither
+ * stored nor forwarded. Errors as of request_new(); the request stays then. */
+int traces_remove_option(struct node *node, struct request **request,
+                         struct buf *why) MUST_USE;
+void traces_adopt(struct node *node, struct request *request,
+                  const struct trace_context *parent, uint64_t arrived_us);
+/* Returns the context for the leader, in the phase FORWARD. */
+struct trace_context traces_forwarded(const struct request *request);
+/* Record a call by its answer in node->result, if it is sampled, slow or has
+ * failed. `api` may be NULL. */
+void traces_replied(struct node *node, const struct link *link,
+                    const struct call *call, const struct api_request *api);
+void traces_finish(struct node *node, struct request *request);
+
+/* Returns whether the answer begins like {error, Reason}; a quick test for
+ * every call. */
+static inline bool traces_may_be_error(const struct node *node)
+{
+    const struct buf *term = &node->result.term;
+
+    return term->size > 4 && term->data[4] == 'e' && term->data[1] == 2;
+}
 
 extern const struct metric calls_metrics[];
 

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "node/calls/internal.h"
 #include "node/links/access.h"
+#include "node/spans/spans.h"
 
 enum { WHY_SIZE_MAX = 4096 }; /* text about a wrong argument */
 
@@ -20,6 +21,9 @@ static void request_free(struct node *node, struct request *request)
         (void)map_remove(&calls->requests,
                          bytes_of(request->key, sizeof(request->key)));
         heap_remove(&calls->deadlines, &request->deadline);
+    }
+    if (request->trace.parent.is_sampled) {
+        replicas_forget(node, request->number);
     }
     validation_forget(request);
     if (request->forget != NULL) {
@@ -66,6 +70,11 @@ void request_finish(struct node *node, struct request *request)
     struct call_result result = answer_result(node);
     struct link *link = request->link;
 
+    if (request->trace.parent.is_sampled || traces_may_be_error(node) ||
+        node->now_ms >=
+            request->trace.began_ms + node->settings->trace_slow_ms) {
+        traces_finish(node, request);
+    }
     if (link != NULL && request->call != NULL) {
         answer_reply(node, link, request->call, &result);
         histogram_count(&node->calls->durations,
@@ -150,6 +159,7 @@ int request_enter(struct node *node, struct request *request, struct link *link,
     request->number = ++calls->request_number;
     memcpy(request->key, &request->number, sizeof(request->key));
     request->deadline.key = node->now_ms + timeout_ms;
+    request->trace.began_ms = node->now_ms;
     list_append(&link->requests, &request->link_node);
     rv = map_put(&calls->requests, bytes_of(request->key, sizeof(request->key)),
                  request);
@@ -161,12 +171,26 @@ int request_enter(struct node *node, struct request *request, struct link *link,
 
 /* --- Calls of peers ------------------------------------------------------- */
 
-/* Answers with the term in node->result, without a request. */
-static void reply(struct node *node, struct link *link, const struct call *call)
+const struct trace_context *requests_context(const struct node *node)
+{
+    const struct call_arrival *arrival = &node->calls->arrival;
+
+    /* A sampled call has no parent, and no caller who would know its trace. */
+    return arrival->has_context && arrival->parent.span != 0 ? &arrival->parent
+                                                             : NULL;
+}
+
+/* Answers with the term in node->result, without a request. `api` is NULL if
+ * the arguments were not decoded. */
+static void reply(struct node *node, struct link *link, const struct call *call,
+                  const struct api_request *api)
 {
     struct call_result result = answer_result(node);
 
     answer_reply(node, link, call, &result);
+    if (node->calls->arrival.has_context || traces_may_be_error(node)) {
+        traces_replied(node, link, call, api);
+    }
     result_end(node);
 }
 
@@ -174,7 +198,7 @@ static void refuse(struct node *node, struct link *link,
                    const struct call *call, int error)
 {
     results_put_error_code(result_begin(node), error);
-    reply(node, link, call);
+    reply(node, link, call, NULL);
 }
 
 /* Checks the rights of the caller, and the terms in the arguments. */
@@ -182,6 +206,9 @@ static int check(struct node *node, const struct link *link,
                  const struct call *call, const struct api_request *api,
                  struct buf *why)
 {
+    if (api->traceparent.size > 0) {
+        traces_take_option(node, api);
+    }
     if (!access_allows_call(node, link, api)) {
         return ERR_FORBIDDEN;
     }
@@ -192,7 +219,8 @@ static int check(struct node *node, const struct link *link,
 
 /* Answers with an error, or with node->result if `rv` is 0. */
 static void reply_as_told(struct node *node, struct link *link,
-                          const struct call *call, int rv,
+                          const struct call *call,
+                          const struct api_request *api, int rv,
                           const struct buf *why)
 {
     if (rv == ERR_BADARG) {
@@ -201,7 +229,7 @@ static void reply_as_told(struct node *node, struct link *link,
     } else if (rv != 0) {
         results_put_error_code(result_begin(node), rv);
     }
-    reply(node, link, call);
+    reply(node, link, call, rv == 0 ? api : NULL);
 }
 
 /* Answers from memory without a request, as for most calls. False: not possible
@@ -227,7 +255,7 @@ static bool answer_at_once(struct node *node, struct link *link,
         buf_close(&why);
         return false;
     }
-    reply_as_told(node, link, call, rv, &why);
+    reply_as_told(node, link, call, &api, rv, &why);
     buf_close(&why);
     return true;
 }
@@ -249,6 +277,10 @@ static void wait_for_answer(struct node *node, struct link *link,
     }
     request->call->owner = request;
     request->began_us = loop_clock_us();
+    if (node->calls->arrival.has_context) {
+        traces_adopt(node, request, &node->calls->arrival.parent,
+                     node->calls->arrival.us);
+    }
     if (validation_is_big(&request->api) ||
         (link->validation_count > 0 && request->api.route == API_STATE)) {
         validation_start(node, request);
@@ -270,23 +302,28 @@ static void start_call(struct node *node, struct link *link,
     if (rv == 0) {
         rv = check(node, link, call, &request->api, &why);
     }
+    /* A call with a start() stays here, and may have a big state. */
+    if (rv == 0 && request->api.traceparent.size > 0 &&
+        handler_of(node, &request->api)->start == NULL) {
+        rv = traces_remove_option(node, &request, &why);
+    }
     if (rv == 0 && (request->api.route != API_LOCAL ||
                     !handler_answer(node, &request->api, result_begin(node)))) {
         buf_close(&why);
         wait_for_answer(node, link, call, request);
         return;
     }
-    reply_as_told(node, link, call, rv, &why);
+    reply_as_told(node, link, call, request == NULL ? NULL : &request->api, rv,
+                  &why);
     buf_close(&why);
     if (request != NULL) {
         request_free(node, request);
     }
 }
 
-static void receive_call(struct node *node, struct link *link,
-                         const struct inbox_event *event)
+static void take_call(struct node *node, struct link *link,
+                      const struct call *call)
 {
-    const struct call *call = &event->call;
     struct request_source source = {
         .function = api_lookup(call->module, call->function, call->arity),
         .args = call->args,
@@ -301,7 +338,7 @@ static void receive_call(struct node *node, struct link *link,
     }
     if (!parts_continue(node, call_cluster(call))) {
         results_put_error(result_begin(node), "other_cluster");
-        reply(node, link, call);
+        reply(node, link, call, NULL);
         return;
     }
     if (source.function == NULL) {
@@ -317,6 +354,18 @@ static void receive_call(struct node *node, struct link *link,
     }
     /* The blob had the bytes of the call until now. */
     blob_release(source.blob);
+}
+
+static void receive_call(struct node *node, struct link *link,
+                         const struct inbox_event *event)
+{
+    struct calls *calls = node->calls;
+
+    if (--calls->until_sample == 0 || event->call.trace.size > 0) {
+        traces_arrive(node, &event->call);
+    }
+    take_call(node, link, &event->call);
+    calls->arrival.has_context = false;
 }
 
 /* --- Commands ------------------------------------------------------------- */
@@ -348,6 +397,7 @@ void request_propose(struct node *node, struct request *request,
     struct request_proposal *proposal = mem_alloc(sizeof(*proposal));
     int rv = ERR_NOMEM;
 
+    request_phase(node, request, PHASE_COMMIT);
     if (proposal != NULL) {
         proposal->number = request->number;
         proposal->applied = applied;
@@ -421,6 +471,7 @@ static void open_calls(struct node *node)
     struct calls *calls = node->calls;
 
     handlers_open(node);
+    traces_plan_sample(node);
     map_init(&calls->requests, node->settings->requests_max,
              rng_next(&node->rng));
     heap_init(&calls->deadlines, node->settings->requests_max);

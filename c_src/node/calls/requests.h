@@ -7,6 +7,7 @@
  *   validation.c  checks big states in a thread
  *   routes.c      chooses who answers: this member, the leader, or the next one
  *   forwards.c    calls that members forward to each other
+ *   traces.c      records the spans of calls
  *   retries.c     repeats calls without carrying them out twice */
 #ifndef QUORATE_NODE_CALLS_REQUESTS_H
 #define QUORATE_NODE_CALLS_REQUESTS_H
@@ -18,10 +19,37 @@
 #include "node/links/links.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
+#include "trace/context.h"
 
 struct execution;
 
 extern const struct part calls_part;
+
+/* What a request waits for. */
+enum request_phase {
+    PHASE_AWAIT_LEADER,
+    PHASE_FORWARD,
+    PHASE_READ,
+    PHASE_COMMIT,
+    PHASE_START,
+    PHASE_STOP,
+    PHASE_REPLICAS,
+};
+
+enum { REQUEST_PHASES_MAX = 6 };
+
+/* Private to traces.c. */
+struct request_trace {
+    struct trace_context parent; /* the caller's; without a trace id: none */
+    uint64_t span;
+    uint64_t began_ms;
+    uint64_t began_us; /* with a context */
+    uint32_t
+        phases_us[REQUEST_PHASES_MAX]; /* their starts, after the arrival */
+    uint8_t phases[REQUEST_PHASES_MAX];
+    uint8_t phase_count;
+    bool has_ownership; /* it has waited for a traced ownership */
+};
 
 struct request {
     uint64_t number;       /* unique; the key in calls->requests */
@@ -58,6 +86,7 @@ struct request {
                                without a majority; NULL: none */
     bool has_crc;           /* `crc` is the state's checksum */
     uint32_t crc;
+    struct request_trace trace;
 };
 
 struct request *requests_find(const struct node *node, uint64_t number);
@@ -83,6 +112,14 @@ typedef void request_applied_fn(struct node *node, struct request *request,
 void request_propose(struct node *node, struct request *request,
                      const struct command *command,
                      request_applied_fn *applied);
+
+/* Notes that a phase begins, and the previous one ends. */
+void request_phase(struct node *node, struct request *request,
+                   enum request_phase phase);
+
+/* Returns the trace context of the call that is being answered from memory, or
+ * NULL. */
+const struct trace_context *requests_context(const struct node *node);
 
 /* Starts a request where it has to be answered. */
 void request_start(struct node *node, struct request *request);

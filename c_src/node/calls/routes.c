@@ -58,6 +58,7 @@ static void park(struct node *node, struct request *request)
         return;
     }
     request->is_parked = true;
+    request_phase(node, request, PHASE_AWAIT_LEADER);
     list_append(&node->calls->waiting_leader, &request->queue);
 }
 
@@ -106,6 +107,7 @@ void request_read(struct node *node, struct request *request)
     if (request->is_unknown) {
         request->read.index_min = consensus_settle(node);
     }
+    request_phase(node, request, PHASE_READ);
     request->read.done = was_read;
     consensus_read(node, &request->read);
 }

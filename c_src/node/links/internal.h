@@ -10,7 +10,7 @@
 #include "node/shared/parts.h"
 #include "security/cookies.h"
 
-enum { MEMBER_MESSAGES_MAX = 32 };
+enum { MEMBER_MESSAGES_MAX = 64 };
 
 struct links {
     struct tls *tls;         /* NULL: links are not encrypted */

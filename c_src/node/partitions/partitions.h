@@ -49,6 +49,7 @@ void partitions_each_missing(const struct node *node,
 /* Sends a message to all who have subscribed to this topic. */
 void partitions_tell(struct node *node, enum api_topic topic,
                      struct bytes message);
+bool partitions_has_subscribers(const struct node *node, enum api_topic topic);
 
 /* A look at who is there, as it is now. */
 enum partition_verdict partitions_verdict(struct node *node);

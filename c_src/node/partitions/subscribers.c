@@ -115,6 +115,16 @@ void partitions_tell(struct node *node, enum api_topic topic,
     }
 }
 
+bool partitions_has_subscribers(const struct node *node, enum api_topic topic)
+{
+    LIST_FOREACH (item, &node->partitions->subscribers) {
+        if (LIST_ENTRY(item, struct subscriber, link)->topic == topic) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void subscribers_tell(struct node *node, const char *word)
 {
     struct buf message;

@@ -2,6 +2,7 @@
  * Tells the log and waiting callers about failed starts. */
 #include "api/results.h"
 #include "node/sandboxes/internal.h"
+#include "node/spans/spans.h"
 #include "registry/troubles.h"
 
 #include "json/json.h"
@@ -55,8 +56,11 @@ void failures_log(const struct node *node, const struct command_event *event)
     struct sandbox_label id = sandboxes_label(sandbox);
     struct bytes worker =
         event->worker == NULL ? bytes_of_string("") : event->worker->name;
+    const struct trace_text trace =
+        trace_id_text(ownership_trace(node, sandbox->id, sandbox->epoch));
     char reason[REASON_SIZE_MAX];
-    char about[sizeof(id) + REGISTRY_NODE_SIZE_MAX + REASON_SIZE_MAX + 100];
+    char about[sizeof(id) + sizeof(trace) + REGISTRY_NODE_SIZE_MAX +
+               REASON_SIZE_MAX + 120];
 
     if (facts.is_quarantined) {
         log_line(LOG_ERROR, "sandbox_quarantined",
@@ -66,12 +70,13 @@ void failures_log(const struct node *node, const struct command_event *event)
         return;
     }
     describe(sandbox->reason, reason);
-    (void)snprintf(
-        about, sizeof(about),
-        "id=\"%s\" epoch=%llu worker=%.*s failures=%u crashes=%u reason=\"%s\"",
-        id.text, (unsigned long long)sandbox->epoch, (int)worker.size,
-        (const char *)worker.data, (unsigned)sandbox->failures,
-        (unsigned)facts.crashes, reason);
+    (void)snprintf(about, sizeof(about),
+                   "id=\"%s\" epoch=%llu worker=%.*s failures=%u crashes=%u "
+                   "reason=\"%s\" trace_id=%s",
+                   id.text, (unsigned long long)sandbox->epoch,
+                   (int)worker.size, (const char *)worker.data,
+                   (unsigned)sandbox->failures, (unsigned)facts.crashes, reason,
+                   trace.text);
     if (sandbox->status == SANDBOX_FAILED) {
         log_line(LOG_ERROR, "sandbox_failed", "%s", about);
     } else {

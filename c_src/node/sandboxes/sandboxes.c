@@ -42,6 +42,9 @@ void sandboxes_wait(struct node *node, struct request *request,
     if (failures_answer(node, request, note)) {
         return;
     }
+    request_phase(node, request,
+                  request->api.type == API_STOP_SANDBOX ? PHASE_STOP
+                                                        : PHASE_START);
     request->waits_for_sandbox = true;
     list_append(&note->waiters, &request->queue);
     restart_limit_await(node, note);
@@ -153,6 +156,7 @@ static int propose_claim(struct node *node, struct request *request,
     claim->request_number = request->number;
     claim->need = api->resources;
     command.request = request->id;
+    request_phase(node, request, PHASE_COMMIT);
     scheduler_reserve(node, worker, api->resources);
     rv = consensus_propose(node, &command, claim_applied, claim);
     if (rv == 0) {

@@ -39,7 +39,9 @@ struct monitoring;
 struct partitions;
 struct sandboxes;
 struct scheduling;
+struct spans;
 struct states;
+struct tracing;
 struct workers;
 
 /* What the supervising Erlang node has last said about its worker. */
@@ -88,6 +90,8 @@ struct node {
         uint64_t bad_calls;        /* with a wrong argument or option */
         uint64_t workers_hung;     /* kept their lease for too long */
         uint64_t workers_killed;   /* hung ones that were killed */
+        uint64_t worker_calls;     /* by id, as the agents report them */
+        uint64_t worker_calls_failed;
     } counters;
 
     struct audit *audit;
@@ -102,7 +106,9 @@ struct node {
     struct partitions *partitions;
     struct sandboxes *sandboxes;
     struct scheduling *scheduling;
+    struct spans *spans;
     struct states *states;
+    struct tracing *tracing;
     struct workers *workers;
 };
 

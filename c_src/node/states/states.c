@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "etf/writer.h"
 #include "node/audit/audit.h"
+#include "node/spans/spans.h"
 #include "node/states/internal.h"
 #include "state/message.h"
 #include "state/replica.h"
@@ -184,6 +185,7 @@ static int receive_answer(struct node *node, uint64_t from,
                            node->now_ms, &effects);
 
     if (rv == 0) {
+        replicas_answered(node, effects.answered, from);
         carry_out(node, &effects);
     }
     return rv;
@@ -326,6 +328,7 @@ static void states_replicate(struct node *node, struct request *request)
     }
     write.birth = sandbox->birth;
     ensure(states_find_home(node, &write));
+    request_phase(node, request, PHASE_REPLICAS);
     rv = states_start(node, &write);
     if (rv != 0) {
         request_fail(node, request, rv);
@@ -375,6 +378,7 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         request->sealed_epoch = is_sealed ? sandbox->epoch : 0;
         ensure(states_find_home(node, &read));
     }
+    request_phase(node, request, PHASE_REPLICAS);
     rv = states_start(node, &read);
     if (rv != 0) {
         request_fail(node, request, rv);

@@ -24,6 +24,26 @@ static int read_heaviest(struct etf_reader *reader, struct agent *agent)
     return rv;
 }
 
+/* Reads {Calls, Failed} since the last keep-alive. Another term is ignored. */
+static int read_calls(struct node *node, struct agent *agent,
+                      struct etf_reader *reader)
+{
+    struct etf_reader counts = *reader;
+    uint64_t calls;
+    uint64_t failed;
+
+    if (etf_read_tuple_of(&counts, 2) == 0 &&
+        etf_read_u64(&counts, &calls) == 0 &&
+        etf_read_u64(&counts, &failed) == 0 && calls <= UINT32_MAX &&
+        failed <= calls) {
+        agent->calls += calls;
+        agent->failed_calls += failed;
+        node->counters.worker_calls += calls;
+        node->counters.worker_calls_failed += failed;
+    }
+    return etf_skip(reader);
+}
+
 /* `ms` is UINT64_MAX if the keep-alive asks for none. */
 static void note_extension(struct node *node, struct agent *agent, uint64_t ms)
 {
@@ -70,6 +90,8 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = etf_read_u64(&reader, &extension_ms);
         } else if (rv == 0 && bytes_is(key, "load")) {
             rv = loads_read(node, agent, &reader);
+        } else if (rv == 0 && bytes_is(key, "calls")) {
+            rv = read_calls(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "heaviest")) {
             rv = read_heaviest(&reader, agent);
         } else if (rv == 0 && bytes_is(key, "checkpoints_failing")) {
@@ -337,6 +359,12 @@ static void receive_stays(struct node *node, struct link *link,
     }
 }
 
+static void receive_spans(struct node *node, struct link *link,
+                          struct bytes body)
+{
+    spans_receive_report(node, link->inbox_peer.name, body);
+}
+
 void agents_receive(struct node *node, struct link *link, struct bytes kind,
                     struct bytes body)
 {
@@ -360,6 +388,7 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
         {"serves", receive_serves},
         {"left", receive_left},
         {"answer", surveys_agent_answer},
+        {"spans", receive_spans},
         {NULL, NULL},
     };
 

@@ -209,7 +209,7 @@ static void put_member_names(const struct node *node, struct buf *body)
 
 static void send_attached(struct node *node, const struct agent *agent)
 {
-    struct buf *body = agent_body(node, agent, 10U + agents_can_extend(node));
+    struct buf *body = agent_body(node, agent, 11U + agents_can_extend(node));
 
     if (agents_can_extend(node)) {
         agent_put_extension(node, agent, body);
@@ -233,6 +233,8 @@ static void send_attached(struct node *node, const struct agent *agent)
     etf_put_u64(body, membership_descriptor(node)->cluster);
     etf_put_atom(body, "workers");
     etf_put_u64(body, node->workers->agents.count);
+    etf_put_atom(body, "tracing");
+    spans_put_settings(node, body);
     etf_put_atom(body, "members");
     put_member_names(node, body);
     agent_send(node, agent, "attached");

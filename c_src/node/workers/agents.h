@@ -61,6 +61,8 @@ struct agent {
     bool answers_surveys;
     struct checkpoint_problem failing;    /* as of its last keep-alive */
     struct checkpoint_problem incomplete; /* children are omitted */
+    uint64_t calls; /* by id and to servers, that its node has made */
+    uint64_t failed_calls;
     struct load_filter load;
     bool has_new_load;     /* since it was passed on */
     struct load told_load; /* to the members */

@@ -10,7 +10,9 @@
 #include "node/calls/requests.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/shared/notes.h"
+#include "node/spans/spans.h"
 #include "node/workers/agents.h"
+#include "node/workers/surveys.h"
 #include "node/workers/workers.h"
 #include "registry/freed_names.h"
 
@@ -160,23 +162,6 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
 void renewals_look_ahead(struct node *node); /* once a turn, at its end */
 
 /* surveys.c */
-struct survey_config {
-    const struct worker *worker; /* NULL: all that have a lease */
-    struct bytes question;       /* raw; borrowed during surveys_start() */
-    uint64_t deadline_ms;
-    /* Called once for each worker, with a raw term, or with nothing if there is
-     * no answer. Then done() is called. Both may come before surveys_start()
-     * returns. */
-    void (*answered)(struct node *node, void *user, struct bytes worker,
-                     struct bytes answer);
-    void (*done)(struct node *node, void *user);
-    /* In place of done() when the member exits; may be NULL. */
-    void (*discard)(void *user);
-    void *user;
-};
-/* After an error no callback is called. */
-int surveys_start(struct node *node,
-                  const struct survey_config *config) MUST_USE;
 void surveys_tick(struct node *node);
 void surveys_close(struct node *node);
 int surveys_receive_ask(struct node *node, struct link *link, struct bytes body,

@@ -26,7 +26,17 @@ METRIC_READ(loads_jumped, node->workers->loads_jumped)
 METRIC_READ(loads_old, node->workers->loads_old)
 METRIC_READ(provisional, workers_count_provisional(node))
 
+METRIC_READ(worker_calls, node->counters.worker_calls)
+METRIC_READ(worker_calls_failed, node->counters.worker_calls_failed)
+
 const struct metric workers_metrics[] = {
+    {"quorate_worker_calls_total", METRIC_COUNTER, METRIC_COUNT,
+     "Calls by id and to servers, made by the workers of this member.",
+     .read = read_worker_calls},
+    {"quorate_worker_calls_failed_total", METRIC_COUNTER, METRIC_COUNT,
+     "Those of these calls that returned an error other than not_found or "
+     "badarg.",
+     .read = read_worker_calls_failed},
     {"quorate_sandbox_moves_forbidden_total", METRIC_COUNTER, METRIC_COUNT,
      "Moves on this member's workers that an `allow_move` callback vetoed, or "
      "canceled by crashing or timing out.",

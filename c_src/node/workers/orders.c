@@ -97,9 +97,17 @@ static void send_start(struct node *node, const struct agent *agent,
 {
     const struct audit_run run = agent_run(agent);
     bool has_bulk = is_bulk(node, sandbox);
+    struct trace_context context;
+    bool is_traced = ownership_start_context(node, sandbox, &context);
     struct buf *body = result_begin(node);
 
-    etf_put_map(body, 8U + has_bulk);
+    etf_put_map(body, 8U + has_bulk + is_traced);
+    if (is_traced) {
+        const struct trace_text traceparent = traceparent_text(&context);
+
+        put_key(body, "traceparent");
+        etf_put_string_binary(body, traceparent.text);
+    }
     if (has_bulk) {
         put_key(body, "bulk");
         etf_put_bool(body, true);

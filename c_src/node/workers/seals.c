@@ -129,6 +129,7 @@ static void sealed(struct node *node, struct states_task *states,
 
     workers->seal_count--;
     workers->seal_bulk_count -= seal->is_in_window;
+    ownership_recovered(node, seal->id, seal->epoch, done->user, done->rv);
     if (done->rv == 0) {
         workers->seal_size -= workers->seal_size / MEAN_OF;
         workers->seal_size += done->value.size / MEAN_OF;
@@ -138,8 +139,12 @@ static void sealed(struct node *node, struct states_task *states,
         note_outcome(node, sandbox, done->rv);
     }
     if (sandbox != NULL && done->rv != 0) {
-        log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s",
-                 (unsigned long long)seal->epoch, err_atom(done->rv));
+        const struct trace_text trace =
+            trace_id_text(ownership_trace(node, seal->id, seal->epoch));
+
+        log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s trace_id=%s",
+                 (unsigned long long)seal->epoch, err_atom(done->rv),
+                 trace.text);
     } else if (sandbox != NULL && sandbox->epoch == seal->epoch) {
         struct state_completion begun = *done;
 
@@ -183,6 +188,7 @@ static int start(struct node *node, struct seal *seal,
                                     .replica_count = sandbox->replica_count,
                                     .deadline_ms = node->now_ms + timeout_ms,
                                     .user = (uint64_t)(uintptr_t)&seal->states};
+    struct trace_context context;
     int rv;
 
     for (uint32_t i = 0; i < sandbox->replica_count; i++) {
@@ -193,8 +199,12 @@ static int start(struct node *node, struct seal *seal,
     seal->began_ms = node->now_ms;
     node->workers->seal_count++;
     node->workers->seal_bulk_count += seal->is_in_window;
+    if (ownership_start_context(node, sandbox, &context)) {
+        replicas_watch(node, request.user);
+    }
     rv = states_start(node, &request);
     if (rv != 0) {
+        replicas_forget(node, request.user);
         node->workers->seal_count--;
         node->workers->seal_bulk_count -= seal->is_in_window;
     }

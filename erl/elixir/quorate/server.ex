@@ -174,6 +174,7 @@ defmodule Quorate.Server do
       retried until the timeout, and takes effect once. A later call with the same id gets the
       same reply while the id is kept.
     * `:create`: with `false`, a key without a saved state answers `{:error, :not_found}`
+    * `:traceparent`: continues that trace; see `Quorate.Tracing`
 
   `Quorate.Error` lists the errors. An invalid key or option raises an `ArgumentError`.
 

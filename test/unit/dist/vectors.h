@@ -31,7 +31,7 @@ static inline void put_hex(struct buf *buf, const char *hex)
 
 /* our status and challenge */
 #define VECTOR_HS_STATUS_CHALLENGE \
-    "0003736f6b00244e0000006d074f4fbc0102030400000007001171756f726174654031" \
+    "0003736f6b00244e0000006d075f4fbc0102030400000007001171756f726174654031" \
     "32372e302e302e31"
 
 /* challenge reply */

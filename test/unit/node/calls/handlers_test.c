@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-enum { PARTS_MAX = 16 };
+enum { PARTS_MAX = 32 };
 
 /* The parts of a member, but for those without `left_out`, and another one. */
 struct table {

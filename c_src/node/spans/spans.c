@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "node/shared/metric_read.h"
+#include "node/spans/internal.h"
+
+enum { BUFFER_SIZE_MIN = 1024 * 1024 };
+
+void spans_set_cluster(struct node *node, uint64_t cluster)
+{
+    node->spans->cluster = cluster;
+}
+
+struct trace_id spans_derive_trace(const struct node *node, uint64_t number,
+                                   struct bytes name)
+{
+    return trace_id_derive(node->spans->cluster, number, name);
+}
+
+uint64_t spans_new_id(struct node *node)
+{
+    return rng_next(&node->rng) | 1;
+}
+
+uint64_t spans_key(const struct node *node, struct bytes id)
+{
+    return id.size == 0 ? 0 : map_hash(node->spans->seed, id) | 1;
+}
+
+const struct span_ring *spans_ring(const struct node *node,
+                                   enum spans_ring ring)
+{
+    return &node->spans->rings[ring];
+}
+
+bool spans_budget_take(const struct node *node, struct spans_budget *budget,
+                       uint32_t count, uint32_t count_max)
+{
+    if (budget->second != node->now_ms / 1000) {
+        *budget = (struct spans_budget){.second = node->now_ms / 1000};
+    }
+    if (count > count_max - budget->used) {
+        return false;
+    }
+    budget->used += count;
+    return true;
+}
+
+bool spans_admit(struct node *node, enum spans_ring ring, uint32_t count)
+{
+    struct spans *spans = node->spans;
+
+    if (!spans_are_on(node)) {
+        return false;
+    }
+    if (!spans_budget_take(node, &spans->budgets[ring], count,
+                           SPANS_PER_SECOND_MAX)) {
+        spans->dropped += count;
+        return false;
+    }
+    return true;
+}
+
+void spans_add(struct node *node, enum spans_ring ring, const struct span *span)
+{
+    struct spans *spans = node->spans;
+    const struct span_slot slot = {
+        .trace = span->trace,
+        .key = spans_key(node, span->kind == SPAN_EVENT ? span->operation
+                                                        : span->sandbox),
+        .added_ms = node->now_ms,
+        .is_copy = span->is_copy};
+
+    buf_clear(&spans->term);
+    span_put_term(&spans->term, span);
+    if (buf_error(&spans->term) == 0 &&
+        span_ring_add(&spans->rings[ring], &slot, buf_bytes(&spans->term)) ==
+            0) {
+        spans->recorded++;
+    } else {
+        spans->dropped++;
+    }
+}
+
+/* --- Workers -------------------------------------------------------------- */
+
+static enum spans_ring ring_for(const struct node *node,
+                                const struct span *span)
+{
+    if (span->kind == SPAN_EVENT) {
+        return SPANS_EVENTS;
+    }
+    if (span->error.size > 0 ||
+        span->duration_us / 1000 >= node->settings->trace_slow_ms) {
+        return SPANS_PROBLEMS;
+    }
+    return ownerships_is_of_failover(span) ? SPANS_FAILOVERS : SPANS_SAMPLED;
+}
+
+static void take_reported(struct node *node, struct bytes worker,
+                          struct bytes raw)
+{
+    struct span span;
+    enum spans_ring ring;
+
+    if (span_read_term(raw, node->spans->seed[0], &span) != 0) {
+        node->spans->dropped++;
+        return;
+    }
+    span.node = worker; /* it reports only for itself */
+    span.is_copy = false;
+    ring = ring_for(node, &span);
+    if (spans_admit(node, ring, 1)) {
+        spans_add(node, ring, &span);
+    }
+}
+
+void spans_receive_report(struct node *node, struct bytes worker,
+                          struct bytes body)
+{
+    struct etf_reader reader = etf_reader_of(body);
+    struct etf_list list;
+    struct bytes raw;
+    uint64_t dropped = 0;
+    bool has_more = false;
+    int rv = etf_read_tuple_of(&reader, 2);
+
+    rv = rv == 0 ? etf_read_u64(&reader, &dropped) : rv;
+    rv = rv == 0 ? etf_list_begin(&reader, &list) : rv;
+    node->spans->dropped += dropped < UINT32_MAX ? dropped : UINT32_MAX;
+    for (uint32_t count = 0;
+         rv == 0 && (rv = etf_list_next(&list, &has_more)) == 0 && has_more;
+         count++) {
+        if (count == SPANS_PER_SECOND_MAX) {
+            node->spans->dropped += 1 + (uint64_t)list.left;
+            return;
+        }
+        rv = etf_read_raw(&list.element, &raw);
+        if (rv == 0) {
+            take_reported(node, worker, raw);
+        }
+    }
+    node->counters.unknown_messages += rv != 0;
+}
+
+void spans_put_settings(const struct node *node, struct buf *body)
+{
+    etf_put_map(body, 3);
+    etf_put_atom(body, "on");
+    etf_put_bool(body, spans_are_on(node));
+    etf_put_atom(body, "sample_one_in");
+    etf_put_u64(body, node->settings->trace_sample_one_in);
+    etf_put_atom(body, "slow_ms");
+    etf_put_u64(body, node->settings->trace_slow_ms);
+}
+
+/* --- The part ------------------------------------------------------------- */
+
+METRIC_READ(recorded, node->spans->recorded)
+METRIC_READ(dropped, node->spans->dropped)
+METRIC_READ(skipped, node->spans->ownerships_skipped)
+
+static const struct metric metrics[] = {
+    {"quorate_spans_total", METRIC_COUNTER, METRIC_COUNT,
+     "Spans and events recorded by this member, including those of its "
+     "workers.",
+     .read = read_recorded},
+    {"quorate_spans_dropped_total", METRIC_COUNTER, METRIC_COUNT,
+     "Spans and events that this member or its workers dropped, because they "
+     "exceeded a limit.",
+     .read = read_dropped},
+    {"quorate_ownerships_untraced_total", METRIC_COUNTER, METRIC_COUNT,
+     "Ownerships without a trace, because too many began at once.",
+     .read = read_skipped},
+    {0},
+};
+
+static void open_spans(struct node *node)
+{
+    struct spans *spans = node->spans;
+    size_t size = (size_t)node->settings->trace_buffer_size;
+
+    spans->seed[0] = rng_next(&node->rng);
+    spans->seed[1] = rng_next(&node->rng);
+    buf_init(&spans->term, SPAN_TERM_SIZE_MAX);
+    for (int i = 0; i < SPANS_RINGS; i++) {
+        span_ring_init(&spans->rings[i],
+                       (size < BUFFER_SIZE_MIN ? BUFFER_SIZE_MIN : size) /
+                           SPANS_RINGS);
+    }
+    ownerships_open(node);
+}
+
+static void close_spans(struct node *node)
+{
+    ownerships_clear(node);
+    map_close(&node->spans->ownerships);
+    for (int i = 0; i < SPANS_RINGS; i++) {
+        span_ring_close(&node->spans->rings[i]);
+    }
+    buf_close(&node->spans->term);
+}
+
+const struct part spans_part = {.name = "spans",
+                                .size = sizeof(struct spans),
+                                .place = offsetof(struct node, spans),
+                                .metrics = metrics,
+                                .open = open_spans,
+                                .close = close_spans,
+                                .event = ownerships_event,
+                                .state_leaves = ownerships_clear};

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to node/tracing/. */
+#ifndef QUORATE_NODE_TRACING_INTERNAL_H
+#define QUORATE_NODE_TRACING_INTERNAL_H
+
+#include "base/list.h"
+#include "node/calls/requests.h"
+#include "node/spans/spans.h"
+#include "node/tracing/tracing.h"
+
+/* The next span of each ring that a reader gets. */
+struct span_cursor {
+    uint64_t next[SPANS_RINGS];
+    uint64_t missed; /* spans that left their ring before they were read */
+    uint32_t ring;   /* the rings take turns */
+};
+
+/* Another member with subscribers. */
+struct follower {
+    uint64_t member;
+    uint64_t until_ms; /* unless it asks again; 0: unused */
+    struct span_cursor cursor;
+};
+
+struct tracing {
+    struct list searches; /* correlate.c */
+    size_t search_count;
+    struct span_cursor own; /* for this member's subscribers */
+    uint64_t follow_due_ms;
+    struct follower followers[MEMBERS_MAX];
+};
+
+/* Returns the next span that is no copy, or NULL. */
+const struct span_slot *tracing_next(const struct node *node,
+                                     struct span_cursor *cursor);
+/* Returns the link to a member that knows the messages of this part. */
+struct link *tracing_link(const struct node *node, const struct member *member);
+
+/* correlate.c */
+void correlate_start(struct node *node, struct request *request);
+void correlate_tick(struct node *node);
+void correlate_close(struct node *node);
+int correlate_receive_find(struct node *node, struct link *link,
+                           struct bytes body, struct blob *shared) MUST_USE;
+int correlate_receive_found(struct node *node, struct link *link,
+                            struct bytes body, struct blob *shared) MUST_USE;
+
+/* live.c */
+void live_tick(struct node *node);
+int live_receive_follow(struct node *node, struct link *link, struct bytes body,
+                        struct blob *shared) MUST_USE;
+int live_receive_spans(struct node *node, struct link *link, struct bytes body,
+                       struct blob *shared) MUST_USE;
+
+#endif

@@ -1,0 +1,155 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The trace context of a process: the span that its next calls become children of.
+%%
+%% The first of these counts: a context that Quorate has set, the current span of OpenTelemetry,
+%% a `seq_trace' label `{traceparent, Text}'. OpenTelemetry is no dependency: it is used if the
+%% node has its API, and only through functions.
+-module(quorate_trace_context).
+
+-export([find_otel/0, current/1, parse/1, format/1, new_trace_id/0, new_span_id/0]).
+-export([of_operation/1, with/2, adopt/3]).
+
+-export_type([context/0, otel/0]).
+
+%% Lower-case hexadecimal ids. Callers send it to servers on nodes of other releases.
+-type context() :: {TraceId :: binary(), SpanId :: binary() | undefined, IsSampled :: boolean()}.
+-type otel() :: {Tracer :: module(), Span :: module(), Ctx :: module()} | none.
+
+-define(KEY, '$quorate_trace').
+
+-spec find_otel() -> otel().
+find_otel() ->
+    Needed = [{otel_tracer, current_span_ctx, 0}, {otel_tracer, from_remote_span, 3},
+              {otel_span, hex_span_ctx, 1}, {otel_ctx, attach, 1}],
+    case lists:all(fun({Module, Function, Arity}) ->
+                           code:ensure_loaded(Module) =:= {module, Module}
+                               andalso erlang:function_exported(Module, Function, Arity)
+                   end, Needed) of
+        true -> {otel_tracer, otel_span, otel_ctx};
+        false -> none
+    end.
+
+-spec current(otel()) -> context() | none.
+current(Otel) ->
+    case get(?KEY) of
+        undefined when Otel =:= none -> of_label();
+        undefined -> of_otel(Otel);
+        Context -> Context
+    end.
+
+%% @doc Reads a `traceparent' of W3C Trace Context, a binary or a string, as members do.
+-spec parse(term()) -> context() | none.
+parse(Text) when is_list(Text) ->
+    try parse(list_to_binary(Text))
+    catch error:badarg -> none
+    end;
+parse(<<Blank, Rest/binary>>) when Blank =:= $\s; Blank =:= $\t; Blank =:= $\r; Blank =:= $\n ->
+    parse(Rest);
+parse(<<Version:2/binary, $-, Trace:32/binary, $-, Span:16/binary, $-, Flags:2/binary,
+        Rest/binary>>) ->
+    try [binary:decode_hex(Hex) || Hex <- [Version, Trace, Span, Flags]] of
+        [<<Number>>, <<T:128>> = TraceId, <<S:64>> = SpanId, <<_:7, Sampled:1>>]
+          when Number < 255, T > 0, S > 0 ->
+            case is_end(Rest, Number) of
+                true -> {hex(TraceId), hex(SpanId), Sampled =:= 1};
+                false -> none
+            end;
+        _ ->
+            none
+    catch
+        error:badarg -> none
+    end;
+parse(_) ->
+    none.
+
+-spec format(context()) -> binary().
+format({Trace, Span, true}) -> <<"00-", Trace/binary, "-", Span/binary, "-01">>;
+format({Trace, Span, false}) -> <<"00-", Trace/binary, "-", Span/binary, "-00">>.
+
+%% @doc Doesn't touch the caller's random seed, which tests repeat.
+-spec new_trace_id() -> binary().
+new_trace_id() -> hex(unique()).
+
+-spec new_span_id() -> binary().
+new_span_id() -> hex(binary_part(unique(), 0, 8)).
+
+%% @doc Outside a trace, the events of an operation are a trace of their own. Members derive the
+%% same id.
+-spec of_operation(binary()) -> context().
+of_operation(Id) -> {hex(erlang:md5(Id)), undefined, true}.
+
+%% @doc Runs code of Quorate's in a context.
+-spec with(context() | undefined, fun(() -> Result)) -> Result.
+with(Context, Fun) ->
+    Before = put(?KEY, Context),
+    try Fun()
+    after
+        _ = Before =:= undefined andalso erase(?KEY),
+        _ = Before =:= undefined orelse put(?KEY, Before)
+    end.
+
+%% @doc Runs code of the user's in a context, which its log lines and its own spans see too.
+-spec adopt(context(), otel(), fun(() -> Result)) -> Result.
+adopt({Trace, Span, _} = Context, Otel, Fun) ->
+    Before = metadata(),
+    ok = logger:update_process_metadata(#{trace_id => Trace, span_id => Span}),
+    try
+        in_otel(Context, Otel, Fun)
+    after
+        Keys = [trace_id, span_id, otel_trace_id, otel_span_id, otel_trace_flags],
+        case maps:merge(maps:without(Keys, metadata()), maps:with(Keys, Before)) of
+            Empty when map_size(Empty) =:= 0 -> logger:unset_process_metadata();
+            Metadata -> logger:set_process_metadata(Metadata)
+        end
+    end.
+
+%% Internals
+
+of_label() ->
+    case erlang:seq_trace_info(label) of
+        {label, {traceparent, Text}} -> parse(Text);
+        _ -> none
+    end.
+
+of_otel({Tracer, SpanModule, _}) ->
+    case Tracer:current_span_ctx() of
+        undefined -> of_label();
+        Span -> of_hex(SpanModule:hex_span_ctx(Span))
+    end.
+
+%% Without its SDK, OpenTelemetry makes spans whose ids are zeros.
+of_hex(#{otel_trace_id := Trace, otel_span_id := Span, otel_trace_flags := Flags}) ->
+    case {iolist_to_binary(Trace), iolist_to_binary(Span)} of
+        {<<"00000000000000000000000000000000">>, _} -> of_label();
+        {<<_:32/binary>> = TraceId, <<_:16/binary>> = SpanId} ->
+            {TraceId, SpanId, iolist_to_binary(Flags) =:= <<"01">>};
+        _ -> of_label()
+    end;
+of_hex(_) ->
+    of_label().
+
+%% A span that the user starts within must become the context, so only OpenTelemetry gets it.
+in_otel(Context, none, Fun) ->
+    with(Context, Fun);
+in_otel({Trace, Span, IsSampled}, {Tracer, _, Ctx}, Fun) ->
+    Remote = Tracer:from_remote_span(binary_to_integer(Trace, 16), binary_to_integer(Span, 16),
+                                     case IsSampled of true -> 1; false -> 0 end),
+    Token = Ctx:attach(Tracer:set_current_span(Ctx:get_current(), Remote)),
+    try with(undefined, Fun)
+    after Ctx:detach(Token)
+    end.
+
+metadata() ->
+    case logger:get_process_metadata() of
+        undefined -> #{};
+        Metadata -> Metadata
+    end.
+
+%% Later versions may add fields.
+is_end(<<$-, _/binary>>, Version) -> Version > 0;
+is_end(Rest, _) -> [C || <<C>> <= Rest, not lists:member(C, " \t\r\n")] =:= [].
+
+unique() -> erlang:md5(term_to_binary({make_ref(), os:getpid(), os:system_time()})).
+
+hex(Bytes) -> <<<<(C bor 16#20)>> || <<C>> <= binary:encode_hex(Bytes)>>.

@@ -1,0 +1,60 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Stands in for the library opentelemetry_api, which Debian doesn't have: modules with the
+%% functions that Quorate calls. A span is no record here, so matching one would fail.
+-module(ct_otel).
+
+-export([install/0, with_span/4, current/0]).
+-export([current_span_ctx/0, from_remote_span/3, set_current_span/2, hex_span_ctx/1,
+         get_current/0, attach/1, detach/1]).
+
+install() ->
+    ok = delegate(otel_tracer, [{current_span_ctx, 0}, {from_remote_span, 3},
+                                {set_current_span, 2}]),
+    ok = delegate(otel_span, [{hex_span_ctx, 1}]),
+    delegate(otel_ctx, [{get_current, 0}, {attach, 1}, {detach, 1}]).
+
+with_span(Trace, Span, Flags, Fun) ->
+    Started = from_remote_span(binary_to_integer(Trace, 16), binary_to_integer(Span, 16), Flags),
+    Token = attach(set_current_span(get_current(), Started)),
+    try Fun() after detach(Token) end.
+
+current() ->
+    case current_span_ctx() of
+        undefined ->
+            undefined;
+        {_, _, Flags} = Span ->
+            #{otel_trace_id := Trace, otel_span_id := Id} = hex_span_ctx(Span),
+            {iolist_to_binary(Trace), iolist_to_binary(Id), Flags}
+    end.
+
+current_span_ctx() -> maps:get(span, get_current(), undefined).
+
+from_remote_span(Trace, Span, Flags) -> {Trace, Span, Flags}.
+
+set_current_span(Ctx, Span) -> Ctx#{span => Span}.
+
+hex_span_ctx({Trace, Span, Flags}) ->
+    [T, S, F] = [string:right(string:lowercase(integer_to_list(Number, 16)), Digits, $0)
+                 || {Number, Digits} <- [{Trace, 32}, {Span, 16}, {Flags, 2}]],
+    #{otel_trace_id => T, otel_span_id => list_to_binary(S), otel_trace_flags => F}.
+
+get_current() ->
+    case get(?MODULE) of
+        undefined -> #{};
+        Ctx -> Ctx
+    end.
+
+attach(Ctx) -> put(?MODULE, Ctx).
+
+detach(Token) -> put(?MODULE, Token).
+
+delegate(Module, Functions) ->
+    Forms = [begin
+                 Args = [{var, 1, list_to_atom([$A + I])} || I <- lists:seq(1, Arity)],
+                 Call = {call, 1, {remote, 1, {atom, 1, ?MODULE}, {atom, 1, Name}}, Args},
+                 {function, 1, Name, Arity, [{clause, 1, Args, [], [Call]}]}
+             end || {Name, Arity} <- Functions],
+    {ok, Module, Binary} = compile:forms([{attribute, 1, module, Module},
+                                          {attribute, 1, export, Functions} | Forms]),
+    {module, Module} = code:load_binary(Module, "ct_otel", Binary),
+    ok.
