@@ -132,7 +132,7 @@ endif
 OPTIMIZE_dependency := -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
 ifeq ($(MODE),dependency)
 WARNINGS := -w
-COLD_FOLDERS := outbound cli pki verify recovery json config http metrics security \
+COLD_FOLDERS := alerts capacity outbound cli pki verify recovery json config http metrics security \
     cluster store/snapshot node/monitoring node/merging node/membership \
     node/dashboard node/tracing node/partitions node/scheduling node/workers
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)

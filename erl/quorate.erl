@@ -51,6 +51,7 @@
          resolve_duplicate_sandboxes/1]).
 -export([select_optimal_node/1, select/2, explain/1]).
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
+-export([capacity/0, alerts/0, test_alerts/0]).
 -export([add_member/2, remove_member/1, remove_member/2]).
 -export([transfer_leadership/1, transfer_leadership/2]).
 -export([child_spec/1, start_link/1]).
@@ -66,6 +67,7 @@
 
 -define(TIMEOUT_MS, 5000).
 -define(MEMBERS_TIMEOUT_MS, 60000).
+-define(TEST_ALERTS_TIMEOUT_MS, 13000). % a receiver may take 10 s
 
 -type id() :: <<_:8, _:_*8>>.
 %% 1 to 255 bytes.
@@ -760,6 +762,25 @@ history() -> history(#{}).
 -spec history(#{limit => pos_integer(), timeout => time_limit()}) ->
           history() | {error, reason()}.
 history(Options) -> read_with(quorate, history, [], Options).
+
+%% @doc Returns the use of disks, state stores and workers with a forecast of when they are full
+%% (`resources'), and whether all sandboxes would fit without a worker or a zone (`failover').
+%% See docs/operations/capacity.md.
+-spec capacity() -> #{member := node(), resources := [map()], failover := [map()],
+                      failover_age_ms := non_neg_integer() | undefined}
+                  | {error, reason()}.
+capacity() -> read(quorate, capacity, []).
+
+%% @doc Returns the receivers of alerts of the attached member, and its pending and firing alerts.
+%% See docs/operations/alerts.md.
+-spec alerts() -> #{member := node(), receivers := [map()], alerts := [map()]} | {error, reason()}.
+alerts() -> read(quorate, alerts, []).
+
+%% @doc Sends a test alert from the attached member to each of its receivers, and returns their
+%% answers, each with `ok => boolean()'. Errors: `busy' during another test.
+-spec test_alerts() -> [map()] | {error, reason()}.
+test_alerts() ->
+    once(quorate, test_alerts, [#{timeout => ?TEST_ALERTS_TIMEOUT_MS}], ?TEST_ALERTS_TIMEOUT_MS).
 
 %% @doc Returns the log level of the attached member, and the subsystems (`parts') with a
 %% different level.

@@ -100,6 +100,10 @@
     ONE(HEAVIEST, 1, QUORATE, "heaviest", 0, LOCAL, READ, A(0), 0)             \
     BOTH(HISTORY, 1, QUORATE, "history", 0, LOCAL, READ, A(0),                 \
          API_OPTION_TIMEOUT | API_OPTION_LIMIT, A(OPTIONS))                    \
+    ONE(CAPACITY, 1, QUORATE, "capacity", 0, LOCAL, READ, A(0), 0)             \
+    ONE(ALERTS, 1, QUORATE, "alerts", 0, LOCAL, READ, A(0), 0)                 \
+    BOTH(TEST_ALERTS, 1, QUORATE, "test_alerts", 0, STATE, MANAGE, A(0),       \
+         API_OPTION_TIMEOUT, A(OPTIONS))                                       \
     ONE(LOG_LEVEL, 1, QUORATE, "log_level", 0, LOCAL, READ, A(0), 0)           \
     ONE(SET_LOG_LEVEL, 1, QUORATE, "set_log_level", 2, LOCAL, MANAGE,          \
         A(PART, LEVEL), 0)                                                     \

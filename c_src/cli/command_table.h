@@ -57,6 +57,15 @@
     ASK(TOP, "top", top_run, top_question, NULL, 0,                            \
         ASKS TAKES(ONCE) TAKES(SORT), "show the cluster and its load, live",   \
         "quorate top -t q1@10.0.0.1")                                          \
+    ASK(CAPACITY, "capacity", client_run, capacity_question, NULL, 0, ASKS,    \
+        "forecast when disks and workers are full",                            \
+        "quorate capacity -t q1@10.0.0.1")                                     \
+    ASK(ALERT_LIST, "alert list", client_run, alert_list_question, NULL, 0,    \
+        ASKS, "list the alerts and their receivers",                           \
+        "quorate alert list -t q1@10.0.0.1")                                   \
+    ASK(ALERT_TEST, "alert test", client_run, alert_test_question, NULL, 0,    \
+        ASKS, "send a test alert to each receiver",                            \
+        "quorate alert test -t q1@10.0.0.1")                                   \
     ASK(MEMBER_ADD, "member add", client_run, member_add_question,             \
         "NAME@HOST=ADDR:PORT", 1, ASKS, "add a member started with --join",    \
         "quorate member add q2@10.0.0.2=10.0.0.2:4370 -t q1@10.0.0.1")         \
@@ -183,6 +192,7 @@
 
 /* The first words of commands that have two: word, help. */
 #define CLI_GROUPS(GROUP)                                             \
+    GROUP("alert", "alerts to Alertmanager, webhooks and Slack")      \
     GROUP("member", "add and remove members, change the leader")      \
     GROUP("cluster", "cluster version and merging")                   \
     GROUP("sandbox", "one sandbox")                                   \

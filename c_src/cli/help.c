@@ -58,6 +58,8 @@ static const char *argument_of(enum setting_type type)
         return " NAME@HOST";
     case SETTING_PATH:
         return " PATH";
+    case SETTING_TEXT:
+        return " TEXT";
     case SETTING_ADDRESS:
         return " ADDR:PORT";
     case SETTING_MEMBER:

@@ -60,6 +60,7 @@ static void put_value(struct buf *text, const struct settings *settings,
     switch (setting->type) {
     case SETTING_NAME:
     case SETTING_PATH:
+    case SETTING_TEXT:
         buf_printf(text, "%s", (const char *)field);
         return;
     case SETTING_ADDRESS:

@@ -24,6 +24,16 @@ void health_message_encode(struct buf *buf,
         buf_put_block(buf, said->about);
         buf_put_block(buf, said->detail);
     }
+    buf_put_u8(buf, message->abilities);
+    for (size_t i = 0; i < HEALTH_FORECASTS; i++) {
+        const struct health_forecast *forecast = &message->forecasts[i];
+
+        buf_put_u64(buf, forecast->used);
+        buf_put_u64(buf, forecast->limit);
+        buf_put_u64(buf, (uint64_t)forecast->growth_per_day);
+        buf_put_u64(buf, forecast->full_in_s);
+        buf_put_u16(buf, forecast->hours);
+    }
 }
 
 /* The name becomes an atom, so only its usual characters are allowed. */
@@ -62,6 +72,24 @@ static int decode_said(struct cursor *cursor, struct health_said *said)
                : ERR_MALFORMED;
 }
 
+static int decode_end(struct cursor *cursor, struct health_message *message)
+{
+    int rv = cursor_u8(cursor, &message->abilities);
+
+    for (size_t i = 0; rv == 0 && i < HEALTH_FORECASTS; i++) {
+        struct health_forecast *forecast = &message->forecasts[i];
+        uint64_t growth = 0;
+
+        rv = cursor_u64(cursor, &forecast->used);
+        rv = rv == 0 ? cursor_u64(cursor, &forecast->limit) : rv;
+        rv = rv == 0 ? cursor_u64(cursor, &growth) : rv;
+        rv = rv == 0 ? cursor_u64(cursor, &forecast->full_in_s) : rv;
+        rv = rv == 0 ? cursor_u16(cursor, &forecast->hours) : rv;
+        forecast->growth_per_day = (int64_t)growth;
+    }
+    return rv == 0 ? 0 : ERR_MALFORMED;
+}
+
 int health_message_decode(struct bytes bytes,
                           struct health_message *ret_message)
 {
@@ -83,6 +111,9 @@ int health_message_decode(struct bytes bytes,
     }
     for (; rv == 0 && message.count < count; message.count++) {
         rv = decode_said(&cursor, &message.said[message.count]);
+    }
+    if (rv == 0 && cursor_left(&cursor) > 0) {
+        rv = decode_end(&cursor, &message);
     }
     if (rv == 0) {
         *ret_message = message;

@@ -4,8 +4,11 @@
  *
  *   format:8 = 1  time:64  release  count:8
  *   count times:  name  is_critical:8  since_ms:64  about  detail
+ *   abilities:8
+ *   2 times:  used:64  limit:64  growth:64  full_in_s:64  hours:16
  *
- * A text begins with its size in 32 bits. Later releases may append fields,
+ * A text begins with its size in 32 bits. Older releases end before
+ * `abilities`. Later releases may append fields,
  * which are ignored. */
 #ifndef QUORATE_CLUSTER_HEALTH_MESSAGE_H
 #define QUORATE_CLUSTER_HEALTH_MESSAGE_H
@@ -22,6 +25,7 @@ enum {
     HEALTH_NAME_SIZE_MAX = 64,    /* of a check, or of a release */
     HEALTH_DETAIL_SIZE_MAX = 255, /* bytes */
     HEALTH_MESSAGE_SIZE_MAX = 16 * 1024,
+    HEALTH_FORECASTS = 2, /* the disk and the state store */
 };
 
 /* A problem found by a check of the sender. */
@@ -33,11 +37,24 @@ struct health_said {
     struct bytes detail; /* a text */
 };
 
+#define HEALTH_NEVER_FULL UINT64_MAX
+
+/* The use of a resource, and its trend (capacity/trends.h). */
+struct health_forecast {
+    uint64_t used;
+    uint64_t limit; /* 0: none, or not known */
+    int64_t growth_per_day;
+    uint64_t full_in_s; /* HEALTH_NEVER_FULL: not within a year, or not known */
+    uint16_t hours;     /* of data behind the trend */
+};
+
 struct health_message {
     uint64_t wall_ms;     /* clock of the sender, Unix time */
     struct bytes release; /* release of the sender */
     uint32_t count;
     struct health_said said[HEALTH_SAID_MAX];
+    uint8_t abilities; /* the kinds of alert receivers that it can reach */
+    struct health_forecast forecasts[HEALTH_FORECASTS];
 };
 
 void health_message_encode(struct buf *buf,

@@ -54,6 +54,57 @@
           "the file with the token for HTTP requests",                         \
           "file with the token that HTTP requests must have; the rules for a " \
           "cookie file apply")                                                 \
+    VALUE(TEXT, alertmanager_url, START, NULL, 0, 0,                           \
+          "the URLs of Alertmanagers for alerts",                              \
+          "URL of an Alertmanager that gets [alerts](alerts.md), such as "     \
+          "`http://alertmanager:9093`; up to 4, separated by commas")          \
+    VALUE(PATH, alertmanager_url_file, START, NULL, 0, 0,                      \
+          "a file with such URLs, and passwords",                              \
+          "[file with URLs](alerts.md#receivers) of Alertmanagers that need "  \
+          "a password or a token")                                             \
+    VALUE(PATH, alert_webhook_url_file, START, NULL, 0, 0,                     \
+          "a file with URLs that get alerts as JSON",                          \
+          "file with URLs that get alerts as [JSON](alerts.md#webhooks)")      \
+    VALUE(PATH, alert_slack_url_file, START, NULL, 0, 0,                       \
+          "a file with URLs of Slack webhooks",                                \
+          "file with URLs of incoming webhooks of Slack")                      \
+    VALUE(PATH, alert_heartbeat_url_file, START, NULL, 0, 0,                   \
+          "a file with URLs to call while there is a quorum",                  \
+          "file with URLs that are [called regularly](alerts.md#heartbeat) "   \
+          "while the cluster has a quorum")                                    \
+    VALUE(NUMBER, alert_heartbeat_interval_ms, START, "60000", 1000, 86400000, \
+          "the interval of these calls",                                       \
+          "interval of the calls to the heartbeat URLs")                       \
+    VALUE(PATH, alert_ca_file, START, NULL, 0, 0,                              \
+          "CA certificates of alert receivers (PEM)",                          \
+          "CA certificates for the HTTPS receivers of alerts, PEM; if not "    \
+          "given, those of the system")                                        \
+    VALUE(                                                                     \
+        TEXT, alert_labels, START, NULL, 0, 0,                                 \
+        "labels of all alerts: NAME=VALUE,...",                                \
+        "labels of all alerts, such as `env=prod,team=core`; at most 8; the "  \
+        "same on all members")                                                 \
+    VALUE(TEXT, alert_ignore, START, NULL, 0, 0,                               \
+          "health checks that send no alerts",                                 \
+          "[health checks](health-checks.md) that send no alerts, separated "  \
+          "by commas")                                                         \
+    VALUE(NUMBER, alert_critical_after_ms, START, "30000", 0, 604800000,       \
+          "the delay of critical alerts",                                      \
+          "how long a critical finding must last before its alert is sent")    \
+    VALUE(NUMBER, alert_warning_after_ms, START, "300000", 0, 604800000,       \
+          "the delay of warnings",                                             \
+          "the same for a warning; longer than the restart of one node takes") \
+    VALUE(NUMBER, alert_resolve_after_ms, START, "60000", 2000, 3600000,       \
+          "when an alert is resolved",                                         \
+          "how long a finding must be absent before its alert is resolved")    \
+    VALUE(NUMBER, alert_repeat_ms, START, "14400000", 0, 604800000,            \
+          "how often webhooks get open alerts again",                          \
+          "interval at which webhooks and Slack get an open alert again; 0: "  \
+          "never")                                                             \
+    VALUE(TEXT, zone_label, START, "zone", 0, 0,                               \
+          "the label with the zone of a worker",                               \
+          "the label that names the zone of a worker, for [capacity "          \
+          "planning](capacity.md)")                                            \
     LIST(MEMBER, member, START, "an initial voter; can be repeated",           \
          "an initial voter, NAME@HOST=ADDR:PORT; 1, 3, 5 or 7 of them, "       \
          "including this member; if not given, this member is the only one")   \

@@ -213,6 +213,8 @@ static int set_scalar(struct settings *target, const struct setting *setting,
         return value_name(value, field, error);
     case SETTING_PATH:
         return value_path(value, field, error);
+    case SETTING_TEXT:
+        return text_copy(value, field, SETTINGS_TEXT_SIZE_MAX, error);
     case SETTING_ADDRESS:
         return value_address(value, 0, field, error);
     case SETTING_BOOL:

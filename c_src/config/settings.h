@@ -22,6 +22,7 @@ enum {
     SETTINGS_MEMBERS_MAX = 7,        /* voters */
     SETTINGS_NAME_SIZE_MAX = 255,    /* bytes of a node name */
     SETTINGS_PATH_SIZE_MAX = 4095,   /* bytes */
+    SETTINGS_TEXT_SIZE_MAX = 1023,   /* bytes */
     SETTINGS_ADDRESS_SIZE_MAX = 255, /* bytes of ADDR:PORT */
     SETTINGS_FILE_SIZE_MAX = 65536,  /* bytes of a configuration file */
     SETTINGS_ERROR_SIZE_MAX = 8192,  /* enough for any error text */
@@ -85,6 +86,7 @@ enum { SETTINGS_COUNT = sizeof(struct settings_bytes) };
 /* The fields, by type. */
 #define SETTING_FIELD_NAME(id)    char id[SETTINGS_NAME_SIZE_MAX + 1]
 #define SETTING_FIELD_PATH(id)    char id[SETTINGS_PATH_SIZE_MAX + 1]
+#define SETTING_FIELD_TEXT(id)    char id[SETTINGS_TEXT_SIZE_MAX + 1]
 #define SETTING_FIELD_ADDRESS(id) struct settings_address id
 #define SETTING_FIELD_BOOL(id)    bool id
 #define SETTING_FIELD_NUMBER(id)  uint32_t id
@@ -112,6 +114,7 @@ struct settings {
 enum setting_type {
     SETTING_NAME, /* NAME@HOST */
     SETTING_PATH,
+    SETTING_TEXT,        /* its user checks it */
     SETTING_ADDRESS,     /* ADDR:PORT */
     SETTING_MEMBER,      /* NAME@HOST=ADDR:PORT, repeated */
     SETTING_PEER_COOKIE, /* PATTERN=PATH, repeated */

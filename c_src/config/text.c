@@ -113,6 +113,20 @@ static bool begins_with_quote(struct bytes value)
                                value.data[2] <= 0x9f));
 }
 
+int text_copy(struct bytes value, char *ret_text, size_t size_max,
+              struct buf *error)
+{
+    if (value.size > size_max) {
+        buf_printf(error, "the value is longer than %zu bytes", size_max);
+        return ERR_BADARG;
+    }
+    if (value.size > 0) {
+        memcpy(ret_text, value.data, value.size);
+    }
+    ret_text[value.size] = '\0';
+    return 0;
+}
+
 int text_check(struct bytes value, struct buf *error)
 {
     if (begins_with_quote(value)) {

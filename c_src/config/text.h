@@ -35,6 +35,11 @@ bool text_names(struct bytes text, const char *name);
  * ERR_BADARG, with a sentence appended to `error`. */
 int text_check(struct bytes value, struct buf *error) MUST_USE;
 
+/* Copies a value of at most `size_max` bytes, with a 0 after it. ERR_BADARG,
+ * with a sentence appended to `error`. */
+int text_copy(struct bytes value, char *ret_text, size_t size_max,
+              struct buf *error) MUST_USE;
+
 /* Returns the first character of a non-empty text, and its size. An invalid
  * byte counts as one character, TEXT_NO_CHARACTER. */
 #define TEXT_NO_CHARACTER UINT32_MAX

@@ -78,6 +78,9 @@ void value_put_quoted(struct buf *buf, struct bytes text)
         buf_put_bytes(buf, text_is_printable(character) ? head_of(rest, next)
                                                         : bytes_of_string("?"));
         size += next;
+        if (size >= 3 && memcmp(text.data + size - 3, "://", 3) == 0) {
+            break;
+        }
     }
     buf_printf(buf, size < text.size ? "...'" : "'");
 }

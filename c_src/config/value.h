@@ -13,7 +13,8 @@
 #include <stdint.h>
 
 /* Appends a text in single quotes, as it may come from anywhere: at most about
- * 64 bytes, with unprintable characters replaced. */
+ * 64 bytes, with unprintable characters replaced. A URL may be a secret, so it
+ * is cut after its scheme. */
 void value_put_quoted(struct buf *buf, struct bytes text);
 
 /* Parses decimal digits; `min` <= value <= `max`. */

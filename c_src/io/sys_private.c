@@ -19,10 +19,11 @@ static bool is_ours(const char *name)
     static const char *const ends[] = {".wal", ".snap", ".snap.new",
                                        ".snap.part", ".ownership"};
     static const char *const names[] = {
-        "lock",          "identity",       "identity.new", "recovery",
-        "recovery.new",  "joining",        "joining.new",  "host",
-        "host.new",      "hold_version",   "log",          "state.mdb",
-        "state.mdb.new", "state.mdb-lock", "state.journal"};
+        "lock",          "identity",       "identity.new",  "recovery",
+        "recovery.new",  "joining",        "joining.new",   "host",
+        "host.new",      "hold_version",   "log",           "state.mdb",
+        "state.mdb.new", "state.mdb-lock", "state.journal", "capacity",
+        "capacity.new"};
     size_t size = strlen(name);
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {

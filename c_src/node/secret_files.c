@@ -13,6 +13,7 @@ void secret_files_reload(struct node *node)
 {
     links_reload_secrets(node);
     monitoring_reload_token(node);
+    monitoring_reload_receivers(node);
 }
 
 /* Follows symbolic links, by which Kubernetes replaces the files of a secret.
@@ -38,6 +39,10 @@ static uint32_t sum_of(const struct settings *settings)
     sum = add_file(sum, settings->tls_key_file);
     sum = add_file(sum, settings->tls_ca_file);
     sum = add_file(sum, settings->http_token_file);
+    sum = add_file(sum, settings->alertmanager_url_file);
+    sum = add_file(sum, settings->alert_webhook_url_file);
+    sum = add_file(sum, settings->alert_slack_url_file);
+    sum = add_file(sum, settings->alert_heartbeat_url_file);
     for (uint32_t i = 0; i < settings->peer_cookie_count; i++) {
         sum = add_file(sum, settings->peer_cookies[i].file);
     }

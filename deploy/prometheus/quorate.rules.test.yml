@@ -332,3 +332,51 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateHandshakesFail",alertstate="firing",severity="warning",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuorateCallsFailing
+    interval: 1m
+    input_series:
+      - {series: 'quorate_calls_total{job="quorate-bad",instance="a"}', values: '0+100x20'}
+      - {series: 'quorate_calls_failed_total{job="quorate-bad",instance="a"}', values: '0+6x20'}
+      - {series: 'quorate_calls_total{job="quorate-good",instance="a"}', values: '0+100x20'}
+      - {series: 'quorate_calls_failed_total{job="quorate-good",instance="a"}', values: '0+4x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateCallsFailing",alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="QuorateCallsFailing",alertstate="firing"}'
+        eval_time: 15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCallsFailing",alertstate="firing",severity="warning",job="quorate-bad",instance="a"}', value: 1}
+  - name: QuorateStorageFullSoon
+    interval: 1m
+    input_series:
+      - {series: 'quorate_capacity_full_in_seconds{job="quorate-bad",instance="a",resource="disk"}', values: '600000x370'}
+      - {series: 'quorate_capacity_full_in_seconds{job="quorate-good",instance="a",resource="disk"}', values: '610000x370'}
+      - {series: 'quorate_capacity_full_in_seconds{job="quorate-good",instance="a",resource="cpu"}', values: '600000x370'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateStorageFullSoon",alertstate="firing"}', eval_time: 5h}
+      - expr: 'ALERTS{alertname="QuorateStorageFullSoon",alertstate="firing"}'
+        eval_time: 6h5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateStorageFullSoon",alertstate="firing",severity="warning",job="quorate-bad",instance="a",resource="disk"}', value: 1}
+  - name: QuorateClusterFullSoon
+    interval: 1m
+    input_series:
+      - {series: 'quorate_capacity_full_in_seconds{job="quorate-bad",instance="a",resource="cpu"}', values: '600000x370'}
+      - {series: 'quorate_capacity_full_in_seconds{job="quorate-good",instance="a",resource="cpu"}', values: '610000x370'}
+      - {series: 'quorate_capacity_full_in_seconds{job="quorate-good",instance="a",resource="disk"}', values: '600000x370'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateClusterFullSoon",alertstate="firing"}', eval_time: 5h}
+      - expr: 'ALERTS{alertname="QuorateClusterFullSoon",alertstate="firing"}'
+        eval_time: 6h5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateClusterFullSoon",alertstate="firing",severity="warning",job="quorate-bad",resource="cpu"}', value: 1}
+  - name: QuorateNoSpareCapacity
+    interval: 1m
+    input_series:
+      - {series: 'quorate_capacity_failover_unplaced{job="quorate-bad",instance="a",loss="zone"}', values: '3x70'}
+      - {series: 'quorate_capacity_failover_unplaced{job="quorate-good",instance="a",loss="zone"}', values: '3x50 0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateNoSpareCapacity",alertstate="firing"}', eval_time: 55m}
+      - expr: 'ALERTS{alertname="QuorateNoSpareCapacity",alertstate="firing"}'
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateNoSpareCapacity",alertstate="firing",severity="warning",job="quorate-bad",loss="zone"}', value: 1}

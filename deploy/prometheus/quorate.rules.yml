@@ -204,3 +204,31 @@ groups:
         annotations:
           summary: "Somebody is turned away by {{ $labels.instance }} again and again."
           runbook: docs/operations/runbook.md#quoratehandshakesfail
+      - alert: QuorateCallsFailing
+        expr: rate(quorate_calls_failed_total[5m]) > 0.05 * rate(quorate_calls_total[5m])
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5 % of the calls to {{ $labels.instance }} fail."
+          runbook: docs/operations/runbook.md#quoratecallsfailing
+      - alert: QuorateStorageFullSoon
+        expr: quorate_capacity_full_in_seconds{resource=~"disk|states"} < 7 * 86400
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.resource }} of {{ $labels.instance }}: full in {{ $value | humanizeDuration }}."
+          runbook: docs/operations/runbook.md#quoratestoragefullsoon
+      - alert: QuorateClusterFullSoon
+        expr: max by (job, resource) (quorate_capacity_full_in_seconds{resource!~"disk|states"}) < 7 * 86400
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.resource }} of {{ $labels.job }}: full in {{ $value | humanizeDuration }}."
+          runbook: docs/operations/runbook.md#quorateclusterfullsoon
+      - alert: QuorateNoSpareCapacity
+        expr: min by (job, loss) (quorate_capacity_failover_unplaced) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} sandboxes of {{ $labels.job }} would not fit after the loss of one {{ $labels.loss }}."
+          runbook: docs/operations/runbook.md#quoratenosparecapacity

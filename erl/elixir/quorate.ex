@@ -596,6 +596,34 @@ defmodule Quorate do
   def history(options \\ %{}), do: :quorate.history(Options.to_map(options))
 
   @doc """
+  Returns when disks, state stores and workers will be full, and whether all sandboxes would fit
+  without a worker or a zone; see `:quorate.capacity/0`.
+
+      iex> Enum.find(Quorate.capacity().resources, &(&1.resource == :sandboxes)).limit
+      1_000_000
+  """
+  @spec capacity() :: map() | {:error, reason()}
+  defdelegate capacity(), to: :quorate
+
+  @doc """
+  Returns the receivers of alerts of the connected member, and its pending and firing alerts.
+
+      iex> Quorate.alerts().receivers
+      []
+  """
+  @spec alerts() :: map() | {:error, reason()}
+  defdelegate alerts(), to: :quorate
+
+  @doc """
+  Sends a test alert to each receiver of the connected member, and returns their answers.
+
+      iex> Quorate.test_alerts()
+      []
+  """
+  @spec test_alerts() :: [map()] | {:error, reason()}
+  defdelegate test_alerts(), to: :quorate
+
+  @doc """
   Returns the log level of the connected member.
 
       iex> Quorate.log_level().parts

@@ -3,6 +3,7 @@
  * forwarded the call. Big results are not copied. */
 #include "api/results.h"
 #include "base/err.h"
+#include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/calls/internal.h"
 
@@ -18,9 +19,40 @@ static size_t put_splice(const struct call_splice *splice, struct buf *out)
     return splice->bytes.size;
 }
 
+/* Returns whether a result is an error of the cluster, and not of the call. */
+static bool is_failure(struct bytes result)
+{
+    /* {error, ...} as etf/writer.h encodes it; cheaper than a reader. */
+    static const char head[] = "h\2w\5error";
+    static const int failures[] = {ERR_TIMEOUT,  ERR_NO_QUORUM,   ERR_BUSY,
+                                   ERR_NO_SPACE, ERR_NO_CAPACITY, ERR_IO,
+                                   ERR_NOMEM,    ERR_CORRUPT};
+    const size_t head_size = sizeof(head) - 1;
+    struct etf_reader reader;
+    struct bytes reason;
+
+    if (result.size <= head_size || memcmp(result.data, head, head_size) != 0) {
+        return false;
+    }
+    reader = etf_reader_of(
+        bytes_of(result.data + head_size, result.size - head_size));
+    if (etf_read_atom(&reader, &reason) != 0) {
+        /* {no_capacity, Counts} */
+        return etf_read_tuple_of(&reader, 2) == 0 &&
+               etf_take_atom(&reader, err_atom(ERR_NO_CAPACITY));
+    }
+    for (size_t i = 0; i < sizeof(failures) / sizeof(failures[0]); i++) {
+        if (bytes_is(reason, err_atom(failures[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void answer_reply(struct node *node, struct link *link, const struct call *call,
                   const struct call_result *result)
 {
+    node->counters.failed_calls += is_failure(result->value) ? 1 : 0;
     if (result->insert != NULL) {
         node->result.splice.put = put_splice;
         node->result.splice.arg = link->peer;

@@ -228,6 +228,56 @@
           "while.",                                                            \
           "Compare the states, and restore or discard them: "                  \
           "docs/guides/conflicts.md.")                                         \
+    CHECK(calls_failing, MEMBER, WARNING, 90000,                               \
+          "At least 5 % of the calls to this member keep failing with a "      \
+          "timeout, "                                                          \
+          "or for lack of a quorum, capacity, memory or disk space.",          \
+          "Callers get the errors. Nothing that was acknowledged is lost.",    \
+          "Look at the other findings, and for overload in `quorate top`.")    \
+    CHECK(sandbox_calls_failing, MEMBER, WARNING, 90000,                       \
+          "At least 5 % of the calls by id that the workers of this member "   \
+          "make keep failing.",                                                \
+          "Callers get the errors.",                                           \
+          "Look for sandboxes that crash, and for long message queues in "     \
+          "`quorate top`.")                                                    \
+    CHECK(starts_failing, CLUSTER, WARNING, 90000,                             \
+          "At least 5 % of the starts of sandboxes keep failing, or end in a " \
+          "crash.",                                                            \
+          "Each sandbox is tried again with a backoff, and keeps its state.",  \
+          "`quorate sandbox show ID` and the logs of the workers have the "    \
+          "reasons. "                                                          \
+          "Suspect the last deployment.")                                      \
+    CHECK(storage_full_soon, MEMBER, WARNING, 0,                               \
+          "At the present trend, the disk or the state store of this member "  \
+          "is full "                                                           \
+          "within 7 days.",                                                    \
+          "Nothing yet.",                                                      \
+          "`quorate capacity` shows the growth. Enlarge the disk, or raise "   \
+          "`state_map_size`.")                                                 \
+    CHECK(cluster_full_soon, CLUSTER, WARNING, 0,                              \
+          "At the present trend, the workers are full within 7 days, or the "  \
+          "cluster "                                                           \
+          "reaches its limit of sandboxes or names.",                          \
+          "Nothing yet.",                                                      \
+          "`quorate capacity` shows the growth. Start workers, or stop "       \
+          "sandboxes that "                                                    \
+          "are no longer needed.")                                             \
+    CHECK(no_spare_capacity, CLUSTER, WARNING, 60000,                          \
+          "The sandboxes would not fit on the remaining workers if one "       \
+          "worker or one "                                                     \
+          "zone were lost.",                                                   \
+          "After such a loss, sandboxes with a higher `priority` restart "     \
+          "first, and "                                                        \
+          "the rest wait.",                                                    \
+          "`quorate capacity` shows each case. Start workers, or raise their " \
+          "capacity.")                                                         \
+    CHECK(                                                                     \
+        alerts_failing, MEMBER, WARNING, 0,                                    \
+        "A receiver of alerts doesn't answer this member, or refuses its "     \
+        "requests.",                                                           \
+        "The member retries at growing intervals, and other members try too.", \
+        "Run `quorate alert test` on this member, and check the URL and the "  \
+        "network.")                                                            \
     CHECK(not_ready, MEMBER, WARNING, 0,                                       \
           "This member is still applying the log, or has not been "            \
           "added to the cluster.",                                             \

@@ -3,6 +3,7 @@
 
 #include "api/health_report.h"
 #include "base/ensure.h"
+#include "config/text.h"
 #include "node/consensus/consensus.h"
 #include "node/monitoring/internal.h"
 
@@ -59,8 +60,11 @@ void checks_tick(struct node *node)
     own->ticked_ms = node->now_ms;
     replicas_tick(node);
     if (node->now_ms >= own->due_ms) {
+        const struct findings *findings = checks_look(node);
+
         own->due_ms = node->now_ms + CHECKS_LOOK_MS;
-        neighbours_tell(node, checks_look(node));
+        neighbours_tell(node, findings);
+        alerting_round(node, findings);
     }
 }
 
@@ -68,6 +72,7 @@ void checks_tick(struct node *node)
 
 struct report {
     struct health_finding findings[REPORT_MAX];
+    uint64_t origins[REPORT_MAX]; /* the member that reports it; 0: this one */
     size_t count;
 };
 
@@ -111,12 +116,25 @@ static const struct check *check_called(struct bytes name)
     return &unknown;
 }
 
-static void add_heard(struct report *report, const struct health_message *said)
+bool checks_have(struct bytes name)
 {
+    for (size_t i = 0; i < CHECK_COUNT; i++) {
+        if (text_names(name, checks[i].name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_heard(struct report *report, const struct neighbour *neighbour)
+{
+    const struct health_message *said = &neighbour->said;
+
     for (uint32_t i = 0; i < said->count; i++) {
         const struct health_said *one = &said->said[i];
         const struct check *check = check_called(one->name);
 
+        report->origins[report->count] = neighbour->id;
         report->findings[report->count++] =
             (struct health_finding){.name = one->name,
                                     .is_critical = one->is_critical,
@@ -129,24 +147,42 @@ static void add_heard(struct report *report, const struct health_message *said)
     }
 }
 
-static void put_cluster(struct node *node, const struct api_request *api,
-                        struct buf *result)
+static void add_cluster(struct report *report, const struct node *node,
+                        const struct findings *findings)
 {
-    const struct findings *findings = checks_look(node);
-    struct report report = {.count = 0};
     const struct member *member;
 
-    (void)api;
-    add_own(&report, findings, true);
+    add_own(report, findings, true);
     for (uint32_t i = 0; (member = members_at(&node->members, i)) != NULL;
          i++) {
         const struct neighbour *neighbour = neighbour_of(node, member);
 
         if (neighbour != NULL && neighbour->has_said && member->is_up) {
-            add_heard(&report, &neighbour->said);
+            add_heard(report, neighbour);
         }
     }
-    ensure(report.count <= REPORT_MAX);
+    ensure(report->count <= REPORT_MAX);
+}
+
+void checks_each_finding(struct node *node, const struct findings *findings,
+                         checks_finding_cb *visit)
+{
+    struct report report = {.count = 0};
+
+    add_cluster(&report, node, findings);
+    for (size_t i = 0; i < report.count; i++) {
+        visit(node, &report.findings[i], report.origins[i]);
+    }
+}
+
+static void put_cluster(struct node *node, const struct api_request *api,
+                        struct buf *result)
+{
+    const struct findings *findings = checks_look(node);
+    struct report report = {.count = 0};
+
+    (void)api;
+    add_cluster(&report, node, findings);
     health_report_put(result, node->self->name, report.findings, report.count,
                       findings->left_out);
 }

@@ -14,6 +14,7 @@
 #ifndef QUORATE_NODE_MONITORING_CHECKS_H
 #define QUORATE_NODE_MONITORING_CHECKS_H
 
+#include "api/health_report.h"
 #include "base/buf.h"
 #include "cluster/members.h"
 #include "node/calls/handlers.h"
@@ -103,6 +104,17 @@ extern const struct handler checks_handlers[];
 /* Runs all checks. */
 const struct findings *checks_look(struct node *node);
 void checks_tick(struct node *node);
+
+/* Returns whether a check has this name, as people type it. */
+bool checks_have(struct bytes name);
+
+/* Visits the findings of a run, and those that the other members report.
+ * `origin` is the id of such a member, or 0. */
+typedef void checks_finding_cb(struct node *node,
+                               const struct health_finding *finding,
+                               uint64_t origin);
+void checks_each_finding(struct node *node, const struct findings *findings,
+                         checks_finding_cb *visit);
 
 /* check_NAME() of all rows. */
 #define CHECK_FUNCTION(name, ...) \

@@ -6,7 +6,10 @@
 #include "http/health.h"
 #include "metrics/history.h"
 #include "node/calls/handlers.h"
+#include "node/monitoring/alerting.h"
+#include "node/monitoring/capacity.h"
 #include "node/monitoring/checks.h"
+#include "node/monitoring/error_rates.h"
 #include "node/monitoring/monitoring.h"
 #include "node/shared/node.h"
 #include "node/shared/parts.h"
@@ -36,6 +39,9 @@ struct monitoring {
     uint64_t disk_due_ms;
     struct told told[MEMBERS_MAX];
     uint64_t tell_due_ms;
+    struct alerting *alerting; /* NULL: no receiver is set */
+    struct capacity capacity;
+    struct error_rates error_rates;
 };
 
 extern const struct metric monitoring_metrics[];

@@ -76,10 +76,10 @@ int monitoring_check(const struct settings *settings, struct tls *tls,
     struct http_server_config config = {.address = settings->http_listen.host,
                                         .tls = tls};
     struct buf token;
-    int rv;
+    int rv = alerting_check(settings, error);
 
-    if (settings->http_listen.text[0] == '\0') {
-        return 0;
+    if (rv != 0 || settings->http_listen.text[0] == '\0') {
+        return rv;
     }
     buf_init(&token, TOKEN_SIZE_MAX);
     rv = read_token(settings->http_token_file, &token, &config.site.token,
@@ -125,6 +125,8 @@ int monitoring_listen(struct node *node, struct buf *error)
     struct buf token;
     int rv = metrics_check(monitoring->rows, error);
 
+    capacity_start(node);
+    rv = rv == 0 ? alerting_start(node, error) : rv;
     rv = rv == 0 ? listen_for_probes(node, error) : rv;
     if (rv != 0 || settings->http_listen.text[0] == '\0') {
         return rv;
@@ -204,6 +206,8 @@ static void close_monitoring(struct node *node)
     http_server_free(node->monitoring->probes);
     node->monitoring->probes = NULL;
     history_close(&node->monitoring->history);
+    alerting_close(node);
+    capacity_close(node);
     disk_close(node);
     heaviest_close(node);
     neighbours_close(node);
@@ -212,7 +216,11 @@ static void close_monitoring(struct node *node)
 static void tick(struct node *node)
 {
     history_take(&node->monitoring->history, node, node->now_ms);
+    error_rates_tick(node);
+    capacity_tick(node);
     checks_tick(node);
+    alert_delivery_tick(node);
+    alert_test_tick(node);
     disk_tick(node);
     heaviest_tick(node);
 }
@@ -220,6 +228,7 @@ static void tick(struct node *node)
 static void member_up(struct node *node, struct member *member)
 {
     neighbours_member_up(node, member);
+    alerting_member_up(node);
     replicas_hurry(node);
 }
 
@@ -229,14 +238,26 @@ static void member_down(struct node *node, struct member *member)
     replicas_hurry(node);
 }
 
+static void on_event(struct node *node, const struct command_event *event)
+{
+    error_rates_event(node, event);
+    capacity_event(node, event);
+}
+
+static void state_leaves(struct node *node)
+{
+    replicas_restart(node);
+    capacity_restart(node);
+}
+
 const struct part monitoring_part = {
     .name = "monitoring",
     .size = sizeof(struct monitoring),
     .place = offsetof(struct node, monitoring),
     .metrics = monitoring_metrics,
-    .handlers =
-        PART_HANDLERS(checks_handlers, heaviest_handlers, history_handlers,
-                      log_level_handlers, probes_handlers),
+    .handlers = PART_HANDLERS(
+        alert_handlers, capacity_handlers, checks_handlers, heaviest_handlers,
+        history_handlers, log_level_handlers, probes_handlers),
     .messages = messages,
     .open = open_monitoring,
     .close = close_monitoring,
@@ -244,4 +265,5 @@ const struct part monitoring_part = {
     .member_up = member_up,
     .member_down = member_down,
     .dial_failed = neighbours_dial_failed,
-    .state_leaves = replicas_restart};
+    .event = on_event,
+    .state_leaves = state_leaves};

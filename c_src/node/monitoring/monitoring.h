@@ -5,6 +5,8 @@
  *   metrics.c     metrics of the process; other parts have their own metrics.c
  *   health.c      the checks behind /livez, /readyz and /quorumz
  *   checks.h      health checks of the cluster
+ *   alerting.h    sends their findings to people
+ *   capacity.h    forecasts, and the capacity for a failover
  *   disk.c        free space of the data directory
  *   history.c     the call for metrics of the last 15 minutes
  *   heaviest.c    the heaviest sandboxes of all members
@@ -21,11 +23,15 @@ struct node;
 
 extern const struct part monitoring_part;
 
-/* Listens for HTTP, if enabled. On error appends a sentence. */
+/* Listens for HTTP and prepares alerts, if enabled. On error appends a
+ * sentence. */
 int monitoring_listen(struct node *node, struct buf *error) MUST_USE;
 
 /* Reads the file of the HTTP token again. After an error the old one stays. */
 void monitoring_reload_token(struct node *node);
+
+/* The same for the files with the receivers of alerts. */
+void monitoring_reload_receivers(struct node *node);
 
 /* Returns the metrics of all parts. */
 const struct metric *const *monitoring_rows(const struct node *node);
@@ -33,7 +39,7 @@ const struct metric *const *monitoring_rows(const struct node *node);
 struct settings;
 struct tls;
 
-/* Checks the HTTP settings as monitoring_listen() does, without listening. */
+/* Checks the settings as monitoring_listen() does, without listening. */
 int monitoring_check(const struct settings *settings, struct tls *tls,
                      struct buf *error) MUST_USE;
 

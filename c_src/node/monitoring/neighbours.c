@@ -115,6 +115,10 @@ void neighbours_tell(struct node *node, const struct findings *findings)
         return; /* the others would refuse it */
     }
     fill(findings, &message);
+    message.abilities = alerting_abilities(node);
+    message.forecasts[CAPACITY_DISK] = capacity_forecast(node, CAPACITY_DISK);
+    message.forecasts[CAPACITY_STATES] =
+        capacity_forecast(node, CAPACITY_STATES);
     message.wall_ms = sys_wall_ms();
     buf_init(&content, HEALTH_MESSAGE_SIZE_MAX);
     health_message_encode(&content, &message);

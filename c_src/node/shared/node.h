@@ -80,6 +80,7 @@ struct node {
 
     struct {
         uint64_t calls;
+        uint64_t failed_calls; /* for a reason that is not the caller's */
         uint64_t forwarded;
         uint64_t refused_frames;
         uint64_t forbidden; /* calls and messages refused by role */

@@ -9,6 +9,8 @@ static struct health_message example(void)
     return (struct health_message){
         .wall_ms = 1700000000123,
         .release = bytes_of_string("1.2.3"),
+        .abilities = 6,
+        .forecasts = {{.used = 1}, {.growth_per_day = -2, .hours = 336}},
         .count = 2,
         .said = {{.name = bytes_of_string("log_full"),
                   .is_critical = true,
@@ -32,14 +34,21 @@ static void comes_back_as_it_went_out(void **state)
     health_message_encode(&buf, &message);
     assert_ok(buf_error(&buf));
     for (size_t size = 0; size < buf.size; size++) {
+        /* The message of an older release ends before the abilities. */
         assert_err(health_message_decode(bytes_of(buf.data, size), &back),
-                   ERR_MALFORMED);
+                   size == buf.size - 69 ? 0 : ERR_MALFORMED);
     }
+    assert_int_equal(back.abilities, 0);
+    assert_int_equal(back.forecasts[0].limit, 0);
     buf_put_u32(&buf, 5); /* a later release says more */
     assert_ok(health_message_decode(buf_bytes(&buf), &back));
     assert_int_equal(back.wall_ms, message.wall_ms);
     assert_true(bytes_is(back.release, "1.2.3"));
     assert_int_equal(back.count, 2);
+    assert_int_equal(back.abilities, 6);
+    assert_int_equal(back.forecasts[0].used, 1);
+    assert_true(back.forecasts[1].growth_per_day == -2);
+    assert_int_equal(back.forecasts[1].hours, 336);
     assert_true(bytes_is(back.said[0].name, "log_full"));
     assert_true(back.said[0].is_critical);
     assert_int_equal(back.said[0].since_ms, 5000);

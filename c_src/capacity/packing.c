@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Packs the sandboxes that a loss displaces into the remaining workers. */
+#include "capacity/internal.h"
+#include "registry/custom.h"
+
+static bool remains(const struct row *row, size_t loss)
+{
+    return (row->losses >> loss & 1) == 0 && failover_accepts(row->worker);
+}
+
+static bool has_labels(const struct worker *worker, struct bytes labels)
+{
+    struct cursor cursor = cursor_of(labels);
+    uint8_t is_required;
+    struct bytes key;
+    struct bytes wanted;
+    struct bytes value;
+
+    while (cursor_u8(&cursor, &is_required) == 0 &&
+           cursor_block(&cursor, &key) == 0 &&
+           cursor_block(&cursor, &wanted) == 0) {
+        if ((registry_find_label(worker, key, &value) &&
+             bytes_equal(value, wanted)) != (is_required != 0)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Puts as many of `count` sandboxes on a worker as fit, and returns that. */
+static uint32_t fill(struct row *row, const uint64_t *need, uint32_t count)
+{
+    for (size_t k = 0; k < AMOUNTS; k++) {
+        if (need[k] * count > row->left[k]) {
+            count = (uint32_t)(row->left[k] / need[k]);
+        }
+    }
+    for (size_t k = 0; k < AMOUNTS; k++) {
+        row->left[k] -= need[k] * count;
+    }
+    return count;
+}
+
+/* Returns the work that it took. */
+static size_t pack(struct failover *failover, size_t loss,
+                   const struct need_class *needs)
+{
+    struct failover_outcome *outcome = &failover->losses[loss].outcome;
+    uint32_t count = needs->counts[loss];
+    bool has_worker = false;
+    size_t i = 0;
+
+    for (; i < failover->row_count && count > 0; i++) {
+        struct row *row = &failover->rows[i];
+
+        if (remains(row, loss) && has_labels(row->worker, needs->labels)) {
+            has_worker = true;
+            count -= fill(row, needs->need, count);
+        }
+    }
+    *(has_worker ? &outcome->no_capacity : &outcome->no_worker) += count;
+    return 1 + i * (needs->labels.size > 0 ? TERM_WORK : 1);
+}
+
+/* Sandboxes without a class are compared with the sums of what is left. */
+static void pack_rest(struct failover *failover, size_t index)
+{
+    struct loss *loss = &failover->losses[index];
+    double missing = 0;
+
+    for (size_t k = 0; k < AMOUNTS; k++) {
+        uint64_t rest = loss->rest[k];
+
+        for (size_t i = 0; i < failover->row_count && rest > 0; i++) {
+            if (remains(&failover->rows[i], index)) {
+                rest = difference(rest, failover->rows[i].left[k]);
+            }
+        }
+        if (rest > 0 && (double)rest / (double)loss->rest[k] > missing) {
+            missing = (double)rest / (double)loss->rest[k];
+        }
+    }
+    if (missing > 0) {
+        uint32_t count = (uint32_t)(missing * (double)loss->rest[SLOTS]);
+
+        loss->outcome.no_capacity += count > 0 ? count : 1;
+    }
+}
+
+size_t failover_pack_next(struct failover *failover)
+{
+    size_t work = 0;
+
+    for (; failover->next_class == 0 && work < failover->row_count; work++) {
+        struct row *row = &failover->rows[work];
+
+        memcpy(row->left, row->free, sizeof(row->left));
+    }
+    if (failover->next_class < failover->class_count) {
+        return work + pack(failover, failover->next_loss,
+                           failover->classes[failover->next_class++]);
+    }
+    pack_rest(failover, failover->next_loss++);
+    failover->next_class = 0;
+    return work + 1;
+}

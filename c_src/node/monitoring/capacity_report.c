@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Capacity as users see it: quorate:capacity(), findings and metrics. */
+#include "api/results.h"
+#include "etf/writer.h"
+#include "node/monitoring/internal.h"
+
+#include <assert.h>
+
+static_assert((int)CAPACITY_CPU == (int)HEALTH_FORECASTS,
+              "members exchange the forecasts of their storage");
+
+enum {
+    ROWS_MAX = MEMBERS_MAX * HEALTH_FORECASTS + CAPACITY_RESOURCES,
+    TIME_SIZE_MAX = 64,
+};
+
+/* --- quorate:capacity() --------------------------------------------------- */
+
+struct row {
+    enum capacity_resource resource;
+    struct bytes member; /* empty: the cluster */
+    struct health_forecast forecast;
+};
+
+static void put_optional(struct buf *result, const char *key, bool is_known,
+                         uint64_t number)
+{
+    etf_put_atom(result, key);
+    if (is_known) {
+        etf_put_u64(result, number);
+    } else {
+        etf_put_atom(result, "undefined");
+    }
+}
+
+static void put_number(struct buf *result, const char *key, uint64_t number)
+{
+    put_optional(result, key, true, number);
+}
+
+static void put_row(struct buf *result, const struct row *row)
+{
+    const struct health_forecast *forecast = &row->forecast;
+    bool is_known = forecast->hours >= TRENDS_HOURS_MIN;
+
+    etf_put_map(result, 8);
+    etf_put_atom(result, "resource");
+    etf_put_atom(result, capacity_resource_name(row->resource));
+    etf_put_atom(result, "member");
+    results_put_node(result, row->member);
+    put_number(result, "used", forecast->used);
+    put_optional(result, "limit", forecast->limit != 0, forecast->limit);
+    etf_put_atom(result, "trend");
+    etf_put_atom(result, !is_known                      ? "unknown"
+                         : forecast->growth_per_day > 0 ? "growing"
+                                                        : "steady");
+    etf_put_atom(result, "growth_per_day");
+    if (is_known) {
+        etf_put_i64(result, forecast->growth_per_day);
+    } else {
+        etf_put_atom(result, "undefined");
+    }
+    put_optional(result, "full_in_ms", forecast->full_in_s != HEALTH_NEVER_FULL,
+                 forecast->full_in_s * 1000);
+    put_number(result, "hours", forecast->hours);
+}
+
+/* Adds a row for each member that has reported its storage. */
+static size_t add_members(const struct node *node,
+                          enum capacity_resource resource, struct row *rows)
+{
+    const struct member *member;
+    size_t count = 0;
+
+    for (uint32_t i = 0; (member = members_at(&node->members, i)) != NULL;
+         i++) {
+        const struct neighbour *neighbour = neighbour_of(node, member);
+
+        if (member == node->self) {
+            rows[count++] = (struct row){resource, member->name,
+                                         capacity_forecast(node, resource)};
+        } else if (member->is_up && neighbour != NULL && neighbour->has_said &&
+                   neighbour->said.forecasts[resource].limit != 0) {
+            rows[count++] = (struct row){resource, member->name,
+                                         neighbour->said.forecasts[resource]};
+        }
+    }
+    return count;
+}
+
+static void put_resources(struct buf *result, const struct node *node)
+{
+    struct row rows[ROWS_MAX];
+    size_t count = 0;
+
+    for (size_t i = 0; i < CAPACITY_RESOURCES; i++) {
+        enum capacity_resource resource = (enum capacity_resource)i;
+
+        if (i < HEALTH_FORECASTS) {
+            count += add_members(node, resource, &rows[count]);
+        } else {
+            rows[count++] = (struct row){resource, bytes_of(NULL, 0),
+                                         capacity_forecast(node, resource)};
+        }
+    }
+    etf_put_list(result, (uint32_t)count);
+    for (size_t i = 0; i < count; i++) {
+        put_row(result, &rows[i]);
+    }
+    etf_put_nil(result);
+}
+
+static const char *lost_part(const struct failover_outcome *outcome)
+{
+    return outcome->is_zone ? "zone" : "worker";
+}
+
+static void put_outcome(struct buf *result,
+                        const struct failover_outcome *outcome)
+{
+    etf_put_map(result, 7);
+    etf_put_atom(result, "without");
+    etf_put_atom(result, lost_part(outcome));
+    etf_put_atom(result, "name");
+    etf_put_string_binary(result, outcome->name);
+    etf_put_atom(result, "fits");
+    etf_put_bool(result, outcome->no_capacity == 0 && outcome->no_worker == 0);
+    put_number(result, "sandboxes", outcome->sandboxes);
+    put_number(result, "no_capacity", outcome->no_capacity);
+    put_number(result, "no_worker", outcome->no_worker);
+    put_number(result, "unchecked", outcome->unchecked);
+}
+
+static void put_capacity(struct node *node, const struct api_request *api,
+                         struct buf *result)
+{
+    const struct capacity *capacity = &node->monitoring->capacity;
+
+    (void)api;
+    capacity_refresh(node);
+    etf_put_map(result, 4);
+    etf_put_atom(result, "member");
+    results_put_node(result, node->self->name);
+    etf_put_atom(result, "resources");
+    put_resources(result, node);
+    etf_put_atom(result, "failover");
+    if (capacity->report.count > 0) {
+        etf_put_list(result, (uint32_t)capacity->report.count);
+    }
+    for (size_t i = 0; i < capacity->report.count; i++) {
+        put_outcome(result, &capacity->report.outcomes[i]);
+    }
+    etf_put_nil(result);
+    put_optional(result, "failover_age_ms", capacity->report_ms != 0,
+                 node->now_ms - capacity->report_ms);
+}
+
+const struct handler capacity_handlers[] = {
+    {.type = API_CAPACITY, .answer = put_capacity},
+    {0},
+};
+
+/* --- Findings ------------------------------------------------------------- */
+
+static void find_full_soon(const struct node *node, struct findings *findings,
+                           struct bytes about, size_t first, size_t end)
+{
+    if (node->monitoring->capacity.trends.hours < TRENDS_HOURS_MIN) {
+        return;
+    }
+    for (size_t i = first; i < end; i++) {
+        enum capacity_resource resource = (enum capacity_resource)i;
+        struct health_forecast forecast = capacity_forecast(node, resource);
+        struct buf time;
+
+        if (!trends_is_full_soon(resource, &forecast)) {
+            continue;
+        }
+        buf_init(&time, TIME_SIZE_MAX);
+        trends_put_time(&time, forecast.full_in_s);
+        findings_add(findings, about, "%s: full in %.*s",
+                     capacity_resource_name(resource), (int)time.size,
+                     time.size == 0 ? "" : (const char *)time.data);
+        buf_close(&time);
+    }
+}
+
+void check_storage_full_soon(const struct node *node, struct findings *findings)
+{
+    find_full_soon(node, findings, node->self->name, 0, HEALTH_FORECASTS);
+}
+
+void check_cluster_full_soon(const struct node *node, struct findings *findings)
+{
+    find_full_soon(node, findings, bytes_of(NULL, 0), HEALTH_FORECASTS,
+                   CAPACITY_RESOURCES);
+}
+
+/* A sandbox that only one worker may run is a choice, and no finding. */
+void check_no_spare_capacity(const struct node *node, struct findings *findings)
+{
+    const struct failover_report *report = &node->monitoring->capacity.report;
+
+    for (size_t i = 0; i < report->count; i++) {
+        const struct failover_outcome *outcome = &report->outcomes[i];
+
+        if (outcome->no_capacity > 0) {
+            findings_add(findings, bytes_of(NULL, 0),
+                         "%u of %u sandboxes would not fit without %s %s",
+                         (unsigned)outcome->no_capacity,
+                         (unsigned)outcome->sandboxes, lost_part(outcome),
+                         outcome->name);
+        }
+    }
+}
+
+/* --- Metrics -------------------------------------------------------------- */
+
+static void read_forecasts(const struct node *node,
+                           struct metric_values *values, bool is_time)
+{
+    for (size_t i = 0; i < CAPACITY_RESOURCES; i++) {
+        enum capacity_resource resource = (enum capacity_resource)i;
+        struct health_forecast forecast = capacity_forecast(node, resource);
+        const struct bytes name =
+            bytes_of_string(capacity_resource_name(resource));
+
+        if (is_time && forecast.full_in_s != HEALTH_NEVER_FULL) {
+            metric_labelled(values, &name, forecast.full_in_s);
+        } else if (!is_time && forecast.limit != 0) {
+            metric_labelled(values, &name,
+                            (uint64_t)(1000 * (double)forecast.used /
+                                       (double)forecast.limit));
+        }
+    }
+}
+
+void capacity_read_used(const void *source, struct metric_values *values)
+{
+    read_forecasts((const struct node *)source, values, false);
+}
+
+void capacity_read_full_in(const void *source, struct metric_values *values)
+{
+    read_forecasts((const struct node *)source, values, true);
+}
+
+void capacity_read_missing(const void *source, struct metric_values *values)
+{
+    const struct failover_report *report =
+        &((const struct node *)source)->monitoring->capacity.report;
+    const struct bytes worker = bytes_of_string("worker");
+    const struct bytes zone = bytes_of_string("zone");
+    uint32_t most = 0;
+
+    if (report->count > 0) {
+        metric_labelled(values, &worker, report->outcomes[0].no_capacity);
+    }
+    for (size_t i = 1; i < report->count; i++) {
+        if (most < report->outcomes[i].no_capacity) {
+            most = report->outcomes[i].no_capacity;
+        }
+    }
+    if (report->count > 1) {
+        metric_labelled(values, &zone, most);
+    }
+}
