@@ -18,8 +18,8 @@
 
 -export_type([budget/0, limit/0]).
 
-%% About three times what killing a process takes on one core.
--define(PROCESS_US, 25).
+%% Killing a process takes 10 to 30 us of CPU time, the most on a host whose caches are shared.
+-define(PROCESS_US, 40).
 -define(EXTENSION_MAX_MS, 60000).
 
 -record(budget,

@@ -13,7 +13,9 @@
 %% linear in the number of processes.
 %%
 %% Asking for the group leader of a process blocks while that process runs native code. So helper
-%% processes ask. When a helper is stuck, a new helper takes its other processes.
+%% processes ask. When a helper is stuck, a new helper takes its other processes. On a busy host
+%% all helpers seem stuck now and then, so only a few run at a time: otherwise the repeated work
+%% would grow faster than it is done.
 -module(quorate_process_tree).
 
 -export([reap/2, reap_all/2]).
@@ -29,7 +31,8 @@
 -type seen() :: {pid(), GroupLeader :: pid(), Parent :: pid() | undefined}.
 
 %% Processes for one helper.
--define(BATCH, 1000).
+-define(BATCH, 500).
+-define(HELPERS_MAX, 8).
 -define(STUCK_MS, 20).
 %% New processes can appear while the old ones are being killed.
 -define(SEARCHES_MAX, 100).
@@ -39,7 +42,9 @@
          spared :: #{pid() => true},
          known :: #{pid() => Leader :: pid()},      % killed
          alive :: #{pid() => Leader :: pid()},      % killed, and not exited yet
-         helpers = #{} :: #{pid() => {[pid()], atomics:atomics_ref(), integer()} | stuck},
+         helpers = #{} :: #{pid() => {[pid()], atomics:atomics_ref(), integer()}},
+         stuck = #{} :: #{pid() => true},           % helpers that were replaced
+         waiting = [] :: [pid()],                   % for a helper
          is_last = false :: boolean(),              % so far this search may be the last one
          searches = 0 :: non_neg_integer(),
          patience :: timeout(),
@@ -152,28 +157,28 @@ candidates(#reap{leaders = Leaders, known = Known}) ->
     quorate_process_index:candidates(maps:keys(Leaders) ++ maps:keys(Known)).
 
 %% `Quiet' is the time since the last progress.
-loop(#reap{helpers = Helpers, alive = Alive} = Reap, _)
-  when map_size(Helpers) =:= 0, map_size(Alive) =:= 0 ->
+loop(#reap{helpers = Helpers, stuck = Stuck, alive = Alive} = Reap, _)
+  when map_size(Helpers) + map_size(Stuck) + map_size(Alive) =:= 0 ->
     case Reap#reap.is_last of
         true -> ok;
         false -> search(Reap)
     end;
 loop(#reap{patience = Patience} = Reap, Quiet) when is_integer(Patience), Quiet >= Patience ->
     give_up(Reap);
-loop(#reap{helpers = Helpers, alive = Alive} = Reap, Quiet) ->
+loop(#reap{alive = Alive} = Reap, Quiet) ->
     receive
         {{?MODULE, exited}, _, process, Pid, _} ->
             loop(Reap#reap{alive = maps:remove(Pid, Alive)}, 0);
         {{?MODULE, helper}, _, process, Pid, {seen, Seen}} ->
-            loop(kill(Seen, Reap#reap{helpers = maps:remove(Pid, Helpers)}), 0);
+            loop(without_helper(Pid, kill(Seen, Reap)), 0);
         {{?MODULE, helper}, _, process, Pid, _} ->
-            loop(Reap#reap{helpers = maps:remove(Pid, Helpers), is_last = false}, 0)
+            loop(without_helper(Pid, Reap#reap{is_last = false}), 0)
     after ?STUCK_MS ->
         loop(unblock(Reap), Quiet + ?STUCK_MS)
     end.
 
-give_up(#reap{helpers = Helpers, alive = Alive}) ->
-    lists:foreach(fun(Helper) -> true = exit(Helper, kill) end, maps:keys(Helpers)),
+give_up(#reap{helpers = Helpers, stuck = Stuck, alive = Alive}) ->
+    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, maps:keys(Helpers) ++ maps:keys(Stuck)),
     {left, lists:usort(maps:values(Alive))}.
 
 kill(Seen, Reap) ->
@@ -194,11 +199,18 @@ kill(Pid, Leader, #reap{known = Known, alive = Alive} = Reap) ->
 
 %% Internals: helpers
 
-start_helpers([], Reap) ->
-    Reap;
-start_helpers(Pids, Reap) ->
-    {Batch, Rest} = take(?BATCH, Pids, []),
-    start_helpers(Rest, start_helper(Batch, Reap)).
+start_helpers(Pids, #reap{waiting = Waiting} = Reap) ->
+    start_helpers(Reap#reap{waiting = Pids ++ Waiting}).
+
+start_helpers(#reap{waiting = [_ | _] = Waiting, helpers = Helpers} = Reap)
+  when map_size(Helpers) < ?HELPERS_MAX ->
+    {Batch, Rest} = take(?BATCH, Waiting, []),
+    start_helpers(start_helper(Batch, Reap#reap{waiting = Rest}));
+start_helpers(Reap) ->
+    Reap.
+
+without_helper(Pid, #reap{helpers = Helpers, stuck = Stuck} = Reap) ->
+    start_helpers(Reap#reap{helpers = maps:remove(Pid, Helpers), stuck = maps:remove(Pid, Stuck)}).
 
 take(Count, [Pid | Rest], Taken) when Count > 0 -> take(Count - 1, Rest, [Pid | Taken]);
 take(_, Rest, Taken) -> {Taken, Rest}.
@@ -220,18 +232,18 @@ examine(Pids, Position) ->
 
 %% A killed process exits when it is scheduled, which busy processes of a higher priority may
 %% prevent. A process that is being examined is scheduled with the priority of the helper.
-unblock(#reap{helpers = Helpers, alive = Alive} = Reap) when map_size(Helpers) =:= 0 ->
+unblock(#reap{helpers = Helpers, stuck = Stuck, alive = Alive} = Reap)
+  when map_size(Helpers) + map_size(Stuck) =:= 0 ->
     start_helpers(maps:keys(Alive), Reap);
 unblock(#reap{helpers = Helpers} = Reap) ->
     maps:fold(fun unblock/3, Reap, Helpers).
 
-unblock(_, stuck, Reap) ->
-    Reap;
-unblock(Helper, {Pids, Position, Before}, #reap{helpers = Helpers} = Reap) ->
+unblock(Helper, {Pids, Position, Before}, #reap{helpers = Helpers, stuck = Stuck} = Reap) ->
     case atomics:get(Position, 1) of
         Before when Before < length(Pids) ->
             {Examined, [_ | Rest]} = lists:split(Before, Pids),
-            start_helpers(Examined ++ Rest, Reap#reap{helpers = Helpers#{Helper := stuck}});
+            start_helpers(Examined ++ Rest, Reap#reap{helpers = maps:remove(Helper, Helpers),
+                                                      stuck = Stuck#{Helper => true}});
         Now ->
             Reap#reap{helpers = Helpers#{Helper := {Pids, Position, Now}}}
     end.

@@ -36,7 +36,7 @@ starts_wait_for_the_budget(Config) ->
         {ok, _} = quorate:create_sandbox(s, Spec, #{timeout => ?WAIT_MS}),
         receive {extension, Ms} -> {Parent, Ms} end
     end),
-    ?assert(100 + AtStart >= 20000 * 25 div 1000),
+    ?assert(100 + AtStart >= 20000 * 40 div 1000),
     true = call(Worker, erlang, exit, [Crowd, kill]),
     await(fun() -> call(Worker, ?MODULE, extension, []) =:= 0 end).
 

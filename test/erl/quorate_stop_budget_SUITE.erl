@@ -45,8 +45,8 @@ it_has_a_cap(_) ->
     ?assertNot(quorate_stop_budget:covers(100000000, Budget)).
 
 a_cpu_limit_makes_it_longer(_) ->
-    ?assertEqual({4000, kill}, quorate_stop_budget:limit(granted(100000, attached(8000)))),
-    ?assertEqual({16000, kill}, quorate_stop_budget:limit(granted(100000, attached(250)))).
+    ?assertEqual({6400, kill}, quorate_stop_budget:limit(granted(100000, attached(8000)))),
+    ?assertEqual({25600, kill}, quorate_stop_budget:limit(granted(100000, attached(250)))).
 
 a_new_lease_has_no_extension(_) ->
     Budget = quorate_stop_budget:attached((body())#{incarnation := <<2:128>>, clock := -1},
