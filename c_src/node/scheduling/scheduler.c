@@ -413,7 +413,9 @@ void scheduler_tick(struct node *node)
         node->scheduling->is_placing = false;
         return;
     }
-    if (node->now_ms < node->scheduling->due_ms) {
+    /* While a lease is ending, sandboxes of a higher priority may follow. */
+    if (node->now_ms < node->scheduling->due_ms ||
+        node->machine.ending != NULL) {
         return;
     }
     place_waited(node, &search);
