@@ -129,7 +129,7 @@ endif
 # As a dependency the program is compiled once on each machine, while somebody
 # waits: without debug information and warnings, and only the folders on the
 # path of a call are optimized as a whole.
-OPTIMIZE_dependency := -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
+OPTIMIZE_dependency := -pipe -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
 ifeq ($(MODE),dependency)
 WARNINGS := -w
 COLD_FOLDERS := alerts capacity outbound cli pki verify recovery json config http metrics security \
@@ -138,6 +138,9 @@ COLD_FOLDERS := alerts capacity outbound cli pki verify recovery json config htt
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
 $(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
     private HOT := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
+# Of the others, these only run when somebody asks.
+$(call objects,$(call sources,cli pki verify recovery config node/dashboard \
+    node/monitoring)): private HOT := -Og
 endif
 # -Wnull-dereference sees ghosts in the checks that sanitizers insert.
 OPTIMIZE_san := $(SANITIZE) -fsanitize=address,undefined
@@ -172,8 +175,8 @@ LDFLAGS += $(if $(filter fuzz,$(MODE)),,-pie) -Wl,-z,relro,-z,now \
     -Wl,-z,noexecstack,-z,stack-size=1048576 -L$(EI)/lib
 LDLIBS := -luv -llmdb -lssl -lcrypto -lei -lpthread -lm -ldl
 
-# A sign of life with each twentieth file, since all of them take minutes.
-progress = $(eval COMPILED += $@)$(if $(filter %00 %20 %40 %60 %80,0$(words \
+# A sign of life with each fiftieth file, since all of them take minutes.
+progress = $(eval COMPILED += $@)$(if $(filter %00 %50,0$(words \
     $(COMPILED))),$(info quorate: compiled $(words $(COMPILED)) files of C, \
     of $(words $(SOURCES))))
 compile = $(Q)$(CC) $(CPPFLAGS) $1 $(CFLAGS) $(HOT) \
@@ -198,7 +201,8 @@ $(LLHTTP_ARCHIVE): | deps-build
 	@mkdir -p $(@D)/llhttp
 	$(Q)if [ -e $(LLHTTP)/llhttp.c ]; then \
 	    for part in api http llhttp; do \
-	        $(CC) $(CPPFLAGS) -O2 -g -fPIE $(HARDENING) -w -c \
+	        $(CC) $(CPPFLAGS) $(if $(filter dependency,$(MODE)),-O1,-O2 -g) \
+	            -fPIE $(HARDENING) -w -c \
 	            -o $(@D)/llhttp/$$part.o $(LLHTTP)/$$part.c; \
 	    done; \
 	    rm -f $@; $(AR) rcs $@ $(@D)/llhttp/{api,http,llhttp}.o; \

@@ -34,8 +34,9 @@ provisional(Order, #state{serves = Serves, lease = Lease, table = Table} = State
 -spec has_booted(#state{}) -> #state{}.
 has_booted(#state{serves = own, held = Held} = State) ->
     ok = quorate_node_table:put_booting(false),
-    logger:debug("quorate: the system has started, starting ~b sandboxes that were "
-                 "waiting", [map_size(Held)]),
+    _ = map_size(Held) > 0 andalso
+        logger:debug("quorate: the system has started, starting ~b sandboxes that were waiting",
+                     [map_size(Held)]),
     release_held(quorate_agent_reports:serve(all, State));
 has_booted(State) ->
     ok = quorate_node_table:put_booting(false),
