@@ -134,8 +134,7 @@ consider(#{status := sleeping}, {Id, Until, _} = Wanted, Pause) ->
     case quorate_client:wake(Id, #{timeout => max(1, left(Until))}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, sleeping} -> again(Wanted, Pause); % it ran meanwhile
-        %% A member that has just joined may not have applied the cluster's version yet.
-        {error, unsupported} -> again(Wanted, Pause);
+        {error, unsupported} -> again(Wanted, Pause); % an older member that is catching up
         {error, Reason} -> {error, Reason}
     end;
 %% The leader places those first that somebody waits for there. Not every cluster and role can.

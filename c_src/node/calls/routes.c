@@ -187,13 +187,44 @@ void request_retry_read(struct node *node, struct request *request)
     }
 }
 
+static void caught_up(struct node *node, struct consensus_read *read, int rv)
+{
+    struct request *request =
+        LIST_ENTRY(&read->link, struct request, read.link);
+
+    if (rv == ERR_TIMEOUT) {
+        request_fail(node, request, ERR_NO_QUORUM);
+    } else if (rv != 0) {
+        park(node, request);
+    } else if (request->api.since > node->machine.version) {
+        request_fail(node, request, ERR_UNSUPPORTED);
+    } else {
+        request_start(node, request);
+    }
+}
+
+/* Handles a call that needs a later cluster version than this member has
+ * applied. After a start or a join that may be an old version, so the member
+ * catches up with the log before it refuses the call. */
+static void check_version(struct node *node, struct request *request)
+{
+    if (request->call == NULL || !may_have_leader_soon(node)) {
+        request_fail(node, request, ERR_UNSUPPORTED);
+    } else if (consensus_is_leader(node) || leader_link(node) != NULL) {
+        request->read.done = caught_up;
+        consensus_read(node, &request->read);
+    } else {
+        park(node, request);
+    }
+}
+
 void request_start(struct node *node, struct request *request)
 {
     const struct handler *handler = handler_of(node, &request->api);
     struct link *leader;
 
     if (request->api.since > node->machine.version) {
-        request_fail(node, request, ERR_UNSUPPORTED);
+        check_version(node, request);
         return;
     }
     if (request->api.route == API_READ) {

@@ -283,6 +283,31 @@ static void a_call_too_many_is_refused_at_once(void **state)
     assert_null(remote_answer(worker, first));
 }
 
+/* After a restart a member knows the cluster version only from its leader. */
+static void a_restarted_member_catches_up_for_a_new_function(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller;
+    uint32_t number;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    await(f, f->node->machine.version >= 4);
+    fixture_stop(f, 0);
+    f->members[1].stands_still = f->members[2].stands_still = true;
+    fixture_set(f, 0, "election_timeout_ms", "30000");
+    fixture_start(f, 0);
+    caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    number = remote_ask(caller, "quorate", "retry_sandbox", "[\"a\"]");
+    await(f, f->node->calls->requests.count == 1 ||
+                 remote_answer(caller, number) != NULL);
+    assert_int_equal(f->node->machine.version, 1);
+    f->members[1].stands_still = f->members[2].stands_still = false;
+    assert_string_equal(fixture_await_answer(f, caller, number),
+                        "{error,not_found}");
+}
+
 /* What the member itself has of a call goes with its link, too. */
 static void nothing_is_left_when_the_member_ends(void **state)
 {
@@ -317,6 +342,9 @@ int main(void)
             fixture_close),
         cmocka_unit_test_setup_teardown(a_call_too_many_is_refused_at_once,
                                         fixture_idle, fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_restarted_member_catches_up_for_a_new_function, fixture_three,
+            fixture_close),
         TEST(nothing_is_left_when_the_member_ends),
     };
 
