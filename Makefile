@@ -19,22 +19,22 @@ make demo       a cluster on this machine, killed and healed before your eyes;
                 TLS=1: over TLS; EPMD=0: without the port mapper;
                 STAY=1: it keeps running, for its dashboard
 make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
-                then, and whose writes are taken
+                then, and whose writes are accepted
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
                 compatibility; ONLY=, SUITE= and CASE= select some of them
 make test-all   also packages, upgrades, other OTP releases, load and chaos
 make unit       the unit tests alone
 make packages-test  projects that depend on Quorate, its package and its service,
-                with all of the program compiled anew
+                with a full build of the program
 make check      format, ranks, purity, linters, analyzers, sanitized tests
 make sim        SEEDS random runs of clusters in virtual time, from SEED on;
                 SEED=n alone: that one again, and what of its faults it needs
 make replay     places the sandboxes of recorded traces in virtual time, beside
                 other ways to choose workers; PLOT=file: and draws it as SVG
-make sim-mutations  whether the simulator finds known faults of the log
-make erl-mutations  whether the suites find known faults of names in memory
-make deploy-mutations  the same of `make chaos DEPLOY=1`, for leaving and joining
-make unit-mutations  the same of unit tests, for the state store and reads
+make sim-mutations  whether the simulator detects mutations (injected bugs)
+make erl-mutations  the same for the suites: name cache, merges, checkpoints
+make deploy-mutations  the same for `make chaos DEPLOY=1`, for leaving and joining
+make unit-mutations  the same for unit tests, for the state store and reads
 make fuzz       every fuzz target for SECS seconds (T=name: one of them)
 make chaos      SECS seconds of everything that goes wrong with five hosts,
                 from SEED; takes root; SHORT=1: some seconds

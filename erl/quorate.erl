@@ -529,7 +529,7 @@ sandbox_id() -> quorate_current:id().
 check_epoch(Id, Epoch) -> quorate_client:check_epoch(id(Id), Epoch).
 
 %% @doc Registers a process under a name that is unique in the cluster, for
-%% `{via, quorate, Name}'. The name is freed when the process ends. The process is killed
+%% `{via, quorate, Name}'. The name is freed when the process exits. The process is killed
 %% if its node loses its lease, since another node may get the name then. Returns `no'
 %% if the name is taken, or without a majority.
 -spec register_name(name(), pid()) -> yes | no.

@@ -12,8 +12,8 @@
 %%
 %% A process with a name is killed when its node loses its lease, because another node may
 %% get the name then. A supervisor would count that as a failure, reach its restart limit and
-%% end, with its application. This process stands between the two: it restarts a child that
-%% was killed for this reason once the name is free, and passes on every other end.
+%% exit, with its application. This process stands between the two: it restarts a child that
+%% was killed for this reason once the name is free, and passes on every other exit.
 -module(quorate_singleton).
 -behaviour(gen_server).
 

@@ -5,7 +5,7 @@
 %%
 %% A supervisor is a name, an atom, for a set of sandboxes, which may run on any worker. The
 %% process under that name only holds options: start it on each node that calls
-%% {@link start_child/2}. Its end ends no child.
+%% {@link start_child/2}. Its exit stops no child.
 %%
 %% The id of a child is unique in the supervisor, in the whole cluster: any term without
 %% funs. Its sandbox has the id `<<"NAME/ID">>', with the id encoded as in
@@ -105,9 +105,9 @@ terminate_child(Supervisor, Id) ->
     end.
 
 %% @doc Lists `{Id, Pid, worker, dynamic}' for each child, wherever it runs. `Pid' is
-%% `restarting' while the child starts or waits for a worker, and `undefined' if it failed to
-%% start. Type and modules are always `worker' and `dynamic', because members do not read
-%% specifications.
+%% `restarting' while the child starts or waits for a worker, and `undefined' if it sleeps or
+%% failed to start. Type and modules are always `worker' and `dynamic', because members do not
+%% read specifications.
 -spec which_children(name()) -> [child()] | {error, reason()}.
 which_children(Supervisor) ->
     case sandboxes(Supervisor, #{}) of

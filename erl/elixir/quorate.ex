@@ -473,7 +473,8 @@ defmodule Quorate do
   @doc """
   Lists sandboxes, sorted by id.
 
-  Options: at most `:limit`, only ids after `:after`, only those on `:worker`.
+  Options: at most `:limit`, only ids after `:after`, only ids that begin with `:prefix`, only
+  those on `:worker`. Reads this member's copy, unless `:consistency` is `:linearizable`.
 
       iex> {:ok, _} = Quorate.create_sandbox("carol", {MyApp.Counter, 0})
       iex> Enum.map(Quorate.sandboxes(limit: 1, after: "carl"), & &1.id)
@@ -633,7 +634,7 @@ defmodule Quorate do
   defdelegate log_level(), to: :quorate
 
   @doc """
-  Sets the log level of the connected member until its next start, for `:all` or one part.
+  Sets the log level of the connected member until it restarts, for `:all` or one subsystem.
 
       iex> Quorate.set_log_level(:links, :debug).parts
       %{links: :debug}
@@ -682,7 +683,7 @@ defmodule Quorate do
   Registers a process under a name that is unique in the cluster, for
   `{:via, Quorate, name}`.
 
-  The name is freed when the process ends. The process is killed if its node loses
+  The name is freed when the process exits. The process is killed if its node loses
   its lease, because another node may get the name then.
 
       iex> Quorate.register_name(:me, self())

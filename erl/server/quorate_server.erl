@@ -47,7 +47,8 @@
 %% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
 %% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting
 %% messages, calls get `busy' (10,000). `keep_request_ids': for how many ms (60,000), and
-%% `max_request_ids': how many (10,000). The rest is as in {@link quorate:options()}.
+%% `max_request_ids': how many (10,000). `restarts': by default 10 in 5,000 ms. The rest is as in
+%% {@link quorate:options()}.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
                           create => boolean(), traceparent => term()}.
 %% `request_id => true' generates an id. With `create => false' a key without a saved state

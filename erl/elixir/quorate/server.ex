@@ -47,8 +47,8 @@ defmodule Quorate.Server do
     * `:max_queue`: with this many waiting messages, calls and casts get `:busy` (10,000)
     * `:keep_request_ids`: for how many milliseconds (60,000)
     * `:max_request_ids`: with this many kept ids, calls with a new id get `:busy` (10,000)
-    * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as
-      in `Quorate.create_sandbox/3`
+    * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as in
+      `Quorate.create_sandbox/3`, but `:restarts` defaults to `[max: 10, period: 5000]`
   """
 
   @type key :: String.t() | integer()

@@ -24,7 +24,8 @@ defmodule Quorate.Supervisor do
       is started elsewhere with its acknowledged state.
     * Every child needs an id, that of its specification, which no other child of the
       supervisor has.
-    * Every call asks a majority. Without one the answer is `{:error, :no_quorum}`.
+    * Starting, stopping and listing children need a majority. Without it the answer is
+      `{:error, :no_quorum}`. Calls through `:via` names use a cache.
     * The start function gets the context (id, epoch, state, version) as one more argument
       at the end, unless the supervisor has `context: false`.
     * A child is killed when its node loses its lease.
@@ -120,7 +121,7 @@ defmodule Quorate.Supervisor do
   @doc """
   Starts a child on one of the workers, and waits until it runs.
 
-  The options override those of the supervisor. Errors: `:already_started`, another child
+  The options override those of the supervisor. Errors: `{:already_started, pid}`, a running child
   has the id; `:already_present`, another child has the id and does not run now;
   `{:start_failed, reason}`, the start failed on several workers. A failed child stays in
   `which_children/1` until it is terminated.
@@ -147,7 +148,7 @@ defmodule Quorate.Supervisor do
   Lists the children with their ids, wherever they run.
 
   The pid is `:restarting` while the child starts or waits for a worker, and `:undefined` if
-  it failed to start.
+  it sleeps or failed to start.
   """
   @spec which_children(name()) :: [child()] | {:error, reason()}
   defdelegate which_children(supervisor), to: :quorate_supervisor
