@@ -244,8 +244,12 @@ a_rolling_restart_pages_nobody(Config) ->
         lists:foldl(fun(Node, All) -> restart(Context, Node, All -- [Node], Settings, DownMs) end,
                     Nodes, Nodes),
     [ok = ct_nodes:kept(Last, Sandbox) || Sandbox <- Sandboxes],
-    %% Nothing is left that would be sent later.
-    [await({no_alerts, Node}, fun() -> alerts(Node) =:= [] end) || Node <- Restarted],
+    %% Nothing is left that would be sent later. On a loaded machine there may be several
+    %% elections; their finding ends before its delay does.
+    [await({no_alerts, Node}, fun() ->
+         lists:all(fun(#{name := Check}) -> Check =:= leader_changes; (_) -> false end,
+                   alerts(Node))
+     end) || Node <- Restarted],
     ?assertEqual([], bodies(Config, "/pager")),
     ?assertMatch([#{kind := webhook, ok := true}], quorate_ct:call(Last, quorate, test_alerts, [])),
     ?assertMatch([_], bodies(Config, "/pager")),

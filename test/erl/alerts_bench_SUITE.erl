@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% What a dead or hanging receiver of alerts costs the callers of a member (docs/bench.md):
+%% What a dead or hanging receiver of alerts costs the callers of a member:
 %%   make test SUITE=alerts_bench_SUITE V=1
 -module(alerts_bench_SUITE).
 -include_lib("stdlib/include/assert.hrl").
@@ -67,7 +67,7 @@ p99s(Nodes) ->
 measure(Nodes, UntilMs, Times) ->
     Node = lists:nth(rand:uniform(length(Nodes)), Nodes),
     Before = erlang:monotonic_time(nanosecond),
-    undefined = gen_server:call({quorate, Node}, {consistency_manager, whereis, [name]}),
+    {error, not_found} = gen_server:call({quorate, Node}, {consistency_manager, whereis, [name]}),
     After = erlang:monotonic_time(nanosecond),
     case After div 1000000 < UntilMs of
         true -> measure(Nodes, UntilMs, [{Node, After - Before} | Times]);

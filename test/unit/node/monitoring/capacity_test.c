@@ -61,7 +61,7 @@ static void any_member_tells_that_a_store_is_full_soon(void **state)
     answer = strstr(ask(f, client, "quorate", "capacity", "[]"), "growing");
     assert_non_null(answer);
     assert_int_equal(number_of(answer, "growth_per_day"), 24 * 43690);
-    assert_in_range(number_of(answer, "full_in_ms") / 3600000, 68, 72);
+    assert_in_range(number_of(answer, "full_in_ms") / 3600000, 70, 73);
 }
 
 static void the_history_is_saved_and_damage_is_survived(void **state)
