@@ -67,12 +67,20 @@ static size_t find(struct bytes part)
     return i;
 }
 
+/* The events of the state store belong to the part `sandboxes`. */
+static struct bytes part_of(const char *file)
+{
+    struct bytes folder = folder_of(file);
+
+    return bytes_is(folder, "states") ? bytes_of_string("sandboxes") : folder;
+}
+
 bool log_levels_want(enum log_level level, const char *file)
 {
     int wanted = atomic_load_explicit(&general, memory_order_relaxed);
 
     if (atomic_load_explicit(&has_own, memory_order_relaxed)) {
-        size_t part = find(folder_of(file));
+        size_t part = find(part_of(file));
         int level_own = part < PARTS ? atomic_load(&own[part]) : 0;
 
         wanted = level_own > 0 ? level_own - 1 : wanted;

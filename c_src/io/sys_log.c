@@ -452,8 +452,7 @@ static void keep_recent(const struct head *head, const struct timespec *now,
  * must not block its member. */
 static bool tell_supervisor(const char *event, const char *line, size_t size)
 {
-    static const char *const fatal[] = {"start_failed", "worker_hung",
-                                        "worker_killed"};
+    static const char *const fatal[] = {"start_failed", "worker_hung"};
     struct pollfd pipe = {.fd = STDOUT_FILENO, .events = POLLOUT};
     char message[LINE_MAX_SIZE + 1];
     size_t time_size = strcspn(line, " ");

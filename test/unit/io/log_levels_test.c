@@ -28,6 +28,10 @@ static void a_part_may_say_more_or_less_than_the_rest(void **state)
     log_set_level(LOG_WARN);
     assert_true(log_levels_want(LOG_WARN, START));
     assert_false(log_levels_want(LOG_INFO, IO));
+    assert_ok(log_levels_set_part(bytes_of_string("sandboxes"), LOG_DEBUG));
+    assert_true(log_levels_want(LOG_DEBUG, "c_src/node/states/part.c"));
+    assert_ok(
+        log_levels_set_part(bytes_of_string("sandboxes"), LOG_LEVEL_UNKNOWN));
     assert_err(log_levels_set_part(bytes_of_string("link"), LOG_DEBUG),
                ERR_NOT_FOUND);
 }
