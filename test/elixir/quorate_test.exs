@@ -186,6 +186,8 @@ defmodule QuorateTest do
     assert :ok = Quorate.ConflictResolver.discard_copy(id, replaced)
     assert [%{copy: ^copy}] = Quorate.ConflictResolver.copies(id)
     assert copy in Enum.map(Quorate.ConflictResolver.conflicts(), & &1.copy)
+    assert :ok = Quorate.ConflictResolver.discard_copies(id)
+    assert [] = Quorate.ConflictResolver.copies(id)
   end
 
   test "sending to a name that nobody has exits with badarg" do

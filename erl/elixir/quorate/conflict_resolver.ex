@@ -69,6 +69,12 @@ defmodule Quorate.ConflictResolver do
     with :ok <- Options.check_id(id), do: :quorate.discard_copy(id, copy)
   end
 
+  @doc "Deletes all conflict copies of a sandbox, except a copy that is being restored."
+  @spec discard_copies(Quorate.id()) :: :ok | {:error, Quorate.reason()}
+  def discard_copies(id) do
+    with :ok <- Options.check_id(id), do: :quorate.discard_copies(id)
+  end
+
   @doc """
   Asks every worker to stop the sandbox if it runs it without owning it.
 
