@@ -24,7 +24,7 @@ end_per_suite(Config) ->
 end_per_testcase(_, Config) ->
     quorate_ct:end_all(?config(context, Config)).
 
-%% As systemd stops a service by default.
+%% As systemd stops a service by default. The member gets time to exit first, which it must not use.
 sigterm_to_all_processes(Config) ->
     Context = ?config(context, Config),
     [Node] = ct_fleet:start(Context, ["alone"], []),
@@ -33,7 +33,12 @@ sigterm_to_all_processes(Config) ->
         {links, Links} = process_info(whereis(quorate_member), links),
         hd([OsPid || Port <- Links, is_port(Port), {_, OsPid} <- [erlang:port_info(Port, os_pid)]])
     end),
-    ok = ct_fleet:stop([#{os_pid => Member}, Node]),
+    "" = os:cmd("kill -TERM " ++ integer_to_list(Member)),
+    Until = erlang:monotonic_time(millisecond) + 1000,
+    true = quorate_ct:await(head_start, fun() ->
+        not quorate_ct:is_os_process(Member) orelse erlang:monotonic_time(millisecond) > Until
+    end),
+    ok = ct_fleet:stop([Node]),
     [Again] = ct_fleet:start(Context, ["alone"], []),
     assert_kept(Again).
 
