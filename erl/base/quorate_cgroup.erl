@@ -65,8 +65,18 @@ quota({v1, Dir}) ->
 
 cpu_used({v2, Dir}) ->
     values(filename:join(Dir, "cpu.stat"), [<<"usage_usec">>]);
+%% If `cpuacct' is mounted elsewhere, this node's own CPU time stands for that of the group.
 cpu_used({v1, Dir}) ->
-    [Ns div 1000 || {ok, Ns} <- [number(filename:join(Dir, "cpuacct.usage"))]].
+    case number(filename:join(Dir, "cpuacct.usage")) of
+        {ok, Ns} -> [Ns div 1000];
+        error -> own_cpu_us()
+    end.
+
+%% The 12th and 13th field after the program's name: user and system time, in 1/100 s.
+own_cpu_us() ->
+    Fields = words(lists:last(words(<<"-", (read("/proc/self/stat"))/binary>>, <<")">>)), <<" ">>),
+    [10000 * lists:sum([Ticks || {N, Field} <- lists:enumerate(Fields), N =:= 12 orelse N =:= 13,
+                                 {ok, Ticks} <- [integer(Field)]])].
 
 %% "some avg10=1.50 avg60=..."
 first_pressure([Path | Others]) ->

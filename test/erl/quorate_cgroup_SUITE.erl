@@ -11,6 +11,7 @@
 all() ->
     [in_a_real_group, lowest_limit_of_those_above, in_a_container, both_versions, without_groups,
      processor_limits, a_container_at_its_limit_is_busy, pressure_of_the_own_group,
+     a_cpu_limit_counts_without_cpuacct,
      caches_of_the_kernel_are_free, the_throttling_limit_counts, the_cache_of_zfs_is_free].
 
 %% The whole way, from the kernel to what a worker says of itself.
@@ -89,6 +90,11 @@ the_cache_of_zfs_is_free(Config) ->
     ?assertEqual(98, quorate_os:memory_percent([], Proc)),
     ok = file:write_file(Arc, "name  type data\nc_min    4    10240\nsize     4    61440\n"),
     ?assertEqual(48, quorate_os:memory_percent([], Proc)).
+
+a_cpu_limit_counts_without_cpuacct(Config) ->
+    Self = files(Config, ?FUNCTION_NAME, "2:cpuacct:/\n1:cpu:/\n", [{"cgroup", "/", "rw,cpu"}],
+                 [{"cpu.cfs_quota_us", "25000\n"}, {"cpu.cfs_period_us", "100000\n"}]),
+    ?assertMatch({250, Used} when Used > 0, quorate_cgroup:cpu(quorate_cgroup:find(cpu, Self))).
 
 without_groups(Config) ->
     ?assertEqual(none, memory(?config(priv_dir, Config))).
