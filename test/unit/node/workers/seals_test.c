@@ -78,11 +78,17 @@ static void slow_replicas_get_more_time_and_lost_ones_none(void **state)
 /* Asks for recoveries of small states; returns how many are in progress. */
 static uint64_t add_many(struct node *node, struct sandbox *sandbox, int count)
 {
-    assert_non_null(sandbox_note(sandbox));
+    struct sandbox_note *note = sandbox_note(sandbox);
+    struct list creator; /* waits at this member, if that is the leader */
+
+    assert_non_null(note);
+    list_init(&creator);
+    list_append_all(&creator, &note->waiters);
     node->workers->seal_size = 1;
     for (int i = 0; i < count; i++) {
         seals_add(node, sandbox);
     }
+    list_append_all(&note->waiters, &creator);
     seals_turn(node);
     return node->workers->seal_count;
 }
