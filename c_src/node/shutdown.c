@@ -125,16 +125,18 @@ struct remains {
     struct homes_held held;
 };
 
-/* Returns whether a member has vanished during this stop without announcing it.
- * It has crashed or its link is broken, so it may be back in a moment. */
+/* Returns whether a member has failed during this stop: its link is broken, or
+ * it or its node has crashed. It may be back in a moment. */
 static bool has_lost_member(const struct node *node)
 {
+    uint64_t since_ms = node->lifecycle->shutdown.since_ms;
+
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
 
-        if (member->is_expected && !member->is_up &&
-            (member->flags & MEMBER_STOPPING) == 0 &&
-            member->changed_ms >= node->lifecycle->shutdown.since_ms) {
+        if (member->is_expected && !member_stays(member) &&
+            (member->flags & MEMBER_LEAVING) == 0 &&
+            (member->is_up || member->changed_ms >= since_ms)) {
             return true;
         }
     }

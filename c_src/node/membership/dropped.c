@@ -105,8 +105,9 @@ bool dropped_refused(struct node *node, bool is_removed,
         }
         return true;
     }
-    if (membership_is_waiting(node)) {
-        /* The peer doesn't know yet that this member is waiting. */
+    if (membership_is_waiting(node) ||
+        (!is_removed && node->now_ms - node->started_ms < THERE_MS)) {
+        /* The peer doesn't know yet that this member waits, or has joined. */
         dropped->again_ms = node->now_ms + AGAIN_MS;
         return by == NULL;
     }

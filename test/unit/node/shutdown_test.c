@@ -190,6 +190,23 @@ static void a_leaver_waits_for_a_successor_that_has_crashed(void **state)
     assert_int_equal(f->node->exit_code, EXIT_TEMPFAIL);
 }
 
+/* Its member announces a stop then, but not as a leaver. */
+static void a_leaver_waits_for_a_successor_whose_node_has_crashed(void **state)
+{
+    struct fixture *f = *state;
+    const struct member *successor;
+
+    start_fleet(f, 2);
+    successor = members_by_id(&f->node->members, f->members[1].node->self->id);
+    shutdown_begin(f->node, false);
+    assert_false(would_exit(f->node, 0));
+    shutdown_begin(f->members[1].node, true);
+    await(f, !member_stays(successor));
+    assert_false(would_exit(f->node, UINT64_C(10) * MEMBERSHIP_SETTLE_MS));
+    assert_true(would_exit(f->node, f->node->settings->stop_timeout_ms));
+    assert_int_equal(f->node->exit_code, EXIT_TEMPFAIL);
+}
+
 static void a_leaver_exits_when_its_successor_stops_too(void **state)
 {
     struct fixture *f = *state;
@@ -250,6 +267,8 @@ int main(void)
         TEST(a_member_may_end_at_any_time, fixture_idle),
         TEST(a_leaver_waits_until_its_stop_is_known, fixture_idle),
         TEST(a_leaver_waits_for_a_successor_that_has_crashed, fixture_idle),
+        TEST(a_leaver_waits_for_a_successor_whose_node_has_crashed,
+             fixture_idle),
         TEST(a_leaver_exits_when_its_successor_stops_too, fixture_idle),
         TEST(a_start_that_fails_has_its_code, fixture_idle),
     };
