@@ -8,6 +8,7 @@
 #include "io/sys.h"
 #include "io/tls.h"
 #include "node/monitoring/monitoring.h"
+#include "node/tracing/tracing.h"
 
 #include "json/json.h"
 #include <inttypes.h>
@@ -173,6 +174,7 @@ static int check_files(const struct settings *settings, struct buf *error)
     }
     rv = rv != 0 ? rv : tls_open_member(settings, &tls, error);
     rv = rv != 0 ? rv : monitoring_check(settings, tls, error);
+    rv = rv != 0 ? rv : tracing_check(settings, error);
     tls_free(tls);
     return rv;
 }

@@ -262,6 +262,19 @@
           "the memory for traces; 0: tracing is off",                          \
           "memory for the newest [spans](tracing.md); 0: tracing is off; "     \
           "less than 1MiB counts as 1MiB; a multiple of 4 KiB")                \
+    VALUE(TEXT, trace_export_url, START, NULL, 0, 0,                           \
+          "the URL of an OTLP/HTTP collector, or off",                         \
+          "URL of a collector that gets the [spans](tracing.md#export) by "    \
+          "OTLP over HTTP, such as `http://collector:4318`, or `off`; if not " \
+          "given, `OTEL_EXPORTER_OTLP_ENDPOINT`")                              \
+    VALUE(PATH, trace_export_headers_file, START, NULL, 0, 0,                  \
+          "a file with HTTP headers for the collector",                        \
+          "file with HTTP headers for the collector, one `Name: value` per "   \
+          "line; only its owner may be able to read it")                       \
+    VALUE(PATH, trace_export_ca_file, START, NULL, 0, 0,                       \
+          "CA certificates of the collector (PEM)",                            \
+          "CA certificates for an HTTPS collector, PEM; if not given, those "  \
+          "of the system")                                                     \
     VALUE(NUMBER, requests_max, START, "65536", 1, 1000000,                    \
           "the maximum number of pending calls",                               \
           "maximum number of pending calls; further calls get `busy`")         \

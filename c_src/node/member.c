@@ -275,6 +275,7 @@ static int open_node(struct node *node, loop_cb *turn, struct buf *error)
     if (rv == 0) {
         membership_listening(node);
         rv = monitoring_listen(node, error);
+        rv = rv != 0 ? rv : tracing_start(node, error);
         node->lifecycle->tick_due_ms = node->now_ms;
         loop_wake(node->loop);
     }

@@ -339,15 +339,20 @@ static void end_transfers(void)
         CURLcode code = message->data.result;
         void *owner = NULL;
         long status = 0;
+        curl_off_t after_s = 0;
 
-        /* Both only read a field. */
+        /* These only read a field. */
         (void)libcurl.easy_getinfo(message->easy_handle, CURLINFO_PRIVATE,
                                    &owner);
         (void)libcurl.easy_getinfo(message->easy_handle, CURLINFO_RESPONSE_CODE,
                                    &status);
+        (void)libcurl.easy_getinfo(message->easy_handle, CURLINFO_RETRY_AFTER,
+                                   &after_s);
         ensure(owner != NULL);
         deactivate((struct sender *)owner);
         lock();
+        ((struct sender *)owner)->state.retry_after_s =
+            after_s > 0 && after_s <= UINT32_MAX ? (uint32_t)after_s : 0;
         end_attempt((struct sender *)owner, code, (uint32_t)status);
         unlock();
     }

@@ -46,7 +46,8 @@ struct sender_state {
     uint64_t failing_ms; /* for how long all attempts have failed */
     /* The last attempt: */
     bool is_failing;
-    uint32_t status; /* of HTTP; 0: no answer */
+    uint32_t status;        /* of HTTP; 0: no answer */
+    uint32_t retry_after_s; /* what the answer asked for, or 0 */
     uint32_t took_ms;
     char error[SENDER_TEXT_SIZE_MAX]; /* for logs; "" after a success */
     /* The start of the answer's body, as printable ASCII. The receiver wrote

@@ -23,7 +23,7 @@ static const char *const phase_names[] = {
 /* The distance is random, so that no pattern of calls hides from it. */
 void traces_plan_sample(struct node *node)
 {
-    uint64_t one_in = node->settings->trace_sample_one_in;
+    uint64_t one_in = spans_sample_one_in(node);
 
     node->calls->until_sample = one_in == 0 || !spans_are_on(node)
                                     ? UINT64_MAX

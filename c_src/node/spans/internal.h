@@ -25,6 +25,7 @@ struct replica_watch {
 
 struct spans {
     uint64_t cluster;
+    uint32_t sample_one_in;
     uint64_t seed[2]; /* for the keys of slots */
     struct buf term;  /* the span being added */
     struct span_ring rings[SPANS_RINGS];

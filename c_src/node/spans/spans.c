@@ -1,10 +1,38 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "config/text.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/shared/metric_read.h"
 #include "node/spans/internal.h"
 
-enum { BUFFER_SIZE_MIN = 1024 * 1024 };
+#include <stdlib.h>
+
+enum { BUFFER_SIZE_MIN = 1024 * 1024, ONE_IN_MAX = 1000000000 };
+
+/* Returns the rate of the sampler that the variables of OpenTelemetry name. */
+static uint32_t one_in_of_environment(void)
+{
+    const char *name = getenv("OTEL_TRACES_SAMPLER");
+    const char *argument = getenv("OTEL_TRACES_SAMPLER_ARG");
+    struct bytes sampler =
+        text_trimmed(bytes_of_string(name == NULL ? "" : name));
+    double ratio = 0;
+
+    if (text_is(sampler, "always_on") ||
+        text_is(sampler, "parentbased_always_on")) {
+        ratio = 1;
+    } else if (text_is(sampler, "traceidratio") ||
+               text_is(sampler, "parentbased_traceidratio")) {
+        ratio = argument == NULL ? 1 : strtod(argument, NULL);
+    }
+    return ratio <= 1 && ratio * ONE_IN_MAX >= 1 ? (uint32_t)(1 / ratio + 0.5)
+                                                 : 0;
+}
+
+uint32_t spans_sample_one_in(const struct node *node)
+{
+    return node->spans->sample_one_in;
+}
 
 void spans_set_cluster(struct node *node, uint64_t cluster)
 {
@@ -149,7 +177,7 @@ void spans_put_settings(const struct node *node, struct buf *body)
     etf_put_atom(body, "on");
     etf_put_bool(body, spans_are_on(node));
     etf_put_atom(body, "sample_one_in");
-    etf_put_u64(body, node->settings->trace_sample_one_in);
+    etf_put_u64(body, node->spans->sample_one_in);
     etf_put_atom(body, "slow_ms");
     etf_put_u64(body, node->settings->trace_slow_ms);
 }
@@ -180,6 +208,12 @@ static void open_spans(struct node *node)
     struct spans *spans = node->spans;
     size_t size = (size_t)node->settings->trace_buffer_size;
 
+    spans->sample_one_in = node->settings->trace_sample_one_in;
+    /* An embedded member has the variables of an application, whose own sampler
+     * decides about the requests that matter to it. */
+    if (spans->sample_one_in == 0 && !node->settings->supervised) {
+        spans->sample_one_in = one_in_of_environment();
+    }
     spans->seed[0] = rng_next(&node->rng);
     spans->seed[1] = rng_next(&node->rng);
     buf_init(&spans->term, SPAN_TERM_SIZE_MAX);

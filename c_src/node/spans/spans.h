@@ -42,6 +42,9 @@ static inline bool spans_are_on(const struct node *node)
     return node->settings->trace_buffer_size > 0;
 }
 
+/* Of the requests without a context; 0: none. */
+uint32_t spans_sample_one_in(const struct node *node);
+
 /* Sets the cluster's number, which is part of derived trace ids. */
 void spans_set_cluster(struct node *node, uint64_t cluster);
 struct trace_id spans_derive_trace(const struct node *node, uint64_t number,

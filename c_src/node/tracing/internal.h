@@ -6,6 +6,7 @@
 #include "base/list.h"
 #include "node/calls/requests.h"
 #include "node/spans/spans.h"
+#include "node/tracing/otlp.h"
 #include "node/tracing/tracing.h"
 
 /* The next span of each ring that a reader gets. */
@@ -22,12 +23,30 @@ struct follower {
     struct span_cursor cursor;
 };
 
+struct sender;
+
+struct exporter {
+    struct sender *sender; /* NULL: there is no collector */
+    struct span_cursor cursor;
+    struct otlp_batch batch;
+    uint64_t batch_due_ms;
+    struct buf request;     /* kept for further attempts */
+    uint32_t request_count; /* its spans; 0: there is no request */
+    uint32_t attempts;
+    uint64_t next_ms; /* of the next attempt, after a failure */
+    bool is_sending;
+    bool is_failing;
+    uint64_t exported;
+    uint64_t lost; /* without those that the cursor missed */
+};
+
 struct tracing {
     struct list searches; /* correlate.c */
     size_t search_count;
     struct span_cursor own; /* for this member's subscribers */
     uint64_t follow_due_ms;
     struct follower followers[MEMBERS_MAX];
+    struct exporter exporter;
 };
 
 /* Returns the next span that is no copy, or NULL. */
@@ -44,6 +63,11 @@ int correlate_receive_find(struct node *node, struct link *link,
                            struct bytes body, struct blob *shared) MUST_USE;
 int correlate_receive_found(struct node *node, struct link *link,
                             struct bytes body, struct blob *shared) MUST_USE;
+
+/* export.c */
+extern const struct metric export_metrics[];
+void export_tick(struct node *node);
+void export_close(struct node *node);
 
 /* live.c */
 void live_tick(struct node *node);

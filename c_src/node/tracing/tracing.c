@@ -127,6 +127,7 @@ static void open_tracing(struct node *node)
 static void close_tracing(struct node *node)
 {
     correlate_close(node);
+    export_close(node);
 }
 
 static void set_cluster(struct node *node)
@@ -139,6 +140,7 @@ static void tick(struct node *node)
     set_cluster(node);
     correlate_tick(node);
     live_tick(node);
+    export_tick(node);
 }
 
 /* A new cluster may create a sandbox before the next tick. */
@@ -154,6 +156,7 @@ const struct part tracing_part = {.name = "tracing",
                                   .place = offsetof(struct node, tracing),
                                   .handlers = PART_HANDLERS(handlers),
                                   .messages = messages,
+                                  .metrics = export_metrics,
                                   .open = open_tracing,
                                   .close = close_tracing,
                                   .tick = tick,

@@ -3,12 +3,19 @@
  *
  *   tracing.c    users' events, and the spans of this member
  *   correlate.c  collects spans from all members and workers
- *   live.c       delivers new spans to subscribers, from all members */
+ *   live.c       delivers new spans to subscribers, from all members
+ *   export.c     sends them to a collector (collector.h) as OTLP (otlp.h) */
 #ifndef QUORATE_NODE_TRACING_TRACING_H
 #define QUORATE_NODE_TRACING_TRACING_H
 
 #include "node/shared/parts.h"
 
+struct settings;
+
 extern const struct part tracing_part;
+
+/* Check or apply the settings of the export. ERR_BADARG with a sentence. */
+int tracing_check(const struct settings *settings, struct buf *error) MUST_USE;
+int tracing_start(struct node *node, struct buf *error) MUST_USE;
 
 #endif

@@ -1,0 +1,283 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/tracing/collector.h"
+
+#include "base/err.h"
+#include "config/text.h"
+#include "io/sys.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define TRACES_PATH "/v1/traces"
+
+enum {
+    TEXT_SIZE_MAX = 32 * 1024,
+    TIMEOUT_MS = 10000,
+    QUEUE_SIZE_MAX = 2 * 1024 * 1024,
+};
+
+static struct bytes variable(const char *name)
+{
+    const char *value = getenv(name);
+
+    return text_trimmed(bytes_of_string(value == NULL ? "" : value));
+}
+
+/* The variable for traces comes before the one for all signals. */
+static struct bytes either(const char *for_traces, const char *for_all)
+{
+    struct bytes value = variable(for_traces);
+
+    return value.size > 0 ? value : variable(for_all);
+}
+
+const char *collector_service(void)
+{
+    const char *name = getenv("OTEL_SERVICE_NAME");
+
+    return name != NULL && name[0] != '\0' && strlen(name) <= UINT8_MAX
+               ? name
+               : "quorate";
+}
+
+static void put_url(struct buf *url, struct bytes text, bool is_complete)
+{
+    const size_t size = strlen(TRACES_PATH);
+
+    while (!is_complete && text.size > 0 && text.data[text.size - 1] == '/') {
+        text.size--;
+    }
+    buf_put_bytes(url, text);
+    if (!is_complete &&
+        (text.size < size ||
+         memcmp(text.data + text.size - size, TRACES_PATH, size) != 0)) {
+        buf_printf(url, TRACES_PATH);
+    }
+    buf_put_u8(url, 0);
+}
+
+/* --- The environment ------------------------------------------------------ */
+
+static void put_decoded(struct buf *header, struct bytes text)
+{
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t byte = text.data[i];
+
+        if (byte == '%' && i + 2 < text.size && isxdigit(text.data[i + 1]) &&
+            isxdigit(text.data[i + 2])) {
+            const char digits[] = {(char)text.data[i + 1],
+                                   (char)text.data[i + 2], 0};
+
+            byte = (uint8_t)strtoul(digits, NULL, 16);
+            i += 2;
+        }
+        /* A 0 would begin another header; sender_check() refuses line ends. */
+        buf_put_u8(header, byte == 0 ? '\n' : byte);
+    }
+}
+
+/* From NAME=VALUE,... with percent-encoded values. */
+static int read_variable_headers(struct buf *headers, struct buf *error)
+{
+    struct bytes rest = either("OTEL_EXPORTER_OTLP_TRACES_HEADERS",
+                               "OTEL_EXPORTER_OTLP_HEADERS");
+    struct bytes pair;
+
+    while (text_next_part(&rest, &pair)) {
+        const uint8_t *equals = memchr(pair.data, '=', pair.size);
+        size_t size;
+
+        if (equals == NULL) {
+            buf_printf(error, "OTEL_EXPORTER_OTLP_HEADERS must be NAME=VALUE,"
+                              "...");
+            return ERR_BADARG;
+        }
+        size = (size_t)(equals - pair.data);
+        buf_put_bytes(headers, text_trimmed(bytes_of(pair.data, size)));
+        buf_printf(headers, ": ");
+        put_decoded(headers,
+                    text_trimmed(bytes_of(equals + 1, pair.size - size - 1)));
+        buf_put_u8(headers, 0);
+    }
+    return 0;
+}
+
+static bool wants_otlp(void)
+{
+    struct bytes rest = variable("OTEL_TRACES_EXPORTER");
+    struct bytes exporter;
+    bool is_wanted = rest.size == 0;
+
+    while (text_next_part(&rest, &exporter)) {
+        is_wanted = is_wanted || text_is(exporter, "otlp");
+    }
+    return is_wanted && !text_is(variable("OTEL_SDK_DISABLED"), "true");
+}
+
+static int read_variables(struct collector *collector, struct buf *error)
+{
+    struct bytes complete = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT");
+    struct bytes url =
+        complete.size > 0 ? complete : variable("OTEL_EXPORTER_OTLP_ENDPOINT");
+
+    if (url.size == 0 || !wants_otlp()) {
+        return 0;
+    }
+    collector->is_from_environment = true;
+    if (text_is(either("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
+                       "OTEL_EXPORTER_OTLP_PROTOCOL"),
+                "grpc")) {
+        buf_printf(error, "gRPC is not supported; set trace_export_url to the "
+                          "collector's HTTP port, or to off");
+        return ERR_UNSUPPORTED;
+    }
+    put_url(&collector->url, url, complete.size > 0);
+    return 0;
+}
+
+/* --- The settings --------------------------------------------------------- */
+
+static int read_secret(const char *path, struct buf *content, struct buf *error)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    int rv;
+
+    if (fd < 0) {
+        buf_printf(error, "cannot read %s: %s", path, strerror(errno));
+        return ERR_BADARG;
+    }
+    rv = sys_check_secret(fd, "file", path, error);
+    (void)close(fd); /* nothing was written */
+    if (rv == 0 && (rv = sys_read_file(path, TEXT_SIZE_MAX, content)) != 0) {
+        buf_printf(error, "cannot read %s: %s", path, err_text(rv));
+    }
+    return rv;
+}
+
+static void put_lines(struct buf *headers, struct bytes text)
+{
+    while (text.size > 0) {
+        const uint8_t *end = memchr(text.data, '\n', text.size);
+        size_t size = end == NULL ? text.size : (size_t)(end - text.data) + 1;
+        struct bytes line = text_trimmed(bytes_of(text.data, size));
+
+        text = bytes_of(text.data + size, text.size - size);
+        if (line.size > 0 && line.data[0] != '#') {
+            buf_put_bytes(headers, line);
+            buf_put_u8(headers, 0);
+        }
+    }
+}
+
+static int read_file_headers(const char *path, struct buf *headers,
+                             struct buf *error)
+{
+    struct buf content;
+    struct buf room;
+    struct bytes text = bytes_of(NULL, 0);
+    int rv;
+
+    buf_init(&content, TEXT_SIZE_MAX);
+    buf_init(&room, (size_t)2 * TEXT_SIZE_MAX);
+    rv = read_secret(path, &content, error);
+    if (rv == 0 && (rv = text_decode(buf_bytes(&content), &room, &text)) != 0) {
+        buf_printf(error, "%s is not a text file", path);
+    }
+    if (rv == 0) {
+        put_lines(headers, text);
+    }
+    buf_wipe(&room);
+    buf_wipe(&content);
+    return rv;
+}
+
+/* The headers in the environment are for the collector in the environment, and
+ * are sent to no other. */
+static int read_headers(const struct settings *settings,
+                        struct collector *collector, struct buf *error)
+{
+    const char *path = settings->trace_export_headers_file;
+    const struct buf *headers = &collector->headers;
+    size_t count = 0;
+    int rv = 0;
+
+    if (path[0] != '\0') {
+        rv = read_file_headers(path, &collector->headers, error);
+    } else if (collector->is_from_environment) {
+        rv = read_variable_headers(&collector->headers, error);
+    }
+    if (rv == 0 &&
+        (buf_error(headers) != 0 || buf_error(&collector->url) != 0)) {
+        buf_printf(error, "the URL or the headers are too long");
+        rv = ERR_LIMIT;
+    }
+    for (size_t at = 0; rv == 0 && at < headers->size; count++) {
+        if (count == COLLECTOR_HEADERS_MAX) {
+            buf_printf(error, "at most %d headers are allowed",
+                       COLLECTOR_HEADERS_MAX);
+            return ERR_LIMIT;
+        }
+        collector->header_list[count] = (const char *)headers->data + at;
+        at += strlen(collector->header_list[count]) + 1;
+    }
+    return rv;
+}
+
+static int read_url(const struct settings *settings,
+                    struct collector *collector, struct buf *error)
+{
+    const char *url = settings->trace_export_url;
+
+    if (url[0] == '\0') {
+        return read_variables(collector, error);
+    }
+    /* Settings are visible in the list of processes. */
+    if (strpbrk(url, "@?") != NULL) {
+        buf_printf(error, "the URL must have no password or query; put "
+                          "credentials into trace_export_headers_file");
+        return ERR_BADARG;
+    }
+    if (!text_is(bytes_of_string(url), "off")) {
+        put_url(&collector->url, bytes_of_string(url), false);
+    }
+    return 0;
+}
+
+int collector_read(const struct settings *settings,
+                   struct collector *ret_collector, struct buf *error)
+{
+    const char *ca_file = settings->trace_export_ca_file;
+    int rv;
+
+    *ret_collector = (struct collector){.is_from_environment = false};
+    buf_init(&ret_collector->url, TEXT_SIZE_MAX);
+    buf_init(&ret_collector->headers, TEXT_SIZE_MAX);
+    rv = read_url(settings, ret_collector, error);
+    if (rv != 0 ||
+        (ret_collector->url.size == 0 && buf_error(&ret_collector->url) == 0)) {
+        return rv;
+    }
+    if (ca_file[0] != '\0' && access(ca_file, R_OK) != 0) {
+        buf_printf(error, "cannot read %s: %s", ca_file, strerror(errno));
+        return ERR_BADARG;
+    }
+    rv = read_headers(settings, ret_collector, error);
+    ret_collector->config =
+        (struct sender_config){.url = (const char *)ret_collector->url.data,
+                               .content_type = "application/json",
+                               .headers = ret_collector->header_list,
+                               .ca_file = ca_file,
+                               .timeout_ms = TIMEOUT_MS,
+                               .queue_size_max = QUEUE_SIZE_MAX};
+    return rv != 0 ? rv : sender_check(&ret_collector->config, error);
+}
+
+void collector_close(struct collector *collector)
+{
+    buf_wipe(&collector->url);
+    buf_wipe(&collector->headers);
+}

@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The collector that gets the spans, as the settings or the variables of
+ * OpenTelemetry name it. Its URL and headers may be secrets: no error text has
+ * them. */
+#ifndef QUORATE_NODE_TRACING_COLLECTOR_H
+#define QUORATE_NODE_TRACING_COLLECTOR_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "config/settings.h"
+#include "outbound/sender.h"
+
+enum { COLLECTOR_HEADERS_MAX = 16 };
+
+struct collector {
+    bool is_from_environment;
+    struct buf url;     /* ends with a 0; empty: there is no collector */
+    struct buf headers; /* each ends with a 0 */
+    const char *header_list[COLLECTOR_HEADERS_MAX + 1];
+    struct sender_config config; /* borrows from the above and the settings */
+};
+
+/* Reads and checks the address. An error has a sentence in `error`. The result
+ * must be closed in either case. */
+int collector_read(const struct settings *settings,
+                   struct collector *ret_collector, struct buf *error) MUST_USE;
+void collector_close(struct collector *collector);
+
+/* Returns the value for `service.name`, which lasts as long as the process. */
+const char *collector_service(void);
+
+#endif
