@@ -200,6 +200,29 @@
          A(ID), API_OPTION_TIMEOUT, A(ID, OPTIONS))                            \
     BOTH(PROBLEM_TRACES, 1, TRACING, "slow_and_failed_requests", 0, STATE,     \
          READ, A(0), API_OPTION_TIMEOUT, A(OPTIONS))                           \
+    BOTH(BACKUP_STATUS, 1, BACKUPS, "status", 0, LOCAL, READ, A(0),            \
+         READ_OPTIONS, A(OPTIONS))                                             \
+    /* The next ones are for `quorate backup` (api/backup.h). */               \
+    ONE(BACKUP_SANDBOXES, 4, BACKUPS, "list_sandboxes", 1, READ, MANAGE,       \
+        A(BACKUP), 0)                                                          \
+    ONE(BACKUP_COPIES, 4, BACKUPS, "list_copies", 1, READ, MANAGE, A(BACKUP),  \
+        0)                                                                     \
+    ONE(BACKUP_EXPORT, 4, BACKUPS, "export", 1, STATE, MANAGE, A(BACKUP), 0)   \
+    ONE(BACKUP_STORED, 4, BACKUPS, "stored", 1, STATE, MANAGE, A(BACKUP), 0)   \
+    ONE(BACKUP_NOTE, 4, BACKUPS, "note", 1, LEADER, MANAGE, A(BACKUP), 0)      \
+    ONE(BACKUP_STOP, 4, BACKUPS, "stop_cluster", 1, LEADER, MANAGE, A(BACKUP), \
+        0)                                                                     \
+    ONE(BACKUP_RESUME, 4, BACKUPS, "resume_cluster", 1, LEADER, MANAGE,        \
+        A(BACKUP), 0)                                                          \
+    ONE(BACKUP_BEGIN_RESTORE, 4, BACKUPS, "begin_restore", 1, LEADER, MANAGE,  \
+        A(BACKUP), 0)                                                          \
+    ONE(BACKUP_IMPORT, 4, BACKUPS, "import", 1, LEADER, MANAGE, A(BACKUP), 0)  \
+    ONE(BACKUP_IMPORT_STATE, 4, BACKUPS, "import_state", 2, LEADER, MANAGE,    \
+        A(BACKUP, STATE), 0)                                                   \
+    ONE(BACKUP_IMPORT_BYTES, 4, BACKUPS, "import_bytes", 1, LEADER, MANAGE,    \
+        A(BACKUP), 0)                                                          \
+    ONE(BACKUP_END_RESTORE, 4, BACKUPS, "end_restore", 1, LEADER, MANAGE,      \
+        A(BACKUP), 0)                                                          \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \
     ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0),   \

@@ -22,6 +22,7 @@
 #define MERGER       NAME("cluster_merger")
 #define REBALANCER   NAME("load_rebalancer")
 #define TRACING      NAME("tracing")
+#define BACKUPS      NAME("backup_manager")
 
 #define CREATE_OPTIONS                                                      \
     (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |            \
@@ -69,6 +70,7 @@
 #define SEEN       API_ARG_SEEN
 #define CHECKPOINT API_ARG_CHECKPOINT
 #define IDENTITY   API_ARG_IDENTITY
+#define BACKUP     API_ARG_BACKUP
 
 #define A(...)      \
     {               \

@@ -51,6 +51,7 @@ enum api_argument {
     API_ARG_PART,   /* of the program, whose log lines are meant; or `all` */
     API_ARG_LEVEL,  /* of the log; or `default` */
     API_ARG_PLAN,   /* of moves, as load_rebalancer:plan() returns it */
+    API_ARG_BACKUP, /* the map of api/backup.h */
     API_ARG_PERIOD, /* ms */
     /* Of a cluster that merges into another one (api/merge.h): */
     API_ARG_MERGE,

@@ -3,6 +3,7 @@
 #include "api/request.h"
 
 #include "api/arguments.h"
+#include "api/backup.h"
 #include "api/merge.h"
 #include "base/ensure.h"
 #include "base/err.h"
@@ -266,6 +267,8 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_PLAN:
         request->plan = raw;
         return 0;
+    case API_ARG_BACKUP:
+        return backup_take_arguments(raw, request, reason);
     case API_ARG_PERIOD:
         return take_period(raw, request, reason);
     case API_ARG_MERGE:

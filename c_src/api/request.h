@@ -40,6 +40,23 @@ enum {
 /* What a process may be informed of. */
 enum api_topic { API_TOPIC_PARTITION, API_TOPIC_CLUSTERS, API_TOPIC_TRACES };
 
+/* Arguments of BACKUP_...: see api/backup.h. */
+struct api_backup {
+    uint64_t run;
+    uint64_t birth;
+    uint64_t sandboxes;
+    uint64_t copies;
+    uint64_t size;
+    uint64_t duration_ms;
+    struct bytes name;
+    struct bytes ancestors;
+    struct bytes record;
+    struct bytes bytes; /* a stored value that is no term */
+    bool seals;
+    bool is_drill;
+    bool has_failed;
+};
+
 /* A decoded call. Bytes are borrowed from the arguments, except for ids that
  * were given as strings, and arguments from a list of small integers: they are
  * stored here, and `id` and others then point into the request itself, so it
@@ -103,6 +120,8 @@ struct api_request {
     uint32_t count;        /* MERGE_ADMIT: sandboxes */
     struct bytes merged;   /* MERGE_ADMIT: a raw list */
     struct bytes identity; /* MERGE_DEPART, MERGE_JOIN: text */
+
+    struct api_backup backup;
 
     struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw */
     uint32_t period_ms; /* PAUSE_MOVES, at least 1 */

@@ -153,6 +153,13 @@ uint64_t apply_next_copy(const struct apply *apply);
  * while it waits for its first members, those are not that create something. */
 bool apply_is_allowed(const struct apply *apply);
 
+/* Makes all later epochs greater than `past`. ERR_LIMIT. */
+int apply_raise_epochs(struct apply *apply, uint64_t past) MUST_USE;
+
+/* command_backups.c: returns whether a final backup or a restore allows the
+ * command. `only_ends`: its effect is ENDS. */
+bool apply_backups_allow(const struct apply *apply, bool only_ends);
+
 /* command_apply.c: reports events to the caller. */
 void apply_emit_worker(struct apply *apply, enum command_event_type type,
                        struct worker *worker);

@@ -21,6 +21,7 @@
 #include "command/command_subjects.h"
 #include "command/command_table.h"
 #include "command/sessions.h"
+#include "registry/backups.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
 
@@ -81,6 +82,7 @@ struct command {
         struct command_cluster cluster;
         struct command_recovery recovery;
         struct command_merge merge;
+        struct command_backup backup;
     };
 };
 
@@ -203,6 +205,7 @@ struct command_machine {
     struct sessions sessions;       /* outcomes of earlier commands */
     struct merge_sources sources;   /* clusters that merge into this one */
     struct outgoing_merge outgoing; /* this cluster merges into another one */
+    struct backups backups;
     /* The members that a new cluster must have before it creates anything; 0:
      * it has them, or needs no number. */
     uint32_t awaited_members;
@@ -247,6 +250,14 @@ void command_machine_close(struct command_machine *machine);
 /* Returns the epoch of a grant in the entry at `index`. For the last applied
  * entry that is the greatest possible epoch so far. */
 uint64_t command_epoch(const struct command_machine *machine, uint64_t index);
+
+/* Returns whether sandboxes may get owners: the cluster is not stopped for a
+ * merge or a final backup, and is not being restored. */
+static inline bool command_may_place(const struct command_machine *machine)
+{
+    return machine->outgoing.phase == MERGE_NONE &&
+           machine->backups.phase == BACKUPS_RUNNING;
+}
 
 /* Returns whether the cluster may create sandboxes and names. */
 static inline bool command_may_create(const struct command_machine *machine)

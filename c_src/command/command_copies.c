@@ -11,6 +11,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
+#include "command/backup_record.h"
 #include "registry/conflict_copies.h"
 #include "registry/tables.h"
 
@@ -129,6 +130,9 @@ int apply_restore(struct apply *apply)
     if (copy == NULL || sandbox == NULL ||
         sandbox->status == SANDBOX_STOPPING) {
         return ERR_NOT_FOUND;
+    }
+    if (backup_is_importing(sandbox)) {
+        return ERR_BUSY;
     }
     apply->result->sandbox = sandbox;
     apply_try_again(apply, sandbox);

@@ -5,6 +5,7 @@
 #ifndef QUORATE_COMMAND_COMMAND_FIELDS_H
 #define QUORATE_COMMAND_COMMAND_FIELDS_H
 
+#include "command/backup_record.h"
 #include "command/command.h"
 #include "registry/conflict_copies.h"
 
@@ -127,5 +128,21 @@ struct field {
     BYTES(merge.about, 0, REGISTRY_COPY_ABOUT_SIZE_MAX), \
         U64(merge.size, 0, REGISTRY_COPY_SIZE_MAX)
 #define PAST U8(merge.has_run, 0, 1)
+
+#define BACKUP_RUN  U64(backup.run, 1, UINT64_MAX)
+#define BACKUP_TIME U64(backup.time_ms, 1, UINT64_MAX)
+#define BACKUP_NAME BYTES(backup.name, 1, BACKUPS_NAME_SIZE_MAX)
+#define BACKUP_RESULT                                                          \
+    U8(backup.job, BACKUPS_CREATE, BACKUPS_DRILL),                             \
+        U8(backup.has_failed, 0, 1), U64(backup.duration_ms, 0, UINT64_MAX),   \
+        U64(backup.sandboxes, 0, UINT64_MAX), U64(backup.size, 0, UINT64_MAX), \
+        BYTES(backup.name, 0, BACKUPS_NAME_SIZE_MAX)
+#define BACKUP_RECORD               \
+    U64(backup.run, 0, UINT64_MAX), \
+        BYTES(backup.record, 1, BACKUP_RECORD_SIZE_MAX)
+#define BACKUP_COUNTS \
+    U64(backup.sandboxes, 0, UINT64_MAX), U64(backup.copies, 0, UINT64_MAX)
+#define ANCESTORS \
+    BYTES(backup.ancestors, 0, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t))
 
 #endif

@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/apply.h"
+#include "command/backup_record.h"
 #include "registry/tables.h"
 
 /* --- The target -------------------------------------------------------------
@@ -135,8 +136,7 @@ int apply_bring(struct apply *apply)
     return rv;
 }
 
-/* Makes all later epochs greater than `past`. */
-static int raise_epochs(struct apply *apply, uint64_t past)
+int apply_raise_epochs(struct apply *apply, uint64_t past)
 {
     struct command_machine *machine = apply->machine;
     uint64_t missing = past < apply->index || COMMAND_IS_MUTATED(EPOCHS_STAY)
@@ -199,7 +199,8 @@ static int settle(struct apply *apply, const struct merge_sandbox *received)
         apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
         return 0;
     }
-    if (sandbox->status == SANDBOX_STOPPING || sandbox->is_restoring) {
+    if (sandbox->status == SANDBOX_STOPPING || sandbox->is_restoring ||
+        backup_is_importing(sandbox)) {
         /* It ends, or restarts anyway with a state that nobody else has. */
         return 0;
     }
@@ -302,7 +303,7 @@ int apply_admit(struct apply *apply)
     int rv;
 
     if (is_unrecorded(apply, source)) {
-        return is_running ? raise_epochs(apply, command->merge.last_epoch)
+        return is_running ? apply_raise_epochs(apply, command->merge.last_epoch)
                           : ERR_CLOSED;
     }
     if (source == NULL || source->attempt != command->merge.attempt ||
@@ -315,7 +316,7 @@ int apply_admit(struct apply *apply)
     rv = is_running && is_complete(source, command->merge.count)
              ? check_limits(apply, source)
              : ERR_CLOSED;
-    rv = rv == 0 ? raise_epochs(apply, command->merge.last_epoch) : rv;
+    rv = rv == 0 ? apply_raise_epochs(apply, command->merge.last_epoch) : rv;
     if (rv != 0) {
         refuse(apply, source);
         return rv;
@@ -392,6 +393,10 @@ static bool is_for_leaver(const struct apply *apply)
 
 bool apply_is_allowed(const struct apply *apply)
 {
+    if (!apply_backups_allow(apply,
+                             effect_of(apply->command->type) == EFFECT_ENDS)) {
+        return false;
+    }
     if (apply->machine->awaited_members > 0 &&
         effect_of(apply->command->type) == EFFECT_CREATES) {
         return false;
@@ -474,7 +479,7 @@ int apply_grow(struct apply *apply)
 int apply_begin(struct apply *apply)
 {
     int rv = command_may_begin(apply->machine)
-                 ? raise_epochs(apply, apply->command->cluster.epoch_base)
+                 ? apply_raise_epochs(apply, apply->command->cluster.epoch_base)
                  : ERR_EXISTS;
 
     if (rv == 0 && apply_has_version(apply, COMMAND_VERSION_4)) {

@@ -98,8 +98,7 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox)
     apply->result->worker = owner;
     apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, owner);
     if (target != NULL && target->serves != SERVES_NONE &&
-        sandbox->epoch < apply->index &&
-        apply->machine->outgoing.phase == MERGE_NONE) {
+        sandbox->epoch < apply->index && command_may_place(apply->machine)) {
         registry_place_sandbox(registry, sandbox, target, apply->index);
         troubles_start(apply, sandbox);
         apply_emit_sandbox(apply, EVENT_CLAIMED, sandbox, target);

@@ -16,6 +16,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
+#include "command/backup_record.h"
 #include "etf/reader.h"
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
@@ -416,7 +417,8 @@ void apply_try_again(struct apply *apply, struct sandbox *sandbox)
         apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
         return;
     }
-    if (sandbox->status != SANDBOX_FAILED && !is_paused) {
+    if ((sandbox->status != SANDBOX_FAILED && !is_paused) ||
+        backup_is_importing(sandbox)) {
         return; /* it runs, or is about to */
     }
     rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));

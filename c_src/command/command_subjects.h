@@ -113,4 +113,19 @@ struct command_merge {
     struct bytes about;
 };
 
+/* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END */
+struct command_backup {
+    uint64_t run;     /* see struct backups */
+    uint64_t time_ms; /* Unix time */
+    uint64_t duration_ms;
+    uint64_t sandboxes;
+    uint64_t copies;
+    uint64_t size;
+    struct bytes name;      /* of a backup */
+    struct bytes ancestors; /* ids of clusters, 64 bits each */
+    struct bytes record;    /* backup_record.h */
+    uint8_t job;            /* enum backups_job */
+    uint8_t has_failed;
+};
+
 #endif

@@ -132,6 +132,23 @@
     ROW(EXTEND, 52, 4, extend, (WORKER, LEASE, CLOCK, EXTENSION), WORKER,      \
         CHANGES)                                                               \
     /* A sandbox that takes nodes down is not started again. */                \
-    ROW(QUARANTINE, 53, 4, quarantine, (ID, EPOCH), SANDBOX, CHANGES)
+    ROW(QUARANTINE, 53, 4, quarantine, (ID, EPOCH), SANDBOX, CHANGES)          \
+    /* The outcome of a backup or a drill. */                                  \
+    ROW(BACKUP_NOTE, 54, 4, backup_note, (BACKUP_TIME, BACKUP_RESULT),         \
+        NOTHING, ENDS)                                                         \
+    /* For a final backup: the workers hand back, and get no new lease. */     \
+    ROW(BACKUP_STOP, 55, 4, backup_stop, (BACKUP_RUN), NOTHING, CHANGES)       \
+    ROW(BACKUP_RESUME, 56, 4, backup_resume, (EPOCH), NOTHING, ENDS)           \
+    /* An empty cluster is restored; its epochs continue above EPOCH. */       \
+    ROW(IMPORT_BEGIN, 57, 4, import_begin,                                     \
+        (BACKUP_RUN, EPOCH, BACKUP_NAME, ANCESTORS), NOTHING, CREATES)         \
+    /* A sandbox of a backup, still without its state; or a conflict copy. */  \
+    ROW(IMPORT, 58, 4, import, (ID, REPLICAS, BACKUP_RECORD), SANDBOX,         \
+        CREATES)                                                               \
+    /* Its state is written. */                                                \
+    ROW(IMPORTED, 59, 4, imported, (ID, BACKUP_RECORD), SANDBOX, CHANGES)      \
+    /* The restore ends, if the cluster has all sandboxes and copies. */       \
+    ROW(IMPORT_END, 60, 4, import_end,                                         \
+        (BACKUP_RUN, BACKUP_TIME, BACKUP_COUNTS), NOTHING, CHANGES)
 
 #endif

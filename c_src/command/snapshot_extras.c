@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "command/snapshot_extras.h"
 
+#include "command/backups_extra.h"
 #include "registry/troubles.h"
 
 /* --- The cluster ---------------------------------------------------------- */
@@ -24,6 +25,7 @@ static int take_first_epoch(struct command_machine *machine,
 
 const struct extra machine_extras[] = {
     {10, put_first_epoch, take_first_epoch},
+    {20, backups_extra_put, backups_extra_take},
     {0},
 };
 

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Reads the fields of a snapshot record one after another. Private to
- * command/. */
+ * Reads the fields of a record one after another, for snapshots and backups. */
 #ifndef QUORATE_COMMAND_SNAPSHOT_FIELDS_H
 #define QUORATE_COMMAND_SNAPSHOT_FIELDS_H
 

@@ -215,6 +215,18 @@
           "when its sandboxes fail over",                                      \
           "how long the leader waits after a renewal before it gives the "     \
           "sandboxes to other workers")                                        \
+    VALUE(NUMBER, backup_max_age_ms, START, "93600000", 0, 4000000000,         \
+          "a backup is overdue after this time; 0: never",                     \
+          "once the cluster has had a [backup](backups.md), `health` warns "   \
+          "if the last backup is older (26 h) or has failed; 0: no warning")   \
+    VALUE(NUMBER, drill_max_age_ms, START, "691200000", 0, 4000000000,         \
+          "a drill is overdue after this time; 0: never",                      \
+          "the same for drills (8 days)")                                      \
+    VALUE(BOOL, await_restore, START, "false", 0, 0,                           \
+          "create no sandbox before a restore",                                \
+          "while this member leads, an empty cluster that never had a "        \
+          "backup refuses to create sandboxes until a backup is "              \
+          "[restored](backups.md)")                                            \
     VALUE(BOOL, quarantine, START, "true", 0, 0,                               \
           "quarantine sandboxes that take nodes down",                         \
           "while this member leads, find and [quarantine](crashes.md) "        \

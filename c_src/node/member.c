@@ -9,6 +9,7 @@
 #include "base/version.h"
 #include "cluster/descriptor.h"
 #include "node/audit/audit.h"
+#include "node/backups/backups.h"
 #include "node/calls/requests.h"
 #include "node/consensus/consensus.h"
 #include "node/dashboard/dashboard.h"
@@ -59,6 +60,7 @@ static const struct part *const parts[] = {
     &scheduling_part,
     &workers_part,
     &merging_part,
+    &backups_part,
     &states_part,
     &sandboxes_part,
     &consensus_part,

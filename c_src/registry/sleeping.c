@@ -34,6 +34,14 @@ void registry_sleep(struct registry *registry, struct sandbox *sandbox)
     registry->sleeping_count++;
 }
 
+void registry_sleep_imported(struct registry *registry, struct sandbox *sandbox)
+{
+    ensure(sandbox->status == SANDBOX_FAILED);
+    registry_iterator_before_change(registry, &sandbox->item);
+    sandbox->status = SANDBOX_SLEEPING;
+    registry->sleeping_count++;
+}
+
 void registry_wake(struct registry *registry, struct sandbox *sandbox)
 {
     ensure(sandbox->status == SANDBOX_SLEEPING);

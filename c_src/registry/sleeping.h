@@ -29,6 +29,10 @@ void registry_stay_awake(struct registry *registry, struct sandbox *sandbox);
 /* Takes a sandbox from its owner, and forgets the pid. It sleeps. */
 void registry_sleep(struct registry *registry, struct sandbox *sandbox);
 
+/* Lets a sandbox sleep that a restore has created, and that is in no list. */
+void registry_sleep_imported(struct registry *registry,
+                             struct sandbox *sandbox);
+
 /* Moves a sleeping sandbox to the end of `unplaced`. */
 void registry_wake(struct registry *registry, struct sandbox *sandbox);
 

@@ -255,6 +255,12 @@ from_member(ask, {_, _, _, _} = Question, State) ->
 from_member(know, Members, State) when is_list(Members) ->
     ok = know([Member || Member <- Members, is_atom(Member)]),
     State;
+%% The cluster stops for a final backup. The request is repeated until the lease has ended.
+from_member(hand_back, #{incarnation := I}, #state{lease = Lease, returns = Returns} = State) ->
+    case Returns =:= [] andalso quorate_lease:incarnation(Lease) of
+        I -> quorate_agent_leaving:hand_over(State#state{returns = [{self(), handed_back}]});
+        _ -> State
+    end;
 from_member(confirm, #{id := Id, epoch := Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State);
 from_member(Kind, Body, State)

@@ -51,6 +51,7 @@
                   host_members => [{node(), Address :: binary()}],
                   has_data => boolean(), born => non_neg_integer(), may_vote => boolean(),
                   members => non_neg_integer(),
+                  ancestors => [binary()], % clusters whose backup it was restored from
                   %% Added by the node: it was set up by a list of members.
                   is_listed => boolean(), atom() => term()}.
 -type plan() :: #{own := node(), target := node(), mine := look(), theirs := look(),
@@ -74,7 +75,7 @@
 -define(RECORDS_MANY, 100).
 
 %% @doc Decides about a discovered cluster. `merges': our cluster merges into it; `apart': both
-%% have several voters, and an operator has to decide.
+%% have several voters, and an operator has to decide; or one was restored from the other.
 -spec decide(Ours :: look(), Theirs :: look()) -> decision().
 decide(#{cluster := Same}, #{cluster := Same}) -> same;
 decide(#{stray := true}, #{cluster := Theirs} = Other) when Theirs =/= none ->
@@ -121,7 +122,8 @@ is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Target
         andalso lists:all(fun is_boolean/1,
                           [Leads, HasGrown, Quorum, IsUnjoined
                            | maps:values(maps:with([is_listed, has_data, may_vote], Look))])
-        andalso is_binary(Identity) andalso are_records(Merged);
+        andalso is_binary(Identity) andalso are_records(Merged)
+        andalso are_binaries(ancestors(Look));
 is_look(_) ->
     false.
 
@@ -176,6 +178,20 @@ are_records([{Cluster, Number} | Others]) when is_binary(Cluster), is_integer(Nu
 are_records(Rest) ->
     Rest =:= [].
 
+are_binaries([Binary | Others]) when is_binary(Binary) -> are_binaries(Others);
+are_binaries(Rest) -> Rest =:= [].
+
+ancestors(Look) -> maps:get(ancestors, Look, []).
+
+%% Whether one cluster was restored from a backup of the other cluster, or both from backups of
+%% the same cluster. A merge would bring back old states and erased sandboxes.
+share_past(Mine, Other) ->
+    descends(Mine, Other) orelse descends(Other, Mine).
+
+descends(Look, #{cluster := Cluster, wards := Merged} = Other) ->
+    Past = [Cluster | [Source || {Source, _} <- Merged]] ++ ancestors(Other),
+    lists:any(fun(Ancestor) -> lists:member(Ancestor, Past) end, ancestors(Look)).
+
 %% Whether our cluster was merged into theirs, directly or not. What is left of it follows.
 was_merged(#{cluster := Ours}, #{wards := Merged}) ->
     lists:keymember(Ours, 1, Merged).
@@ -190,6 +206,12 @@ decide_living(#{phase := waits, host := Target}, #{cluster := Theirs} = Other) -
         false -> later
     end;
 decide_living(Mine, Other) ->
+    case share_past(Mine, Other) of
+        true -> apart;
+        false -> decide_unrelated(Mine, Other)
+    end.
+
+decide_unrelated(Mine, Other) ->
     case {must_stay(Mine, Other), must_stay(Other, Mine), ranks_after(Mine, Other)} of
         {true, true, _} -> apart;
         {true, false, _} -> stays;
@@ -208,9 +230,11 @@ ranks_after(Mine, Other) ->
 earlier_rank(#{cluster := Cluster, awaits := Awaits}) ->
     {Awaits > 0, Cluster}.
 
-%% Unless an operator has agreed to a merge into the other cluster.
+%% Unless an operator has agreed to a merge into the other cluster. A restored cluster stays,
+%% since the target would not know its ancestors.
 must_stay(#{has_grown := HasGrown, agreed := Agreed} = Look, #{cluster := Other}) ->
-    Agreed =/= Other andalso (HasGrown orelse maps:get(is_listed, Look, false)).
+    Agreed =/= Other
+        andalso (HasGrown orelse maps:get(is_listed, Look, false) orelse ancestors(Look) =/= []).
 
 %% The node of the source's leader carries out the merge.
 if_leading(#{leads := true}, Other) -> if_running(Other);

@@ -366,8 +366,9 @@ are_running(#{quorum := Ours}, #{quorum := Theirs, cluster := Cluster}) ->
 
 warn(Cluster, {apart, Member}) ->
     logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts). Both clusters have "
-                   "several voters, so they don't merge automatically, and each may run a sandbox "
-                   "of the same id; see docs/operations/merging.md", [Member, Cluster]);
+                   "several voters, or one was restored from a backup, so they don't merge "
+                   "automatically, and each may run a sandbox of the same id; see "
+                   "docs/operations/merging.md", [Member, Cluster]);
 warn(Cluster, {_, Member}) ->
     logger:warning("quorate: ~ts belongs to another Quorate cluster (~ts), and the merge has not "
                    "completed. Each cluster may run a sandbox of the same id; the log of the "

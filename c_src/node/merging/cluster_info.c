@@ -10,7 +10,7 @@
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { INFO_KEYS = 24 };
+enum { INFO_KEYS = 25 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -158,6 +158,12 @@ static void put_info(struct node *node, const struct api_request *api,
     put_sources(&node->machine.sources, true, result);
     etf_put_atom(result, "attempts");
     put_sources(&node->machine.sources, false, result);
+    etf_put_atom(result, "ancestors");
+    for (uint8_t i = 0; i < node->machine.backups.ancestor_count; i++) {
+        etf_put_list(result, 1);
+        merge_put_cluster(result, node->machine.backups.ancestors[i]);
+    }
+    etf_put_nil(result);
     etf_put_atom(result, "identity");
     put_identity(node, result);
 }

@@ -25,6 +25,17 @@
           "automatically once there is a majority.",                           \
           "Start the missing members on their own data directories. If they "  \
           "are permanently lost, run `quorate recover plan`.")                 \
+    CHECK(                                                                     \
+        restore_incomplete, CLUSTER, CRITICAL, 0,                              \
+        "The restore of a backup has not finished, or `await_restore` "        \
+        "waits for it.",                                                       \
+        "No sandbox runs, and calls that create one return `busy`.",           \
+        "Run `quorate backup restore`; it continues an interrupted restore.")  \
+    CHECK(cluster_stopped, CLUSTER, CRITICAL, 0,                               \
+          "`quorate backup create --final` has stopped the cluster.",          \
+          "No worker gets a lease, so no sandbox runs.",                       \
+          "Restore the backup into the new cluster, or run `quorate backup "   \
+          "resume`.")                                                          \
     CHECK(member_down, CLUSTER, WARNING, 0,                                    \
           "The host of this member answers, but no member listens "            \
           "there.",                                                            \
@@ -221,6 +232,23 @@
           "`without a final checkpoint` in the log of that worker has the "    \
           "ids. Shorten calls that take many seconds, or save important "      \
           "changes with `replicate_state`.")                                   \
+    CHECK(backup_failed, CLUSTER, WARNING, 0,                                  \
+          "The last backup has failed, or lacks some states.",                 \
+          "Earlier backups are intact.",                                       \
+          "The output of `quorate backup create` has the reason. Fix it, and " \
+          "run the command again.")                                            \
+    CHECK(backup_overdue, CLUSTER, WARNING, 0,                                 \
+          "The last complete backup is older than `backup_max_age_ms`.",       \
+          "Nothing: a timer outside the cluster starts backups.",              \
+          "Check the timer or CronJob that runs `quorate backup create`.")     \
+    CHECK(drill_failed, CLUSTER, WARNING, 0,                                   \
+          "The last drill could not restore the newest backup.", "Nothing.",   \
+          "The output of `quorate backup drill` has the reason. If the "       \
+          "backup is damaged, run `quorate backup create --full`.")            \
+    CHECK(drill_overdue, CLUSTER, WARNING, 0,                                  \
+          "No drill has restored a backup within `drill_max_age_ms`.",         \
+          "Nothing: a timer outside the cluster starts drills.",               \
+          "Check the timer or CronJob that runs `quorate backup drill`.")      \
     CHECK(conflict_copies, CLUSTER, WARNING, 0,                                \
           "Sandboxes ran twice, and their second states wait for a "           \
           "decision.",                                                         \

@@ -4,6 +4,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "command/backup_record.h"
 #include "node/membership/membership.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
@@ -204,6 +205,22 @@ static void claim_again(struct node *node, struct request *request)
     }
 }
 
+/* During a restore a sandbox would start without the state that is yet to
+ * come. */
+static bool refuses_creation(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    if (node->machine.backups.phase == BACKUPS_RUNNING &&
+        !node_awaits_restore(node) &&
+        (sandbox == NULL || !backup_is_importing(sandbox))) {
+        return false;
+    }
+    request_fail(node, request, ERR_BUSY);
+    return true;
+}
+
 static void sandboxes_create(struct node *node, struct request *request)
 {
     if (!consensus_is_caught_up(node) ||
@@ -213,7 +230,9 @@ static void sandboxes_create(struct node *node, struct request *request)
         request_read(node, request);
         return;
     }
-    claim_again(node, request);
+    if (!refuses_creation(node, request)) {
+        claim_again(node, request);
+    }
 }
 
 static void sandboxes_create_at_read(struct node *node, struct request *request)
@@ -221,6 +240,9 @@ static void sandboxes_create_at_read(struct node *node, struct request *request)
     struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
+    if (refuses_creation(node, request)) {
+        return;
+    }
     if (sandbox == NULL) {
         claim_again(node, request);
     } else {

@@ -91,7 +91,7 @@ void controller_turn(struct node *node)
     }
     resume(node);
     expire_leases(node);
-    if (node->machine.outgoing.phase == MERGE_NONE) {
+    if (command_may_place(&node->machine)) {
         scheduler_tick(node);
         probation_turn(node);
         drains_turn(node);

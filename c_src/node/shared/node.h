@@ -28,6 +28,7 @@ struct request;
 
 /* The private states of the parts, named after their folders. */
 struct audit;
+struct backups_part;
 struct calls;
 struct consensus;
 struct dashboard;
@@ -96,6 +97,7 @@ struct node {
     } counters;
 
     struct audit *audit;
+    struct backups_part *backups;
     struct calls *calls;
     struct consensus *consensus;
     struct dashboard *dashboard;
@@ -119,6 +121,17 @@ static inline bool node_awaits_members(const struct node *node)
 {
     return node->machine.awaited_members > 0 ||
            (node->settings->cluster_size > 1 && command_is_new(&node->machine));
+}
+
+/* Returns whether this is an empty cluster that creates no sandbox before a
+ * backup is restored. */
+static inline bool node_awaits_restore(const struct node *node)
+{
+    return node->settings->await_restore &&
+           node->machine.backups.phase == BACKUPS_RUNNING &&
+           node->machine.backups.restored_ms == 0 &&
+           node->machine.backups.last[BACKUPS_CREATE].time_ms == 0 &&
+           node->machine.registry.sandboxes.count == 0;
 }
 
 /* Logs an error, and ends the member with an exit code after this callback. */

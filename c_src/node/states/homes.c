@@ -52,6 +52,12 @@ bool homes_has_majority(const struct node *node, const uint64_t *replicas,
     return count_up(node, replicas, count) > count / 2;
 }
 
+bool states_are_reachable(const struct node *node,
+                          const struct state_request *request)
+{
+    return homes_has_majority(node, request->replicas, request->replica_count);
+}
+
 static size_t count_staying(const struct node *node, const uint64_t *replicas,
                             size_t count)
 {

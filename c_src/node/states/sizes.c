@@ -223,3 +223,32 @@ const struct heaviest *states_biggest(const struct node *node)
 {
     return &node->states->biggest;
 }
+
+struct size_search {
+    struct bytes key;
+    uint32_t size; /* STATE_SIZES_LOST or more: not found */
+};
+
+static void note_size(void *arg, struct bytes id, uint32_t size)
+{
+    struct size_search *search = (struct size_search *)arg;
+
+    search->size = bytes_equal(id, search->key) ? size : search->size;
+}
+
+/* The record of a state has the first key after its id. */
+bool states_size_here(const struct node *node, struct bytes key,
+                      size_t *ret_size)
+{
+    struct state_sizes position = {.last_size = key.size};
+    struct size_search search = {.key = key, .size = STATE_SIZES_LOST};
+
+    memcpy(position.last, key.data, key.size);
+    if (state_sizes_next(node->states->db, &position, 1, note_size, &search) !=
+            0 ||
+        search.size >= STATE_SIZES_LOST) {
+        return false;
+    }
+    *ret_size = search.size;
+    return true;
+}

@@ -54,6 +54,15 @@ struct states_file states_file(const struct node *node);
 int states_start(struct node *node,
                  const struct state_request *request) MUST_USE;
 
+/* Returns whether a majority of an operation's replicas is connected. */
+bool states_are_reachable(const struct node *node,
+                          const struct state_request *request);
+
+/* Finds the size of the value under a key on this member's disk, which may be
+ * stale. False: there is none. */
+bool states_size_here(const struct node *node, struct bytes key,
+                      size_t *ret_size);
+
 /* A seal recovers the newest acknowledged state, and has the replicas refuse
  * older epochs; a move takes a state to other replicas. `user` of the request
  * points to this structure, which must stay until

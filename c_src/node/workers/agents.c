@@ -77,6 +77,19 @@ struct buf *agent_body(struct node *node, const struct agent *agent,
     return body;
 }
 
+void workers_ask_to_hand_back(struct node *node)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        if (agent->lease != 0) {
+            (void)agent_body(node, agent, 1);
+            agent_send(node, agent, "hand_back");
+        }
+    }
+}
+
 void agent_send(struct node *node, const struct agent *agent, const char *kind)
 {
     if (agent->link != NULL && buf_error(&node->result.term) == 0) {

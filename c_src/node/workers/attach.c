@@ -388,6 +388,11 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         return;
     }
     provisional_attached(node, link);
+    if (node->machine.backups.phase == BACKUPS_STOPPED &&
+        (worker == NULL || worker->lease == 0)) {
+        refuse(node, link, message.pid, "stopped");
+        return;
+    }
     if (node->machine.held_epoch != 0) {
         refuse(node, link, message.pid, "recovering");
         return;

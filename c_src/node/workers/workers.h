@@ -57,4 +57,8 @@ workers_missing_checkpoints(const struct node *node);
  * deadline. */
 bool workers_have_saved(struct node *node, uint64_t deadline_ms);
 
+/* Asks the attached workers to hand over their sandboxes, and to give their
+ * leases back. */
+void workers_ask_to_hand_back(struct node *node);
+
 #endif

@@ -152,6 +152,21 @@ static const struct {
     {"cluster_merger", "stay", 1, API_MERGE_STAY, API_STATE},
     {"cluster_merger", "take", 1, API_MERGE_TAKE, API_STATE},
     {"cluster_merger", "take_changed", 2, API_MERGE_TAKE_CHANGED, API_STATE},
+    {"backup_manager", "status", 0, API_BACKUP_STATUS, API_LOCAL},
+    {"backup_manager", "status", 1, API_BACKUP_STATUS, API_LOCAL},
+    {"backup_manager", "list_sandboxes", 1, API_BACKUP_SANDBOXES, API_READ},
+    {"backup_manager", "list_copies", 1, API_BACKUP_COPIES, API_READ},
+    {"backup_manager", "export", 1, API_BACKUP_EXPORT, API_STATE},
+    {"backup_manager", "stored", 1, API_BACKUP_STORED, API_STATE},
+    {"backup_manager", "note", 1, API_BACKUP_NOTE, API_LEADER},
+    {"backup_manager", "stop_cluster", 1, API_BACKUP_STOP, API_LEADER},
+    {"backup_manager", "resume_cluster", 1, API_BACKUP_RESUME, API_LEADER},
+    {"backup_manager", "begin_restore", 1, API_BACKUP_BEGIN_RESTORE,
+     API_LEADER},
+    {"backup_manager", "import", 1, API_BACKUP_IMPORT, API_LEADER},
+    {"backup_manager", "import_state", 2, API_BACKUP_IMPORT_STATE, API_LEADER},
+    {"backup_manager", "import_bytes", 1, API_BACKUP_IMPORT_BYTES, API_LEADER},
+    {"backup_manager", "end_restore", 1, API_BACKUP_END_RESTORE, API_LEADER},
     {"cluster_merger", "peek", 1, API_MERGE_PEEK, API_STATE},
     {"cluster_merger", "copies", 0, API_MERGE_COPIES, API_LOCAL},
     {"cluster_merger", "take_copy", 2, API_MERGE_TAKE_COPY, API_STATE},
@@ -238,7 +253,8 @@ static void clients_only_read_and_run_sandboxes(void **state)
         const struct api_function *function = api_lookup(
             bytes_of_string(documented[i].module),
             bytes_of_string(documented[i].function), documented[i].arity);
-        bool is_denied = false;
+        bool is_denied = bytes_is(function->module, "backup_manager") &&
+                         function->type != API_BACKUP_STATUS;
 
         for (size_t j = 0; j < sizeof(denied) / sizeof(denied[0]); j++) {
             is_denied = is_denied || bytes_is(function->function, denied[j]);

@@ -114,6 +114,19 @@ static struct command full_command(enum command_type t)
                                              .unused = text("the wards"),
                                              .epoch_base = EPOCH,
                                              .paused_until = CLOCK};
+    } else if (is_one_of(t, " backup_note backup_stop import_begin import "
+                            "imported import_end ")) {
+        c.backup = (struct command_backup){.run = INSTANCE,
+                                           .time_ms = CLOCK,
+                                           .duration_ms = 1000,
+                                           .sandboxes = 2000,
+                                           .copies = 3000,
+                                           .size = 4000,
+                                           .name = text("the name"),
+                                           .ancestors = text("ancestor"),
+                                           .record = text("the record"),
+                                           .job = BACKUPS_DRILL,
+                                           .has_failed = 1};
     } else if (is_one_of(t, " recover ")) {
         c.recovery = (struct command_recovery){
             .member = MEMBER, .cluster = INSTANCE, .jump = EPOCH};

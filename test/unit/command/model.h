@@ -664,6 +664,13 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_BEGIN:
     case COMMAND_STAY:
     case COMMAND_QUARANTINE:
+    case COMMAND_BACKUP_NOTE:
+    case COMMAND_BACKUP_STOP:
+    case COMMAND_BACKUP_RESUME:
+    case COMMAND_IMPORT_BEGIN:
+    case COMMAND_IMPORT:
+    case COMMAND_IMPORTED:
+    case COMMAND_IMPORT_END:
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }

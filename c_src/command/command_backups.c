@@ -1,0 +1,370 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Final backups and restores (registry/backups.h; the rules for epochs are
+ * checked by test/models/backup.py).
+ *
+ *   IMPORT ──> {failed, importing} ── its state is written ──IMPORTED──> the
+ *                   └─ IMPORT again: a new birth            status in the
+ * backup
+ *
+ * So no sandbox starts without its state, and a write of an interrupted restore
+ * can't reach a later one. */
+#include "base/ensure.h"
+#include "base/err.h"
+#include "command/apply.h"
+#include "command/backup_record.h"
+#include "registry/sleeping.h"
+#include "registry/tables.h"
+#include "registry/troubles.h"
+
+/* --- What the phases allow ------------------------------------------------ */
+
+static bool is_about_merge(enum command_type type)
+{
+    return type == COMMAND_RECEIVE || type == COMMAND_BRING ||
+           type == COMMAND_ADMIT || type == COMMAND_SUSPEND;
+}
+
+/* A worker keeps its lease until it has handed back its sandboxes, also if it
+ * has to attach to another member. */
+static bool keeps_lease(const struct apply *apply)
+{
+    const struct command *command = apply->command;
+    const struct worker *worker;
+
+    if (command->type != COMMAND_ATTACH_PROCESS) {
+        return command_is_renewal(command->type);
+    }
+    worker = registry_worker(&apply->machine->registry, command->worker);
+    return worker != NULL && bytes_equal(command->agent.incarnation,
+                                         bytes_of(worker->incarnation,
+                                                  sizeof(worker->incarnation)));
+}
+
+bool apply_backups_allow(const struct apply *apply, bool only_ends)
+{
+    const struct backups *backups = &apply->machine->backups;
+    const struct command *command = apply->command;
+    enum command_type type = command->type;
+
+    if (is_about_merge(type)) {
+        /* New nodes join as empty clusters. */
+        return !backups_has_ancestor(backups, command->merge.cluster) &&
+               (backups->phase == BACKUPS_RUNNING ||
+                (type == COMMAND_ADMIT && command->merge.count == 0));
+    }
+    if (backups->phase == BACKUPS_STOPPED) {
+        return only_ends || keeps_lease(apply) || type == COMMAND_MOVE ||
+               type == COMMAND_MOVED || type == COMMAND_BACKUP_STOP;
+    }
+    return backups->phase == BACKUPS_RUNNING ||
+           (type != COMMAND_CLAIM && type != COMMAND_PLACE &&
+            type != COMMAND_GIVE_UP);
+}
+
+/* --- Backups -------------------------------------------------------------- */
+
+static void put_name(char name[BACKUPS_NAME_SIZE_MAX + 1], struct bytes text)
+{
+    ensure(text.size <= BACKUPS_NAME_SIZE_MAX);
+    memset(name, 0, BACKUPS_NAME_SIZE_MAX + 1);
+    if (text.size > 0) {
+        memcpy(name, text.data, text.size);
+    }
+}
+
+static void note_first(struct backups *backups, uint64_t time_ms)
+{
+    backups->first_ms = backups->first_ms != 0 ? backups->first_ms : time_ms;
+}
+
+int apply_backup_note(struct apply *apply)
+{
+    const struct command_backup *note = &apply->command->backup;
+    struct backups *backups = &apply->machine->backups;
+    struct backups_result *last = &backups->last[note->job];
+
+    note_first(backups, note->time_ms);
+    if (note->has_failed != 0) {
+        last->failed_ms = note->time_ms;
+        return 0;
+    }
+    *last = (struct backups_result){.time_ms = note->time_ms,
+                                    .duration_ms = note->duration_ms,
+                                    .sandboxes = note->sandboxes,
+                                    .size = note->size};
+    put_name(last->name, note->name);
+    return 0;
+}
+
+int apply_backup_stop(struct apply *apply)
+{
+    struct backups *backups = &apply->machine->backups;
+
+    if (backups->phase == BACKUPS_RUNNING) {
+        backups->phase = BACKUPS_STOPPED;
+        backups->since = apply->index;
+        backups->run = apply->command->backup.run;
+    }
+    return backups->phase == BACKUPS_STOPPED &&
+                   backups->run == apply->command->backup.run
+               ? 0
+               : ERR_IN_USE;
+}
+
+int apply_backup_resume(struct apply *apply)
+{
+    struct backups *backups = &apply->machine->backups;
+
+    if (backups->since != apply->command->epoch ||
+        backups->phase == BACKUPS_RESTORING) {
+        return ERR_STALE_EPOCH;
+    }
+    backups->phase = BACKUPS_RUNNING;
+    return 0;
+}
+
+/* --- The restore of a cluster --------------------------------------------- */
+
+static void take_ancestors(struct backups *backups, struct bytes ids)
+{
+    struct cursor cursor = cursor_of(ids);
+    uint64_t cluster;
+
+    backups->ancestor_count = 0;
+    while (cursor_u64(&cursor, &cluster) == 0) {
+        backups->ancestors[backups->ancestor_count++] = cluster;
+    }
+}
+
+/* Also continues a restore, or turns to another backup. */
+int apply_import_begin(struct apply *apply)
+{
+    const struct command_backup *begin = &apply->command->backup;
+    const struct registry *registry = &apply->machine->registry;
+    struct backups *backups = &apply->machine->backups;
+    bool is_restoring = backups->phase == BACKUPS_RESTORING;
+    int rv;
+
+    if (!is_restoring &&
+        (registry->sandboxes.count > 0 || registry->copy_count > 0)) {
+        return ERR_EXISTS;
+    }
+    if (!is_restoring || !bytes_is(begin->name, backups->restored_name)) {
+        /* At least by 1, so that earlier imports of this entry are older. */
+        rv = apply_raise_epochs(apply, apply->command->epoch > apply->index
+                                           ? apply->command->epoch
+                                           : apply->index);
+        if (rv != 0) {
+            return rv;
+        }
+        backups->since = apply->index;
+        put_name(backups->restored_name, begin->name);
+        take_ancestors(backups, begin->ancestors);
+    }
+    backups->phase = BACKUPS_RESTORING;
+    backups->restored_ms = 0;
+    backups->run = begin->run;
+    return 0;
+}
+
+/* Nothing runs yet, so this may look at all sandboxes in one step. */
+static bool is_complete(const struct apply *apply)
+{
+    const struct registry *registry = &apply->machine->registry;
+    const struct sandbox *sandbox;
+    size_t position = 0;
+
+    while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
+        if (backup_is_importing(sandbox) ||
+            sandbox->birth < apply->machine->backups.since) {
+            return false;
+        }
+    }
+    return registry->sandboxes.count == apply->command->backup.sandboxes &&
+           registry->copy_count == apply->command->backup.copies;
+}
+
+int apply_import_end(struct apply *apply)
+{
+    struct backups *backups = &apply->machine->backups;
+
+    if (backups->run != apply->command->backup.run) {
+        return ERR_IN_USE;
+    }
+    if (backups->phase != BACKUPS_RESTORING) {
+        return 0; /* repeated */
+    }
+    if (!is_complete(apply)) {
+        return ERR_NOT_FOUND;
+    }
+    backups->phase = BACKUPS_RUNNING;
+    backups->restored_ms = apply->command->backup.time_ms;
+    note_first(backups, backups->restored_ms);
+    return 0;
+}
+
+/* --- Sandboxes and conflict copies ---------------------------------------- */
+
+/* Run 0 imports one sandbox into a running cluster. */
+static int take_record(const struct apply *apply,
+                       struct backup_record *ret_record)
+{
+    const struct command *command = apply->command;
+    const struct backups *backups = &apply->machine->backups;
+    int rv = backup_record_decode(command->backup.record, ret_record);
+
+    if (rv != 0 || !bytes_equal(ret_record->id, command->id)) {
+        return ERR_BADARG;
+    }
+    return command->backup.run ==
+                   (backups->phase == BACKUPS_RESTORING ? backups->run : 0)
+               ? 0
+               : ERR_IN_USE;
+}
+
+/* A copy keeps its number, which makes the command idempotent. The epochs of a
+ * restored cluster are far above these numbers. */
+static int import_copy(struct apply *apply, const struct backup_record *record)
+{
+    const struct command *command = apply->command;
+    struct registry *registry = &apply->machine->registry;
+    struct copy *copy = registry_copy(registry, record->birth);
+    struct copy values = {.number = record->birth,
+                          .epoch = record->copy.epoch,
+                          .time_s = record->copy.time_s,
+                          .size = record->copy.size,
+                          .how = COPY_TAKE,
+                          .kind = record->copy.lasts ? COPY_LASTS
+                                                     : COPY_OF_DUPLICATE,
+                          .replica_count = command->replica_count,
+                          .id = record->id,
+                          .about = record->copy.about,
+                          .outcome = record->copy.outcome};
+    int rv;
+
+    if (command->backup.run == 0 || values.number == 0 ||
+        values.number >= apply->machine->backups.since ||
+        values.epoch > apply->index) {
+        return ERR_BADARG;
+    }
+    apply->result->epoch = values.number;
+    if (copy != NULL) {
+        return bytes_equal(copy->id, record->id) ? 0 : ERR_EXISTS;
+    }
+    memcpy(values.replicas, command->replicas,
+           command->replica_count * sizeof(values.replicas[0]));
+    rv = registry_add_copy(registry, &values, &copy);
+    if (rv == ERR_LIMIT) {
+        /* Copies that came and went during the backup may exceed the limit for
+         * duplicates. */
+        values.kind = COPY_LASTS;
+        rv = registry_add_copy(registry, &values, &copy);
+    }
+    if (rv == 0) {
+        apply_emit_copy(apply, EVENT_COPY_KEPT, copy);
+    }
+    return rv;
+}
+
+static int import_sandbox(struct apply *apply,
+                          const struct backup_record *record)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct sandbox *sandbox = registry_sandbox(registry, record->id);
+    const struct sandbox values = {.id = record->id,
+                                   .spec = record->sandbox.spec,
+                                   .options = record->sandbox.options,
+                                   .birth = apply->index,
+                                   .epoch = apply->index,
+                                   .need = record->sandbox.need,
+                                   .priority = record->sandbox.priority,
+                                   .has_run = record->sandbox.has_run,
+                                   .replica_count =
+                                       apply->command->replica_count,
+                                   .replicas = apply->command->replicas};
+    int rv = 0;
+
+    if (sandbox != NULL && !backup_is_importing(sandbox)) {
+        return ERR_EXISTS;
+    }
+    if (sandbox != NULL) {
+        rv = apply_stop(apply);
+    }
+    if (rv == 0 && !apply_may_grant(apply)) {
+        rv = ERR_BUSY;
+    }
+    rv = rv == 0 ? registry_add_unplaced(registry, &values, &sandbox) : rv;
+    if (rv != 0) {
+        return rv;
+    }
+    registry_fail_sandbox(registry, sandbox);
+    sandbox->is_pinned = record->sandbox.is_pinned;
+    apply->result->sandbox = sandbox;
+    return registry_put_failures(registry, sandbox, 0,
+                                 backup_importing_reason());
+}
+
+int apply_import(struct apply *apply)
+{
+    struct backup_record record;
+    int rv = take_record(apply, &record);
+
+    if (rv != 0) {
+        return rv;
+    }
+    return record.kind == BACKUP_COPY ? import_copy(apply, &record)
+                                      : import_sandbox(apply, &record);
+}
+
+static int import_failure(struct apply *apply, struct sandbox *sandbox,
+                          const struct backup_record *record)
+{
+    struct registry *registry = &apply->machine->registry;
+    uint8_t count = record->sandbox.failures > 0 ? record->sandbox.failures : 1;
+    int rv =
+        registry_put_failures(registry, sandbox, count, record->sandbox.reason);
+
+    if (rv != 0 || record->sandbox.status != BACKUP_QUARANTINED) {
+        return rv;
+    }
+    return registry_put_facts(
+        registry, sandbox,
+        (struct trouble_facts){.losses = count > 2 ? count : 2,
+                               .is_quarantined = true});
+}
+
+/* The record has the birth that IMPORT gave. */
+int apply_imported(struct apply *apply)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct sandbox *sandbox = registry_sandbox(registry, apply->command->id);
+    struct backup_record record;
+    int rv = take_record(apply, &record);
+
+    if (rv != 0) {
+        return rv;
+    }
+    if (record.kind != BACKUP_SANDBOX ||
+        record.sandbox.status == BACKUP_IMPORTING) {
+        return ERR_BADARG;
+    }
+    if (sandbox == NULL || sandbox->birth != record.birth) {
+        return ERR_NOT_FOUND;
+    }
+    apply->result->sandbox = sandbox;
+    if (!backup_is_importing(sandbox)) {
+        return 0; /* repeated */
+    }
+    if (record.sandbox.status >= BACKUP_FAILED) {
+        return import_failure(apply, sandbox, &record);
+    }
+    rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
+    ensure(rv == 0); /* clearing allocates nothing */
+    if (record.sandbox.status == BACKUP_SLEEPING) {
+        registry_sleep_imported(registry, sandbox);
+    } else {
+        registry_revive_sandbox(registry, sandbox);
+        apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
+    }
+    return 0;
+}

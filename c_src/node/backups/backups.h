@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The member's side of backups and restores: the module `backup_manager`, which
+ * `quorate backup ...` calls (docs/internals/backup-protocol.md).
+ *
+ *   status.c   the status, metrics, and the steps that are one log command
+ *   listing.c  the records of all sandboxes and conflict copies
+ *   export.c   reads states
+ *   import.c   creates sandboxes and copies, and writes their states */
+#ifndef QUORATE_NODE_BACKUPS_BACKUPS_H
+#define QUORATE_NODE_BACKUPS_BACKUPS_H
+
+#include "node/shared/parts.h"
+
+extern const struct part backups_part;
+
+#endif

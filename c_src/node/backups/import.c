@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Restores a sandbox or a conflict copy, on the leader. `import` creates its
+ * record. `import_state` or `import_bytes` writes its state to the replicas,
+ * and then releases the sandbox (command/command_backups.c). They are two calls
+ * because the largest record and the largest state exceed one frame. */
+#include "api/results.h"
+#include "base/err.h"
+#include "command/backup_record.h"
+#include "etf/keys.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "node/backups/internal.h"
+#include "node/sandboxes/sandboxes.h"
+
+enum { STATE_SEQ = 1 }; /* each birth gets one write */
+
+static void refuse(struct node *node, struct request *request, const char *what)
+{
+    results_put_badarg_atom(result_begin(node), what);
+    request_finish(node, request);
+}
+
+/* Members pass the terms of a record on to other nodes. */
+static bool is_term(struct node *node, struct bytes raw, bool may_be_empty)
+{
+    const struct etf_limits limits = etf_limits_default(raw.size);
+    size_t size = 0;
+
+    if (raw.size == 0) {
+        return may_be_empty;
+    }
+    return etf_validate(raw, &limits, &size) == 0 && size == raw.size &&
+           etf_keys_differ(raw, rng_next(&node->rng)) == 0;
+}
+
+/* False: the request has failed. */
+static bool take_record(struct node *node, struct request *request,
+                        struct backup_record *record)
+{
+    /* The record that comes with a state needs no specification. */
+    bool is_brief = request->api.type != API_BACKUP_IMPORT;
+    bool is_valid =
+        backup_record_decode(request->api.backup.record, record) == 0;
+
+    if (is_valid && record->kind == BACKUP_COPY) {
+        is_valid = is_term(node, record->copy.about, false) &&
+                   is_term(node, record->copy.outcome, true);
+    } else if (is_valid) {
+        is_valid = is_term(node, record->sandbox.spec, is_brief) &&
+                   is_term(node, record->sandbox.options, is_brief) &&
+                   is_term(node, record->sandbox.reason, true);
+    }
+    if (!is_valid) {
+        refuse(node, request, "record");
+    }
+    return is_valid;
+}
+
+/* --- Records -------------------------------------------------------------- */
+
+/* Answers {ok, Birth}; of a copy, its number. */
+static void created(struct node *node, struct request *request,
+                    const struct command_result *result)
+{
+    if (result->rv == ERR_BADARG) {
+        refuse(node, request, "record");
+    } else if (result->rv != 0) {
+        request_fail(node, request, result->rv);
+    } else {
+        results_put_ok_tuple(result_begin(node), 2);
+        etf_put_u64(&node->result.term, result->epoch);
+        request_finish(node, request);
+    }
+}
+
+/* A copy without a number is a new copy for a sandbox that exists. */
+static void import(struct node *node, struct request *request)
+{
+    struct command command = {.type = COMMAND_IMPORT};
+    struct backup_record record;
+
+    if (!take_record(node, request, &record)) {
+        return;
+    }
+    if (record.kind == BACKUP_COPY && record.birth == 0) {
+        command.type = COMMAND_KEEP;
+        command.epoch = record.copy.epoch;
+        command.copy = (struct command_copy){.time_s = sys_wall_s(),
+                                             .size = record.copy.size,
+                                             .about = record.copy.about};
+    } else {
+        command.backup.run = request->api.backup.run;
+        command.backup.record = request->api.backup.record;
+    }
+    command.id = record.id;
+    request->api.id = record.id;
+    if (record.kind == BACKUP_SANDBOX) {
+        request->api.rf = registry_wanted_replicas(record.sandbox.options);
+    }
+    command.replica_count = (uint8_t)sandboxes_choose_replicas(
+        node, &request->api, command.replicas);
+    request_propose(node, request, &command, created);
+}
+
+/* --- States --------------------------------------------------------------- */
+
+static void release(struct node *node, struct request *request,
+                    const struct backup_record *record)
+{
+    const struct command command = {
+        .type = COMMAND_IMPORTED,
+        .id = record->id,
+        .backup = {.run = request->api.backup.run,
+                   .record = request->api.backup.record}};
+
+    if (record->kind == BACKUP_COPY) {
+        backups_applied(node, request, &(struct command_result){.rv = 0});
+    } else {
+        request_propose(node, request, &command, backups_applied);
+    }
+}
+
+static void written(struct node *node, struct request *request,
+                    const struct state_completion *done)
+{
+    struct backup_record record;
+
+    if (done->rv != 0) {
+        /* If the sandbox is gone or released, the next attempt finds that. */
+        request_fail(node, request,
+                     done->rv == ERR_STALE_EPOCH ? ERR_BUSY : done->rv);
+    } else if (take_record(node, request, &record)) {
+        node->backups->imported++;
+        release(node, request, &record);
+    }
+}
+
+/* Returns whether the state of this record is still to be written. */
+static bool lacks_state(const struct node *node,
+                        const struct backup_record *record)
+{
+    return record->kind == BACKUP_COPY ||
+           backup_is_importing(
+               registry_sandbox(&node->machine.registry, record->id));
+}
+
+static void write_state(struct node *node, struct request *request)
+{
+    const struct api_request *api = &request->api;
+    struct state_request write = {.type = STATE_WRITE,
+                                  .seq = STATE_SEQ,
+                                  .value = api->type == API_BACKUP_IMPORT_STATE
+                                               ? api->state
+                                               : api->backup.bytes,
+                                  .blob = request->blob,
+                                  .has_crc = request->has_crc,
+                                  .crc = request->crc,
+                                  .deadline_ms = request->deadline.key,
+                                  .user = request->number};
+    uint8_t copy_key[REGISTRY_COPY_KEY_SIZE];
+    struct backup_record record;
+    enum etf_type type;
+    int rv;
+
+    if (!take_record(node, request, &record)) {
+        return;
+    }
+    /* Terms must come as terms, so that they are validated. */
+    if (etf_type_of(api->backup.bytes, &type) == 0) {
+        refuse(node, request, "bytes");
+        return;
+    }
+    registry_copy_key(record.birth, copy_key);
+    if (!backups_find_state(node,
+                            record.kind == BACKUP_COPY
+                                ? bytes_of(copy_key, sizeof(copy_key))
+                                : record.id,
+                            &write) ||
+        write.birth != record.birth) {
+        request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    if (write.value.size == 0 || !lacks_state(node, &record)) {
+        release(node, request, &record);
+        return;
+    }
+    write.epoch = write.birth;
+    rv = states_start(node, &write);
+    if (rv != 0) {
+        request_fail(node, request, rv);
+    }
+}
+
+/* A new leader may not have applied the IMPORT yet. */
+static void lead_write(struct node *node, struct request *request)
+{
+    if (consensus_is_caught_up(node)) {
+        write_state(node, request);
+    } else {
+        request_read(node, request);
+    }
+}
+
+const struct handler backups_import_handlers[] = {
+    {.type = API_BACKUP_IMPORT, .repeat = HANDLER_AGAIN, .lead = import},
+    {.type = API_BACKUP_IMPORT_STATE,
+     .repeat = HANDLER_AGAIN,
+     .lead = lead_write,
+     .at_read = write_state,
+     .stored = written},
+    {.type = API_BACKUP_IMPORT_BYTES,
+     .repeat = HANDLER_AGAIN,
+     .lead = lead_write,
+     .at_read = write_state,
+     .stored = written},
+    {0},
+};

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to node/backups/. */
+#ifndef QUORATE_NODE_BACKUPS_INTERNAL_H
+#define QUORATE_NODE_BACKUPS_INTERNAL_H
+
+#include "node/backups/backups.h"
+#include "node/calls/requests.h"
+#include "node/states/states.h"
+
+struct backups_part {
+    struct map exports;  /* of struct state_export, by request number */
+    struct list waiting; /* exports that wait for memory, the oldest first */
+    size_t reserved;     /* bytes of the values being read or held */
+    size_t recent_size;  /* the largest of the recent values */
+    uint64_t exported;   /* states, since the start */
+    uint64_t imported;
+    uint64_t hand_back_ms;     /* next request to the workers */
+    enum backups_phase logged; /* the phase in the last log line */
+};
+
+extern const struct handler backups_listing_handlers[];
+extern const struct handler backups_export_handlers[];
+extern const struct handler backups_import_handlers[];
+
+/* Answers `ok`, or the error of the command. */
+void backups_applied(struct node *node, struct request *request,
+                     const struct command_result *result);
+
+/* Sets id, birth and replicas of an operation on the state under this key.
+ * False: there is no such state. */
+bool backups_find_state(const struct node *node, struct bytes key,
+                        struct state_request *operation);
+
+/* export.c */
+void exports_open(struct node *node);
+void exports_close(struct node *node);
+void exports_start_waiting(struct node *node);
+
+#endif

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Lists the records of sandboxes and of conflict copies, a page at a time. A
+ * page is {ok, Records}, one binary of blocks; the last page is empty. */
+#include "api/results.h"
+#include "base/smallest.h"
+#include "command/backup_record.h"
+#include "etf/writer.h"
+#include "node/backups/internal.h"
+
+enum { PAGE_SIZE_MAX = 8 * 1024 * 1024 };
+
+/* Returns where the records begin. */
+static size_t begin_page(struct buf *result)
+{
+    results_put_ok_tuple(result, 2);
+    etf_put_binary_head(result, 0);
+    return result->size;
+}
+
+/* Writes the size of what follows `start` into the four bytes before it. */
+static void end_block(struct buf *result, size_t start)
+{
+    if (buf_error(result) == 0) {
+        buf_patch_u32(result, start - 4, (uint32_t)(result->size - start));
+    }
+}
+
+static void put_record(struct buf *result, const struct backup_record *record)
+{
+    size_t start;
+
+    buf_put_u32(result, 0);
+    start = result->size;
+    backup_record_encode(result, record);
+    end_block(result, start);
+}
+
+/* In the order of their ids, without those that are being stopped. */
+static void put_sandboxes(struct node *node, const struct api_request *api,
+                          struct buf *result)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct sandbox *sandbox;
+    struct smallest found;
+    size_t position = 0;
+    size_t start;
+
+    result->error = smallest_init(
+        &found, size_min(API_LIMIT_MAX, registry->sandboxes.count));
+    if (result->error != 0) {
+        return;
+    }
+    while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
+        if (bytes_compare(sandbox->id, api->after) > 0 &&
+            sandbox->status != SANDBOX_STOPPING) {
+            smallest_add(&found, sandbox->id, sandbox);
+        }
+    }
+    smallest_sort(&found);
+    start = begin_page(result);
+    for (size_t i = 0; i < found.count && result->size < PAGE_SIZE_MAX; i++) {
+        struct backup_record record =
+            backup_record_of_sandbox(registry, found.entries[i].value);
+
+        put_record(result, &record);
+    }
+    end_block(result, start);
+    smallest_close(&found);
+}
+
+/* In the order of their numbers. The state of a sandbox that came with a merge
+ * is a copy until its first start, and is exported with the sandbox. */
+static void put_copies(struct node *node, const struct api_request *api,
+                       struct buf *result)
+{
+    size_t start = begin_page(result);
+
+    LIST_FOREACH (link, &node->machine.registry.copies) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+
+        if (copy->number > api->copy && result->size < PAGE_SIZE_MAX &&
+            (copy->kind != COPY_MOVES || copy->restore_epoch == 0)) {
+            struct backup_record record = backup_record_of_copy(copy);
+
+            put_record(result, &record);
+        }
+    }
+    end_block(result, start);
+}
+
+const struct handler backups_listing_handlers[] = {
+    {.type = API_BACKUP_SANDBOXES, .answer = put_sandboxes},
+    {.type = API_BACKUP_COPIES, .answer = put_copies},
+    {0},
+};

@@ -1,0 +1,241 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The part `backups`: its status and metrics, and the calls that are one log
+ * command. */
+#include "api/merge.h"
+#include "api/results.h"
+#include "base/err.h"
+#include "etf/writer.h"
+#include "node/backups/internal.h"
+#include "node/shared/metric_read.h"
+#include "node/workers/workers.h"
+
+enum { HAND_BACK_MS = 500, STATUS_KEYS = 12 };
+
+static const char *phase_name(enum backups_phase phase)
+{
+    static const char *const names[] = {[BACKUPS_RUNNING] = "running",
+                                        [BACKUPS_STOPPED] = "stopped",
+                                        [BACKUPS_RESTORING] = "restoring"};
+
+    return names[phase];
+}
+
+/* --- The status ----------------------------------------------------------- */
+
+static void put_number(struct buf *result, const char *key, uint64_t number)
+{
+    etf_put_atom(result, key);
+    etf_put_u64(result, number);
+}
+
+static void put_time(struct buf *result, const char *key, uint64_t time_ms)
+{
+    etf_put_atom(result, key);
+    if (time_ms == 0) {
+        etf_put_atom(result, "undefined");
+    } else {
+        etf_put_u64(result, time_ms);
+    }
+}
+
+static void put_last(struct buf *result, const char *key,
+                     const struct backups_result *last)
+{
+    etf_put_atom(result, key);
+    if (last->time_ms == 0) {
+        etf_put_atom(result, "undefined");
+        return;
+    }
+    etf_put_map(result, 5);
+    etf_put_atom(result, "name");
+    etf_put_string_binary(result, last->name);
+    put_number(result, "time_ms", last->time_ms);
+    put_number(result, "duration_ms", last->duration_ms);
+    put_number(result, "sandboxes", last->sandboxes);
+    put_number(result, "size", last->size);
+}
+
+static void put_restore(struct buf *result, const struct backups *backups)
+{
+    etf_put_atom(result, "restore");
+    if (backups->restored_name[0] == '\0') {
+        etf_put_atom(result, "undefined");
+        return;
+    }
+    etf_put_map(result, 3);
+    etf_put_atom(result, "name");
+    etf_put_string_binary(result, backups->restored_name);
+    put_time(result, "time_ms", backups->restored_ms);
+    etf_put_atom(result, "ancestors");
+    for (uint8_t i = 0; i < backups->ancestor_count; i++) {
+        etf_put_list(result, 1);
+        merge_put_cluster(result, backups->ancestors[i]);
+    }
+    etf_put_nil(result);
+}
+
+static void put_status(struct node *node, const struct api_request *api,
+                       struct buf *result)
+{
+    const struct backups *backups = &node->machine.backups;
+
+    (void)api;
+    etf_put_map(result, STATUS_KEYS);
+    etf_put_atom(result, "phase");
+    etf_put_atom(result, phase_name(backups->phase));
+    etf_put_atom(result, "awaits_restore");
+    etf_put_bool(result, node_awaits_restore(node));
+    put_last(result, "last_backup", &backups->last[BACKUPS_CREATE]);
+    put_last(result, "last_drill", &backups->last[BACKUPS_DRILL]);
+    put_time(result, "backup_failed_ms",
+             backups->last[BACKUPS_CREATE].failed_ms);
+    put_time(result, "drill_failed_ms", backups->last[BACKUPS_DRILL].failed_ms);
+    put_restore(result, backups);
+    put_number(result, "since", backups->since);
+    put_number(result, "repository",
+               backups->phase == BACKUPS_STOPPED ? backups->run : 0);
+    put_number(result, "epoch",
+               command_epoch(&node->machine, node->machine.applied_index));
+    put_number(result, "sandboxes", node->machine.registry.sandboxes.count);
+    put_number(result, "copies", node->machine.registry.copy_count);
+}
+
+/* --- Commands ------------------------------------------------------------- */
+
+void backups_applied(struct node *node, struct request *request,
+                     const struct command_result *result)
+{
+    if (result->rv != 0) {
+        request_fail(node, request, result->rv);
+        return;
+    }
+    results_put_ok(result_begin(node));
+    request_finish(node, request);
+}
+
+/* Each command encodes only its own fields. The time is the leader's, since
+ * members compare it with their clocks. */
+static void propose(struct node *node, struct request *request)
+{
+    const struct api_backup *given = &request->api.backup;
+    const struct command command = {
+        .type = handler_of(node, &request->api)->command,
+        .epoch = request->api.epoch,
+        .backup = {.run = given->run,
+                   .time_ms = sys_wall_ms(),
+                   .duration_ms = given->duration_ms,
+                   .sandboxes = given->sandboxes,
+                   .copies = given->copies,
+                   .size = given->size,
+                   .name = given->name,
+                   .ancestors = given->ancestors,
+                   .job = given->is_drill ? BACKUPS_DRILL : BACKUPS_CREATE,
+                   .has_failed = given->has_failed}};
+
+    if (command_validate(&command) != 0) {
+        results_put_badarg_atom(result_begin(node), "options");
+        request_finish(node, request);
+        return;
+    }
+    request_propose(node, request, &command, backups_applied);
+}
+
+#define STEP(function, name)                             \
+    {                                                    \
+        .type = API_##function, .repeat = HANDLER_AGAIN, \
+        .command = COMMAND_##name, .lead = propose       \
+    }
+
+static const struct handler status_handlers[] = {
+    {.type = API_BACKUP_STATUS, .answer = put_status},
+    STEP(BACKUP_NOTE, BACKUP_NOTE),
+    STEP(BACKUP_STOP, BACKUP_STOP),
+    STEP(BACKUP_RESUME, BACKUP_RESUME),
+    STEP(BACKUP_BEGIN_RESTORE, IMPORT_BEGIN),
+    STEP(BACKUP_END_RESTORE, IMPORT_END),
+    {0},
+};
+
+/* --- Metrics -------------------------------------------------------------- */
+
+/* Passes a value for backups and for drills, except those that never were. */
+#define READ_BY_JOB(name, field, when)                                        \
+    static void read_##name(const void *source, struct metric_values *values) \
+    {                                                                         \
+        const struct node *node = (const struct node *)source;                \
+                                                                              \
+        for (int job = 0; job < BACKUPS_JOBS; job++) {                        \
+            struct bytes label =                                              \
+                bytes_of_string(job == BACKUPS_DRILL ? "drill" : "backup");   \
+                                                                              \
+            if (node->machine.backups.last[job].when != 0) {                  \
+                metric_labelled(values, &label,                               \
+                                node->machine.backups.last[job].field);       \
+            }                                                                 \
+        }                                                                     \
+    }
+
+READ_BY_JOB(success, time_ms, time_ms)
+READ_BY_JOB(failure, failed_ms, failed_ms)
+READ_BY_JOB(duration, duration_ms, time_ms)
+READ_BY_JOB(sandboxes, sandboxes, time_ms)
+READ_BY_JOB(size, size, time_ms)
+METRIC_READ(exported, node->backups->exported)
+METRIC_READ(imported, node->backups->imported)
+
+static const struct metric metrics[] = {
+    {"quorate_backup_success_timestamp_seconds", METRIC_GAUGE,
+     METRIC_MILLISECONDS, "End of the last complete backup or drill.",
+     .read = read_success, .labels = {"kind"}},
+    {"quorate_backup_failure_timestamp_seconds", METRIC_GAUGE,
+     METRIC_MILLISECONDS,
+     "End of the last backup or drill, if that has failed.",
+     .read = read_failure, .labels = {"kind"}},
+    {"quorate_backup_duration_seconds", METRIC_GAUGE, METRIC_MILLISECONDS,
+     "Duration of the last complete backup or drill.", .read = read_duration,
+     .labels = {"kind"}},
+    {"quorate_backup_sandboxes", METRIC_GAUGE, METRIC_COUNT,
+     "Sandboxes in the last complete backup or drill.", .read = read_sandboxes,
+     .labels = {"kind"}},
+    {"quorate_backup_states_bytes", METRIC_GAUGE, METRIC_BYTES,
+     "Uncompressed size of the states in the last complete backup or drill.",
+     .read = read_size, .labels = {"kind"}},
+    {"quorate_backup_states_read_total", METRIC_COUNTER, METRIC_COUNT,
+     "States that this member has read for backups.", .read = read_exported},
+    {"quorate_backup_states_restored_total", METRIC_COUNTER, METRIC_COUNT,
+     "States that this member has written for restores, as the leader.",
+     .read = read_imported},
+    {0},
+};
+
+/* --- The part ------------------------------------------------------------- */
+
+static void tick(struct node *node)
+{
+    struct backups_part *part = node->backups;
+    enum backups_phase phase = node->machine.backups.phase;
+
+    exports_start_waiting(node);
+    if (!node->is_ready) {
+        return; /* the log may be replaying an earlier phase */
+    }
+    if (phase != part->logged) {
+        part->logged = phase;
+        log_line(LOG_WARN, "backup_phase", "phase=%s", phase_name(phase));
+    }
+    if (phase == BACKUPS_STOPPED && node->now_ms >= part->hand_back_ms) {
+        part->hand_back_ms = node->now_ms + HAND_BACK_MS;
+        workers_ask_to_hand_back(node);
+    }
+}
+
+const struct part backups_part = {
+    .name = "backups",
+    .size = sizeof(struct backups_part),
+    .place = offsetof(struct node, backups),
+    .handlers = PART_HANDLERS(status_handlers, backups_listing_handlers,
+                              backups_export_handlers, backups_import_handlers),
+    .metrics = metrics,
+    .open = exports_open,
+    .close = exports_close,
+    .tick = tick};

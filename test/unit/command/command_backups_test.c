@@ -1,0 +1,294 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Final backups and restores in the log. The machine goes through a snapshot
+ * after every command. */
+#include "command/backup_record.h"
+#include "command/command_restore.h"
+#include "command/command_snapshot.h"
+#include "machine.h"
+#include "registry/troubles.h"
+
+enum { RUN = 11, OLD_CLUSTER = 0x42, FLOOR = 1000000 };
+
+static void through_a_snapshot(struct fixture *f)
+{
+    struct command_machine restored;
+    struct command_restore restore;
+    struct command_snapshot snapshot = {0};
+
+    assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
+    assert_ok(command_snapshot_make(&snapshot, 1 << 20));
+    command_restore_begin(&restore, &restored, 5);
+    assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
+    assert_ok(command_restore_finish(&restore));
+    command_restore_close(&restore);
+    command_snapshot_close(&snapshot);
+    command_machine_close(&f->machine);
+    command_machine_move(&f->machine, &restored, NULL, NULL);
+}
+
+/* The fixture's apply() expects epochs that equal the indexes. */
+static int step(struct fixture *f, struct command command)
+{
+    assert_ok(command_validate(&command));
+    assert_ok(command_apply(&f->machine, ++f->index, &command, &f->result));
+    registry_check(&f->machine.registry);
+    through_a_snapshot(f);
+    return f->result.rv;
+}
+
+static int set_up(void **state)
+{
+    (void)set_up_machine(state);
+    return step(*state, (struct command){.type = COMMAND_RAISE,
+                                         .cluster.version = COMMAND_VERSION_4});
+}
+
+static int begin(struct fixture *f, uint64_t run, const char *name)
+{
+    return step(f, (struct command){.type = COMMAND_IMPORT_BEGIN,
+                                    .epoch = FLOOR,
+                                    .backup = {.run = run,
+                                               .name = text(name),
+                                               .ancestors = bytes_of(
+                                                   "\0\0\0\0\0\0\0\x42", 8)}});
+}
+
+static int end(struct fixture *f, uint64_t run, uint64_t sandboxes,
+               uint64_t copies)
+{
+    return step(f, (struct command){.type = COMMAND_IMPORT_END,
+                                    .backup = {.run = run,
+                                               .time_ms = 5,
+                                               .sandboxes = sandboxes,
+                                               .copies = copies}});
+}
+
+static struct backup_record record_of(const char *id, enum backup_status status)
+{
+    return (struct backup_record){
+        .kind = BACKUP_SANDBOX,
+        .id = text(id),
+        .sandbox = {.spec = text("spec"),
+                    .options = text("options"),
+                    .reason = text(status >= BACKUP_FAILED ? "why" : ""),
+                    .need = {.cpu = 3, .memory = 4},
+                    .status = status,
+                    .priority = 7,
+                    .failures = status >= BACKUP_FAILED ? 5 : 0,
+                    .has_run = true,
+                    .is_pinned = true}};
+}
+
+static int send_record(struct fixture *f, enum command_type type, uint64_t run,
+                       const struct backup_record *record)
+{
+    struct buf bytes;
+    int rv;
+
+    buf_init(&bytes, BACKUP_RECORD_SIZE_MAX);
+    backup_record_encode(&bytes, record);
+    rv = step(f, (struct command){
+                     .type = type,
+                     .id = record->id,
+                     .replica_count = 1,
+                     .replicas = {7},
+                     .backup = {.run = run, .record = buf_bytes(&bytes)}});
+    buf_close(&bytes);
+    return rv;
+}
+
+static void import(struct fixture *f, uint64_t run, struct backup_record record)
+{
+    assert_ok(send_record(f, COMMAND_IMPORT, run, &record));
+    record.birth = f->result.epoch;
+    assert_ok(send_record(f, COMMAND_IMPORTED, run, &record));
+}
+
+static uint64_t attach(struct fixture *f, const char *incarnation, int expected)
+{
+    struct command command = attach_of("w", incarnation);
+
+    command.type = COMMAND_ATTACH_PROCESS;
+    assert_err(step(f, command), expected);
+    return worker_of(f, "w")->lease;
+}
+
+static void a_restored_sandbox_has_the_record_of_the_backup(void **state)
+{
+    static const char *const ids[] = {"active", "sleeps", "failed", "poison"};
+    struct fixture *f = *state;
+
+    assert_ok(begin(f, RUN, "one"));
+    for (int i = BACKUP_ACTIVE; i <= BACKUP_QUARANTINED; i++) {
+        struct backup_record sent = record_of(ids[i], (enum backup_status)i);
+        struct backup_record found;
+        struct buf expected;
+        struct buf actual;
+
+        import(f, RUN, sent);
+        found = backup_record_of_sandbox(&f->machine.registry,
+                                         sandbox_of(f, ids[i]));
+        assert_true(found.birth > FLOOR);
+        sent.birth = found.birth;
+        buf_init(&expected, BACKUP_RECORD_SIZE_MAX);
+        buf_init(&actual, BACKUP_RECORD_SIZE_MAX);
+        backup_record_encode(&expected, &sent);
+        backup_record_encode(&actual, &found);
+        assert_bytes(buf_bytes(&actual), expected.data, expected.size);
+        buf_close(&expected);
+        buf_close(&actual);
+    }
+    assert_int_equal(f->machine.registry.quarantined_count, 1);
+    assert_int_equal(f->machine.registry.sleeping_count, 1);
+    assert_int_equal(f->machine.registry.unplaced_count, 1);
+}
+
+static void nothing_runs_before_the_restore_is_complete(void **state)
+{
+    struct fixture *f = *state;
+    struct backup_record late = record_of("late", BACKUP_ACTIVE);
+    uint64_t lease = attach(f, INCARNATION_1, 0);
+    uint64_t first_birth;
+
+    assert_ok(begin(f, RUN, "one"));
+    import(f, RUN, record_of("x", BACKUP_ACTIVE));
+    assert_err(step(f, claim_of("new", "w", lease)), ERR_BUSY);
+    assert_err(step(f, place_of("x", sandbox_of(f, "x")->epoch, "w", lease)),
+               ERR_BUSY);
+    assert_err(end(f, RUN, 2, 0), ERR_NOT_FOUND);
+
+    assert_ok(send_record(f, COMMAND_IMPORT, RUN, &late));
+    first_birth = f->result.epoch;
+    assert_ok(
+        step(f, (struct command){.type = COMMAND_RETRY, .id = text("late")}));
+    assert_true(backup_is_importing(sandbox_of(f, "late")));
+    assert_err(end(f, RUN, 2, 0), ERR_NOT_FOUND);
+
+    /* Another command continues, and shuts out the first command. */
+    assert_ok(begin(f, RUN + 1, "one"));
+    late.birth = first_birth;
+    assert_err(send_record(f, COMMAND_IMPORTED, RUN, &late), ERR_IN_USE);
+    assert_ok(send_record(f, COMMAND_IMPORT, RUN + 1, &late));
+    assert_err(send_record(f, COMMAND_IMPORTED, RUN + 1, &late), ERR_NOT_FOUND);
+    import(f, RUN + 1, late);
+    assert_err(send_record(f, COMMAND_IMPORT, RUN + 1, &late), ERR_EXISTS);
+    assert_err(end(f, RUN, 2, 0), ERR_IN_USE);
+    assert_ok(end(f, RUN + 1, 2, 0));
+    assert_ok(end(f, RUN + 1, 2, 0));
+    assert_ok(step(f, place_of("x", sandbox_of(f, "x")->epoch, "w", lease)));
+    assert_err(begin(f, RUN, "one"), ERR_EXISTS);
+}
+
+static void sandboxes_of_another_backup_do_not_count(void **state)
+{
+    struct fixture *f = *state;
+
+    assert_ok(begin(f, RUN, "one"));
+    import(f, RUN, record_of("x", BACKUP_ACTIVE));
+    assert_ok(begin(f, RUN, "two"));
+    assert_err(end(f, RUN, 1, 0), ERR_NOT_FOUND);
+    assert_ok(step(f, stop_of("x")));
+    import(f, RUN, record_of("x", BACKUP_ACTIVE));
+    assert_ok(end(f, RUN, 1, 0));
+}
+
+static void copies_keep_their_numbers(void **state)
+{
+    struct fixture *f = *state;
+    const struct backup_record copy = {
+        .kind = BACKUP_COPY,
+        .birth = 77,
+        .id = text("gone"),
+        .copy = {.epoch = 70, .size = 9, .about = text("about")}};
+
+    assert_err(send_record(f, COMMAND_IMPORT, 0, &copy), ERR_BADARG);
+    assert_ok(begin(f, RUN, "one"));
+    assert_ok(send_record(f, COMMAND_IMPORT, RUN, &copy));
+    assert_ok(send_record(f, COMMAND_IMPORT, RUN, &copy));
+    assert_int_equal(registry_copy(&f->machine.registry, 77)->epoch, 70);
+    assert_err(end(f, RUN, 0, 0), ERR_NOT_FOUND);
+    assert_ok(end(f, RUN, 0, 1));
+}
+
+static void a_restored_cluster_never_merges_with_its_ancestor(void **state)
+{
+    struct fixture *f = *state;
+    struct command merge = {.merge = {.cluster = OLD_CLUSTER, .attempt = 1}};
+
+    assert_ok(begin(f, RUN, "one"));
+    assert_ok(end(f, RUN, 0, 0));
+    merge.type = COMMAND_SUSPEND;
+    assert_err(step(f, merge), ERR_BUSY);
+    merge.type = COMMAND_RECEIVE;
+    assert_err(step(f, merge), ERR_BUSY);
+    merge.merge.cluster++;
+    assert_ok(step(f, merge));
+}
+
+static void a_stopped_cluster_grants_nothing(void **state)
+{
+    struct fixture *f = *state;
+    const struct command stop = {.type = COMMAND_BACKUP_STOP,
+                                 .backup.run = RUN};
+    struct command other = stop;
+    struct command resume = {.type = COMMAND_BACKUP_RESUME};
+    uint64_t lease = attach(f, INCARNATION_1, 0);
+
+    assert_ok(step(f, claim_of("x", "w", lease)));
+    assert_ok(step(f, stop));
+    assert_ok(step(f, stop));
+    other.backup.run++;
+    assert_err(step(f, other), ERR_IN_USE);
+    assert_err(step(f, claim_of("y", "w", lease)), ERR_BUSY);
+    assert_err(step(f, register_of("name", "w", "pid")), ERR_BUSY);
+    assert_err(step(f, stop_of("x")), ERR_BUSY);
+    assert_err(begin(f, RUN, "one"), ERR_BUSY);
+    /* The worker has time to hand back. */
+    assert_ok(step(f, lease_of(COMMAND_RENEW, "w", lease)));
+    assert_int_equal(attach(f, INCARNATION_1, 0), lease);
+    assert_ok(step(f, lease_of(COMMAND_RELEASE, "w", lease)));
+    assert_int_equal(attach(f, INCARNATION_2, ERR_BUSY), 0);
+    assert_err(step(f, resume), ERR_STALE_EPOCH);
+    resume.epoch = f->machine.backups.since;
+    assert_ok(step(f, resume));
+    assert_int_not_equal(attach(f, INCARNATION_2, 0), 0);
+}
+
+static void a_failure_keeps_the_last_success(void **state)
+{
+    struct fixture *f = *state;
+    const struct backups_result *last = &f->machine.backups.last[BACKUPS_DRILL];
+    struct command note = {
+        .type = COMMAND_BACKUP_NOTE,
+        .backup = {.job = BACKUPS_DRILL, .time_ms = 10, .name = text("one")}};
+
+    assert_ok(step(f, note));
+    note.backup.has_failed = 1;
+    note.backup.time_ms = 20;
+    assert_ok(step(f, note));
+    assert_int_equal(last->time_ms, 10);
+    assert_int_equal(last->failed_ms, 20);
+    assert_string_equal(last->name, "one");
+    note.backup.has_failed = 0;
+    assert_ok(step(f, note));
+    assert_int_equal(last->failed_ms, 0);
+    assert_int_equal(f->machine.backups.first_ms, 10);
+}
+
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(a_restored_sandbox_has_the_record_of_the_backup),
+        TEST(nothing_runs_before_the_restore_is_complete),
+        TEST(sandboxes_of_another_backup_do_not_count),
+        TEST(copies_keep_their_numbers),
+        TEST(a_restored_cluster_never_merges_with_its_ancestor),
+        TEST(a_stopped_cluster_grants_nothing),
+        TEST(a_failure_keeps_the_last_success),
+    };
+
+    return cmocka_run_group_tests_name("command_backups", tests, NULL, NULL);
+}
