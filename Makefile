@@ -20,6 +20,7 @@ make demo       a cluster on this machine, killed and healed before your eyes;
                 STAY=1: it keeps running, for its dashboard
 make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
                 then, and whose writes are accepted
+make demo-restore  a cluster loses all of its disks, and is restored from a backup
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
                 compatibility; ONLY=, SUITE= and CASE= select some of them
 make test-all   also packages, upgrades, other OTP releases, load and chaos
@@ -132,8 +133,8 @@ endif
 OPTIMIZE_dependency := -pipe -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
 ifeq ($(MODE),dependency)
 WARNINGS := -w
-COLD_FOLDERS := alerts capacity outbound cli pki verify recovery json config http metrics security \
-    cluster store/snapshot node/monitoring node/merging node/membership \
+COLD_FOLDERS := alerts backup capacity outbound cli pki verify recovery json config http metrics \
+    security cluster store/snapshot node/monitoring node/merging node/membership \
     node/backups node/dashboard node/tracing node/partitions node/scheduling node/workers
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
 $(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
@@ -434,7 +435,7 @@ $B/chaos/delay: $B/test/chaos/delay.o $B/link
 # --- Everything that must pass -----------------------------------------------
 
 # They use the same folders: asked for together, they run one after another.
-ifneq ($(word 2,$(filter test test-all test-rest check demo demo-freeze bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
+ifneq ($(word 2,$(filter test test-all test-rest check demo demo-freeze demo-restore bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
 .NOTPARALLEL:
 endif
 
@@ -461,6 +462,9 @@ demo: all erl
 demo-freeze: all erl
 	$(Q)$(if $(ROUNDS),ROUNDS='$(ROUNDS)') $(if $(PARTS),PARTS='$(PARTS)') \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/freeze
+.PHONY: demo-restore
+demo-restore: all erl
+	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/restore
 soak: all erl deps-test
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(MESSAGES),MESSAGES='$(MESSAGES)') \

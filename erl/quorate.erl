@@ -52,6 +52,7 @@
 -export([select_optimal_node/1, select/2, explain/1]).
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
 -export([capacity/0, alerts/0, test_alerts/0]).
+-export([backups/0, erase_sandbox/1]).
 -export([add_member/2, remove_member/1, remove_member/2]).
 -export([transfer_leadership/1, transfer_leadership/2]).
 -export([child_spec/1, start_link/1]).
@@ -313,6 +314,20 @@ call(Target, Request, Timeout) ->
 %% state, use {@link sleep/1}. Errors: `not_found'.
 -spec stop_sandbox(any_id()) -> ok | {error, reason()}.
 stop_sandbox(Id) -> once(quorate, stop_sandbox, [id(Id)], ?TIMEOUT_MS).
+
+%% @doc Stops a sandbox, and deletes it with its state, its history and its conflict copies. It is
+%% no error if there is none of these. Backups keep the sandbox; see `quorate sandbox erase'.
+-spec erase_sandbox(any_id()) -> ok | {error, reason()}.
+erase_sandbox(Id) ->
+    case stop_sandbox(Id) of
+        {error, Reason} when Reason =/= not_found ->
+            {error, Reason};
+        _ ->
+            case copies(Id) =/= [] andalso discard_copies(Id) of
+                {error, Reason} when Reason =/= not_found -> {error, Reason};
+                _ -> ok
+            end
+    end.
 
 %% @doc Restarts a failed sandbox with its state. Has no effect on a running sandbox. Errors:
 %% `not_found'.
@@ -751,6 +766,13 @@ unsubscribe(_) ->
                       missing => [node()]}
                   | {error, reason()}.
 heaviest() -> read(quorate, heaviest, []).
+
+%% @doc Returns what the cluster knows of its backups (docs/operations/backups.md). `last_backup'
+%% and `last_drill' are `undefined' or `#{name, time_ms, duration_ms, sandboxes, size}'.
+-spec backups() -> #{phase := running | stopped | restoring,
+                     last_backup | last_drill => map() | undefined, atom() => term()}
+                 | {error, reason()}.
+backups() -> read(backup_manager, status, []).
 
 %% @equiv history(#{})
 -spec history() -> history() | {error, reason()}.

@@ -9,21 +9,16 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "cli/client_name.h"
+#include "cli/connection.h"
 #include "cli/pages.h"
 #include "cli/tables.h"
-#include "config/text.h"
 #include "dist/control.h"
 #include "dist/frame.h"
-#include "dist/inbox.h"
-#include "dist/signal.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "io/loop.h"
 #include "io/peers.h"
 #include "io/sys.h"
-#include "io/tls.h"
-#include "security/pattern.h"
 
 enum {
     REASON_SIZE_MAX = 1024, /* bytes */
@@ -36,12 +31,9 @@ struct client {
     const struct options *options;
     const struct question *question;
     struct loop *loop;
-    struct peers *peers;
-    struct tls *tls; /* NULL: no encryption */
-    struct inbox inbox;
-    char name[CLIENT_NAME_SIZE]; /* of this client */
-    struct buf tag;              /* raw reference */
-    struct pages pages;          /* rows of a list so far */
+    struct connection connection;
+    struct buf tag;     /* raw reference */
+    struct pages pages; /* rows of a list so far */
     struct ask_reply *reply;
     const struct ask_talk *talk; /* NULL: it is the question of the command */
     struct peer *pausing;        /* whom the next call waits for; or NULL */
@@ -103,23 +95,18 @@ static void on_deadline(void *arg)
 static size_t begin_call(struct client *client, struct buf *out,
                          struct buf *tag)
 {
-    size_t begin = signal_begin_send_name(&client->inbox, "quorate", out);
+    const struct connection *connection = &client->connection;
     uint32_t words[TAG_WORDS];
 
     sys_random(words, sizeof(words));
     words[0] &= TAG_WORD0_MASK;
     buf_clear(tag);
-    etf_put_reference(tag, bytes_of_string(client->name),
-                      client->inbox.creation, words, TAG_WORDS);
+    etf_put_reference(tag, bytes_of_string(connection->name),
+                      connection->inbox.creation, words, TAG_WORDS);
     if (buf_error(tag) != 0) {
         fail(client, CLI_EXIT_SOFTWARE, "out of memory");
     }
-    etf_put_tuple(out, 3);
-    etf_put_atom(out, "$gen_call");
-    etf_put_tuple(out, 2);
-    signal_put_self(&client->inbox, out);
-    etf_put_raw(out, buf_bytes(tag));
-    return begin;
+    return connection_begin_call(connection, buf_bytes(tag), out);
 }
 
 static void put_plain(struct buf *out, const char *module, const char *function)
@@ -306,82 +293,26 @@ static void on_typed(void *arg, struct bytes keys)
 
 /* --- Setting up ----------------------------------------------------------- */
 
-/* Returns the cookie file that a member with these settings uses for a peer of
- * this name. So a command with the member's own configuration is accepted. */
-static const char *cookie_file(const struct client *client)
-{
-    const struct settings *settings = &client->options->settings;
-
-    for (uint32_t i = 0; i < settings->peer_cookie_count; i++) {
-        const struct settings_peer_cookie *row = &settings->peer_cookies[i];
-
-        if (pattern_matches(bytes_of_string(row->pattern),
-                            bytes_of_string(client->name))) {
-            return row->file;
-        }
-    }
-    return settings->cookie_file;
-}
-
-static int read_cookie(struct client *client, struct buf *ret_cookie)
-{
-    const char *given = client->options->cookie;
-
-    if (given != NULL) {
-        buf_init(ret_cookie, strlen(given));
-        buf_put_bytes(ret_cookie, text_trimmed(bytes_of_string(given)));
-        return buf_error(ret_cookie);
-    }
-    if (cookie_file(client)[0] == '\0') {
-        buf_printf(&client->reply->why,
-                   "no cookie found; give --cookie-file FILE");
-        return ERR_NOT_FOUND;
-    }
-    return sys_read_cookie(cookie_file(client), ret_cookie,
-                           &client->reply->why);
-}
-
 static enum cli_exit open_peers(struct client *client)
 {
-    const struct options *options = client->options;
-    struct peers_config config = {.callbacks = {.up = on_up,
-                                                .frame = on_frame,
-                                                .down = on_down,
-                                                .dial_failed = on_dial_failed},
-                                  .arg = client};
-    struct buf cookie;
-    int rv;
+    const struct peers_config config = {
+        .callbacks = {.up = on_up,
+                      .frame = on_frame,
+                      .down = on_down,
+                      .dial_failed = on_dial_failed},
+        .arg = client};
 
-    buf_init(&cookie, 0);
-    rv = tls_open(&options->settings, &client->tls, &client->reply->why);
-    if (rv == 0) {
-        client_name_make(client->tls, client->name);
-        rv = read_cookie(client, &cookie);
-    }
-    if (rv != 0) {
-        buf_wipe(&cookie);
-        return CLI_EXIT_CONFIG;
-    }
-    config.name = bytes_of_string(client->name);
-    config.cookie = buf_bytes(&cookie);
-    config.tls = client->tls;
-    rv = peers_new(client->loop, &config, &client->peers);
-    buf_wipe(&cookie);
-    return rv == 0 ? CLI_EXIT_OK : CLI_EXIT_SOFTWARE;
+    return connection_open(&client->connection, client->options, client->loop,
+                           config, &client->reply->why);
 }
 
 static void call(struct client *client, uint32_t timeout_ms)
 {
-    const struct options_target *target = &client->options->target;
     int rv;
 
-    inbox_init(&client->inbox, bytes_of_string(client->name),
-               peers_creation(client->peers));
     client->end_ms = loop_now_ms(client->loop) + timeout_ms;
     loop_set_deadline(client->loop, client->end_ms);
-    rv = peers_dial(client->peers, bytes_of_string(target->name),
-                    target->has_address ? target->address.host : NULL,
-                    target->has_address ? target->address.port : 0);
+    rv = connection_dial(&client->connection, &client->options->target);
     if (rv != 0) {
         fail(client, CLI_EXIT_UNAVAILABLE, err_text(rv));
         return;
@@ -441,8 +372,7 @@ static enum cli_exit run(struct client *client, uint32_t timeout_ms)
         if (client->talk == NULL && client->question->is_paged) {
             finish_list(client);
         }
-        peers_free(client->peers);
-        tls_free(client->tls);
+        connection_close(&client->connection);
         loop_free(client->loop);
     }
     if (buf_error(&reply->result) != 0) {

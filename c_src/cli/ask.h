@@ -42,8 +42,9 @@ struct question {
     /* Reads the words after the command. On error appends a sentence. */
     int (*read_words)(struct options *options, struct buf *error);
     bool may_lack_words;
-    bool is_slow;       /* it may take a minute, else some seconds */
-    bool is_in_seconds; /* so --timeout counts */
+    bool may_lack_target; /* then the name of the target is empty */
+    bool is_slow;         /* it may take a minute, else some seconds */
+    bool is_in_seconds;   /* so --timeout counts */
     const struct ask_progress *progress;
 
     /* The answer must be a list of maps with these columns, or one map, unless

@@ -17,7 +17,9 @@
 #ifndef QUORATE_CLI_COMMAND_TABLE_H
 #define QUORATE_CLI_COMMAND_TABLE_H
 
-#define ASKS TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
+#define ASKS  TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
+/* Commands that open a backup repository, but ask no member. */
+#define OPENS TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
 
 /* cppcheck's preprocessor expands the arguments too early. */
 /* cppcheck-suppress preprocessorErrorDirective */
@@ -90,6 +92,11 @@
         1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                         \
         "stop a sandbox and delete its state",                                 \
         "quorate sandbox stop user-42 -t q1@10.0.0.1")                         \
+    ASK(SANDBOX_ERASE, "sandbox erase", sandbox_erase_run,                     \
+        sandbox_erase_question, "ID", 1,                                       \
+        ASKS TAKES(REPOSITORY) TAKES(KEY_FILE),                                \
+        "delete a sandbox with all its data",                                  \
+        "quorate sandbox erase user-42 --repository /backups -t q1@10.0.0.1")  \
     ASK(SANDBOX_RETRY, "sandbox retry", client_run, sandbox_retry_question,    \
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "restart a failed sandbox",                                            \
@@ -141,6 +148,37 @@
         "NAME@HOST [KEY=VALUE...]", OPTIONS_WORDS_MAX,                         \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG), "replace its labels",      \
         "quorate worker label app1@10.0.0.1 zone=a rack=7")                    \
+    ASK(BACKUP_CREATE, "backup create", backup_create_run,                     \
+        backup_create_question, "URL", 1,                                      \
+        ASKS TAKES(KEY_FILE) TAKES(FULL) TAKES(FINAL) TAKES(FORCE),            \
+        "back up a running cluster",                                           \
+        "quorate backup create s3://bucket/app --key-file key -t q1@10.0.0.1") \
+    ASK(BACKUP_LIST, "backup list", backup_list_run, backup_list_question,     \
+        "URL", 1, OPENS, "list the backups in a repository",                   \
+        "quorate backup list /backups")                                        \
+    ASK(BACKUP_VERIFY, "backup verify", backup_verify_run,                     \
+        backup_verify_question, "URL", 1, OPENS TAKES(BACKUP),                 \
+        "read and check all backups", "quorate backup verify /backups")        \
+    ASK(BACKUP_RESTORE, "backup restore", backup_restore_run,                  \
+        backup_restore_question, "URL", 1,                                     \
+        ASKS TAKES(KEY_FILE) TAKES(BACKUP) TAKES(SANDBOX) TAKES(CLUSTER)       \
+            TAKES(FORCE),                                                      \
+        "restore an empty cluster, or one sandbox",                            \
+        "quorate backup restore /backups --cluster 0123456789abcdef "          \
+        "-t q1@10.0.0.1")                                                      \
+    ASK(BACKUP_DRILL, "backup drill", backup_drill_run, backup_drill_question, \
+        "URL", 1, ASKS TAKES(KEY_FILE) TAKES(BACKUP) TAKES(DIR),               \
+        "restore a backup into a scratch member",                              \
+        "quorate backup drill /backups -t q1@10.0.0.1")                        \
+    ASK(BACKUP_PRUNE, "backup prune", backup_prune_run, backup_prune_question, \
+        "URL", 1, OPENS TAKES(KEEP), "delete old series of backups",           \
+        "quorate backup prune /backups --keep 4")                              \
+    ASK(BACKUP_RESUME, "backup resume", backup_resume_run,                     \
+        backup_resume_question, "URL", 1,                                      \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG) TAKES(KEY_FILE)             \
+            TAKES(FORCE),                                                      \
+        "restart a cluster after a final backup",                              \
+        "quorate backup resume /backups -t q1@10.0.0.1")                       \
     RUN(PKI_INIT, "pki init", pki_init_run, NULL, 0,                           \
         NEEDS(DIR) TAKES(CLUSTER) TAKES(DAYS),                                 \
         "create a certificate authority (CA)",                                 \
@@ -197,6 +235,7 @@
     GROUP("cluster", "cluster version and merging")                   \
     GROUP("sandbox", "one sandbox")                                   \
     GROUP("worker", "cordon, drain and label a worker")               \
+    GROUP("backup", "backups, restores and drills")                   \
     GROUP("pki", "certificates for TLS between the nodes")            \
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
     GROUP("recover", "recover from the permanent loss of a majority") \
@@ -210,8 +249,11 @@
  *   environment variable or NULL; highest number; help (one line); text of the
  *   manual */
 #define CLI_OPTIONS(OPTION)                                                    \
-    OPTION(DIR, dir, 0, PATH, "DIR", NULL, 0, "the directory of the CA",       \
-           "`pki`: the directory of the CA")                                   \
+    OPTION(                                                                    \
+        DIR, dir, 0, PATH, "DIR", NULL, 0,                                     \
+        "the directory of the CA; for a drill, its data",                      \
+        "`pki`: the directory of the CA. `backup drill`: where the scratch "   \
+        "member keeps its data")                                               \
     OPTION(NAME, name, 0, NODE, "NAME@HOST", NULL, 0,                          \
            "a node; can be repeated",                                          \
            "`pki issue`: a node, NAME@HOST; can be repeated; `--name` can be " \
@@ -226,9 +268,10 @@
            "separated by commas; can be repeated")                             \
     OPTION(                                                                    \
         CLUSTER, cluster, 0, TEXT, "NAME", NULL, 0,                            \
-        "a name; for recover, the id that plan shows",                         \
+        "a name; for recover and restore, an id",                              \
         "`pki init`: a name to recognize the cluster by; default `cluster`. "  \
-        "`recover apply`: the cluster that `recover plan` shows")              \
+        "`recover apply`: the cluster that `recover plan` shows. "             \
+        "`backup restore`: confirms that the cluster of this id is gone")      \
     OPTION(DAYS, days, 0, NUMBER, "N", NULL, PKI_DAYS_MAX,                     \
            "days until expiry (default: init 3650, else 365)",                 \
            "`pki`: days until the certificate expires, 1 to 36500; default "   \
@@ -238,8 +281,11 @@
            "`pki issue`: where to create the directories of the nodes; "       \
            "default `--dir`")                                                  \
     OPTION(FORCE, force, 0, FLAG, NULL, NULL, 0,                               \
-           "renew: replace the key and the certificate",                       \
-           "`pki issue`: replace an existing key and certificate")             \
+           "renew a certificate; override a refusal",                          \
+           "`pki issue`: replace an existing key and certificate. "            \
+           "`backup create`: use a repository of another cluster. "            \
+           "`backup restore`: accept a partial backup. "                       \
+           "`backup resume`: the repository is lost")                          \
     OPTION(FILE, file, 0, PATH, "PATH", NULL, 0,                               \
            "write it to a new file (default: print it)",                       \
            "`cookie new`: write the cookie to a new file, whose directory is " \
@@ -284,6 +330,31 @@
     OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
            "only ids that begin with this text",                               \
            "`sandboxes`: only those whose ids begin with this text")           \
+    OPTION(KEY_FILE, key_file, 0, PATH, "FILE", NULL, 0,                       \
+           "the key of an encrypted repository",                               \
+           "`backup`, `sandbox erase`: the key of an encrypted "               \
+           "[repository](backups.md)")                                         \
+    OPTION(FULL, full, 0, FLAG, NULL, NULL, 0,                                 \
+           "store all states, and begin a new series",                         \
+           "`backup create`: store all states, and begin a new series")        \
+    OPTION(FINAL, final, 0, FLAG, NULL, NULL, 0,                               \
+           "stop the cluster first; it stays stopped",                         \
+           "`backup create`: stop the cluster first, until `backup resume`")   \
+    OPTION(BACKUP, backup, 0, TEXT, "NAME", NULL, 0,                           \
+           "this backup, as `backup list` names it",                           \
+           "`backup restore`, `drill`: this backup instead of the newest; "    \
+           "`backup verify`: only this backup")                                \
+    OPTION(SANDBOX, sandbox, 0, TEXT, "ID", NULL, 0,                           \
+           "only this sandbox, into a running cluster",                        \
+           "`backup restore`: only this sandbox, into a running cluster")      \
+    OPTION(KEEP, keep, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,                \
+           "series to keep (default 4, at least 2)",                           \
+           "`backup prune`: the number of series to keep; default 4, at "      \
+           "least 2")                                                          \
+    OPTION(REPOSITORY, repository, 0, TEXT, "URL", NULL, 0,                    \
+           "also keep it out of restores from there",                          \
+           "`sandbox erase`: also keep the sandbox out of restores from this " \
+           "repository")                                                       \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \
@@ -296,7 +367,8 @@
            "time limit of the whole command, such as `30s`; at most `1h`. "    \
            "Default `5s`; `60s` for `wait`, `member` and `worker drain`. A "   \
            "number without a unit is milliseconds, but seconds in "            \
-           "`wait --timeout`")                                                 \
+           "`wait --timeout`. For `backup` and `sandbox erase` it limits the " \
+           "time without progress; default `60s`")                             \
     OPTION(CONFIG, config, 'c', CONFIG, "FILE", "QUORATE_CONFIG", 0,           \
            "a file with settings, `name = value` per line",                    \
            "a file with settings")                                             \

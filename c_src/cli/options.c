@@ -124,7 +124,9 @@ static int default_target(struct options *options, struct buf *error)
     const struct settings *settings = &options->settings;
     struct options_target *target = &options->target;
 
-    if (target->name[0] != '\0') {
+    if (target->name[0] != '\0' ||
+        (settings->name[0] == '\0' &&
+         cli_command(options->command)->question->may_lack_target)) {
         return 0;
     }
     if (settings->name[0] == '\0') {

@@ -62,7 +62,7 @@ static const struct cli_group groups[] = {CLI_GROUPS(GROUP)};
                          .variable = (known),                        \
                          .help = (line)},
 
-static const struct cli_option cli_options[] = {CLI_OPTIONS(OPTION)};
+static struct cli_option cli_options[] = {CLI_OPTIONS(OPTION)};
 
 const struct cli_command *cli_command(enum options_command command)
 {
@@ -83,9 +83,28 @@ bool cli_is_in_group(enum options_command command, const char *group)
     return strncmp(name, group, size) == 0 && name[size] == ' ';
 }
 
+static void hyphenate(const char *name, char *ret_name)
+{
+    int size = snprintf(ret_name, CLI_FLAG_SIZE_MAX, "%s", name);
+
+    ensure(size > 0 && size < CLI_FLAG_SIZE_MAX);
+    for (char *next = ret_name; *next != '\0'; next++) {
+        if (*next == '_') {
+            *next = '-';
+        }
+    }
+}
+
 const struct cli_option *cli_option(enum cli_option_id id)
 {
+    static char names[CLI_OPTION_COUNT][CLI_FLAG_SIZE_MAX];
+
     ensure((size_t)id < CLI_OPTION_COUNT);
+    /* The field key_file is the option --key-file. */
+    if (cli_options[id].name != names[id]) {
+        hyphenate(cli_options[id].name, names[id]);
+        cli_options[id].name = names[id];
+    }
     return &cli_options[id];
 }
 
@@ -96,14 +115,7 @@ const char *options_command_name(enum options_command command)
 
 void cli_flag_name(const struct setting *setting, char *ret_name)
 {
-    int size = snprintf(ret_name, CLI_FLAG_SIZE_MAX, "%s", setting->name);
-
-    ensure(size > 0 && size < CLI_FLAG_SIZE_MAX);
-    for (char *next = ret_name; *next != '\0'; next++) {
-        if (*next == '_') {
-            *next = '-';
-        }
-    }
+    hyphenate(setting->name, ret_name);
 }
 
 void cli_variable_name(const struct setting *setting, char *ret_name)

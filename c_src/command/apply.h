@@ -173,8 +173,8 @@ void apply_emit_copy(struct apply *apply, enum command_event_type type,
                      struct copy *copy);
 void apply_emit_members(struct apply *apply);
 void apply_emit_raised(struct apply *apply);
-void apply_emit_merge(struct apply *apply, enum command_event_type type,
-                      uint64_t cluster);
+void apply_emit_cluster(struct apply *apply, enum command_event_type type,
+                        uint64_t cluster);
 void apply_emit_home(struct apply *apply, enum command_event_type type,
                      const uint64_t *left, size_t left_count);
 void apply_emit_woken(struct apply *apply, struct sandbox *sandbox);

@@ -143,6 +143,8 @@ enum command_event_type {
     EVENT_SOURCE_REFUSED,  /* its sandboxes are dropped */
     EVENT_MERGE_PHASE,     /* this cluster merges into another one, or
                                 doesn't any more */
+    EVENT_IMPORTED, /* sandbox: a restore has added it, so far without state */
+    EVENT_CLUSTER_STOPPED, /* for a final backup */
     EVENT_MOVING,          /* key: its state is to get another home */
     EVENT_MOVED,           /* key: its state has got it */
 };

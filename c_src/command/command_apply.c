@@ -84,8 +84,8 @@ void apply_emit_members(struct apply *apply)
     emit(apply, &(struct command_event){.type = EVENT_MEMBERS_CHANGED});
 }
 
-void apply_emit_merge(struct apply *apply, enum command_event_type type,
-                      uint64_t cluster)
+void apply_emit_cluster(struct apply *apply, enum command_event_type type,
+                        uint64_t cluster)
 {
     emit(apply, &(struct command_event){.type = type, .cluster = cluster});
 }

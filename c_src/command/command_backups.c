@@ -104,6 +104,7 @@ int apply_backup_stop(struct apply *apply)
         backups->phase = BACKUPS_STOPPED;
         backups->since = apply->index;
         backups->run = apply->command->backup.run;
+        apply_emit_cluster(apply, EVENT_CLUSTER_STOPPED, 0);
     }
     return backups->phase == BACKUPS_STOPPED &&
                    backups->run == apply->command->backup.run
@@ -300,6 +301,7 @@ static int import_sandbox(struct apply *apply,
     registry_fail_sandbox(registry, sandbox);
     sandbox->is_pinned = record->sandbox.is_pinned;
     apply->result->sandbox = sandbox;
+    apply_emit_sandbox(apply, EVENT_IMPORTED, sandbox, NULL);
     return registry_put_failures(registry, sandbox, 0,
                                  backup_importing_reason());
 }

@@ -34,7 +34,7 @@ static void refuse(struct apply *apply, struct merge_source *source)
             LIST_ENTRY(source->sandboxes.next, struct merge_sandbox, link));
     }
     source->answer = SOURCE_REFUSED;
-    apply_emit_merge(apply, EVENT_SOURCE_REFUSED, source->cluster);
+    apply_emit_cluster(apply, EVENT_SOURCE_REFUSED, source->cluster);
 }
 
 static size_t count_of(const struct apply *apply, enum merge_answer answer)
@@ -340,7 +340,7 @@ int apply_admit(struct apply *apply)
     }
     if (rv == 0) {
         source->answer = SOURCE_ADMITTED;
-        apply_emit_merge(apply, EVENT_SOURCE_ADMITTED, source->cluster);
+        apply_emit_cluster(apply, EVENT_SOURCE_ADMITTED, source->cluster);
     }
     /* Half of it is done, so an error here ends the member. */
     return rv == 0 ? 0 : ERR_NOMEM;
@@ -426,7 +426,7 @@ static void enter(struct apply *apply, enum merge_phase phase)
     outgoing->phase = phase;
     outgoing->cluster = phase == MERGE_NONE ? 0 : apply->command->merge.cluster;
     outgoing->attempt = phase == MERGE_NONE ? 0 : apply->command->merge.attempt;
-    apply_emit_merge(apply, EVENT_MERGE_PHASE, apply->command->merge.cluster);
+    apply_emit_cluster(apply, EVENT_MERGE_PHASE, apply->command->merge.cluster);
 }
 
 int apply_suspend(struct apply *apply)

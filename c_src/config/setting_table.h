@@ -226,7 +226,7 @@
           "create no sandbox before a restore",                                \
           "while this member leads, an empty cluster that never had a "        \
           "backup refuses to create sandboxes until a backup is "              \
-          "[restored](backups.md)")                                            \
+          "[restored](restoring.md)")                                          \
     VALUE(BOOL, quarantine, START, "true", 0, 0,                               \
           "quarantine sandboxes that take nodes down",                         \
           "while this member leads, find and [quarantine](crashes.md) "        \

@@ -58,6 +58,8 @@ static const struct form forms[TYPES] = {
     [JOURNAL_SUSPENDED] = {"suspended", F(index) | F(cluster) | F(other)},
     [JOURNAL_DEPARTED] = {"departed", F(index) | F(cluster) | F(other)},
     [JOURNAL_REMAINED] = {"remained", F(index) | F(cluster) | F(other)},
+    [JOURNAL_IMPORTED] = {"imported", F(index) | F(id) | F(epoch) | F(cluster)},
+    [JOURNAL_STOPPED] = {"stopped", F(index) | F(cluster)},
     [JOURNAL_ORDERED_START] = {"ordered_start", F(id) | F(epoch) | F(worker) |
                                                     F(run) | F(cluster)},
     [JOURNAL_ORDERED_STOP] = {"ordered_stop", F(id) | F(epoch) | F(worker) |

@@ -57,6 +57,9 @@ enum journal_type {
     JOURNAL_SUSPENDED = 26, /* into `other`: nothing is granted any more */
     JOURNAL_DEPARTED = 27,  /* all owners have ended, and `other` decides */
     JOURNAL_REMAINED = 28,  /* it works on */
+    /* Backups write under epochs that no worker has. */
+    JOURNAL_IMPORTED = 29, /* a restore writes the sandbox's first state */
+    JOURNAL_STOPPED = 30,  /* a final backup seals all states */
 
     /* This member's own observations and actions. */
     JOURNAL_ORDERED_START = 33, /* written before the order is sent */

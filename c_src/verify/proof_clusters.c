@@ -206,6 +206,7 @@ int proof_add_merge(struct proof *proof, const struct journal_record *record,
     case JOURNAL_ADMITTED:
         return admit(proof, record, place);
     case JOURNAL_SUSPENDED:
+    case JOURNAL_STOPPED:
         if (cluster->suspended == 0 || record->index < cluster->suspended) {
             cluster->suspended = record->index;
         }

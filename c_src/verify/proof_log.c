@@ -250,7 +250,7 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
     unsigned type = (unsigned)record->type;
     int rv = 0;
 
-    if (type >= JOURNAL_LEASE_GRANTED && type <= JOURNAL_REMAINED) {
+    if (type >= JOURNAL_LEASE_GRANTED && type <= JOURNAL_STOPPED) {
         rv = follow_log(proof, record, place);
     }
     if (rv != 0) {
@@ -277,7 +277,9 @@ int proof_add_member(struct proof *proof, const struct journal_record *record,
     case JOURNAL_SUSPENDED:
     case JOURNAL_DEPARTED:
     case JOURNAL_REMAINED:
+    case JOURNAL_STOPPED:
         return proof_add_merge(proof, record, place);
+    case JOURNAL_IMPORTED:
     case JOURNAL_ACCEPTED:
     case JOURNAL_PROMISED:
     case JOURNAL_FORGOTTEN:

@@ -130,9 +130,10 @@ struct proof_claim {
     uint64_t end_index; /* entry that ended it; 0: not read */
     uint8_t end_cause;
     struct list orders;
-    uint8_t mode;    /* enum journal_mode, as the log has it */
-    bool is_started; /* by the log */
-    bool has_span;   /* by a worker's journal */
+    uint8_t mode;     /* enum journal_mode, as the log has it */
+    bool is_started;  /* by the log */
+    bool has_span;    /* by a worker's journal */
+    bool is_imported; /* the epoch is that of a restore, not of a worker */
     struct proof_place started_place;
     /* Writes in this epoch: any one, and the last acknowledged one. */
     struct proof_place write_place;

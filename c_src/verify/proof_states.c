@@ -117,6 +117,10 @@ int proof_add_state(struct proof *proof, const struct journal_record *record,
     if (claim == NULL) {
         return ERR_NOMEM;
     }
+    if (record->type == JOURNAL_IMPORTED) {
+        claim->is_imported = true;
+        return 0;
+    }
     if (record->type == JOURNAL_SEALED) {
         seal(claim, record, place);
     } else if (record->type == JOURNAL_ACKNOWLEDGED) {
@@ -145,8 +149,8 @@ static void violate(struct proof *proof, const struct proof_subject *subject,
 }
 
 /* Returns where a state was written without a grant; offset 0: nowhere. A
- * cluster that merges into another one reads its states once more, under
- * epochs that nobody has. */
+ * cluster that merges into another one, or stops for a final backup, reads its
+ * states once more, under epochs that nobody has. */
 static struct proof_place stray_write(const struct proof_subject *subject,
                                       const struct proof_claim *claim)
 {
@@ -170,7 +174,7 @@ void proof_check_states(struct proof *proof,
         bool is_granted = claim->place.offset != 0;
         struct proof_place stray = stray_write(subject, claim);
 
-        if (!is_granted && stray.offset != 0 &&
+        if (!is_granted && !claim->is_imported && stray.offset != 0 &&
             proof_is_covered(proof, subject->cluster, claim->epoch)) {
             violate(proof, subject, not_granted, stray, stray);
         }

@@ -233,6 +233,18 @@ defmodule Quorate do
   end
 
   @doc """
+  Stops a sandbox, and deletes it with its state, its history and its conflict copies. Backups keep
+  the sandbox; see `quorate sandbox erase`.
+
+      iex> Quorate.erase_sandbox("nobody")
+      :ok
+  """
+  @spec erase_sandbox(id()) :: :ok | {:error, reason()}
+  def erase_sandbox(id) do
+    with :ok <- Options.check_id(id), do: :quorate.erase_sandbox(id)
+  end
+
+  @doc """
   Creates a sandbox unless it exists, and returns it once it runs.
 
   An existing sandbox keeps its specification and options. Options and errors are those of
@@ -585,6 +597,16 @@ defmodule Quorate do
   """
   @spec heaviest() :: map() | {:error, reason()}
   defdelegate heaviest(), to: :quorate
+
+  @doc """
+  Returns what the cluster knows of its backups: the `:phase`, and `:last_backup` and `:last_drill`,
+  which are `:undefined` or maps with `:name`, `:time_ms`, `:duration_ms`, `:sandboxes` and `:size`.
+
+      iex> Quorate.backups().phase
+      :running
+  """
+  @spec backups() :: map() | {:error, reason()}
+  defdelegate backups(), to: :quorate
 
   @doc """
   Returns the main metrics of the connected member for the last 15 minutes: one point per

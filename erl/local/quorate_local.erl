@@ -53,6 +53,8 @@ handle_call(retire, _, #state{sandboxes = Sandboxes, names = Names} = State) ->
     end;
 handle_call(_, _, #state{is_retired = true} = State) ->
     {reply, {error, no_member}, State};
+handle_call({backup_manager, _, _}, _, State) ->
+    {reply, {error, unsupported}, State};
 handle_call({_, Function, Args}, From, State) when is_list(Args) ->
     try change(Function, Args, From, State) of
         {later, Next} -> {noreply, Next};

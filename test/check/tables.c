@@ -75,7 +75,11 @@ static void print_option(bool is_shared, const char *name, char letter,
     if (is_shared != (variable != NULL)) {
         return;
     }
-    (void)printf("| `--%s`", name);
+    (void)printf("| `--");
+    for (const char *at = name; *at != '\0'; at++) {
+        (void)putchar(*at == '_' ? '-' : *at);
+    }
+    (void)putchar('`');
     if (letter != 0) {
         (void)printf(", `-%c`", letter);
     }

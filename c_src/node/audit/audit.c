@@ -245,6 +245,13 @@ static void audit_event(struct node *node, const struct command_event *event)
     case EVENT_REMOVED:
         record.type = JOURNAL_REMOVED;
         break;
+    case EVENT_IMPORTED:
+        record.type = JOURNAL_IMPORTED;
+        break;
+    case EVENT_CLUSTER_STOPPED:
+        record.type = JOURNAL_STOPPED;
+        journal_add(node->audit->journal, &record);
+        return;
     case EVENT_SOURCE_ADMITTED:
         record.type = JOURNAL_ADMITTED;
         record.other = event->cluster;

@@ -364,6 +364,8 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_MERGE_PHASE:
     case EVENT_MOVING:
     case EVENT_MOVED:
+    case EVENT_IMPORTED:
+    case EVENT_CLUSTER_STOPPED:
         break;
     }
 }

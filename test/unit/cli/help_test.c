@@ -150,8 +150,8 @@ static void rows_of_commands_are_consistent(void **state)
         assert_non_null(command->run);
         /* Who asks a member is told which one, and what it needs for that. */
         assert_int_equal(command->question != NULL,
-                         command->needs[CLI_OPTION_TARGET] != CLI_REFUSED);
-        assert_true(command->question == NULL ||
+                         command->needs[CLI_OPTION_TIMEOUT] != CLI_REFUSED);
+        assert_true(command->needs[CLI_OPTION_TARGET] == CLI_REFUSED ||
                     (command->needs[CLI_OPTION_CONFIG] != CLI_REFUSED &&
                      command->needs[CLI_OPTION_TIMEOUT] != CLI_REFUSED));
         for (size_t j = 0; cli_group(j) != NULL; j++) {

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The envelope of every object in a repository
+ * (docs/internals/backup-format.md). It covers all bytes and the object's name
+ * by a checksum, or with a key by authenticated encryption. */
+#ifndef QUORATE_BACKUP_OBJECT_H
+#define QUORATE_BACKUP_OBJECT_H
+
+#include "backup/crypto.h"
+
+enum { OBJECT_FORMAT = 1, OBJECT_NAME_SIZE_MAX = 95 };
+
+/* Below the 5 GiB that S3 takes in one request. */
+#define OBJECT_SIZE_MAX ((size_t)UINT32_MAX)
+
+/* Replaces the content of `out` by an object. Errors of the buffer. */
+int object_seal(const struct backup_key *key, const char *name,
+                struct bytes payload, struct buf *out) MUST_USE;
+
+/* Checks an object, and decrypts it in place. The payload is borrowed from it.
+ * ERR_CORRUPT; ERR_UNSUPPORTED: a newer format; ERR_AUTH: it is encrypted and
+ * there is no key, or the reverse. */
+int object_open(const struct backup_key *key, const char *name,
+                struct buf *object, struct bytes *ret_payload) MUST_USE;
+
+#endif

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The S3 protocol without its transport: configuration, signatures (AWS
+ * Signature Version 4), and the XML of answers. Private to backup/. */
+#ifndef QUORATE_BACKUP_S3_H
+#define QUORATE_BACKUP_S3_H
+
+#include "backup/storage.h"
+
+#include <stdbool.h>
+
+enum { S3_TEXT_SIZE = 1024, S3_TOKEN_SIZE = 8192 };
+
+struct s3_config {
+    char access_key[S3_TEXT_SIZE];
+    char secret_key[S3_TEXT_SIZE];
+    char token[S3_TOKEN_SIZE]; /* "": none */
+    char region[S3_TEXT_SIZE];
+    char endpoint[S3_TEXT_SIZE]; /* as given; "": Amazon's */
+    char ca_file[S3_TEXT_SIZE];  /* "": the system's */
+    bool is_plain;               /* http */
+    char host[S3_TEXT_SIZE];     /* with the port, if one was given */
+    char root[S3_TEXT_SIZE];     /* path of the bucket: "/BUCKET", or "" */
+    char prefix[S3_TEXT_SIZE];   /* of all keys: "", or with a final slash */
+};
+
+/* s3_config.c: reads BUCKET/PREFIX, the variables AWS_..., and the files
+ * `credentials` and `config`. It asks no service for credentials. ERR_BADARG or
+ * ERR_REFUSED, with a sentence in `error`. */
+int s3_configure(const char *location, struct s3_config *ret_config,
+                 struct buf *error) MUST_USE;
+
+/* Finds a value in the section of a profile, in the text of such a file. */
+bool s3_find_setting(struct bytes text, const char *profile, const char *key,
+                     struct bytes *ret_value);
+
+/* s3_protocol.c */
+struct s3_request {
+    const char *method;
+    const char *path;  /* encoded */
+    const char *query; /* encoded and sorted; or "" */
+    struct bytes body;
+    uint64_t time_s; /* Unix time */
+};
+
+/* Appends a text, percent-encoded; slashes only if it is not a path. */
+void s3_put_encoded(struct buf *out, struct bytes text, bool is_path);
+
+/* Appends the headers of a signed request, each with a zero byte. */
+void s3_put_headers(struct buf *out, const struct s3_config *config,
+                    const struct s3_request *request);
+
+/* Replaces `ret_text` by the text of the first element of this name, with a
+ * zero byte after its end. False: there is none. */
+bool s3_find_element(struct bytes xml, const char *name, struct buf *ret_text);
+
+/* Visits the objects in a page of ListObjectsV2, without `prefix` in their
+ * names. `ret_token` gets the token of the next page, or is emptied.
+ * ERR_MALFORMED, or the error of `visit`. */
+int s3_read_page(struct bytes xml, const char *prefix, storage_visit_cb *visit,
+                 void *arg, struct buf *ret_token) MUST_USE;
+
+#endif

@@ -1,0 +1,414 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate backup create`, and `quorate backup resume`, which undoes the stop
+ * of a final backup. */
+#include "backup/notes.h"
+#include "backup/writer.h"
+#include "base/err.h"
+#include "cli/backup_cluster.h"
+#include "cli/backup_export.h"
+#include "cli/backup_job.h"
+#include "command/command.h"
+#include "etf/writer.h"
+#include "io/sys.h"
+
+#include <inttypes.h>
+
+enum {
+    SERIES_AGE_MAX_S = 7 * 24 * 3600, /* then the next backup is a full one */
+    LEASES_POLL_MS = 100,
+    UNREADABLE_TOLD_MAX = 100,
+};
+
+struct creation {
+    struct backup_job *job;
+    struct cluster_view view; /* at the beginning */
+    struct backup_writer writer;
+    struct buf unreadable; /* their ids, as elements of a list */
+    uint64_t done;
+    bool is_final;
+    bool has_stopped;
+};
+
+/* --- Before the backup ---------------------------------------------------- */
+
+static bool continues(const struct cluster_view *view,
+                      const struct backup_cluster *cluster)
+{
+    for (uint8_t i = 0; i < view->cluster.ancestor_count; i++) {
+        if (view->cluster.ancestors[i] == cluster->id) {
+            return true;
+        }
+    }
+    return cluster_view_contains(view, cluster);
+}
+
+/* After a disaster the timer may find a new, empty cluster. Its backups would
+ * be the newest, and `prune` would delete those that are needed. */
+static int check_lineage(struct creation *creation,
+                         const struct backup_summary *newest)
+{
+    struct backup_job *job = creation->job;
+
+    if (continues(&creation->view, &newest->cluster) ||
+        job->options->local.force != 0) {
+        return 0;
+    }
+    return backup_fail(job, ERR_REFUSED,
+                       "the newest backup in %s is of another cluster, %s; "
+                       "restore it, use another repository, or give --force, "
+                       "for example after `quorate recover`",
+                       job->repository.url,
+                       cluster_text(newest->cluster.id).text);
+}
+
+static int choose_base(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    struct backup_summary newest;
+    int rv = repository_read_before(&job->repository, NULL, &newest);
+
+    if (rv != 0) {
+        return rv == ERR_NOT_FOUND ? 0 : rv;
+    }
+    rv = check_lineage(creation, &newest);
+    if (rv != 0 || job->options->local.full != 0 ||
+        !backup_cluster_is(&newest.cluster, &creation->view.cluster) ||
+        newest.epoch > creation->view.epoch ||
+        backup_name_time_s(&newest.series) + SERIES_AGE_MAX_S <= sys_wall_s()) {
+        return rv;
+    }
+    rv = backup_writer_follow(&creation->writer, &newest);
+    if (rv == ERR_CORRUPT) {
+        backup_tell_error(job, "; this backup is a full backup");
+        return 0;
+    }
+    return rv;
+}
+
+static int await_no_leases(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    struct cluster_view *view = &creation->view;
+    uint64_t most = view->leases;
+    uint64_t least = UINT64_MAX;
+    uint64_t since_ms = 0;
+    int rv = cluster_view_ask(job->session, view);
+
+    while (rv == 0 && view->leases > 0 && view->phase == BACKUPS_STOPPED) {
+        most = view->leases > most ? view->leases : most;
+        if (view->leases < least) {
+            least = view->leases;
+            since_ms = backup_job_ms(job);
+        } else if (backup_job_ms(job) - since_ms > job->options->timeout_ms) {
+            return backup_fail(job, ERR_TIMEOUT,
+                               "%" PRIu64 " workers have not stopped their "
+                               "sandboxes; `quorate workers` shows them. Stop "
+                               "nodes of earlier releases yourself",
+                               view->leases);
+        }
+        backup_progress(job, "workers stopped", most - view->leases, most);
+        rv = session_pause(job->session, LEASES_POLL_MS);
+        rv = rv != 0 ? rv : cluster_view_ask(job->session, view);
+    }
+    return rv;
+}
+
+static int stop_cluster(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    struct session_answer answer;
+    int rv;
+
+    session_put_number(session_begin_backup(job->session, "stop_cluster", 1, 1),
+                       "run", job->repository.id);
+    creation->has_stopped = true;
+    rv = session_call(job->session, &answer);
+    if (rv == 0 && bytes_is(answer.error, "in_use")) {
+        creation->has_stopped = false;
+        return backup_fail(job, ERR_REFUSED,
+                           "the cluster is stopped for a final backup in "
+                           "another repository; leave out --final");
+    }
+    if (rv == 0 && answer.error.size > 0) {
+        return session_unexpected(job->session, &answer);
+    }
+    return rv != 0 ? rv : await_no_leases(creation);
+}
+
+/* --- The states ----------------------------------------------------------- */
+
+static struct state_version known_version(void *arg, struct bytes record)
+{
+    return backup_writer_version(&((struct creation *)arg)->writer, record);
+}
+
+static int add_unreadable(struct creation *creation,
+                          const struct exported *exported)
+{
+    const struct backup_record *record = &exported->listed.record;
+
+    if (creation->writer.summary.unreadable < UNREADABLE_TOLD_MAX) {
+        backup_tell(creation->job, "cannot read %s %s: %.*s",
+                    record->kind == BACKUP_COPY ? "a conflict copy of"
+                                                : "the state of",
+                    backup_label(record->id).text, (int)exported->error.size,
+                    exported->error.data);
+    }
+    etf_put_list(&creation->unreadable, 1);
+    etf_put_binary(&creation->unreadable, record->id);
+    return backup_writer_add_unreadable(&creation->writer,
+                                        exported->listed.bytes);
+}
+
+static int take(void *arg, const struct exported *exported)
+{
+    struct creation *creation = (struct creation *)arg;
+    struct bytes record = exported->listed.bytes;
+
+    backup_progress(creation->job, "backed up", ++creation->done,
+                    creation->view.sandboxes + creation->view.copies);
+    switch (exported->outcome) {
+    case EXPORT_READ:
+        /* A copy without a state is still being written. */
+        return exported->state.size == 0 &&
+                       exported->listed.record.kind == BACKUP_COPY
+                   ? 0
+                   : backup_writer_add(&creation->writer, record,
+                                       exported->version, exported->state);
+    case EXPORT_UNCHANGED:
+        return backup_writer_add_unchanged(&creation->writer, record);
+    case EXPORT_UNREADABLE:
+        return add_unreadable(creation, exported);
+    case EXPORT_REMOVED:
+        break;
+    }
+    return 0;
+}
+
+/* A member that has merged into another cluster, or has lost its disk, would
+ * have answered that the sandboxes are gone. */
+static int commit(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    struct backup_summary *summary = &creation->writer.summary;
+    struct cluster_view view;
+    int rv = cluster_view_ask(job->session, &view);
+
+    if (rv != 0) {
+        return rv;
+    }
+    if (!backup_cluster_is(&view.cluster, &creation->view.cluster) ||
+        view.is_merging || view.phase == BACKUPS_RESTORING ||
+        (creation->is_final && (view.phase != BACKUPS_STOPPED ||
+                                view.since != creation->view.since))) {
+        return backup_fail(job, ERR_TIMEOUT,
+                           "the cluster was merged, restored or resumed during "
+                           "the backup; try again");
+    }
+    summary->cluster = view.cluster;
+    summary->epoch = view.epoch;
+    summary->stop_epoch = creation->is_final ? view.since : 0;
+    summary->duration_ms = backup_job_ms(job);
+    summary->began_ms = sys_wall_ms() - summary->duration_ms;
+    rv = cluster_save(job->session, &view, &creation->writer.manifest);
+    return rv != 0 ? rv : backup_writer_commit(&creation->writer);
+}
+
+static void put_result(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    const struct backup_summary *summary = &creation->writer.summary;
+
+    backup_put_text(job, "backup", summary->name.text);
+    backup_put_text(job, "cluster", cluster_text(summary->cluster.id).text);
+    backup_put_text(job, "kind",
+                    strcmp(summary->name.text, summary->series.text) == 0
+                        ? "full"
+                        : "incremental");
+    etf_put_bool(backup_put_key(job, "final"), creation->is_final);
+    etf_put_bool(backup_put_key(job, "encrypted"), job->repository.key.is_set);
+    backup_put_number(job, "sandboxes", summary->sandboxes);
+    backup_put_number(job, "copies", summary->copies);
+    backup_put_number(job, "changed", creation->writer.changed);
+    backup_put_number(job, "states_bytes", summary->states_size);
+    backup_put_number(job, "written_bytes", summary->written_size);
+    backup_put_number(job, "duration_ms", backup_job_ms(job));
+    if (summary->unreadable > 0) {
+        etf_put_nil(&creation->unreadable);
+        etf_put_raw(backup_put_key(job, "unreadable"),
+                    buf_bytes(&creation->unreadable));
+        backup_tell(job,
+                    "the backup is partial: %" PRIu64 " states could not be "
+                    "read; see `quorate health`",
+                    summary->unreadable);
+        job->has_warning = true;
+    }
+}
+
+static int write_backup(struct creation *creation)
+{
+    struct backup_job *job = creation->job;
+    const struct exporter exporter = {.known = known_version,
+                                      .take = take,
+                                      .arg = creation,
+                                      .seals = creation->is_final};
+    int rv = backup_job_open(job, job->options->local.words[0], true);
+
+    if (rv != 0) {
+        return rv;
+    }
+    backup_writer_init(&creation->writer, &job->repository);
+    rv = choose_base(creation);
+    if (rv == 0 && creation->is_final) {
+        rv = stop_cluster(creation);
+    }
+    rv = rv != 0 ? rv : backup_export(job->session, &exporter);
+    return rv != 0 ? rv : commit(creation);
+}
+
+static int check_cluster(struct backup_job *job,
+                         const struct cluster_view *view)
+{
+    if (view->version < COMMAND_VERSION_4) {
+        return backup_fail(job, ERR_REFUSED,
+                           "backups need cluster version 4; finish the "
+                           "upgrade, and see `quorate cluster version`");
+    }
+    if (view->phase == BACKUPS_RESTORING || view->awaits_restore) {
+        return backup_fail(job, ERR_REFUSED,
+                           "the cluster waits for the end of a restore");
+    }
+    return view->is_merging
+               ? backup_fail(job, ERR_TIMEOUT,
+                             "the cluster is merging into another cluster; "
+                             "try again")
+               : 0;
+}
+
+static int create(struct backup_job *job)
+{
+    struct creation creation = {.job = job,
+                                .is_final = job->options->local.final != 0};
+    int rv = backup_job_connect(job);
+
+    rv = rv != 0 ? rv : cluster_view_ask(job->session, &creation.view);
+    rv = rv != 0 ? rv : check_cluster(job, &creation.view);
+    if (rv != 0) {
+        return rv;
+    }
+    session_catch_signals();
+    buf_init(&creation.unreadable, OBJECT_SIZE_MAX);
+    rv = write_backup(&creation);
+    if (rv == 0) {
+        put_result(&creation);
+    }
+    if (rv != ERR_BADARG) {
+        backup_note(job, false,
+                    rv == 0 && !job->has_warning ? &creation.writer.summary
+                                                 : NULL);
+    }
+    if (creation.has_stopped) {
+        backup_tell(job, rv == 0 ? "the cluster stays stopped, until `quorate "
+                                   "backup resume`"
+                                 : "the cluster stays stopped; repeat this "
+                                   "command, or run `quorate backup resume`");
+    }
+    backup_writer_close(&creation.writer);
+    buf_close(&creation.unreadable);
+    return rv;
+}
+
+int backup_create_run(const struct options *options)
+{
+    return backup_job_run(options, create);
+}
+
+const struct question backup_create_question = {.name = "backup",
+                                                .is_slow = true};
+
+/* --- Resuming ------------------------------------------------------------- */
+
+/* Restores raise the epochs far above those of the cluster that they restore. A
+ * mark below its epoch is of the restore that made this cluster. */
+static int check_not_restored(struct backup_job *job,
+                              const struct cluster_view *view)
+{
+    struct listing marks = {0};
+    struct mark mark;
+    int rv = repository_list(&job->repository, NOTES_MARKS, &marks);
+
+    for (size_t i = 0; rv == 0 && i < marks.count; i++) {
+        if (mark_read(marks.objects[i].name.text, &mark) &&
+            mark.kind == MARK_RESTORED && mark.cluster == view->cluster.id &&
+            mark.epoch > view->epoch) {
+            rv = backup_fail(job, ERR_EXISTS,
+                             "a backup of this cluster was restored into "
+                             "another cluster, which may run the same "
+                             "sandboxes; this cluster stays stopped");
+        }
+    }
+    listing_close(&marks);
+    return rv;
+}
+
+/* `restore` and `resume` each write their mark, and then look for the mark of
+ * the other command. So at most one of them relies on the final backup. */
+static int mark_resumed(struct backup_job *job, const struct cluster_view *view)
+{
+    const struct object_name name =
+        mark_name(&(struct mark){.kind = MARK_RESUMED,
+                                 .cluster = view->cluster.id,
+                                 .epoch = view->since});
+    int rv = backup_job_open(job, job->options->local.words[0], false);
+
+    if (rv == 0 && job->repository.id != view->repository &&
+        job->options->local.force == 0) {
+        return backup_fail(job, ERR_REFUSED,
+                           "the cluster was stopped for a backup in another "
+                           "repository; name that, or give --force if it is "
+                           "lost and was never restored");
+    }
+    rv = rv != 0 ? rv : check_not_restored(job, view);
+    rv = rv != 0 ? rv
+                 : repository_put(&job->repository, name.text,
+                                  bytes_of(NULL, 0), NULL);
+    return rv != 0 ? rv : check_not_restored(job, view);
+}
+
+static int resume(struct backup_job *job)
+{
+    struct cluster_view view;
+    int rv = backup_job_connect(job);
+
+    rv = rv != 0 ? rv : cluster_view_ask(job->session, &view);
+    if (rv != 0) {
+        return rv;
+    }
+    if (view.phase != BACKUPS_STOPPED) {
+        backup_tell(job, "the cluster is not stopped for a final backup");
+        return 0;
+    }
+    rv = mark_resumed(job, &view);
+    if (rv == ERR_EXISTS) {
+        return ERR_REFUSED; /* --force is only for a lost repository */
+    }
+    if (rv != 0 && job->options->local.force != 0) {
+        backup_tell_error(job, "; --force resumes it nevertheless");
+        rv = 0;
+    }
+    if (rv != 0) {
+        return rv;
+    }
+    session_put_number(
+        session_begin_backup(job->session, "resume_cluster", 1, 1), "epoch",
+        view.since);
+    return session_call_ok(job->session);
+}
+
+int backup_resume_run(const struct options *options)
+{
+    return backup_job_run(options, resume);
+}
+
+const struct question backup_resume_question = {.name = "resume",
+                                                .is_slow = true};

@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate backup drill`: restores a backup into a scratch member, as `restore`
+ * would, and reads everything back. It writes nothing to the repository. */
+#include "base/err.h"
+#include "cli/backup_cluster.h"
+#include "cli/backup_export.h"
+#include "cli/backup_import.h"
+#include "cli/backup_scratch.h"
+#include "cli/variables.h"
+#include "command/command.h"
+
+#include <inttypes.h>
+#include <unistd.h>
+
+enum { VERSION_POLL_MS = 50 };
+
+struct drill {
+    struct backup_job *job;
+    struct backup_summary summary;
+    struct import import;
+    uint64_t restore_ms;
+    uint64_t compared;
+};
+
+static bool is_same_record(const struct backup_record *a,
+                           const struct backup_record *b)
+{
+    if (a->kind == BACKUP_COPY) {
+        return bytes_equal(a->id, b->id) && a->copy.epoch == b->copy.epoch &&
+               bytes_equal(a->copy.about, b->copy.about);
+    }
+    return bytes_equal(a->sandbox.spec, b->sandbox.spec) &&
+           bytes_equal(a->sandbox.options, b->sandbox.options) &&
+           a->sandbox.status == b->sandbox.status &&
+           a->sandbox.is_pinned == b->sandbox.is_pinned;
+}
+
+static int compare(void *arg, const struct exported *exported)
+{
+    struct drill *drill = (struct drill *)arg;
+    const struct backup_record *found = &exported->listed.record;
+    const struct manifest_place *place = import_find(&drill->import, found);
+
+    backup_progress(drill->job, "compared", ++drill->compared,
+                    drill->import.sandboxes + drill->import.copies);
+    if (place != NULL && exported->outcome == EXPORT_READ) {
+        const struct digest digest =
+            crypto_sha256(exported->state, bytes_of(NULL, 0));
+        struct backup_record record;
+        const struct manifest_entry entry =
+            manifest_entry(&drill->import.reader.manifest, place, &record);
+
+        if (entry.size == exported->state.size &&
+            is_same_record(&record, found) &&
+            (entry.size == 0 ||
+             bytes_equal(digest_bytes(&digest), digest_bytes(&entry.digest)))) {
+            return 0;
+        }
+    }
+    return backup_fail(drill->job, ERR_CORRUPT,
+                       "after the restore %s differs from backup %s",
+                       backup_label(found->id).text, drill->summary.name.text);
+}
+
+/* A new cluster raises its version a moment after its start. */
+static int await_version(struct drill *drill, struct member_session *session)
+{
+    uint64_t until_ms =
+        backup_job_ms(drill->job) + drill->job->options->timeout_ms;
+    struct cluster_view view;
+    int rv = cluster_view_ask(session, &view);
+
+    while (rv == 0 && view.version < COMMAND_VERSION_4 &&
+           backup_job_ms(drill->job) < until_ms) {
+        rv = session_pause(session, VERSION_POLL_MS);
+        rv = rv != 0 ? rv : cluster_view_ask(session, &view);
+    }
+    return rv;
+}
+
+static int restore_and_compare(struct drill *drill,
+                               struct member_session *session)
+{
+    const struct exporter exporter = {.take = compare, .arg = drill};
+    struct import *import = &drill->import;
+    int rv = await_version(drill, session);
+
+    rv = rv != 0 ? rv
+                 : import_cluster(import, session,
+                                  drill->summary.epoch + COMMAND_EPOCH_JUMP,
+                                  bytes_of("", 0));
+    drill->restore_ms = backup_job_ms(drill->job);
+    rv = rv != 0 ? rv : backup_export(session, &exporter);
+    if (rv == 0 && drill->compared != import->sandboxes + import->copies) {
+        return backup_fail(drill->job, ERR_CORRUPT,
+                           "only %" PRIu64 " of %" PRIu64 " states came back",
+                           drill->compared, import->sandboxes + import->copies);
+    }
+    return rv;
+}
+
+static const char *parent_dir(const struct options *options)
+{
+    const char *temporary =
+        variables_find((const char *const *)environ, "TMPDIR");
+
+    if (options->local.dir != NULL) {
+        return options->local.dir;
+    }
+    return temporary != NULL ? temporary : "/var/tmp"; /* /tmp may be memory */
+}
+
+static int run(struct drill *drill)
+{
+    struct backup_job *job = drill->job;
+    const struct options_local *local = &job->options->local;
+    struct scratch scratch;
+    int rv = backup_job_open(job, local->words[0], false);
+
+    rv = rv != 0 ? rv
+                 : repository_choose(&job->repository, local->backup,
+                                     &drill->summary);
+    if (rv == 0 && drill->summary.unreadable > 0) {
+        return backup_fail(job, ERR_CORRUPT,
+                           "backup %s is partial: it lacks %" PRIu64 " states",
+                           drill->summary.name.text, drill->summary.unreadable);
+    }
+    rv = rv != 0 ? rv : import_open(&drill->import, job, &drill->summary);
+    if (rv != 0) {
+        return rv;
+    }
+    session_catch_signals();
+    rv = scratch_open(&scratch, job, parent_dir(job->options),
+                      drill->summary.states_size);
+    rv = rv != 0 ? rv : restore_and_compare(drill, scratch.session);
+    scratch_close(&scratch);
+    return rv;
+}
+
+static int run_drill(struct backup_job *job)
+{
+    struct drill drill = {.job = job};
+    int rv = run(&drill);
+
+    if (rv == 0) {
+        backup_put_text(job, "backup", drill.summary.name.text);
+        backup_put_number(job, "sandboxes", drill.import.sandboxes);
+        backup_put_number(job, "copies", drill.import.copies);
+        backup_put_number(job, "erased", drill.import.erased);
+        backup_put_number(job, "states_bytes", drill.summary.states_size);
+        backup_put_number(job, "restore_ms", drill.restore_ms);
+        backup_put_number(job, "duration_ms", backup_job_ms(job));
+    }
+    if (job->options->target.name[0] != '\0' && rv != ERR_BADARG &&
+        job->options->local.backup == NULL) {
+        backup_note(job, true, rv == 0 ? &drill.summary : NULL);
+    }
+    import_close(&drill.import);
+    return rv;
+}
+
+int backup_drill_run(const struct options *options)
+{
+    return backup_job_run(options, run_drill);
+}
+
+const struct question backup_drill_question = {
+    .name = "drill", .is_slow = true, .may_lack_target = true};

@@ -1,0 +1,422 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate backup restore`: decides whether a restore is safe, and chooses its
+ * epochs (test/models/backup.py). Nothing can end the owners of the old
+ * cluster, so it must be stopped or gone. */
+#include "backup/notes.h"
+#include "base/err.h"
+#include "cli/backup_cluster.h"
+#include "cli/backup_import.h"
+#include "command/command.h"
+#include "config/value.h"
+#include "etf/writer.h"
+#include "io/sys.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <strings.h>
+
+enum { PROBE_TIMEOUT_MS = 1000, WHY_SIZE_MAX = 4096 };
+
+/* The old cluster may have been recovered a few times since its last backup. */
+#define EPOCH_MARGIN (4 * COMMAND_EPOCH_JUMP)
+
+struct restoration {
+    struct backup_job *job;
+    struct import import;
+    const struct backup_summary *summary;
+    struct cluster_view target;
+    struct descriptor old; /* a member of the old cluster, and its directory */
+    struct listing marks;
+};
+
+/* --- The old cluster ------------------------------------------------------ */
+
+/* A member that has just started may not know its cluster's first epoch yet. */
+static bool is_old(const struct restoration *restoration,
+                   const struct cluster_view *view)
+{
+    const struct descriptor *old = &restoration->old;
+    const struct backup_cluster *cluster = &restoration->summary->cluster;
+    const struct directory_entry *entry =
+        directory_find(&old->directory, view->member.id);
+
+    if (backup_cluster_is(&view->cluster, &restoration->target.cluster)) {
+        return false;
+    }
+    return cluster_view_contains(view, cluster) ||
+           (view->cluster.id == cluster->id &&
+            (view->member.instance == old->instance ||
+             (entry != NULL && entry->instance == view->member.instance)));
+}
+
+/* The cluster of a final backup may answer, as long as it is stopped. */
+static bool has_resumed(const struct restoration *restoration,
+                        const struct cluster_view *view)
+{
+    uint64_t stop_epoch = restoration->summary->stop_epoch;
+
+    return view->epoch > stop_epoch &&
+           (view->phase != BACKUPS_STOPPED || view->since != stop_epoch);
+}
+
+static int probe(struct restoration *restoration,
+                 const struct options_target *target, bool is_final)
+{
+    struct member_session *session = NULL;
+    struct cluster_view view;
+    struct buf why;
+    int rv;
+
+    buf_init(&why, WHY_SIZE_MAX);
+    rv = session_new(restoration->job->options, target, PROBE_TIMEOUT_MS, &why,
+                     &session);
+    rv = rv != 0 ? rv : cluster_view_ask_local(session, &view);
+    session_free(session);
+    buf_close(&why);
+    if (rv != 0 || !is_old(restoration, &view) ||
+        (is_final && !has_resumed(restoration, &view))) {
+        return 0;
+    }
+    return backup_fail(restoration->job, ERR_REFUSED,
+                       "%s still answers as the cluster of this backup, %s; "
+                       "stop all its members and workers first, or take a "
+                       "backup with --final",
+                       target->name,
+                       cluster_text(restoration->summary->cluster.id).text);
+}
+
+/* An embedded member gets another port at each start, which epmd knows. */
+static int probe_member(struct restoration *restoration, const char *name,
+                        const char *address, bool is_final)
+{
+    struct options_target target = {.has_address = false};
+    struct buf nowhere;
+    int rv = 0;
+
+    buf_init(&nowhere, 0);
+    if (directory_is_freed(bytes_of_string(name)) ||
+        value_name(bytes_of_string(name), target.name, &nowhere) != 0) {
+        return 0;
+    }
+    if (value_address(bytes_of_string(address), 1, &target.address, &nowhere) ==
+        0) {
+        target.has_address = true;
+        rv = probe(restoration, &target, is_final);
+    }
+    target.has_address = false;
+    return rv != 0 ? rv : probe(restoration, &target, is_final);
+}
+
+static int probe_members(struct restoration *restoration, bool is_final)
+{
+    const struct descriptor *old = &restoration->old;
+    struct bytes text;
+    size_t position = 0;
+    int rv = 0;
+
+    if (!manifest_next(&restoration->import.reader.manifest, MANIFEST_MEMBERS,
+                       &position, &text) ||
+        descriptor_parse(text, &restoration->old) != 0) {
+        return backup_fail(restoration->job, ERR_CORRUPT,
+                           "the manifest names no members");
+    }
+    if (directory_find(&old->directory, old->id) == NULL) {
+        rv = probe_member(restoration, old->name, old->address, is_final);
+    }
+    for (uint32_t i = 0; rv == 0 && i < old->directory.count; i++) {
+        const struct directory_entry *entry = &old->directory.entries[i];
+
+        backup_progress(restoration->job, "old members asked", i,
+                        old->directory.count);
+        rv = probe_member(restoration, entry->name, entry->address, is_final);
+    }
+    return rv;
+}
+
+static int list_marks(struct restoration *restoration, bool *ret_is_final)
+{
+    const struct backup_summary *summary = restoration->summary;
+    const struct object_name resumed =
+        mark_name(&(struct mark){.kind = MARK_RESUMED,
+                                 .cluster = summary->cluster.id,
+                                 .epoch = summary->stop_epoch});
+    int rv = repository_list(&restoration->job->repository, NOTES_MARKS,
+                             &restoration->marks);
+
+    *ret_is_final = summary->stop_epoch != 0 &&
+                    listing_find(&restoration->marks, resumed.text) == NULL;
+    return rv;
+}
+
+static int check_confirmed(struct restoration *restoration, bool is_needed)
+{
+    const char *given = restoration->job->options->local.cluster;
+    const struct cluster_text old =
+        cluster_text(restoration->summary->cluster.id);
+
+    if (given != NULL && strcasecmp(given, old.text) != 0) {
+        return backup_fail(restoration->job, ERR_REFUSED,
+                           "backup %s is of cluster %s, not of %s",
+                           restoration->summary->name.text, old.text,
+                           backup_label(bytes_of_string(given)).text);
+    }
+    if (given == NULL && is_needed) {
+        return backup_fail(restoration->job, ERR_REFUSED,
+                           "no member of the old cluster answers, but it may "
+                           "still run where this host can't reach it. Make "
+                           "sure that all its members and workers are gone, "
+                           "and confirm that with --cluster %s",
+                           old.text);
+    }
+    return 0;
+}
+
+/* The cluster of an earlier restore may be running, too. Its members are known
+ * only once it has a backup of its own, which is then the newest. */
+static bool was_restored(const struct restoration *restoration)
+{
+    struct mark mark;
+
+    for (size_t i = 0; i < restoration->marks.count; i++) {
+        if (mark_read(restoration->marks.objects[i].name.text, &mark) &&
+            mark.kind == MARK_RESTORED &&
+            mark.cluster == restoration->summary->cluster.id &&
+            mark.epoch > restoration->summary->epoch) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* --- The restore of a cluster --------------------------------------------- */
+
+static int choose_epoch(struct restoration *restoration, uint64_t *ret_epoch)
+{
+    uint64_t clock = sys_wall_s() << 20;
+    uint64_t greatest = 0;
+    struct mark mark;
+    int rv =
+        repository_greatest_epoch(&restoration->job->repository, &greatest);
+
+    for (size_t i = 0; i < restoration->marks.count; i++) {
+        if (mark_read(restoration->marks.objects[i].name.text, &mark) &&
+            mark.epoch > greatest) {
+            greatest = mark.epoch;
+        }
+    }
+    greatest += EPOCH_MARGIN;
+    *ret_epoch = greatest > clock ? greatest : clock;
+    return rv;
+}
+
+/* Writes the epoch into the repository before the cluster grants any. See
+ * mark_resumed() for the second look at the marks. */
+static int mark_restored(struct restoration *restoration, bool relies_on_final,
+                         uint64_t *ret_epoch)
+{
+    struct mark mark = {.kind = MARK_RESTORED,
+                        .cluster = restoration->summary->cluster.id};
+    struct object_name name;
+    bool is_final = true;
+    int rv = choose_epoch(restoration, &mark.epoch);
+
+    name = mark_name(&mark);
+    *ret_epoch = mark.epoch;
+    rv = rv != 0 ? rv
+                 : repository_put(&restoration->job->repository, name.text,
+                                  bytes_of(NULL, 0), NULL);
+    if (rv == 0 && relies_on_final) {
+        rv = list_marks(restoration, &is_final);
+    }
+    return rv == 0 && !is_final
+               ? backup_fail(restoration->job, ERR_REFUSED,
+                             "the old cluster is being resumed")
+               : rv;
+}
+
+static int prepare(struct restoration *restoration, uint64_t *ret_epoch)
+{
+    bool is_same = cluster_view_contains(&restoration->target,
+                                         &restoration->summary->cluster);
+    bool is_final = false;
+    int rv = list_marks(restoration, &is_final);
+
+    rv = rv != 0 ? rv : check_confirmed(restoration, false);
+    if (rv == 0 && !is_same) {
+        rv = probe_members(restoration, is_final);
+    }
+    if (rv == 0 && is_final && was_restored(restoration) &&
+        restoration->job->options->local.cluster == NULL) {
+        return backup_fail(restoration->job, ERR_REFUSED,
+                           "this backup was restored before. Make sure that "
+                           "that cluster is gone, and confirm it with "
+                           "--cluster %s",
+                           cluster_text(restoration->summary->cluster.id).text);
+    }
+    rv = rv != 0 ? rv : check_confirmed(restoration, !is_same && !is_final);
+    return rv != 0 ? rv : mark_restored(restoration, is_final, ret_epoch);
+}
+
+static int check_empty(struct restoration *restoration)
+{
+    const struct cluster_view *target = &restoration->target;
+
+    if (target->phase == BACKUPS_STOPPED) {
+        return backup_fail(restoration->job, ERR_REFUSED,
+                           "the cluster is stopped for a final backup; restore "
+                           "into a new cluster");
+    }
+    if (target->phase == BACKUPS_RESTORING ||
+        target->sandboxes + target->copies == 0) {
+        return 0;
+    }
+    return backup_fail(
+        restoration->job, ERR_REFUSED,
+        "the cluster is not empty: it has %" PRIu64 " sandboxes and %" PRIu64
+        " conflict copies%s. Restore into a new cluster, whose members have "
+        "the setting `await_restore`, or one sandbox with --sandbox",
+        target->sandboxes, target->copies,
+        strcmp(target->restored_name, restoration->summary->name.text) == 0
+            ? ", and its restore of this backup was complete"
+            : "");
+}
+
+static void put_ancestors(const struct restoration *restoration,
+                          struct buf *ids)
+{
+    const struct backup_cluster *old = &restoration->summary->cluster;
+
+    buf_init(ids, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t));
+    if (!cluster_view_contains(&restoration->target, old)) {
+        buf_put_u64(ids, old->id);
+    }
+    for (uint8_t i = 0; i < old->ancestor_count && ids->size < ids->size_max;
+         i++) {
+        buf_put_u64(ids, old->ancestors[i]);
+    }
+}
+
+static int check_backup(struct restoration *restoration)
+{
+    struct backup_job *job = restoration->job;
+    const struct backup_summary *summary = restoration->summary;
+
+    if (summary->unreadable > 0 && job->options->local.force == 0) {
+        return backup_fail(job, ERR_CORRUPT,
+                           "backup %s is partial: it lacks %" PRIu64
+                           " states. Choose another backup with --backup, or "
+                           "give --force to restore their sandboxes as failed",
+                           summary->name.text, summary->unreadable);
+    }
+    return backup_reader_find_packs(&restoration->import.reader,
+                                    &job->repository.backups);
+}
+
+static void put_result(struct restoration *restoration, uint64_t epoch)
+{
+    struct backup_job *job = restoration->job;
+    const struct import *import = &restoration->import;
+
+    backup_put_text(job, "backup", restoration->summary->name.text);
+    backup_put_number(job, "sandboxes", import->sandboxes);
+    backup_put_number(job, "copies", import->copies);
+    backup_put_number(job, "erased", import->erased);
+    backup_put_number(job, "states_lost", restoration->summary->unreadable);
+    backup_put_number(job, "restored_earlier", import->earlier);
+    backup_put_number(job, "epochs_above", epoch);
+    backup_put_number(job, "duration_ms", backup_job_ms(job));
+    if (import->labels_skipped > 0) {
+        backup_tell(job,
+                    "the labels of %" PRIu64 " workers were not restored, "
+                    "because this cluster has no workers of their names",
+                    import->labels_skipped);
+    }
+}
+
+static int restore_cluster(struct restoration *restoration)
+{
+    struct backup_job *job = restoration->job;
+    const struct cluster_view *target = &restoration->target;
+    uint64_t epoch = target->since - 1;
+    struct buf ancestors;
+    int rv = check_empty(restoration);
+
+    rv = rv != 0 ? rv : check_backup(restoration);
+    /* An interrupted restore has passed the checks, and has its epochs. */
+    if (rv == 0 &&
+        (target->phase != BACKUPS_RESTORING ||
+         strcmp(target->restored_name, restoration->summary->name.text) != 0)) {
+        rv = prepare(restoration, &epoch);
+    }
+    if (rv != 0) {
+        return rv;
+    }
+    put_ancestors(restoration, &ancestors);
+    rv = buf_error(&ancestors);
+    rv = rv != 0 ? rv
+                 : import_cluster(&restoration->import, job->session, epoch,
+                                  buf_bytes(&ancestors));
+    buf_close(&ancestors);
+    if (rv == 0) {
+        put_result(restoration, epoch);
+        return 0;
+    }
+    return backup_fail(job, rv,
+                       "%sThe restore is incomplete, and no sandbox runs; "
+                       "repeat the command%s",
+                       job->error.size > 0 ? ". " : "",
+                       rv == ERR_CORRUPT ? " with an earlier --backup" : "");
+}
+
+/* --- The command ---------------------------------------------------------- */
+
+static int restore_sandbox(struct restoration *restoration, const char *id)
+{
+    struct backup_job *job = restoration->job;
+    bool has_replaced = false;
+    int rv;
+
+    if (restoration->target.phase != BACKUPS_RUNNING) {
+        return backup_fail(job, ERR_REFUSED,
+                           "the cluster is stopped for a final backup or a "
+                           "restore");
+    }
+    rv = import_sandbox(&restoration->import, job->session, bytes_of_string(id),
+                        &has_replaced);
+    if (rv == 0) {
+        backup_put_text(job, "backup", restoration->summary->name.text);
+        backup_put_text(job, "sandbox", id);
+        backup_put_text(job, "outcome", has_replaced ? "replaced" : "created");
+    }
+    return rv;
+}
+
+static int restore(struct backup_job *job)
+{
+    const struct options_local *local = &job->options->local;
+    struct backup_summary summary;
+    struct restoration restoration = {.job = job, .summary = &summary};
+    int rv = backup_job_open(job, local->words[0], false);
+
+    rv = rv != 0 ? rv
+                 : repository_choose(&job->repository, local->backup, &summary);
+    rv = rv != 0 ? rv : import_open(&restoration.import, job, &summary);
+    rv = rv != 0 ? rv : backup_job_connect(job);
+    rv = rv != 0 ? rv : cluster_view_ask(job->session, &restoration.target);
+    if (rv == 0) {
+        rv = local->sandbox != NULL
+                 ? restore_sandbox(&restoration, local->sandbox)
+                 : restore_cluster(&restoration);
+    }
+    import_close(&restoration.import);
+    listing_close(&restoration.marks);
+    return rv;
+}
+
+int backup_restore_run(const struct options *options)
+{
+    return backup_job_run(options, restore);
+}
+
+const struct question backup_restore_question = {.name = "restore",
+                                                 .is_slow = true};

@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate sandbox erase`: stops a sandbox, discards its conflict copies, notes
+ * the erasure in a repository, and only then prints the receipt
+ * (test/models/backup.py). It can be repeated. */
+#include "backup/notes.h"
+#include "backup/reader.h"
+#include "backup/upkeep.h"
+#include "base/err.h"
+#include "cli/backup_cluster.h"
+#include "cli/backup_job.h"
+#include "cli/fields.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+
+enum {
+    CONFIRM_MS = 5000, /* for all members to delete their replicas */
+    POLL_MS = 50,
+    COPIES_SIZE_MAX = REGISTRY_COPIES_ALL_MAX * sizeof(uint64_t),
+};
+
+struct erasure {
+    struct backup_job *job;
+    struct bytes id;
+    struct cluster_view view;
+    struct buf copies; /* their numbers, 64 bits each */
+    uint64_t epoch;    /* what the id had up to here is erased */
+    bool has_existed;
+};
+
+/* --- The cluster ---------------------------------------------------------- */
+
+/* `not_found` is no error. */
+static int call_with_id(struct erasure *erasure, const char *module,
+                        const char *function, struct session_answer *ret_answer)
+{
+    struct member_session *session = erasure->job->session;
+    int rv;
+
+    etf_put_binary(session_begin(session, module, function, 1), erasure->id);
+    rv = session_call(session, ret_answer);
+    return rv == 0 && ret_answer->error.size > 0 &&
+                   !bytes_is(ret_answer->error, "not_found")
+               ? session_unexpected(session, ret_answer)
+               : rv;
+}
+
+static int list_copies(struct erasure *erasure)
+{
+    struct session_answer answer;
+    struct etf_reader reader;
+    struct etf_list list;
+    struct bytes row;
+    bool has_more = false;
+    int rv = call_with_id(erasure, "conflict_resolver", "copies", &answer);
+
+    if (rv != 0) {
+        return rv;
+    }
+    reader = etf_reader_of(answer.term);
+    if (etf_list_begin(&reader, &list) != 0) {
+        return session_unexpected(erasure->job->session, &answer);
+    }
+    while (etf_list_next(&list, &has_more) == 0 && has_more &&
+           etf_read_raw(&list.element, &row) == 0) {
+        buf_put_u64(&erasure->copies, fields_number(row, "copy"));
+    }
+    return buf_error(&erasure->copies);
+}
+
+/* A restore that has read the erasures already would bring the sandbox back. */
+static int check_running(struct erasure *erasure)
+{
+    struct backup_job *job = erasure->job;
+    uint64_t since = erasure->view.since;
+    bool is_first = erasure->view.epoch == 0;
+    int rv = cluster_view_ask(job->session, &erasure->view);
+
+    if (rv == 0 && (erasure->view.phase != BACKUPS_RUNNING ||
+                    (!is_first && erasure->view.since != since))) {
+        return backup_fail(job, ERR_TIMEOUT,
+                           "the cluster is stopped for a final backup or a "
+                           "restore; erase the sandbox afterwards");
+    }
+    return rv;
+}
+
+static int remove_from_cluster(struct erasure *erasure)
+{
+    struct session_answer answer;
+    int rv = call_with_id(erasure, "quorate", "stop_sandbox", &answer);
+
+    erasure->has_existed = rv == 0 && answer.error.size == 0;
+    rv = rv != 0 ? rv : list_copies(erasure);
+    rv = rv != 0 ? rv
+                 : call_with_id(erasure, "conflict_resolver", "discard_copies",
+                                &answer);
+    return rv != 0 ? rv : check_running(erasure);
+}
+
+/* Sets whether a member has neither the state nor a copy, if it answers. A
+ * greater epoch belongs to a new sandbox of this id. */
+static int ask_member(struct erasure *erasure, const char *member,
+                      bool *ret_is_clean)
+{
+    struct member_session *session = erasure->job->session;
+    struct cursor copies = cursor_of(buf_bytes(&erasure->copies));
+    uint64_t copy = 0;
+    int rv;
+
+    do {
+        struct buf *call = session_begin_backup(session, "stored", 1, 3);
+        struct session_answer answer;
+        struct etf_reader reader;
+        uint64_t epoch = 0;
+
+        session_put_binary(call, "node", bytes_of_string(member));
+        session_put_binary(call, "id", erasure->id);
+        session_put_number(call, "copy", copy);
+        rv = session_call(session, &answer);
+        reader = etf_reader_of(rv == 0 ? answer.term : bytes_of(NULL, 0));
+        *ret_is_clean =
+            etf_read_tuple_of(&reader, 2) == 0 &&
+            etf_take_atom(&reader, "ok") &&
+            etf_read_u64(&reader, &epoch) == 0 &&
+            (epoch == 0 || (copy == 0 && epoch > erasure->view.epoch));
+    } while (*ret_is_clean && cursor_u64(&copies, &copy) == 0);
+    return rv;
+}
+
+/* Members delete a replica when they apply the removal. */
+static int put_members(struct erasure *erasure)
+{
+    struct backup_job *job = erasure->job;
+    const struct descriptor *asked = &erasure->view.member;
+    uint64_t until_ms = backup_job_ms(job) + CONFIRM_MS;
+    uint32_t count = asked->directory.count > 0 ? asked->directory.count : 1;
+    struct buf *names = backup_put_key(job, "unconfirmed_members");
+    int rv;
+
+    session_free(job->session);
+    job->session = NULL;
+    rv = session_new(job->options, &job->options->target,
+                     (uint32_t)size_min(job->options->timeout_ms, CONFIRM_MS),
+                     &job->error, &job->session);
+    for (uint32_t i = 0; i < count; i++) {
+        const char *name = asked->directory.count > 0
+                               ? asked->directory.entries[i].name
+                               : asked->name;
+        bool is_clean = false;
+
+        rv = rv != 0 ? rv : ask_member(erasure, name, &is_clean);
+        while (rv == 0 && !is_clean && backup_job_ms(job) < until_ms) {
+            rv = session_pause(job->session, POLL_MS);
+            rv = rv != 0 ? rv : ask_member(erasure, name, &is_clean);
+        }
+        if (!is_clean) {
+            etf_put_list(names, 1);
+            etf_put_string_binary(names, name);
+            job->has_warning = true;
+        }
+    }
+    etf_put_nil(names);
+    return rv;
+}
+
+/* --- The repository ------------------------------------------------------- */
+
+/* A backup that can't be read may have the sandbox. */
+static int has_sandbox(struct erasure *erasure, struct backup_summary *backup,
+                       bool *ret_has)
+{
+    struct repository *repository = &erasure->job->repository;
+    struct backup_reader reader = {.repository = NULL};
+    int rv = repository_read_summary(repository, backup);
+
+    rv = rv != 0 ? rv : backup_reader_open(&reader, repository, backup);
+    *ret_has = rv != 0;
+    for (size_t i = 0; !*ret_has && i < reader.manifest.entry_count; i++) {
+        struct backup_record record;
+
+        (void)manifest_entry(&reader.manifest, &reader.manifest.places[i],
+                             &record);
+        *ret_has = bytes_equal(record.id, erasure->id);
+    }
+    backup_reader_close(&reader);
+    if (rv == ERR_CORRUPT) {
+        backup_tell_error(erasure->job, "");
+    }
+    return rv == ERR_CORRUPT ? 0 : rv;
+}
+
+/* Lists the series that have the bytes, or may have them in an unfinished
+ * backup. */
+static int put_series(struct erasure *erasure)
+{
+    struct repository *repository = &erasure->job->repository;
+    const struct listing *listing = &repository->backups;
+    struct buf *names = backup_put_key(erasure->job, "series_with_data");
+    struct backup_name last = {""};
+    int rv = repository_list(repository, "backups/", &repository->backups);
+
+    for (size_t i = 0; rv == 0 && i < listing->count; i++) {
+        const char *name = listing->objects[i].name.text;
+        struct backup_summary backup;
+        const char *rest = object_name_split(name, &backup);
+        bool has;
+
+        if (rest == NULL || strcmp(backup.series.text, last.text) == 0) {
+            continue;
+        }
+        has = upkeep_is_unfinished(repository, name);
+        if (!has && strcmp(rest, ".summary") == 0) {
+            rv = has_sandbox(erasure, &backup, &has);
+        }
+        if (has) {
+            last = backup.series;
+            etf_put_list(names, 1);
+            etf_put_string_binary(names, last.text);
+        }
+        backup_progress(erasure->job, "objects searched", i, listing->count);
+    }
+    etf_put_nil(names);
+    return rv;
+}
+
+/* --- The command ---------------------------------------------------------- */
+
+/* The epochs of an empty cluster that awaits its restore may be below those in
+ * the backups. */
+static int run(struct erasure *erasure)
+{
+    struct backup_job *job = erasure->job;
+    const char *url = job->options->local.repository;
+    int rv = url != NULL ? backup_job_open(job, url, false) : 0;
+
+    if (rv == 0 && url != NULL) {
+        rv = repository_greatest_epoch(&job->repository, &erasure->epoch);
+    }
+    rv = rv != 0 ? rv : backup_job_connect(job);
+    rv = rv != 0 ? rv : check_running(erasure);
+    rv = rv != 0 ? rv : remove_from_cluster(erasure);
+    if (rv == 0 && url != NULL) {
+        rv = notes_put_erasure(&job->repository, erasure->id,
+                               erasure->view.epoch > erasure->epoch
+                                   ? erasure->view.epoch
+                                   : erasure->epoch);
+        rv = rv != 0 ? rv : check_running(erasure);
+    }
+    if (rv != 0) {
+        return rv;
+    }
+    etf_put_binary(backup_put_key(job, "sandbox"), erasure->id);
+    etf_put_bool(backup_put_key(job, "existed"), erasure->has_existed);
+    backup_put_number(job, "copies_discarded",
+                      erasure->copies.size / sizeof(uint64_t));
+    etf_put_bool(backup_put_key(job, "kept_out_of_restores"), url != NULL);
+    rv = put_members(erasure);
+    rv = rv == 0 && url != NULL ? put_series(erasure) : rv;
+    backup_put_text(job, "remains",
+                    url != NULL ? "freed disk blocks; the id in logs; those "
+                                  "series, until pruned"
+                                : "freed disk blocks; the id in logs; backups, "
+                                  "which can restore it");
+    return rv;
+}
+
+static int erase(struct backup_job *job)
+{
+    struct erasure erasure = {
+        .job = job, .id = bytes_of_string(job->options->local.words[0])};
+    int rv;
+
+    buf_init(&erasure.copies, COPIES_SIZE_MAX);
+    rv = run(&erasure);
+    buf_close(&erasure.copies);
+    return rv;
+}
+
+int sandbox_erase_run(const struct options *options)
+{
+    return backup_job_run(options, erase);
+}
+
+const struct question sandbox_erase_question = {.name = "erasure",
+                                                .is_slow = true};
