@@ -193,8 +193,6 @@ static void handle(struct world *world, const struct event *event)
         leader_rebalance(world, event);
         break;
     case EVENT_MOVED:
-    case EVENT_IMPORTED:
-    case EVENT_CLUSTER_STOPPED:
         leader_moved(world, event);
         break;
     }
