@@ -8,6 +8,7 @@
 #include "cli/backup_scratch.h"
 #include "cli/variables.h"
 #include "command/command.h"
+#include "registry/options.h"
 
 #include <inttypes.h>
 #include <unistd.h>
@@ -22,6 +23,14 @@ struct drill {
     uint64_t compared;
 };
 
+static enum backup_status restored_status(const struct backup_record *record)
+{
+    return record->sandbox.status == BACKUP_SLEEPING &&
+                   options_have(record->sandbox.options, "timers")
+               ? BACKUP_ACTIVE
+               : record->sandbox.status;
+}
+
 static bool is_same_record(const struct backup_record *a,
                            const struct backup_record *b)
 {
@@ -31,7 +40,7 @@ static bool is_same_record(const struct backup_record *a,
     }
     return bytes_equal(a->sandbox.spec, b->sandbox.spec) &&
            bytes_equal(a->sandbox.options, b->sandbox.options) &&
-           a->sandbox.status == b->sandbox.status &&
+           restored_status(a) == b->sandbox.status &&
            a->sandbox.is_pinned == b->sandbox.is_pinned;
 }
 

@@ -142,6 +142,7 @@ static bool read_answer(const struct session_answer *answer,
 {
     struct etf_reader reader = etf_reader_of(answer->term);
     struct bytes error = answer->error;
+    struct listed_record *listed = &exported->listed;
 
     if (etf_take_atom(&reader, "unchanged")) {
         exported->outcome = EXPORT_UNCHANGED;
@@ -158,9 +159,11 @@ static bool read_answer(const struct session_answer *answer,
         return true;
     }
     exported->outcome = EXPORT_READ;
-    return etf_read_tuple_of(&reader, 4) == 0 && etf_take_atom(&reader, "ok") &&
+    return etf_read_tuple_of(&reader, 5) == 0 && etf_take_atom(&reader, "ok") &&
            etf_read_u64(&reader, &exported->version.epoch) == 0 &&
            etf_read_u64(&reader, &exported->version.seq) == 0 &&
+           etf_read_binary(&reader, &listed->bytes) == 0 &&
+           backup_record_decode(listed->bytes, &listed->record) == 0 &&
            etf_read_binary(&reader, &exported->state) == 0;
 }
 

@@ -29,7 +29,7 @@ enum export_outcome {
 };
 
 struct exported {
-    struct listed_record listed;
+    struct listed_record listed; /* READ: as it was after the read */
     enum export_outcome outcome;
     struct state_version version; /* READ */
     struct bytes state;           /* READ; empty: it has none */

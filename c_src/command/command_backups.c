@@ -12,6 +12,7 @@
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "registry/options.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
@@ -362,7 +363,9 @@ int apply_imported(struct apply *apply)
     }
     rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
     ensure(rv == 0); /* clearing allocates nothing */
-    if (record.sandbox.status == BACKUP_SLEEPING) {
+    /* Only the state tells when its timers are due, so such a sandbox wakes. */
+    if (record.sandbox.status == BACKUP_SLEEPING &&
+        !options_have(sandbox->options, "timers")) {
         registry_sleep_imported(registry, sandbox);
     } else {
         registry_revive_sandbox(registry, sandbox);

@@ -47,7 +47,8 @@ check(New, Before, Highest) ->
     After =:= Before orelse fail("these carts differ: ~w", [Before -- After]),
     say("   ok: all ~b carts have the items that they had", [?CARTS]),
     lists:min(epochs(New)) > Highest orelse fail("an epoch is not above ~b", [Highest]),
-    say("   ok: every epoch is higher than those of the old cluster", []).
+    say("   ok: every epoch is higher than those of the old cluster", []),
+    0.
 
 start(Context, Names, WorkerName) ->
     {Members, Pids} = lists:unzip(test_cluster:start_members(Context, Names)),

@@ -6,6 +6,8 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(MIB, (1024 * 1024)).
+-define(AWAKE, <<"awake">>).
+-define(ASLEEP, <<"asleep">>).
 
 suite() ->
     [{timetrap, {minutes, 8}}].
@@ -94,13 +96,13 @@ servers_with_embedded_members(Config) ->
         end),
         Items
     end,
-    [[1] = Push(Old, Key, 1) || Key <- [awake, asleep]],
-    Asleep = quorate_server:id({ct_server, asleep}),
+    [[1] = Push(Old, Key, 1) || Key <- [?AWAKE, ?ASLEEP]],
+    Asleep = quorate_server:id({ct_server, ?ASLEEP}),
     ok = quorate_ct:call(Old, quorate, sleep, [Asleep]),
-    true = quorate_ct:call(Old, ct_server, await_status, [asleep, sleeping]),
+    true = quorate_ct:call(Old, ct_server, await_status, [?ASLEEP, sleeping]),
     #{<<"cluster">> := Cluster} = ct_backup:json(Context, release(Context, Old),
                                                  ["backup", "create", Url]),
-    [2, 1] = Push(Old, awake, 2),
+    [2, 1] = Push(Old, ?AWAKE, 2),
     ok = quorate_ct:call(Old, application, stop, [quorate]),
     Awaits = [{settings, [{await_restore, true}]}],
     [First, Second] = Nodes = [ct_nodes:start(Context, Name, Awaits) || Name <- ["new1", "new2"]],
@@ -108,11 +110,11 @@ servers_with_embedded_members(Config) ->
     true = ct_nodes:await_one(Nodes, 60000),
     %% A call that comes too early must not create an empty server.
     ?assertMatch({error, _},
-                 quorate_ct:call(First, ct_server, call, [awake, x, #{timeout => 300}])),
+                 quorate_ct:call(First, ct_server, call, [?AWAKE, x, #{timeout => 300}])),
     _ = ct_backup:json(Context, release(Context, First),
                        ["backup", "restore", Url, "--cluster", Cluster]),
-    ?assertEqual(sleeping, quorate_ct:call(Second, ct_server, status, [asleep])),
-    [?assertEqual([3, 1], Push(Second, Key, 3)) || Key <- [awake, asleep]],
+    ?assertEqual(sleeping, quorate_ct:call(Second, ct_server, status, [?ASLEEP])),
+    [?assertEqual([3, 1], Push(Second, Key, 3)) || Key <- [?AWAKE, ?ASLEEP]],
     _ = ct_nodes:run_application(Old, []),
     ok = ct_nodes:connect([First, Old]),
     [true = quorate_ct:await(apart, fun() ->
@@ -122,7 +124,7 @@ servers_with_embedded_members(Config) ->
          end
      end, 60000) || Node <- [Old, First]],
     ?assertEqual(apart, quorate_merge:decide(ct_nodes:look(Old), ct_nodes:look(First))),
-    ?assertEqual([4, 3, 1], Push(First, awake, 4)).
+    ?assertEqual([4, 3, 1], Push(First, ?AWAKE, 4)).
 
 %% BACKUP_BIG_STATES=N makes N of them, on three members.
 the_largest_state(Config) ->

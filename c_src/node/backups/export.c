@@ -12,6 +12,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "command/backup_record.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
 #include "registry/conflict_copies.h"
@@ -307,8 +308,26 @@ static void start_step(struct node *node, struct request *request)
     list_append(&node->backups->waiting, &export->link);
 }
 
-/* Answers `unchanged`, or {ok, Epoch, Seq, Bytes}. The version is 0, 0 if it
- * isn't one of the state that was asked for. */
+/* The record may have changed since it was listed, and its options say how to
+ * read the state. */
+static void put_record(const struct registry *registry,
+                       const struct api_request *api, struct buf *result)
+{
+    const struct backup_record record =
+        api->copy != 0
+            ? backup_record_of_copy(registry_copy(registry, api->copy))
+            : backup_record_of_sandbox(registry,
+                                       registry_sandbox(registry, api->id));
+    size_t start;
+
+    etf_put_binary_head(result, 0);
+    start = result->size;
+    backup_record_encode(result, &record);
+    backups_end_block(result, start);
+}
+
+/* Answers `unchanged`, or {ok, Epoch, Seq, Record, Bytes}. The version is 0, 0
+ * if it isn't one of the state that was asked for. */
 static void answer(struct node *node, struct request *request)
 {
     const struct state_export *export = find(node, request);
@@ -320,9 +339,10 @@ static void answer(struct node *node, struct request *request)
         request_finish(node, request);
         return;
     }
-    results_put_ok_tuple(result, 4);
+    results_put_ok_tuple(result, 5);
     etf_put_u64(result, is_own ? export->version.epoch : 0);
     etf_put_u64(result, is_own ? export->version.seq : 0);
+    put_record(&node->machine.registry, &request->api, result);
     etf_put_binary_head(result, export->value.size);
     if (export->value.size >= STATE_SHARED_MIN) {
         result_splice(node, export->value, export->blob);

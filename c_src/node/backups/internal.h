@@ -31,6 +31,9 @@ void backups_applied(struct node *node, struct request *request,
 bool backups_find_state(const struct node *node, struct bytes key,
                         struct state_request *operation);
 
+/* Writes the size of what follows `start` into the four bytes before it. */
+void backups_end_block(struct buf *result, size_t start);
+
 /* export.c */
 void exports_open(struct node *node);
 void exports_close(struct node *node);

@@ -17,8 +17,7 @@ static size_t begin_page(struct buf *result)
     return result->size;
 }
 
-/* Writes the size of what follows `start` into the four bytes before it. */
-static void end_block(struct buf *result, size_t start)
+void backups_end_block(struct buf *result, size_t start)
 {
     if (buf_error(result) == 0) {
         buf_patch_u32(result, start - 4, (uint32_t)(result->size - start));
@@ -32,7 +31,7 @@ static void put_record(struct buf *result, const struct backup_record *record)
     buf_put_u32(result, 0);
     start = result->size;
     backup_record_encode(result, record);
-    end_block(result, start);
+    backups_end_block(result, start);
 }
 
 /* In the order of their ids, without those that are being stopped. */
@@ -64,7 +63,7 @@ static void put_sandboxes(struct node *node, const struct api_request *api,
 
         put_record(result, &record);
     }
-    end_block(result, start);
+    backups_end_block(result, start);
     smallest_close(&found);
 }
 
@@ -85,7 +84,7 @@ static void put_copies(struct node *node, const struct api_request *api,
             put_record(result, &record);
         }
     }
-    end_block(result, start);
+    backups_end_block(result, start);
 }
 
 const struct handler backups_listing_handlers[] = {

@@ -143,6 +143,18 @@ static void a_restored_sandbox_has_the_record_of_the_backup(void **state)
     assert_int_equal(f->machine.registry.unplaced_count, 1);
 }
 
+static void a_sleeping_sandbox_with_timers_wakes(void **state)
+{
+    static const char options[] = "t\0\0\0\1w\6timersw\4true";
+    struct fixture *f = *state;
+    struct backup_record record = record_of("reminder", BACKUP_SLEEPING);
+
+    record.sandbox.options = bytes_of(options, sizeof(options) - 1);
+    assert_ok(begin(f, RUN, "one"));
+    import(f, RUN, record);
+    assert_int_equal(sandbox_of(f, "reminder")->status, SANDBOX_UNPLACED);
+}
+
 static void nothing_runs_before_the_restore_is_complete(void **state)
 {
     struct fixture *f = *state;
@@ -282,6 +294,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_restored_sandbox_has_the_record_of_the_backup),
+        TEST(a_sleeping_sandbox_with_timers_wakes),
         TEST(nothing_runs_before_the_restore_is_complete),
         TEST(sandboxes_of_another_backup_do_not_count),
         TEST(copies_keep_their_numbers),
