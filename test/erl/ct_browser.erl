@@ -27,7 +27,10 @@ start(#{work := Work} = Context, Ns) ->
             "--disable-background-networking", "--disable-component-update",
             "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars",
             "--host-resolver-rules=MAP rebound.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-            "--window-size=1280,900", "--user-data-dir=" ++ filename:join(Work, "browser")
+            %% These features, and drawing at full size, cost CPU time.
+            "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI",
+            "--force-device-scale-factor=" ++ scale(), "--disable-extensions",
+            "--window-size=1280,700", "--user-data-dir=" ++ filename:join(Work, "browser")
             | ["--no-sandbox" || os:cmd("id -u") =:= "0\n"]],
     Options = #{binary => text(program("chromium")), args => lists:map(fun text/1, Args)},
     Wanted = #{'goog:chromeOptions' => Options, 'goog:loggingPrefs' => #{browser => <<"SEVERE">>},
@@ -35,6 +38,12 @@ start(#{work := Work} = Context, Ns) ->
     #{<<"sessionId">> := Id} =
         driver(Ns, "POST", "/session", #{capabilities => #{alwaysMatch => Wanted}}),
     #{ns => Ns, session => "/session/" ++ binary_to_list(Id)}.
+
+scale() ->
+    case os:getenv("QUORATE_SCREENSHOTS") of
+        false -> "0.5";
+        _ -> "1"
+    end.
 
 program(Name) ->
     case os:find_executable(Name) of
@@ -62,11 +71,12 @@ click(#{ns := Ns, session := Session} = Browser, Selector) ->
     end, ?WAIT_MS),
     ok.
 
+%% Replaces the text of a field, as by pasting.
 -spec type(browser(), iodata(), unicode:chardata()) -> ok.
 type(Browser, Selector, Text) ->
-    Element = element_of(Browser, Selector),
-    null = post(Browser, [Element, "/clear"], #{}),
-    null = post(Browser, [Element, "/value"], #{text => text(Text)}),
+    _ = element_of(Browser, Selector),
+    _ = run(Browser, "$(args[0]).select()", [text(Selector)]),
+    _ = devtools(Browser, "Input.insertText", #{text => text(Text)}),
     ok.
 
 %% Keys for whatever has the focus.
@@ -124,7 +134,7 @@ hide(Browser) ->
 
 -spec show(browser()) -> ok.
 show(Browser) ->
-    #{} = post(Browser, "/window/rect", #{width => 1280, height => 900}),
+    #{} = post(Browser, "/window/rect", #{width => 1280, height => 700}),
     true = await(Browser, "!document.hidden"),
     ok.
 

@@ -5,7 +5,7 @@
 %%
 %%   QUORATE_SCREENSHOTS=DIR   also saves every view: healthy, partitioned and without a
 %%                             majority; light and dark; wide and narrow
-%%   QUORATE_MEASURE=1         also measures the CPU time and the delays of docs/bench.md
+%%   QUORATE_MEASURE=1         also measures the member's CPU time with 100,000 sandboxes
 -module(dashboard_SUITE).
 -compile([export_all, nowarn_export_all]).
 
@@ -21,14 +21,18 @@
 -define(SECRET, <<"not-for-browsers">>).
 -define(MARKUP, <<"<img src=x onerror=alert(1)>'\"&amp; $(id) #?/%41 ü"/utf8>>).
 -define(NOT_UTF8, <<"-raw", 255, 10>>).
+-define(TARGET, "q1@10.77.1.2=10.77.1.2:4370").
 -define(CARTS, 60).
+-define(TAB, 16#E004).
+-define(ENTER, 16#E007).
 
 suite() ->
     [{timetrap, {minutes, 10}}].
 
 all() ->
     [every_view_is_a_click_away, the_keyboard_is_enough, sandboxes_are_found,
-     earlier_owners_are_shown, text_stays_text, a_finding_has_its_command, no_secret_is_served,
+     earlier_owners_are_shown, capacity_is_shown, alerts_are_shown,
+     text_stays_text, a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
      a_hundred_thousand_are_searched]
@@ -41,8 +45,7 @@ init_per_suite(Config) ->
     end.
 
 start(Context, Net, Config) ->
-    Listen = ["--http-listen", "127.0.0.1:" ++ integer_to_list(?HTTP)],
-    _ = [ct_net:start_member(Context, Net, I, ?HOSTS, Listen) || I <- ?HOSTS],
+    _ = [start_member(Context, Net, I) || I <- ?HOSTS],
     Workers = [start_worker(Context, Net, I) || I <- ?HOSTS],
     Browser = ct_browser:start(Context, test_net:ns(Net, 1)),
     Whole = [{context, Context}, {net, Net}, {workers, Workers}, {browser, Browser} | Config],
@@ -61,6 +64,14 @@ start(Context, Net, Config) ->
          || os:getenv("QUORATE_SCREENSHOTS") =/= false],
     Whole.
 
+start_member(#{work := Work} = Context, Net, I) ->
+    Webhook = filename:join(Work, "webhook"),
+    ok = file:write_file(Webhook, ["http://127.0.0.1:9472/", ?SECRET]),
+    ok = file:change_mode(Webhook, 8#600),
+    ct_net:start_member(Context, Net, I, ?HOSTS,
+                        ["--http-listen", "127.0.0.1:" ++ integer_to_list(?HTTP)
+                         | ["--alert-webhook-url-file=" ++ Webhook || I =:= 1]]).
+
 start_worker(Context, Net, I) ->
     Members = [#{node => list_to_atom(ct_net:member(J))} || J <- [I | ?HOSTS -- [I]]],
     quorate_ct:attach(ct_net:node(Context, Net, "shop", I, ?HOSTS), Members,
@@ -68,7 +79,10 @@ start_worker(Context, Net, I) ->
 
 %% Traffic for the graphs of the screenshots.
 shop(Carts) ->
-    _ = (catch quorate:call(lists:nth(rand:uniform(?CARTS), Carts), add, 1000)),
+    _ = case quorate:sandbox(lists:nth(rand:uniform(?CARTS), Carts)) of
+            {ok, #{pid := Pid}} when is_pid(Pid), node(Pid) =:= node() -> catch ct_counter:add(Pid);
+            _ -> elsewhere
+        end,
     timer:sleep(rand:uniform(100)),
     shop(Carts).
 
@@ -96,9 +110,10 @@ every_view_is_a_click_away(Config) ->
          || {Path, Title} <- tabs()],
     click(B, ".tabs a[href='#/workers']"),
     true = await(B, "texts('.rows .label').join() === 'zone=a,zone=b,zone=c'"),
-    click(B, ".rows a"),
+    {ok, #{worker := Owner}} = call(Config, sandbox, [?MARKUP]),
+    click(B, [".rows a[href$='", lists:last(string:split(atom_to_list(Owner), "@")), "']"]),
     await_view(B, "Sandboxes"),
-    ?assertEqual([<<"shop@10.77.1.2">>], lists:usort(texts(B, ".rows .node"))),
+    ?assertEqual([atom_to_binary(Owner)], lists:usort(texts(B, ".rows .node"))),
     click(B, ".tabs a[href='#/events']"),
     await_view(B, "Events"),
     ct_browser:type(B, "input", "member up"),
@@ -115,10 +130,10 @@ the_keyboard_is_enough(Config) ->
          || {N, {_, Title}} <- lists:enumerate(tabs())],
     ct_browser:press(B, "5"),
     await_view(B, "Sandboxes"),
-    ct_browser:press(B, "/USER-042"),
+    ct_browser:press(B, "/R-042"),
     true = await(B, "texts('.rows .id:not(.muted)').join() === 'Shop.Cart/user-042'"),
-    %% Tab, past the two filters, and Enter.
-    ct_browser:press(B, [16#E004, 16#E004, 16#E004, 16#E007]),
+    %% Past the two filters.
+    ct_browser:press(B, [?TAB, ?TAB, ?TAB, ?ENTER]),
     true = await(B, "texts('h1 .id').join() === 'Shop.Cart/user-042'").
 
 sandboxes_are_found(Config) ->
@@ -143,7 +158,23 @@ earlier_owners_are_shown(Config) ->
                  [atom_to_binary(To), atom_to_binary(From)]),
     ?assertMatch([<<"Current owner">>, <<"Handed over">> | _], texts(B, ".owners .node + p")),
     ?assertEqual(<<"epoch ", (integer_to_binary(Epoch))/binary>>,
-                 lists:nth(2, texts(B, ".owners .id"))).
+                 lists:nth(2, texts(B, ".owners .id"))),
+    true = await(B, "texts('.trace summary .text').join().includes(args[0])",
+                 [unicode:characters_to_binary(io_lib:format("Moved,~s → ~s", [From, To]))]),
+    ?assert(lists:any(fun(Span) -> string:prefix(Span, "handover") =/= nomatch end,
+                      texts(B, ".trace li"))).
+
+capacity_is_shown(Config) ->
+    B = open(Config, "capacity"),
+    true = await(B, "texts('.checks strong').includes('Fits without zone a')"),
+    true = await(B, "texts('.rows .meter').includes('62 of 300')").
+
+%% Nothing listens at the webhook of member 1.
+alerts_are_shown(Config) ->
+    B = open(Config, "operations"),
+    ?assertMatch([<<"Webhook 1">> | _], texts(B, ".rows tbody td")),
+    {_, Json, _} = shell(Config, hd(texts(B, ".command code"))),
+    ?assertMatch({match, _}, re:run(Json, "\"ok\":false")).
 
 %% Also in a shell: each command names exactly its sandbox.
 text_stays_text(Config) ->
@@ -178,8 +209,8 @@ a_finding_has_its_command(Config) ->
     click(B, ".rows a"),
     await_view(B, "Sandbox"),
     ?assertMatch([<<"The sandbox failed there">> | _], texts(B, ".owners .node + p")),
-    [Show, Retry] = texts(B, ".command code"),
-    ?assertEqual(<<"quorate sandbox retry broken -t q1@10.77.1.2=10.77.1.2:4370">>, Retry),
+    [Show, Retry | _] = texts(B, ".command code"),
+    ?assertEqual(<<"quorate sandbox retry broken -t " ?TARGET>>, Retry),
     {0, Json, _} = shell(Config, Show),
     ?assertNotEqual(nomatch, binary:match(Json, ?SECRET)),
     click(B, ".command button"),
@@ -195,7 +226,8 @@ create_broken(Config) ->
 
 %% The API
 
-%% The secret is in specifications, a state, a failure's reason and a name's metadata.
+%% The secret is in specifications, a state, a failure's reason, a webhook's URL, and the metadata
+%% of a name and of a trace.
 no_secret_is_served(Config) ->
     [#{node := Node} = Worker | _] = ?config(workers, Config),
     #{work := Work, cookie := Cookie} = ?config(context, Config),
@@ -205,7 +237,8 @@ no_secret_is_served(Config) ->
     {ok, _} = Ask(state_replicator, replicate_state, [?NOT_UTF8, Epoch, ?SECRET]),
     Pid = quorate_ct:call(Worker, erlang, spawn, [Node, timer, sleep, [infinity]]),
     {ok, _} = Ask(consistency_manager, register, [named, Pid, ?SECRET]),
-    Paths = ["sandbox?id=broken", "sandbox?id=-raw%FF%0A" | paths(Config)],
+    ok = Ask(tracing, trace_operation, [<<"Shop.Cart/user-007">>, ?SECRET, #{name => ?SECRET}]),
+    Paths = ["sandbox?id=broken", "traces?id=broken", "sandbox?id=-raw%FF%0A" | paths(Config)],
     All = iolist_to_binary([element(3, {200, _, _} = get(Config, I, ["/api/", Path], []))
                             || I <- ?HOSTS, Path <- Paths]),
     ?assertNotEqual(nomatch, binary:match(All, <<"\"event\":\"sandbox_failed\"">>)),
@@ -215,7 +248,7 @@ no_secret_is_served(Config) ->
 
 the_reference_names_every_field(Config) ->
     {ok, Page} = file:read_file(filename:join(quorate_ct:top(), "docs/reference/http-api.md")),
-    Names = lists:usort(lists:append([[list_to_binary(["/api/", hd(string:split(Path, "?"))])
+    Names = lists:usort(lists:append([[list_to_binary(["/api/", name(Path)])
                                        | keys(api(Config, Path))] || Path <- paths(Config)])),
     ?assertEqual([], [N || N <- Names, binary:match(Page, <<"`", N/binary, "`">>) =:= nomatch]).
 
@@ -265,6 +298,7 @@ themes_and_phones(Config) ->
     Dark = ct_browser:run(B, Color, []),
     click(B, ".top button"),
     Light = await(B, [Color, " !== args[0] && ", Color], [Dark]),
+    ct_browser:open(B, "about:blank"),
     B = open(Config, ""),
     ?assertEqual(Light, ct_browser:run(B, Color, [])),
     click(B, ".top button"),
@@ -328,8 +362,7 @@ a_dead_member_is_named(Config) ->
     137 = quorate_ct:kill_process(?config(context, Config), "q1", "KILL"),
     true = await(B, "texts('.banner strong').join().startsWith('This member') && !!$('.stale')"),
     screenshot(B, "dead"),
-    _ = ct_net:start_member(?config(context, Config), ?config(net, Config), 1, ?HOSTS,
-                            ["--http-listen", "127.0.0.1:" ++ integer_to_list(?HTTP)]),
+    _ = start_member(?config(context, Config), ?config(net, Config), 1),
     true = await(B, "!$('.banner, .stale')").
 
 %% The member with a token
@@ -339,10 +372,12 @@ the_token_is_asked_for(Config) ->
     ok = ensure_big_member(Config),
     %% With a token, a host name is fine.
     ct_browser:open(B, ["http://rebound.test:", integer_to_list(?BIG_HTTP), "/"]),
-    ct_browser:type(B, "[name=token]", ["wrong", 16#E007]),
+    ct_browser:type(B, "[name=token]", "wrong"),
+    ct_browser:press(B, [?ENTER]),
     true = await(B, "texts('[role=alert]').join() === 'The member refuses this token.'"),
     screenshot(B, "token"),
-    ct_browser:type(B, "[name=token]", [" ", ?TOKEN, " ", 16#E007]),
+    ct_browser:type(B, "[name=token]", [" ", ?TOKEN, " "]),
+    click(B, "form button"),
     true = await(B, "texts('.tile strong')[2] === '100,000'"),
     ?assertEqual(<<>>, ct_browser:run(B, "document.cookie + location.search + location.hash", [])).
 
@@ -397,19 +432,16 @@ measure(Config) ->
         {ok, Text} = file:read_file(["/proc/", Pid, "/schedstat"]),
         element(1, string:to_integer(Text))
     end,
-    Shares = fun(What) ->
-        Percents = [begin Before = Used(), timer:sleep(5000), (Used() - Before) / 5.0e7 end
+    Shares = fun(What, Ms) ->
+        Percents = [begin Before = Used(), timer:sleep(Ms), (Used() - Before) / Ms / 1.0e4 end
                     || _ <- [1, 2, 3]],
         ct:pal("measured: ~s: ~w % of a core", [What, [round(P * 100) / 100 || P <- Percents]])
     end,
-    _ = [begin go(B, Path, Title), Shares(Title) end
-         || {Path, Title} <- [{"", "Overview"}, {"sandboxes", "Sandboxes"}]],
+    _ = [begin go(B, Path, Title), Shares(Title, Ms) end
+         || {Path, Title, Ms} <- [{"", "Overview", 3000}, {"sandboxes", "Sandboxes", 9000}]],
     ct_browser:hide(B),
-    Shares("hidden"),
-    ct_browser:show(B),
-    B = open(Config, "network"),
-    [ct:pal("measured: ~s partition: ~w ms", [Kind, [show_partition(Config, P) || _ <- [1, 2, 3]]])
-     || {Kind, _, _} = P <- partitions()].
+    Shares("hidden", 3000),
+    ct_browser:show(B).
 
 screenshots(B, State) ->
     os:getenv("QUORATE_SCREENSHOTS") =:= false orelse begin
@@ -434,7 +466,8 @@ screenshot(B, Name) ->
 
 tabs() ->
     [{"", "Overview"}, {"findings", "Findings"}, {"network", "Network"}, {"workers", "Workers"},
-     {"sandboxes", "Sandboxes"}, {"events", "Events"}].
+     {"sandboxes", "Sandboxes"}, {"events", "Events"}, {"capacity", "Capacity"},
+     {"operations", "Operations"}].
 
 views() ->
     [{"sandbox?id=Shop.Cart%2Fuser-007", "Sandbox"} | tabs()].
@@ -447,13 +480,16 @@ ns(Config, I) -> test_net:ns(?config(net, Config), I).
 
 cut(Config, Cuts) -> test_net:rules(?config(net, Config), test_net:drop_all(Cuts)).
 
-%% Loads the page of member 1.
+%% Shows a view of member 1. A page that is there is not loaded again.
 open(Config, Path) ->
     B = browser(Config),
-    ct_browser:open(B, "about:blank"),
     ct_browser:open(B, ["http://127.0.0.1:", integer_to_list(?HTTP), "/#/", Path]),
-    true = await(B, "!!$('main[data-view]')"),
+    _ = ct_browser:run(B, "document.activeElement.blur()", []),
+    true = await(B, "$('main[data-view]') && $('main').dataset.view.toLowerCase() === args[0]",
+                 [list_to_binary(case Path of "" -> "overview"; _ -> name(Path) end)]),
     B.
+
+name(Path) -> hd(string:split(Path, "?")).
 
 go(B, Path, Title) ->
     _ = ct_browser:run(B, "location.hash = args[0]", [list_to_binary(["#/", Path])]),

@@ -122,9 +122,19 @@ static const struct path paths[] = {
     {"heaviest", .source = {"quorate", "heaviest",
                             "memory reductions messages state missing id "
                             "worker value"}},
+    {"capacity",
+     .source = {"quorate", "capacity",
+                "member resources resource used limit trend growth_per_day "
+                "full_in_ms hours failover without name fits sandboxes "
+                "no_capacity no_worker unchecked failover_age_ms"}},
+    {"alerts", .source = {"quorate", "alerts",
+                          "member receivers kind number active sent failed "
+                          "failing error last_success_ms last_failure_ms "
+                          "alerts name severity about status since detail"}},
     {"metrics", .page = page_metrics},
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},
+    {"traces", .page = dashboard_traces},
     {"events", .page = dashboard_events},
 };
 

@@ -7,6 +7,7 @@
  *   api.c          the paths of the API, and the fields of each
  *   sandboxes.c    the search for sandboxes, and one sandbox
  *   past_owners.h  the earlier owners of sandboxes
+ *   traces.c       the spans of a sandbox
  *   events.c       recent log events
  *   part.c         feeds the earlier owners from the log */
 #ifndef QUORATE_NODE_DASHBOARD_DASHBOARD_H

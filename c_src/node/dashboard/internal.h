@@ -24,7 +24,15 @@ struct dashboard {
 void dashboard_refuse(struct http_answer *answer, unsigned status,
                       const char *message);
 
-/* The pages of sandboxes.c and events.c. */
+/* Reads the parameter `id` into `room`. False: the request was refused. */
+bool dashboard_read_id(const struct http_request *request,
+                       char room[HTTP_TARGET_SIZE_MAX],
+                       struct http_answer *answer,
+                       struct bytes *ret_id) MUST_USE;
+
+/* The pages of sandboxes.c, traces.c and events.c. */
+void dashboard_traces(struct node *node, const struct http_request *request,
+                      struct http_answer *answer);
 void dashboard_sandboxes(struct node *node, const struct http_request *request,
                          struct http_answer *answer);
 void dashboard_sandbox(struct node *node, const struct http_request *request,

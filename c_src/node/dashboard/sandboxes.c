@@ -251,16 +251,27 @@ static void put_owners(const struct past_owners *owners, struct bytes id,
     buf_printf(body, "],\"owners_since\":%llu", (unsigned long long)since_ms);
 }
 
+bool dashboard_read_id(const struct http_request *request,
+                       char room[HTTP_TARGET_SIZE_MAX],
+                       struct http_answer *answer, struct bytes *ret_id)
+{
+    *ret_id = http_request_value(request, "id", room);
+    if (ret_id->size == 0 || ret_id->size > REGISTRY_ID_SIZE_MAX) {
+        dashboard_refuse(answer, 400, "id must have 1 to 255 bytes");
+        return false;
+    }
+    return true;
+}
+
 void dashboard_sandbox(struct node *node, const struct http_request *request,
                        struct http_answer *answer)
 {
     char room[HTTP_TARGET_SIZE_MAX];
-    struct bytes id = http_request_value(request, "id", room);
+    struct bytes id;
     struct buf *body = &answer->body;
     const struct sandbox *sandbox;
 
-    if (id.size == 0 || id.size > REGISTRY_ID_SIZE_MAX) {
-        dashboard_refuse(answer, 400, "id must have 1 to 255 bytes");
+    if (!dashboard_read_id(request, room, answer, &id)) {
         return;
     }
     sandbox = registry_sandbox(&node->machine.registry, id);

@@ -4,11 +4,17 @@
 const TIMEOUT_MS = 4000;
 const RETRY_MS = 1000;
 
+// A browser that blocks cookies also blocks these, and then nothing outlives the page.
+export function storage(name) {
+  try {
+    return window[name] || {};
+  } catch (blocked) {
+    return {};
+  }
+}
+
 // The token stays in this tab, and is sent only as a header.
-export const token = {
-  get: () => sessionStorage.getItem('token'),
-  set: (text) => sessionStorage.setItem('token', text.trim()),
-};
+export const session = storage('sessionStorage');
 
 // The values must be percent-encoded already, since ids need not be UTF-8.
 export function query(params) {
@@ -18,7 +24,7 @@ export function query(params) {
 
 function headers() {
   // A header carries bytes, so the token goes as UTF-8.
-  const bytes = new TextEncoder().encode(token.get() || '');
+  const bytes = new TextEncoder().encode(session.token || '');
   return bytes.length > 0 ? {Authorization: `Bearer ${String.fromCharCode(...bytes)}`} : {};
 }
 

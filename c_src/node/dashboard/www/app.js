@@ -6,19 +6,21 @@
 // `pauseMs(data)`. `params` are those of the address, still percent-encoded. A view with a
 // `parent` has no tab.
 
-import {poller, token} from './api.js';
+import {poller, session, storage} from './api.js';
+import capacity from './capacity.js';
 import {h, patch} from './dom.js';
 import events from './events.js';
 import findings from './findings.js';
 import {duration, time} from './format.js';
 import network from './network.js';
+import operations from './operations.js';
 import overview, {verdictOf} from './overview.js';
 import sandbox from './sandbox.js';
 import sandboxes from './sandboxes.js';
 import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
 import workers from './workers.js';
 
-const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, events];
+const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, events, capacity, operations];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
 
@@ -36,7 +38,7 @@ function switchTheme() {
   const system = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
   const next = (root.dataset.theme || system) === 'dark' ? 'light' : 'dark';
   root.dataset.theme = next === system ? '' : next;
-  localStorage.setItem('theme', root.dataset.theme);
+  storage('localStorage').theme = root.dataset.theme;
 }
 
 function tab(view, i) {
@@ -75,7 +77,7 @@ function banner() {
 function signIn() {
   const onsubmit = (event) => {
     event.preventDefault();
-    token.set(event.target.elements.token.value);
+    session.token = event.target.elements.token.value.trim();
     state.error = null;
     refresh();
   };
@@ -85,7 +87,7 @@ function signIn() {
       ' names. Only this tab keeps it.'),
     h('input', {type: 'password', name: 'token', 'aria-label': 'Token', autocomplete: 'current-password',
       required: true, autofocus: true, maxlength: 1000}),
-    h('p.critical', {role: 'alert'}, token.get() ? 'The member refuses this token.' : ''),
+    h('p.critical', {role: 'alert'}, session.token ? 'The member refuses this token.' : ''),
     h('button.button.primary', 'Open the dashboard'));
 }
 
@@ -183,7 +185,7 @@ function onKey(event) {
   }
 }
 
-document.documentElement.dataset.theme = localStorage.getItem('theme') || '';
+document.documentElement.dataset.theme = storage('localStorage').theme || '';
 document.addEventListener('keydown', onKey);
 document.addEventListener('visibilitychange', refresh);
 window.addEventListener('redraw', draw);

@@ -23,13 +23,24 @@ function field([name, value]) {
     h('span', muted(`${name} `), isExactId ? sandboxLink(String(value)) : h('span.text', value));
 }
 
+// Of a run of one kind of event only the newest two stay, so that a flood hides no other event.
+export function folded(events) {
+  const kept = [];
+  events.forEach((event, i) => {
+    const isInRun = i >= 2 && events.slice(i - 2, i).every((newer) => newer.event === event.event);
+    if (isInRun) kept[kept.length - 1].suppressed += 1 + event.suppressed;
+    else kept.push({...event});
+  });
+  return kept;
+}
+
 export const eventList = (events) => h('ol.events', events.map((event) =>
   h('li', {'data-event': event.event},
     h('time.muted', time(event.time)),
     h('i.dot', {class: TONES[event.level], role: 'img', 'aria-label': event.level, title: event.level}),
     h('strong', {class: event.level !== 'info' && TONES[event.level], title: event.event}, words(event.event)),
     h('.fields', Object.entries(event.fields).map(field),
-      event.suppressed > 0 && muted(`and ${count(event.suppressed)} more`)))));
+      event.suppressed > 0 && muted(`and ${count(event.suppressed)} more before it`)))));
 
 export default {
   path: 'events',
@@ -48,7 +59,8 @@ export default {
           ['All', link('events', {...params, only: null}), !params.only, count(found.length)],
           ['Problems', link('events', {...params, only: 'problems'}), Boolean(params.only), count(problems.length)],
         ])),
-        shown.length > 0 ? eventList(shown) : empty('No such events', 'New events appear here at once.')),
+        shown.length > 0 ? eventList(text ? shown : folded(shown))
+          : empty('No such events', 'New events appear here at once.')),
     ];
   },
 };

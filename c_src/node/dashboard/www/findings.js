@@ -35,6 +35,13 @@ const CHECKS = {
     'quorate sandbox show ID', 'quorate sandbox retry ID'],
   sandboxes_unplaced: ['Sandboxes wait for a worker', 'sandboxes?status=unplaced', 'quorate workers'],
   sandboxes_failed: ['Sandboxes have failed', 'sandboxes?status=failed'],
+  calls_failing: ['Calls to NODE fail', null, 'quorate trace'],
+  sandbox_calls_failing: ['Calls to sandboxes fail', null, 'quorate trace'],
+  starts_failing: ['Starts of sandboxes fail', 'events'],
+  storage_full_soon: ['The storage of NODE will soon be full', 'capacity', 'quorate capacity'],
+  cluster_full_soon: ['The cluster will soon be full', 'capacity', 'quorate capacity'],
+  no_spare_capacity: ['A failover would not fit', 'capacity', 'quorate capacity'],
+  alerts_failing: ['Alerts of NODE don’t arrive', 'operations', 'quorate alert test'],
   not_ready: ['Member NODE is not ready', 'network', 'quorate wait --for ready'],
   releases_differ: ['NODE runs another release', 'network', 'quorate cluster version'],
 };
@@ -68,7 +75,7 @@ export function linkOf(finding) {
   const id = sandboxOf(finding);
   const view = describe(finding)[1];
   if (id) return more(link('sandbox', {id: encodeURIComponent(id)}), 'Open the sandbox');
-  return view && more(`#/${view}`, `Show the ${view.split('?')[0]}`);
+  return view && more(`#/${view}`, `Open ${words(view.split('?')[0])}`);
 }
 
 function findingCard(finding, cluster) {

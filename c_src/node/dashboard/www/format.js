@@ -39,7 +39,11 @@ export function shortName(name, members) {
   const parts = name.split('@');
   const isUnique = (i) => members.every((m) => m.name === name || m.name.split('@')[i] !== parts[i]);
   if (isUnique(0)) return parts[0];
-  return isUnique(1) ? parts[1] : name;
+  if (!isUnique(1)) return name;
+  // Of a host such as shop-0.shop.svc, the first label is enough if it is unique.
+  const label = parts[1].replace(/^(\D[^.]*\.).*/, '$1');
+  const isShared = members.some((m) => m.name !== name && m.name.includes(`@${label}`));
+  return isShared ? parts[1] : label.replace(/\.$/, '');
 }
 
 // The bytes of a percent-encoded id, one character for each.

@@ -39,11 +39,14 @@ function place(members) {
   });
 }
 
-function edge(partitions, a, b) {
+// In a large ring, the links to unreachable members would hide all other links.
+function edge(partitions, a, b, n) {
+  if (n > 5 && [a, b].some((member) => partitions.unheard.includes(member.name))) return null;
   const [from, to] = linkState(partitions, b.name, a.name) === 'one-way' ? [b, a] : [a, b];
   const state = linkState(partitions, from.name, to.name);
   const degrees = (Math.atan2(to.y - from.y, to.x - from.x) * 180) / Math.PI;
-  const middle = `translate(${(a.x + b.x) / 2} ${(a.y + b.y) / 2})`;
+  const share = n > 3 ? 0.65 : 0.5; // not where diagonals cross
+  const middle = `translate(${a.x + (b.x - a.x) * share} ${a.y + (b.y - a.y) * share})`;
   return h('g.edge', {class: state},
     h('line', {x1: from.x, y1: from.y, x2: to.x, y2: to.y}),
     state === 'cut' && h('g', {transform: middle}, h('circle', {r: 8}), h('path', {d: 'M-3-3l6 6M3-3l-6 6'})),
@@ -51,22 +54,29 @@ function edge(partitions, a, b) {
       h('circle', {r: 9}), h('path', {d: 'M-4 0h8M1-3l3 3-3 3'})));
 }
 
-function vertex(member, cluster, size) {
+// Where a name stands, away from the middle of the ring, and how many characters fit there.
+function labelOf({x, y}, n, size, lines) {
+  const side = n > 3 && Math.abs(x) > 5 ? Math.sign(x) : 0;
+  const anchor = ['end', 'middle', 'start'][side + 1];
+  if (n > 7 && Math.abs(y) < 75) return {x: side * (size + 12), y: 4, anchor, room: 9};
+  return {x: -side * size, y: y < -10 ? -size - 15 * lines : size + 24, anchor, room: n > 3 ? 13 : 18};
+}
+
+function vertex(member, cluster, n, size) {
   const isSelf = member.name === cluster.status.name;
   const isLeader = member.name === cluster.status.leader && cluster.status.quorum;
   const isAway = cluster.partitions.unheard.includes(member.name);
   const name = shortName(member.name, cluster.members);
   const notes = [isLeader && 'leader', isSelf && 'this member', isAway && 'unreachable'].filter(Boolean);
-  const isAbove = member.y < -10;
-  const hasNotes = notes.length > 0 && size > 10;
-  const y = isAbove ? -size - (hasNotes ? 30 : 15) : size + 24;
-  return h('g.vertex',
-    {class: isAway ? 'away' : isLeader ? 'leader' : '', transform: `translate(${member.x} ${member.y})`},
-    h('title', [member.name, ...notes].join(', ')),
-    h('circle', {r: size}),
-    isLeader && h('path', {d: 'M-6 4.5h12l1-8-4 2.5-3-4.5-3 4.5-4-2.5z', transform: `scale(${size / 15})`}),
-    h('text', {y}, name.length > 18 ? `…${name.slice(-17)}` : name),
-    hasNotes && h('text.note', {y: y + 14}, notes.join(' · ')));
+  const hasNotes = notes.length > 0 && n <= 7;
+  const {x, y, anchor, room} = labelOf(member, n, size, hasNotes ? 2 : 1);
+  return h('g.vertex', {class: isAway ? 'away' : isLeader ? 'leader' : '', 'text-anchor': anchor,
+    transform: `translate(${member.x} ${member.y})`},
+  h('title', [member.name, ...notes].join(', ')),
+  h('circle', {r: size}),
+  isLeader && h('path', {d: 'M-6 4.5h12l1-8-4 2.5-3-4.5-3 4.5-4-2.5z', transform: `scale(${size / 15})`}),
+  h('text', {x, y}, name.length > room ? `…${name.slice(1 - room)}` : name),
+  hasNotes && h('text.note', {x, y: y + 14}, notes.join(' · ')));
 }
 
 export function ring(cluster) {
@@ -80,6 +90,6 @@ export function ring(cluster) {
   });
   return h('svg.ring', {viewBox: '-180 -136 360 272', role: 'img', 'aria-label': 'Links between the members'},
     h('g', partitions.groups.map(hull)),
-    h('g', members.map((a, i) => members.slice(i + 1).map((b) => edge(partitions, a, b)))),
-    h('g', members.map((member) => vertex(member, cluster, size))));
+    h('g', members.map((a, i) => members.slice(i + 1).map((b) => edge(partitions, a, b, members.length)))),
+    h('g', members.map((member) => vertex(member, cluster, members.length, size))));
 }

@@ -3,7 +3,7 @@
 
 import {chart, loadMetrics, slotsOf, timeline} from './charts.js';
 import {h} from './dom.js';
-import {eventList, loadEvents} from './events.js';
+import {eventList, folded, loadEvents} from './events.js';
 import {commandsOf, linkOf, titleOf} from './findings.js';
 import {bytes, count, duration, latency, number, plural, shortName} from './format.js';
 import {ring} from './links.js';
@@ -102,6 +102,6 @@ export default {
     hero(cluster, slots),
     tiles(cluster, metrics),
     card('Activity', muted('of this member'), charts(slots)),
-    card('Latest events', more(link('events'), 'All events'), eventList(recent.events.slice(0, 5))),
+    card('Latest events', more(link('events'), 'All events'), eventList(folded(recent.events).slice(0, 5))),
   ],
 };

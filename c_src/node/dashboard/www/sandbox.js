@@ -4,7 +4,10 @@
 import {h} from './dom.js';
 import {count, textOf, time, words} from './format.js';
 import {statusOf} from './sandboxes.js';
+import {traces} from './traces.js';
 import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
+
+const TRACES_MS = 3000;
 
 const CAUSES = {
   lease_expired: ['warning', 'Its lease expired'],
@@ -21,6 +24,11 @@ const COMMANDS = {
   sleeping: [['Wake it', 'sandbox wake']],
   other: [['Show it', 'sandbox show'], ['Show why it has this worker', 'explain']],
 };
+
+const commandsOf = (sandbox) => [
+  ...(COMMANDS[sandbox.status] || COMMANDS.other),
+  ['Show its traces from all members', 'trace'],
+];
 
 const owner = (tone, worker, epoch, what, when) =>
   h('li', h('i.dot', {class: tone}),
@@ -57,7 +65,12 @@ export default {
   path: 'sandbox',
   parent: 'sandboxes',
   title: 'Sandbox',
-  load: (get, {id}) => get('sandbox', {id}),
+  async load(get, {id}, before) {
+    // A busy sandbox has many spans, so they are requested less often.
+    const isFresh = before && before.id === id && Math.abs(Date.now() - before.traced) < TRACES_MS;
+    const [data, spans] = await Promise.all([get('sandbox', {id}), isFresh ? before.spans : get('traces', {id})]);
+    return {...data, id, spans, traced: isFresh ? before.traced : Date.now()};
+  },
   render(data, cluster, {id}) {
     const {sandbox} = data;
     return [
@@ -68,7 +81,8 @@ export default {
         sandbox ? details(sandbox)
           : h('section.card', empty('No such sandbox', 'It was stopped, or it never existed.')),
         owners(data, cluster)),
-      sandbox && card('Commands', null, (COMMANDS[sandbox.status] || COMMANDS.other).map(([what, verb]) =>
+      traces(data.spans),
+      sandbox && card('Commands', null, commandsOf(sandbox).map(([what, verb]) =>
         h('.step', h('p.muted', what), command(commandLine(cluster, verb, sandbox.key))))),
     ];
   },

@@ -49,8 +49,8 @@ export default {
   path: 'sandboxes',
   title: 'Sandboxes',
   load: search,
-  // The member examines one slice a second on average, however many sandboxes it has.
-  pauseMs: ({slices}) => slices * 1000,
+  // The pause grows with the table, so that the member's share of work stays the same.
+  pauseMs: ({slices}) => slices * 2000 - 1000,
   render({rows, counts, hasMore}, cluster, params) {
     const total = Object.values(counts).reduce((sum, n) => sum + n, 0);
     return [

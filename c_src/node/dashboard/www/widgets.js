@@ -112,13 +112,14 @@ async function copy(button, text) {
   getSelection().removeAllRanges();
   copied = text;
   redraw();
-  setTimeout(() => {
-    copied = null;
-    redraw();
-  }, 1500);
+}
+
+function forgetCopy() {
+  copied = null;
+  redraw();
 }
 
 export const command = (text) =>
   h('.command', h('code', text),
-    h('button', {type: 'button', onclick: (event) => copy(event.currentTarget, text)},
+    h('button', {type: 'button', onclick: (event) => copy(event.currentTarget, text), onblur: forgetCopy},
       icon(copied === text ? 'ok' : 'copy'), h('span', copied === text ? 'Copied' : 'Copy')));
