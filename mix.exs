@@ -100,7 +100,7 @@ defmodule Quorate.MixProject do
         Internals: ~r"^docs/(internals/|architecture|testing|contributing)"
       ],
       groups_for_modules: [
-        Servers: [Quorate.Server, Quorate.Case, Quorate.Error],
+        Servers: [Quorate.Server, Quorate.Case, Quorate.History, Quorate.Error],
         Releases: [Quorate.Release],
         "Horde replacements": [Quorate.Registry, Quorate.Supervisor],
         Erlang: ~r"^:?quorate"

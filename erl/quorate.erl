@@ -33,6 +33,8 @@
 -export([replicate_state/1, replicate_state/2, replicate_state/3,
          replicate_state/4, recover_state/1, recover_state/2, get_state/1,
          delete_state/2, replicas/0, replicas/1]).
+-export([state_history/1, state_history/2, state_at/2, state_at/3, revert_state/2, revert_state/3]).
+-export([set_timer/3, cancel_timer/1, receive_timers/0, timers/1]).
 -export([schedule_checkpoints/2, checkpoint_now/1, checkpoint_now/2]).
 -export([resolve_registry_conflicts/0, resolve_registry_conflicts/1]).
 -export([epoch/0, sandbox_id/0, check_epoch/2]).
@@ -60,7 +62,8 @@
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
-              checkpoint/0, difference/0,
+              checkpoint/0, difference/0, history_limits/0, state_version/0, at/0, timer/0,
+              timer_time/0, write_options/0,
               log_levels/0, plan/0, plan_result/0, time_limit/0, opts/1]).
 
 -import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
@@ -114,18 +117,40 @@
 %% sandbox's pid and saves the result as its state. The default callback is
 %% {@link quorate_checkpoint:take/2}. `manual': the sandbox saves every change itself, with
 %% {@link replicate_state/1}; Quorate never reads its state, but lets it sleep and move.
+-type history_limits() :: boolean() | #{max_age => pos_integer() | infinity,
+                                        max_size => pos_integer()}.
+%% Earlier states are kept for `max_age' ms (7 days), within `max_size' bytes (the size of the
+%% state, at least 16 KiB). See docs/guides/history.md.
+-type state_version() :: #{version := version(), time := non_neg_integer(),
+                           size := non_neg_integer(), timers := non_neg_integer(),
+                           after_gap := boolean(), next_timer => pos_integer(),
+                           reverted_to => version(), exact => boolean()}.
+%% `time' is Unix time in ms; `size' is 0 for a deleted state. `after_gap': the versions just
+%% before this one were dropped.
+-type at() :: version() | state_version() | {time, UnixMs :: non_neg_integer()} | previous | latest.
+-type timer_time() :: non_neg_integer() | {at, non_neg_integer()}
+                    | {in, Ms :: non_neg_integer()}.
+%% Unix time in ms, or a delay.
+-type timer() :: #{key := term(), at := pos_integer(), message := term(),
+                   failures := non_neg_integer()}.
+-type write_options() :: #{seq => pos_integer(), timeout => time_limit(),
+                           expect => version() | undefined,
+                           timers => #{Key :: term() =>
+                                           {timer_time(), Message :: term()} | cancel}}.
 -type options() :: #{resources => resources(), rf => 1..7, mode => strong | available,
                      durability => majority_disk, profile => spread | balanced | pack | random,
                      priority => 0..9, timeout => time_limit(),
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(),
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
-                     sleep_after => pos_integer() | infinity, placement => placement()}.
+                     sleep_after => pos_integer() | infinity, placement => placement(),
+                     history => history_limits(), timers => true, patches => true}.
 %% See {@link create_sandbox/3}.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(), restarts => map(),
                      sleep_after => pos_integer() | infinity, placement => placement(),
+                     history => history_limits(), timers => true, patches => true,
                      spec => spec()}.
 %% The options that {@link change_sandbox/2} accepts.
 -type plan() :: #{plan := pos_integer(),
@@ -169,6 +194,7 @@
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
                 | {holds_states, pos_integer()}
                 | unsupported | io | corrupt | nomem
+                | {conflict, version() | undefined} | {thinned, version()} | not_owner
                 | {ended, term()} | {checkpoint_failed, term()}.
 -type result(Value) :: {ok, Value} | {error, reason()}.
 
@@ -218,6 +244,8 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% Requires `checkpoint'.</li>
 %% <li>`restarts': `#{max => N, period => Ms}'. A crashed child is restarted on its worker at most
 %% `max' (3) times within `period' (5,000) ms, and then on another worker.</li>
+%% <li>`history': keeps earlier states; see {@link state_history/1}. `timers => true': see {@link
+%% set_timer/3}. With either, or with `patches => true', a write sends only what has changed.</li>
 %% <li>`resources', `placement': see {@link resources()} and {@link placement()}.</li>
 %% <li>`profile': how the first worker is chosen; `spread' (default), `balanced', `pack' or
 %% `random'.</li>
@@ -455,8 +483,8 @@ sandboxes(Options) -> traced(Options, fun quorate_client:sandboxes/1).
 -spec replicate_state(term()) -> result(map()).
 replicate_state(State) -> replicate_state(State, #{}).
 
-%% @doc As {@link replicate_state/1}, with the option `timeout'.
--spec replicate_state(term(), opts(#{timeout => time_limit()})) -> result(map()).
+%% @doc As {@link replicate_state/1}, with the options of {@link replicate_state/4}.
+-spec replicate_state(term(), opts(write_options())) -> result(map()).
 replicate_state(State, Options) ->
     with_options(Options, fun(Map) -> quorate_current:write(State, Map) end).
 
@@ -469,10 +497,13 @@ replicate_state(Id, Epoch, State) -> replicate_state(Id, Epoch, State, #{}).
 %% write never replaces a newer write. Option `seq' sets that number, to repeat a write after a
 %% timeout.
 %%
+%% With `expect' the state is saved only if the present one has that version (`undefined': if there
+%% is none); otherwise the answer is `{error, {conflict, Version}}'. `timers' sets and cancels
+%% durable timers in the same write; see {@link set_timer/3}.
+%%
 %% Errors: `{stale_epoch, Current}' (the sandbox has a newer owner), `{stale_version, Version}',
 %% `not_found', `no_space', `io', `{badarg, _}' for a state above 64 MiB.
--spec replicate_state(any_id(), epoch(), term(),
-                      #{seq => pos_integer(), timeout => time_limit()}) -> result(map()).
+-spec replicate_state(any_id(), epoch(), term(), opts(write_options())) -> result(map()).
 replicate_state(Id, Epoch, State, Options) ->
     traced(Options, fun(Map) -> quorate_writer:write(id(Id), Epoch, State, Map) end).
 
@@ -495,6 +526,58 @@ get_state(Id) -> read(state_replicator, get_state, [id(Id)]).
 %% @doc Deletes the state of a sandbox, but not the sandbox. Errors: `{stale_epoch, Current}'.
 -spec delete_state(any_id(), epoch()) -> ok | {error, reason()}.
 delete_state(Id, Epoch) -> quorate_writer:delete(id(Id), Epoch).
+
+%% @equiv state_history(Id, #{})
+-spec state_history(any_id()) -> result([state_version()]).
+state_history(Id) -> state_history(Id, #{}).
+
+%% @doc Lists the kept versions of a state, the newest first, without waking the sandbox. Errors:
+%% `not_found', `{badarg, no_history}'.
+-spec state_history(any_id(), opts(#{timeout => time_limit()})) -> result([state_version()]).
+state_history(Id, Options) -> quorate_history_client:versions(id(Id), options(Options)).
+
+%% @equiv state_at(Id, At, #{})
+-spec state_at(any_id(), at()) -> {ok, term(), state_version()} | {error, reason()}.
+state_at(Id, At) -> state_at(Id, At, #{}).
+
+%% @doc Returns the state that a sandbox had at a version or a time. If that state may have been
+%% dropped, this is the last kept state before it, with `exact => false'. Errors: `not_found' (also
+%% before the oldest version, and for a deleted state), `{badarg, no_history}'.
+-spec state_at(any_id(), at(), opts(#{timeout => time_limit()})) ->
+          {ok, term(), state_version()} | {error, reason()}.
+state_at(Id, At, Options) -> quorate_history_client:state_at(id(Id), At, options(Options)).
+
+%% @equiv revert_state(Id, At, #{})
+-spec revert_state(any_id(), at()) -> result(sandbox()).
+revert_state(Id, At) -> revert_state(Id, At, #{}).
+
+%% @doc Restarts a sandbox with an earlier state and the timers of that state, and returns it once
+%% it runs. This is a new version, so it can be undone. Errors: those of {@link state_at/3}, and
+%% `{thinned, Nearest}' for a version that was dropped.
+-spec revert_state(any_id(), at(), opts(#{timeout => time_limit()})) -> result(sandbox()).
+revert_state(Id, At, Options) -> quorate_history_client:revert(id(Id), At, options(Options)).
+
+%% @doc Sets or replaces a durable timer of the calling process's sandbox, which needs the option
+%% `timers'. At that time the child gets `{quorate_timer, Key, Message}', and is woken if it sleeps.
+%%
+%% With periodic checkpoints, the timer is saved together with the state, by a checkpoint that
+%% begins at once. Otherwise it is saved before this function returns; the option `timers' of {@link
+%% replicate_state/2} saves both in one write. See docs/guides/timers.md.
+-spec set_timer(Key :: term(), timer_time(), Message :: term()) -> ok | {error, reason()}.
+set_timer(Key, Time, Message) -> quorate_current:change_timers(#{Key => {Time, Message}}).
+
+%% @doc Cancels a timer, if it exists. Its message may be in the mailbox already.
+-spec cancel_timer(Key :: term()) -> ok | {error, reason()}.
+cancel_timer(Key) -> quorate_current:change_timers(#{Key => cancel}).
+
+%% @doc Makes the calling process the receiver of its sandbox's timers, instead of the child. The
+%% timers of a supervision tree wait until one of its processes has called this.
+-spec receive_timers() -> ok | {error, reason()}.
+receive_timers() -> quorate_current:receive_timers().
+
+%% @doc Lists the saved timers of a sandbox, the earliest first, without waking it.
+-spec timers(any_id()) -> result([timer()]).
+timers(Id) -> quorate_history_client:timers(id(Id), #{}).
 
 %% @doc Turns on the periodic checkpoints of a sandbox, or changes them, while it keeps running.
 %% `Checkpoint' replaces the option `checkpoint' as a whole.

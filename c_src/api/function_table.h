@@ -125,6 +125,20 @@
     ONE(GET_STATE, 1, REPLICATOR, "get_state", 1, LOCAL, READ, A(ID), 0)       \
     ONE(DELETE_STATE, 1, REPLICATOR, "delete_state", 2, STATE, STATE,          \
         A(ID, EPOCH), 0)                                                       \
+    BOTH(STATE_HISTORY, 4, REPLICATOR, "state_history", 1, STATE, READ, A(ID), \
+         API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
+    BOTH(STATE_AT, 4, REPLICATOR, "state_at", 2, STATE, READ, A(ID, META),     \
+         API_OPTION_TIMEOUT, A(ID, META, OPTIONS))                             \
+    BOTH(REVERT_STATE, 4, REPLICATOR, "revert_state", 2, LEADER, SANDBOX,      \
+         A(ID, META), API_OPTION_TIMEOUT, A(ID, META, OPTIONS))                \
+    BOTH(TIMERS, 4, REPLICATOR, "timers", 1, STATE, READ, A(ID),               \
+         API_OPTION_TIMEOUT, A(ID, OPTIONS))                                   \
+    /* This and the next are for the owner's node (state/chain.h). */          \
+    ONE(WRITE_CHAIN, 4, REPLICATOR, "write_chain", 5, STATE, STATE,            \
+        A(ID, EPOCH, STATE, META, OPTIONS),                                    \
+        API_OPTION_TIMEOUT | API_OPTION_SEQ)                                   \
+    ONE(STORED_VALUE, 4, REPLICATOR, "stored_value", 3, STATE, READ,           \
+        A(ID, COPY, OPTIONS), API_OPTION_TIMEOUT)                              \
     ONE(REPLICAS, 1, REPLICATOR, "replicas", 1, LOCAL, READ, A(ID), 0)         \
     ONE(SELECT_OPTIMAL_NODE, 1, SELECTOR, "select_optimal_node", 1, LEADER,    \
         SELECT, A(RESOURCES), 0)                                               \

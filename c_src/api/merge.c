@@ -7,6 +7,7 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/merges.h"
+#include "registry/options.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -87,6 +88,21 @@ static int read_term(struct etf_reader *reader, size_t size_max,
     return rv == 0 && ret_raw->size <= size_max ? 0 : ERR_BADARG;
 }
 
+/* That of a chained sandbox is {chained, Priority}. So members of earlier
+ * releases, which can't read its state, refuse the record. */
+static int read_priority(struct etf_reader *reader, struct api_request *request,
+                         uint64_t *ret_priority)
+{
+    if (options_are_chained(request->options)) {
+        request->since = API_CHAIN_SINCE;
+        if (etf_read_tuple_of(reader, 2) != 0 ||
+            !etf_take_atom(reader, "chained")) {
+            return ERR_BADARG;
+        }
+    }
+    return etf_read_u64(reader, ret_priority);
+}
+
 int merge_take_record(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
@@ -107,7 +123,7 @@ int merge_take_record(struct bytes raw, struct api_request *request,
              ? read_term(&reader, REGISTRY_OPTIONS_SIZE_MAX, &request->options)
              : rv;
     rv = rv == 0 ? etf_read_raw(&reader, &resources) : rv;
-    rv = rv == 0 ? etf_read_u64(&reader, &priority) : rv;
+    rv = rv == 0 ? read_priority(&reader, request, &priority) : rv;
     rv = rv == 0 ? etf_read_atom(&reader, &has_run) : rv;
     if (rv == 0 && arity > RECORD_ARITY) {
         rv = etf_read_atom(&reader, &request->worker);
@@ -207,6 +223,10 @@ void merge_put_record(struct buf *buf, const struct sandbox *sandbox)
     etf_put_u64(buf, sandbox->need.cpu);
     etf_put_atom(buf, "memory");
     etf_put_u64(buf, sandbox->need.memory);
+    if (sandbox->is_chained) {
+        etf_put_tuple(buf, 2);
+        etf_put_atom(buf, "chained");
+    }
     etf_put_u64(buf, sandbox->priority);
     etf_put_atom(buf, sandbox->has_run ? "true" : "false");
 }

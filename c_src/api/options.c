@@ -274,6 +274,41 @@ static int read_placement(struct bytes raw, struct api_request *request,
     return rv == 0 ? 0 : arguments_fail(reason, "placement");
 }
 
+static bool is_history_pair(struct etf_reader *reader)
+{
+    bool is_age = etf_take_atom(reader, "max_age");
+    uint64_t value;
+
+    if (!is_age && !etf_take_atom(reader, "max_size")) {
+        return false;
+    }
+    return (is_age && etf_take_atom(reader, "infinity")) ||
+           (etf_read_u64(reader, &value) == 0 && value > 0 &&
+            value <= (is_age ? INT64_MAX : API_STATE_SIZE_MAX));
+}
+
+/* Reads true, false, or #{max_age => Ms | infinity, max_size => Bytes}. */
+static int read_history(struct bytes raw, struct api_request *request)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    uint32_t pairs = 0;
+    bool is_valid = is_atom(raw, "true") || is_atom(raw, "false") ||
+                    etf_read_map(&reader, &pairs) == 0;
+
+    for (uint32_t i = 0; is_valid && i < pairs; i++) {
+        is_valid = is_history_pair(&reader);
+    }
+    need_version(request, API_CHAIN_SINCE);
+    return is_valid ? 0 : ERR_BADARG;
+}
+
+/* Reads `timers` or `patches`, which can't be turned off. */
+static int read_chain_switch(struct bytes raw, struct api_request *request)
+{
+    need_version(request, API_CHAIN_SINCE);
+    return is_atom(raw, "true") ? 0 : ERR_BADARG;
+}
+
 static int read_spec(struct bytes raw, struct api_request *request)
 {
     request->spec = raw;
@@ -308,6 +343,9 @@ static const struct option {
     {"conflict", API_OPTION_CONFLICT, read_module},
     {"allow_move", API_OPTION_ALLOW_MOVE, read_module},
     {"spec", API_OPTION_SPEC, read_spec},
+    {"history", API_OPTION_CHAIN, read_history},
+    {"timers", API_OPTION_CHAIN, read_chain_switch},
+    {"patches", API_OPTION_CHAIN, read_chain_switch},
     {"how", API_OPTION_HOW, read_how},
     {"placement", API_OPTION_PLACEMENT, NULL},
 };

@@ -5,6 +5,7 @@
 #include "api/arguments.h"
 #include "api/backup.h"
 #include "api/merge.h"
+#include "api/stored.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/keys.h"
@@ -20,6 +21,29 @@ static int take_term(struct bytes raw, size_t size_max, const char *what,
     }
     *ret_raw = raw;
     return 0;
+}
+
+/* Returns whether a call passes on what another call has exported. */
+static bool takes_chain(enum api_type type)
+{
+    return type == API_MERGE_BRING || type == API_KEEP_COPY;
+}
+
+static int take_state(struct bytes raw, struct api_request *request,
+                      struct buf *reason)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    if (request->type == API_WRITE_CHAIN) {
+        if (etf_read_binary(&reader, &raw) != 0 || raw.size == 0) {
+            return arguments_fail(reason, "state");
+        }
+        request->is_chain = true;
+    } else if (takes_chain(request->type) && stored_unwrap(raw, &raw)) {
+        request->is_chain = true;
+        request->since = API_CHAIN_SINCE;
+    }
+    return take_term(raw, API_STATE_SIZE_MAX, "state", &request->state, reason);
 }
 
 static int take_number(struct bytes raw, const char *what, uint64_t *ret_number,
@@ -226,8 +250,7 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_EPOCH:
         return take_number(raw, "epoch", &request->epoch, reason);
     case API_ARG_STATE:
-        return take_term(raw, API_STATE_SIZE_MAX, "state", &request->state,
-                         reason);
+        return take_state(raw, request, reason);
     case API_ARG_NAME:
         return take_term(raw, REGISTRY_NAME_SIZE_MAX, "name", &request->name,
                          reason);
@@ -387,9 +410,13 @@ int api_check_terms(const struct api_request *request, size_t size_max,
     const struct {
         const char *what;
         struct bytes raw;
-    } terms[] = {{"spec", request->spec},   {"options", request->options},
-                 {"state", request->state}, {"name", request->name},
-                 {"meta", request->meta},   {"mfa", request->mfa.args}};
+    } terms[] = {
+        {"spec", request->spec},
+        {"options", request->options},
+        {"state", request->is_chain ? bytes_of(NULL, 0) : request->state},
+        {"name", request->name},
+        {"meta", request->meta},
+        {"mfa", request->mfa.args}};
 
     for (size_t i = 0; i < sizeof(terms) / sizeof(terms[0]); i++) {
         int rv = terms[i].raw.size == 0 || terms[i].raw.size >= size_max

@@ -26,6 +26,7 @@ enum {
     API_PRIORITY_MAX = 9,
     API_PLACEMENT_SINCE = 3, /* the option, a cluster version */
     API_CLOSE_TO_SINCE = 4,  /* its key `close_to` */
+    API_CHAIN_SINCE = 4,     /* history, timers and patches */
     API_LIMIT_MAX = 10000,   /* rows in an answer; also the default */
     API_META_SIZE_MAX = 16 * 1024,
     API_STATE_SIZE_MAX = 64 * 1024 * 1024,
@@ -82,6 +83,7 @@ struct api_request {
     uint64_t epoch; /* REPLICATE_STATE, DELETE_STATE, KEEP_COPY, RESTORED */
     uint64_t seq;   /* REPLICATE_STATE, if has_seq; >= 1 */
     bool has_seq;
+    bool is_chain;      /* `state` is no term, but a chain or the end of one */
     struct bytes state; /* raw, REPLICATE_STATE, KEEP_COPY */
 
     struct bytes name; /* raw, REGISTER, UNREGISTER, WHEREIS, LOOKUP;

@@ -117,6 +117,15 @@
         "ID", 1, TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                   \
         "let the rebalancer move a sandbox",                                   \
         "quorate sandbox unpin user-42 -t q1@10.0.0.1")                        \
+    ASK(STATE_HISTORY, "state history", client_run, state_history_question,    \
+        "ID", 1, ASKS, "list the kept versions of a state",                    \
+        "quorate state history user-42 -t q1@10.0.0.1")                        \
+    ASK(STATE_SHOW, "state show", client_run, state_show_question,             \
+        "ID [VERSION|TIME|AGE]", 2, ASKS, "print a state, or an earlier one",  \
+        "quorate state show user-42 2026-03-01T12:00:00Z -t q1@10.0.0.1")      \
+    ASK(STATE_REVERT, "state revert", client_run, state_revert_question,       \
+        "ID VERSION|TIME|AGE", 2, ASKS, "restart with an earlier state",       \
+        "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
     ASK(EXPLAIN, "explain", client_run, explain_question, "ID", 1, ASKS,       \
         "explain the placement of a sandbox",                                  \
         "quorate explain user-42 -t q1@10.0.0.1")                              \
@@ -234,6 +243,7 @@
     GROUP("member", "add and remove members, change the leader")      \
     GROUP("cluster", "cluster version and merging")                   \
     GROUP("sandbox", "one sandbox")                                   \
+    GROUP("state", "earlier versions of the state of a sandbox")      \
     GROUP("worker", "cordon, drain and label a worker")               \
     GROUP("backup", "backups, restores and drills")                   \
     GROUP("pki", "certificates for TLS between the nodes")            \

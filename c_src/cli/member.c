@@ -208,6 +208,10 @@ static const struct advice {
     {"badarg", "cluster", CLI_EXIT_CONFIG,
      "give the 16 digits that `quorate cluster merge plan` shows under "
      "`apart`"},
+    {"badarg", "no_history", CLI_EXIT_CONFIG,
+     "the sandbox keeps no earlier states; give it the option `history`"},
+    {"thinned", "", CLI_EXIT_CONFIG,
+     "that version is no longer kept; see `quorate state history`"},
     {"badarg", "", CLI_EXIT_USAGE,
      "an argument is invalid; see `quorate help COMMAND`"},
     {"holds_states", "", CLI_EXIT_CONFIG,

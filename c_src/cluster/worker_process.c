@@ -18,6 +18,9 @@ void worker_process_encode(struct buf *buf,
     buf_put_u64(buf, process->start_time);
     buf_put_u32(buf, process->creation);
     put_text(buf, process->host);
+    if (process->features != 0) {
+        buf_put_u8(buf, process->features);
+    }
 }
 
 static int take_text(struct cursor *cursor, struct bytes *ret_text)
@@ -39,10 +42,19 @@ struct worker_process worker_process_decode(struct bytes bytes)
     rv = rv == 0 ? cursor_u64(&cursor, &process.start_time) : rv;
     rv = rv == 0 ? cursor_u32(&cursor, &process.creation) : rv;
     rv = rv == 0 ? take_text(&cursor, &process.host) : rv;
+    if (rv == 0 && cursor_left(&cursor) > 0) {
+        rv = cursor_u8(&cursor, &process.features);
+        rv = process.features == 0 ? ERR_MALFORMED : rv;
+    }
     if (rv != 0 || cursor_end(&cursor) != 0) {
         return (struct worker_process){.pid = 0};
     }
     return process;
+}
+
+bool worker_process_reads_chains(struct bytes bytes)
+{
+    return (worker_process_decode(bytes).features & WORKER_READS_CHAINS) != 0;
 }
 
 bool worker_process_is_on(const struct worker_process *process,

@@ -5,7 +5,8 @@
  * process namespace. A node's name or address proves nothing, because both can
  * appear on another host while the first one is cut off.
  *
- *   boot_id, space: blocks | pid:64 start_time:64 creation:32 | host: block */
+ *   boot_id, space: blocks | pid:64 start_time:64 creation:32 | host: block
+ *   [features:8, if there are any; since cluster version 4] */
 #ifndef QUORATE_CLUSTER_WORKER_PROCESS_H
 #define QUORATE_CLUSTER_WORKER_PROCESS_H
 
@@ -17,6 +18,9 @@
 
 enum { WORKER_PROCESS_TEXT_MAX = 255 }; /* bytes of each text */
 
+/* What an agent has said that it can do, as bits. */
+enum { WORKER_READS_CHAINS = 1 }; /* state/chain.h */
+
 struct worker_process {
     struct bytes boot_id; /* of the running kernel; empty: unknown */
     struct bytes space;   /* process namespace; idem */
@@ -24,6 +28,7 @@ struct worker_process {
     uint64_t start_time;  /* field 22 of /proc/PID/stat */
     uint32_t creation;    /* of the Erlang node; 0: unknown */
     struct bytes host;    /* name and address, for people */
+    uint8_t features;
 };
 
 /* Encodes a process, without texts that are too long. Errors are the
@@ -34,6 +39,9 @@ void worker_process_encode(struct buf *buf,
 /* Decodes a process, which borrows from the bytes. Everything is unknown if
  * they are empty or of another form. */
 struct worker_process worker_process_decode(struct bytes bytes);
+
+/* Returns whether an encoded process may get chained sandboxes. */
+bool worker_process_reads_chains(struct bytes bytes);
 
 /* Returns whether `pid` is a process number in the system with these texts. */
 bool worker_process_is_on(const struct worker_process *process,

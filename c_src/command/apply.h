@@ -31,9 +31,11 @@ enum command_mutation {
     COMMAND_MUTATION_MOVED_LATE = 14, /* though a newer move has begun */
     COMMAND_MUTATION_ADMIT_EARLY,     /* before the states are there */
     /* 16: state/mutation.h */
-    COMMAND_MUTATION_PASS_EARLY = 17,   /* a sandbox moves before its end */
-    COMMAND_MUTATION_SLEEP_EARLY = 18,  /* it sleeps before its end */
-    COMMAND_MUTATION_ADMIT_REMOVED = 30 /* with more than the source has */
+    COMMAND_MUTATION_PASS_EARLY = 17,     /* a sandbox moves before its end */
+    COMMAND_MUTATION_SLEEP_EARLY = 18,    /* it sleeps before its end */
+    COMMAND_MUTATION_ADMIT_REMOVED = 30,  /* with more than the source has */
+    COMMAND_MUTATION_SLEEP_IN_DOUBT = 42, /* without the time of its timers */
+    COMMAND_MUTATION_ALARM_LOST = 43,     /* snapshots lack the alarms */
 };
 
 #ifdef RAFT_MUTATIONS
@@ -101,6 +103,8 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox);
 /* command_sleep.c: returns whether a sandbox is to sleep once its owner gives
  * it back; and lets it. */
 bool apply_goes_to_sleep(const struct sandbox *sandbox);
+/* Reads the reason {shutdown, {sleep, UnixMs | infinity}}; 0 for infinity. */
+bool apply_read_alarm(const struct apply *apply, uint64_t *ret_alarm_ms);
 void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox);
 
 /* command_troubles.c */

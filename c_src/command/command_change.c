@@ -4,6 +4,7 @@
  * specification that isn't empty replaces the earlier one. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/worker_process.h"
 #include "command/apply.h"
 #include "registry/custom.h"
 #include "registry/options.h"
@@ -31,6 +32,12 @@ static bool has_room_for(const struct registry *registry,
                                need->memory, worker->capacity.memory)));
 }
 
+static bool can_read(const struct worker *worker, struct bytes options)
+{
+    return worker == NULL || !options_are_chained(options) ||
+           worker_process_reads_chains(worker->process);
+}
+
 /* Replaces the options by `merged`, which has the command's. */
 static int change(struct apply *apply, struct sandbox *sandbox,
                   struct bytes merged)
@@ -46,6 +53,10 @@ static int change(struct apply *apply, struct sandbox *sandbox,
 
     if (registry_mode_of(merged) != sandbox->mode) {
         return ERR_BADARG;
+    }
+    if (!can_read(sandbox->worker, merged) ||
+        (relocation != NULL && !can_read(relocation->target, merged))) {
+        return ERR_UNSUPPORTED;
     }
     if (!has_room_for(registry, sandbox->worker, sandbox, &need, merged) ||
         (relocation != NULL &&

@@ -41,7 +41,9 @@ static int adopt(struct apply *apply, struct sandbox *sandbox)
     struct registry *registry = &apply->machine->registry;
     int rv = apply_recover_home(apply, sandbox->id);
 
-    if (rv == ERR_NOT_FOUND && sandbox->status == SANDBOX_SLEEPING) {
+    /* The remaining replica may have other timers than the alarm says. */
+    if (sandbox->status == SANDBOX_SLEEPING &&
+        (rv == ERR_NOT_FOUND || sandbox->has_timers)) {
         registry_wake(registry, sandbox);
     }
     if (rv != ERR_NOT_FOUND || sandbox->status != SANDBOX_UNPLACED) {

@@ -15,11 +15,14 @@
  * that has run is needed, and the cause of its failure may pass. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "cluster/worker_process.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "etf/reader.h"
+#include "registry/alarms.h"
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
+#include "registry/options.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 
@@ -69,6 +72,10 @@ int apply_worker_takes(const struct registry *registry,
 
     if (worker->serves == SERVES_NONE) {
         return ERR_CLOSED;
+    }
+    if (options_are_chained(sandbox->options) &&
+        !worker_process_reads_chains(worker->process)) {
+        return ERR_UNSUPPORTED;
     }
     has_room =
         apply_amount_fits(worker->committed.cpu + worker->awaited.cpu,
@@ -350,6 +357,7 @@ int apply_return(struct apply *apply)
 {
     struct sandbox *sandbox = NULL;
     struct worker *owner;
+    uint64_t alarm_ms = 0;
     int rv = find_owned(apply, &sandbox);
 
     if (rv != 0) {
@@ -361,9 +369,12 @@ int apply_return(struct apply *apply)
     }
     /* With another reason it may lack its last state, or an answer. */
     if (apply_goes_to_sleep(sandbox) &&
-        reason_is_normal(apply->command->report.reason)) {
+        reason_is_normal(apply->command->report.reason) &&
+        (!sandbox->has_timers || apply_read_alarm(apply, &alarm_ms))) {
         apply_fall_asleep(apply, sandbox);
-        return 0;
+        return alarm_ms == 0 ? 0
+                             : registry_set_alarm(&apply->machine->registry,
+                                                  sandbox, alarm_ms);
     }
     if (sandbox->is_moving) {
         apply_pass_on(apply, sandbox);

@@ -5,9 +5,14 @@
  *
  * Its owner saves the last state, ends it, and gives it back. Only after that
  * it sleeps: if its owner is lost before, or fails, or if it is woken, it runs
- * again, on any worker. */
+ * again, on any worker.
+ *
+ * The RETURN of a sandbox with timers has the time of the earliest timer. An
+ * owner that isn't sure what is stored names none, and the sandbox runs again.
+ */
 #include "base/err.h"
 #include "command/apply.h"
+#include "etf/reader.h"
 #include "registry/sleeping.h"
 
 int apply_sleep(struct apply *apply)
@@ -44,6 +49,21 @@ int apply_sleep(struct apply *apply)
 bool apply_goes_to_sleep(const struct sandbox *sandbox)
 {
     return sandbox->falls_asleep && !sandbox->is_restoring;
+}
+
+bool apply_read_alarm(const struct apply *apply, uint64_t *ret_alarm_ms)
+{
+    struct etf_reader reader = etf_reader_of(apply->command->report.reason);
+
+    *ret_alarm_ms = 0;
+    if (etf_read_tuple_of(&reader, 2) != 0 ||
+        !etf_take_atom(&reader, "shutdown") ||
+        etf_read_tuple_of(&reader, 2) != 0 ||
+        !etf_take_atom(&reader, "sleep")) {
+        return COMMAND_IS_MUTATED(SLEEP_IN_DOUBT);
+    }
+    return etf_take_atom(&reader, "infinity") ||
+           (etf_read_u64(&reader, ret_alarm_ms) == 0 && *ret_alarm_ms > 0);
 }
 
 void apply_fall_asleep(struct apply *apply, struct sandbox *sandbox)

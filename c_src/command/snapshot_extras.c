@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "command/snapshot_extras.h"
 
+#include "command/apply.h"
 #include "command/backups_extra.h"
+#include "registry/alarms.h"
 #include "registry/troubles.h"
 
 /* --- The cluster ---------------------------------------------------------- */
@@ -129,9 +131,31 @@ static int take_trouble(struct command_machine *machine, struct fields *value,
     return registry_put_facts(&machine->registry, sandbox, facts);
 }
 
+static void put_alarm(const struct command_machine *machine, struct buf *bytes,
+                      const void *item)
+{
+    uint64_t at_ms = registry_alarm_ms(&machine->registry, item);
+
+    if (at_ms != 0 && !COMMAND_IS_MUTATED(ALARM_LOST)) {
+        buf_put_u64(bytes, at_ms);
+    }
+}
+
+static int take_alarm(struct command_machine *machine, struct fields *value,
+                      void *item)
+{
+    struct sandbox *sandbox = item;
+    uint64_t at_ms = take_u64(value);
+
+    return at_ms == 0 || sandbox->status != SANDBOX_SLEEPING
+               ? ERR_MALFORMED
+               : registry_set_alarm(&machine->registry, sandbox, at_ms);
+}
+
 const struct extra sandbox_extras[] = {
     {30, put_start, take_start},
     {31, put_trouble, take_trouble},
+    {40, put_alarm, take_alarm},
     {0},
 };
 

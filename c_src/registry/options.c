@@ -55,6 +55,43 @@ bool options_are_demanding(struct bytes options)
            custom_of_options(options).count > 0;
 }
 
+bool options_are_chained(struct bytes options)
+{
+    struct etf_reader reader = etf_reader_of(options);
+    struct bytes key;
+    uint32_t pairs;
+    int rv = etf_read_map(&reader, &pairs);
+
+    for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
+        rv = etf_read_atom(&reader, &key);
+        if (rv == 0 && (bytes_is(key, "history") || bytes_is(key, "timers") ||
+                        bytes_is(key, "patches"))) {
+            return true;
+        }
+        rv = rv == 0 ? etf_skip(&reader) : rv;
+    }
+    return false;
+}
+
+bool options_have_history(struct bytes options)
+{
+    struct etf_reader reader;
+    struct bytes value;
+
+    if (!options_find(options, "history", &value)) {
+        return false;
+    }
+    reader = etf_reader_of(value);
+    return !etf_take_atom(&reader, "false");
+}
+
+void options_note_chain(struct sandbox *sandbox)
+{
+    sandbox->is_chained = options_are_chained(sandbox->options);
+    sandbox->has_timers =
+        sandbox->is_chained && options_have(sandbox->options, "timers");
+}
+
 /* Counts the pairs of `present` whose keys `changes` doesn't have, and appends
  * them if `merged` isn't NULL. */
 static uint32_t keep_others(struct bytes present, struct bytes changes,
@@ -185,6 +222,7 @@ static void put_options(struct registry *registry, struct sandbox *sandbox,
     sandbox->owns_options = true;
     sandbox->has_changed = true;
     sandbox->has_group = next->has_group;
+    options_note_chain(sandbox);
     count_in_group(registry, sandbox, true);
 }
 

@@ -18,6 +18,18 @@ bool options_find(struct bytes options, const char *key,
  * memory. */
 bool options_are_demanding(struct bytes options);
 
+/* Returns whether a sandbox is chained: it has `history`, `timers` or
+ * `patches`, with any value. Then its stored value may be a chain
+ * (state/chain.h), which only its owner's node may write. No change removes a
+ * key, so it stays chained. */
+bool options_are_chained(struct bytes options);
+
+/* Returns whether earlier states are kept. */
+bool options_have_history(struct bytes options);
+
+/* Sets `is_chained` and `has_timers` by the sandbox's options. */
+void options_note_chain(struct sandbox *sandbox);
+
 /* Appends a map with all pairs of `changes`, and those of `present` whose keys
  * it doesn't have. ERR_BADARG: `changes` is no such map; ERR_LIMIT,
  * ERR_NOMEM. */

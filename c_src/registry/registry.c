@@ -4,6 +4,7 @@
 
 #include "base/ensure.h"
 #include "etf/reader.h"
+#include "registry/alarms.h"
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
 #include "registry/groups.h"
@@ -34,6 +35,7 @@ void registry_init(struct registry *registry, uint64_t seed)
              (size_t)CUSTOM_KINDS_MAX * REGISTRY_SANDBOXES_MAX, seed + 3);
     map_init(&registry->troubles, REGISTRY_SANDBOXES_MAX, seed + 5);
     list_init(&registry->troubled);
+    alarms_init(registry, seed + 6);
     homes_init(&registry->homes);
     registry_iterator_init(&registry->walk);
 }
@@ -47,6 +49,7 @@ void registry_close(struct registry *registry)
         return;
     }
     troubles_close(registry);
+    alarms_close(registry);
     position = 0;
     while ((value = map_next(&registry->names, &position)) != NULL) {
         registry_free_name(value);

@@ -14,6 +14,7 @@
 
 #include "base/attr.h"
 #include "base/bytes.h"
+#include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "registry/homes.h"
@@ -155,6 +156,9 @@ struct sandbox {
     bool was_lost : 1;     /* the node of its previous ownership died */
     bool is_troubled : 1;  /* has a record in troubles.h */
     bool owns_spec : 1;    /* it has a block of its own */
+    bool is_chained : 1;   /* options.h; from `options` */
+    bool has_timers : 1;   /* idem */
+    bool has_alarm : 1;    /* alarms.h */
     void *user_data;       /* the caller's own record; not used here */
 };
 
@@ -206,6 +210,8 @@ struct registry {
     struct map troubles;  /* of struct trouble, by id */
     struct list troubled; /* the same records */
     uint32_t quarantined_count;
+    struct map alarms;       /* of struct alarm, by id */
+    struct heap alarm_queue; /* the same records */
     struct registry_iterator walk;
 };
 

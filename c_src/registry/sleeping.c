@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "registry/alarms.h"
 #include "registry/iterator.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
@@ -46,6 +47,7 @@ void registry_wake(struct registry *registry, struct sandbox *sandbox)
 {
     ensure(sandbox->status == SANDBOX_SLEEPING);
     registry_iterator_before_change(registry, &sandbox->item);
+    alarms_forget(registry, sandbox);
     registry->sleeping_count--;
     sandbox->status = SANDBOX_FAILED;
     registry_revive_sandbox(registry, sandbox);

@@ -7,6 +7,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "registry/alarms.h"
 #include "registry/groups.h"
 #include "registry/iterator.h"
 #include "registry/options.h"
@@ -188,6 +189,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     sandbox->mode = registry_mode_of(sandbox->options);
     sandbox->replicas_wanted =
         registry_wanted_replicas(sandbox->options) & 0xfU;
+    options_note_chain(sandbox);
     sandbox->home = values->home;
     sandbox->priority = values->priority;
     sandbox->replica_count = values->replica_count;
@@ -388,6 +390,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
         leave_unplaced(registry, sandbox);
     }
     troubles_forget(registry, sandbox);
+    alarms_forget(registry, sandbox);
     groups_leave(registry, sandbox);
     homes_drop(&registry->homes, &home);
     sandbox->next = NULL;

@@ -5,6 +5,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "state/mutation.h"
 #include "state/table.h"
 
 #define NOTHING ((struct state_version){0})
@@ -158,25 +159,6 @@ static int finish_phase(struct state_table *table, struct operation *operation,
 
 /* --- Answers -------------------------------------------------------------- */
 
-static int failure_of(enum state_status status)
-{
-    switch (status) {
-    case STATE_STATUS_NO_SPACE:
-        return ERR_NO_SPACE;
-    case STATE_STATUS_CORRUPT:
-        return ERR_CORRUPT;
-    case STATE_STATUS_OK:
-    case STATE_STATUS_STALE_EPOCH:
-    case STATE_STATUS_STALE_BALLOT:
-    case STATE_STATUS_STALE_VERSION:
-    case STATE_STATUS_IO:
-    case STATE_STATUS_STALE_HOME:
-    case STATE_STATUS_COUNT:
-        break;
-    }
-    return ERR_IO;
-}
-
 /* Ends the phase when the remaining replicas can't complete it any more. */
 static void check_hope(struct state_table *table, struct operation *operation,
                        uint64_t now_ms)
@@ -192,7 +174,9 @@ static void check_hope(struct state_table *table, struct operation *operation,
     if (operation->refused != 0) {
         table_begin_backoff(table, operation, now_ms);
     } else {
-        table_complete(table, operation, operation->failure, NOTHING);
+        table_complete(table, operation,
+                       operation->lacks_base ? ERR_REFUSED : operation->failure,
+                       NOTHING);
     }
 }
 
@@ -394,11 +378,19 @@ static int note_answer(struct state_table *table, struct operation *operation,
         return answer->has_version && operation->phase == OPERATION_QUERY
                    ? note_lost(table, operation, bit, answer, now_ms)
                    : note_damaged(table, operation, bit, now_ms);
+    case STATE_STATUS_NO_BASE:
+        if (STATE_IS_MUTATED(REFUSAL_COUNTS)) {
+            return note_done(table, operation, bit, answer, now_ms);
+        }
+        operation->failed |= bit;
+        table_await_others(table, operation, now_ms);
+        break;
     case STATE_STATUS_NO_SPACE:
     case STATE_STATUS_IO:
     case STATE_STATUS_COUNT:
         operation->failed |= bit;
-        operation->failure = failure_of(status);
+        operation->failure =
+            status == STATE_STATUS_NO_SPACE ? ERR_NO_SPACE : ERR_IO;
         break;
     }
     check_hope(table, operation, now_ms);
@@ -494,6 +486,8 @@ int state_tick(struct state_table *table, uint64_t now_ms,
         operation = LIST_ENTRY(first, struct operation, timer);
         if (operation->request.deadline_ms <= now_ms) {
             table_complete(table, operation, ERR_TIMEOUT, NOTHING);
+        } else if (operation->lacks_base && !operation->is_away) {
+            table_complete(table, operation, ERR_REFUSED, NOTHING);
         } else if (operation->awaits_all) {
             operation->awaits_all = false;
             operation->request.may_keep = false;

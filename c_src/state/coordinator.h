@@ -6,6 +6,8 @@
  * "Sharing memory robustly in message-passing systems", 1995).
  *
  *   write(E, S, value)   send to all; done when a majority stored it
+ *                        An append is a write with only the bytes after a base.
+ *                        A replica without that base refuses, and doesn't count
  *   seal(E)              all promise E and tell their newest; the newest of a
  *                        majority is written to a majority as {E, 0}; it may
  *                        be done again, and then finds the same. With
@@ -49,6 +51,7 @@ enum {
     STATE_OPERATION_BYTES_MAX = 512 * 1024 * 1024,
     STATE_SHARED_MIN = 64 * 1024, /* bytes: smaller values are always copied */
     STATE_KEEP_WAIT_MS = 25, /* a seal with `may_keep` waits for the minority */
+    STATE_BASE_WAIT_MS = 50, /* for other replicas, after one lacked the base */
     STATE_RETRY_MS = 250, /* pause before silent replicas are asked again; 1 ms
                              more for each 16 KiB of a big value */
 };
@@ -76,9 +79,10 @@ struct state_request {
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
     uint64_t granted; /* MOVE: the state's epoch when the move began, or a later
                          one */
-    struct bytes value; /* WRITE; copied, unless ... */
-    struct blob *blob;  /* ... it is most of this blob, which is held */
-    bool has_crc;       /* `crc` is set */
+    struct bytes value;     /* WRITE; copied, unless ... */
+    struct blob *blob;      /* ... it is most of this blob, which is held */
+    struct state_base base; /* WRITE with a `seq`: `value` is appended to it */
+    bool has_crc; /* `crc` is set, of the base and the value together */
     uint32_t crc;
     uint64_t home; /* number of the home in force; MOVE: of the next one */
     uint64_t replicas[STATE_REPLICAS_MAX]; /* member ids; those in force */
@@ -103,6 +107,8 @@ struct state_completion {
                ERR_CLOSED (MOVE: a newer move has begun); ERR_NOT_FOUND (the
                state has ended);
                ERR_STALE_VERSION (version is the stored one); ERR_TIMEOUT;
+               ERR_REFUSED (a replica lacks the base of an append; the same
+               write may be sent from an earlier base, or whole);
                ERR_NO_SPACE, ERR_IO, ERR_CORRUPT (no majority without) */
     struct state_version version;
     struct state_version found; /* SEAL: the newest version of a majority */

@@ -10,6 +10,8 @@ enum {
     FORMAT = 1,
     FORMAT_HOMES = 2,
     KIND_AT = 1,
+    STATUS_AT = 2,
+    FLAGS_AT = 3,
     TICKET_AT = 4,
     EPOCH_AT = 20,
     SEQ_AT = 28,
@@ -19,6 +21,13 @@ enum {
     FLAG_VALUE = 2,
     FLAG_MOVE = 4, /* format 2 */
     FLAG_BRIEF = 8,
+    FLAG_BASE = 16,
+};
+
+/* Which of the optional fields a message has. */
+struct layout {
+    bool has_homes;
+    bool has_base;
 };
 
 _Static_assert((int)STATE_MESSAGE_SIZE_MAX - STATE_MESSAGE_HEAD_SIZE_MAX ==
@@ -31,13 +40,16 @@ static int encode(const struct state_message *message, struct bytes value,
                   struct buf *buf)
 {
     bool has_homes = message->stamp.home != 0 || message->home != 0;
+    bool has_base = message->base.seq != 0;
     size_t size = STATE_MESSAGE_HEADER_SIZE +
+                  (has_base ? STATE_MESSAGE_BASE_SIZE : 0U) +
                   (has_homes ? STATE_MESSAGE_HOMES_SIZE : 0U) +
                   message->id.size + value.size;
     unsigned flags = (message->has_version ? FLAG_VERSION : 0U) |
                      (message->has_value ? FLAG_VALUE : 0U) |
                      (message->is_move ? FLAG_MOVE : 0U) |
-                     (message->is_brief ? FLAG_BRIEF : 0U);
+                     (message->is_brief ? FLAG_BRIEF : 0U) |
+                     (has_base ? FLAG_BASE : 0U);
 
     ensure(message->id.size <= STATE_ID_SIZE_MAX);
     ensure(message->value.size <= STATE_SIZE_MAX);
@@ -64,6 +76,11 @@ static int encode(const struct state_message *message, struct bytes value,
         buf_put_u64(buf, message->stamp.home);
         buf_put_u64(buf, message->home);
     }
+    if (has_base) {
+        buf_put_u64(buf, message->base.seq);
+        buf_put_u32(buf, message->base.size);
+        buf_put_u32(buf, message->base.crc);
+    }
     buf_put_bytes(buf, message->id);
     buf_put_bytes(buf, value);
     return buf_error(buf);
@@ -81,21 +98,22 @@ int state_message_encode_head(const struct state_message *message,
 }
 
 static int decode_head(struct cursor *cursor, struct state_message *message,
-                       bool *ret_has_homes)
+                       struct layout *ret_layout)
 {
     uint8_t head[4] = {0};
-    unsigned flags = FLAG_VERSION | FLAG_VALUE | FLAG_BRIEF;
+    unsigned flags = FLAG_VERSION | FLAG_VALUE | FLAG_BRIEF | FLAG_BASE;
 
     for (size_t i = 0; i < sizeof(head); i++) {
         if (cursor_u8(cursor, &head[i]) != 0) {
             return ERR_TRUNCATED;
         }
     }
-    *ret_has_homes = head[0] == FORMAT_HOMES;
-    flags |= *ret_has_homes ? FLAG_MOVE : 0U;
-    if ((head[0] != FORMAT && !*ret_has_homes) || head[1] < STATE_KIND_WRITE ||
-        head[1] > STATE_KIND_READ_ACK || head[2] >= STATE_STATUS_COUNT ||
-        (head[3] & ~flags) != 0) {
+    ret_layout->has_homes = head[0] == FORMAT_HOMES;
+    ret_layout->has_base = (head[3] & FLAG_BASE) != 0;
+    flags |= ret_layout->has_homes ? FLAG_MOVE : 0U;
+    if ((head[0] != FORMAT && !ret_layout->has_homes) ||
+        head[1] < STATE_KIND_WRITE || head[1] > STATE_KIND_READ_ACK ||
+        head[2] >= STATE_STATUS_COUNT || (head[3] & ~flags) != 0) {
         return ERR_MALFORMED;
     }
     message->kind = (enum state_kind)head[1];
@@ -151,10 +169,31 @@ static int decode_homes(struct cursor *cursor, bool has_homes,
                : 0;
 }
 
-/* Reads the homes, the id and the value. The value is in the message; or in
- * `value`; or elsewhere, if that is NULL. */
+/* Reads the base of an append of `size` bytes. */
+static int decode_base(struct cursor *cursor, uint32_t size,
+                       struct state_message *message)
+{
+    struct state_base *base = &message->base;
+
+    if (message->kind != STATE_KIND_WRITE || message->is_move ||
+        !message->has_value) {
+        return ERR_MALFORMED;
+    }
+    if (cursor_u64(cursor, &base->seq) != 0 ||
+        cursor_u32(cursor, &base->size) != 0 ||
+        cursor_u32(cursor, &base->crc) != 0) {
+        return ERR_TRUNCATED;
+    }
+    return base->seq > 0 && base->seq < message->stamp.version.seq &&
+                   base->size <= STATE_SIZE_MAX - size
+               ? 0
+               : ERR_MALFORMED;
+}
+
+/* Reads the homes, the base, the id and the value. The value is in the message;
+ * or in `value`; or elsewhere, if that is NULL. */
 static int decode_blocks(struct cursor *cursor, const struct bytes *value,
-                         bool has_homes, struct state_message *message)
+                         struct layout layout, struct state_message *message)
 {
     uint8_t id_size = 0;
     uint32_t value_size = 0;
@@ -168,7 +207,10 @@ static int decode_blocks(struct cursor *cursor, const struct bytes *value,
     if (value_size > STATE_SIZE_MAX) {
         return ERR_MALFORMED;
     }
-    rv = decode_homes(cursor, has_homes, message);
+    rv = decode_homes(cursor, layout.has_homes, message);
+    if (rv == 0 && layout.has_base) {
+        rv = decode_base(cursor, value_size, message);
+    }
     if (rv != 0) {
         return rv;
     }
@@ -243,7 +285,10 @@ static bool is_sound(const struct state_message *message)
                message->status == STATE_STATUS_OK;
     }
     /* A replica that stores a version also promises its epoch. */
-    return message->id.size == 0 && message->birth == 0 &&
+    return (message->status == STATE_STATUS_NO_BASE
+                ? message->kind == STATE_KIND_WRITE_ACK && message->id.size > 0
+                : message->id.size == 0) &&
+           message->birth == 0 &&
            message->stamp.version.epoch <= message->promised;
 }
 
@@ -257,14 +302,14 @@ static int decode(struct bytes head, const struct bytes *value,
 {
     struct state_message message = {.kind = STATE_KIND_READ};
     struct cursor cursor = cursor_of(head);
-    bool has_homes = false;
-    int rv = decode_head(&cursor, &message, &has_homes);
+    struct layout layout = {.has_homes = false};
+    int rv = decode_head(&cursor, &message, &layout);
 
     if (rv == 0) {
         rv = decode_numbers(&cursor, &message);
     }
     if (rv == 0) {
-        rv = decode_blocks(&cursor, value, has_homes, &message);
+        rv = decode_blocks(&cursor, value, layout, &message);
     }
     if (rv == 0 && !is_sound(&message)) {
         rv = ERR_MALFORMED;
@@ -297,18 +342,28 @@ size_t state_message_head_size(struct bytes bytes)
     if (bytes.data[0] == FORMAT_HOMES) {
         size += STATE_MESSAGE_HOMES_SIZE;
     }
+    if ((bytes.data[FLAGS_AT] & FLAG_BASE) != 0) {
+        size += STATE_MESSAGE_BASE_SIZE;
+    }
     return size_min(size + bytes.data[ID_SIZE_AT], bytes.size);
 }
 
 bool state_message_is_intact(const struct state_message *message)
 {
-    return !message->has_value || crc32c(0, message->value) == message->crc;
+    return !message->has_value ||
+           crc32c(message->base.crc, message->value) == message->crc;
 }
 
 bool state_message_is_request(struct bytes bytes)
 {
     return bytes.size > KIND_AT && bytes.data[KIND_AT] >= STATE_KIND_WRITE &&
            bytes.data[KIND_AT] <= STATE_KIND_READ;
+}
+
+bool state_message_lacks_base(struct bytes bytes)
+{
+    return bytes.size > STATUS_AT &&
+           bytes.data[STATUS_AT] == STATE_STATUS_NO_BASE;
 }
 
 static void patch_u64(struct buf *buf, size_t offset, uint64_t value)

@@ -6,11 +6,13 @@
  *   u64 ticket, birth, epoch, seq, ballot, promised, promised_ballot
  *   u32 crc32c of the value, u8 size of the id, u32 size of the value
  *   [u64 home of the stamp, promised home]
+ *   [u64 seq, u32 size, u32 crc32c of the base]
  *   id, value
  *
  * The homes are there in format 2, which is only used where one of them isn't
  * 0: members of a cluster below version 3 know format 1 alone, and no brief
- * questions.
+ * questions. The base is there in an append, since cluster version 4. Its value
+ * has the bytes after the base, and its checksum is that of both together.
  *
  * The fixed fields have fixed offsets, so that an encoded message can be sent
  * again under another ticket or version without copying its value. */
@@ -45,6 +47,7 @@ enum state_status {
     STATE_STATUS_IO,
     STATE_STATUS_CORRUPT,
     STATE_STATUS_STALE_HOME, /* the state is moving to a later home */
+    STATE_STATUS_NO_BASE,    /* an append to a value that the replica lacks */
     STATE_STATUS_COUNT
 };
 
@@ -52,8 +55,10 @@ enum {
     STATE_ID_SIZE_MAX = 255,
     STATE_MESSAGE_HEADER_SIZE = 4 + 7 * 8 + 4 + 1 + 4,
     STATE_MESSAGE_HOMES_SIZE = 2 * 8, /* of format 2, after the header */
+    STATE_MESSAGE_BASE_SIZE = 8 + 2 * 4,
     STATE_MESSAGE_HEAD_SIZE_MAX = STATE_MESSAGE_HEADER_SIZE +
-                                  STATE_MESSAGE_HOMES_SIZE + STATE_ID_SIZE_MAX,
+                                  STATE_MESSAGE_HOMES_SIZE +
+                                  STATE_MESSAGE_BASE_SIZE + STATE_ID_SIZE_MAX,
     STATE_MESSAGE_SIZE_MAX = STATE_MESSAGE_HEAD_SIZE_MAX + 64 * 1024 * 1024,
 };
 
@@ -75,7 +80,8 @@ struct state_message {
     uint64_t promised_ballot; /* answers */
     uint64_t home;            /* answers: earlier homes are refused */
     uint32_t crc;             /* of the value, computed by the coordinator */
-    struct bytes id;          /* requests; borrowed */
+    struct state_base base;   /* WRITE */
+    struct bytes id;          /* requests, and the answer NO_BASE; borrowed */
     struct bytes value;       /* WRITE, PROMISE_ACK, READ_ACK; borrowed */
     struct blob *blob; /* holds `value`, or NULL; neither encoded nor decoded */
 };
@@ -125,6 +131,9 @@ bool state_message_is_intact(const struct state_message *message);
 
 /* Returns whether the kind in these bytes is a request; checks nothing else. */
 bool state_message_is_request(struct bytes bytes);
+
+/* Returns whether the status in these bytes is NO_BASE; checks nothing else. */
+bool state_message_lacks_base(struct bytes bytes);
 
 /* Replaces the ticket and the stamp, but for its home, of the encoded message
  * in `buf`. */

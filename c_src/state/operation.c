@@ -34,8 +34,11 @@ int operation_check(const struct state_request *request)
 {
     bool is_write = request->type == STATE_WRITE;
 
-    if (request->value.size > STATE_SIZE_MAX) {
+    if (request->base.size + request->value.size > STATE_SIZE_MAX) {
         return ERR_LIMIT;
+    }
+    if (request->base.seq != 0 && request->base.seq >= request->seq) {
+        return ERR_BADARG;
     }
     if (request->id.size == 0 || request->id.size > STATE_ID_SIZE_MAX ||
         !are_sound(request->replicas, request->replica_count) ||
@@ -149,6 +152,7 @@ static int encode_store(const struct operation *operation,
                                     .birth = operation->request.birth,
                                     .stamp = write->stamp,
                                     .crc = write->crc,
+                                    .base = operation->request.base,
                                     .id = operation->request.id,
                                     .value = write->value};
 
@@ -183,7 +187,9 @@ int operation_prepare(struct operation *operation,
     operation->request.value = bytes_of(NULL, 0);
     operation->request.blob = NULL;
     if (request->type == STATE_WRITE) {
-        write.crc = request->has_crc ? request->crc : crc32c(0, request->value);
+        write.crc = request->has_crc
+                        ? request->crc
+                        : crc32c(request->base.crc, request->value);
         rv = encode_store(operation, &write, is_shared, &operation->store);
     }
     if (rv == 0 && is_shared) {
@@ -307,6 +313,7 @@ static void begin_phase(struct operation *operation, enum operation_phase phase,
     operation->is_away = false;
     operation->has_lost = false;
     operation->awaits_all = false;
+    operation->lacks_base = false;
 }
 
 void operation_begin_query(struct operation *operation, uint64_t ticket)
@@ -407,6 +414,8 @@ bool operation_may_get(const struct operation *operation,
                operation->request.type != STATE_WRITE;
     case STATE_STATUS_STALE_VERSION:
         return answer->kind == STATE_KIND_WRITE_ACK && answer->has_version;
+    case STATE_STATUS_NO_BASE:
+        return operation->request.base.seq != 0;
     case STATE_STATUS_OK:
     case STATE_STATUS_NO_SPACE:
     case STATE_STATUS_IO:

@@ -46,6 +46,7 @@ struct operation {
     uint64_t ballot;       /* SEAL: ballot of this attempt */
     uint64_t ballot_seen;  /* SEAL: greatest promised ballot */
     bool awaits_all;       /* SEAL: a majority agrees, and the others may too */
+    bool lacks_base;       /* a replica has refused the append */
     uint64_t promised;     /* the greatest epoch that a replica has promised */
     bool has_newest;       /* `store` holds the newest version */
     bool newest_has_value; /* ... which has a value */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/replica.h"
 
+#include "base/crc32c.h"
 #include "base/ensure.h"
 #include "state/mutation.h"
 
@@ -43,7 +44,37 @@ static bool is_same_value(const struct state_replica *replica,
                           const struct state_message *request)
 {
     return replica->has_value == request->has_value &&
-           replica->crc == request->crc && replica->size == request->value.size;
+           replica->crc == request->crc &&
+           replica->size == request->base.size + request->value.size;
+}
+
+/* Finds the bytes of an append that the replica lacks. False: it has neither
+ * the base nor a later version that the append passes through. */
+static bool find_piece(const struct state_message *request,
+                       struct state_decision *decision)
+{
+    const struct state_replica *replica = &decision->next;
+    struct state_version stored = replica->stamp.version;
+    size_t known = (size_t)replica->size - request->base.size;
+
+    if (STATE_IS_MUTATED(BASE_UNCHECKED)) {
+        decision->piece = request->value;
+        return true;
+    }
+    if (!decision->has_version || !replica->has_value ||
+        stored.epoch != request->stamp.version.epoch ||
+        stored.seq < request->base.seq ||
+        stored.seq > request->stamp.version.seq ||
+        replica->size < request->base.size || known > request->value.size ||
+        replica->crc !=
+            crc32c(request->base.crc, bytes_of(request->value.data, known))) {
+        return false;
+    }
+    if (known < request->value.size) {
+        decision->piece =
+            bytes_of(request->value.data + known, request->value.size - known);
+    }
+    return true;
 }
 
 static void decide_write(const struct state_message *request,
@@ -68,16 +99,20 @@ static void decide_write(const struct state_message *request,
             return;
         }
     }
+    if (request->base.seq != 0 && !find_piece(request, decision)) {
+        decision->status = STATE_STATUS_NO_BASE;
+        return;
+    }
     promise(decision, request->stamp.version.epoch, request->stamp.ballot);
     next->stamp = request->stamp;
     next->home = request->stamp.home;
     next->has_version = true;
     next->has_value = request->has_value;
     next->crc = request->crc;
-    next->size = (uint32_t)request->value.size;
+    next->size = request->base.size + (uint32_t)request->value.size;
     decision->has_version = true;
     decision->is_changed = true;
-    decision->takes_value = true;
+    decision->takes_value = request->base.seq == 0;
 }
 
 static void decide_promise(const struct state_message *request,
@@ -154,6 +189,9 @@ void state_replica_answer(const struct state_message *request,
         if (ret_answer->home < replica->stamp.home) {
             ret_answer->home = replica->stamp.home;
         }
+    }
+    if (decision->status == STATE_STATUS_NO_BASE) {
+        ret_answer->id = request->id;
     }
     if (decision->shows_value) {
         ensure(value.size == replica->size);

@@ -28,6 +28,9 @@ struct state_decision {
     bool is_changed;  /* `next` must be durable before the answer */
     bool takes_value; /* the request's value must be stored */
     bool shows_value; /* the answer has the stored value */
+    /* Of an append that changes the replica: the bytes to add to the stored
+     * value, instead of replacing it. Borrowed from the request. */
+    struct bytes piece;
     struct state_replica next; /* the replica afterwards */
 };
 

@@ -321,6 +321,15 @@ void table_await_all(struct state_table *table, struct operation *operation,
     }
 }
 
+void table_await_others(struct state_table *table, struct operation *operation,
+                        uint64_t now_ms)
+{
+    operation->lacks_base = true;
+    if (operation->timer.key > now_ms + STATE_BASE_WAIT_MS) {
+        set_timer(table, operation, now_ms + STATE_BASE_WAIT_MS);
+    }
+}
+
 void table_look_soon(struct state_table *table, struct operation *operation,
                      uint64_t now_ms)
 {

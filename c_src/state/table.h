@@ -78,6 +78,10 @@ void table_begin_backoff(struct state_table *table, struct operation *operation,
 void table_await_all(struct state_table *table, struct operation *operation,
                      uint64_t now_ms);
 
+/* Gives the replicas that may have the base of an append a little time. */
+void table_await_others(struct state_table *table, struct operation *operation,
+                        uint64_t now_ms);
+
 /* Looks soon whether the state has another home. */
 void table_look_soon(struct state_table *table, struct operation *operation,
                      uint64_t now_ms);

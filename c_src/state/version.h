@@ -23,6 +23,14 @@ struct state_version {
 /* <0, 0, >0 */
 int state_version_compare(struct state_version a, struct state_version b);
 
+/* The value that an append extends: that of an earlier write of the same epoch.
+ * One version has one value, whether it was sent whole or as an append. */
+struct state_base {
+    uint64_t seq; /* 0: there is none, and the write is whole */
+    uint32_t size;
+    uint32_t crc;
+};
+
 /* What decides which of two stored versions is the newer one.
  *
  * The replicas of a state are its home. A home has a number, which only grows:

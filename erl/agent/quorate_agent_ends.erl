@@ -48,8 +48,9 @@ gone(#{leader := Leader} = Box, Cause, End, State) ->
     ok = record_end(Box, Cause, State),
     ok = tell_end(Kind, Reason, Box),
     ok = quorate_fence:release(State#state.fence, Leader),
+    Reported = with_alarm(Kind, Reason, Box),
     ok = delete([Box]),
-    {Report, Table} = quorate_sandbox_table:ended(Box, Kind, Reason, quorate_os:clock(),
+    {Report, Table} = quorate_sandbox_table:ended(Box, Kind, Reported, quorate_os:clock(),
                                                   State#state.table),
     State1 = State#state{table = Table},
     case {Kind, Box} of
@@ -156,6 +157,15 @@ told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
     end;
 told(End, _) ->
     End.
+
+%% The members let a sandbox with timers sleep only if they learn when to wake it.
+with_alarm(handed_over, {shutdown, sleep} = Reason, #{id := Id}) ->
+    case quorate_node_table:alarm(Id) of
+        unknown -> Reason;
+        Alarm -> {shutdown, {sleep, Alarm}}
+    end;
+with_alarm(_, Reason, _) ->
+    Reason.
 
 %% A sandbox that fails while this node leaves is handed over, to be started elsewhere.
 ending({stopped, handed_over}, _, _) -> {handed_over, shutdown};

@@ -62,7 +62,8 @@ check_start(_) ->
 option(timeout, Timeout) -> timeout(Timeout);
 option(close_to, caller) -> node();
 option(Key, Value)
-  when Key =:= resources; Key =:= placement; Key =:= checkpoint; Key =:= restarts ->
+  when Key =:= resources; Key =:= placement; Key =:= checkpoint; Key =:= restarts;
+       Key =:= history ->
     options(Value);
 option(Key, Value)
   when Key =:= custom; Key =:= required; Key =:= forbidden; Key =:= preferred ->

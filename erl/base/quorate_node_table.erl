@@ -15,6 +15,7 @@
 %%   {leader, GroupLeader}   Id, Epoch of the sandbox whose processes have it
 %%   {id, Id}                Epoch, GroupLeader, its process, its counters
 %%   {child, Id}             GroupLeader, the child of the sandbox, its mode
+%%   {writer, Id}            its quorate_chain_writer, Epoch, GroupLeader
 %%   {connection, Member}    the process that stands for it, and its calls under way
 %%                           (quorate_connection)
 %%   heaviest                those sandboxes, until the member is told
@@ -29,6 +30,8 @@
 -export([new/0, members/0, put_members/1, add/4, delete/2, list/0, context/1,
          put_child/4, delete_child/2, child/1]).
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
+-export([add_writer/2, writer/1, delete_writer/2, put_role/3, role/1]).
+-export([is_chained/1, put_alarm/2, alarm/1]).
 -export([put_unsaved/2, is_unsaved/1, sandbox/1]).
 -export([cluster/0, put_cluster/1]).
 -export([counters/1, count_callers/2, callers/1, id/1]).
@@ -51,6 +54,11 @@
 -define(CALLERS, 2).
 -define(ACKNOWLEDGED, 3).
 -define(UNSAVED, 4).
+-define(ROLE, 5).
+%% 0: the sandbox is not chained. Otherwise see put_alarm/2.
+-define(ALARM, 6).
+-define(ALARM_UNKNOWN, -1).
+-define(ALARM_NEVER, -2).
 
 %% @doc Creates the table. The calling process owns it.
 -spec new() -> ok.
@@ -134,7 +142,7 @@ delete_creator(Id) ->
 %% @doc Adds a sandbox under an epoch. Its writes are numbered from 1.
 -spec add(quorate:id(), quorate:epoch(), pid(), pid()) -> ok.
 add(Id, Epoch, Leader, Sandbox) ->
-    Counters = atomics:new(4, [{signed, true}]),
+    Counters = atomics:new(6, [{signed, true}]),
     true = ets:insert(?TABLE, [{{leader, Leader}, Id, Epoch},
                                {{id, Id}, Epoch, Leader, Sandbox, Counters}]),
     ok.
@@ -143,6 +151,7 @@ add(Id, Epoch, Leader, Sandbox) ->
 -spec delete(quorate:id(), pid()) -> ok.
 delete(Id, Leader) ->
     true = ets:delete(?TABLE, {leader, Leader}),
+    _ = [delete_writer(Id, Writer) || {_, Writer, _, Of} <- lookup({writer, Id}), Of =:= Leader],
     true = ets:match_delete(?TABLE, {{id, Id}, '_', Leader, '_', '_'}),
     delete_child(Id, Leader).
 
@@ -222,6 +231,64 @@ raise(Counters, Which, Seq) ->
     case Last >= Seq orelse atomics:compare_exchange(Counters, index(Which), Last, Seq) =:= ok of
         true -> ok;
         false -> raise(Counters, Which, Seq)
+    end.
+
+%% @doc Makes the calling process the writer of a sandbox, unless it has one.
+-spec add_writer(quorate:id(), quorate:epoch()) -> {ok, row(), counters()} | error.
+add_writer(Id, Epoch) ->
+    case lookup({id, Id}) of
+        [{_, Epoch, Leader, Sandbox, Counters}] ->
+            case ets:insert_new(?TABLE, {{writer, Id}, self(), Epoch, Leader}) of
+                true -> {ok, #{id => Id, epoch => Epoch, leader => Leader, sandbox => Sandbox},
+                         Counters};
+                false -> error
+            end;
+        _ ->
+            error
+    end.
+
+-spec writer(quorate:id()) -> {ok, pid(), quorate:epoch()} | error.
+writer(Id) ->
+    case lookup({writer, Id}) of
+        [{_, Writer, Epoch, _}] -> {ok, Writer, Epoch};
+        [] -> error
+    end.
+
+-spec delete_writer(quorate:id(), pid()) -> ok.
+delete_writer(Id, Writer) ->
+    delete_match({{writer, Id}, Writer, '_', '_'}).
+
+%% @doc Sets who may begin to write a chain: nobody, a writer that any caller starts, or the child.
+-spec put_role(quorate:id(), quorate:epoch(), closed | open | server) -> ok.
+put_role(Id, Epoch, Role) ->
+    case counters(Id, Epoch) of
+        {ok, Counters} ->
+            atomics:put(Counters, ?ROLE, case Role of closed -> 0; open -> 1; server -> 2 end);
+        error ->
+            ok
+    end.
+
+-spec role(counters()) -> closed | open | server.
+role(Counters) ->
+    element(atomics:get(Counters, ?ROLE) + 1, {closed, open, server}).
+
+%% @doc Returns whether a chain was opened under this epoch.
+-spec is_chained(counters()) -> boolean().
+is_chained(Counters) ->
+    atomics:get(Counters, ?ALARM) =/= 0.
+
+%% @doc Sets the time of the earliest timer in the stored chain. `unknown': a write is in doubt.
+-spec put_alarm(counters(), pos_integer() | infinity | unknown) -> ok.
+put_alarm(Counters, infinity) -> atomics:put(Counters, ?ALARM, ?ALARM_NEVER);
+put_alarm(Counters, unknown) -> atomics:put(Counters, ?ALARM, ?ALARM_UNKNOWN);
+put_alarm(Counters, UnixMs) -> atomics:put(Counters, ?ALARM, UnixMs).
+
+-spec alarm(quorate:id()) -> pos_integer() | infinity | unknown.
+alarm(Id) ->
+    case [atomics:get(Counters, ?ALARM) || {ok, Counters} <- [counters(Id)]] of
+        [UnixMs] when UnixMs > 0 -> UnixMs;
+        [?ALARM_NEVER] -> infinity;
+        _ -> unknown
     end.
 
 %% @doc Sets whether a sandbox would lose changes if it stopped without a final checkpoint.

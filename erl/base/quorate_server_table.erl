@@ -7,9 +7,11 @@
 %% to the processes that have that process in `$callers' or `$ancestors', and to the servers that
 %% they start.
 -module(quorate_server_table).
+-compile({no_auto_import, [now/0]}).
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
+-export([now/0, offset/0, put_offset/1]).
 
 -export_type([wait/0]).
 
@@ -110,6 +112,24 @@ scope_users(Scope) -> lists:append(ets:match(?SCOPES, {'$1', Scope})).
 -spec delete_scope(binary()) -> ok.
 delete_scope(Scope) ->
     true = ets:match_delete(?SCOPES, {'_', Scope}),
+    true = ets:delete(?SCOPES, {offset, Scope}),
+    ok.
+
+%% @doc Returns the Unix time in ms for the timers of servers. A test may have advanced it.
+-spec now() -> integer().
+now() -> os:system_time(millisecond) + offset().
+
+%% @doc Returns how far the clock of the calling process's scope is ahead, in ms.
+-spec offset() -> non_neg_integer().
+offset() ->
+    case scope() of
+        <<>> -> 0;
+        Scope -> lists:sum([Ms || {_, Ms} <- ets:lookup(?SCOPES, {offset, Scope})])
+    end.
+
+-spec put_offset(non_neg_integer()) -> ok.
+put_offset(Ms) ->
+    true = ets:insert(?SCOPES, {{offset, scope()}, Ms}),
     ok.
 
 %% Internals

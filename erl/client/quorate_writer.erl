@@ -13,10 +13,13 @@
 %% '''
 %%
 %% The numbers are two atomics of the sandbox on its owner's node. Writes run in the calling
-%% process, so an idle sandbox has no process for them.
+%% process, so an idle sandbox has no process for them. A chained sandbox has one
+%% (quorate_chain_writer): the members refuse its plain writes, which then go there, also from
+%% other nodes.
 -module(quorate_writer).
 
--export([write/4, delete/2, mark/2, write_after/5, is_acknowledged_after/3, recover/3]).
+-export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,
+         is_acknowledged_after/3, recover/3]).
 
 -export_type([mark/0]).
 
@@ -26,17 +29,13 @@
 %% @doc See {@link quorate:replicate_state/4}.
 -spec write(quorate:any_id(), quorate:epoch(), term(), map()) -> quorate:result(map()).
 write(Id, Epoch, State, Options) when is_map(Options) ->
-    case {quorate_node_table:counters(Id, Epoch), Options} of
-        {{ok, Counters}, #{seq := Seq}} when is_integer(Seq), Seq > 0, Seq < 1 bsl 63 ->
-            ok = quorate_node_table:raise(Counters, begun, Seq),
-            send(Counters, [Id, Epoch, State], Options);
-        {_, #{seq := _}} ->
-            call(repeatable, [Id, Epoch, State], Options);
-        {{ok, Counters}, _} ->
-            Seq = quorate_node_table:next_write(Counters),
-            write_next(Counters, [Id, Epoch, State], Options#{seq => Seq});
-        {error, _} ->
-            call(once, [Id, Epoch, State], Options)
+    Local = quorate_node_table:counters(Id, Epoch),
+    case is_map_key(expect, Options) orelse is_map_key(timers, Options) orelse is_chained(Local)
+        orelse write_plain(Local, [Id, Epoch, State], Options) of
+        Answer when Answer =:= true; Answer =:= {error, not_owner} ->
+            write_chained(Id, Epoch, quorate_chain_store:encode(State), Options);
+        Answer ->
+            Answer
     end;
 write(_, _, _, _) ->
     {error, {badarg, options}}.
@@ -44,10 +43,28 @@ write(_, _, _, _) ->
 %% @doc See {@link quorate:delete_state/2}. A deletion counts as a write.
 -spec delete(quorate:any_id(), quorate:epoch()) -> ok | {error, quorate:reason()}.
 delete(Id, Epoch) ->
-    _ = [quorate_node_table:next_write(Counters)
-         || {ok, Counters} <- [quorate_node_table:counters(Id, Epoch)]],
-    quorate_client:repeatable(state_replicator, delete_state, [Id, Epoch],
-                              quorate_client:timeout(#{})).
+    Local = quorate_node_table:counters(Id, Epoch),
+    IsChained = is_chained(Local),
+    _ = [quorate_node_table:next_write(Counters) || not IsChained, {ok, Counters} <- [Local]],
+    case IsChained orelse quorate_client:read(state_replicator, delete_state, [Id, Epoch]) of
+        Answer when Answer =:= true; Answer =:= {error, not_owner} ->
+            without_version(write_chained(Id, Epoch, <<>>, #{}));
+        Answer ->
+            Answer
+    end.
+
+%% @doc See {@link quorate:set_timer/3}.
+-spec change_timers(quorate:id(), quorate:epoch(), map()) -> ok | {error, quorate:reason()}.
+change_timers(Id, Epoch, Given) ->
+    case quorate_timers:changes(Given, os:system_time(millisecond)) of
+        {ok, Changes} -> without_version(ask_writer(Id, Epoch, {plan, Changes}, #{}));
+        error -> {error, {badarg, time}}
+    end.
+
+%% @doc See {@link quorate:receive_timers/0}.
+-spec receive_timers(quorate:id(), quorate:epoch()) -> ok | {error, quorate:reason()}.
+receive_timers(Id, Epoch) ->
+    ask_writer(Id, Epoch, {receive_timers, self()}, #{}).
 
 %% @doc Returns the number of the latest write that has begun on this node.
 -spec mark(quorate:id(), quorate:epoch()) -> mark().
@@ -59,22 +76,33 @@ mark(Id, Epoch) ->
 
 %% @doc Writes a state that was read after `Mark' was taken, unless another write has begun
 %% since then. Returns the mark after this write.
--spec write_after(mark(), quorate:id(), quorate:epoch(), term(), pos_integer()) ->
-          {ok, mark()} | superseded | {error, quorate:reason()}.
-write_after(Mark, Id, Epoch, State, Timeout) ->
-    case quorate_node_table:counters(Id, Epoch) of
-        {ok, Counters} ->
-            Seq = Mark + 1,
-            case quorate_node_table:replace_write(Counters, Mark, Seq)
-                andalso send(Counters, [Id, Epoch, State], #{seq => Seq, timeout => Timeout}) of
+-spec write_after(mark(), quorate:id(), quorate:epoch(), {term(), quorate_timers:changes()},
+                  pos_integer()) -> {ok, mark()} | superseded | {error, quorate:reason()}.
+write_after(Mark, Id, Epoch, {State, Timers}, Timeout) ->
+    Local = quorate_node_table:counters(Id, Epoch),
+    Options = #{seq => Mark + 1, timeout => Timeout},
+    case {is_chained(Local), Local} of
+        {true, _} ->
+            Write = #{state => quorate_chain_store:encode(State), timers => Timers, mark => Mark},
+            case ask_writer(Id, Epoch, {write, Write}, Options) of
+                {ok, #{version := {_, Seq}}} -> {ok, Seq};
+                Other -> Other
+            end;
+        {false, {ok, Counters}} ->
+            case quorate_node_table:replace_write(Counters, Mark, Mark + 1)
+                andalso send(Counters, [Id, Epoch, State], Options) of
                 false -> superseded;
-                {ok, _} -> {ok, Seq};
+                {ok, _} -> {ok, Mark + 1};
                 {error, {stale_version, {Epoch, Stored}}} ->
                     ok = quorate_node_table:raise(Counters, begun, Stored),
                     superseded;
+                {error, not_owner} -> % the sandbox has just become chained
+                    ok = quorate_chain_writer:start(Id, Epoch, unloaded),
+                    ok = quorate_chain_writer:tell(Id, {options, #{}}),
+                    superseded;
                 {error, Reason} -> {error, Reason}
             end;
-        error ->
+        {false, error} ->
             superseded % by a new epoch
     end.
 
@@ -104,7 +132,75 @@ recover(Id, Epoch, Timeout) ->
             Answer
     end.
 
-%% Internals
+%% Internals: chained sandboxes
+
+is_chained({ok, Counters}) -> quorate_node_table:is_chained(Counters);
+is_chained(error) -> false.
+
+without_version({ok, _}) -> ok;
+without_version(Other) -> Other.
+
+write_chained(Id, Epoch, State, Options) ->
+    try maps:fold(fun option/3, #{state => State}, Options) of
+        Write -> ask_writer(Id, Epoch, {write, Write}, Options)
+    catch
+        throw:{badarg, _} = Reason -> {error, Reason}
+    end.
+
+option(timeout, Ms, Write) when is_integer(Ms), Ms > 0, Ms =< 3600000 ->
+    Write;
+option(seq, Seq, Write) when is_integer(Seq), Seq > 0, Seq < 1 bsl 63 ->
+    Write#{seq => Seq};
+option(expect, undefined, Write) ->
+    Write#{expect => undefined};
+option(expect, {Epoch, Seq}, Write) when is_integer(Epoch), is_integer(Seq) ->
+    Write#{expect => {Epoch, Seq}};
+option(timers, Given, Write) ->
+    case quorate_timers:changes(quorate_input:map(Given), os:system_time(millisecond)) of
+        {ok, Changes} -> Write#{timers => Changes};
+        error -> throw({badarg, timers})
+    end;
+option(Key, _, _) when Key =:= timeout; Key =:= seq; Key =:= expect ->
+    throw({badarg, Key});
+option(Key, _, _) ->
+    throw({badarg, {unknown_option, Key}}).
+
+ask_writer(_, 0, _, _) ->
+    {error, no_quorum}; % a provisional sandbox has no replicas yet
+ask_writer(AnyId, Epoch, Request, Options) ->
+    Timeout = quorate_client:timeout(Options),
+    case quorate_node_table:counters(AnyId, Epoch) of
+        {ok, _} ->
+            {ok, Id} = quorate_node_table:id(AnyId),
+            quorate_chain_writer:request(Id, Epoch, Request, Timeout);
+        error ->
+            ask_owner(quorate_client:sandbox(AnyId, #{timeout => Timeout}), Epoch, Request, Timeout)
+    end.
+
+ask_owner({ok, #{id := Id, epoch := Epoch, worker := Node}}, Epoch, Request, Timeout)
+  when Node =/= undefined ->
+    try erpc:call(Node, quorate_chain_writer, request, [Id, Epoch, Request, Timeout], Timeout)
+    catch
+        error:{exception, undef, _} -> {error, unsupported};
+        _:_ -> {error, timeout}
+    end;
+ask_owner({ok, #{epoch := Epoch, status := sleeping}}, Epoch, _, _) -> {error, sleeping};
+ask_owner({ok, #{epoch := Epoch}}, Epoch, _, _) -> {error, busy};
+ask_owner({ok, #{epoch := Current}}, _, _, _) -> {error, {stale_epoch, Current}};
+ask_owner({error, Reason}, _, _, _) -> {error, Reason}.
+
+%% Internals: plain states
+
+write_plain({ok, Counters}, Args, #{seq := Seq} = Options)
+  when is_integer(Seq), Seq > 0, Seq < 1 bsl 63 ->
+    ok = quorate_node_table:raise(Counters, begun, Seq),
+    send(Counters, Args, Options);
+write_plain(_, Args, #{seq := _} = Options) ->
+    call(repeatable, Args, Options);
+write_plain({ok, Counters}, Args, Options) ->
+    write_next(Counters, Args, Options#{seq => quorate_node_table:next_write(Counters)});
+write_plain(error, Args, Options) ->
+    call(once, Args, Options).
 
 %% Members number the writes that come from other nodes, so such a write may have taken this
 %% number. The caller learns that, and the next write continues after it.

@@ -510,7 +510,7 @@ defmodule Quorate do
   @spec replicate_state(term()) :: {:ok, map()} | {:error, reason()}
   defdelegate replicate_state(state), to: :quorate
 
-  @doc "As `replicate_state/1`, with the option `:timeout`."
+  @doc "As `replicate_state/1`, with the options of `Quorate.StateReplicator.replicate_state/4`."
   @spec replicate_state(term(), options()) :: {:ok, map()} | {:error, reason()}
   def replicate_state(state, options),
     do: :quorate.replicate_state(state, Options.to_map(options))
@@ -531,6 +531,42 @@ defmodule Quorate do
   @spec recover_state(id()) :: {:ok, term(), version()} | {:error, reason()}
   def recover_state(id) do
     with :ok <- Options.check_id(id), do: :quorate.recover_state(id)
+  end
+
+  @doc "Lists the kept versions of a state; see `Quorate.History.versions/2`."
+  @spec state_history(id(), options()) :: {:ok, [Quorate.History.version()]} | {:error, reason()}
+  defdelegate state_history(id, options \\ []), to: Quorate.History, as: :versions
+
+  @doc "Returns an earlier state; see `Quorate.History.state_at/3`."
+  @spec state_at(id(), Quorate.History.at(), options()) ::
+          {:ok, term(), Quorate.History.version()} | {:error, reason()}
+  defdelegate state_at(id, at, options \\ []), to: Quorate.History
+
+  @doc "Restarts a sandbox with an earlier state; see `Quorate.History.revert/3`."
+  @spec revert_state(id(), Quorate.History.at(), options()) ::
+          {:ok, sandbox()} | {:error, reason()}
+  defdelegate revert_state(id, at, options \\ []), to: Quorate.History, as: :revert
+
+  @doc """
+  Sets or replaces a durable timer of the calling process's sandbox, which needs `timers: true`. At
+  that time the child gets `{:quorate_timer, key, message}`; see [Durable timers](timers.md).
+  """
+  @spec set_timer(term(), DateTime.t() | :quorate.timer_time(), term()) ::
+          :ok | {:error, reason()}
+  defdelegate set_timer(key, time, message), to: :quorate
+
+  @doc "Cancels a timer, if it exists. Its message may be in the mailbox already."
+  @spec cancel_timer(term()) :: :ok | {:error, reason()}
+  defdelegate cancel_timer(key), to: :quorate
+
+  @doc "Makes the calling process the receiver of its sandbox's timers, instead of the child."
+  @spec receive_timers() :: :ok | {:error, reason()}
+  defdelegate receive_timers(), to: :quorate
+
+  @doc "Lists the saved timers of a sandbox, the earliest first, without waking it."
+  @spec timers(id()) :: {:ok, [:quorate.timer()]} | {:error, reason()}
+  def timers(id) do
+    with :ok <- Options.check_id(id), do: :quorate.timers(id)
   end
 
   @doc "Reads the state from the member's local replica, which may be stale or missing."

@@ -198,6 +198,11 @@ change_sandbox(pin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, true, All);
 change_sandbox(unpin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, false, All);
 change_sandbox(replicate_state, [Id, Epoch, Value | Options], _, All) ->
     quorate_local_sandboxes:write(Id, Epoch, Value, options(Options, [seq]), All);
+change_sandbox(write_chain, [Id, Epoch, Bytes, Base, #{seq := Seq}], _, All) ->
+    quorate_local_sandboxes:write_chain(Id, {Epoch, Seq}, Bytes, Base, All);
+change_sandbox(revert_state, [Id, At | Options], From, All) ->
+    _ = options(Options, []),
+    quorate_local_sandboxes:revert(Id, At, From, All);
 change_sandbox(_, _, _, _) -> none.
 
 options([], _) -> #{};
@@ -214,7 +219,20 @@ read(move_sandbox, [Id | _], #state{sandboxes = All}) ->
     {error, unknown_worker};
 read(Function, [Id | _], #state{sandboxes = All})
   when Function =:= recover_state; Function =:= get_state ->
-    quorate_local_sandboxes:read(Id, All);
+    quorate_local_history:state(element(1, quorate_local_sandboxes:stored(Id, All)));
+read(stored_value, [Id, 0, _], #state{sandboxes = All}) ->
+    {Stored, Options} = quorate_local_sandboxes:stored(Id, All),
+    {ok, Stored, term_to_binary(Options)};
+read(state_history, [Id | Given], #state{sandboxes = All}) ->
+    _ = options(Given, []),
+    {Stored, Options} = quorate_local_sandboxes:stored(Id, All),
+    quorate_local_history:versions(Stored, Options);
+read(state_at, [Id, At | Given], #state{sandboxes = All}) ->
+    _ = options(Given, []),
+    {Stored, Options} = quorate_local_sandboxes:stored(Id, All),
+    quorate_local_history:state_at(Stored, At, Options);
+read(timers, [Id | _], #state{sandboxes = All}) ->
+    quorate_local_history:timers(element(1, quorate_local_sandboxes:stored(Id, All)));
 read(delete_state, [Id, Epoch], #state{sandboxes = All}) ->
     quorate_local_sandboxes:delete_state(Id, Epoch, All);
 read(lookup, [Name | Options], #state{names = Names}) ->

@@ -10,7 +10,7 @@
 
 -export([new/2, store/1, next_epoch/1, counts/1]).
 -export([create/6, stop/3, sleep/2, wake/3, retry/2, change/3, pin/3, get/2, list/2]).
--export([write/5, read/2, delete_state/3]).
+-export([write/5, write_chain/5, stored/2, delete_state/3, revert/4]).
 -export([attached/2, lost/1, report/4, timeout/3]).
 
 -export_type([sandboxes/0]).
@@ -28,7 +28,9 @@
               is_pinned = false :: boolean(),
               has_run = false :: boolean(),
               failures = 0 :: non_neg_integer(),
-              timer :: reference() | undefined,   % repeats the order, or ends a pause
+              alarm = infinity :: pos_integer() | infinity, % `sleeping': its earliest timer
+              revert = none :: quorate_local_history:revert() | none, % for its next start
+              timer :: reference() | undefined,   % repeats the order, or ends a pause or sleep
               waiting = [] :: [gen_server:from()]}). % until it runs; if `stopping', is gone
 
 -record(sandboxes, {boxes :: gb_trees:tree(quorate:id(), #box{}),
@@ -44,14 +46,20 @@
 -define(REPEAT_MS, 1000).
 -define(FIRST_STARTS, 5).
 -define(PAUSE_MAX_MS, 5000).
+%% The wall clock may be set, and a laptop may be suspended.
+-define(LOOK_MS, 10000).
 
 -spec new(quorate_local_store:store(), [{pos_integer(), map()}]) -> sandboxes().
 new(Store, Records) ->
-    Boxes = [{Id, #box{id = Id, number = Number, spec = Spec, options = Options, epoch = Epoch,
-                       is_pinned = IsPinned, has_run = true,
-                       status = case Sleeps of true -> sleeping; false -> unplaced end}}
+    Boxes = [{Id, await_alarm(#box{id = Id, number = Number, spec = Spec, options = Options,
+                                   epoch = Epoch, is_pinned = IsPinned, has_run = true,
+                                   alarm = maps:get(alarm, Record, infinity),
+                                   status = case Sleeps of
+                                                true -> sleeping;
+                                                false -> unplaced
+                                            end})}
              || {Number, #{id := Id, spec := Spec, options := Options, epoch := Epoch,
-                           pinned := IsPinned, sleeps := Sleeps}} <- Records],
+                           pinned := IsPinned, sleeps := Sleeps} = Record} <- Records],
     #sandboxes{boxes = gb_trees:from_orddict(lists:ukeysort(1, Boxes)), store = Store}.
 
 -spec store(sandboxes()) -> quorate_local_store:store().
@@ -175,7 +183,7 @@ list(Options, #sandboxes{boxes = Boxes}) ->
 
 -spec write(term(), term(), term(), map(), sandboxes()) -> answer().
 write(Id, Epoch, State, Options, #sandboxes{store = Store} = All) ->
-    #box{seq = Last, number = Number} = Box = current(Id, Epoch, All),
+    #box{seq = Last, number = Number} = Box = plain(current(Id, Epoch, All)),
     Seq = maps:get(seq, Options, Last + 1),
     Seq < Last andalso throw({error, {stale_version, {Epoch, Last}}}),
     Bytes = quorate_local_input:bytes(State, ?STATE_MAX, {limit, size}),
@@ -184,16 +192,41 @@ write(Id, Epoch, State, Options, #sandboxes{store = Store} = All) ->
     {{ok, #{version => {Epoch, Seq}, replicas => 1, durability => majority_disk}},
      put(Box#box{seq = Seq}, All)}.
 
--spec read(term(), sandboxes()) -> {ok, term(), quorate:version()} | {error, term()}.
-read(Id, All) ->
-    case state(find(Id, All), All) of
-        {ok, {Version, Bytes}} -> {ok, binary_to_term(Bytes), Version};
-        {error, Reason} -> {error, Reason}
+-spec write_chain(term(), quorate:version(), binary(), Base :: term(), sandboxes()) -> answer().
+write_chain(Id, {Epoch, Seq} = Version, Bytes, Base, #sandboxes{store = Store} = All) ->
+    #box{seq = Last, number = Number} = Box = current(Id, Epoch, All),
+    Seq < Last andalso throw({error, {stale_version, {Epoch, Last}}}),
+    Before = case Base of none -> none; _ -> element(1, stored(Id, All)) end,
+    Value = quorate_local_history:append(Before, Epoch, Bytes, Base),
+    ok = check(quorate_local_store:put_state(Number, Version, Value, Store)),
+    {{ok, 0, 1, none}, put(Box#box{seq = Seq}, All)}.
+
+%% @doc Returns the stored value and the options of a sandbox.
+-spec stored(term(), sandboxes()) -> {quorate_history:stored(), map()}.
+stored(Id, All) ->
+    #box{options = Options} = Box = find(Id, All),
+    case state(Box, All) of
+        {ok, Stored} -> {Stored, Options};
+        {error, not_found} -> {none, Options};
+        {error, Reason} -> throw({error, Reason})
+    end.
+
+-spec revert(term(), term(), gen_server:from(), sandboxes()) -> answer().
+revert(Id, At, From, All) ->
+    {Stored, Options} = stored(Id, All),
+    #box{status = Status, waiting = Waiting} = Before = existing(Id, All),
+    Box = Before#box{revert = quorate_local_history:find(Stored, At, Options),
+                     waiting = [From | Waiting], failures = 0},
+    case Status of
+        starting -> {{error, busy}, All};
+        _ when Status =:= running; Status =:= dozing ->
+            {later, order(Box#box{status = dozing}, All)};
+        _ -> {later, start(saved(Box#box{status = unplaced}, All), All)}
     end.
 
 -spec delete_state(term(), term(), sandboxes()) -> ok | {error, term()}.
 delete_state(Id, Epoch, #sandboxes{store = Store} = All) ->
-    quorate_local_store:delete_state((current(Id, Epoch, All))#box.number, Store).
+    quorate_local_store:delete_state((plain(current(Id, Epoch, All)))#box.number, Store).
 
 %% Events of the agent
 
@@ -227,6 +260,7 @@ report(Kind, {Id, Epoch}, Detail, #sandboxes{boxes = Boxes} = All) ->
 timeout(Timer, Id, #sandboxes{boxes = Boxes} = All) ->
     case gb_trees:lookup(Id, Boxes) of
         {value, #box{timer = Timer, status = unplaced} = Box} -> start(Box, All);
+        {value, #box{timer = Timer, status = sleeping} = Box} -> look_at_alarm(Box, All);
         {value, #box{timer = Timer} = Box} -> order(Box, All);
         _ -> All
     end.
@@ -254,6 +288,23 @@ current(Id, Epoch, All) ->
         #box{epoch = Current} -> throw({error, {stale_epoch, Current}})
     end.
 
+plain(#box{options = Options} = Box) ->
+    quorate_chain:is_chained(Options) andalso throw({error, not_owner}),
+    Box.
+
+await_alarm(#box{status = sleeping, alarm = Alarm} = Box) when is_integer(Alarm) ->
+    in(max(0, min(?LOOK_MS, Alarm - os:system_time(millisecond))), Box);
+await_alarm(Box) ->
+    in(never, Box).
+
+look_at_alarm(#box{alarm = Alarm} = Box, All) ->
+    Woken = Box#box{status = unplaced},
+    case Alarm =< os:system_time(millisecond) andalso save(Woken, All) of
+        ok -> start(Woken, All);
+        false -> put(await_alarm(Box), All);
+        {error, _} -> put(in(?REPEAT_MS, Box), All)
+    end.
+
 put(#box{id = Id} = Box, #sandboxes{boxes = Boxes} = All) ->
     All#sandboxes{boxes = gb_trees:enter(Id, Box, Boxes)}.
 
@@ -270,7 +321,7 @@ save(#box{number = Number} = Box, #sandboxes{store = Store}) ->
     quorate_local_store:put_sandbox(
       Number, #{id => Box#box.id, spec => Box#box.spec, options => Box#box.options,
                 epoch => Box#box.epoch, pinned => Box#box.is_pinned,
-                sleeps => Box#box.status =:= sleeping}, Store).
+                sleeps => Box#box.status =:= sleeping, alarm => Box#box.alarm}, Store).
 
 %% As in a cluster, a new owner gets the state under its own epoch.
 state(#box{number = Number, epoch = Epoch}, #sandboxes{store = Store}) ->
@@ -319,9 +370,22 @@ start(Box, #sandboxes{agent = none} = All) ->
 start(Box, #sandboxes{store = Store} = All) ->
     case quorate_local_store:next_epoch(Store) of
         {ok, Epoch, Next} ->
-            order(Box#box{status = starting, epoch = Epoch, seq = 0}, All#sandboxes{store = Next});
+            Started = All#sandboxes{store = Next},
+            order(reverted(Box#box{status = starting, epoch = Epoch, seq = 0}, Started), Started);
         {error, Reason} ->
             failed(Reason, Box, All)
+    end.
+
+reverted(#box{revert = none} = Box, _) ->
+    Box;
+reverted(#box{id = Id, number = Number, epoch = Epoch, revert = Revert} = Box, All) ->
+    try
+        {Stored, Options} = stored(Id, All),
+        Value = quorate_local_history:revert(Stored, Revert, {Epoch, 1}, Options),
+        ok = check(quorate_local_store:put_state(Number, {Epoch, 1}, Value, All#sandboxes.store)),
+        Box#box{revert = none, seq = 1}
+    catch
+        throw:{error, Reason} -> tell({error, Reason}, Box#box{revert = none})
     end.
 
 %% The agent drops orders that it can't carry out yet.
@@ -331,8 +395,8 @@ order(#box{status = starting} = Box, All) ->
         {error, not_found} -> order_start(none, Box, All);
         {error, Reason} -> failed({unreadable_state, Reason}, Box, All)
     end;
-order(#box{status = dozing} = Box, All) ->
-    ok = say(stop, #{reason => restore, moves => true, sleeps => true}, Box, All),
+order(#box{status = dozing, revert = Revert} = Box, All) ->
+    ok = say(stop, #{reason => restore, moves => Revert =:= none, sleeps => true}, Box, All),
     put(in(?REPEAT_MS, Box), All);
 order(#box{status = stopping} = Box, All) ->
     ok = say(stop, #{reason => shutdown}, Box, All),
@@ -348,25 +412,33 @@ reported(started, Pid, #box{status = starting} = Box, All) ->
     put(tell({ok, row(Running)}, Running), All);
 reported(started, Pid, Box, All) ->
     put(Box#box{pid = Pid}, All);
-reported(stays, _, #box{status = dozing, pid = Pid} = Box, All) ->
+reported(stays, _, #box{status = dozing, revert = none, pid = Pid} = Box, All) ->
     reported(started, Pid, Box#box{status = starting}, All);
 reported(stays, _, _, All) ->
     All;
 reported(_, _, #box{status = stopping} = Box, All) ->
     remove(Box, All);
+reported(_, _, #box{status = dozing, revert = Revert} = Box, All) when Revert =/= none ->
+    start(Box#box{pid = undefined}, All);
 reported(stopped, Reason, Box, All)
   when Reason =:= normal; Reason =:= shutdown; element(1, Reason) =:= shutdown ->
     remove(Box, All);
-reported(_, _, #box{status = dozing, waiting = []} = Box, All) ->
-    Sleeping = in(never, Box#box{status = sleeping, pid = undefined, failures = 0}),
-    _ = save(Sleeping, All),
-    put(Sleeping, All);
+reported(_, {shutdown, {sleep, Alarm}}, #box{status = dozing, waiting = []} = Box, All) ->
+    fall_asleep(Box#box{alarm = Alarm}, All);
+reported(_, _, #box{status = dozing, waiting = [], options = Options} = Box, All)
+  when not is_map_key(timers, Options) ->
+    fall_asleep(Box, All);
 reported(handed_over, {refused, What}, Box, All) ->
     failed({refused, What}, tell({error, no_capacity}, Box#box{has_run = true}), All);
 reported(handed_over, _, Box, All) ->
     start(Box#box{pid = undefined}, All);
 reported(_, Reason, Box, All) ->
     failed(Reason, Box, All).
+
+fall_asleep(Box, All) ->
+    Sleeping = await_alarm(Box#box{status = sleeping, pid = undefined, failures = 0}),
+    _ = save(Sleeping, All),
+    put(Sleeping, All).
 
 failed(Reason, #box{failures = Before, has_run = HasRun} = Box, All) ->
     Failed = Box#box{status = unplaced, pid = undefined, failures = Before + 1},

@@ -18,7 +18,7 @@
 -module(quorate_checkpoint).
 
 -export([take/2, can_suspend/1]).
--export([tree/2, tree/3, servers/1, omitted/1, read/2]).
+-export([tree/2, tree/3, servers/1, omitted/1, read/2, with_probe/3]).
 
 -export_type([tree/0]).
 
@@ -71,7 +71,10 @@ omitted(_) -> [].
 %% @private
 -spec read(tree(), Until :: integer()) -> term().
 read({server, Pid}, Until) ->
-    sys:get_state(Pid, left(Until));
+    case get(?MODULE) of
+        {Pid, Probe} -> sys:replace_state(Pid, fun(State) -> ok = Probe(), State end, left(Until));
+        _ -> sys:get_state(Pid, left(Until))
+    end;
 read({named, _, Children}, Until) ->
     maps:from_list([{Id, State} || {Id, Tree} <- Children, State <- child(Id, Tree, Until)]);
 read({nameless, _, Children}, Until) ->
@@ -79,6 +82,14 @@ read({nameless, _, Children}, Until) ->
               State <- unless_ended(root(Tree), fun() -> child(Id, Tree, Until) end)];
 read(Stateless, _) ->
     exit({no_state, Stateless}).
+
+%% @private Whenever `Read' reads the state of this server, the server runs the probe.
+-spec with_probe(pid() | none, Probe :: fun(() -> ok), Read :: fun(() -> Result)) -> Result.
+with_probe(Server, Probe, Read) ->
+    _ = put(?MODULE, {Server, Probe}),
+    try Read()
+    after erase(?MODULE)
+    end.
 
 %% Internals
 

@@ -282,11 +282,12 @@ exit_with(Fun) ->
 
 save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved}) ->
     Mark = quorate_writer:mark(Id, Epoch),
-    try read(Child, Tree, Config, Timeout()) of
-        {Value, Omitted} ->
+    try quorate_checkpoint_timers:read(Id, Timeout(),
+                                       fun() -> read(Child, Tree, Config, Timeout()) end) of
+        {{Value, Omitted}, Timers} ->
             Digest = digest({Value, Omitted}),
-            case {quorate_writer:mark(Id, Epoch), Digest} =:= Saved orelse
-                quorate_writer:write_after(Mark, Id, Epoch, Value, Timeout()) of
+            case {{quorate_writer:mark(Id, Epoch), Digest}, Timers} =:= {Saved, #{}} orelse
+                quorate_writer:write_after(Mark, Id, Epoch, {Value, Timers}, Timeout()) of
                 true -> unchanged;
                 {ok, Written} -> {saved, {Written, Digest}, Omitted};
                 Other -> Other

@@ -35,7 +35,8 @@
 -type beginning() :: #{id := quorate:id(), epoch := quorate:epoch(), options := map(),
                        copy := pos_integer(), how := take | resolve,
                        recovered := {undefined | {ok, term()},
-                                     undefined | quorate:version()}}.
+                                     undefined | quorate:version()},
+                       chain => quorate_chain_store:store()}.
 
 %% Decides which side wins, or returns a merged state. `Registered' is the owner by the log, with
 %% its last acknowledged state.
@@ -89,16 +90,16 @@ surrender(Duplicate, GroupLeader) ->
 %% @doc Returns the state that the sandbox starts with, once it is acknowledged. The state
 %% that it replaces is kept as a conflict copy.
 -spec begin_with(beginning(), undefined | {ok, term()}) ->
-          {ok, {undefined | {ok, term()}, undefined | quorate:version()}} | {error, term()}.
+          {ok, quorate_storage:start()} | {error, term()}.
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
-        {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
+        {Given, Chain} = read_copy(Beginning),
         Record = record(Id, Copy),
         Owner = #{epoch => owner_epoch(Record, Version), state => Registered},
-        Other = #{epoch => maps:get(epoch, Record), state => given(Stored)},
+        Other = #{epoch => maps:get(epoch, Record), state => Given},
         {Kept, Outcome} = choose(Beginning, Owner, Other),
-        ok = keep_registered(Kept, Copy, Id, Owner),
-        Begun = write(Kept, Beginning),
+        _ = is_revert(Record) orelse keep_registered(Kept, Copy, Id, Owner),
+        Begun = write(Kept, {Chain, Record, Given}, Beginning),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
                    until(?RESTORE_MS)),
         _ = is_needless(Record, Other, Kept, Owner) andalso
@@ -150,6 +151,16 @@ given(undefined) -> undefined;
 given(State) -> {ok, State}.
 
 %% Internals: restoring
+
+%% Returns the state in the copy, and its chain if a chained sandbox can use that.
+read_copy(#{id := Id, copy := Copy, chain := _, options := Options}) ->
+    case carry(fun(Ms) -> quorate_chain_store:read(Id, Copy, Ms) end, until(?RESTORE_MS)) of
+        {ok, none, _} -> throw(not_found);
+        {ok, Stored, _} -> quorate_chain_copy:open(Stored, Options)
+    end;
+read_copy(#{id := Id, copy := Copy}) ->
+    {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
+    {given(Stored), none}.
 
 record(Id, Copy) ->
     Rows = again(copies, [Id], until(?RESTORE_MS)),
@@ -248,7 +259,11 @@ text(Term) ->
 is_needless(#{about := #{guest := _}}, #{state := undefined}, _, _) -> true;
 is_needless(#{about := #{guest := _}}, #{state := Same}, {value, Same}, #{state := undefined}) ->
     true;
-is_needless(_, _, _, _) -> false.
+is_needless(Record, _, _, _) -> is_revert(Record).
+
+%% The history has both the copy's state and the state that it replaces.
+is_revert(#{about := #{revert := _}}) -> true;
+is_revert(_) -> false.
 
 %% Keeps the acknowledged state of the owner as a copy if another state replaces it.
 keep_registered(registered, _, _, _) ->
@@ -260,14 +275,35 @@ keep_registered({value, _}, Copy, Id, #{epoch := Epoch, state := {ok, State}}) -
     {ok, _} = carry(keep_copy, [Id, Epoch, State, About], until(?RESTORE_MS)),
     ok.
 
-write(registered, #{recovered := Recovered}) ->
+write(Kept, {Chain, Record, Given}, #{chain := Store, how := How}) ->
+    IsTaken = Chain =/= none andalso (How =:= take orelse Kept =:= {value, Given}),
+    Put = case {IsTaken, Kept} of
+              {true, _} -> quorate_chain_copy:take(Chain, maps:get(about, Record), Store);
+              {_, {value, {ok, State}}} ->
+                  quorate_chain_store:put(#{state => quorate_chain_store:encode(State)}, Store);
+              {_, registered} -> {ok, Store}
+          end,
+    {chain, flush(Put, ?CALL_MS)};
+write(registered, _, #{recovered := Recovered}) ->
     Recovered;
-write({value, {ok, State}}, #{id := Id, epoch := Epoch}) ->
+write({value, {ok, State}}, _, #{id := Id, epoch := Epoch}) ->
     %% Continues the numbering of the writes from this node.
     {ok, #{version := Version}} =
         carry(fun(Ms) -> quorate_writer:write(Id, Epoch, State, #{timeout => Ms}) end,
               until(?RESTORE_MS)),
     {{ok, State}, Version}.
+
+flush({ok, Store}, Ms) ->
+    case quorate_chain_store:flush(Ms, Store) of
+        {ok, Written} ->
+            Written;
+        {{error, timeout}, Sent} when Ms < ?CARRY_MAX_MS ->
+            flush({ok, Sent}, 2 * Ms);
+        {{error, Reason}, _} ->
+            throw(Reason)
+    end;
+flush({error, Reason}, _) ->
+    throw(Reason).
 
 %% Internals: calls
 

@@ -3,7 +3,7 @@
 %% @doc The sandbox that the calling process belongs to, found by its group leader.
 -module(quorate_current).
 
--export([id/0, epoch/0, write/2]).
+-export([id/0, epoch/0, write/2, change_timers/1, receive_timers/0]).
 
 %% @doc See {@link quorate:sandbox_id/0}.
 -spec id() -> quorate:id().
@@ -16,17 +16,30 @@ epoch() -> element(2, context()).
 %% @doc See {@link quorate:replicate_state/2}.
 -spec write(term(), map()) -> quorate:result(map()).
 write(State, Options) ->
+    in_sandbox(fun(Id, Epoch) -> quorate_writer:write(Id, Epoch, State, Options) end).
+
+%% @doc See {@link quorate:set_timer/3}.
+-spec change_timers(map()) -> ok | {error, quorate:reason()}.
+change_timers(Changes) ->
+    in_sandbox(fun(Id, Epoch) -> quorate_writer:change_timers(Id, Epoch, Changes) end).
+
+%% @doc See {@link quorate:receive_timers/0}.
+-spec receive_timers() -> ok | {error, quorate:reason()}.
+receive_timers() ->
+    in_sandbox(fun quorate_writer:receive_timers/2).
+
+%% Internals
+
+in_sandbox(Fun) ->
     case quorate_node_table:context(group_leader()) of
         {ok, Id, Epoch} ->
-            quorate_writer:write(Id, Epoch, State, Options);
+            Fun(Id, Epoch);
         error ->
             case quorate_client:no_member() of
                 not_distributed -> {error, not_distributed};
                 no_member -> {error, {badarg, not_in_sandbox}}
             end
     end.
-
-%% Internals
 
 context() ->
     case quorate_node_table:context(group_leader()) of

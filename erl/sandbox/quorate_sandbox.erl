@@ -166,7 +166,7 @@ handle_cast({start, #{traceparent := Traceparent} = Order}, #state{id = Id} = St
     quorate_trace:serve(quorate_trace_context:parse(Traceparent), start_function, Id,
                         fun() -> handle_cast({start, maps:remove(traceparent, Order)}, State) end);
 handle_cast({start, Order}, State) ->
-    try read(Order) of
+    try read(Order, State) of
         {Spec, Options, Recovered, Restore} ->
             start(Spec, Options, {Restore, Recovered}, State)
     catch
@@ -177,6 +177,7 @@ handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     %% A checkpoint that is under way is of the epoch before, and refused.
     #state{checkpoints = Checkpoints} = State1 = without_saver(State),
     Checkpoints1 = quorate_checkpoints:take_over(Epoch, Checkpoints),
+    ok = quorate_storage:take_over(Id, Epoch, State#state.options, State#state.pid),
     {noreply, note_unsaved(State1#state{epoch = Epoch, checkpoints = Checkpoints1})};
 handle_cast({change, Options}, State) ->
     {noreply, changed(binary_to_term(Options), State)};
@@ -211,6 +212,11 @@ handle_cast(_, State) ->
         | {stop, {shutdown, term()}, #state{}}.
 handle_info({'EXIT', Pid, Reason}, #state{pid = Pid} = State) ->
     ended(Reason, (release(State))#state{pid = undefined});
+handle_info({'EXIT', Pid, Reason}, #state{id = Id, pid = Child} = State) when is_pid(Child) ->
+    %% Only a restart from the store tells which timers a lost writer had delivered.
+    _ = [exit(Child, kill) || {ok, Writer, _} <- [quorate_node_table:writer(Id)], Writer =:= Pid,
+                              Reason =/= normal],
+    {noreply, State};
 handle_info({released, Ref, process, _, _}, #state{held = {_, Ref}} = State) ->
     {noreply, release(State)};
 handle_info(restart, State) ->
@@ -225,12 +231,10 @@ handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State
 
 %% Internals: the child
 
-read(#{spec := Spec, options := Options, state := Recovered} = Order) ->
-    {binary_to_term(Spec), binary_to_term(Options), recovered(Recovered),
+read(#{spec := Spec, options := Bytes, state := Stored} = Order, #state{id = Id, epoch = Epoch}) ->
+    Options = binary_to_term(Bytes),
+    {binary_to_term(Spec), Options, quorate_storage:open(Id, Epoch, Options, Stored),
      maps:get(restore, Order, none)}.
-
-recovered(none) -> {undefined, undefined};
-recovered({Version, Value}) -> {{ok, binary_to_term(Value)}, Version}.
 
 start(Spec, Options, From, State) ->
     start(quorate_spec:parse(Spec), quorate_spec:checkpoint(Options),
@@ -244,19 +248,26 @@ start(Child, Checkpoint, Limit, _, State) ->
 
 start_from({none, Recovered}, State) ->
     start_child(Recovered, State);
-start_from({{Copy, How}, {Value, _} = Recovered}, State) ->
+start_from({{Copy, How}, Start}, State) ->
     #state{id = Id, epoch = Epoch, options = Options} = State,
-    Beginning = #{id => Id, epoch => Epoch, options => Options, copy => Copy, how => How,
-                  recovered => Recovered},
+    {Value, _} = Recovered = quorate_storage:value(Start),
+    Beginning = maps:merge(maps:from_list([Start || element(1, Start) =:= chain]),
+                           #{id => Id, epoch => Epoch, options => Options, copy => Copy, how => How,
+                             recovered => Recovered}),
     case quorate_conflict:begin_with(Beginning, Value) of
         {ok, Begun} -> start_child(Begun, State);
         {error, Reason} -> {stop, {shutdown, {failed, {restore, Reason}}}, State}
     end.
 
-start_child({Value, Version}, #state{id = Id, epoch = Epoch, child = Child} = State) ->
-    #{start := {M, F, Args}} = Child,
+start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Child} = State) ->
+    try quorate_storage:hand_out({Id, Epoch}, Options, Child, Start) of
+        Context -> call_start(Context, State)
+    catch
+        error:badarg -> failed(unreadable, State)
+    end.
+
+call_start(#{version := Version} = Context, #state{child = #{start := {M, F, Args}}} = State) ->
     Since = quorate_telemetry:now(),
-    Context = #{id => Id, epoch => Epoch, state => Value, version => Version},
     try apply(M, F, Args ++ [Context]) of
         {ok, Pid} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
         {ok, Pid, _} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
@@ -275,6 +286,7 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     Child = quorate_spec:adapt(State#state.child, Pid),
     State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child}),
     Agent ! {sandbox, self(), {started, Pid}},
+    ok = quorate_storage:started(Id, State#state.options, Pid),
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
     {noreply, watch(State1), hibernate}.
 
@@ -327,7 +339,8 @@ finish(End, State) ->
     end.
 
 %% Kills the processes that an ended child was not linked with.
-sweep(#state{leader = Leader, last = Last}) ->
+sweep(#state{id = Id, epoch = Epoch, leader = Leader, last = Last}) ->
+    ok = quorate_storage:close(Id, Epoch),
     quorate_cleanup:sweep(Leader, Last).
 
 %% A temporary child is never restarted after its end, so a failure counts as a shutdown.
@@ -347,15 +360,10 @@ restart(State) ->
             {noreply, complain({restart, processes_left}, State1)}
     end.
 
-%% A provisional sandbox has no acknowledged state.
-recover(#state{epoch = 0} = State) ->
-    start_child({undefined, undefined}, State);
-recover(#state{id = Id, epoch = Epoch, recover_ms = Ms} = State) ->
-    case quorate_writer:recover(Id, Epoch, Ms) of
-        {ok, Value, Version} ->
-            start_child({{ok, Value}, Version}, State#state{recover_ms = ?RECOVER_MS});
-        {error, not_found} ->
-            start_child({undefined, undefined}, State);
+recover(#state{id = Id, epoch = Epoch, options = Options, recover_ms = Ms} = State) ->
+    case quorate_storage:recover(Id, Epoch, Options, Ms) of
+        {ok, Start} ->
+            start_child(Start, State#state{recover_ms = ?RECOVER_MS});
         {error, Reason} ->
             _ = erlang:send_after(?RECOVER_RETRY_MS, self(), restart),
             {noreply, complain({recovery, Reason}, State#state{recover_ms = longer(Reason, Ms)})}
@@ -388,6 +396,8 @@ until(Ms) ->
 changed(Options, State) ->
     case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options)} of
         {{ok, Checkpoint}, {ok, Limit}} ->
+            ok = quorate_storage:changed(State#state.id, State#state.epoch, Options,
+                                         State#state.pid),
             configure(Checkpoint, watch(State#state{options = Options, limit = Limit}));
         {Checkpoint, Limit} ->
             complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
@@ -461,6 +471,7 @@ settle(Purpose, Until, #state{id = Id, pid = Pid, checkpoints = Checkpoints}) ->
 
 stop_settled(Freeze, End, #state{id = Id} = State) ->
     ok = quorate_node_table:put_unsaved(Id, false),
+    ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
     ok = stop_child(Freeze, State),
     finish({stopped, End}, State).
 

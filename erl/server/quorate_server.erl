@@ -21,14 +21,17 @@
 %%     write.</li>
 %% <li>An exception fails that call only, and the state stays as it was.</li>
 %% <li>An idle server sleeps, and the next call wakes it.</li>
-%% <li>No exit reason deletes a state; only {@link delete/1} and `{delete, Reply}' do.</li>
+%% <li>No exit reason deletes a state; only {@link delete/1}, a callback and `delete_after' do.</li>
+%% <li>Timers are saved with the state, wake the server, and change the state once.</li>
 %% <li>A call with `request_id' is retried across a failover, and takes effect once.</li>
 %% </ul>
 %%
 %% Each server is the sandbox `Name/Key'. docs/guides/servers.md is the guide.
 -module(quorate_server).
+-compile({no_auto_import, [now/0]}).
 
 -export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
+-export([history/1, state_at/2, revert/2, timers/1, now/0]).
 -export([id/1, request_id/0, outcome/1]).
 -export([start_link/2]).
 
@@ -43,11 +46,13 @@
                      keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
                      resources => quorate:resources(), rf => 1..7, priority => 0..9,
                      profile => atom(), placement => quorate:placement(),
-                     allow_move => module(), restarts => map()}.
+                     allow_move => module(), restarts => map(),
+                     history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
 %% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting
 %% messages, calls get `busy' (10,000). `keep_request_ids': for how many ms (60,000), and
-%% `max_request_ids': how many (10,000). `restarts': by default 10 in 5,000 ms. The rest is as in
+%% `max_request_ids': how many (10,000). `restarts': by default 10 in 5,000 ms. `delete_after': the
+%% state is deleted after this many ms without a call or a cast. The rest is as in
 %% {@link quorate:options()}.
 -type call_options() :: #{timeout => timeout(), request_id => true | request_id(),
                           create => boolean(), traceparent => term()}.
@@ -59,9 +64,12 @@
 %% For the action `reply', or `gen_server:reply/2'. Its pid is not the caller's.
 -type action() :: {reply, from(), Reply :: term()}
                 | {after_save, fun(() -> term())}
-                | {async, Name :: term(), fun(() -> term())}.
+                | {async, Name :: term(), fun(() -> term())}
+                | {timer, Name :: term(), quorate:timer_time(), Payload :: term()}
+                | {cancel, Name :: term()}.
 %% Actions are carried out once the state is durable, at most once. `after_save' runs in the
-%% server. `async' runs in a process of its own, and `handle_async/3' gets the result.
+%% server. `async' runs in a process of its own, and `handle_async/3' gets the result. `timer' sets
+%% or replaces a durable timer for `handle_timer/3', in the same write as the state.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
 -type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
                 | {not_saved, term()} | expired | reply_lost | {deadlock, [quorate:id()]}
@@ -82,11 +90,12 @@
 -callback handle_cast(Request :: term(), State) -> result(State).
 -callback handle_info(Message :: term(), State) -> result(State).
 -callback handle_async(Name :: term(), {ok, term()} | {exit, term()}, State) -> result(State).
+-callback handle_timer(Name :: term(), Payload :: term(), State) -> result(State) | delete.
 -callback save(State :: term()) -> Saved :: term().
 -callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
 
--optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3, save/1,
-                     load/2]).
+-optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
+                     handle_timer/3, save/1, load/2]).
 
 %% @equiv call(Server, Request, #{})
 -spec call(server(), term()) -> {ok, term()} | {error, reason()}.
@@ -127,6 +136,49 @@ keys(Module) -> keys(Module, #{}).
           {ok, [binary()]} | {error, reason()}.
 keys(Module, Options) -> quorate_server_keys:list(Module, Options).
 
+%% @doc Lists the kept versions of a server with the option `history'; see {@link
+%% quorate:state_history/2}.
+-spec history(server()) -> {ok, [quorate:state_version()]} | {error, reason()}.
+history(Server) -> with_id(Server, fun quorate:state_history/1).
+
+%% @doc Returns an earlier state, as `save/1' made it; see {@link quorate:state_at/3}.
+-spec state_at(server(), quorate:at()) -> {ok, term(), quorate:state_version()} | {error, reason()}.
+state_at(Server, At) ->
+    case with_id(Server, fun(Id) -> quorate:state_at(Id, At) end) of
+        {ok, Value, Version} ->
+            case quorate_server_store:saved(Value) of
+                {ok, Saved} -> {ok, Saved, Version};
+                error -> {error, not_found}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
+-spec revert(server(), quorate:at()) -> ok | {error, reason()}.
+revert(Server, At) ->
+    %% A server without a state would be removed with its history.
+    case state_at(Server, At) of
+        {ok, _, #{version := Found, exact := false}}
+          when is_integer(element(1, At)); is_map_key(version, At) ->
+            {error, {thinned, Found}};
+        {ok, _, #{version := Version}} ->
+            case quorate:revert_state(id(Server), Version) of
+                {ok, _} -> ok;
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc Lists the timers of a server, the earliest first, without waking it.
+-spec timers(server()) -> {ok, [quorate:timer()]} | {error, reason()}.
+timers(Server) -> with_id(Server, fun quorate:timers/1).
+
+%% @doc Returns the Unix time in ms by which timers fire. `Quorate.Case' can advance it in a test.
+-spec now() -> integer().
+now() -> quorate_server_table:now().
+
 %% @doc Returns the id of a server's sandbox, for the functions of {@link quorate} and for the
 %% command line. Raises `{badarg, key}' for an invalid key.
 -spec id(server()) -> quorate:id().
@@ -152,3 +204,11 @@ outcome(_) -> no_effect.
 %% @private The start function of the sandboxes. Stored specifications contain its name.
 -spec start_link(quorate_server_options:arguments(), quorate:context()) -> {ok, pid()}.
 start_link(Arguments, Context) -> quorate_server_process:start_link(Arguments, Context).
+
+%% Internals
+
+with_id(Server, Fun) ->
+    case quorate_server_options:address(Server) of
+        {ok, #{id := Id}} -> Fun(Id);
+        {error, Reason} -> {error, Reason}
+    end.

@@ -7,6 +7,7 @@
 -include("quorate_server_process.hrl").
 
 -export([put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3]).
+-export([change_timers/2, has_state/1]).
 -export([answer/3, answer/4, send/2, commit/1]).
 -export([wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2]).
 
@@ -23,6 +24,18 @@ put_state(State, #server{data = Data} = Server) ->
 -spec put_requests(quorate_server_requests:requests(), #server{}) -> #server{}.
 put_requests(Requests, #server{data = Data} = Server) ->
     change(Data#data{requests = Requests}, Server).
+
+-spec change_timers(quorate_timers:changes(), #server{}) -> #server{}.
+change_timers(Changes, #server{data = #data{store = Store} = Data} = Server) ->
+    change(Data#data{store = quorate_server_store:change_timers(Changes, Store)}, Server).
+
+%% @doc Returns whether the server has a saved state, or will have after this batch.
+-spec has_state(#server{}) -> boolean().
+has_state(#server{data = #data{store = Store, state = State}, batch = Batch}) ->
+    not quorate_server_store:is_empty(Store)
+        orelse map_size(quorate_server_store:timers(Store)) > 0
+        orelse (Batch =/= none andalso State =/= unloaded
+                andalso State =/= (Batch#batch.before)#data.state).
 
 %% @doc Notes that a call has run, if it has a request id.
 -spec remember(map(), quorate_server_requests:outcome(), #server{}) -> #server{}.

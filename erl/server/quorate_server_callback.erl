@@ -46,9 +46,16 @@ run(What, Context, Fun) ->
 -spec result(module(), atom(), term()) -> result().
 result(Module, Callback, Returned) ->
     case parse(Callback, Returned) of
-        {_, _, Actions} = Result -> are_actions(Actions) orelse bad(Module, Callback, Returned),
-                                    Result;
-        error -> bad(Module, Callback, Returned)
+        {_, _, []} = Result ->
+            Result;
+        {_, _, Actions} = Result ->
+            are_actions(Actions) orelse bad(Module, Callback, Returned),
+            lists:keymember(timer, 1, Actions)
+                andalso not erlang:function_exported(Module, handle_timer, 3)
+                andalso error({missing_callback, {Module, handle_timer, 3}}),
+            Result;
+        error ->
+            bad(Module, Callback, Returned)
     end.
 
 %% @doc Starts a linked task with the context of the calling process, which gets the message
@@ -144,6 +151,7 @@ parse(handle_call, {reply, Reply, State}) -> {{ok, Reply}, {state, State}, []};
 parse(handle_call, {reply, Reply, State, Actions}) -> {{ok, Reply}, {state, State}, Actions};
 parse(handle_call, {stop, _, Reply, State}) -> {{ok, Reply}, {stop, State}, []};
 parse(handle_call, {delete, Reply}) -> {{ok, Reply}, delete, []};
+parse(handle_timer, delete) -> {none, delete, []};
 parse(_, {noreply, State}) -> {none, {state, State}, []};
 parse(_, {noreply, State, Actions}) -> {none, {state, State}, Actions};
 parse(_, {stop, _, State}) -> {none, {stop, State}, []};
@@ -153,6 +161,9 @@ are_actions([]) -> true;
 are_actions([{reply, {Pid, _}, _} | Rest]) when is_pid(Pid) -> are_actions(Rest);
 are_actions([{after_save, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
 are_actions([{async, _, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
+are_actions([{timer, _, Time, _} | Rest]) ->
+    quorate_timers:time(Time, os:system_time(millisecond)) =/= error andalso are_actions(Rest);
+are_actions([{cancel, _} | Rest]) -> are_actions(Rest);
 are_actions(_) -> false.
 
 -spec bad(module(), atom(), term()) -> no_return().

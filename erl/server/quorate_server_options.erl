@@ -19,15 +19,17 @@
                     keep_request_ids => 60000, max_request_ids => 10000,
                     restarts => #{max => 10, period => 5000}}).
 %% The options that can be changed later, with the values that undo them.
--define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{}}).
--define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move]).
--define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids]).
+-define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
+                      history => false}).
+-define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
+                  history, timers]).
+-define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after]).
 
 %% @doc Returns the options of a module, with defaults.
 -spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.
 read(Module) ->
     case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
-        true -> check(given(Module));
+        true -> with_timers(Module, check(given(Module)));
         false -> {error, {no_code, Module}}
     end.
 
@@ -37,7 +39,7 @@ check(Given) ->
     case quorate_input:options(Given) of
         #{} = Map ->
             case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(Key, Value)] of
-                [] -> {ok, maps:merge(?DEFAULTS, Map)};
+                [] -> {ok, maps:merge(?DEFAULTS, maps:filter(fun is_on/2, Map))};
                 [Key | _] -> {error, {badarg, wrong_option(Key)}}
             end;
         _ ->
@@ -94,6 +96,20 @@ changes(Before, Options) ->
 is_loaded(Module) ->
     erlang:module_loaded(Module) orelse code:ensure_loaded(Module) =:= {module, Module}.
 
+%% The first timer would add this option, too, but with one more round trip.
+with_timers(Module, {ok, Options}) ->
+    case erlang:function_exported(Module, handle_timer, 3)
+         orelse is_map_key(delete_after, Options) of
+        true -> {ok, Options#{timers => true}};
+        false -> {ok, Options}
+    end;
+with_timers(_, Error) ->
+    Error.
+
+is_on(history, false) -> false;
+is_on(delete_after, infinity) -> false;
+is_on(_, _) -> true.
+
 given(Module) ->
     case erlang:function_exported(Module, options, 0) of
         true -> Module:options();
@@ -140,6 +156,10 @@ text(_) ->
 
 is_valid(name, Name) -> name(Name) =/= error;
 is_valid(vsn, Vsn) -> is_integer(Vsn) andalso Vsn >= 0;
+is_valid(history, Limits) -> quorate_history:is_option(Limits);
+is_valid(timers, Value) -> Value =:= true;
+is_valid(delete_after, Ms) ->
+    Ms =:= infinity orelse (is_integer(Ms) andalso Ms > 0 andalso Ms < 1 bsl 42);
 is_valid(sleep_after, Ms) ->
     element(1, quorate_spec:sleep_after(#{sleep_after => Ms, checkpoint => manual})) =:= ok;
 is_valid(Key, Value) ->

@@ -24,9 +24,11 @@
 -import(quorate_server_batch,
         [put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3, answer/3,
          answer/4, send/2, commit/1, wait/4, answer_later/3, revoke_replies/1, expire_waiting/2,
-         abandon_waiting/2]).
+         abandon_waiting/2, has_state/1]).
+-import(quorate_server_timers, [arm/1, touch/1]).
 
 -define(BATCH_MS, 10).
+-define(TIMERS_MAX, 64).
 -define(TICK_MAX_MS, 5000).
 -define(HIBERNATE_MS, 5000).
 %% A failed search for a worker with newer code is not repeated within this time.
@@ -58,8 +60,8 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     %% A server with resume/2 may have work to continue.
     _ = code:ensure_loaded(Module),
     case erlang:function_exported(Module, resume, 2) of
-        true -> loop(element(2, load(Creator, Server)));
-        false -> loop(read_options(Server))
+        true -> loop(arm(element(2, load(Creator, Server))));
+        false -> loop(arm(read_options(Server)))
     end.
 
 -spec loop(#server{}) -> no_return().
@@ -124,9 +126,9 @@ handle({'$gen_call', {Pid, _} = From, {?REQUEST, Body, Meta}}, Server) ->
 handle({'$gen_call', {Pid, _} = From, Request}, Server) ->
     request({call, Request}, {From, plain}, #{caller => Pid, timeout => ?PLAIN_CALL_MS}, Server);
 handle({'$gen_cast', {?REQUEST, Request, Meta}}, Server) ->
-    notify(handle_cast, [Request], Meta, Server);
+    touch(notify(handle_cast, [Request], Meta, Server));
 handle({'$gen_cast', Request}, Server) ->
-    unless_full(handle_cast, Request, Server);
+    touch(unless_full(handle_cast, Request, Server));
 handle({{?LATER, Ticket}, Reply}, Server) ->
     answer_later(Ticket, Reply, Server);
 handle({quorate_server_callback, Task, Result}, Server) ->
@@ -139,6 +141,10 @@ handle({'EXIT', _, normal}, Server) ->
     Server;
 handle({timeout, Tick, tick}, #server{tick = Tick} = Server) ->
     tick(Server#server{tick = undefined});
+handle({timeout, Alarm, ?ALARM}, #server{alarm = {_, Alarm}} = Server) ->
+    arm(fire(?TIMERS_MAX, Server#server{alarm = none}));
+handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
+    Server;
 handle({system, From, Request}, #server{parent = Parent} = Server) ->
     Loaded = case Request =:= get_state orelse is_replace(Request) of
                  true -> element(2, load(#{}, Server));
@@ -170,10 +176,13 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
 request(delete, Caller, _, #server{data = #data{requests = Requests}} = Server) ->
     Forgotten = put_requests(quorate_server_requests:forget_replies(Requests), Server),
     answer(Caller, {ok, ok}, delete(Forgotten));
+request({clock, Offset}, Caller, _, Server) ->
+    ok = quorate_server_table:put_offset(Offset),
+    answer(Caller, {ok, ok}, arm(fire(?TIMERS_MAX, Server#server{alarm = none})));
 request({call, Request}, Caller, Meta, Server) ->
     case is_full(Server) of
         true -> ok = send(Caller, {error, busy}), Server;
-        false -> deduplicate(Request, Caller, Meta, Server#server{is_used = true})
+        false -> touch(deduplicate(Request, Caller, Meta, Server#server{is_used = true}))
     end.
 
 deduplicate(Request, Caller, #{id := {Id, _} = Tagged} = Meta, Before) ->
@@ -212,12 +221,6 @@ call(Request, Caller, Meta, Before) ->
             answer(Caller, {error, not_found}, Before)
     end.
 
-has_state(Before) ->
-    #server{data = #data{store = Store, state = State}, batch = Batch} = Before,
-    not quorate_server_store:is_empty(Store) orelse
-        (Batch =/= none andalso State =/= unloaded
-         andalso State =/= (Batch#batch.before)#data.state).
-
 notify(Callback, Args, Meta, Before) ->
     {Loaded, Server} = load(Meta, Before#server{is_used = true}),
     #server{id = Id, module = Module} = Server,
@@ -241,6 +244,34 @@ task_done(Task, Result, #server{tasks = Tasks} = Server) ->
         error ->
             Server
     end.
+
+%% Internals: timers
+
+fire(Left, Server) ->
+    case Left > 0 andalso quorate_server_timers:next_due(Server) of
+        {Name, Timer} ->
+            fire(Left - 1, fire(Name, Timer, load(#{}, Server#server{is_used = true})));
+        _ ->
+            Server
+    end.
+
+%% resume/2 may have replaced the timer.
+fire(Name, {_, Payload, _} = Timer, {ok, Before}) ->
+    case {quorate_server_timers:next_due(Before), quorate_server_timers:is_own(Name)} of
+        {{Name, Timer}, true} ->
+            quorate_server_timers:expire(Timer, Before);
+        {{Name, Timer}, false} ->
+            case callback(handle_timer, [Name, Payload], #{}, Before) of
+                {{ok, Result}, Server} ->
+                    carry_out(Result, #{}, quorate_server_timers:handled(Name, Server));
+                {_, Server} ->
+                    quorate_server_timers:failed(Name, Timer, Server)
+            end;
+        _ ->
+            Before
+    end;
+fire(Name, Timer, {_, Server}) ->
+    quorate_server_timers:failed(Name, Timer, Server).
 
 %% Internals: callbacks
 
@@ -275,6 +306,8 @@ carry_out({_, Next, Actions}, Meta, Server) ->
     _ = [quorate_trace:share(Trace) || Changed#server.batch =/= none, #{trace := Trace} <- [Meta]],
     lists:foldl(fun({reply, {_, {?LATER, Ticket}}, Reply}, S) -> answer_later(Ticket, Reply, S);
                    ({reply, From, Reply}, S) -> answer({From, plain}, {ok, Reply}, S);
+                   ({timer, _, _, _} = Timer, S) -> quorate_server_timers:action(Timer, S);
+                   ({cancel, _} = Cancel, S) -> quorate_server_timers:action(Cancel, S);
                    (Effect, S) -> effect(Effect, Meta, S)
                 end, Changed, Actions).
 
@@ -310,8 +343,9 @@ load_with({_, {error, Reason}}, _, _) ->
 resume({Module, Options, State, Store}, Meta, #server{data = Data} = Before) ->
     #server{id = Id, epoch = Epoch, arguments = #{key := Key} = Arguments} = Before,
     ok = quorate_server_code:follow(Id, Arguments, Module, Options),
+    Configured = quorate_server_store:configure(Options, Store),
     Server = Before#server{module = Module, options = Options,
-                           data = Data#data{state = {loaded, State}, store = Store}},
+                           data = Data#data{state = {loaded, State}, store = Configured}},
     Context = #{key => Key, id => Id, epoch => Epoch},
     Resume = fun() -> quorate_server_callback:result(Module, resume, Module:resume(State, Context))
              end,
@@ -351,10 +385,15 @@ settle(Before) ->
     case quorate_trace:shared(save, Before#server.id, fun() -> commit(Before) end) of
         {{error, Reason}, unknown} ->
             exit({not_saved, Reason});
-        {_, #server{effects = Effects} = Server} ->
-            remove_if_deleted(lists:foldr(fun run_effect/2,
-                                          Server#server{effects = [], committed = 0}, Effects))
+        {ok, Server} ->
+            run_effects(arm(Server));
+        {{error, _}, Server} ->
+            run_effects(quorate_server_timers:pause(Server))
     end.
+
+run_effects(#server{effects = Effects} = Server) ->
+    remove_if_deleted(lists:foldr(fun run_effect/2, Server#server{effects = [], committed = 0},
+                                  Effects)).
 
 run_effect({{after_save, Fun}, Meta}, Server) ->
     _ = quorate_server_callback:run(after_save, Meta, Fun),

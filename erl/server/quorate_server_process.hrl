@@ -5,6 +5,8 @@
 -define(BATCH_MAX, 512).
 %% In the tag of the `From' that a callback gets.
 -define(LATER, '$quorate_server_reply').
+%% The message of the Erlang timer for the earliest durable timer.
+-define(ALARM, '$quorate_server_alarm').
 
 %% `plain': by gen_server:call/3, which expects the reply as it is.
 -type caller() :: {gen_server:from(), wrapped | plain}.
@@ -38,6 +40,7 @@
                  committed = 0 :: non_neg_integer(),
                  waiting = #{} :: #{ticket() => {Until :: integer(), [caller()]}},
                  tasks = #{} :: #{pid() => {Name :: term(), quorate_server_callback:context()}},
+                 alarm = none :: {UnixMs :: integer(), reference()} | none, % for durable timers
                  tick :: reference() | undefined,
                  is_used = true :: boolean(),             % since the last tick
                  used_at :: integer(),

@@ -12,11 +12,14 @@
 -module(quorate_server_store).
 
 -export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/4, clear/1, write/4]).
+-export([configure/2, timers/1, change_timers/2]).
 
 -export_type([store/0]).
 
 -record(store, {id :: quorate:id(),
-                epoch :: quorate:epoch(),
+                storage :: quorate_server_storage:storage(),
+                timers :: quorate_timers:timers(),
+                has_new_timers = false :: boolean(),
                 value :: map() | {unknown_format, term()},
                 %% What save/1 makes of the state that `value' loads as.
                 baseline = none :: {ok, term()} | none,
@@ -28,13 +31,29 @@
 -define(MIB, (1024 * 1024)).
 %% The limit of the members, less the rest of the request.
 -define(SIZE_MAX, (64 * ?MIB - 4096)).
-%% A write is repeated for this long, and one more second for each MiB.
--define(WRITE_MS, 10000).
--define(PAUSE_MS, 100).
 
--spec new(quorate:context()) -> store().
-new(#{id := Id, epoch := Epoch, state := State}) ->
-    #store{id = Id, epoch = Epoch, value = unwrap(State)}.
+-spec new(map()) -> store().
+new(#{id := Id, state := State} = Context) ->
+    Storage = quorate_server_storage:new(Context),
+    #store{id = Id, storage = Storage, timers = quorate_server_storage:timers(Storage),
+           value = unwrap(State)}.
+
+-spec configure(quorate_server_options:options(), store()) -> store().
+configure(Options, #store{storage = Storage} = Store) ->
+    Store#store{storage = quorate_server_storage:configure(Options, Storage)}.
+
+-spec timers(store()) -> quorate_timers:timers().
+timers(#store{timers = Timers}) -> Timers.
+
+%% @doc The next write has these changes. With a timer it also has a state from `init/1', since a
+%% server without a saved state is removed.
+-spec change_timers(quorate_timers:changes(), store()) -> store().
+change_timers(Changes, #store{timers = Before} = Store) ->
+    case {quorate_timers:change(Changes, Before), is_empty(Store)} of
+        {Before, _} -> Store;
+        {Timers, true} -> Store#store{timers = Timers, has_new_timers = true, baseline = none};
+        {Timers, false} -> Store#store{timers = Timers, has_new_timers = true}
+    end.
 
 %% @doc Returns the stored value for a saved state.
 -spec wrap(non_neg_integer(), term()) -> term().
@@ -71,12 +90,12 @@ load(Module, Key, _, Store) ->
         Other -> error({bad_return, {Module, init, Other}})
     end.
 
-%% @doc Drops the state. The next write makes that durable.
+%% @doc Drops the state and the timers. The next write makes that durable.
 -spec clear(store()) -> store().
 clear(#store{value = #{} = Value} = Store) ->
-    Store#store{value = maps:without([vsn, state], Value), baseline = none};
+    Store#store{value = maps:without([vsn, state], Value), baseline = none, timers = #{}};
 clear(Store) ->
-    Store#store{value = #{}, baseline = none}.
+    Store#store{value = #{}, baseline = none, timers = #{}}.
 
 %% @doc Writes the state and the request ids, unless they are stored already and `How' is
 %% `if_changed'. `refused': nothing was written. `unknown': the write may still take effect.
@@ -89,7 +108,7 @@ write(State, Requests, How, #store{value = Before} = Store) ->
     try with_state(State, Store) of
         #store{value = Value} = Next ->
             case with_requests(quorate_server_requests:stored(Requests), Value) of
-                Before when How =:= if_changed -> {ok, Next};
+                Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
                 Changed -> checked(erlang:external_size(Changed), Next#store{value = Changed})
             end
     catch
@@ -154,29 +173,16 @@ with_requests(Requests, Value) -> Value#{requests => Requests}.
 
 checked(Size, _) when Size > ?SIZE_MAX ->
     {refused, {limit, size}};
-checked(Size, Store) ->
-    Until = erlang:monotonic_time(millisecond) + ?WRITE_MS + 1000 * Size div ?MIB,
-    replicate(Until, warn_transient(warn_big(Size, Store))).
-
-replicate(Until, #store{id = Id, epoch = Epoch, value = Value} = Store) ->
-    Left = Until - erlang:monotonic_time(millisecond),
-    case quorate_writer:write(Id, Epoch, {quorate_server, ?FORMAT, Value},
-                              #{timeout => max(1, Left)}) of
-        {ok, _} ->
-            {ok, Store};
-        {error, {badarg, Reason}} ->
-            {refused, Reason};
-        {error, Reason} when Left > ?PAUSE_MS, (Reason =:= timeout orelse Reason =:= no_quorum
-                                                orelse Reason =:= no_member
-                                                orelse Reason =:= busy) ->
-            receive after ?PAUSE_MS -> replicate(Until, Store) end;
-        {error, Reason} ->
-            {unknown, Reason}
+checked(Size, #store{value = Value, timers = Timers, storage = Storage} = Before) ->
+    Store = warn_transient(warn_big(Size, Before)),
+    case quorate_server_storage:write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
+        {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false}};
+        Failed -> Failed
     end.
 
 warn_big(Size, #store{id = Id} = Store) when Size > ?MIB ->
-    warn(big, "quorate: server ~ts saves ~b KiB with each change; keep states below 1 MiB, for "
-              "example by using more keys", [Id, Size div 1024], Store);
+    warn(big, "quorate: server ~ts encodes and compares ~b KiB with each change; keep states "
+              "below 1 MiB, for example by using more keys", [Id, Size div 1024], Store);
 warn_big(_, Store) ->
     Store.
 

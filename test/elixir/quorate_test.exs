@@ -6,6 +6,7 @@ defmodule QuorateTest do
 
   doctest Quorate, import: false
   doctest Quorate.ConsistencyManager
+  doctest Quorate.History
   doctest Quorate.NodeSelector
   doctest Quorate.HealthChecker
   doctest Quorate.PartitionDetector

@@ -18,6 +18,7 @@ struct validation {
     struct blob *blob; /* held */
     struct bytes raw;  /* the state, in `blob` */
     uint64_t seed;
+    bool is_term;
     int rv;
     uint32_t crc;
 };
@@ -26,7 +27,7 @@ static void look(void *arg)
 {
     struct validation *check = (struct validation *)arg;
 
-    check->rv = etf_keys_differ(check->raw, check->seed);
+    check->rv = check->is_term ? etf_keys_differ(check->raw, check->seed) : 0;
     check->crc = crc32c(0, check->raw);
 }
 
@@ -104,6 +105,7 @@ static int begin(struct node *node, const struct request *request)
                                  .number = request->number,
                                  .blob = blob_hold(request->blob),
                                  .raw = request->api.state,
+                                 .is_term = !request->api.is_chain,
                                  .seed = rng_next(&node->rng)};
     rv = loop_work(node->loop, look, on_looked, check);
     if (rv != 0) {
@@ -124,7 +126,8 @@ static void start_next(struct node *node)
         struct request *request = LIST_ENTRY(first, struct request, queue);
         int rv = 0;
 
-        if (validation_is_big(&request->api)) {
+        if (validation_is_big(&request->api) &&
+            (request->blob != NULL || !request->api.is_chain)) {
             rv =
                 request->blob != NULL
                     ? begin(node, request)

@@ -4,6 +4,7 @@
  * `take_changed` once it has no owner. */
 #include "api/merge.h"
 #include "api/results.h"
+#include "api/stored.h"
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/writer.h"
@@ -37,6 +38,7 @@ static void put_state(struct node *node, struct buf *result,
         return;
     }
     etf_put_list(result, 1);
+    stored_put_head(result, done->value);
     if (done->blob != NULL) {
         result_splice(node, done->value, done->blob);
     } else {

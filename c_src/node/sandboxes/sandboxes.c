@@ -338,7 +338,9 @@ static void tell_waiters(struct node *node, struct sandbox *sandbox,
         if (request->api.type == API_STOP_SANDBOX && outcome != OUTCOME_GONE) {
             continue;
         }
-        if ((request->api.type == API_RESTORE_COPY && sandbox->is_restoring) ||
+        if (((request->api.type == API_RESTORE_COPY ||
+              request->api.type == API_REVERT_STATE) &&
+             sandbox->is_restoring) ||
             ((request->api.type == API_MOVE_SANDBOX ||
               request->api.type == API_WAKE) &&
              sandbox->is_moving)) {

@@ -94,6 +94,7 @@ static bool is_avoided(const struct node *node, size_t i,
            (choice->refused != NULL &&
             missing_code_refused(choice->refused, row->lease)) ||
            (choice->is_move && row->is_crowded) ||
+           (row->is_old && options_are_chained(choice->options)) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_note *)table->workers[i]->user_data)
@@ -108,7 +109,8 @@ static bool matters(const struct worker_table *table,
     return choice->excluded_lease != 0 || choice->is_move ||
            (choice->refused != NULL && choice->refused->count > 0) ||
            table->starting_count > 0 || table->full_until_ms > now_ms ||
-           (table->lacking_count > 0 && choice->module != 0);
+           (table->lacking_count > 0 && choice->module != 0) ||
+           (table->old_count > 0 && options_are_chained(choice->options));
 }
 
 static void avoid(const struct node *node, struct selection *selection,

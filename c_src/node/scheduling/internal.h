@@ -108,6 +108,7 @@ struct scheduling {
     uint64_t moves;
     uint64_t moves_failed;
     uint64_t leases_ended;
+    uint64_t wakeups;
 };
 
 /* Restricts the choice of a worker. */
@@ -157,6 +158,8 @@ extern const struct handler selector_handlers[];
 
 /* Sets the verdicts of the last selection, and returns its rows. */
 const struct placement_candidate *selector_explain(struct node *node);
+
+void wakeups_turn(struct node *node); /* leader only */
 
 void probation_turn(struct node *node);
 /* Returns whether a sandbox is left to probation_turn(). */

@@ -36,6 +36,8 @@ static void read_starts(const void *source, struct metric_values *values)
         metric_histogram(values, &kind, &node->scheduling->starts[i]);
     }
 }
+METRIC_READ(alarms, node->machine.registry.alarms.count)
+METRIC_READ(wakeups, node->scheduling->wakeups)
 
 const struct metric scheduling_metrics[] = {
     {"quorate_leases_ended_total", METRIC_COUNTER, METRIC_COUNT,
@@ -77,5 +79,10 @@ const struct metric scheduling_metrics[] = {
     {"quorate_rebalancing_paused_seconds", METRIC_GAUGE, METRIC_COUNT,
      "Time until paused rebalancing resumes; 0: not paused.",
      .read = read_paused_s, .status = "rebalancing_paused_s"},
+    {"quorate_sandboxes_sleeping_with_timers", METRIC_GAUGE, METRIC_COUNT,
+     "Sleeping sandboxes that a durable timer will wake.", .read = read_alarms},
+    {"quorate_timer_wakeups_total", METRIC_COUNTER, METRIC_COUNT,
+     "Sleeping sandboxes that were woken for a timer, counted by the leader.",
+     .read = read_wakeups},
     {0},
 };

@@ -309,7 +309,7 @@ struct search {
 /* Returns whether other sandboxes may still find a worker. */
 static bool found_no_place(const struct sandbox *sandbox, struct search *search)
 {
-    if (options_are_demanding(sandbox->options)) {
+    if (sandbox->is_chained || options_are_demanding(sandbox->options)) {
         search->looked += DEMANDING; /* others of this size may still fit */
         return true;
     }

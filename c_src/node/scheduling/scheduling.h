@@ -8,6 +8,7 @@
  *   selector.c       chooses a worker; worker_table.h: what it searches
  *   full_workers.c   workers that refused a start
  *   decisions.c      explains the last choices
+ *   wakeups.c        wakes sleeping sandboxes for their timers
  *   drains.c         moves the sandboxes of drained workers away
  *   rebalancer.c     rebalances the load
  *   dry_run.c        plans moves for that

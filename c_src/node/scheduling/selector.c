@@ -125,7 +125,7 @@ static bool is_farther(const struct selection *selection,
 bool selector_allows_move(struct node *node, const struct sandbox *sandbox,
                           const struct worker *worker)
 {
-    return !options_are_demanding(sandbox->options) ||
+    return (!options_are_demanding(sandbox->options) && !sandbox->is_chained) ||
            (selector_takes_move(node, sandbox, worker) &&
             !is_farther(&node->scheduling->selection, sandbox->worker, worker));
 }

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "cluster/worker_process.h"
 #include "node/scheduling/internal.h"
 
 enum {
@@ -160,6 +161,11 @@ static void write_row(struct node *node, struct worker *worker,
     selector_describe(node, worker, &figures);
     table->starting_count -= row->is_starting;
     table->lacking_count -= row->lacks_code;
+    table->old_count -= row->is_old;
+    /* A lease keeps its features, so they are not decoded for each claim. */
+    row->is_old = worker->lease != 0 &&
+                  (row->is_old || row->lease != worker->lease) &&
+                  !worker_process_reads_chains(worker->process);
     row->lease = worker->lease;
     row->is_starting = worker->lease != 0 && worker->serves == SERVES_OWN;
     row->is_crowded =
@@ -171,6 +177,7 @@ static void write_row(struct node *node, struct worker *worker,
     }
     table->starting_count += row->is_starting;
     table->lacking_count += row->lacks_code;
+    table->old_count += row->is_old;
     /* Whether a starting worker is ready depends on the sandbox: demands.c. */
     figures.is_ready |= row->is_starting;
     figures.domain = table->figures.rows[note->row].domain;

@@ -59,6 +59,7 @@ struct worker_row {
     bool is_starting; /* accepts only what its own node creates */
     bool is_crowded;  /* many sandboxes are about to come */
     bool lacks_code;  /* of some modules */
+    bool is_old;      /* has a lease, and can't read chains */
     uint64_t full_until_ms;
 };
 
@@ -70,6 +71,7 @@ struct worker_table {
     size_t room;             /* rows allocated */
     uint32_t starting_count; /* rows with these flags */
     uint32_t lacking_count;
+    uint32_t old_count;
     uint64_t full_until_ms; /* no worker is full for longer: full_workers.c */
     struct label_index labels;
     struct resource_index resources;

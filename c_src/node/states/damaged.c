@@ -44,8 +44,7 @@ static bool tell(struct node *node, struct bytes id)
     return true;
 }
 
-/* Returns whether it was tried. After a failure the next scrub finds it. */
-static bool repair(struct node *node, struct bytes id)
+void states_repair(struct node *node, struct bytes id)
 {
     struct state_request read = {.type = STATE_READ,
                                  .id = id,
@@ -58,14 +57,17 @@ static bool repair(struct node *node, struct bytes id)
         read.birth = home.birth;
         (void)(states_find_home(node, &read) && states_start(node, &read) == 0);
     }
-    return node->is_ready;
 }
 
 static bool handle(struct node *node, const struct damaged *damaged, size_t i)
 {
     struct bytes id = bytes_of(damaged->ids[i], damaged->sizes[i]);
 
-    return damaged->is_value[i] ? repair(node, id) : tell(node, id);
+    if (!damaged->is_value[i]) {
+        return tell(node, id);
+    }
+    states_repair(node, id); /* after a failure the next scrub finds it */
+    return node->is_ready;
 }
 
 void damaged_tick(struct node *node)

@@ -86,7 +86,20 @@ struct catch_up {
     struct peer_lag peers[MEMBERS_MAX];
 };
 
+/* appends.c */
+struct appends {
+    struct map laggards; /* of struct laggard, by id */
+    struct list queue;   /* the same, by the time of their repair */
+    uint64_t count;      /* since the start, like the next three */
+    uint64_t size;
+    uint64_t whole_size;
+    uint64_t refusals;
+};
+
 struct states {
+    struct appends appends;
+    struct list folds;    /* folding.c: waiting for the thread */
+    struct fold *folding; /* in the thread; NULL: none */
     struct catch_up catch_up;
     bool accepts_survivors; /* leader: survivors.c */
     uint32_t lost_count;
@@ -111,6 +124,8 @@ struct states {
     struct heaviest biggest; /* states on this disk, by their size */
 };
 
+extern const struct handler appends_handlers[];
+extern const struct handler chain_handlers[];
 extern const struct handler homes_handlers[];
 extern const struct handler states_handlers[];
 extern const struct metric states_metrics[];
@@ -119,6 +134,30 @@ int states_receive(struct node *node, struct link *link, struct bytes message,
                    struct blob *shared) MUST_USE;
 void states_applied(struct node *node);
 void states_to_member(struct node *node, const struct state_send *send);
+
+/* Starts the write of a request, once its epoch is the current one. */
+void states_write(struct node *node, struct request *request,
+                  struct state_request *write);
+/* Answers a write that has failed. */
+void states_fail_write(struct node *node, struct request *request,
+                       const struct state_completion *done);
+/* Reads the state for a request from a majority. */
+void states_recover(struct node *node, struct request *request);
+/* Returns the version of what a request has read, as its owner knows it. */
+struct state_version states_version(const struct request *request,
+                                    const struct state_completion *done);
+/* Appends bytes to the result; those in a blob without a copy. */
+void states_put_bytes(struct node *node, struct bytes bytes, struct blob *blob);
+/* Repairs the replicas of a state by a read, in the background. */
+void states_repair(struct node *node, struct bytes id);
+
+void appends_open(struct node *node);
+void appends_close(struct node *node);
+void appends_tick(struct node *node);
+/* Notes an answer with the status NO_BASE. */
+void appends_refused(struct node *node, struct bytes message);
+
+void folding_close(struct node *node);
 
 /* The state_home_cb of this member. */
 bool states_find_home(void *arg, struct state_request *request);

@@ -15,6 +15,10 @@ METRIC_READ(size, state_db_figures(node->states->db)->size_max)
 METRIC_READ(is_failing, node->states->db_trouble != 0)
 METRIC_READ(unreadable, node->states->db_unreadable)
 METRIC_READ(values_lost, node->states->values_lost)
+METRIC_READ(appends, node->states->appends.count)
+METRIC_READ(appended_size, node->states->appends.size)
+METRIC_READ(whole_size, node->states->appends.whole_size)
+METRIC_READ(append_refusals, node->states->appends.refusals)
 METRIC_READ_HISTOGRAM(flushes, &state_db_figures(node->states->db)->flushes)
 
 const struct metric states_metrics[] = {
@@ -62,5 +66,16 @@ const struct metric states_metrics[] = {
      "States that the last scrub found missing or changed on this member's "
      "disk.",
      .read = read_values_lost},
+    {"quorate_state_appends_total", METRIC_COUNTER, METRIC_COUNT,
+     "Writes through this member that sent only the changes of a state.",
+     .read = read_appends},
+    {"quorate_state_appended_bytes_total", METRIC_COUNTER, METRIC_BYTES,
+     "Bytes in those writes.", .read = read_appended_size},
+    {"quorate_state_compacted_bytes_total", METRIC_COUNTER, METRIC_BYTES,
+     "Bytes in the whole writes of states with history, timers or patches.",
+     .read = read_whole_size},
+    {"quorate_state_appends_refused_total", METRIC_COUNTER, METRIC_COUNT,
+     "Appends that a replica refused because it had missed an earlier write.",
+     .read = read_append_refusals},
     {0},
 };

@@ -5,6 +5,8 @@
 static void open_states(struct node *node)
 {
     catch_up_open(node);
+    appends_open(node);
+    list_init(&node->states->folds);
     list_init(&node->states->waiting_applied);
     list_init(&node->states->rehoming.moves);
     (void)pthread_mutex_init(&node->states->damaged.lock, NULL);
@@ -15,6 +17,8 @@ static void close_states(struct node *node)
     states_close(node);
     rehoming_close(node);
     catch_up_close(node);
+    appends_close(node);
+    folding_close(node);
 }
 
 static void tick(struct node *node)
@@ -26,6 +30,7 @@ static void tick(struct node *node)
     survivors_tick(node);
     rehoming_tick(node);
     catch_up_tick(node);
+    appends_tick(node);
 }
 
 static void on_event(struct node *node, const struct command_event *event)
@@ -48,7 +53,8 @@ const struct part states_part = {
     .metrics = states_metrics,
     .place = offsetof(struct node, states),
     .handlers =
-        PART_HANDLERS(states_handlers, homes_handlers, survivors_handlers),
+        PART_HANDLERS(states_handlers, homes_handlers, survivors_handlers,
+                      appends_handlers, chain_handlers),
     .messages = messages,
     .open = open_states,
     .close = close_states,

@@ -81,58 +81,104 @@ static void to_replica(struct node *node, const struct state_send *send)
 }
 
 /* A state that a seal has kept is shown with the version that its owner got. */
-static void put_value(struct node *node, const struct state_completion *done,
-                      uint64_t sealed_epoch)
+struct state_version states_version(const struct request *request,
+                                    const struct state_completion *done)
 {
-    bool is_kept = done->version.epoch < sealed_epoch;
-    struct buf *result = &node->result.term;
-
-    results_begin_state(result);
-    if (done->blob != NULL) {
-        result_splice(node, done->value, done->blob);
-    } else {
-        etf_put_raw(result, done->value);
+    if (done->version.epoch < request->sealed_epoch) {
+        return (struct state_version){.epoch = request->sealed_epoch};
     }
-    results_end_state(result, is_kept ? sealed_epoch : done->version.epoch,
-                      is_kept ? 0 : done->version.seq);
+    return done->version;
 }
 
-static void completed(struct node *node, const struct state_completion *done)
+void states_put_bytes(struct node *node, struct bytes bytes, struct blob *blob)
 {
-    struct request *request = requests_find(node, done->user);
+    if (blob != NULL && bytes.size >= STATE_SHARED_MIN) {
+        result_splice(node, bytes, blob);
+    } else {
+        etf_put_raw(&node->result.term, bytes);
+    }
+}
+
+static void answer_state(struct node *node, struct request *request,
+                         struct bytes state, struct blob *blob,
+                         struct state_version version)
+{
+    if (state.size == 0) {
+        request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    results_begin_state(result_begin(node));
+    states_put_bytes(node, state, blob);
+    results_end_state(&node->result.term, version.epoch, version.seq);
+    request_finish(node, request);
+}
+
+static void answer_folded(struct node *node, struct request *request,
+                          const struct states_folded *folded)
+{
+    /* That is how a conflict copy says that it has no state. */
+    static const uint8_t undefined[] = {119, 9,   'u', 'n', 'd', 'e',
+                                        'f', 'i', 'n', 'e', 'd'};
+
+    answer_state(node, request,
+                 folded->state.size == 0 && request->api.type == API_COPY
+                     ? bytes_of(undefined, sizeof(undefined))
+                     : folded->state,
+                 folded->single, folded->stored);
+}
+
+void states_fail_write(struct node *node, struct request *request,
+                       const struct state_completion *done)
+{
     struct buf *result = result_begin(node);
 
-    if (request == NULL) {
-        return;
-    }
-    if (handler_of(node, &request->api)->stored != NULL) {
-        handler_of(node, &request->api)->stored(node, request, done);
-        return;
-    }
-    if (done->type == STATE_WRITE && done->rv == 0) {
-        audit_acknowledged(node, request->api.id, done->version);
-    }
     if (done->rv == ERR_STALE_EPOCH) {
         results_put_stale_epoch(result, done->version.epoch);
     } else if (done->rv == ERR_STALE_VERSION) {
         results_put_stale_version(result, done->version.epoch,
                                   done->version.seq);
-    } else if (done->rv != 0) {
-        results_put_error_code(result, done->rv);
-    } else if (request->api.type == API_DELETE_STATE) {
-        results_put_ok(result);
-    } else if (done->type == STATE_WRITE) {
-        const struct sandbox *sandbox =
-            registry_sandbox(&node->machine.registry, request->api.id);
-
-        results_put_replicated(result, done->version.epoch, done->version.seq,
-                               sandbox == NULL ? 0 : sandbox->replica_count);
-    } else if (done->has_value && done->value.size > 0) {
-        put_value(node, done, request->sealed_epoch);
     } else {
-        results_put_error_code(result, ERR_NOT_FOUND);
+        results_put_error_code(result, done->rv);
     }
     request_finish(node, request);
+}
+
+static void answer_written(struct node *node, struct request *request,
+                           struct state_version version)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    audit_acknowledged(node, request->api.id, version);
+    if (request->api.type == API_DELETE_STATE) {
+        results_put_ok(result_begin(node));
+    } else {
+        results_put_replicated(result_begin(node), version.epoch, version.seq,
+                               sandbox == NULL ? 0 : sandbox->replica_count);
+    }
+    request_finish(node, request);
+}
+
+static void completed(struct node *node, const struct state_completion *done)
+{
+    struct request *request = requests_find(node, done->user);
+
+    if (request == NULL) {
+        return;
+    }
+    if (handler_of(node, &request->api)->stored != NULL) {
+        (void)result_begin(node);
+        handler_of(node, &request->api)->stored(node, request, done);
+    } else if (done->rv != 0) {
+        states_fail_write(node, request, done);
+    } else if (done->type == STATE_WRITE) {
+        answer_written(node, request, done->version);
+    } else if (chain_is(done->value)) {
+        states_fold(node, request, done, answer_folded);
+    } else {
+        answer_state(node, request, done->value, done->blob,
+                     states_version(request, done));
+    }
 }
 
 static void carry_out(struct node *node, const struct state_effects *effects)
@@ -181,9 +227,13 @@ static int receive_answer(struct node *node, uint64_t from,
                           struct bytes message, struct blob *blob)
 {
     struct state_effects effects;
-    int rv = state_receive(node->states->table, from, message, blob,
-                           node->now_ms, &effects);
+    int rv;
 
+    if (state_message_lacks_base(message)) {
+        appends_refused(node, message);
+    }
+    rv = state_receive(node->states->table, from, message, blob, node->now_ms,
+                       &effects);
     if (rv == 0) {
         replicas_answered(node, effects.answered, from);
         carry_out(node, &effects);
@@ -288,24 +338,12 @@ bool states_find_home(void *arg, struct state_request *request)
     return true;
 }
 
-static void states_replicate(struct node *node, struct request *request)
+void states_write(struct node *node, struct request *request,
+                  struct state_request *write)
 {
     const struct api_request *api = &request->api;
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, api->id);
-    struct state_request write = {
-        .type = STATE_WRITE,
-        .id = api->id,
-        .epoch = api->epoch,
-        .seq = api->has_seq ? api->seq : 0,
-        .is_brief = node->machine.version >= COMMAND_VERSION_3,
-        /* An empty value is a deleted state; no term is empty. */
-        .value = api->type == API_DELETE_STATE ? bytes_of(NULL, 0) : api->state,
-        .blob = request->blob,
-        .has_crc = request->has_crc,
-        .crc = request->crc,
-        .deadline_ms = request->deadline.key,
-        .user = request->number};
     int rv;
 
     /* Epochs grow with the log. If this member hasn't applied the epoch yet,
@@ -326,13 +364,41 @@ static void states_replicate(struct node *node, struct request *request)
         request_finish(node, request);
         return;
     }
-    write.birth = sandbox->birth;
-    ensure(states_find_home(node, &write));
+    if (sandbox->is_chained != api->is_chain) {
+        /* A plain write would drop the history and the timers. A chain may come
+         * before this member has applied the change of the options. */
+        results_put_error(result_begin(node),
+                          api->is_chain ? "busy" : "not_owner");
+        request_finish(node, request);
+        return;
+    }
+    write->type = STATE_WRITE;
+    write->id = api->id;
+    write->birth = sandbox->birth;
+    write->epoch = api->epoch;
+    write->seq = api->has_seq ? api->seq : 0;
+    write->blob = request->blob;
+    write->has_crc = request->has_crc;
+    write->crc = request->crc;
+    write->deadline_ms = request->deadline.key;
+    write->user = request->number;
+    ensure(states_find_home(node, write));
     request_phase(node, request, PHASE_REPLICAS);
-    rv = states_start(node, &write);
+    rv = states_start(node, write);
     if (rv != 0) {
         request_fail(node, request, rv);
     }
+}
+
+static void states_replicate(struct node *node, struct request *request)
+{
+    /* An empty value is a deleted state; no term is empty. */
+    struct state_request write = {
+        .is_brief = node->machine.version >= COMMAND_VERSION_3,
+        .value = request->api.type == API_DELETE_STATE ? bytes_of(NULL, 0)
+                                                       : request->api.state};
+
+    states_write(node, request, &write);
 }
 
 void states_applied(struct node *node)
@@ -348,7 +414,9 @@ void states_applied(struct node *node)
         list_append(&again, first);
     }
     while ((first = list_take_first(&again)) != NULL) {
-        states_replicate(node, LIST_ENTRY(first, struct request, queue));
+        struct request *request = LIST_ENTRY(first, struct request, queue);
+
+        handler_of(node, &request->api)->start(node, request);
     }
 }
 
@@ -385,7 +453,7 @@ static void read_state(struct node *node, struct request *request, bool is_own)
     }
 }
 
-static void states_recover(struct node *node, struct request *request)
+void states_recover(struct node *node, struct request *request)
 {
     read_state(node, request, false);
 }
@@ -396,7 +464,7 @@ static void states_get(struct node *node, struct request *request)
 }
 
 /* Answers from this member's replica. False: the value is too big for the
- * loop's thread, or there may be a newer one that it can't see. */
+ * loop's thread, or a chain, or there may be a newer one that it can't see. */
 static bool answer_own(struct node *node, const struct api_request *api,
                        struct buf *result)
 {
@@ -414,7 +482,8 @@ static bool answer_own(struct node *node, const struct api_request *api,
     buf_init(&value, STATE_SHARED_MIN);
     rv = state_db_get(node->states->db, sandbox->id, sandbox->birth, &epoch,
                       &seq, &value);
-    if (rv == ERR_LIMIT || rv == ERR_BUSY) {
+    if (rv == ERR_LIMIT || rv == ERR_BUSY ||
+        (rv == 0 && chain_is(buf_bytes(&value)))) {
         buf_close(&value);
         return false;
     }

@@ -2,6 +2,9 @@
  * The replicated states of sandboxes.
  *
  *   states.c     reads and writes states through their replicas
+ *   appends.c    writes of chains, and replicas that have missed an append
+ *   history.c    calls about earlier versions and timers
+ *   folding.c    makes a state of a chain
  *   replica.c    requests to the replicas on this member
  *   store.c      the replicas on this member
  *   homes.c      which states have all of their replicas
@@ -18,6 +21,7 @@
 #include "metrics/heaviest.h"
 #include "node/calls/requests.h"
 #include "registry/registry.h"
+#include "state/chain.h"
 #include "state/coordinator.h"
 
 #include <stdbool.h>
@@ -71,6 +75,30 @@ struct states_task {
     void (*done)(struct node *node, struct states_task *seal,
                  const struct state_completion *completion);
 };
+
+/* Reads the state for a request with the argument At (api/stored.h), or fails
+ * it if the sandbox has no history. */
+void states_read_history(struct node *node, struct request *request);
+
+/* A record of a chain, with terms that other nodes can decode. Borrowed. */
+struct states_folded {
+    struct chain_at at;
+    struct chain_record record; /* without its bytes */
+    bool is_exact;              /* see chain_find() */
+    struct state_version stored;
+    struct blob *single; /* the chain of this record only */
+    struct bytes state;  /* raw term in it; empty: none */
+    struct bytes timers; /* idem */
+};
+
+typedef void states_folded_fn(struct node *node, struct request *request,
+                              const struct states_folded *folded);
+
+/* Folds the chain that a read has found, at the request's argument At, or at
+ * the latest record. Calls `done` now or later, if the request still exists, or
+ * fails the request. */
+void states_fold(struct node *node, struct request *request,
+                 const struct state_completion *read, states_folded_fn *done);
 
 /* How many states have all of their replicas, by the log; of those that this
  * member stores, or 0: of all. */

@@ -354,10 +354,12 @@ void agents_event(struct node *node, const struct command_event *event)
                      (unsigned long long)worker->lease);
             send_attached(node, agent);
             reconcile_begin(node, agent);
+            attach_follow(node, agent, worker);
         }
     } else if (event->type == EVENT_LEASE_RENEWED &&
                agent->lease == worker->lease) {
         agent_tell_renewed(node, agent, worker->renewed_clock, event->index);
+        attach_follow(node, agent, worker);
     } else if (event->type == EVENT_LEASE_ENDED) {
         log_line(LOG_INFO, "lease_ended", "worker=%.*s", (int)worker->name.size,
                  worker->name.data);

@@ -59,6 +59,7 @@ struct agent {
     uint32_t sandboxes_max;
     bool takes_none; /* its limit is 0 */
     bool answers_surveys;
+    bool reads_chains;
     struct checkpoint_problem failing;    /* as of its last keep-alive */
     struct checkpoint_problem incomplete; /* children are omitted */
     uint64_t calls; /* by id and to servers, that its node has made */

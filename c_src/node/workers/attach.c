@@ -245,11 +245,33 @@ static uint8_t served(const struct agent *agent)
     return (uint8_t)(agent->takes_none ? SERVES_NONE : agent->serves);
 }
 
+static bool tells_chains(const struct node *node, const struct agent *agent)
+{
+    return agent->reads_chains && node->machine.version >= COMMAND_VERSION_4;
+}
+
+/* Proposes a command with the agent's process. Its features are left out until
+ * all members can read them. */
+static void submit_with_process(struct node *node, const struct agent *agent,
+                                struct command *command)
+{
+    struct worker_process process = worker_process_decode(agent->process);
+    struct buf text;
+
+    process.features = tells_chains(node, agent) ? WORKER_READS_CHAINS : 0;
+    buf_init(&text, REGISTRY_PROCESS_SIZE_MAX);
+    worker_process_encode(&text, &process);
+    command->agent.process =
+        buf_error(&text) == 0 ? buf_bytes(&text) : agent->process;
+    consensus_submit(node, command);
+    buf_close(&text);
+}
+
 /* Proposes the attach. `over`: lease of an earlier run that is over, or 0. */
 static void submit(struct node *node, const struct agent *agent, uint64_t over)
 {
     bool has_process = node->machine.version >= COMMAND_VERSION_2;
-    const struct command command = {
+    struct command command = {
         .type = has_process ? COMMAND_ATTACH_PROCESS : COMMAND_ATTACH,
         .worker = agent->worker,
         .lease = over,
@@ -260,22 +282,29 @@ static void submit(struct node *node, const struct agent *agent, uint64_t over)
         .agent.term_ms = node->settings->ttl_leader_ms,
         .agent.capacity = agent->capacity,
         .agent.sandboxes_max = agent->sandboxes_max,
-        .agent.process = agent->process,
         .agent.serves = served(agent)};
 
-    consensus_submit(node, &command);
+    submit_with_process(node, agent, &command);
 }
 
 void attach_describe(struct node *node, const struct agent *agent)
 {
-    const struct command command = {.type = COMMAND_SERVE,
-                                    .worker = agent->worker,
-                                    .lease = agent->lease,
-                                    .agent.process = agent->process,
-                                    .agent.serves = served(agent)};
+    struct command command = {.type = COMMAND_SERVE,
+                              .worker = agent->worker,
+                              .lease = agent->lease,
+                              .agent.serves = served(agent)};
 
     if (agent->lease != 0) {
-        consensus_submit(node, &command);
+        submit_with_process(node, agent, &command);
+    }
+}
+
+void attach_follow(struct node *node, const struct agent *agent,
+                   const struct worker *worker)
+{
+    if (tells_chains(node, agent) &&
+        !worker_process_reads_chains(worker->process)) {
+        attach_describe(node, agent);
     }
 }
 
@@ -348,6 +377,7 @@ static void attach(struct node *node, struct link *link,
     agent->sandboxes_max = message->sandboxes_max;
     agent->takes_none = message->takes_none;
     agent->answers_surveys = message->answers_surveys;
+    agent->reads_chains = message->reads_chains;
     agent->serves = message->serves;
     watch_process(node, agent, &message->process);
     submit(node, agent, over);

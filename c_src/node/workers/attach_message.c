@@ -111,6 +111,9 @@ static int read_value(struct etf_reader *reader, struct bytes key,
     if (bytes_is(key, "surveys")) {
         return etf_read_bool(reader, &message->answers_surveys);
     }
+    if (bytes_is(key, "chains")) {
+        return etf_read_bool(reader, &message->reads_chains);
+    }
     if (bytes_is(key, "serves")) {
         rv = etf_read_atom(reader, &atom);
         return rv == 0 && !attach_message_serves(atom, &message->serves)

@@ -39,19 +39,33 @@ static void fill(struct state_request *state, const struct request *request,
 
 /* --- Saving copies -------------------------------------------------------- */
 
+void conflicts_write(struct node *node, struct request *request,
+                     const struct copy *copy, const struct state_request *write)
+{
+    uint8_t key[REGISTRY_COPY_KEY_SIZE];
+    struct state_request filled = *write;
+    int rv;
+
+    filled.type = STATE_WRITE;
+    filled.epoch = copy->number;
+    filled.seq = COPY_SEQ;
+    request->epoch = copy->number;
+    fill(&filled, request, copy, key);
+    rv = states_start(node, &filled);
+    if (rv != 0) {
+        request_fail(node, request, rv);
+    }
+}
+
 static void conflicts_kept(struct node *node, struct request *request,
                            const struct command_result *result)
 {
-    struct state_request write = {.type = STATE_WRITE,
-                                  .epoch = result->epoch,
-                                  .seq = COPY_SEQ,
-                                  .value = request->api.state,
-                                  .blob = request->blob,
-                                  .has_crc = request->has_crc,
-                                  .crc = request->crc};
+    const struct state_request write = {.value = request->api.state,
+                                        .blob = request->blob,
+                                        .has_crc = request->has_crc,
+                                        .crc = request->crc};
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
-    uint8_t key[REGISTRY_COPY_KEY_SIZE];
     const struct copy *copy;
     int rv = result->rv;
 
@@ -69,12 +83,7 @@ static void conflicts_kept(struct node *node, struct request *request,
         fail_as_told(node, request, rv != 0 ? rv : ERR_NOT_FOUND);
         return;
     }
-    request->epoch = copy->number;
-    fill(&write, request, copy, key);
-    rv = states_start(node, &write);
-    if (rv != 0) {
-        request_fail(node, request, rv);
-    }
+    conflicts_write(node, request, copy, &write);
 }
 
 static void conflicts_stored(struct node *node, struct request *request,

@@ -44,6 +44,8 @@ struct workers {
     struct freed_names freed_names;
     struct list surveys; /* struct survey (surveys.c) */
     size_t survey_count;
+    struct list reverts; /* struct revert (reverts.c) */
+    uint64_t reverted;   /* since the start */
     enum saving saving;
     struct checkpoint_problem missing; /* final checkpoints */
     uint64_t missing_s;                /* Unix time of the last one */
@@ -52,6 +54,13 @@ struct workers {
 extern const struct handler checkpoints_handlers[];
 extern const struct handler conflicts_handlers[];
 extern const struct handler differences_handlers[];
+extern const struct handler reverts_handlers[];
+
+/* conflicts.c: writes the state of a copy for a request; only the value of
+ * `write` is set. */
+void conflicts_write(struct node *node, struct request *request,
+                     const struct copy *copy,
+                     const struct state_request *write);
 
 /* --- agents.c ------------------------------------------------------------- */
 
@@ -135,6 +144,10 @@ void attach_receive(struct node *node, struct link *link, struct bytes body);
 /* Updates the log's description of the attached workers. */
 void attach_describe(struct node *node, const struct agent *agent);
 void attach_describe_all(struct node *node);
+/* Describes the agent again if the log lacks its features: the cluster version
+ * was raised while it attached, or the description was lost. */
+void attach_follow(struct node *node, const struct agent *agent,
+                   const struct worker *worker);
 /* Returns whether to keep the existing link of that name, since its node has
  * the lease. A node of another creation then can't replace it. */
 bool attach_keeps_link(const struct node *node, struct bytes name,

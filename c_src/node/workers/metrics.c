@@ -25,6 +25,7 @@ METRIC_READ(loads_wrong, node->workers->loads_wrong)
 METRIC_READ(loads_jumped, node->workers->loads_jumped)
 METRIC_READ(loads_old, node->workers->loads_old)
 METRIC_READ(provisional, workers_count_provisional(node))
+METRIC_READ(reverted, node->workers->reverted)
 
 METRIC_READ(worker_calls, node->counters.worker_calls)
 METRIC_READ(worker_calls_failed, node->counters.worker_calls_failed)
@@ -69,5 +70,8 @@ const struct metric workers_metrics[] = {
     {"quorate_sandboxes_provisional", METRIC_GAUGE, METRIC_COUNT,
      "Sandboxes started without a majority, on this side of a partition.",
      .read = read_provisional, .status = "provisional"},
+    {"quorate_state_reverts_total", METRIC_COUNTER, METRIC_COUNT,
+     "Sandboxes that were reverted to an earlier state, counted by the leader.",
+     .read = read_reverted},
     {0},
 };

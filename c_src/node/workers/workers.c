@@ -29,6 +29,7 @@ static void open_workers(struct node *node)
     readoption_init(node);
     provisional_init(node);
     list_init(&node->workers->surveys);
+    list_init(&node->workers->reverts);
 }
 
 static void close_workers(struct node *node)
@@ -159,7 +160,8 @@ const struct part workers_part = {
     .metrics = workers_metrics,
     .place = offsetof(struct node, workers),
     .handlers = PART_HANDLERS(workers_handlers, conflicts_handlers,
-                              checkpoints_handlers, differences_handlers),
+                              checkpoints_handlers, differences_handlers,
+                              reverts_handlers),
     .messages = messages,
     .agent_message = agents_receive,
     .open = open_workers,

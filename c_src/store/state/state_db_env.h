@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The state store's LMDB environment: one file with a table. Each id has two
  * adjacent keys: id + 0 is its record (state_db_record.h), id + 1 its value.
- * Private to state_db.
+ * Appended bytes have further keys (state_pieces.h). Private to state_db.
  *
  * MDB_NOSYNC and MDB_NOMETASYNC are off, so a commit is on disk when it
  * returns. MDB_WRITEMAP is off, so a full disk is an error of write() and not a

@@ -34,6 +34,7 @@ bool state_item_may_place(const struct state_item *item)
 {
     return !item->is_forget && item->log.may_place &&
            item->request.kind == STATE_KIND_WRITE &&
+           item->request.base.seq == 0 &&
            item->request.value.size >= STATE_PLACED_MIN;
 }
 

@@ -9,6 +9,7 @@ enum {
     FORMAT = 1,
     FORMAT_HOMES = 2,  /* with homes before the checksum */
     FORMAT_PLACED = 3, /* with the place of the value after the homes */
+    FORMAT_PIECES = 4, /* with the number and size of the pieces after that */
     FLAG_VERSION = 1,
     FLAG_VALUE = 2,
 };
@@ -29,6 +30,9 @@ static uint32_t checksum(struct bytes checked, struct bytes id)
 
 static uint8_t format_of(const struct state_record *record)
 {
+    if (record->piece_count != 0) {
+        return FORMAT_PIECES;
+    }
     if (record->place != 0) {
         return FORMAT_PLACED;
     }
@@ -60,8 +64,12 @@ size_t state_record_encode(const struct state_record *record, struct bytes id,
         put_number(&next, replica->stamp.home, 8);
         put_number(&next, replica->home, 8);
     }
-    if (format == FORMAT_PLACED) {
+    if (format >= FORMAT_PLACED) {
         put_number(&next, record->place, 8);
+    }
+    if (format == FORMAT_PIECES) {
+        put_number(&next, record->piece_count, 4);
+        put_number(&next, record->pieces_size, 4);
     }
     put_number(&next,
                checksum(bytes_of(ret_bytes, (size_t)(next - ret_bytes)), id),
@@ -80,7 +88,7 @@ int state_record_decode(struct bytes bytes, struct bytes id,
     uint32_t crc = 0;
 
     if (cursor_u8(&cursor, &format) != 0 || cursor_u8(&cursor, &flags) != 0 ||
-        format < FORMAT || format > FORMAT_PLACED ||
+        format < FORMAT || format > FORMAT_PIECES ||
         cursor_u64(&cursor, &replica->promised) != 0 ||
         cursor_u64(&cursor, &replica->promised_ballot) != 0 ||
         cursor_u64(&cursor, &replica->stamp.version.epoch) != 0 ||
@@ -90,8 +98,12 @@ int state_record_decode(struct bytes bytes, struct bytes id,
         cursor_u32(&cursor, &replica->size) != 0 ||
         (format != FORMAT && (cursor_u64(&cursor, &replica->stamp.home) != 0 ||
                               cursor_u64(&cursor, &replica->home) != 0)) ||
-        (format == FORMAT_PLACED && cursor_u64(&cursor, &record.place) != 0) ||
-        cursor_u32(&cursor, &crc) != 0 || cursor_end(&cursor) != 0 ||
+        (format >= FORMAT_PLACED && cursor_u64(&cursor, &record.place) != 0) ||
+        (format == FORMAT_PIECES &&
+         (cursor_u32(&cursor, &record.piece_count) != 0 ||
+          cursor_u32(&cursor, &record.pieces_size) != 0)) ||
+        record.pieces_size > replica->size || cursor_u32(&cursor, &crc) != 0 ||
+        cursor_end(&cursor) != 0 ||
         crc != checksum(bytes_of(bytes.data, bytes.size - 4), id)) {
         return ERR_CORRUPT;
     }

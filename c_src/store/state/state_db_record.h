@@ -14,13 +14,22 @@
 
 enum {
     STATE_RECORD_SIZE = 2 + 5 * 8 + 3 * 4,
-    STATE_RECORD_SIZE_MAX = STATE_RECORD_SIZE + 3 * 8, /* with a place */
+    STATE_RECORD_SIZE_MAX = STATE_RECORD_SIZE + 4 * 8, /* with pieces */
 };
 
 struct state_record {
     struct state_replica replica;
-    uint64_t place; /* of the value; 0: it has its own key */
+    uint64_t place;       /* of the value; 0: it has its own key */
+    uint32_t piece_count; /* appended to the value there: state_pieces.h */
+    uint32_t pieces_size; /* of them all, bytes */
 };
+
+/* Returns the size of the value without its pieces. */
+static inline uint32_t
+state_record_whole_size(const struct state_record *record)
+{
+    return record->replica.size - record->pieces_size;
+}
 
 /* Returns the size. Until a state moves or has a place, its record is as in
  * version 0.9. */

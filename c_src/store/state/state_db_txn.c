@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
+#include "store/state/state_pieces.h"
 #include "store/state/state_places.h"
 #include "store/state/state_values.h"
 
@@ -92,8 +93,8 @@ static int get_record(MDB_txn *txn, MDB_dbi dbi, struct bytes id,
     return state_record_decode(state_bytes_of_val(&value), id, ret_record);
 }
 
-/* Finds the bytes of a value in the table, borrowed until the next change; or
- * appends them to `room`, if they have a place. */
+/* Finds the bytes of a value without its pieces in the table, borrowed until
+ * the next change; or appends them to `room`, if they have a place. */
 static int find_value(const struct state_env *env, MDB_txn *txn,
                       struct bytes id, const struct state_record *record,
                       struct buf *room, struct bytes *ret_value)
@@ -106,7 +107,7 @@ static int find_value(const struct state_env *env, MDB_txn *txn,
 
     if (record->place != 0) {
         int rv = state_values_get(env->values, record->place,
-                                  record->replica.size, room);
+                                  state_record_whole_size(record), room);
 
         if (rv == 0) {
             *ret_value = bytes_of(room->data + begin, room->size - begin);
@@ -124,7 +125,8 @@ static int find_value(const struct state_env *env, MDB_txn *txn,
     return 0;
 }
 
-/* As find_value(), with a check. ERR_CORRUPT: damaged. */
+/* As find_value(), with the pieces and a check. A value that has pieces is
+ * appended to `room`, too. ERR_CORRUPT: damaged. */
 static int get_value(const struct state_env *env, MDB_txn *txn, struct bytes id,
                      const struct state_record *record, struct buf *room,
                      struct bytes *ret_value)
@@ -138,6 +140,16 @@ static int get_value(const struct state_env *env, MDB_txn *txn, struct bytes id,
         return 0;
     }
     rv = find_value(env, txn, id, record, room, &value);
+    if (rv == 0 && record->piece_count > 0 &&
+        value.size == state_record_whole_size(record)) {
+        if (record->place == 0) {
+            buf_put_bytes(room, value);
+        }
+        rv = state_pieces_get(env, txn, id, record->piece_count, room);
+        if (rv == 0) {
+            value = bytes_of(room->data + begin, room->size - begin);
+        }
+    }
     if (rv == 0 && (value.size != record->replica.size ||
                     crc32c(0, value) != record->replica.crc)) {
         rv = ERR_CORRUPT;
@@ -202,7 +214,8 @@ static bool is_stored(const struct state_txn *txn,
 {
     struct bytes stored;
 
-    return old->replica.has_value && old->replica.crc == request->crc &&
+    return old->replica.has_value && old->piece_count == 0 &&
+           old->replica.crc == request->crc &&
            old->replica.size == request->value.size &&
            find_value(txn->env, txn->txn, request->id, old,
                       state_values_room(txn->env->values), &stored) == 0 &&
@@ -242,6 +255,30 @@ static int put_value(struct state_txn *txn, const struct state_record *old,
     return state_env_error(mdb_put(txn->txn, txn->env->dbi, &name, &value, 0));
 }
 
+/* Stores what an append adds. ERR_REFUSED as in put_value(). */
+static int put_piece(struct state_txn *txn, struct bytes id, struct bytes piece,
+                     struct state_record *next)
+{
+    txn->wants_room = true;
+    if (txn->refusal != STATE_STATUS_OK || txn->is_table_full) {
+        return ERR_REFUSED;
+    }
+    next->pieces_size += (uint32_t)piece.size;
+    return state_pieces_put(txn->env, txn->txn, id, next->piece_count++, piece);
+}
+
+static int drop_pieces(const struct state_txn *txn, struct bytes id,
+                       struct state_record *next)
+{
+    uint32_t count = next->piece_count;
+
+    next->piece_count = 0;
+    next->pieces_size = 0;
+    return count > 0 || txn->is_damaged
+               ? state_pieces_drop(txn->env, txn->txn, id, count)
+               : 0;
+}
+
 /* Notes that the record of an id changes, and with it the place of its value.
  */
 static int replace_place(const struct state_txn *txn,
@@ -252,10 +289,11 @@ static int replace_place(const struct state_txn *txn,
         return 0;
     }
     if (old->place != 0) {
-        state_values_drop(txn->env->values, old->place, old->replica.size);
+        state_values_drop(txn->env->values, old->place,
+                          state_record_whole_size(old));
     }
     return state_places_replace(txn->env, txn->txn, old->place, next->place,
-                                next->replica.size);
+                                state_record_whole_size(next));
 }
 
 static int answer_refusal(const struct state_message *request,
@@ -278,7 +316,8 @@ static bool is_to_repair(const struct state_txn *txn,
     struct bytes value;
 
     return txn->env->has_damage && request->kind == STATE_KIND_WRITE &&
-           decision->status == STATE_STATUS_OK && !decision->is_changed &&
+           request->base.seq == 0 && decision->status == STATE_STATUS_OK &&
+           !decision->is_changed &&
            get_own_value(txn, request->id, record, &value) == ERR_CORRUPT;
 }
 
@@ -293,6 +332,9 @@ static int change(struct state_txn *txn, const struct state_record *old,
 
     if (rv == 0 && decision->takes_value) {
         rv = put_value(txn, old, request, &next->place);
+        rv = rv == 0 ? drop_pieces(txn, request->id, next) : rv;
+    } else if (rv == 0 && decision->piece.size > 0) {
+        rv = put_piece(txn, request->id, decision->piece, next);
     }
     if (rv == 0) {
         rv = put_record(txn, request->id, next);
@@ -361,8 +403,8 @@ int state_txn_request(struct state_txn *txn,
         decision.is_changed = true;
         decision.takes_value = true;
     }
-    next =
-        (struct state_record){.replica = decision.next, .place = record.place};
+    next = record;
+    next.replica = decision.next;
     if (decision.is_changed) {
         rv = change(txn, &record, request, &decision, &next);
         if (rv != 0) {
@@ -391,6 +433,7 @@ static int forget(struct state_txn *txn, struct bytes id, uint64_t epoch,
     int rv = get_record(txn->txn, txn->env->dbi, id, &record);
 
     txn->wants_room = false;
+    txn->is_damaged = false;
     if (rv == ERR_CORRUPT) {
         /* The promises of this replica are unknown, so the write stays
          * refused. */
@@ -405,8 +448,9 @@ static int forget(struct state_txn *txn, struct bytes id, uint64_t epoch,
     txn->is_changed = true;
     if (!record.replica.has_value) {
         record.place = 0;
+        rv = drop_pieces(txn, id, &record);
     }
-    rv = remove_key(txn, id, KEY_VALUE);
+    rv = rv == 0 ? remove_key(txn, id, KEY_VALUE) : rv;
     if (rv == 0) {
         rv = state_replica_is_empty(&record.replica)
                  ? remove_key(txn, id, KEY_RECORD)
@@ -447,7 +491,7 @@ static int get_both(const struct state_env *env, MDB_txn *txn, struct bytes id,
     if (rv != 0) {
         return rv;
     }
-    if (record.place == 0) {
+    if (record.place == 0 && record.piece_count == 0) {
         buf_put_bytes(ret_value, value);
     }
     return buf_error(ret_value);

@@ -27,8 +27,10 @@ static uint8_t type_of(const struct state_item *item)
     if (item->is_forget) {
         return item->is_retire ? ENTRY_RETIRE : ENTRY_FORGET;
     }
-    return item->has_record && item->record.place != 0 ? ENTRY_PLACED
-                                                       : ENTRY_REQUEST;
+    return item->has_record && item->record.place != 0 &&
+                   item->request.base.seq == 0
+               ? ENTRY_PLACED
+               : ENTRY_REQUEST;
 }
 
 void state_replay_put(struct buf *record, const struct state_item *item)

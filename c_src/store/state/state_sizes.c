@@ -35,7 +35,7 @@ static int find_next(MDB_cursor *cursor, const struct state_sizes *sizes,
 }
 
 /* A key is an id and a type: 0 for the record, or 1 for the value, which is
- * skipped here. */
+ * skipped here, like the pieces. */
 static void look(const struct step *step, struct bytes key,
                  const MDB_val *value)
 {

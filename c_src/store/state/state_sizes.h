@@ -16,7 +16,7 @@ struct state_db;
 struct state_env;
 
 enum {
-    STATE_SIZES_KEY_MAX = 256,
+    STATE_SIZES_KEY_MAX = 260,
     STATE_SIZES_STEP = 1024 * 1024, /* bytes of values that end a step */
     STATE_SIZES_FAULTS = 16,        /* damaged states that end a step */
 };

@@ -85,6 +85,17 @@ defmodule Quorate.Case do
   end
 
   @doc """
+  Advances the clock of this test's servers by `ms` milliseconds. Their timers fire in order, also
+  those that are set on the way, and their effects are saved when this returns. `:delete_after` and
+  `Quorate.Server.now/0` follow that clock; `:sleep_after` doesn't.
+  """
+  @spec advance(non_neg_integer()) :: :ok
+  def advance(ms) do
+    with {:error, reason} <- :quorate_server_clock.advance(ms),
+         do: raise("the clock of the servers could not be advanced: #{inspect(reason)}")
+  end
+
+  @doc """
   Returns the saved state of a server, as `c:Quorate.Server.save/1` made it. Raises if there is
   none.
   """
@@ -114,7 +125,9 @@ defmodule Quorate.Case do
     value = :quorate_server_store.wrap(Keyword.get(options, :vsn, given.vsn), saved)
 
     _ = Quorate.stop_sandbox(id)
-    ok!(:quorate.create_sandbox(id, spec, Map.put(sandbox_options, :timeout, @wait_ms)), id)
+    # With these options only the server could write. It adds them when it needs them.
+    plain = sandbox_options |> Map.drop([:history, :timers]) |> Map.put(:timeout, @wait_ms)
+    ok!(:quorate.create_sandbox(id, spec, plain), id)
     sleep!(module, key)
     # A sleeping sandbox takes writes of its last epoch.
     ok!(Quorate.replicate_state(id, ok!(Quorate.sandbox(id), id).epoch, value), id)

@@ -55,6 +55,12 @@ defmodule Quorate.Error do
   def bad_argument(:timeout), do: ":timeout is a positive number of milliseconds, or :infinity"
   def bad_argument(:sleep_after), do: ":sleep_after is at least 100 milliseconds, or :infinity"
   def bad_argument(:request_id), do: ":request_id is true, or a term of at most 255 bytes"
+
+  def bad_argument(:history),
+    do: ":history is a boolean, or has :max_age (ms) and :max_size (bytes)"
+
+  def bad_argument(:no_history), do: "no earlier states are kept; add the option history: true"
+  def bad_argument(:at), do: "expected a version, a DateTime, :previous or :latest"
   def bad_argument(:options), do: "options are a keyword list"
   def bad_argument(what), do: "invalid value for #{inspect(what)}"
 

@@ -27,7 +27,8 @@ defmodule Quorate.Server do
     * **A changed state is durable before any later reply leaves.** Waiting calls share one write.
     * An exception fails that call only, and the state stays as it was.
     * An idle server sleeps, and the next call wakes it.
-    * No exit reason deletes a state; only `delete/2` and `{:delete, reply}` do.
+    * No exit reason deletes a state; only `delete/2`, a callback and `:delete_after` do.
+    * Timers are saved with the state, wake the server, and change the state once.
     * A call with `:request_id` is retried across a failover, and takes effect once.
 
   [The guide](servers.md) explains them, and `Quorate.Case` helps with tests.
@@ -47,6 +48,9 @@ defmodule Quorate.Server do
     * `:max_queue`: with this many waiting messages, calls and casts get `:busy` (10,000)
     * `:keep_request_ids`: for how many milliseconds (60,000)
     * `:max_request_ids`: with this many kept ids, calls with a new id get `:busy` (10,000)
+    * `:history`: `true`, or `[max_age: ms, max_size: bytes]`, keeps earlier states for `history/1`,
+      `state_at/2` and `revert/2`
+    * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
     * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as in
       `Quorate.create_sandbox/3`, but `:restarts` defaults to `[max: 10, period: 5000]`
   """
@@ -66,11 +70,16 @@ defmodule Quorate.Server do
     * `{:async, name, fun}` runs slow work in a process of its own, and `c:handle_async/3` gets
       the result. The task keeps the server awake. A task with the same name cancels it, and so
       do a move and a crash of the server.
+    * `{:timer, name, time, payload}` sets or replaces a durable timer for `c:handle_timer/3`, in
+      the same write as the state. `time` is `{:in, ms}`, or `{:at, time}` with a `DateTime` or Unix
+      milliseconds. `{:cancel, name}` removes a timer.
   """
   @type action ::
           {:reply, from(), term()}
           | {:after_save, (() -> term())}
           | {:async, term(), (() -> term())}
+          | {:timer, term(), {:in, non_neg_integer()} | {:at, DateTime.t() | integer()}, term()}
+          | {:cancel, term()}
   @typedoc "`:stop` saves the state, and puts the server to sleep."
   @type result :: {:noreply, state()} | {:noreply, state(), [action()]} | {:stop, term(), state()}
 
@@ -99,6 +108,12 @@ defmodule Quorate.Server do
   @callback handle_async(name :: term(), {:ok, term()} | {:exit, term()}, state()) :: result()
 
   @doc """
+  Handles a timer, never before its time, also if the server was asleep. `:delete` deletes the
+  state. After an exception the timer is repeated, with pauses that double from a second to an hour.
+  """
+  @callback handle_timer(name :: term(), payload :: term(), state()) :: result() | :delete
+
+  @doc """
   Runs whenever the state has been loaded, after `c:init/1` or `c:load/2`: the place to subscribe,
   or to restart unfinished `:async` work. The context has `:key`, `:id` and `:epoch`.
   """
@@ -116,7 +131,8 @@ defmodule Quorate.Server do
   """
   @callback load(vsn :: non_neg_integer(), saved :: term()) :: state()
 
-  @optional_callbacks handle_cast: 2, handle_info: 2, handle_async: 3, resume: 2, save: 1, load: 2
+  @optional_callbacks handle_cast: 2, handle_info: 2, handle_async: 3, handle_timer: 3
+  @optional_callbacks resume: 2, save: 1, load: 2
 
   defmacro __using__(options) do
     quote do
@@ -227,6 +243,29 @@ defmodule Quorate.Server do
   @spec keys(module(), keyword()) :: {:ok, [String.t()]} | {:error, reason()}
   def keys(module, options \\ []),
     do: module |> :quorate_server.keys(options) |> checked({module, options[:after]})
+
+  @doc "Lists the kept versions of a server with the option `:history`, the newest first."
+  @spec history(server()) :: {:ok, [Quorate.History.version()]} | {:error, reason()}
+  def history(server), do: server |> check_key() |> :quorate_server.history() |> checked(server)
+
+  @doc "Returns an earlier state, as `c:save/1` made it; see `Quorate.History.state_at/3`."
+  @spec state_at(server(), Quorate.History.at()) ::
+          {:ok, term(), Quorate.History.version()} | {:error, reason()}
+  def state_at(server, at),
+    do: server |> check_key() |> :quorate_server.state_at(at) |> checked(server)
+
+  @doc "Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`."
+  @spec revert(server(), Quorate.History.at()) :: :ok | {:error, reason()}
+  def revert(server, at),
+    do: server |> check_key() |> :quorate_server.revert(at) |> checked(server)
+
+  @doc "Lists the timers of a server, the earliest first, without waking it."
+  @spec timers(server()) :: {:ok, [:quorate.timer()]} | {:error, reason()}
+  def timers(server), do: server |> check_key() |> :quorate_server.timers() |> checked(server)
+
+  @doc "Returns the time by which timers fire. `Quorate.Case.advance/1` moves it in a test."
+  @spec now() :: DateTime.t()
+  def now, do: DateTime.from_unix!(:quorate_server.now(), :millisecond)
 
   @doc "Returns the id of a server's sandbox, for the functions of `Quorate` and the command line."
   @spec id(server()) :: String.t()

@@ -25,8 +25,10 @@ defmodule Quorate.StateReplicator do
   disk.
 
   The owner's node numbers the writes of an epoch in call order. Options: `:seq` sets that number,
-  to repeat a write after a timeout; `:timeout`. Errors: `{:stale_epoch, current}`,
-  `{:stale_version, version}`, `:not_found`, `:no_space`, `:io`.
+  to repeat a write after a timeout; `:timeout`; `:expect` saves the state only if the present one
+  has that version (`:undefined`: if there is none); `:timers` sets and cancels
+  [durable timers](timers.md) in the same write. Errors: `{:stale_epoch, current}`,
+  `{:stale_version, version}`, `{:conflict, version}`, `:not_found`, `:no_space`, `:io`.
   """
   @spec replicate_state(Quorate.id(), Quorate.epoch(), term(), Quorate.options()) ::
           {:ok, map()} | {:error, Quorate.reason()}

@@ -66,6 +66,16 @@ static const struct {
     {"state_replicator", "recover_state", 2, API_RECOVER_STATE, API_STATE},
     {"state_replicator", "get_state", 1, API_GET_STATE, API_LOCAL},
     {"state_replicator", "delete_state", 2, API_DELETE_STATE, API_STATE},
+    {"state_replicator", "state_history", 1, API_STATE_HISTORY, API_STATE},
+    {"state_replicator", "state_history", 2, API_STATE_HISTORY, API_STATE},
+    {"state_replicator", "state_at", 2, API_STATE_AT, API_STATE},
+    {"state_replicator", "state_at", 3, API_STATE_AT, API_STATE},
+    {"state_replicator", "revert_state", 2, API_REVERT_STATE, API_LEADER},
+    {"state_replicator", "revert_state", 3, API_REVERT_STATE, API_LEADER},
+    {"state_replicator", "timers", 1, API_TIMERS, API_STATE},
+    {"state_replicator", "timers", 2, API_TIMERS, API_STATE},
+    {"state_replicator", "write_chain", 5, API_WRITE_CHAIN, API_STATE},
+    {"state_replicator", "stored_value", 3, API_STORED_VALUE, API_STATE},
     {"state_replicator", "replicas", 1, API_REPLICAS, API_LOCAL},
     {"node_selector", "select_optimal_node", 1, API_SELECT_OPTIMAL_NODE,
      API_LEADER},
@@ -246,7 +256,8 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "execute",
                                          "abort",
                                          "pause",
-                                         "resume"};
+                                         "resume",
+                                         "write_chain"};
 
     (void)state;
     for (size_t i = 0; i < DOCUMENTED; i++) {

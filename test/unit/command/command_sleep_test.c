@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/err.h"
+#include "cluster/worker_process.h"
 #include "command/command_restore.h"
 #include "command/command_snapshot.h"
 #include "dump.h"
 #include "machine.h"
+#include "registry/alarms.h"
 #include "registry/relocations.h"
 
 static const uint8_t handed_over[] = "w\10shutdown";
@@ -262,6 +264,88 @@ static void snapshots_have_it(void **state)
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
 
+/* --- Timers --------------------------------------------------------------- */
+
+#define TERM(literal) bytes_of(literal, sizeof(literal) - 1)
+#define WITH_TIMERS   TERM("t\0\0\0\1w\6timersw\4true")
+
+static const uint8_t until_99[] = "h\2w\10shutdownh\2w\5sleepac";
+
+/* "s" has timers, and starts at a; gives its epoch. */
+static uint64_t given_timers(struct fixture *f)
+{
+    struct command attach = attach_of("a", INCARNATION_1);
+    struct command claim;
+    struct buf process;
+
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_4}));
+    buf_init(&process, 256);
+    worker_process_encode(
+        &process, &(struct worker_process){.features = WORKER_READS_CHAINS});
+    attach.type = COMMAND_ATTACH_PROCESS;
+    attach.agent.process = buf_bytes(&process);
+    assert_ok(apply(f, attach));
+    buf_close(&process);
+    claim = claim_of("s", "a", f->index);
+    claim.sandbox.options = WITH_TIMERS;
+    assert_ok(apply(f, claim));
+    return f->index;
+}
+
+static void give_back(struct fixture *f, uint64_t epoch, const uint8_t *reason)
+{
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    assert_ok(apply(f, sleep_of("s", epoch)));
+    assert_ok(apply(f, returned_of("s", epoch, reason)));
+}
+
+static void with_timers_it_sleeps_only_with_their_time(void **state)
+{
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+    uint64_t epoch = given_timers(f);
+
+    give_back(f, epoch, handed_over);
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+    assert_ok(apply(f, place_of("s", epoch, "a", worker_of(f, "a")->lease)));
+    give_back(f, f->index, until_99);
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_SLEEPING);
+    assert_int_equal(registry_alarm_ms(registry, sandbox_of(f, "s")), 99);
+    assert_ok(apply(f, wake_of("s")));
+    assert_null(registry_next_alarm(registry));
+}
+
+static void stopping_it_removes_its_alarm(void **state)
+{
+    struct fixture *f = *state;
+
+    give_back(f, given_timers(f), until_99);
+    assert_ok(apply(f, stop_of("s")));
+    assert_null(registry_next_alarm(&f->machine.registry));
+}
+
+static void an_old_worker_gets_no_chain(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_timers(f);
+    uint64_t old = given_worker(f, "old");
+    struct command claim = claim_of("t", "old", old);
+    struct command change = {.type = COMMAND_CHANGE,
+                             .id = text("t"),
+                             .sandbox.options = WITH_TIMERS};
+
+    assert_ok(apply(f, started_of("s", epoch, "pid")));
+    assert_err(apply(f, relocate_of("s", epoch, "old", old)), ERR_UNSUPPORTED);
+    give_back(f, epoch, handed_over);
+    assert_err(apply(f, place_of("s", epoch, "old", old)), ERR_UNSUPPORTED);
+    claim.sandbox.options = WITH_TIMERS;
+    assert_err(apply(f, claim), ERR_UNSUPPORTED);
+    claim.sandbox.options = TERM("t\0\0\0\0");
+    assert_ok(apply(f, claim));
+    assert_err(apply(f, change), ERR_UNSUPPORTED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -273,6 +357,9 @@ int main(void)
         TEST(it_can_be_stopped_retried_and_restored),
         TEST(without_its_state_it_has_failed),
         TEST(snapshots_have_it),
+        TEST(with_timers_it_sleeps_only_with_their_time),
+        TEST(stopping_it_removes_its_alarm),
+        TEST(an_old_worker_gets_no_chain),
     };
 
     return cmocka_run_group_tests_name("command_sleep", tests, NULL, NULL);

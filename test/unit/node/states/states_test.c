@@ -147,14 +147,15 @@ static void a_read_takes_its_time_as_an_option(void **state)
                "{error,{badarg,");
 }
 
-/* The longest id, and the homes of a state that has moved. */
+/* An append with the longest id, to a state that has moved. */
 static void the_longest_head_is_sent_with_a_big_value(void **state)
 {
     struct fixture *f = *state;
     const struct state_message write = {
         .kind = STATE_KIND_WRITE,
         .birth = 1,
-        .stamp = {.home = 5, .version = {.epoch = 1, .seq = 1}},
+        .stamp = {.home = 5, .version = {.epoch = 1, .seq = 2}},
+        .base = {.seq = 1, .size = 1},
         .has_value = true,
         .id = bytes_of(big('x'), STATE_ID_SIZE_MAX),
         .value = bytes_of(big('x'), BIG)};

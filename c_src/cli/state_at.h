@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The word by which `quorate state` names a version of a state. */
+#ifndef QUORATE_CLI_STATE_AT_H
+#define QUORATE_CLI_STATE_AT_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+
+#include <stdint.h>
+
+/* Appends the argument At (api/stored.h) for `latest`, `previous`, EPOCH.SEQ, a
+ * time of RFC 3339, or an age such as `10m`. ERR_BADARG, with a sentence in
+ * `error`. */
+int state_at_put(struct buf *out, struct bytes word, uint64_t now_ms,
+                 struct buf *error) MUST_USE;
+
+#endif

@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * revert_state, on the leader. The earlier state becomes a conflict copy, and
+ * the sandbox restarts with it (command/command_copies.c). Its new owner
+ * appends it to the history as a new version, and discards the copy.
+ *
+ *   read the chain ──> fold ──> KEEP ──> write the copy ──> RESTORE ──> it runs
+ *
+ * Only RESTORE has the call's request id. So a call that is repeated before it
+ * leaves an unused copy at worst, and one that is repeated after it has no
+ * second effect. */
+#include "api/results.h"
+#include "api/stored.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/writer.h"
+#include "node/workers/internal.h"
+#include "registry/conflict_copies.h"
+
+enum { ABOUT_SIZE_MAX = 64 };
+
+/* Lives as long as its request. */
+struct revert {
+    struct list link;
+    const struct request *request;
+    uint64_t birth;      /* of the sandbox that was read */
+    struct blob *single; /* held; the chain of one record, or NULL */
+};
+
+static struct revert *revert_of(const struct node *node,
+                                const struct request *request)
+{
+    LIST_FOREACH (link, &node->workers->reverts) {
+        struct revert *revert = LIST_ENTRY(link, struct revert, link);
+
+        if (revert->request == request) {
+            return revert;
+        }
+    }
+    return NULL;
+}
+
+static void forget(struct node *node, struct request *request)
+{
+    struct revert *revert = revert_of(node, request);
+
+    if (revert != NULL) {
+        list_remove(&revert->link);
+        blob_release(revert->single);
+        mem_free(revert);
+    }
+    request->forget = NULL;
+}
+
+static void restored(struct node *node, struct request *request,
+                     const struct command_result *result)
+{
+    struct sandbox *sandbox = result->sandbox;
+
+    if (result->rv != 0 || sandbox == NULL) {
+        request_fail(node, request,
+                     result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
+                     : result->rv != 0               ? result->rv
+                                                     : ERR_NOT_FOUND);
+        return;
+    }
+    node->workers->reverted += !result->is_repeated;
+    if (sandbox->is_restoring) {
+        sandboxes_wait(node, request, sandbox);
+    } else {
+        results_put_ok_sandbox(result_begin(node), sandbox);
+        request_finish(node, request);
+    }
+}
+
+static void kept(struct node *node, struct request *request,
+                 const struct command_result *result)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct sandbox *sandbox = registry_sandbox(registry, request->api.id);
+    const struct revert *revert = revert_of(node, request);
+    const struct copy *copy =
+        result->rv == 0 ? registry_copy(registry, result->epoch) : NULL;
+
+    if (copy == NULL || sandbox == NULL || revert == NULL ||
+        sandbox->birth != revert->birth) {
+        request_fail(node, request,
+                     result->rv == ERR_BUSY ? ERR_BUSY : ERR_NOT_FOUND);
+        return;
+    }
+    conflicts_write(node, request, copy,
+                    &(struct state_request){.value = blob_bytes(revert->single),
+                                            .blob = revert->single});
+}
+
+static void keep(struct node *node, struct request *request,
+                 const struct states_folded *folded)
+{
+    struct revert *revert = revert_of(node, request);
+    struct command command = {.type = COMMAND_KEEP,
+                              .id = request->api.id,
+                              .copy.size = blob_bytes(folded->single).size,
+                              .copy.time_s = sys_wall_s()};
+    struct buf about;
+
+    if (!folded->is_exact && folded->at.by == CHAIN_VERSION) {
+        struct buf *result = result_begin(node);
+
+        etf_put_tuple(result, 2);
+        etf_put_atom(result, "error");
+        etf_put_tuple(result, 2);
+        etf_put_atom(result, "thinned");
+        stored_put_version(result, folded->record.version);
+        request_finish(node, request);
+        return;
+    }
+    buf_init(&about, ABOUT_SIZE_MAX);
+    etf_put_map(&about, 1);
+    etf_put_atom(&about, "revert");
+    stored_put_version(&about, folded->record.version);
+    if (buf_error(&about) != 0 || revert == NULL) {
+        request_fail(node, request, ERR_NOMEM);
+    } else {
+        blob_release(revert->single);
+        revert->single = blob_hold(folded->single);
+        command.epoch = revert->birth;
+        command.copy.about = buf_bytes(&about);
+        command.replica_count = (uint8_t)sandboxes_choose_replicas(
+            node, &request->api, command.replicas);
+        request_propose(node, request, &command, kept);
+    }
+    buf_close(&about);
+}
+
+static void stored(struct node *node, struct request *request,
+                   const struct state_completion *done)
+{
+    const struct command command = {.type = COMMAND_RESTORE,
+                                    .request = request->id,
+                                    .id = request->api.id,
+                                    .copy.number = request->epoch,
+                                    .copy.how = COPY_TAKE};
+
+    if (done->type == STATE_READ) {
+        states_fold(node, request, done, keep);
+    } else if (done->rv != 0) {
+        request_fail(node, request, done->rv);
+    } else {
+        request_propose(node, request, &command, restored);
+    }
+}
+
+static void begin(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+    struct revert *revert;
+
+    forget(node, request); /* of an earlier attempt */
+    revert = sandbox == NULL ? NULL : mem_alloc(sizeof(*revert));
+    if (revert == NULL) {
+        request_fail(node, request,
+                     sandbox == NULL ? ERR_NOT_FOUND : ERR_NOMEM);
+        return;
+    }
+    revert->request = request;
+    revert->birth = sandbox->birth;
+    list_append(&node->workers->reverts, &revert->link);
+    request->forget = forget;
+    states_read_history(node, request);
+}
+
+const struct handler reverts_handlers[] = {
+    {.type = API_REVERT_STATE,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_RESTORE,
+     .lead = request_read,
+     .at_read = begin,
+     .applied = restored,
+     .stored = stored},
+    {0},
+};

@@ -1,0 +1,280 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/chain.h"
+
+#include "base/err.h"
+
+enum {
+    FORMAT = 1,
+    FLAG_GAP = 1,
+    EXTRA_TIMERS = 1,
+    EXTRA_REVERT = 2,
+    EXTRA_REQUIRED = 128, /* readers must know the tags from here on */
+};
+
+#define OPERATION_INSERT UINT32_C(0x80000000)
+
+static const uint8_t magic[] = {CHAIN_MARK, 'Q', 'H'};
+
+static size_t content_size(const struct chain_record *record)
+{
+    return (size_t)record->state_size + record->timers_size;
+}
+
+/* --- Heads ---------------------------------------------------------------- */
+
+static bool read_version(struct cursor *cursor, struct state_version *version)
+{
+    return cursor_u64(cursor, &version->epoch) == 0 &&
+           cursor_u64(cursor, &version->seq) == 0;
+}
+
+static int read_extra(uint8_t tag, struct cursor value,
+                      struct chain_record *record)
+{
+    bool is_read = true;
+
+    if (tag == EXTRA_TIMERS) {
+        is_read = cursor_u32(&value, &record->timer_count) == 0 &&
+                  cursor_u64(&value, &record->timer_ms) == 0;
+    } else if (tag == EXTRA_REVERT) {
+        is_read = read_version(&value, &record->reverted_to);
+    } else if (tag >= EXTRA_REQUIRED) {
+        return ERR_UNSUPPORTED;
+    }
+    return is_read ? 0 : ERR_CORRUPT;
+}
+
+static int read_extras(struct chain_record *record)
+{
+    struct cursor cursor = cursor_of(record->extras);
+    int rv = 0;
+
+    while (rv == 0 && cursor_left(&cursor) > 0) {
+        struct bytes value;
+        uint8_t tag;
+        uint8_t size;
+
+        if (cursor_u8(&cursor, &tag) != 0 || cursor_u8(&cursor, &size) != 0 ||
+            cursor_take(&cursor, size, &value) != 0) {
+            return ERR_CORRUPT;
+        }
+        rv = read_extra(tag, cursor_of(value), record);
+    }
+    return rv;
+}
+
+static int read_record(struct cursor *cursor, struct chain_record *record)
+{
+    uint16_t extras_size;
+    uint32_t body_size;
+    uint8_t kind;
+    uint8_t flags;
+
+    *record = (struct chain_record){.kind = CHAIN_WHOLE};
+    if (cursor_u8(cursor, &kind) != 0 || cursor_u8(cursor, &flags) != 0 ||
+        !read_version(cursor, &record->version) ||
+        cursor_u64(cursor, &record->time_ms) != 0 ||
+        cursor_u32(cursor, &record->state_size) != 0 ||
+        cursor_u32(cursor, &record->timers_size) != 0 ||
+        cursor_u16(cursor, &extras_size) != 0 ||
+        cursor_u32(cursor, &body_size) != 0 ||
+        cursor_take(cursor, extras_size, &record->extras) != 0 ||
+        cursor_take(cursor, body_size, &record->body) != 0) {
+        return ERR_CORRUPT;
+    }
+    if (kind > CHAIN_FROM_NEXT || (flags & ~FLAG_GAP) != 0) {
+        return ERR_UNSUPPORTED;
+    }
+    record->kind = (enum chain_kind)kind;
+    record->follows_gap = (flags & FLAG_GAP) != 0;
+    if (content_size(record) > CHAIN_SIZE_MAX ||
+        (kind == CHAIN_WHOLE && body_size != content_size(record))) {
+        return ERR_CORRUPT;
+    }
+    return read_extras(record);
+}
+
+/* Returns whether each patch leads to a whole record. */
+static bool is_grounded(const struct chain *chain)
+{
+    for (uint32_t i = 0; i < chain->count; i++) {
+        if (chain->records[i].kind == CHAIN_FROM_PREVIOUS &&
+            (i == 0 || chain->records[i - 1].kind == CHAIN_FROM_NEXT)) {
+            return false;
+        }
+    }
+    return chain->count > 0 &&
+           chain->records[chain->count - 1].kind != CHAIN_FROM_NEXT;
+}
+
+int chain_read(struct bytes value, struct chain *ret_chain)
+{
+    struct cursor cursor = cursor_of(value);
+    struct bytes mark;
+    uint8_t format;
+    int rv;
+
+    if (cursor_take(&cursor, sizeof(magic), &mark) != 0 ||
+        !bytes_equal(mark, bytes_of(magic, sizeof(magic))) ||
+        cursor_u8(&cursor, &format) != 0) {
+        return ERR_CORRUPT;
+    }
+    rv = format == FORMAT ? 0 : ERR_UNSUPPORTED;
+    ret_chain->count = 0;
+    while (rv == 0 && cursor_left(&cursor) > 0) {
+        rv =
+            ret_chain->count == CHAIN_RECORDS_MAX
+                ? ERR_CORRUPT
+                : read_record(&cursor, &ret_chain->records[ret_chain->count++]);
+    }
+    return rv == 0 && !is_grounded(ret_chain) ? ERR_CORRUPT : rv;
+}
+
+/* --- Finding a record ----------------------------------------------------- */
+
+static bool has_begun(const struct chain_record *record, struct chain_at at)
+{
+    return at.by == CHAIN_TIME
+               ? record->time_ms <= at.time_ms
+               : state_version_compare(record->version, at.version) <= 0;
+}
+
+int chain_find(const struct chain *chain, struct state_version stored,
+               struct chain_at at, uint32_t *ret_index, bool *ret_is_exact)
+{
+    uint32_t after = chain->count; /* the record that replaced it */
+
+    for (uint32_t i = chain->count; at.by == CHAIN_VERSION && i > 0; i--) {
+        if (state_version_compare(chain->records[i - 1].version, at.version) ==
+            0) {
+            *ret_index = i - 1;
+            *ret_is_exact = true;
+            return 0;
+        }
+    }
+    if (at.by == CHAIN_PREVIOUS) {
+        after--;
+    } else if (at.by != CHAIN_LATEST) {
+        while (after > 0 && !has_begun(&chain->records[after - 1], at)) {
+            after--;
+        }
+    }
+    if (after == 0 || (at.by == CHAIN_VERSION &&
+                       state_version_compare(at.version, stored) > 0)) {
+        return ERR_NOT_FOUND;
+    }
+    *ret_index = after - 1;
+    *ret_is_exact = after == chain->count || !chain->records[after].follows_gap;
+    return 0;
+}
+
+/* --- Folding -------------------------------------------------------------- */
+
+/* Returns the whole record that the patches of this one begin with. */
+static uint32_t find_whole(const struct chain *chain, uint32_t index)
+{
+    while (chain->records[index].kind != CHAIN_WHOLE) {
+        index = chain->records[index].kind == CHAIN_FROM_NEXT ? index + 1
+                                                              : index - 1;
+    }
+    return index;
+}
+
+static uint32_t towards(uint32_t from, uint32_t to)
+{
+    return from < to ? from + 1 : from - 1;
+}
+
+uint64_t chain_work(const struct chain *chain, uint32_t index)
+{
+    uint64_t work = content_size(&chain->records[index]);
+
+    for (uint32_t i = find_whole(chain, index); i != index;
+         i = towards(i, index)) {
+        work += content_size(&chain->records[i]);
+    }
+    return work;
+}
+
+/* Reads the next operation of a patch, and returns the bytes that it adds. */
+static bool read_operation(struct cursor *patch, struct bytes base,
+                           struct bytes *ret_bytes)
+{
+    uint32_t size;
+    uint32_t offset;
+
+    if (cursor_u32(patch, &size) != 0 || (size & ~OPERATION_INSERT) == 0) {
+        return false;
+    }
+    if ((size & OPERATION_INSERT) != 0) {
+        return cursor_take(patch, size & ~OPERATION_INSERT, ret_bytes) == 0;
+    }
+    if (cursor_u32(patch, &offset) != 0 || offset > base.size ||
+        size > base.size - offset) {
+        return false;
+    }
+    *ret_bytes = bytes_of(base.data + offset, size);
+    return true;
+}
+
+/* Appends the content of a record. `base` is that of its neighbour. */
+static int put_content(const struct chain_record *record, struct bytes base,
+                       struct buf *out)
+{
+    struct cursor patch = cursor_of(record->body);
+    size_t left = content_size(record);
+
+    if (record->kind == CHAIN_WHOLE) {
+        buf_put_bytes(out, record->body);
+        return buf_error(out);
+    }
+    while (cursor_left(&patch) > 0) {
+        struct bytes bytes;
+
+        if (!read_operation(&patch, base, &bytes) || bytes.size > left) {
+            return ERR_CORRUPT;
+        }
+        buf_put_bytes(out, bytes);
+        left -= bytes.size;
+    }
+    return left == 0 ? buf_error(out) : ERR_CORRUPT;
+}
+
+static void put_head(const struct chain_record *record, struct buf *out)
+{
+    buf_put(out, magic, sizeof(magic));
+    buf_put_u8(out, FORMAT);
+    buf_put_u8(out, CHAIN_WHOLE);
+    buf_put_u8(out, 0);
+    buf_put_u64(out, record->version.epoch);
+    buf_put_u64(out, record->version.seq);
+    buf_put_u64(out, record->time_ms);
+    buf_put_u32(out, record->state_size);
+    buf_put_u32(out, record->timers_size);
+    buf_put_u16(out, (uint16_t)record->extras.size);
+    buf_put_u32(out, (uint32_t)content_size(record));
+    buf_put_bytes(out, record->extras);
+}
+
+int chain_extract(const struct chain *chain, uint32_t index, struct buf *single)
+{
+    uint32_t at = find_whole(chain, index);
+    struct bytes base = chain->records[at].body;
+    struct buf turns[2];
+    int rv = 0;
+
+    buf_init(&turns[0], CHAIN_SIZE_MAX);
+    buf_init(&turns[1], CHAIN_SIZE_MAX);
+    while (rv == 0 && at != index && (at = towards(at, index)) != index) {
+        buf_clear(&turns[at % 2]);
+        rv = put_content(&chain->records[at], base, &turns[at % 2]);
+        base = buf_bytes(&turns[at % 2]);
+    }
+    if (rv == 0) {
+        put_head(&chain->records[index], single);
+        rv = put_content(&chain->records[index], base, single);
+    }
+    buf_close(&turns[0]);
+    buf_close(&turns[1]);
+    return rv;
+}

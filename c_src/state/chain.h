@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Reads chains: stored values that hold a state with its earlier versions and
+ * its timers (docs/internals/history-format.md). The owner's node writes them;
+ * replicas, seals and moves copy them without looking into them.
+ *
+ *   chain    0xC8 'Q' 'H' format, then records, the oldest first
+ *   record   a head, and its content: whole, or as a patch against the content
+ *            of the previous or the next record
+ *   content  the state, then the timers; each an external term, or empty
+ *
+ * No term begins with 0xC8, so a stored value is either a term or a chain. */
+#ifndef QUORATE_STATE_CHAIN_H
+#define QUORATE_STATE_CHAIN_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/bytes.h"
+#include "state/version.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum {
+    CHAIN_MARK = 0xC8,
+    CHAIN_RECORDS_MAX = 256,
+    CHAIN_SIZE_MAX = 64 * 1024 * 1024, /* bytes; also of each content */
+};
+
+enum chain_kind { CHAIN_WHOLE, CHAIN_FROM_PREVIOUS, CHAIN_FROM_NEXT };
+
+struct chain_record {
+    enum chain_kind kind;
+    bool follows_gap; /* the versions just before it were dropped */
+    struct state_version version;
+    uint64_t time_ms;     /* Unix time, by the owner's clock */
+    uint32_t state_size;  /* 0: there is no state */
+    uint32_t timers_size; /* 0: there are no timers */
+    uint32_t timer_count;
+    uint64_t timer_ms;                /* Unix time of the earliest timer */
+    struct state_version reverted_to; /* epoch 0: it is no revert */
+    struct bytes extras;              /* borrowed, like the body */
+    struct bytes body;
+};
+
+struct chain {
+    uint32_t count; /* at least 1 */
+    struct chain_record records[CHAIN_RECORDS_MAX];
+};
+
+/* Names a record. */
+struct chain_at {
+    enum { CHAIN_LATEST, CHAIN_PREVIOUS, CHAIN_VERSION, CHAIN_TIME } by;
+    struct state_version version;
+    uint64_t time_ms;
+};
+
+static inline bool chain_is(struct bytes value)
+{
+    return value.size > 0 && value.data[0] == CHAIN_MARK;
+}
+
+/* Reads the heads of all records, but no patch. ERR_CORRUPT; ERR_UNSUPPORTED: a
+ * later release has written it. */
+int chain_read(struct bytes value, struct chain *ret_chain) MUST_USE;
+
+/* Finds the record that was current at `at`. `stored` is the version of the
+ * whole value, which a seal raises without a record. `*ret_is_exact` is false
+ * if the record that `at` means may have been dropped. ERR_NOT_FOUND. */
+int chain_find(const struct chain *chain, struct state_version stored,
+               struct chain_at at, uint32_t *ret_index,
+               bool *ret_is_exact) MUST_USE;
+
+/* Returns how many bytes chain_extract() copies. */
+uint64_t chain_work(const struct chain *chain, uint32_t index);
+
+/* Fills an empty buffer with a chain of this record only, whose content is
+ * whole and comes last. ERR_CORRUPT, ERR_NOMEM, ERR_LIMIT. */
+int chain_extract(const struct chain *chain, uint32_t index,
+                  struct buf *single) MUST_USE;
+
+#endif

@@ -1,0 +1,228 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc A chain (quorate_chain) in the memory of its owner. Pure.
+%%
+%% ```
+%%   stored   [ older <- ... <- older <- whole ][ -> appended -> ... -> appended ]
+%% '''
+%%
+%% A new version is appended as a patch against the previous one. Its inverse is kept in memory,
+%% so that a compaction can store the newest version whole, and the earlier versions backwards from
+%% it, without comparing any states again.
+-module(quorate_history).
+-compile({no_auto_import, [size/1]}).
+
+-export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
+-export([size/1, bytes_from/2, heads/1, content/2, content_max/0]).
+
+-export_type([history/0, limits/0, stored/0, content/0]).
+
+-type limits() :: #{max_age := pos_integer() | infinity, max_size => pos_integer()} | none.
+%% As in a start order: the version byte of a term, and the stored value.
+-type stored() :: {quorate:version(), binary()} | none.
+%% Both are external terms, or empty.
+-type content() :: {State :: binary(), Timers :: binary()}.
+
+-record(history, {limits :: limits(),
+                  newest = none :: {quorate_chain:head(), binary()} | none,
+                  older = [] :: [quorate_chain:entry()], % see quorate_thinning
+                  parts = [] :: [binary()],              % of the stored value, the last first
+                  size = 0 :: non_neg_integer(),         % of those
+                  compacted = {0, 0} :: {Size :: non_neg_integer(), At :: integer()},
+                  appended = 0 :: non_neg_integer(),     % records since then
+                  is_due = true :: boolean()}).          % the next write must be a compaction
+
+-opaque history() :: #history{}.
+
+-define(KIB, 1024).
+-define(MIB, (1024 * 1024)).
+-define(AGE_DEFAULT_MS, (7 * 24 * 3600 * 1000)).
+-define(SIZE_DEFAULT_MIN, (16 * ?KIB)).
+%% A chain has to fit into a call as a term, too.
+-define(CHAIN_MAX, (64 * ?MIB - 256)).
+%% Smaller contents are never patched: with a history, and without one.
+-define(PATCHED_MIN, 128).
+-define(APPENDED_MIN, (8 * ?KIB)).
+-define(APPEND_MAX, (4 * ?MIB)).
+%% Appended records, and the bytes that a start copies to apply them.
+-define(RECORDS_MIN, 16).
+-define(RECORDS_MAX, 128).
+-define(FOLD_MAX, (512 * ?MIB)).
+
+%% @doc Checks the option `history' as the members do.
+-spec is_option(term()) -> boolean().
+is_option(#{} = Limits) ->
+    lists:all(fun({max_age, infinity}) -> true;
+                 ({max_age, Ms}) -> is_integer(Ms) andalso Ms > 0 andalso Ms < 1 bsl 63;
+                 ({max_size, Size}) -> is_integer(Size) andalso Size > 0 andalso Size =< 64 * ?MIB;
+                 (_) -> false
+              end, maps:to_list(Limits));
+is_option(Other) ->
+    is_boolean(Other).
+
+%% @doc Reads the option `history', which the members have checked.
+-spec limits(Options :: map()) -> limits().
+limits(#{history := true}) -> #{max_age => ?AGE_DEFAULT_MS};
+limits(#{history := #{} = Given}) -> maps:merge(#{max_age => ?AGE_DEFAULT_MS}, Given);
+limits(#{}) -> none.
+
+%% @doc Returns the greatest size of a state together with its timers.
+-spec content_max() -> pos_integer().
+content_max() -> ?CHAIN_MAX - 256.
+
+%% @doc Reads a stored value. A plain state becomes the first version. Raises `badarg' for a value
+%% that can't be read.
+-spec open(stored(), limits(), Now :: integer()) -> history().
+open(none, Limits, _) ->
+    #history{limits = Limits};
+open({Version, <<131, Value/binary>> = Term}, Limits, Now) ->
+    case quorate_chain:decode(Value) of
+        plain ->
+            #history{limits = Limits, newest = {head(Version, Now, {Term, <<>>}, <<>>), Term}};
+        Records ->
+            try fold(Records, #history{limits = Limits})
+            catch error:_ -> error(badarg)
+            end
+    end.
+
+-spec configure(limits(), history()) -> history().
+configure(Limits, #history{limits = Limits} = History) -> History;
+configure(none, History) -> History#history{limits = none, older = [], is_due = true};
+configure(Limits, History) -> History#history{limits = Limits, is_due = true}.
+
+-spec newest(history()) -> {quorate:version(), content()} | none.
+newest(#history{newest = {#{version := Version} = Head, Content}}) ->
+    {Version, split(Head, Content)};
+newest(#history{newest = none}) ->
+    none.
+
+%% @doc Appends a version. Its time is never before that of the previous version.
+-spec add({quorate:version(), Now :: integer()}, content(), Extras :: binary(), history()) ->
+          history().
+add({Version, Now}, {State, Timers} = Parts, Extras, #history{newest = Newest} = History) ->
+    Content = case Timers of
+                  <<>> -> State;
+                  _ -> <<State/binary, Timers/binary>>
+              end,
+    Time = case Newest of
+               {#{time := Before}, _} -> max(Now, Before);
+               none -> Now
+           end,
+    Record = {head(Version, Time, Parts, Extras), body(Content, History)},
+    #history{parts = Stored, size = Size, appended = Appended, is_due = IsDue} = History,
+    (follow(Record, Content, History))#history{
+      parts = lists:reverse(quorate_chain:encode(Record), Stored),
+      size = Size + quorate_chain:size(Record), appended = Appended + 1,
+      is_due = IsDue orelse is_large(Record, History)}.
+
+%% @doc Returns whether the next write should be a compaction instead of an append.
+-spec is_to_compact(Now :: integer(), history()) -> boolean().
+is_to_compact(Now, #history{newest = {_, Content}, compacted = {Size, At}} = History) ->
+    #history{limits = Limits, appended = Appended, size = Total} = History,
+    History#history.is_due
+        orelse Total > min(?CHAIN_MAX, Size + max(Size, ?SIZE_DEFAULT_MIN))
+        orelse Appended >= ?RECORDS_MAX
+        orelse (Appended >= ?RECORDS_MIN andalso Appended * byte_size(Content) >= ?FOLD_MAX)
+        orelse (Limits =/= none andalso 4 * (Now - At) > map_get(max_age, Limits)).
+
+%% @doc Stores the newest version whole, and thins the earlier ones.
+-spec compact(Now :: integer(), history()) -> history().
+compact(Now, #history{limits = Limits, newest = {Head, Content}, older = Older} = History) ->
+    Whole = {Head, {whole, Content}},
+    [{Thinned, _} | Kept] = Versions =
+        case Limits of
+            none ->
+                [{Head#{after_gap := true}, {whole, Content}}];
+            #{} ->
+                Defaults = #{max_size => default_size(byte_size(Content), Older),
+                             room => ?CHAIN_MAX - 4 - quorate_chain:size(Whole)},
+                quorate_thinning:thin([Whole | Older], Now, maps:merge(Defaults, Limits))
+        end,
+    Parts = [Part || Record <- Versions, Part <- lists:reverse(quorate_chain:encode(Record))]
+        ++ [quorate_chain:magic()],
+    Size = iolist_size(Parts),
+    History#history{newest = {Thinned, Content}, older = Kept, parts = Parts, size = Size,
+                    compacted = {Size, Now}, appended = 0, is_due = false}.
+
+%% @doc Returns the size of the stored value. There is none before the first compaction.
+-spec size(history()) -> non_neg_integer().
+size(#history{size = Size}) -> Size.
+
+%% @doc Returns the end of the stored value, from an earlier {@link size/1} or from 0.
+-spec bytes_from(non_neg_integer(), history()) -> binary().
+bytes_from(Offset, #history{parts = Parts, size = Size}) ->
+    iolist_to_binary(last_parts(Size - Offset, Parts, [])).
+
+%% @doc Lists the versions, the newest first.
+-spec heads(history()) -> [quorate_chain:head()].
+heads(#history{newest = none}) -> [];
+heads(#history{newest = {Head, _}, older = Older}) -> [Head | [Each || {Each, _} <- Older]].
+
+%% @doc Returns the content of a version, by its place in {@link heads/1}.
+-spec content(pos_integer(), history()) -> content().
+content(Place, #history{newest = Newest, older = Older}) ->
+    {Head, Content} = lists:foldl(fun({Each, {whole, Whole}}, _) -> {Each, Whole};
+                                     ({Each, {next, Patch}}, {_, Base}) ->
+                                          {Each, quorate_patch:apply(Patch, Base)}
+                                  end, Newest, lists:sublist(Older, Place - 1)),
+    split(Head, Content).
+
+%% Internals
+
+head(Version, Time, {State, Timers}, Extras) ->
+    #{version => Version, time => Time, state_size => byte_size(State),
+      timers_size => byte_size(Timers), after_gap => false, extras => Extras}.
+
+split(#{state_size := Size}, Content) -> split_binary(Content, Size).
+
+%% A write that wipes a large state must not push that state out of the history.
+default_size(Newest, Older) ->
+    Shrunk = [2 * (Size - Newest) || {#{state_size := Size}, _} <- Older],
+    lists:max([?SIZE_DEFAULT_MIN, Newest | Shrunk]).
+
+%% Copies keep the loaded value from being held as a whole.
+fold([{Head, {next, Patch}} | [{_, {Kind, _}} | _] = Rest], History) when Kind =/= previous ->
+    fold(Rest, push({Head, {next, binary:copy(Patch)}}, step_back(History)));
+fold([{#{state_size := StateSize, timers_size := TimersSize}, Body} = Record | Rest], History) ->
+    Content = case {Body, History#history.newest} of
+                  {{whole, Whole}, _} -> binary:copy(Whole);
+                  {{previous, Patch}, {_, Base}} -> quorate_patch:apply(Patch, Base)
+              end,
+    true = byte_size(Content) =:= StateSize + TimersSize,
+    fold(Rest, follow(Record, Content, History));
+fold([], History) ->
+    History.
+
+%% Makes a record the newest version.
+follow({Head, {previous, Patch}}, Content, #history{newest = {Before, Base}} = History)
+  when History#history.limits =/= none ->
+    (push({Before, {next, quorate_patch:invert(Patch, Base)}}, History))#history{
+      newest = {Head, Content}};
+follow({Head, _}, Content, History) ->
+    (step_back(History))#history{newest = {Head, Content}}.
+
+step_back(#history{newest = {Head, Content}} = History) ->
+    push({Head, {whole, Content}}, History#history{newest = none});
+step_back(History) ->
+    History.
+
+push(_, #history{limits = none} = History) -> History;
+push(Record, #history{older = Older} = History) -> History#history{older = [Record | Older]}.
+
+body(Content, #history{limits = Limits, newest = {_, Base}, is_due = IsDue})
+  when Limits =/= none, byte_size(Content) >= ?PATCHED_MIN;
+       not IsDue, byte_size(Content) >= ?APPENDED_MIN ->
+    case quorate_patch:diff(Base, Content) of
+        {ok, Patch} -> {previous, Patch};
+        none -> {whole, Content}
+    end;
+body(Content, _) ->
+    {whole, Content}.
+
+%% Without a history, a whole record is as good as a compaction.
+is_large({_, {whole, _}}, #history{limits = none}) -> true;
+is_large(Record, _) -> quorate_chain:size(Record) > ?APPEND_MAX.
+
+last_parts(0, _, Parts) -> Parts;
+last_parts(Left, [Part | Earlier], Parts) when Left >= byte_size(Part) ->
+    last_parts(Left - byte_size(Part), Earlier, [Part | Parts]).

@@ -1,0 +1,121 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Chooses the earlier versions of a state that a compaction keeps. Pure.
+%%
+%% Versions are listed from the newest on. The newest one is whole, and each older one is whole or
+%% a patch against the version before it in the list. The gaps between kept versions grow with
+%% their age. A version that was current for long stays, since dropping it leaves a long gap.
+-module(quorate_thinning).
+
+-export([thin/3]).
+
+-export_type([limits/0]).
+
+%% `room' is a hard limit; `max_size' doesn't apply to the version before the newest.
+-type limits() :: #{max_age := pos_integer() | infinity, max_size := non_neg_integer(),
+                    room := integer()}.
+-type versions() :: [quorate_chain:entry(), ...].
+
+%% The newest version, and 64 earlier ones.
+-define(COUNT_MAX, 65).
+%% The newest, the one before it, and the oldest.
+-define(COUNT_MIN, 3).
+
+-spec thin(versions(), Now :: integer(), limits()) -> versions().
+thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room}) ->
+    Recent = reduce(expire(Versions, Now, MaxAge), Now, ?COUNT_MAX),
+    Previous = lists:sum([quorate_chain:size(Record) || Record <- lists:sublist(Recent, 2, 1)]),
+    fit(Recent, Now, min(Room, max(MaxSize, Previous))).
+
+%% Internals
+
+%% The age of a version counts from the write that replaced it.
+expire([{#{time := Time}, _} = Newer, _ | _], Now, MaxAge)
+  when is_integer(MaxAge), Now - Time > MaxAge ->
+    [after_gap(Newer)];
+expire([Newer | Older], Now, MaxAge) ->
+    [Newer | expire(Older, Now, MaxAge)];
+expire([], _, _) ->
+    [].
+
+%% Patches of different places add up, so that dropping versions in between saves nothing. Then
+%% the oldest versions go.
+fit([Newest | Older] = Versions, Now, Max) ->
+    case size_of(Older) of
+        Size when Size =< Max; Older =:= [] ->
+            Versions;
+        Size ->
+            [_ | Fewer] = Thinner = reduce(Versions, Now, 3 * length(Versions) div 4),
+            case 8 * size_of(Fewer) =< 7 * Size of
+                true -> fit(Thinner, Now, Max);
+                false -> newest_within(Max, Newest, Older)
+            end
+    end.
+
+newest_within(Left, Newer, [Record | Older]) ->
+    case Left - quorate_chain:size(Record) of
+        Less when Less >= 0 -> [Newer | newest_within(Less, Record, Older)];
+        _ -> [after_gap(Newer)]
+    end;
+newest_within(_, Oldest, []) ->
+    [Oldest].
+
+size_of(Records) -> lists:sum([quorate_chain:size(Record) || Record <- Records]).
+
+after_gap({Head, Body}) -> {Head#{after_gap := true}, Body}.
+
+%% Drops versions until at most `Count' are left.
+reduce(Versions, _, Count) when length(Versions) =< Count; length(Versions) =< ?COUNT_MIN ->
+    Versions;
+reduce([Newest | Older], Now, Count) ->
+    Marks = choose(ages(Older, Now, 0), max(Count, ?COUNT_MIN) - 1, 1 / 64),
+    merge(Newest, lists:zip(Marks, Older), []).
+
+%% Versions of one millisecond count as a millisecond apart.
+ages([{#{time := Time}, _} | Older], Now, Before) ->
+    Age = max(Now - Time, Before + 1),
+    [Age | ages(Older, Now, Age)];
+ages([], _, _) ->
+    [].
+
+%% Allows longer gaps, in proportion to the age, until few enough versions are kept.
+choose([First | Rest] = Ages, Count, Ratio) ->
+    Marks = [keep | mark(Rest, First, Ratio)],
+    case length([keep || keep <- Marks]) =< Count of
+        true -> Marks;
+        false -> choose(Ages, Count, 1.25 * Ratio)
+    end.
+
+mark([_, Older | Rest], Kept, Ratio) when Older - Kept =< Ratio * Kept ->
+    [drop | mark([Older | Rest], Kept, Ratio)];
+mark([Age | Rest], _, Ratio) ->
+    [keep | mark(Rest, Age, Ratio)];
+mark([], _, _) ->
+    [].
+
+%% `Dropped' are the bodies between the last kept version and this one, the oldest first.
+merge(Newer, [{drop, {_, Body}} | Older], Dropped) ->
+    merge(Newer, Older, [Body | Dropped]);
+merge(Newer, [{keep, Record} | Older], []) ->
+    [Newer | merge(Record, Older, [])];
+merge(Newer, [{keep, {Head, Body}} | Older], Dropped) ->
+    [after_gap(Newer) | merge({Head, combine([Body | Dropped])}, Older, [])];
+merge(Oldest, [], []) ->
+    [Oldest].
+
+%% In halves, since a patch grows with each one that is added to it.
+combine([{whole, _} = Body | _]) ->
+    Body;
+combine([Body]) ->
+    Body;
+combine(Bodies) ->
+    {Older, Newer} = lists:split(length(Bodies) div 2, Bodies),
+    case combine(Older) of
+        {whole, _} = Body ->
+            Body;
+        {next, Patch} ->
+            case combine(Newer) of
+                {whole, Base} -> {whole, quorate_patch:apply(Patch, Base)};
+                {next, First} -> {next, quorate_patch:compose(First, Patch)}
+            end
+    end.

@@ -1,0 +1,96 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The durable timers of one sandbox, as they are stored with its state. Pure.
+-module(quorate_timers).
+
+-export([changes/2, time/2, change/2, encode/1, decode/1, earliest/1, due/2, list/1]).
+-export([restored/2]).
+
+-export_type([timers/0, changes/0, timer/0]).
+
+%% `Failures': how often a server has failed to handle it.
+-type timer() :: {UnixMs :: pos_integer(), Message :: term(), Failures :: non_neg_integer()}.
+-type timers() :: #{Key :: term() => timer()}.
+-type changes() :: #{Key :: term() => timer() | cancel}.
+
+-define(COUNT_MAX, 1000).
+-define(SIZE_MAX, 65536).
+%% The end of the year 9999.
+-define(TIME_MAX, 253402300799999).
+
+%% @doc Reads the option `timers' of a write.
+-spec changes(term(), Now :: integer()) -> {ok, changes()} | error.
+changes(#{} = Given, Now) ->
+    Changes = maps:map(fun(_, Change) -> read_change(Change, Now) end, Given),
+    case lists:member(error, maps:values(Changes)) of
+        true -> error;
+        false -> {ok, Changes}
+    end;
+changes(_, _) ->
+    error.
+
+%% @doc Returns the Unix time of a timer. `Now' is rounded down, so a delay is rounded up.
+-spec time(term(), Now :: integer()) -> pos_integer() | error.
+time({in, 0}, Now) -> time(Now, Now);
+time({in, Ms}, Now) when is_integer(Ms), Ms > 0 -> time(Now + Ms + 1, Now);
+time({at, At}, Now) when is_integer(At) -> time(At, Now);
+time({at, #{'__struct__' := 'Elixir.DateTime'} = At}, Now) -> time(At, Now);
+time(#{'__struct__' := 'Elixir.DateTime' = Module} = At, Now) ->
+    time((Module:to_unix(At, microsecond) + 999) div 1000, Now);
+time(At, _) when is_integer(At), At >= 0, At =< ?TIME_MAX -> max(1, At);
+time(_, _) -> error.
+
+-spec change(changes(), timers()) -> timers().
+change(Changes, Timers) ->
+    maps:fold(fun(Key, cancel, All) -> maps:remove(Key, All);
+                 (Key, Timer, All) -> All#{Key => Timer}
+              end, Timers, Changes).
+
+%% @doc Returns the timers with which an earlier state is restored. The time of a server's
+%% `delete_after' begins again, or the restored state might be deleted at once.
+-spec restored(Now :: integer(), timers()) -> timers().
+restored(Now, #{'$delete_after' := {At, Ms, _}} = Timers) when is_integer(Ms) ->
+    Timers#{'$delete_after' := {max(At, Now + Ms), Ms, 0}};
+restored(_, Timers) ->
+    Timers.
+
+-spec encode(timers()) -> {ok, binary()} | {error, {limit, timers}}.
+encode(Timers) when map_size(Timers) =:= 0 ->
+    {ok, <<>>};
+encode(Timers) ->
+    case term_to_binary(Timers, [{minor_version, 2}]) of
+        Bytes when map_size(Timers) =< ?COUNT_MAX, byte_size(Bytes) =< ?SIZE_MAX -> {ok, Bytes};
+        _ -> {error, {limit, timers}}
+    end.
+
+-spec decode(binary()) -> timers().
+decode(<<>>) -> #{};
+decode(Bytes) -> binary_to_term(Bytes).
+
+-spec earliest(timers()) -> pos_integer() | infinity.
+earliest(Timers) ->
+    maps:fold(fun(_, {At, _, _}, Earliest) -> min(At, Earliest) end, infinity, Timers).
+
+%% @doc Returns the timers whose time has come, in the order of their times.
+-spec due(Now :: integer() | infinity, timers()) -> [{Key :: term(), timer()}].
+due(Now, Timers) ->
+    Due = [{At, Key} || {Key, {At, _, _}} <- maps:to_list(Timers), At =< Now],
+    [{Key, map_get(Key, Timers)} || {_, Key} <- lists:sort(Due)].
+
+%% @doc Returns the timers as {@link quorate:timers/1} does.
+-spec list(timers()) -> [quorate:timer()].
+list(Timers) ->
+    [#{key => Key, at => At, message => Message, failures => Failures}
+     || {Key, {At, Message, Failures}} <- due(infinity, Timers)].
+
+%% Internals
+
+read_change(cancel, _) ->
+    cancel;
+read_change({When, Message}, Now) ->
+    case time(When, Now) of
+        error -> error;
+        At -> {At, Message, 0}
+    end;
+read_change(_, _) ->
+    error.

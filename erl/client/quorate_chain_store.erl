@@ -1,0 +1,313 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Writes the chain of one sandbox under one epoch. Exactly one process holds this store: a
+%% server, or else quorate_chain_writer. test/models/history.py checks the rules:
+%%
+%% <ul>
+%% <li>One version has one value. A write that is repeated, whole or from another base, has the
+%%     same bytes.</li>
+%% <li>A base is an acknowledged write of this epoch, and no compaction came after it. So the first
+%%     write is whole.</li>
+%% <li>A version is never taken back. After a failed write the store is dirty, and each later write
+%%     includes that version.</li>
+%% </ul>
+-module(quorate_chain_store).
+-compile({no_auto_import, [put/2]}).
+
+-export([open/4, load/4, read/3, configure/2, encode/1]).
+-export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
+-export([put/2, adopt/2, supersede/1, flush/2]).
+
+-export_type([store/0, change/0]).
+
+%% A missing key stays as it is. `state' is from {@link encode/1}, or empty for no state.
+-type change() :: #{state => binary(), timers => quorate_timers:timers(),
+                    reverted_to => quorate:version(), seq => pos_integer()}.
+-type base() :: {Seq :: pos_integer(), Size :: pos_integer(), Crc :: non_neg_integer()}.
+
+-record(store, {id :: quorate:id(),
+                epoch :: quorate:epoch(),
+                counters :: quorate_node_table:counters(),
+                history :: quorate_history:history(),
+                has_timers :: boolean(),
+                timers :: quorate_timers:timers(),
+                version :: quorate:version() | undefined, % of the value, if it is acknowledged
+                %% `new': no replica has seen the value, so it may still be compacted.
+                status = acknowledged :: acknowledged | new | sent,
+                bases = [] :: [base()],                   % since the last whole write, newest first
+                behind = none :: quorate:version() | none, % of a replica that has missed a write
+                whole_until = 0 :: integer(),             % the last whole write may be in transit
+                replicas = 0 :: non_neg_integer()}).
+
+-opaque store() :: #store{}.
+
+-define(PAUSE_MS, 20).
+-define(TRANSIT_MS, 1000).
+-define(TRANSIT_BYTES_PER_MS, 4096).
+
+%% @doc Begins with the value of a start order. Raises `badarg' if that can't be read, or if the
+%% sandbox has another epoch by now.
+-spec open(quorate:id(), quorate:epoch(), Options :: map(), quorate_history:stored()) -> store().
+open(Id, Epoch, Options, Stored) ->
+    Counters = case quorate_node_table:counters(Id, Epoch) of
+                   {ok, Found} -> Found;
+                   error -> error(badarg)
+               end,
+    History = quorate_history:open(Stored, quorate_history:limits(Options), unix_ms()),
+    Store = #store{id = Id, epoch = Epoch, counters = Counters, history = History,
+                   has_timers = is_map_key(timers, Options), timers = timers_of(History),
+                   version = case Stored of {Version, _} -> Version; none -> undefined end},
+    _ = [quorate_node_table:raise(Counters, begun, Seq) || {{E, Seq}, _} <- [Stored], E =:= Epoch],
+    ok = publish(Store),
+    Store.
+
+%% @doc Begins with the value of the replicas, after it has given the sandbox those of the `Wanted'
+%% options that it lacks.
+-spec load(quorate:id(), quorate:epoch(), Wanted :: map(), Timeout :: pos_integer()) ->
+          {ok, store(), Options :: map()} | {error, term()}.
+load(Id, Epoch, Wanted, Timeout) ->
+    case read(Id, 0, Timeout) of
+        {ok, Stored, Options} ->
+            case maps:without(maps:keys(Options), Wanted) of
+                Lacking when map_size(Lacking) > 0 -> enable(Id, Epoch, Lacking, Timeout);
+                _ -> reopen(Id, Epoch, Options, Stored)
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc Reads the stored value of a sandbox (`Copy' is 0) or of its conflict copy, and its options.
+-spec read(quorate:id(), Copy :: non_neg_integer(), pos_integer()) ->
+          {ok, quorate_history:stored(), Options :: map()} | {error, quorate:reason()}.
+read(Id, Copy, Timeout) ->
+    case quorate_client:repeatable(state_replicator, stored_value,
+                                   [Id, Copy, #{timeout => Timeout}], Timeout) of
+        {ok, Stored, Options} -> {ok, Stored, binary_to_term(Options)};
+        {error, {undef, _}} -> {error, unsupported};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Follows a change of the sandbox's options.
+-spec configure(Options :: map(), store()) -> store().
+configure(Options, #store{history = History, has_timers = HasTimers} = Store) ->
+    Store#store{history = quorate_history:configure(quorate_history:limits(Options), History),
+                has_timers = HasTimers orelse is_map_key(timers, Options)}.
+
+-spec encode(term()) -> binary().
+encode(State) -> term_to_binary(State, [{minor_version, 2}]).
+
+%% @doc Returns the newest state, as a start function gets it.
+-spec state(store()) -> {ok, term()} | undefined.
+state(Store) ->
+    case content(Store) of
+        {<<>>, _} -> undefined;
+        {State, _} -> {ok, binary_to_term(State)}
+    end.
+
+%% @doc Returns the version of the newest state, or `undefined' without a state.
+-spec version(store()) -> quorate:version() | undefined.
+version(#store{version = Version} = Store) ->
+    case content(Store) of
+        {<<>>, _} -> undefined;
+        _ -> Version
+    end.
+
+%% @doc Returns whether the newest state has this version. After a start it has two: the version
+%% that wrote it, and that of the new epoch.
+-spec is_at(quorate:version() | undefined, store()) -> boolean().
+is_at(undefined, Store) ->
+    version(Store) =:= undefined;
+is_at(Version, #store{history = History} = Store) ->
+    Version =:= Store#store.version
+        orelse [Version] =:= [Newest || {Newest, _} <- [quorate_history:newest(History)]].
+
+-spec timers(store()) -> quorate_timers:timers().
+timers(#store{timers = Timers}) -> Timers.
+
+%% @doc Returns whether the sandbox has the option `timers'.
+-spec has_timers(store()) -> boolean().
+has_timers(#store{has_timers = HasTimers}) -> HasTimers.
+
+-spec is_dirty(store()) -> boolean().
+is_dirty(#store{status = Status}) -> Status =/= acknowledged.
+
+%% @doc Returns the answer of `replicate_state' for the last write.
+-spec written(store()) -> map().
+written(#store{version = Version, replicas = Replicas}) ->
+    #{version => Version, replicas => Replicas, durability => majority_disk}.
+
+%% @doc Adds a version, for the next {@link flush/2}. After an error nothing has changed.
+-spec put(change(), store()) -> {ok, store()} | {error, quorate:reason()}.
+put(#{seq := Seq} = Change, #store{epoch = Epoch, version = {Epoch, Last}} = Store)
+  when Seq =< Last ->
+    Repeated = #{seq => Last, state => element(1, content(Store)), timers => Store#store.timers},
+    case maps:merge(Repeated, Change) =:= Repeated of
+        true -> {ok, Store};
+        false -> {error, {stale_version, {Epoch, Last}}}
+    end;
+put(#{timers := Timers}, #store{has_timers = false}) when map_size(Timers) > 0 ->
+    {error, {badarg, no_timers}};
+put(Change, #store{timers = Before} = Store) ->
+    {OldState, OldTimers} = content(Store),
+    State = maps:get(state, Change, OldState),
+    Timers = maps:get(timers, Change, Before),
+    Max = quorate_history:content_max(),
+    case case Timers of Before -> {ok, OldTimers}; _ -> quorate_timers:encode(Timers) end of
+        {ok, Bytes} when byte_size(State) + byte_size(Bytes) =< Max ->
+            {ok, add({State, Bytes}, Change, Store#store{timers = Timers})};
+        {ok, _} ->
+            {error, {badarg, state}};
+        {error, Limit} ->
+            {error, {badarg, Limit}}
+    end.
+
+%% @doc Takes over a chain from another cluster with its history, if there is none here yet.
+-spec adopt(quorate_history:history(), store()) -> {ok, store()} | exists.
+adopt(Other, #store{version = undefined} = Store) ->
+    {ok, renumber(Store#store{history = Other, timers = timers_of(Other)})};
+adopt(_, _) ->
+    exists.
+
+%% @doc A write of an earlier holder may still be in transit, and would replace the loaded value
+%% later. In that case the next flush writes the value again, with a higher number.
+-spec supersede(store()) -> store().
+supersede(#store{epoch = Epoch, counters = Counters, version = Version} = Store) ->
+    case quorate_node_table:writes(Counters, begun) of
+        0 -> Store;
+        _ when Version =:= undefined -> add({<<>>, <<>>}, #{}, Store);
+        Begun when Version < {Epoch, Begun} -> renumber(Store);
+        _ -> Store
+    end.
+
+%% @doc Writes what is not acknowledged yet.
+-spec flush(Timeout :: pos_integer(), store()) -> {ok | {error, quorate:reason()}, store()}.
+flush(_, #store{status = acknowledged} = Store) ->
+    {ok, Store};
+flush(Timeout, #store{status = new, history = History, bases = Bases} = Store) ->
+    Now = unix_ms(),
+    flush(Timeout, case Bases =:= [] orelse quorate_history:is_to_compact(Now, History) of
+                       true -> Store#store{status = sent, bases = [],
+                                           history = quorate_history:compact(Now, History)};
+                       false -> Store#store{status = sent}
+                   end);
+flush(Timeout, #store{status = sent} = Store) ->
+    send(base(Store), now_ms() + Timeout, Store).
+
+%% Internals
+
+unix_ms() -> os:system_time(millisecond).
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+content(#store{history = History}) ->
+    case quorate_history:newest(History) of
+        {_, Content} -> Content;
+        none -> {<<>>, <<>>}
+    end.
+
+timers_of(History) ->
+    case quorate_history:newest(History) of
+        {_, {_, Timers}} -> quorate_timers:decode(Timers);
+        none -> #{}
+    end.
+
+enable(Id, Epoch, Lacking, Timeout) ->
+    case quorate_client:repeatable(quorate, change_sandbox, [Id, Lacking], Timeout) of
+        ok -> load(Id, Epoch, #{}, Timeout);
+        {error, Reason} -> {error, Reason}
+    end.
+
+reopen(Id, Epoch, Options, Stored) ->
+    try quorate_chain:is_chained(Options) andalso open(Id, Epoch, Options, Stored) of
+        false ->
+            {error, not_chained};
+        Store ->
+            {ok, Store, Options}
+    catch
+        error:badarg -> {error, corrupt}
+    end.
+
+%% The agent reports this when the sandbox falls asleep.
+publish(#store{counters = Counters, status = acknowledged, timers = Timers}) ->
+    quorate_node_table:put_alarm(Counters, quorate_timers:earliest(Timers));
+publish(#store{counters = Counters}) ->
+    quorate_node_table:put_alarm(Counters, unknown).
+
+add(Content, Change, #store{history = History, timers = Timers} = Before) ->
+    #store{version = Version} = Store = next_version(Change, Before),
+    Extras = quorate_chain:extras(Timers, maps:get(reverted_to, Change, none)),
+    Store#store{history = quorate_history:add({Version, unix_ms()}, Content, Extras, History)}.
+
+next_version(Change, #store{epoch = Epoch, counters = Counters} = Store) ->
+    Seq = case Change of
+              #{seq := Given} -> ok = quorate_node_table:raise(Counters, begun, Given), Given;
+              #{} -> quorate_node_table:next_write(Counters)
+          end,
+    Next = Store#store{version = {Epoch, Seq}, status = new},
+    ok = publish(Next),
+    Next.
+
+%% The same records are written whole, under a higher number.
+renumber(Store) -> (next_version(#{}, Store))#store{bases = []}.
+
+%% Sending
+
+base(#store{bases = []}) ->
+    none;
+base(#store{bases = [Last | _], behind = none}) ->
+    Last;
+base(#store{bases = Bases, behind = Behind, whole_until = Until} = Store) ->
+    %% Appends overtake a large whole write, so another one would only be overtaken again.
+    case {base_of(Behind, Store), now_ms() < Until} of
+        {none, true} -> lists:last(Bases);
+        {Base, _} -> Base
+    end.
+
+base_of({Epoch, Seq}, #store{epoch = Epoch, bases = Bases}) ->
+    case lists:dropwhile(fun({Each, _, _}) -> Each > Seq end, Bases) of
+        [Base | _] -> Base;
+        [] -> none
+    end;
+base_of(_, _) ->
+    none.
+
+send(Base, Until, #store{id = Id, version = {Epoch, Seq}, history = History} = Store) ->
+    Bytes = quorate_history:bytes_from(case Base of {_, Size, _} -> Size; none -> 0 end, History),
+    Timeout = max(1, Until - now_ms()),
+    sent(quorate_client:repeatable(state_replicator, write_chain,
+                                   [Id, Epoch, Bytes, Base, #{seq => Seq, timeout => Timeout}],
+                                   Timeout), Base, Until, Store).
+
+sent({ok, Crc, Replicas, Behind}, Base, _, #store{version = {_, Seq}} = Before) ->
+    Size = quorate_history:size(Before#store.history),
+    #store{bases = Bases} = Store =
+        case Base of
+            none -> Before#store{bases = [], whole_until = now_ms() + ?TRANSIT_MS
+                                                 + Size div ?TRANSIT_BYTES_PER_MS};
+            _ -> Before
+        end,
+    Done = Store#store{status = acknowledged, bases = [{Seq, Size, Crc} | Bases], behind = Behind,
+                       replicas = Replicas},
+    ok = quorate_node_table:raise(Done#store.counters, acknowledged, Seq),
+    {publish(Done), Done};
+sent({error, {behind, Behind}}, {Tried, _, _}, Until, Store) ->
+    send(case base_of(Behind, Store) of
+             {Seq, _, _} = Earlier when Seq < Tried -> Earlier;
+             _ -> none
+         end, Until, Store);
+%% A plain write from another node got its number before the sandbox was chained.
+sent({error, {stale_version, {Epoch, Stored}}}, _, Until, #store{epoch = Epoch} = Store) ->
+    ok = quorate_node_table:raise(Store#store.counters, begun, Stored),
+    case Until - now_ms() of
+        Left when Left > 0 -> flush(Left, renumber(Store));
+        _ -> {{error, timeout}, renumber(Store)}
+    end;
+%% The member may not have applied the options yet, or the cluster version.
+sent({error, Reason}, Base, Until, Store)
+  when Reason =:= busy; Reason =:= unsupported; Reason =:= no_quorum; Reason =:= no_member ->
+    case Until - now_ms() > ?PAUSE_MS of
+        true -> receive after ?PAUSE_MS -> send(Base, Until, Store) end;
+        false -> {{error, timeout}, Store}
+    end;
+sent({error, Reason}, _, _, Store) ->
+    {{error, Reason}, Store}.

@@ -1,0 +1,131 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Writes the value and the timers of a server, in the server's process.
+%%
+%% A small value is a plain state, which is fastest. Once the server needs timers, a history or
+%% patches, it gives its sandbox that option, and is the writer of a chain from then on
+%% (quorate_chain_store).
+-module(quorate_server_storage).
+
+-export([new/1, timers/1, configure/2, write/4]).
+
+-export_type([storage/0]).
+
+-record(storage, {id :: quorate:id(),
+                  epoch :: quorate:epoch(),
+                  chain :: quorate_chain_store:store() | none,
+                  history = #{} :: #{history => quorate:history_limits()}, % of the code
+                  may_patch = true :: boolean()}). % false: the cluster or its worker is too old
+
+-opaque storage() :: #storage{}.
+
+-define(MIB, (1024 * 1024)).
+-define(PATCHED_MIN, 16384).
+%% A write is repeated for this long, and one more second for each MiB.
+-define(WRITE_MS, 10000).
+-define(PAUSE_MS, 100).
+
+-spec new(map()) -> storage().
+new(#{id := Id, epoch := Epoch} = Context) ->
+    #storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none)}.
+
+-spec timers(storage()) -> quorate_timers:timers().
+timers(#storage{chain = none}) -> #{};
+timers(#storage{chain = Chain}) -> quorate_chain_store:timers(Chain).
+
+%% @doc The limits of the history in the code apply at once, before the sandbox has them.
+-spec configure(quorate_server_options:options(), storage()) -> storage().
+configure(Options, Storage) ->
+    with_history(Storage#storage{history = maps:with([history], Options)}).
+
+%% @doc `refused': nothing was written. `unknown': the write may still take effect.
+-spec write(term(), Size :: pos_integer(), quorate_timers:timers(), storage()) ->
+          {ok, storage()} | {refused | unknown, Reason :: term()}.
+write(Value, Size, Timers, Storage) ->
+    Until = now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
+    case needs(Size, Timers, Storage) of
+        Wanted when map_size(Wanted) =:= 0 ->
+            send({Value, Timers}, Until, Storage);
+        Wanted ->
+            case chain(Wanted, Until, Storage) of
+                {ok, Chained} ->
+                    send({Value, Timers}, Until, Chained);
+                {error, _} when Wanted =:= #{patches => true} ->
+                    send({Value, Timers}, Until, Storage#storage{may_patch = false});
+                {error, Reason} ->
+                    {refused, Reason}
+            end
+    end.
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+left(Until) -> max(1, Until - now_ms()).
+
+%% Returns the options that the sandbox may lack.
+needs(_, Timers, #storage{chain = none, history = History}) when map_size(Timers) > 0 ->
+    History#{timers => true};
+needs(Size, _, #storage{chain = none, history = History, may_patch = true})
+  when Size >= ?PATCHED_MIN, map_size(History) =:= 0 ->
+    #{patches => true};
+needs(_, _, #storage{chain = none, history = History}) ->
+    History;
+needs(_, Timers, #storage{chain = Chain}) ->
+    case map_size(Timers) =:= 0 orelse quorate_chain_store:has_timers(Chain) of
+        true -> #{};
+        false -> #{timers => true}
+    end.
+
+chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
+    case quorate_chain_store:load(Id, Epoch, Wanted, left(Until)) of
+        {ok, Chain, _} -> {ok, with_history(Storage#storage{chain = Chain})};
+        {error, Reason} -> again(Reason, Until, fun() -> chain(Wanted, Until, Storage) end)
+    end.
+
+with_history(#storage{chain = Chain, history = #{history := _} = History} = Storage)
+  when Chain =/= none ->
+    Storage#storage{chain = quorate_chain_store:configure(History, Chain)};
+with_history(Storage) ->
+    Storage.
+
+send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none} = Storage) ->
+    case plain(Id, Epoch, Value, Until) of
+        {ok, _} ->
+            {ok, Storage};
+        {error, {badarg, Reason}} ->
+            {refused, Reason};
+        {error, not_owner} -> % the options have changed
+            case chain(#{}, Until, Storage) of
+                {ok, Chained} -> send(Content, Until, Chained);
+                {error, Reason} -> {unknown, Reason}
+            end;
+        {error, Reason} ->
+            {unknown, Reason}
+    end;
+send({Value, Timers}, Until, #storage{chain = Chain} = Storage) ->
+    Change = #{state => quorate_chain_store:encode(Value), timers => Timers},
+    case quorate_chain_store:put(Change, Chain) of
+        {ok, Next} -> flush(Until, Storage#storage{chain = Next});
+        {error, {badarg, state}} -> {refused, {limit, size}};
+        {error, {badarg, Reason}} -> {refused, Reason}
+    end.
+
+plain(Id, Epoch, Value, Until) ->
+    case quorate_writer:write(Id, Epoch, Value, #{timeout => left(Until)}) of
+        {error, Reason} -> again(Reason, Until, fun() -> plain(Id, Epoch, Value, Until) end);
+        Written -> Written
+    end.
+
+flush(Until, #storage{chain = Chain} = Storage) ->
+    case quorate_chain_store:flush(left(Until), Chain) of
+        {ok, Written} -> {ok, Storage#storage{chain = Written}};
+        {{error, Reason}, _} -> {unknown, Reason}
+    end.
+
+again(Reason, Until, Retry) ->
+    case lists:member(Reason, [timeout, no_quorum, no_member, busy])
+         andalso left(Until) > ?PAUSE_MS of
+        true -> receive after ?PAUSE_MS -> Retry() end;
+        false -> {error, Reason}
+    end.

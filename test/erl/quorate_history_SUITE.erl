@@ -1,0 +1,128 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Patches, compaction and thinning on random contents, against a map of all versions.
+-module(quorate_history_SUITE).
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(DAY_MS, (24 * 3600 * 1000)).
+
+all() ->
+    [patches, small_changes_are_small_patches, kept_versions_are_right, older_versions_are_sparser,
+     limits, a_wiped_state_is_kept, later_formats].
+
+init_per_testcase(_, Config) ->
+    _ = rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
+    Config.
+
+%% Replaces, inserts, removes or repeats some bytes, in a few places.
+edit(Content) ->
+    lists:foldl(fun(_, Bytes) ->
+        {Before, Rest} = split_binary(Bytes, rand:uniform(byte_size(Bytes) + 1) - 1),
+        {Cut, After} = split_binary(Rest, min(byte_size(Rest), rand:uniform(100) - 1)),
+        New = element(rand:uniform(4), {rand:bytes(byte_size(Cut)), <<Cut/binary, Cut/binary>>,
+                                        <<>>, <<0:(rand:uniform(100))/unit:8>>}),
+        <<Before/binary, New/binary, After/binary>>
+    end, Content, lists:seq(1, rand:uniform(4))).
+
+patches(_) ->
+    Checked = [begin
+                   ?assertEqual(B, quorate_patch:apply(First, A)),
+                   ?assertEqual(A, quorate_patch:apply(quorate_patch:invert(First, A), B)),
+                   ?assertEqual(C, quorate_patch:apply(quorate_patch:compose(First, Second), A))
+               end || _ <- lists:seq(1, 1000), A <- [edit(rand:bytes(rand:uniform(5000)))],
+                      B <- [edit(A)], C <- [edit(B)], {ok, First} <- [quorate_patch:diff(A, B)],
+                      {ok, Second} <- [quorate_patch:diff(B, C)]],
+    ?assert(length(Checked) > 500),
+    ?assertEqual(none, quorate_patch:diff(rand:bytes(5000), rand:bytes(5000))).
+
+%% One in a hundred entries of a map of 1 MiB gets a value of another size.
+small_changes_are_small_patches(_) ->
+    Map = maps:from_list([{Key, rand:bytes(95)} || Key <- lists:seq(1, 10000)]),
+    Changes = maps:from_list([{rand:uniform(11000), rand:bytes(rand:uniform(190))}
+                              || _ <- lists:seq(1, 100)]),
+    [Base, New] = [term_to_binary(Each) || Each <- [Map, maps:merge(Map, Changes)]],
+    {ok, Patch} = quorate_patch:diff(Base, New),
+    ?assert(New =:= quorate_patch:apply(Patch, Base)),
+    ?assertMatch(Size when Size < 3 * byte_size(New) div 100, byte_size(Patch)).
+
+%% Adds a version as an owner does. Returns the history, and the value as replicas would have it.
+write(Seq, Now, State, {Before, Stored}) ->
+    Added = quorate_history:add({{1, Seq}, Now}, {State, <<>>}, <<>>, Before),
+    case quorate_history:is_to_compact(Now, Added) of
+        true ->
+            History = quorate_history:compact(Now, Added),
+            {History, quorate_history:bytes_from(0, History)};
+        false ->
+            Appended = quorate_history:bytes_from(byte_size(Stored), Added),
+            {Added, <<Stored/binary, Appended/binary>>}
+    end.
+
+open(Stored, Limits) -> quorate_history:open({{1, 0}, <<131, Stored/binary>>}, Limits, 0).
+
+new(Limits) -> {quorate_history:open(none, Limits, 0), <<>>}.
+
+kept_versions_are_right(_) ->
+    [lists:foldl(fun(Seq, {State, All, Before}) ->
+         Next = case rand:uniform(40) of 1 -> rand:bytes(Size); 2 -> <<>>; _ -> edit(State) end,
+         {History, Stored} = write(Seq, Seq * 1000, Next, Before),
+         Versions = All#{{1, Seq} => {Next, <<>>}},
+         case rand:uniform(150) of
+             1 -> {Next, Versions, {check(open(Stored, Limits), Seq, Versions), Stored}};
+             2 -> {Next, Versions, {check(History, Seq, Versions), Stored}};
+             _ -> {Next, Versions, {History, Stored}}
+         end
+     end, {rand:bytes(Size), #{}, new(Limits)}, lists:seq(1, 1000))
+     || Size <- [50, 2000, 20000],
+        Limits <- [none, #{max_age => infinity}, #{max_age => 100000, max_size => 1000000}]],
+    ok.
+
+check(History, Newest, Versions) ->
+    [#{version := {1, Newest}} | Older] = Heads = quorate_history:heads(History),
+    [?assert(map_get(Version, Versions) =:= quorate_history:content(Place, History))
+     || {Place, #{version := Version}} <- lists:enumerate(Heads)],
+    [?assertEqual({Seq, Seq =/= Before + 1}, {Seq, IsAfterGap})
+     || {#{version := {1, Seq}, after_gap := IsAfterGap}, #{version := {1, Before}}}
+            <- lists:zip(lists:droplast(Heads), Older)],
+    History.
+
+ages(Count, StepMs, Limits) ->
+    {History, _} = lists:foldl(fun(Seq, Acc) -> write(Seq, Seq * StepMs, <<Seq:800>>, Acc) end,
+                               new(Limits), lists:seq(1, Count)),
+    Now = Count * StepMs,
+    [Now - Time || #{time := Time} <- quorate_history:heads(quorate_history:compact(Now, History))].
+
+%% After a write each second, some version is near each age.
+older_versions_are_sparser(_) ->
+    Ages = ages(20000, 1000, quorate_history:limits(#{history => true})),
+    ?assertMatch([0, 1000 | _], Ages),
+    ?assert(length(Ages) =< 65),
+    [?assertMatch({_, [_ | _]}, {Wanted, [Age || Age <- Ages, Age >= Wanted, Age =< 2 * Wanted]})
+     || Wanted <- [5000, 60000, 600000, 3600000]].
+
+limits(_) ->
+    ?assertEqual([N * ?DAY_MS || N <- lists:seq(0, 8)],
+                 ages(30, ?DAY_MS, quorate_history:limits(#{history => true}))),
+    ?assertEqual([0, 1000], ages(30, 1000, #{max_age => infinity, max_size => 1})),
+    ?assertEqual([0], ages(30, 1000, none)).
+
+a_wiped_state_is_kept(_) ->
+    Large = rand:bytes(100000),
+    First = write(1, 0, Large, new(quorate_history:limits(#{history => true}))),
+    {History, _} = lists:foldl(fun(Seq, Acc) -> write(Seq, Seq, <<Seq:8000>>, Acc) end, First,
+                               lists:seq(2, 500)),
+    Oldest = length(quorate_history:heads(History)),
+    ?assert({Large, <<>>} =:= quorate_history:content(Oldest, History)).
+
+%% An unknown extra is kept, unless its tag says that readers must know it.
+later_formats(_) ->
+    Limits = #{max_age => infinity},
+    With = fun(Extras) ->
+        {Empty, _} = new(Limits),
+        History = quorate_history:add({{1, 1}, 0}, {<<"a">>, <<>>}, Extras, Empty),
+        quorate_history:bytes_from(0, quorate_history:compact(0, History))
+    end,
+    {_, Stored} = write(2, 0, <<"b">>, {open(With(<<100, 1, 7>>), Limits), <<>>}),
+    ?assertMatch([_, #{extras := <<100, 1, 7>>}], quorate_history:heads(open(Stored, Limits))),
+    ?assertError(badarg, open(With(<<200, 1, 7>>), Limits)),
+    ?assertError(badarg, open(<<16#C8, "QH", 2>>, Limits)),
+    ?assertError(badarg, open(binary:part(Stored, 0, byte_size(Stored) - 1), Limits)).
