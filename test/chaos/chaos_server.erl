@@ -1,7 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The workload of servers. A client on each worker appends unique items to a few shared servers,
 %% reads them and crashes them. Its record, `servers' and the number of the host, has one term a
-%% line, since the node may be killed at any time:
+%% line, since the node may be killed at any time. Servers with even keys are large, so that their
+%% writes are appends and compactions; some of their items set a timer, which adds `{fired, Item}'.
 %%
 %%   {sent, Key, Item}              before a call that appends
 %%   {at, Key, Item, Position}      a reply, of an append or a read, said that the item is there
@@ -11,17 +12,33 @@
 -behaviour(quorate_server).
 
 -export([client/1, is_server/1, mark/1, replies_since/1, check/2, items/1]).
--export([options/0, init/1, handle_call/3]).
+-export([options/0, init/1, handle_call/3, handle_timer/3, save/1, load/2]).
 
 -define(CALL_EVERY_MS, 40).
 %% New keys at this interval keep the states small in long runs.
 -define(KEYS_MS, 30000).
 -define(TIMEOUT_MS, 10000).
+%% Long enough for a server to fall asleep.
+-define(TIMER_MS, 2000).
 
 options() -> #{name => "chaos-server", sleep_after => 500}.
 
 init(_) -> {ok, []}.
 
+save(Items) ->
+    case lists:keymember(timed, 1, Items) of
+        true -> {Items, binary:copy(<<"ballast ">>, 2048)};
+        false -> Items
+    end.
+
+load(_, {Items, _}) -> Items;
+load(_, Items) -> Items.
+
+handle_timer(Item, none, Items) -> {noreply, [{fired, Item} | Items]}.
+
+handle_call({append, {timed, _} = Item}, _, Items) ->
+    {reply, {Item, length(Items) + 1}, [Item | Items],
+     [{timer, Item, {in, rand:uniform(?TIMER_MS)}, none}]};
 handle_call({append, Item}, _, Items) -> {reply, {Item, length(Items) + 1}, [Item | Items]};
 handle_call(last, _, []) -> {reply, none, []};
 handle_call(last, _, [Item | _] = Items) -> {reply, {Item, length(Items)}, Items};
@@ -59,7 +76,8 @@ step(1, Key, _, _) ->
     ok;
 step(Dice, Key, _, File) when Dice =< 40 ->
     note(call(Key, last, #{}), Key, File);
-step(Dice, Key, Item, File) ->
+step(Dice, Key, Number, File) ->
+    Item = case Key rem 2 + Dice rem 3 of 0 -> {timed, Number}; _ -> Number end,
     ok = write(File, {sent, Key, Item}),
     Result = call(Key, {append, Item}, #{request_id => Dice > 80}),
     _ = case Result of
@@ -94,7 +112,20 @@ replies_since(Mark) ->
 
 %% Runs on a worker, at the end.
 -spec items([integer()]) -> [{integer(), {ok, [term()]} | {error, term()}}].
-items(Keys) -> [{Key, call(Key, items, #{request_id => true})} || Key <- Keys].
+items(Keys) ->
+    [begin
+         ok = await_timers(Key, 60),
+         {Key, call(Key, items, #{request_id => true})}
+     end || Key <- Keys].
+
+%% This doesn't wake the server; its timers must.
+await_timers(Key, Tries) ->
+    case quorate_server:timers({?MODULE, Key}) of
+        {ok, []} -> ok;
+        {error, not_found} -> ok;
+        Left when Tries =:= 0 -> error({timers_left, Key, Left});
+        _ -> receive after 500 -> await_timers(Key, Tries - 1) end
+    end.
 
 %% Compares the records with the final states, which `Items' returns for a list of keys.
 -spec check(file:filename(), fun(([integer()]) -> [{integer(), term()}])) -> ok.
@@ -115,8 +146,11 @@ check(Work, Items) ->
 
 check(Key, {ok, Items}, Lines) ->
     Positions = maps:from_list([{Item, Position} || {Position, Item} <- lists:enumerate(Items)]),
+    Fired = [{fired, Item} || {timed, _} = Item <- Items],
     Wrong = [{twice, Item} || Item <- Items -- maps:keys(Positions)]
-        ++ [{never_sent, Item} || Item <- maps:keys(Positions) -- [I || {sent, _, I} <- Lines]]
+        ++ [{never_sent, Item}
+            || Item <- maps:keys(Positions) -- (Fired ++ [I || {sent, _, I} <- Lines])]
+        ++ [{timer_lost, Item} || Item <- Fired -- Items]
         ++ [{replied_at, Position, Item, now_at, maps:get(Item, Positions, nowhere)}
             || {at, _, Item, Position} <- Lines, maps:find(Item, Positions) =/= {ok, Position}]
         ++ [{failed_without_effect, Item} || {absent, _, Item} <- Lines,

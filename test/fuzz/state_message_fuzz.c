@@ -50,6 +50,7 @@ static void check_answer(const struct state_message *request,
     struct buf buf;
 
     ensure(decision->next.size <= sizeof(zeros));
+    ensure(decision->piece.size <= request->value.size);
     state_replica_answer(request, decision,
                          bytes_of(zeros, decision->next.size), &answer);
     buf_init(&buf, 2 * INPUT_SIZE_MAX);

@@ -3,7 +3,8 @@
  * Owners of several epochs write at once, the stale ones too; epochs are sealed
  * by both coordinators, also again. Leaders begin moves, also over each other;
  * each coordinator and each replica has its own part of the log. Each value
- * names its write. homes_check.c has what is demanded. */
+ * names its write, and may be sent as an append. homes_check.c has what is
+ * demanded. */
 #include "sim/homes.h"
 
 #include "base/err.h"
@@ -114,6 +115,10 @@ static void write_is_over(struct homes_world *world,
     epoch->write_user = 0;
     if (completion->rv == 0) {
         homes_check_write(world, operation->version);
+        world->seen->appends += epoch->base != 0;
+        epoch->base = (uint32_t)operation->version.seq;
+    } else if (completion->rv == ERR_REFUSED) {
+        epoch->base = 0;
     } else if (completion->rv == ERR_STALE_EPOCH) {
         demand(world, completion->version.epoch > operation->version.epoch,
                "an epoch is refused as stale that is not");
@@ -146,9 +151,7 @@ static void on_completed(void *arg, const struct state_completion *completion)
 static void start(struct homes_world *world, size_t coordinator,
                   enum state_operation_type type, struct state_version version)
 {
-    uint8_t value[64] = {0};
-    struct origin origin = {.epoch = (uint32_t)version.epoch,
-                            .seq = (uint32_t)version.seq};
+    struct origin records[RECORDS_MAX];
     struct state_request request = {
         .type = type,
         .id = bytes_of_string(HOME_LOG_ID),
@@ -178,8 +181,7 @@ static void start(struct homes_world *world, size_t coordinator,
     } else if (type == STATE_SEAL) {
         request.may_keep = version.epoch % 2 == 0 && !is_moving(world);
     } else if (type == STATE_WRITE) {
-        memcpy(value, &origin, sizeof(origin));
-        request.value = bytes_of(value, sizeof(origin) + version.seq % 50);
+        homes_put_value(world, &request, records);
         world->epochs[version.epoch].write_user = request.user + 1;
     }
     rv = network_start(&world->network, coordinator, &request);

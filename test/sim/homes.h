@@ -9,7 +9,8 @@
 
 struct homes_seen {
     uint32_t seals;
-    uint32_t moves; /* that came to their end */
+    uint32_t appends; /* that were acknowledged */
+    uint32_t moves;   /* that came to their end */
 };
 
 /* One random run. Returns what is wrong, a static text, or NULL. */

@@ -7,8 +7,6 @@
 #include "sim/homes.h"
 #include "sim/homes_world.h"
 
-#include <string.h>
-
 static int origin_compare(struct origin a, struct origin b)
 {
     struct state_version x = {.epoch = a.epoch, .seq = a.seq};
@@ -60,8 +58,7 @@ void homes_check_result(struct homes_world *world,
     struct origin origin = {0};
 
     if (completion->has_value) {
-        ensure(completion->value.size >= sizeof(origin));
-        memcpy(&origin, completion->value.data, sizeof(origin));
+        origin = homes_origin_of(world, completion->value);
     }
     demand(world, origin_compare(origin, operation->floor_origin) >= 0,
            "an acknowledged write is lost");

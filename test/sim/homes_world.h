@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * One state, its owners and its homes; and what must hold whenever an operation
- * is completed. Private to homes.c and homes_check.c. */
+ * is completed. Private to homes*.c. */
 #ifndef QUORATE_TEST_SIM_HOMES_WORLD_H
 #define QUORATE_TEST_SIM_HOMES_WORLD_H
 
@@ -12,9 +12,11 @@ enum {
     EPOCHS_MAX = 160,
     SEQS_MAX = 256,
     OPERATIONS_MAX = 2048,
+    RECORDS_MAX = 12, /* of a value */
 };
 
-/* Which write a value is: epoch and seq of the owner's write. */
+/* Epoch and seq of an owner's write. A value has one for each write since the
+ * last compaction, and is named by the last one. */
 struct origin {
     uint32_t epoch;
     uint32_t seq;
@@ -37,12 +39,14 @@ struct operation_seen {
 };
 
 struct epoch_seen {
-    bool is_sealed;       /* a seal was complete: the owner may write */
-    struct origin sealed; /* what it found; epoch 0: nothing */
-    size_t coordinator;   /* where the owner writes */
-    uint32_t next_seq;    /* of the owner; 0: there was no such owner */
-    uint64_t write_user;  /* its write under way + 1, or 0 */
-    bool shown[SEQS_MAX]; /* this version was returned ... */
+    bool is_sealed;            /* a seal was complete: the owner may write */
+    struct origin sealed;      /* what it found; epoch 0: nothing */
+    size_t coordinator;        /* where the owner writes */
+    uint32_t next_seq;         /* of the owner; 0: there was no such owner */
+    uint64_t write_user;       /* its write under way + 1, or 0 */
+    uint32_t base;             /* its last acknowledged seq; 0: write whole */
+    uint32_t firsts[SEQS_MAX]; /* of each write: the seq of its first record */
+    bool shown[SEQS_MAX];      /* this version was returned ... */
     struct origin origins[SEQS_MAX]; /* ... as this value */
 };
 
@@ -79,6 +83,14 @@ static inline void demand(struct homes_world *world, bool condition,
         world->fault = fault;
     }
 }
+
+/* Sets the value and the base of the owner's write. `records` holds the value.
+ */
+void homes_put_value(struct homes_world *world, struct state_request *request,
+                     struct origin records[RECORDS_MAX]);
+
+/* Returns the write that made a value, and checks the value's bytes. */
+struct origin homes_origin_of(struct homes_world *world, struct bytes value);
 
 /* A write was acknowledged. */
 void homes_check_write(struct homes_world *world, struct state_version version);

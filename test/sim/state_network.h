@@ -5,6 +5,7 @@
 #ifndef QUORATE_TEST_SIM_STATE_NETWORK_H
 #define QUORATE_TEST_SIM_STATE_NETWORK_H
 
+#include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/rng.h"
 #include "state/coordinator.h"
@@ -109,6 +110,21 @@ static inline void network_tick(struct network *network)
     }
 }
 
+static inline void network_store(struct network_replica *replica,
+                                 const struct state_message *request,
+                                 struct bytes piece)
+{
+    size_t size = replica->state.size;
+
+    /* A whole value is stored again, since the stored one may be damaged. */
+    if (request->base.seq == 0 && request->value.size > 0) {
+        memcpy(replica->value, request->value.data, request->value.size);
+    } else if (piece.size > 0) {
+        memcpy(replica->value + size - piece.size, piece.data, piece.size);
+        ensure(crc32c(0, bytes_of(replica->value, size)) == replica->state.crc);
+    }
+}
+
 static inline void network_serve(struct network *network,
                                  const struct network_message *wire)
 {
@@ -142,10 +158,9 @@ static inline void network_serve(struct network *network,
         if (decision.is_changed) {
             replica->state = decision.next;
         }
-        /* What is there already may be damaged. */
         if (request.kind == STATE_KIND_WRITE &&
-            decision.status == STATE_STATUS_OK && request.value.size > 0) {
-            memcpy(replica->value, request.value.data, request.value.size);
+            decision.status == STATE_STATUS_OK) {
+            network_store(replica, &request, decision.piece);
         }
         state_replica_answer(&request, &decision,
                              bytes_of(replica->value, replica->state.size),

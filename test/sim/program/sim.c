@@ -13,6 +13,7 @@
 #include "sim/merging.h"
 #include "sim/owners.h"
 #include "sim/plan.h"
+#include "sim/timers.h"
 #include "state/mutation.h"
 #include "store/wal/wal_mutation.h"
 
@@ -114,7 +115,8 @@ static bool parts_fail(uint64_t seed, char *text, size_t text_size)
         const char *(*run)(uint64_t seed);
     } parts[] = {{"founding", founding_run},
                  {"merging", merging_run},
-                 {"homes", homes_run}};
+                 {"homes", homes_run},
+                 {"timers", timers_run}};
 
     name_seed(seed);
     for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {

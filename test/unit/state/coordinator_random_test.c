@@ -17,6 +17,7 @@ static void nothing_acknowledged_is_lost(void **state)
 {
     uint64_t seals = 0;
     uint64_t moves = 0;
+    uint64_t appends = 0;
 
     (void)state;
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
@@ -28,11 +29,13 @@ static void nothing_acknowledged_is_lost(void **state)
         }
         seals += seen.seals;
         moves += seen.moves;
+        appends += seen.appends;
     }
     print_message("%llu seals, %llu moves\n", (unsigned long long)seals,
                   (unsigned long long)moves);
     assert_true(seals > (uint64_t)SEEDS * 4);
     assert_true(moves > (uint64_t)SEEDS);
+    assert_true(appends > (uint64_t)SEEDS);
 }
 
 static void a_broken_rule_of_homes_is_noticed(void **state)
