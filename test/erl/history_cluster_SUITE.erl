@@ -17,7 +17,7 @@ suite() ->
 
 all() ->
     [from_another_node, commands, a_replica_misses_appends, more_replicas, the_largest_state,
-     all_members_restart, timers_survive_kills].
+     from_a_backup, all_members_restart, timers_survive_kills].
 
 init_per_suite(Config) ->
     ct_cluster:workers(["a", "b"], ?CAPACITY, [],
@@ -142,6 +142,33 @@ the_largest_state(Config) ->
         ?assert({1, Text} =:= read(<<"large">>)),
         ok = quorate:stop_sandbox(<<"large">>)
     end).
+
+%% A backup has no alarms, so a sleeping sandbox with timers must wake after its restore.
+from_a_backup(Config) ->
+    Id = <<"restored">>,
+    [W | _] = ?config(workers, Config),
+    #{epoch := Epoch} = create(W, Id, #{history => true, timers => true}),
+    Written = write_texts(W, Id, [1, 2, 3]),
+    on(W, fun() ->
+        {ok, _} = write(Id, text(4), #{timers => #{a => {{in, 3600000}, x}}}),
+        ct_notebook:sleep(Id)
+    end),
+    Url = filename:join(maps:get(work, ?config(context, Config)), "backups"),
+    Backup = fun(Args) ->
+        ?assertMatch({0, _, _}, sleeping_SUITE:quorate(Config, ["backup" | Args]))
+    end,
+    Backup(["create", Url]),
+    ok = quorate_ct:call(W, quorate, stop_sandbox, [Id]),
+    Backup(["restore", Url, "--sandbox", "restored"]),
+    on(W, fun() ->
+        quorate_ct:await(woken, fun() ->
+            {ok, #{status := Status, epoch := Next}} = quorate:sandbox(Id),
+            Status =:= running andalso Next > Epoch
+        end),
+        ?assertEqual([a], history_SUITE:timers(Id)),
+        ?assert(text(4) =:= read(Id))
+    end),
+    check_texts(W, Id, Written ++ write_texts(W, Id, [5])).
 
 all_members_restart(Config) ->
     {Id, Context} = {<<"restarted">>, ?config(context, Config)},
