@@ -255,11 +255,10 @@ from_member(ask, {_, _, _, _} = Question, State) ->
 from_member(know, Members, State) when is_list(Members) ->
     ok = know([Member || Member <- Members, is_atom(Member)]),
     State;
-%% The cluster stops for a final backup. The request is repeated until the lease has ended, so
-%% nobody waits for the reply.
+%% The cluster stops for a final backup. The request is repeated until the lease has ended.
 from_member(hand_back, #{incarnation := I}, #state{lease = Lease, returns = Returns} = State) ->
     case Returns =:= [] andalso quorate_lease:incarnation(Lease) of
-        I -> quorate_agent_leaving:hand_over(State#state{returns = [{self(), make_ref()}]});
+        I -> quorate_agent_leaving:hand_over(State#state{returns = [member]});
         _ -> State
     end;
 from_member(confirm, #{id := Id, epoch := Epoch}, State) ->

@@ -37,5 +37,5 @@
          leave_timer :: reference() | undefined,       % runs until the rest is killed
          drain :: pid() | undefined,                   % quorate_node_drain, while it runs
          leavers = [] :: [gen_server:from()],          % callers of leave
-         returns = [] :: [gen_server:from()],          % callers of hand_back
+         returns = [] :: [gen_server:from() | member], % callers of hand_back
          refusal :: {term(), integer()} | undefined}). % the last one logged, and when
