@@ -31,8 +31,8 @@ suite() ->
 
 all() ->
     [every_view_is_a_click_away, the_keyboard_is_enough, sandboxes_are_found,
-     earlier_owners_are_shown, capacity_is_shown, alerts_are_shown,
-     text_stays_text, a_finding_has_its_command, no_secret_is_served,
+     earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
+     timers_are_shown, text_stays_text, a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
      a_hundred_thousand_are_searched]
@@ -170,11 +170,33 @@ capacity_is_shown(Config) ->
     true = await(B, "texts('.rows .meter').includes('62 of 300')").
 
 %% Nothing listens at the webhook of member 1.
-alerts_are_shown(Config) ->
+backups_and_alerts_are_shown(Config) ->
+    #{work := Work} = ?config(context, Config),
     B = open(Config, "operations"),
+    ?assert(lists:member(<<"No backup has succeeded yet">>, texts(B, ".empty strong"))),
+    {0, _, _} = shell(Config, ["quorate backup create ", filename:join(Work, "backups"),
+                               " -t ", ?TARGET]),
+    true = await(B, "texts('.pair header .pill').join() === 'Succeeded' && "
+                    "texts('.facts dd')[2] === '62'"),
+    screenshot(B, "backups"),
     ?assertMatch([<<"Webhook 1">> | _], texts(B, ".rows tbody td")),
     {_, Json, _} = shell(Config, hd(texts(B, ".command code"))),
     ?assertMatch({match, _}, re:run(Json, "\"ok\":false")).
+
+timers_are_shown(Config) ->
+    Options = #{history => true, timers => true, checkpoint => #{}, timeout => 60000},
+    {ok, #{worker := Owner, pid := Pid}} =
+        call(Config, create_sandbox, [<<"alarm">>, ct_counter:spec(), Options]),
+    [Worker] = [W || #{node := Node} = W <- ?config(workers, Config), Node =:= Owner],
+    Set = fun(Count) -> ok = quorate:set_timer(?SECRET, 4102444800000, ?SECRET), Count end,
+    0 = quorate_ct:call(Worker, sys, replace_state, [Pid, Set, 60000]),
+    ok = call(Config, sleep, [<<"alarm">>]),
+    B = open(Config, "sandbox?id=alarm"),
+    true = await(B, "texts('.facts dd').some((text) => text.startsWith('It wakes at'))"),
+    ?assertMatch(#{<<"sandbox">> := #{<<"history">> := true, <<"next_timer">> := 4102444800000}},
+                 api(Config, "sandbox?id=alarm")),
+    ?assertMatch({0, _, _}, shell(Config, lists:last(texts(B, ".command code")))),
+    screenshot(B, "timers").
 
 %% Also in a shell: each command names exactly its sandbox.
 text_stays_text(Config) ->
@@ -238,7 +260,8 @@ no_secret_is_served(Config) ->
     Pid = quorate_ct:call(Worker, erlang, spawn, [Node, timer, sleep, [infinity]]),
     {ok, _} = Ask(consistency_manager, register, [named, Pid, ?SECRET]),
     ok = Ask(tracing, trace_operation, [<<"Shop.Cart/user-007">>, ?SECRET, #{name => ?SECRET}]),
-    Paths = ["sandbox?id=broken", "traces?id=broken", "sandbox?id=-raw%FF%0A" | paths(Config)],
+    Paths = ["sandbox?id=broken", "traces?id=broken", "sandbox?id=alarm",
+             "sandbox?id=-raw%FF%0A" | paths(Config)],
     All = iolist_to_binary([element(3, {200, _, _} = get(Config, I, ["/api/", Path], []))
                             || I <- ?HOSTS, Path <- Paths]),
     ?assertNotEqual(nomatch, binary:match(All, <<"\"event\":\"sandbox_failed\"">>)),

@@ -131,6 +131,10 @@ static const struct path paths[] = {
                           "member receivers kind number active sent failed "
                           "failing error last_success_ms last_failure_ms "
                           "alerts name severity about status since detail"}},
+    {"backups", .source = {"backup_manager", "status",
+                           "phase last_backup last_drill backup_failed_ms "
+                           "drill_failed_ms restore name time_ms duration_ms "
+                           "sandboxes size"}},
     {"metrics", .page = page_metrics},
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},

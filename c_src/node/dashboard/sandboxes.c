@@ -4,6 +4,8 @@
 #include "base/smallest.h"
 #include "config/text.h"
 #include "node/dashboard/internal.h"
+#include "registry/alarms.h"
+#include "registry/options.h"
 #include "registry/troubles.h"
 
 #include "json/json.h"
@@ -189,6 +191,22 @@ void dashboard_sandboxes(struct node *node, const struct http_request *request,
 
 /* --- One sandbox ---------------------------------------------------------- */
 
+/* The versions and the timers themselves are in the state. */
+static void put_history(const struct registry *registry,
+                        const struct sandbox *sandbox, struct buf *body)
+{
+    uint64_t alarm_ms = registry_alarm_ms(registry, sandbox);
+
+    buf_printf(body, ",\"history\":%s,\"timers\":%s,\"next_timer\":",
+               name_of(options_have_history(sandbox->options)),
+               name_of(sandbox->has_timers));
+    if (alarm_ms == 0) {
+        buf_printf(body, "null");
+    } else {
+        buf_printf(body, "%llu", (unsigned long long)alarm_ms);
+    }
+}
+
 static void put_details(struct node *node, const struct sandbox *sandbox,
                         struct buf *body)
 {
@@ -196,6 +214,7 @@ static void put_details(struct node *node, const struct sandbox *sandbox,
         registry_facts(&node->machine.registry, sandbox);
 
     begin_sandbox(body, sandbox);
+    put_history(&node->machine.registry, sandbox, body);
     buf_printf(body, ",\"pid\":");
     if (sandbox->pid.size == 0) {
         buf_printf(body, "null");

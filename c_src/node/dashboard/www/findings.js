@@ -42,6 +42,12 @@ const CHECKS = {
   cluster_full_soon: ['The cluster will soon be full', 'capacity', 'quorate capacity'],
   no_spare_capacity: ['A failover would not fit', 'capacity', 'quorate capacity'],
   alerts_failing: ['Alerts of NODE don’t arrive', 'operations', 'quorate alert test'],
+  restore_incomplete: ['The restore has not finished', 'operations'],
+  cluster_stopped: ['The cluster is stopped for a final backup', 'operations'],
+  backup_failed: ['The last backup failed', 'operations'],
+  backup_overdue: ['A backup is overdue', 'operations'],
+  drill_failed: ['The last restore drill failed', 'operations'],
+  drill_overdue: ['A restore drill is overdue', 'operations'],
   not_ready: ['Member NODE is not ready', 'network', 'quorate wait --for ready'],
   releases_differ: ['NODE runs another release', 'network', 'quorate cluster version'],
 };

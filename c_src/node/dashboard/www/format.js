@@ -4,7 +4,7 @@
 const whole = new Intl.NumberFormat('en-US', {maximumFractionDigits: 0});
 const digits = new Intl.NumberFormat('en-US', {maximumSignificantDigits: 3});
 const clock = new Intl.DateTimeFormat('en-GB', {timeStyle: 'medium'});
-const day = new Intl.DateTimeFormat('en-US', {month: 'short', day: 'numeric'});
+const day = new Intl.DateTimeFormat('en-US', {dateStyle: 'medium'});
 
 export const count = (n) => whole.format(n);
 export const number = (n) => (n >= 100 ? whole : digits).format(n < 1 ? n.toFixed(2) : n);
@@ -26,6 +26,7 @@ export function duration(ms) {
 
 // In the browser's time zone; with the day unless it is today.
 export function time(ms) {
+  if (Number.isNaN(new Date(ms).getTime())) return 'a time too far away';
   const isToday = new Date(ms).toDateString() === new Date().toDateString();
   return isToday ? clock.format(ms) : `${day.format(ms)}, ${clock.format(ms)}`;
 }

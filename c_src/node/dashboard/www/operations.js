@@ -1,11 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
-// Whether alerts reach their receivers.
+// The last backup and drill, and whether alerts reach their receivers.
 
 import {h} from './dom.js';
-import {count, duration, words} from './format.js';
-import {card, command, commandLine, empty, heading, muted, nodeName, none, pill, table} from './widgets.js';
+import {bytes, count, duration, time, words} from './format.js';
+import {card, command, commandLine, empty, facts, heading, muted, nodeName, none, pill, table} from './widgets.js';
 
 const ago = (ms) => (ms === null ? none() : `${duration(ms)} ago`);
+
+// `job` is 'backup' or 'drill', as in the names of the fields and of the findings.
+function lastJob(backups, job, {health}, title, ...hint) {
+  const last = backups[`last_${job}`];
+  const failed = backups[`${job}_failed_ms`];
+  const isOverdue = health.findings.some((finding) => finding.name === `${job}_overdue`);
+  const status = failed ? pill('warning', `Failed at ${time(failed)}`)
+    : isOverdue ? pill('warning', 'Overdue') : last && pill('ok', 'Succeeded');
+  return card(title, status, !last ? empty(`No ${job} has succeeded yet`, ...hint) : facts([
+    ['Last success', [ago(Date.now() - last.time_ms), muted(` · ${time(last.time_ms)}`)]],
+    ['Backup', h('span.id', last.name)],
+    ['Sandboxes', count(last.sandboxes)],
+    ['States', bytes(last.size)],
+    ['Took', duration(last.duration_ms)],
+  ]));
+}
 
 function delivery(receiver) {
   if (receiver.failing) return [pill('warning', 'Failing'), ' ', h('span.muted.text', receiver.error)];
@@ -33,18 +49,29 @@ function receivers(list, cluster) {
 
 const alertTone = ({status, severity}) => (status === 'firing' ? severity : status === 'resolved' ? 'ok' : 'idle');
 
+// A member keeps a pending alert for a while after its finding has ended.
+function alertList(alerts, {health}) {
+  const open = alerts.filter(({status, name, about}) =>
+    status !== 'pending' || health.findings.some((finding) => finding.name === name && finding.about === about));
+  return open.length > 0 && card('Alerts', null, table([
+    ['Alert', (alert) => h('code', alert.name)],
+    ['Status', (alert) => pill(alertTone(alert), words(alert.status))],
+    ['About', (alert) => nodeName(alert.about)],
+    ['Detail', (alert) => h('span.muted.text', alert.detail), 'optional'],
+  ], open));
+}
+
 export default {
   path: 'operations',
   title: 'Operations',
-  load: (get) => get('alerts'),
-  render: (alerts, cluster) => [
-    heading('Operations', 'Whether alerts reach somebody.'),
+  load: (get) => Promise.all([get('backups'), get('alerts')]),
+  render: ([backups, alerts], cluster) => [
+    heading('Operations', 'Whether there is a backup that can be restored, and whether alerts reach somebody.'),
+    h('.pair',
+      lastJob(backups, 'backup', cluster, 'Backups', h('code', 'quorate backup create'), ' takes a backup.'),
+      lastJob(backups, 'drill', cluster, 'Restore drills', h('code', 'quorate backup drill'), ' tries a restore.')),
+    backups.restore && h('p.muted', 'This cluster was restored from ', h('span.id', backups.restore.name), '.'),
     card('Alert receivers', muted('of this member'), receivers(alerts.receivers, cluster)),
-    alerts.alerts.length > 0 && card('Alerts', null, table([
-      ['Alert', (alert) => h('code', alert.name)],
-      ['Status', (alert) => pill(alertTone(alert), words(alert.status))],
-      ['About', (alert) => nodeName(alert.about)],
-      ['Detail', (alert) => h('span.muted.text', alert.detail), 'optional'],
-    ], alerts.alerts)),
+    alertList(alerts.alerts, cluster),
   ],
 };

@@ -28,6 +28,7 @@ const COMMANDS = {
 const commandsOf = (sandbox) => [
   ...(COMMANDS[sandbox.status] || COMMANDS.other),
   ['Show its traces from all members', 'trace'],
+  ...(sandbox.history || sandbox.timers ? [['List its saved versions and their timers', 'state history']] : []),
 ];
 
 const owner = (tone, worker, epoch, what, when) =>
@@ -56,6 +57,8 @@ function details(sandbox) {
     ['Priority', sandbox.priority],
     ['Reserved', reserved.join(', ') || none()],
     ['Replicas', sandbox.replicas.map((name) => h('div', name ? nodeName(name) : muted('a removed member')))],
+    sandbox.history && ['History', 'Earlier states are kept'],
+    sandbox.timers && ['Timers', sandbox.next_timer ? `It wakes at ${time(sandbox.next_timer)}` : 'Enabled'],
     sandbox.failures > 0 && ['Failed starts in a row', sandbox.failures],
     sandbox.crashes > 0 && ['Recent crashes', sandbox.crashes],
   ]));
