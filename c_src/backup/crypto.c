@@ -6,11 +6,8 @@
 #include "config/text.h"
 #include "io/sys.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <openssl/core_names.h>
 #include <openssl/evp.h>
-#include <unistd.h>
 
 enum {
     NONCE_SIZE = 12,
@@ -178,28 +175,13 @@ static int take_key(struct bytes content, const char *path,
 int crypto_read_key(const char *path, struct backup_key *ret_key,
                     struct buf *error)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     struct buf content;
     int rv;
 
-    if (fd < 0) {
-        buf_printf(error, "cannot read the key file %s: %s", path,
-                   strerror(errno));
-        return ERR_REFUSED;
-    }
-    rv = sys_check_secret(fd, "key file", path, error);
-    (void)close(fd); /* nothing was written */
-    if (rv != 0) {
-        return ERR_REFUSED;
-    }
     buf_init(&content, 0);
-    rv = sys_read_file(path, KEY_FILE_SIZE_MAX, &content);
-    if (rv != 0) {
-        buf_printf(error, "cannot read the key file %s: %s", path,
-                   rv == ERR_LIMIT ? "it has more than 64 KiB" : err_text(rv));
-        return ERR_REFUSED;
-    }
-    rv = take_key(buf_bytes(&content), path, ret_key, error);
+    rv = sys_read_secret("key file", path, KEY_FILE_SIZE_MAX, &content, error);
+    rv = rv != 0 ? ERR_REFUSED
+                 : take_key(buf_bytes(&content), path, ret_key, error);
     buf_wipe(&content);
     return rv;
 }

@@ -38,6 +38,11 @@ int sys_read_cookie(const char *path, struct buf *ret_cookie,
 int sys_check_secret(int fd, const char *what, const char *path,
                      struct buf *error) MUST_USE;
 
+/* Reads a file that passes sys_check_secret() into the empty buffer `content`,
+ * which the caller wipes, also after an error. `error` gets a line. */
+int sys_read_secret(const char *what, const char *path, size_t size_max,
+                    struct buf *content, struct buf *error) MUST_USE;
+
 /* Creates the directory (and parents, mode 0700), and locks it by flock() on
  * its file `lock`. The lock lasts until sys_unlock_dir() or the end of the
  * process. ERR_IN_USE: another process has held the lock for 2 s (`error` gets

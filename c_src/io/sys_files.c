@@ -180,27 +180,39 @@ static int take_cookie(struct buf *content, const char *path, struct buf *error)
     return 0;
 }
 
-int sys_read_cookie(const char *path, struct buf *ret_cookie, struct buf *error)
+int sys_read_secret(const char *what, const char *path, size_t size_max,
+                    struct buf *content, struct buf *error)
 {
-    struct buf content;
-    int fd = -1;
-    int rv = open_for_reading(path, &fd);
+    /* A named pipe is refused, and must not block before that. */
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    int rv;
 
-    if (rv != 0) {
-        buf_printf(error, "cannot read the cookie file %s: %s", path,
+    if (fd < 0) {
+        rv = errno == ENOENT || errno == ENOTDIR ? ERR_NOT_FOUND : ERR_IO;
+        buf_printf(error, "cannot read the %s %s: %s", what, path,
                    strerror(errno));
         return rv;
     }
-    buf_init(&content, 0);
-    rv = sys_check_secret(fd, "cookie file", path, error);
-    if (rv == 0) {
-        rv = read_all(fd, COOKIE_FILE_MAX, &content);
-        if (rv != 0) {
-            buf_printf(error, "cannot read the cookie file %s: %s", path,
-                       err_text(rv));
+    rv = sys_check_secret(fd, what, path, error);
+    if (rv == 0 && (rv = read_all(fd, size_max, content)) != 0) {
+        buf_printf(error, "cannot read the %s %s: ", what, path);
+        if (rv == ERR_LIMIT) {
+            buf_printf(error, "it has more than %zu KiB", size_max / 1024);
+        } else {
+            buf_printf(error, "%s", err_text(rv));
         }
     }
     (void)close(fd); /* nothing was written */
+    return rv;
+}
+
+int sys_read_cookie(const char *path, struct buf *ret_cookie, struct buf *error)
+{
+    struct buf content;
+    int rv;
+
+    buf_init(&content, 0);
+    rv = sys_read_secret("cookie file", path, COOKIE_FILE_MAX, &content, error);
     rv = rv != 0 ? rv : take_cookie(&content, path, error);
     if (rv != 0) {
         buf_wipe(&content);

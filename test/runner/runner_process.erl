@@ -75,7 +75,7 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
     Env = [{"TMPDIR", Tmp}, {"XDG_DATA_HOME", filename:join(Tmp, "data")}, {"SEED", Seed},
            {"JOB_LOG", Log}, {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"TERM", "dumb"},
            {"ERL_ZFLAGS", ?NO_BUSY_WAIT}, {"MAKEFLAGS", make_variables()}
-           | [{Variable, false} || Variable <- ?UNSET]],
+           | [{Variable, false} || Variable <- ?UNSET ++ opentelemetry_variables()]],
     Start = erlang:monotonic_time(millisecond),
     Port = open_port({spawn_executable, filename:absname("test/runner/job")},
                      [{args, [Log, integer_to_list(Limit), nice(Job), Command | flags(Job, Host)]},
@@ -91,6 +91,10 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
         [] ->
             {failed, "test/runner/job printed: " ++ Output}
     end.
+
+%% With these, the members of a test would export to the developer's collector.
+opentelemetry_variables() ->
+    [Name || {"OTEL_" ++ _ = Name, _} <- os:env()].
 
 %% A sample falls when a process exits and nobody inherits its CPU time.
 growth(Samples) ->

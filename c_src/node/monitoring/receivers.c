@@ -6,7 +6,6 @@
 #include "io/sys.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 
 #define ALERTMANAGER_PATH "/api/v2/alerts"
@@ -175,24 +174,11 @@ static int add_lines(const struct settings *settings, struct reading *reading,
 
 static int read_secret(const char *path, struct buf *content, struct buf *error)
 {
-    int fd;
-    int rv;
-
     if (strstr(path, "://") != NULL) {
         buf_printf(error, "give the name of a file that has the URL");
         return ERR_BADARG;
     }
-    fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0) {
-        buf_printf(error, "cannot read %s: %s", path, strerror(errno));
-        return ERR_BADARG;
-    }
-    rv = sys_check_secret(fd, "file", path, error);
-    (void)close(fd); /* nothing was written */
-    if (rv == 0 && (rv = sys_read_file(path, FILE_SIZE_MAX, content)) != 0) {
-        buf_printf(error, "cannot read %s: %s", path, err_text(rv));
-    }
-    return rv;
+    return sys_read_secret("file", path, FILE_SIZE_MAX, content, error);
 }
 
 static int add_file(const struct settings *settings, struct reading *reading,

@@ -7,7 +7,6 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -141,23 +140,6 @@ static int read_variables(struct collector *collector, struct buf *error)
 
 /* --- The settings --------------------------------------------------------- */
 
-static int read_secret(const char *path, struct buf *content, struct buf *error)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    int rv;
-
-    if (fd < 0) {
-        buf_printf(error, "cannot read %s: %s", path, strerror(errno));
-        return ERR_BADARG;
-    }
-    rv = sys_check_secret(fd, "file", path, error);
-    (void)close(fd); /* nothing was written */
-    if (rv == 0 && (rv = sys_read_file(path, TEXT_SIZE_MAX, content)) != 0) {
-        buf_printf(error, "cannot read %s: %s", path, err_text(rv));
-    }
-    return rv;
-}
-
 static void put_lines(struct buf *headers, struct bytes text)
 {
     while (text.size > 0) {
@@ -183,7 +165,7 @@ static int read_file_headers(const char *path, struct buf *headers,
 
     buf_init(&content, TEXT_SIZE_MAX);
     buf_init(&room, (size_t)2 * TEXT_SIZE_MAX);
-    rv = read_secret(path, &content, error);
+    rv = sys_read_secret("file", path, TEXT_SIZE_MAX, &content, error);
     if (rv == 0 && (rv = text_decode(buf_bytes(&content), &room, &text)) != 0) {
         buf_printf(error, "%s is not a text file", path);
     }

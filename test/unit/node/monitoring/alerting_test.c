@@ -101,7 +101,7 @@ static void wrong_settings_are_refused_without_their_secrets(void **state)
     };
     static const char *const values[][3] = {
         {"alert_slack_url_file", "https://127.0.0.1/s3cret", "name of a file"},
-        {"alert_slack_url_file", "/nonexistent", "cannot read /nonexistent"},
+        {"alert_slack_url_file", "/nonexistent", "read the file /nonexistent"},
         {"alertmanager_url", "http://u:s3cret@127.0.0.1", "_url_file"},
         {"alertmanager_url", "127.0.0.1:9093", "alertmanager_url: the URL"},
         {"alert_ca_file", "/nonexistent", "alert_ca_file: cannot read"},
