@@ -329,7 +329,8 @@ const struct question backup_create_question = {.name = "backup",
 /* --- Resuming ------------------------------------------------------------- */
 
 /* Restores raise the epochs far above those of the cluster that they restore. A
- * mark below its epoch is of the restore that made this cluster. */
+ * mark below the epoch of its stop is of the restore that made this cluster.
+ * After a recovery the cluster has another id, but knows its repository. */
 static int check_not_restored(struct backup_job *job,
                               const struct cluster_view *view)
 {
@@ -339,8 +340,9 @@ static int check_not_restored(struct backup_job *job,
 
     for (size_t i = 0; rv == 0 && i < marks.count; i++) {
         if (mark_read(marks.objects[i].name.text, &mark) &&
-            mark.kind == MARK_RESTORED && mark.cluster == view->cluster.id &&
-            mark.epoch > view->epoch) {
+            mark.kind == MARK_RESTORED && mark.epoch > view->since &&
+            (mark.cluster == view->cluster.id ||
+             job->repository.id == view->repository)) {
             rv = backup_fail(job, ERR_EXISTS,
                              "a backup of this cluster was restored into "
                              "another cluster, which may run the same "

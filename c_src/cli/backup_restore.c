@@ -31,7 +31,8 @@ struct restoration {
 
 /* --- The old cluster ------------------------------------------------------ */
 
-/* A member that has just started may not know its cluster's first epoch yet. */
+/* A member that has just started may not know its cluster's first epoch yet.
+ * A recovery changes the id of a cluster, but not its first epoch. */
 static bool is_old(const struct restoration *restoration,
                    const struct cluster_view *view)
 {
@@ -44,6 +45,7 @@ static bool is_old(const struct restoration *restoration,
         return false;
     }
     return cluster_view_contains(view, cluster) ||
+           (cluster->born != 0 && view->cluster.born == cluster->born) ||
            (view->cluster.id == cluster->id &&
             (view->member.instance == old->instance ||
              (entry != NULL && entry->instance == view->member.instance)));

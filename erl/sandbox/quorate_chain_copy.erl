@@ -4,7 +4,7 @@
 %% a sandbox from another cluster. A part of quorate_conflict.
 -module(quorate_chain_copy).
 
--export([open/2, take/3]).
+-export([open/2, to_keep/2, take/3]).
 
 %% @doc Returns the state in a copy, and its chain unless it is a plain state. Throws `unreadable'.
 -spec open({quorate:version(), binary()}, Options :: map()) ->
@@ -22,6 +22,17 @@ open({_, <<131, Value/binary>> = Bytes} = Stored, Options) ->
     catch
         error:badarg -> throw(unreadable)
     end.
+
+%% @doc Returns what a copy of a stored value holds: its chain, which has the timers, or else its
+%% plain state.
+-spec to_keep(quorate_history:stored(), State :: term()) -> term().
+to_keep({_, <<131, Value/binary>>}, State) ->
+    case quorate_chain:decode(Value) of
+        plain -> State;
+        _ -> {'$quorate_chain', Value}
+    end;
+to_keep(none, State) ->
+    State.
 
 %% @doc Makes the state and the timers of the copy the next version. A sandbox that has no value
 %% yet gets the copy's history as well.

@@ -98,7 +98,7 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
         Owner = #{epoch => owner_epoch(Record, Version), state => Registered},
         Other = #{epoch => maps:get(epoch, Record), state => Given},
         {Kept, Outcome} = choose(Beginning, Owner, Other),
-        _ = is_revert(Record) orelse keep_registered(Kept, Copy, Id, Owner),
+        _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner),
         Begun = write(Kept, {Chain, Record, Given}, Beginning),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
                    until(?RESTORE_MS)),
@@ -266,17 +266,29 @@ is_revert(#{about := #{revert := _}}) -> true;
 is_revert(_) -> false.
 
 %% Keeps the acknowledged state of the owner as a copy if another state replaces it.
-keep_registered(registered, _, _, _) ->
+keep_registered(registered, _, _) ->
     ok;
-keep_registered(_, _, _, #{state := undefined}) ->
+keep_registered(_, _, #{state := undefined}) ->
     ok;
-keep_registered({value, _}, Copy, Id, #{epoch := Epoch, state := {ok, State}}) ->
+keep_registered({value, _}, #{id := Id, copy := Copy} = Beginning,
+                #{epoch := Epoch, state := {ok, State}}) ->
     About = #{worker => node(), decision => replaced, replaced_by => Copy},
-    {ok, _} = carry(keep_copy, [Id, Epoch, State, About], until(?RESTORE_MS)),
+    {ok, _} = carry(keep_copy, [Id, Epoch, with_timers(State, Beginning), About],
+                    until(?RESTORE_MS)),
     ok.
 
+with_timers(State, #{id := Id, chain := _}) ->
+    {ok, Stored, _} =
+        carry(fun(Ms) -> quorate_chain_store:read(Id, 0, Ms) end, until(?RESTORE_MS)),
+    quorate_chain_copy:to_keep(Stored, State);
+with_timers(State, _) ->
+    State.
+
 write(Kept, {Chain, Record, Given}, #{chain := Store, how := How}) ->
-    IsTaken = Chain =/= none andalso (How =:= take orelse Kept =:= {value, Given}),
+    %% A copy without a state replaces a state only in a revert, where the history keeps both.
+    IsTaken = Chain =/= none
+        andalso (Kept =:= {value, Given} orelse is_revert(Record)
+                 orelse (How =:= take andalso quorate_chain_store:version(Store) =:= undefined)),
     Put = case {IsTaken, Kept} of
               {true, _} -> quorate_chain_copy:take(Chain, maps:get(about, Record), Store);
               {_, {value, {ok, State}}} ->

@@ -23,6 +23,8 @@
 -define(PATCHED_MIN, 16384).
 %% A write is repeated for this long, and one more second for each MiB.
 -define(WRITE_MS, 10000).
+%% Patches are optional, and must leave time for a plain write.
+-define(ENABLE_PATCHES_MS, (?WRITE_MS div 2)).
 -define(PAUSE_MS, 100).
 
 -spec new(map()) -> storage().
@@ -46,14 +48,15 @@ write(Value, Size, Timers, Storage) ->
     case needs(Size, Timers, Storage) of
         Wanted when map_size(Wanted) =:= 0 ->
             send({Value, Timers}, Until, Storage);
+        #{patches := true} = Wanted ->
+            case chain(Wanted, now_ms() + ?ENABLE_PATCHES_MS, Storage) of
+                {ok, Chained} -> send({Value, Timers}, Until, Chained);
+                {error, _} -> send({Value, Timers}, Until, Storage#storage{may_patch = false})
+            end;
         Wanted ->
             case chain(Wanted, Until, Storage) of
-                {ok, Chained} ->
-                    send({Value, Timers}, Until, Chained);
-                {error, _} when Wanted =:= #{patches => true} ->
-                    send({Value, Timers}, Until, Storage#storage{may_patch = false});
-                {error, Reason} ->
-                    {refused, Reason}
+                {ok, Chained} -> send({Value, Timers}, Until, Chained);
+                {error, Reason} -> {refused, Reason}
             end
     end.
 

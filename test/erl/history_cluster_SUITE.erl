@@ -17,7 +17,7 @@ suite() ->
 
 all() ->
     [from_another_node, commands, a_replica_misses_appends, more_replicas, the_largest_state,
-     from_a_backup, all_members_restart, timers_survive_kills].
+     from_a_backup, a_restore_is_undone, all_members_restart, timers_survive_kills].
 
 init_per_suite(Config) ->
     ct_cluster:workers(["a", "b"], ?CAPACITY, [],
@@ -169,6 +169,41 @@ from_a_backup(Config) ->
         ?assert(text(4) =:= read(Id))
     end),
     check_texts(W, Id, Written ++ write_texts(W, Id, [5])).
+
+%% A copy without a state replaces nothing, and the copy of a replaced state has its timers.
+a_restore_is_undone(Config) ->
+    Id = <<"undone">>,
+    [W | _] = ?config(workers, Config),
+    #{epoch := Epoch} = create(W, Id, #{timers => true}),
+    Url = filename:join(maps:get(work, ?config(context, Config)), "undone"),
+    Backup = fun(Args) ->
+        ?assertMatch({0, _, _}, sleeping_SUITE:quorate(Config, ["backup" | Args]))
+    end,
+    Timer = {{in, 3600000}, x},
+    {ok, _} = on(W, fun() -> write(Id, old, #{timers => #{a => Timer}}) end),
+    Backup(["create", Url]),
+    {ok, _} = on(W, fun() -> write(Id, new, #{timers => #{a => cancel, b => Timer}}) end),
+    Backup(["restore", Url, "--sandbox", "undone"]),
+    on(W, fun() ->
+        ?assertEqual({old, [a]}, {read(Id), history_SUITE:timers(Id)}),
+        [Copy] = [C || #{copy := C, about := #{decision := replaced}} <- quorate:copies(Id)],
+        ?assertMatch({ok, new, _}, quorate:copy(Id, Copy)),
+        {ok, _} = quorate:restore_copy(Id, Copy),
+        ?assertEqual({new, [b]}, {read(Id), history_SUITE:timers(Id)}),
+        _ = create_here(<<"stateless">>),
+        {ok, #{epoch := Other}} = quorate:sandbox(<<"stateless">>),
+        ok = quorate:delete_state(<<"stateless">>, Other),
+        {ok, {_, <<131, Empty/binary>>}, _} = quorate_chain_store:read(<<"stateless">>, 0, 50000),
+        {ok, None} = quorate_call:once(conflict_resolver, keep_copy,
+                                       [Id, Epoch + 1, {'$quorate_chain', Empty}, #{}], 50000),
+        {ok, _} = quorate:restore_copy(Id, None),
+        ?assertEqual(new, read(Id))
+    end).
+
+create_here(Id) ->
+    {ok, _} = quorate:create_sandbox(Id, ct_notebook:spec(true),
+                                     #{timers => true, checkpoint => manual}),
+    write(Id, deleted).
 
 all_members_restart(Config) ->
     {Id, Context} = {<<"restarted">>, ?config(context, Config)},

@@ -13,6 +13,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "command/backup_record.h"
+#include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
 #include "registry/conflict_copies.h"
@@ -156,6 +157,16 @@ static int keep_value(struct node *node, struct state_export *export,
     return 0;
 }
 
+/* A merge transfers a sandbox without a state as a copy of this atom. */
+static bool is_merged_without_state(const struct state_export *export,
+                                    const struct request *request)
+{
+    struct etf_reader reader = etf_reader_of(export->value);
+
+    return export->source != request->api.copy &&
+           etf_take_atom(&reader, "undefined");
+}
+
 /* A completion must not start an operation; at_read() does that. */
 static void stored(struct node *node, struct request *request,
                    const struct state_completion *done)
@@ -171,6 +182,9 @@ static void stored(struct node *node, struct request *request,
                            : STEP_VALUE;
     } else if (rv == 0) {
         rv = keep_value(node, export, done);
+        if (rv == 0 && is_merged_without_state(export, request)) {
+            drop_value(node, export);
+        }
     }
     if (rv == 0) {
         request_read(node, request);
@@ -261,6 +275,7 @@ static bool try_start(struct node *node, struct state_export *export)
     struct state_request read = {.type = STATE_READ};
     size_t size;
 
+    ensure(request != NULL);
     if (request->link == NULL) {
         request_drop(node, request);
         return true;

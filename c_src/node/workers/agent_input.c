@@ -70,7 +70,7 @@ static void receive_keepalive(struct node *node, struct link *link,
     struct bytes round_trips = bytes_of(NULL, 0);
     uint64_t clock = 0;
     uint64_t extension_ms = UINT64_MAX;
-    uint32_t pairs;
+    uint32_t pairs = 0;
     int rv = etf_read_map(&reader, &pairs);
 
     if (agent == NULL || agent->link != link) {
