@@ -175,6 +175,7 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
 void renewals_look_ahead(struct node *node); /* once a turn, at its end */
 
 /* surveys.c */
+void surveys_event(struct node *node, const struct command_event *event);
 void surveys_tick(struct node *node);
 void surveys_close(struct node *node);
 int surveys_receive_ask(struct node *node, struct link *link, struct bytes body,

@@ -5,7 +5,8 @@
  *   origin ── ask ──> worker's member ── ask ──> agent
  *          <─ answer ─                <─ answer ─
  *
- * Nothing is repeated. A lost message counts as no answer at the deadline. */
+ * A question is repeated when its worker attaches again. Otherwise a lost
+ * message counts as no answer at the deadline. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/writer.h"
@@ -27,6 +28,7 @@ struct survey {
     struct list link; /* in node->workers->surveys */
     uint64_t number;
     struct survey_config config;
+    struct bytes question; /* a copy, behind `asked` */
     uint32_t count;
     uint32_t open;
     struct asked asked[];
@@ -153,24 +155,49 @@ static void take_answer(struct node *node, const struct message *message)
     }
 }
 
-static void ask(struct node *node, struct survey *survey,
-                const struct worker *worker)
+static bool send_question(struct node *node, const struct survey *survey,
+                          const struct worker *worker)
 {
     const struct message message = {.origin = node->self->id,
                                     .number = survey->number,
                                     .worker = worker->name,
-                                    .term = survey->config.question};
+                                    .term = survey->question};
+
+    return send_to_agent(node, &message) ||
+           (node->machine.version >= COMMAND_VERSION_4 &&
+            worker->member != node->self->id &&
+            send_to_member(node, worker->member, "ask", &message));
+}
+
+static void ask(struct node *node, struct survey *survey,
+                const struct worker *worker)
+{
     struct asked *asked = &survey->asked[survey->count++];
 
     asked->size = worker->name.size;
     memcpy(asked->name, worker->name.data, asked->size);
     asked->is_open = true;
     survey->open++;
-    if (!send_to_agent(node, &message) &&
-        (node->machine.version < COMMAND_VERSION_4 ||
-         worker->member == node->self->id ||
-         !send_to_member(node, worker->member, "ask", &message))) {
+    if (!send_question(node, survey, worker)) {
         close_asked(node, survey, asked, bytes_of(NULL, 0));
+    }
+}
+
+/* The question or the answer may have been lost with the worker's link. */
+void surveys_event(struct node *node, const struct command_event *event)
+{
+    if (event->type != EVENT_LEASE_GRANTED) {
+        return;
+    }
+    LIST_FOREACH (item, &node->workers->surveys) {
+        const struct survey *survey = LIST_ENTRY(item, struct survey, link);
+
+        for (uint32_t i = 0; i < survey->count; i++) {
+            if (survey->asked[i].is_open &&
+                bytes_equal(name_of(&survey->asked[i]), event->worker->name)) {
+                (void)send_question(node, survey, event->worker);
+            }
+        }
     }
 }
 
@@ -185,10 +212,13 @@ int surveys_start(struct node *node, const struct survey_config *config)
     if (node->workers->survey_count >= SURVEYS_MAX) {
         return ERR_BUSY;
     }
-    survey = mem_alloc(sizeof(*survey) + count * sizeof(struct asked));
+    survey = mem_alloc(sizeof(*survey) + count * sizeof(struct asked) +
+                       config->question.size);
     if (survey == NULL) {
         return ERR_NOMEM;
     }
+    memcpy(&survey->asked[count], config->question.data, config->question.size);
+    survey->question = bytes_of(&survey->asked[count], config->question.size);
     /* Random, so that a late answer for an earlier run of this member fits no
      * survey. */
     survey->number = rng_next(&node->rng) >> 1;
