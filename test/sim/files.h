@@ -16,7 +16,7 @@ struct files_open {
 /* A descriptor for the directory, and a path that stands for it. */
 int files_open_dir(struct storage *storage, char ret_path[FILES_PATH_SIZE]);
 
-/* A descriptor for a file that storage_open() has opened. */
+/* A descriptor for a file that storage_open_file() has opened. */
 int files_add(struct storage *storage, int file, int flags);
 
 /* NULL: it is not one of ours. */

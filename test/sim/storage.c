@@ -149,7 +149,8 @@ static int new_file(struct storage *storage, const char *name)
     return number;
 }
 
-int storage_open(struct storage *storage, const char *name, bool is_created)
+int storage_open_file(struct storage *storage, const char *name,
+                      bool is_created)
 {
     int file = find(storage, name);
 

@@ -91,7 +91,8 @@ void storage_close(struct storage *storage);
 /* --- Calls: 0 or more, or a negative errno ------------------------------- */
 
 /* The file's number; it is open then. */
-int storage_open(struct storage *storage, const char *name, bool is_created);
+int storage_open_file(struct storage *storage, const char *name,
+                      bool is_created);
 void storage_release(struct storage *storage, int file);
 int storage_remove(struct storage *storage, const char *name);
 int storage_write(struct storage *storage, int file, struct bytes bytes,

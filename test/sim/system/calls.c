@@ -50,7 +50,7 @@ int openat(int dir_fd, const char *name, int flags, ...)
     if ((flags & O_DIRECT) != 0 && dir->storage->faults.has_no_direct) {
         return answer(-EINVAL);
     }
-    file = storage_open(dir->storage, name, (flags & O_CREAT) != 0);
+    file = storage_open_file(dir->storage, name, (flags & O_CREAT) != 0);
     return file < 0 ? answer(file) : files_add(dir->storage, file, flags);
 }
 
