@@ -62,8 +62,9 @@ metadata() ->
         Metadata -> Metadata
     end.
 
-%% What a process has set itself stays.
-set(Id, Callers, Metadata) ->
+%% What a process has set itself stays. The span of a start must not label later log lines.
+set(Id, Callers, Inherited) ->
+    Metadata = maps:without(quorate_trace_context:log_keys(), Inherited),
     _ = Callers =/= [] andalso put_new('$callers', Callers),
     _ = put_new('$process_label', {quorate_sandbox, Id}),
     logger:set_process_metadata(maps:merge(Metadata, metadata())).

@@ -8,7 +8,7 @@
 -module(quorate_trace_context).
 
 -export([find_otel/0, current/1, parse/1, format/1, new_trace_id/0, new_span_id/0]).
--export([of_operation/1, with/2, adopt/3]).
+-export([of_operation/1, with/2, adopt/3, log_keys/0]).
 
 -export_type([context/0, otel/0]).
 
@@ -97,12 +97,16 @@ adopt({Trace, Span, _} = Context, Otel, Fun) ->
     try
         in_otel(Context, Otel, Fun)
     after
-        Keys = [trace_id, span_id, otel_trace_id, otel_span_id, otel_trace_flags],
+        Keys = log_keys(),
         case maps:merge(maps:without(Keys, metadata()), maps:with(Keys, Before)) of
             Empty when map_size(Empty) =:= 0 -> logger:unset_process_metadata();
             Metadata -> logger:set_process_metadata(Metadata)
         end
     end.
+
+%% @doc Returns the keys of Logger metadata that name a span.
+-spec log_keys() -> [atom()].
+log_keys() -> [trace_id, span_id, otel_trace_id, otel_span_id, otel_trace_flags].
 
 %% Internals
 

@@ -512,6 +512,11 @@ row(Id) -> element(2, {ok, _} = quorate:sandbox(Id)).
 
 origin() -> {get('$callers'), logger:get_process_metadata(), get('$process_label')}.
 
+%% Code that runs during a start also has the span of that start.
+origin_at_start() ->
+    {Callers, Metadata, Label} = origin(),
+    {Callers, maps:without([trace_id, span_id], Metadata), Label}.
+
 origin(Pid) ->
     Self = self(),
     _ = sys:replace_state(Pid, fun(State) -> Self ! {origin, origin()}, State end),
@@ -519,7 +524,7 @@ origin(Pid) ->
 
 %% A supervisor with a gen_server, and a plain process, which must get no message.
 start_tree(Test, _) ->
-    Test ! {starting, origin()},
+    Test ! {starting, origin_at_start()},
     supervisor:start_link(?MODULE, tree).
 
 start_plain() -> {ok, proc_lib:spawn_link(timer, sleep, [infinity])}.
@@ -546,7 +551,8 @@ end).
 %% With resume/2 the state is loaded before the first request arrives.
 the_caller_reaches_a_server(Config) -> on_node(Config, fun() ->
     Self = self(),
-    ok = configure(#{resume => fun(Items, _) -> Self ! {resumed, origin()}, {ok, Items} end}),
+    Resume = fun(Items, _) -> Self ! {resumed, origin_at_start()}, {ok, Items} end,
+    ok = configure(#{resume => Resume}),
     ok = logger:set_process_metadata(#{request => 7}),
     Origin = {[Self], #{request => 7, sandbox => id(1)}, {ct_server, <<"1">>}},
     ?assertEqual({ok, Origin}, run(1, fun(_, Items) -> {reply, origin(), Items} end)),
