@@ -20,8 +20,9 @@ static void write_page(void *arg, const struct http_request *request,
 
     (void)arg;
     buf_put_bytes(&answer->body, http_request_value(request, "id", room));
-    (void)http_request_number(request, "limit", 1, 9, &number);
-    ensure(number >= 1 && number <= 9);
+    if (http_request_number(request, "limit", 1, 9, &number)) {
+        ensure(number >= 1 && number <= 9);
+    }
     if (http_request_query(request, "verbose", &value)) {
         buf_put_bytes(&answer->body, value);
     }
