@@ -48,6 +48,10 @@ fi
 if ! command -v make >/dev/null; then
     exec packaging/needs.sh
 fi
+# Two commands may build at once, such as an editor's and the user's. Where no
+# lock can be had, the build runs without.
+exec 9<packaging/build.sh
+flock 9 2>/dev/null || true
 if [ ! -e priv/quorate ]; then
     echo "quorate: compiling the member's program; this takes a minute or so"
 fi
@@ -63,7 +67,7 @@ trap 'kill -- -$make ${watch:+-$watch} 2>/dev/null || true' EXIT
 # Standard input is a pipe that Mix or rebar3 holds. It ends when they do,
 # interrupted or killed, of which nothing else tells us.
 if [ -p /dev/stdin ]; then
-    { cat >/dev/null; kill -- "-$make"; } 2>/dev/null &
+    { cat >/dev/null; kill -- "-$make"; } 2>/dev/null 9<&- &
     watch=$!
 fi
 wait "$make"
