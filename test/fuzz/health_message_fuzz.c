@@ -7,6 +7,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* What a message of an earlier release lacks: abilities and forecasts. */
+enum { ADDED_SIZE = 1 + HEALTH_FORECASTS * (4 * 8 + 2) };
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -21,7 +24,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_init(&buf, SIZE_MAX);
     health_message_encode(&buf, &message);
     ensure(buf_error(&buf) == 0);
-    ensure(buf.size <= size);
+    ensure(buf.size <= size + ADDED_SIZE);
     ensure(health_message_decode(buf_bytes(&buf), &again) == 0);
     ensure(again.count == message.count);
     ensure(again.wall_ms == message.wall_ms);
