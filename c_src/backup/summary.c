@@ -68,11 +68,19 @@ uint64_t backup_name_time_s(const struct backup_name *name)
     return time < 0 ? 0 : (uint64_t)time;
 }
 
-#define NUMBERS(X)                                                          \
-    X(cluster.id)                                                           \
-    X(cluster.born) X(epoch) X(stop_epoch) X(began_ms) X(duration_ms)       \
-        X(sandboxes) X(copies) X(unreadable) X(states_size) X(written_size) \
-            X(manifest_size)
+#define NUMBERS(X)  \
+    X(cluster.id)   \
+    X(cluster.born) \
+    X(epoch)        \
+    X(stop_epoch)   \
+    X(began_ms)     \
+    X(duration_ms)  \
+    X(sandboxes)    \
+    X(copies)       \
+    X(unreadable)   \
+    X(states_size)  \
+    X(written_size) \
+    X(manifest_size)
 
 void summary_encode(struct buf *out, const struct backup_summary *summary)
 {

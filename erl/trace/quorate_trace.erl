@@ -55,7 +55,7 @@ configure(Attached) ->
           when is_integer(OneIn), OneIn >= 0, OneIn =< 1 bsl 32, is_integer(SlowMs), SlowMs > 0 ->
             put_config(Settings, Counts, Otel);
         {#config{counts = Counts, otel = Otel}, _} ->
-            put_config(?DEFAULTS#{on := false}, Counts, Otel)
+            put_config(maps:update(on, false, ?DEFAULTS), Counts, Otel)
     end.
 
 -spec is_on() -> boolean().
