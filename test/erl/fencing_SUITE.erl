@@ -45,6 +45,15 @@ init_per_group(Group, Config) ->
 end_per_group(_, Config) ->
     ct_cluster:stop(Config).
 
+%% A worker that knows several members attaches to the first one that answers in time.
+init_per_testcase(leader_waits_for_the_term_of_the_owners_member, Config) ->
+    {Context, Client} = {?config(context, Config), ?config(client, Config)},
+    [Patient | Fast] = Members = ?config(members, Config),
+    _ = quorate_ct:await_leader(Client, Members),
+    Workers = [quorate_ct:worker(Context, Name, Given, ?CAPACITY)
+               || {Name, Given} <- [{"of_patient", [Patient]}, {"of_fast", Fast}]],
+    _ = [quorate_ct:await_worker(Client, Patient, Worker) || Worker <- Workers],
+    [{workers, Workers} | Config];
 init_per_testcase(Case, Config) ->
     ct_cluster:workers(ct_cluster:names(Case, 2), ?CAPACITY, [], Config).
 
@@ -210,7 +219,9 @@ frozen_worker_is_replaced_fast(Config) ->
 leader_waits_for_the_term_of_the_owners_member(Config) ->
     Client = ?config(client, Config),
     [Patient, Fast | _] = Members = ?config(members, Config),
-    {#{os_pid := OsPid} = Owner, Sandbox} = owned_by_member(Config, Patient, 1),
+    [#{os_pid := OsPid} = Owner, _] = ?config(workers, Config),
+    Sandbox = owned_by(Config, Owner),
+    ?assertEqual(Patient, member_of(Config, Owner)),
     true = quorate_ct:await(fast_leads, fun() ->
         {#{node := Leader}, _} = quorate_ct:leader(Client, Members),
         #{node := Node} = Patient,
@@ -244,14 +255,15 @@ owned(Config, Id, Module) ->
     [Owner] = [W || #{node := N} = W <- Workers, N =:= Node],
     {Owner, {Id, Pid, Epoch}}.
 
-%% One whose worker is attached to this member.
-owned_by_member(Config, Member, N) ->
-    Id = <<"of-its-member-", (integer_to_binary(N))/binary>>,
-    {Owner, Sandbox} = owned(Config, Id, ct_counter),
-    case member_of(Config, Owner) of
-        Member -> {Owner, Sandbox};
-        _ when N < 50 -> owned_by_member(Config, Member, N + 1)
-    end.
+%% A new sandbox on this worker.
+owned_by(Config, #{node := Node} = Worker) ->
+    {_, {Id, _, _}} = owned(Config, <<"of-its-member">>, ct_counter),
+    quorate_ct:await({moved, Node}, fun() ->
+        case quorate_ct:call(Worker, quorate, move_sandbox, [Id, Node]) of
+            {ok, #{worker := Node, pid := Pid, epoch := Epoch}} -> {true, {Id, Pid, Epoch}};
+            {error, _} -> false
+        end
+    end).
 
 %% Until it runs under a later epoch; its process.
 again(Config, {Id, _, Epoch}) ->

@@ -59,8 +59,8 @@ bytes(Config) ->
         {match, [Digits]} = re:run(Text, Pattern, [{capture, all_but_first, list}]),
         list_to_integer(Digits)
     end,
-    Pids = [quorate_ct:os_pid(?config(context, Config), Name)
-            || #{name := Name} <- ?config(members, Config)],
+    Pids = [quorate_ct:os_pid(?config(context, Config), hd(string:split(atom_to_list(Node), "@")))
+            || #{node := Node} <- ?config(members, Config)],
     [Number("/proc/net/dev", "lo: *([0-9]+)"),
      lists:sum([Number(lists:concat(["/proc/", Pid, "/io"]), "\nwrite_bytes: ([0-9]+)")
                 || Pid <- Pids])].

@@ -80,7 +80,11 @@ exit_reason_noproc_is_no_proof(Config) ->
     on_caller(Config, fun(Id, _) ->
         _ = cached(Id),
         ?assertEqual({error, {ended, noproc}}, call(Id, {exit, self(), noproc})),
-        ?assertEqual({ok, 0}, call(Id, get)),
+        %% Until the restart, the next call may find the same dead process, with the same doubt.
+        ?assertEqual({ok, 0}, quorate_ct:await(restarted, fun() ->
+            Answer = call(Id, get),
+            Answer =/= {error, {ended, noproc}} andalso {true, Answer}
+        end)),
         ?assertEqual({messages, [delivered]}, process_info(self(), messages))
     end).
 

@@ -342,6 +342,16 @@ elixir(Worker) ->
         Answers
     end).
 
+%% The role and the version of a new member arrive with its next heartbeats.
+settled_members(Member, Tries) ->
+    Rows = rpc:call(Member, quorate, members, []),
+    Roles = [Role || #{role := Role, up := true, standing := voter, version := Version,
+                       silent_ms := Silent} <- Rows, is_integer(Version), is_integer(Silent)],
+    case lists:sort(Roles) =:= [follower, leader] orelse Tries =:= 0 of
+        true -> Rows;
+        false -> receive after 50 -> settled_members(Member, Tries - 1) end
+    end.
+
 %% Another member is added, gets the lead, and goes.
 membership(First) ->
     Address = "127.0.0.1:" ++ integer_to_list(compat:base() + 2),
@@ -351,7 +361,7 @@ membership(First) ->
     answer("add_member/2",
            rpc:call(First, quorum_manager, add_member,
                     [Second, #{address => list_to_binary(Address)}])),
-    answer("members of two", rpc:call(First, quorate, members, [])),
+    answer("members of two", settled_members(First, 200)),
     answer("partition_report of two", rpc:call(First, partition_detector, partition_report, [])),
     answer("transfer_leadership/2",
            rpc:call(First, quorum_manager, transfer_leadership, [Second, #{timeout => 9000}])),
