@@ -343,14 +343,16 @@ elixir(Worker) ->
     end).
 
 %% The role and the version of a new member arrive with its next heartbeats.
-settled_members(Member, Tries) ->
-    Rows = rpc:call(Member, quorate, members, []),
-    Roles = [Role || #{role := Role, up := true, standing := voter, version := Version,
-                       silent_ms := Silent} <- Rows, is_integer(Version), is_integer(Silent)],
-    case lists:sort(Roles) =:= [follower, leader] orelse Tries =:= 0 of
-        true -> Rows;
-        false -> receive after 50 -> settled_members(Member, Tries - 1) end
-    end.
+settled_members(Member) ->
+    compat:await(members_of_two, fun() ->
+        Rows = rpc:call(Member, quorate, members, []),
+        case lists:sort([Role || #{role := Role, up := true, standing := voter, lost := false,
+                                   outdated := false, version := Version} <- Rows,
+                                 is_integer(Version)]) of
+            [follower, leader] -> {true, Rows};
+            _ -> Rows
+        end
+    end).
 
 %% Another member is added, gets the lead, and goes.
 membership(First) ->
@@ -361,7 +363,7 @@ membership(First) ->
     answer("add_member/2",
            rpc:call(First, quorum_manager, add_member,
                     [Second, #{address => list_to_binary(Address)}])),
-    answer("members of two", settled_members(First, 200)),
+    answer("members of two", settled_members(First)),
     answer("partition_report of two", rpc:call(First, partition_detector, partition_report, [])),
     answer("transfer_leadership/2",
            rpc:call(First, quorum_manager, transfer_leadership, [Second, #{timeout => 9000}])),
