@@ -105,6 +105,8 @@ int peers_new(struct loop *loop, const struct peers_config *config,
 void peers_free(struct peers *peers);
 
 uint16_t peers_port(const struct peers *peers); /* as bound */
+/* Returns whether epmd may give out another process's port for this name. */
+bool peers_name_may_be_taken(const struct peers *peers);
 uint32_t peers_creation(const struct peers *peers);
 const struct peers_counters *peers_counters(const struct peers *peers);
 size_t peers_link_count(const struct peers *peers); /* links that are up */

@@ -14,11 +14,14 @@ struct registration {
     struct peers *peers;
     struct epmd_client *client; /* NULL: no attempt is running */
     bool is_registered;
+    bool may_be_taken;   /* epmd refused the name, or has not answered yet */
     uint64_t started_ms; /* start of the current attempt */
     uint64_t retry_ms;   /* time of the next attempt */
     uint64_t pause_ms;   /* pause after the next failure */
     const char *told;    /* last logged reason; NULL: none */
 };
+
+static const char name_taken[] = "the name is registered by another process";
 
 /* Handles the end of the connection: the next attempt follows after a pause. */
 static void lost(struct registration *registration, const char *reason)
@@ -30,6 +33,7 @@ static void lost(struct registration *registration, const char *reason)
     sys_random(&chance, sizeof(chance));
     registration->client = NULL;
     registration->is_registered = false;
+    registration->may_be_taken = reason == name_taken;
     /* Half of the pause is random, since all nodes of a host lose epmd at the
      * same time. */
     registration->retry_ms =
@@ -67,12 +71,12 @@ static void on_epmd(void *arg, int status, struct bytes input)
     }
     if (rv != 0) {
         epmd_client_free(registration->client);
-        lost(registration, rv == ERR_REFUSED
-                               ? "the name is registered by another process"
-                               : "the answer is malformed");
+        lost(registration,
+             rv == ERR_REFUSED ? name_taken : "the answer is malformed");
         return;
     }
     registration->is_registered = true;
+    registration->may_be_taken = false;
     registration->told = NULL;
     registration->pause_ms = registration->peers->timing.epmd_retry_min_ms;
     log_line(LOG_INFO, "epmd_registered", "name=%.*s port=%u",
@@ -132,10 +136,16 @@ int registration_new(struct peers *peers,
         return ERR_NOMEM;
     }
     registration->peers = peers;
+    registration->may_be_taken = true;
     registration->pause_ms = peers->timing.epmd_retry_min_ms;
     attempt(registration);
     *ret_registration = registration;
     return 0;
+}
+
+bool peers_name_may_be_taken(const struct peers *peers)
+{
+    return peers->registration != NULL && peers->registration->may_be_taken;
 }
 
 void registration_free(struct registration *registration)

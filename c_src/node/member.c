@@ -39,8 +39,9 @@ enum {
     EXIT_CONFIG = 78,
     MAPPED_SIZE_MIN = 1024 * 1024,
     KEPT_SIZE_MAX = 16 * 1024 * 1024,
-    TICK_MS = 50,     /* interval of parts_tick() */
-    ALONE_MS = 20000, /* less than the application waits for a member */
+    TICK_MS = 50,         /* interval of parts_tick() */
+    ALONE_MS = 20000,     /* less than the application waits for a member */
+    NAME_WAIT_MS = 10000, /* more than an orphaned member needs to exit */
 };
 
 static const struct part lifecycle_part = {
@@ -72,11 +73,20 @@ static uint64_t earlier(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+/* The member of a killed node runs a little longer. Until it has left epmd, the
+ * new node would connect to that member, and join the cluster of its data. */
+static bool awaits_name(const struct node *node)
+{
+    return links_name_may_be_taken(node) &&
+           node->now_ms - node->started_ms < NAME_WAIT_MS;
+}
+
 /* Informs the supervisor once calls are answered, even if only with
  * `no_quorum`: a member may wait long until it is added. */
 static void tell_supervisor(struct node *node)
 {
-    if (!node->settings->supervised || node->lifecycle->is_announced) {
+    if (!node->settings->supervised || node->lifecycle->is_announced ||
+        awaits_name(node)) {
         return;
     }
     node->lifecycle->is_announced = true;
@@ -122,12 +132,12 @@ static bool is_left_alone(const struct node *node)
 
 static void announce_serving(struct node *node)
 {
-    if (membership_is_waiting(node) || is_left_alone(node)) {
+    if (node->lifecycle->is_serving || membership_is_waiting(node) ||
+        is_left_alone(node)) {
         tell_supervisor(node);
         return;
     }
-    if (node->lifecycle->is_serving || merging_is_beginning(node) ||
-        consensus_leader(node) == 0 ||
+    if (merging_is_beginning(node) || consensus_leader(node) == 0 ||
         node->machine.applied_index < consensus_commit_index(node)) {
         return;
     }

@@ -76,6 +76,7 @@ struct tls *links_tls(const struct node *node); /* NULL: no encryption */
 uint64_t links_certificate_expiry_s(const struct node *node);
 struct inbox *links_inbox(const struct node *node);
 uint16_t links_port(const struct node *node);
+bool links_name_may_be_taken(const struct node *node); /* in epmd */
 
 /* Starts to dial a node, and logs an error. `host` NULL: asks epmd. */
 void links_dial(struct node *node, struct bytes name, const char *host,

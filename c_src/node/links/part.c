@@ -99,6 +99,11 @@ uint16_t links_port(const struct node *node)
     return peers_port(node->links->peers);
 }
 
+bool links_name_may_be_taken(const struct node *node)
+{
+    return peers_name_may_be_taken(node->links->peers);
+}
+
 void links_dial(struct node *node, struct bytes name, const char *host,
                 uint16_t port)
 {
