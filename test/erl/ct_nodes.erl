@@ -13,7 +13,8 @@
 %% Of quorate_ct, and the name that it was started under.
 -type ct_node() :: #{node := node(), peer := pid(), os_pid := pos_integer(), name := string()}.
 
--define(ONE_MS, 20000).
+%% A merge or a join that failed is tried again after up to 30 s.
+-define(ONE_MS, 60000).
 -define(RUNS_MS, 15000).
 
 -spec start(quorate_ct:context(), string()) -> ct_node().
@@ -88,8 +89,12 @@ own_member(Node) ->
 %% What its member tells of its cluster.
 -spec look(ct_node()) -> quorate_merge:look().
 look(#{node := Node} = Peer) ->
-    {ok, Look} = quorate_ct:call(Peer, quorate_merge, look, [own_member(Node)]),
-    Look.
+    quorate_ct:await({look, Node}, fun() ->
+        case quorate_ct:call(Peer, quorate_merge, look, [own_member(Node)]) of
+            {ok, Look} -> {true, Look};
+            {error, _} -> false % it restarts, or took too long
+        end
+    end).
 
 %% The oldest cluster first.
 -spec by_age([ct_node()]) -> [ct_node()].

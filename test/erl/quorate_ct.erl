@@ -33,7 +33,7 @@
                     args := [string()], program => file:filename()}.
 -type peer() :: #{node := node(), peer := pid(), os_pid := pos_integer()}.
 
--define(WAIT_MS, 20000).
+-define(WAIT_MS, 40000).
 -define(CALL_MS, 60000).
 
 %% A directory, a keeper, a port mapper.

@@ -172,20 +172,20 @@ place(Context, Names) ->
     end.
 
 %% Below those that the kernel gives to connections, so none of these takes one meanwhile.
+%% They are counted up, since a port that was given out may not be bound yet.
 -spec free_ports(pos_integer()) -> [inet:port_number()].
 free_ports(Count) ->
-    free_ports(Count, []).
+    [free_port() || _ <- lists:seq(1, Count)].
 
-free_ports(Count, Found) when length(Found) =:= Count ->
-    Found;
-free_ports(Count, Found) ->
-    Port = 10240 + rand:uniform(20000),
+free_port() ->
+    Next = erlang:phash2(os:getpid()) + erlang:unique_integer([positive, monotonic]),
+    Port = 10240 + Next rem 20000,
     case gen_tcp:listen(Port, [{ip, {127, 0, 0, 1}}]) of
         {ok, Socket} ->
             ok = gen_tcp:close(Socket),
-            free_ports(Count, [Port | lists:delete(Port, Found)]);
+            Port;
         {error, _} ->
-            free_ports(Count, Found)
+            free_port()
     end.
 
 -spec kill(pos_integer()) -> ok.

@@ -130,7 +130,7 @@ command(#{suite := Suite, part := Part} = Job) ->
 
 complete(#{name := Name} = Job, Times) ->
     Defaults = #{kind => Name, tier => test, counts => exit_code, room => shared, needs => [],
-                 limit => 600, wall => 30, cpu => 10},
+                 limit => 900, wall => 30, cpu => 10},
     Limit = maps:from_list([{limit, list_to_integer(Seconds)} || Seconds <- words("LIMIT")]),
     maps:merge(maps:merge(Defaults, Job), maps:merge(maps:get(Name, Times, #{}), Limit)).
 

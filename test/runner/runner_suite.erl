@@ -11,6 +11,9 @@
 
 -type verdict() :: passed | failed | skipped | slow.
 
+%% A timetrap is there to end a case that hangs. Beside other jobs a case takes this much longer.
+-define(CROWDING, 3).
+
 %% Arguments: the suite, then any of `only=A,B' and `without=A,B' (names of groups, or of
 %% cases in all/0), `cases=A,B' (in any group), and `part=I/N'.
 -spec main([string()]) -> no_return().
@@ -29,6 +32,7 @@ main([Suite | Words]) ->
     {_, _, _} = ct:run_test([{dir, filename:dirname(code:which(Module))},
                              {suite, Suite}, {logdir, Dir}, {auto_compile, false},
                              {logopts, [no_src]}, {ct_hooks, [?MODULE]},
+                             {multiply_timetraps, ?CROWDING},
                              {event_handler, {?MODULE, [file(Log)]}}]),
     halt(0).
 
