@@ -171,6 +171,14 @@ stop(Pid, Reason) ->
     Pid ! {stop, Reason},
     receive {'DOWN', Ref, process, Pid, _} -> ok end.
 
+%% The arguments of spawn_call for a call that lasts until a process of idle/0 is stopped.
+until_stopped(Gate) ->
+    [node(), ?MODULE, await_end, [Gate]].
+
+await_end(Pid) ->
+    Ref = monitor(process, Pid),
+    receive {'DOWN', Ref, process, Pid, _} -> ended end.
+
 %% One on the callee that is no more.
 dead(T) ->
     {Pid, Ref} = spawn_monitor(T, ?T, echo, [x]),
@@ -224,11 +232,14 @@ erpc_calls(Config) ->
 
 erpc_requests(Config) ->
     parity(Config, fun(T) ->
-        First = erpc:send_request(T, ?T, reply_after, [40, first]),
+        Gate = idle(),
+        First = erpc:send_request(T, ?T, spawn_call, until_stopped(Gate)),
         Second = erpc:send_request(T, ?T, echo, [second]),
         Third = erpc:send_request(T, ?T, error, [third]),
         Fourth = erpc:send_request(T, ?T, sleep, [?LONG_MS]),
-        [try_(fun() -> erpc:wait_response(First, 0) end),
+        Early = try_(fun() -> erpc:wait_response(First, 0) end),
+        ok = stop(Gate, normal),
+        [Early,
          try_(fun() -> erpc:receive_response(Second) end),
          try_(fun() -> erpc:receive_response(Third, ?WAIT_MS) end),
          try_(fun() -> erpc:wait_response(First, ?WAIT_MS) end),
@@ -253,8 +264,11 @@ rpc_calls(Config) ->
             try_(fun() -> rpc:multicall([T, T], ?T, throw, [x], ?WAIT_MS) end),
             try_(fun() -> rpc:multicall([T, T], ?T, sleep, [?LONG_MS], 30) end),
             try_(fun() ->
-                Key = rpc:async_call(T, ?T, reply_after, [30, x]),
-                {rpc:nb_yield(Key), rpc:nb_yield(Key, ?WAIT_MS)}
+                Gate = idle(),
+                Key = rpc:async_call(T, ?T, spawn_call, until_stopped(Gate)),
+                Early = rpc:nb_yield(Key),
+                ok = stop(Gate, normal),
+                {Early, rpc:nb_yield(Key, ?WAIT_MS)}
             end)]
     end).
 
@@ -281,11 +295,14 @@ gen_calls(Config) ->
 
 gen_requests(Config) ->
     parity(Config, fun(T) ->
-        First = gen_server:send_request({quorate, T}, {?T, reply_after, [40, first]}),
+        Gate = idle(),
+        First = gen_server:send_request({quorate, T}, {?T, spawn_call, until_stopped(Gate)}),
         Second = gen_server:send_request({quorate, T}, {?T, echo, [second]}),
         Third = gen_server:send_request({nobody, T}, third),
         Fourth = gen_server:send_request({quorate, T}, {?T, sleep, [?LONG_MS]}),
-        [try_(fun() -> gen_server:wait_response(First, 0) end),
+        Early = try_(fun() -> gen_server:wait_response(First, 0) end),
+        ok = stop(Gate, normal),
+        [Early,
          try_(fun() -> gen_server:wait_response(Second, ?WAIT_MS) end),
          try_(fun() -> gen_server:receive_response(Third, ?WAIT_MS) end),
          try_(fun() -> gen_server:receive_response(First, ?WAIT_MS) end),
@@ -337,17 +354,21 @@ traced_calls(Config) ->
 %% An answer that comes too late is never seen.
 late_replies(Config) ->
     parity(Config, fun(T) ->
-        Call = {?T, reply_after, [60, late]},
+        Gate = idle(),
+        Args = until_stopped(Gate),
+        Call = {?T, spawn_call, Args},
         Outcome =
             [try_(fun() -> gen_server:call({quorate, T}, Call, 10) end),
-             try_(fun() -> erpc:call(T, ?T, reply_after, [60, late], 10) end),
-             try_(fun() -> rpc:call(T, ?T, reply_after, [60, late], 10) end),
+             try_(fun() -> erpc:call(T, ?T, spawn_call, Args, 10) end),
+             try_(fun() -> rpc:call(T, ?T, spawn_call, Args, 10) end),
              try_(fun() -> gen_server:multi_call([T], quorate, Call, 10) end),
-             try_(fun() -> erpc:multicall([T, T], ?T, reply_after, [60, late], 10) end),
+             try_(fun() -> erpc:multicall([T, T], ?T, spawn_call, Args, 10) end),
              try_(fun() ->
                 gen_server:receive_response(gen_server:send_request({quorate, T}, Call), 10)
              end)],
+        ok = stop(Gate, normal),
         %% Asked later, and answered after all of them.
+        {return, ended} = gen_server:call({quorate, T}, Call),
         late = gen_server:call({quorate, T}, {?T, reply_after, [200, late]}),
         Outcome
     end).
@@ -432,7 +453,8 @@ monitors(Config) ->
                 monitor(process, {net_kernel, T})],
         Quiet = [erpc:call(T, ?T, echo, [x]), process_info(self(), messages)],
         [true, true, true, true] = [demonitor(Ref, [flush]) || Ref <- Refs],
-        {Child, Ref1} = spawn_monitor(T, ?T, sleep, [40]),
+        Gate = idle(),
+        {Child, Ref1} = spawn_monitor(T, ?T, spawn_call, until_stopped(Gate)),
         Ref2 = monitor(process, Child),
         Ref3 = monitor(process, Child),
         Dropped = monitor(process, Child),
@@ -445,6 +467,8 @@ monitors(Config) ->
             receive {'EXIT', Child, Reason} -> Watcher ! {told, Reason} end
         end),
         linked = next(),
+        _ = erpc:call(T, ?T, echo, [x]), % the monitors and the link have arrived
+        ok = stop(Gate, normal),
         Ends = [receive {'DOWN', R, process, Child, Reason} -> Reason end
                 || R <- [Ref1, Ref2, Ref3]],
         [Quiet, Ends, next(), is_pid(Other)]
@@ -507,18 +531,22 @@ linked_parents(Config) ->
     parity(Config, fun(T) ->
         [begin
              Watcher = self(),
+             Gate = idle(),
              Parent = spawn(fun() ->
-                 Watcher ! {child, spawn_opt(T, ?T, sleep, [Ms], Options)},
+                 Watcher ! {child, spawn_opt(T, ?T, spawn_call, until_stopped(Gate), Options)},
                  receive {stop, How} -> exit(How) end
              end),
              Child = receive {child, {Pid, _}} -> Pid; {child, Pid} -> Pid end,
              Ref = monitor(process, Child),
              _ = erpc:call(T, ?T, echo, [x]), % the monitor has arrived
              ok = stop(Parent, Reason),
-             receive {'DOWN', Ref, process, Child, Ended} -> {Options, Reason, Ended} end
-         end || {Options, Reason, Ms} <- [{[link], boom, ?LONG_MS}, {[link], normal, 50},
-                                          {[link], kill, ?LONG_MS}, {[monitor], boom, 50},
-                                          {[link, monitor], boom, ?LONG_MS}, {[], boom, 50}]]
+             Survives andalso begin ok = erpc:call(T, ?T, sleep, [50]), stop(Gate, normal) end,
+             Ended = receive {'DOWN', Ref, process, Child, Why} -> Why end,
+             ok = stop(Gate, normal),
+             {Options, Reason, Ended}
+         end || {Options, Reason, Survives} <- [{[link], boom, false}, {[link], normal, true},
+                                                {[link], kill, false}, {[monitor], boom, true},
+                                                {[link, monitor], boom, false}, {[], boom, true}]]
     end).
 
 %% What the callee does
@@ -649,13 +677,13 @@ ask_script(Pid, What) ->
 %% All kinds of calls, each in a process of its own, under way when the link ends.
 calls_under_way(T) ->
     Self = self(),
-    Calls = [fun() -> erpc:call(T, ?T, sleep, [?LONG_MS]) end,
+    Calls = [fun() -> rpc:block_call(T, ?T, echo, [x]) end,
+             fun() -> erpc:call(T, ?T, sleep, [?LONG_MS]) end,
              fun() -> rpc:call(T, ?T, sleep, [?LONG_MS]) end,
              fun() -> gen_server:call({quorate, T}, {?T, sleep, [?LONG_MS]}, infinity) end,
              fun() -> gen_server:multi_call([T], quorate, {?T, sleep, [?LONG_MS]}) end,
              fun() -> rpc:multicall([T, T], ?T, sleep, [?LONG_MS]) end,
              fun() -> erpc:multicall([T], ?T, sleep, [?LONG_MS]) end,
-             fun() -> rpc:block_call(T, ?T, echo, [x]) end,
              fun() ->
                 Request = gen_server:send_request({quorate, T}, {?T, sleep, [?LONG_MS]}),
                 gen_server:receive_response(Request, infinity)
@@ -666,6 +694,8 @@ calls_under_way(T) ->
         {messages, Left} = process_info(self(), messages),
         Self ! {self(), Outcome, Left}
     end) || Call <- Calls],
+    %% Only the first call ends by itself, and it does so before the link.
+    ended = await_end(hd(Pids)),
     %% What was asked before has arrived when this is answered.
     ok = erpc:call(T, ?T, sleep, [50]),
     Pids.
@@ -709,8 +739,8 @@ lost_for_the_callee(Config) ->
         true = erpc:call(T, ?T, link, [Pid]),
         true = is_reference(erpc:call(T, ?T, monitor, [Pid])),
         true = is_reference(erpc:call(T, ?T, monitor, [{init, SecondNode}])),
-        Request = erpc:send_request(T, ?T, spawn_call, [SecondNode, timer, sleep, [?LONG_MS]]),
-        ok = erpc:call(T, ?T, sleep, [50]),
+        Request = erpc:send_request(T, ?T, spawn_call, [SecondNode, ?MODULE, hang, [self()]]),
+        hanging = next(),
         true = erpc:call(SecondNode, erlang, disconnect_node, [T]),
         Events = events(T, 3),
         [lists:sort(normal(T, Events)), erpc:receive_response(Request, ?WAIT_MS)]
@@ -720,3 +750,7 @@ lost_for_the_callee(Config) ->
 
 start_idle() ->
     idle().
+
+hang(Watcher) ->
+    Watcher ! hanging,
+    timer:sleep(?LONG_MS).
