@@ -16,6 +16,7 @@
 enum {
     PAUSE_MS = 200,         /* between two questions */
     QUESTION_MAX_MS = 5000, /* timeout of one question */
+    QUESTION_MIN_MS = 1000, /* a shorter timeout says nothing about a member */
     REFUSALS_MAX = 5,       /* in a row */
 };
 
@@ -154,6 +155,26 @@ static enum cli_exit look(const struct options *options, uint64_t left_ms,
     return CLI_EXIT_TEMPFAIL;
 }
 
+/* Asks again. The last question has only the rest of the time. If it times out,
+ * the reason of the previous question stays. */
+static enum cli_exit look_again(const struct options *options, uint64_t left_ms,
+                                struct ask_reply *reply)
+{
+    struct ask_reply next;
+    enum cli_exit code;
+
+    ask_reply_init(&next);
+    code = look(options, left_ms, &next);
+    if (code == CLI_EXIT_TEMPFAIL && next.result.size == 0 &&
+        left_ms < QUESTION_MIN_MS) {
+        ask_reply_close(&next);
+    } else {
+        ask_reply_close(reply);
+        *reply = next;
+    }
+    return code;
+}
+
 /* Returns whether to ask again. A member that is shutting down closes
  * connections like one with another cookie, so only several refusals in a row
  * count as a wrong cookie. */
@@ -191,9 +212,7 @@ int wait_run(const struct options *options)
         }
         left_ms = end_ms - now - PAUSE_MS;
         pause_ms(PAUSE_MS);
-        ask_reply_close(&reply);
-        ask_reply_init(&reply);
-        code = look(options, left_ms, &reply);
+        code = look_again(options, left_ms, &reply);
     }
     if (code != CLI_EXIT_OK) {
         client_tell_failure(options, code, buf_bytes(&reply.why));

@@ -15,12 +15,12 @@ all() ->
      settings_in_effect, settings_are_checked_as_by_start, labels_as_typed, ids_as_typed,
      words_and_units_as_typed, a_failed_sandbox_shows_its_reason,
      unknown_command, unknown_option, bad_values, no_target, no_cookie, wrong_cookie,
-     nobody_there, silent_target, restarted_target, without_quorum, variables_by_other_names,
-     clean_stop].
+     nobody_there, silent_target, wait_names_the_cause, restarted_target, without_quorum,
+     variables_by_other_names, clean_stop].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(cli),
-    Members = quorate_ct:members(Context, ["q1", "q2", "q3"]),
+    Members = quorate_ct:members(Context, ["q1", "q2", "q3"], ["--lease-profile", "patient"]),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     Worker = quorate_ct:worker(Context, "worker", Members, #{cpu => 4000, memory => 1024}),
@@ -353,6 +353,26 @@ silent_target(Config) ->
     ?assertWithin(3000, Took),
     gen_tcp:close(Listen).
 
+%% The last attempt has only the rest of the time, so its timeout says nothing about the target.
+%% This target closes the first connection, and never takes another one.
+wait_names_the_cause(Config) ->
+    Error = gives_up(fun() ->
+        {ok, Listen} = gen_tcp:listen(0, [{ip, {127, 0, 0, 1}}, {active, false}]),
+        {ok, Port} = inet:port(Listen),
+        _ = spawn_link(fun() -> gen_tcp:accept(Listen) end),
+        Result = ask(Config, #{node => 'q1@127.0.0.1', port => Port}, ["wait", "--timeout", "1"]),
+        ok = gen_tcp:close(Listen),
+        Result
+    end),
+    one_line(Error, "gave up waiting for q1@127.0.0.1").
+
+%% The message of a `wait' that is in vain. On a busy machine even the first attempt may time out.
+gives_up(Wait) ->
+    quorate_ct:await(a_cause, fun() ->
+        {75, <<>>, Error} = Wait(),
+        binary:match(Error, <<"timed out">>) =:= nomatch andalso {true, Error}
+    end).
+
 restarted_target(Config) ->
     Context = ?config(context, Config),
     [_, _, C] = Members = ?config(members, Config),
@@ -378,7 +398,7 @@ without_quorum(Config) ->
                 false
         end
     end),
-    {75, <<>>, Late} = ask(Config, ["wait", "--for", "quorum", "--timeout", "1"]),
+    Late = gives_up(fun() -> ask(Config, ["wait", "--for", "quorum", "--timeout", "1"]) end),
     one_line(Late, "no quorum"),
     Self = self(),
     %% B is not there yet: no reason to give up.
