@@ -6,8 +6,12 @@
 
 -export([start/2, start/3, with/3, stop/1]).
 -export([workers/4, names/2, clear/1]).
+-export([long_leases/0, add_member/3, remove_member/3]).
 
 -type config() :: [{atom(), term()}].
+-type change() :: {ok, Voters :: [node()]} | {error, term()}.
+
+-define(CHANGE_MS, 30000).
 
 %% @doc Three members, and an Erlang node beside them; when they have a leader.
 -spec start(quorate_ct:context(), config()) -> config().
@@ -55,6 +59,48 @@ names(Case, Count) ->
 clear(Config) ->
     {Context, Client} = {the(context, Config), the(client, Config)},
     quorate_ct:clear(Context, Client, the(members, Config), quorate_ct:others(Context, Client)).
+
+%% @doc Arguments of members for cases that rely on epochs and names to stay, and are not about
+%% leases: no lease ends while the members restart or elect a leader.
+-spec long_leases() -> [string()].
+long_leases() ->
+    ["--ttl-owner-ms", "60000", "--ttl-leader-ms", "64000"].
+
+%% @doc Adds a member through another member, also if an election interrupts the change.
+-spec add_member(quorate_ct:peer(), quorate_ct:member(), quorate_ct:member()) -> change().
+add_member(Client, Asked, #{node := New, port := Port}) ->
+    Address = list_to_binary("127.0.0.1:" ++ integer_to_list(Port)),
+    change(Client, Asked, {add_member, New, #{address => Address}}, already_member).
+
+%% @doc Removes a member in the same way.
+-spec remove_member(quorate_ct:peer(), quorate_ct:member(), quorate_ct:member()) -> change().
+remove_member(Client, Asked, #{node := Whom}) ->
+    change(Client, Asked, {remove_member, Whom, #{}}, not_found).
+
+%% The next leader may finish an interrupted change. Only then is the error `Done' a success.
+change(Client, #{node := Node} = Asked, {Function, Whom, Options}, Done) ->
+    Args = [Whom, Options#{timeout => ?CHANGE_MS}],
+    Call = fun() ->
+        quorate_ct:call(Client, rpc, call, [Node, quorum_manager, Function, Args])
+    end,
+    case Call() of
+        {error, Why} when Why =:= timeout; Why =:= no_quorum ->
+            ct:pal("~p of ~p is repeated after ~p", [Function, Whom, Why]),
+            quorate_ct:await({Function, Whom}, fun() ->
+                case Call() of
+                    {error, Done} -> {true, {ok, voters(Client, Asked)}};
+                    {error, R} when R =:= timeout; R =:= no_quorum; R =:= busy -> false;
+                    Repeated -> {true, Repeated}
+                end
+            end);
+        Answer ->
+            Answer
+    end.
+
+voters(Client, Member) ->
+    {ok, _} = quorate_ct:ask(Client, Member, {quorum_manager, token}, []),
+    [Name || #{name := Name, standing := voter}
+                 <- quorate_ct:ask(Client, Member, {quorate, members}, [])].
 
 the(Key, Config) ->
     {Key, Value} = lists:keyfind(Key, 1, Config),

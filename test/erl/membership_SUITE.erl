@@ -30,7 +30,13 @@ end_per_suite(Config) ->
 init_per_testcase(Case, Config) ->
     Letter = [$a + length(lists:takewhile(fun(Name) -> Name =/= Case end, all()))],
     Client = quorate_ct:node(?config(context, Config), Letter ++ "client"),
-    [{letter, Letter}, {client, Client} | Config].
+    [{letter, Letter}, {client, Client}, {args, args(Case)} | Config].
+
+%% Epochs and names are compared after a restart of all members, which may outlast a lease.
+args(Case) when Case =:= one_grows_to_five_under_load; Case =:= five_become_three ->
+    ct_cluster:long_leases();
+args(_) ->
+    [].
 
 end_per_testcase(_, Config) ->
     quorate_ct:end_all(?config(context, Config)).
@@ -51,7 +57,7 @@ one_grows_to_five_under_load(Config) ->
     ok = goes_on(Load),
     All = lists:foldl(fun(Number, Members) ->
         New = joiner(Config, Number, Members),
-        {ok, Told} = add(Config, hd(Members), New),
+        {ok, Told} = ct_cluster:add_member(Client, hd(Members), New),
         ?assertEqual(lists:sort([node_of(M) || M <- [New | Members]]), lists:sort(Told)),
         ok = goes_on(Load),
         Members ++ [New]
@@ -147,7 +153,7 @@ one_is_removed_and_added_again(Config) ->
     Load = [ct_load:start(Client, {states, Nodes, <<"kept">>, Epoch}),
             ct_load:start(Client, {creations, Nodes}), ct_load:start(Worker, {names, again})],
     ok = goes_on(Load),
-    {ok, Left} = remove(Config, A, C),
+    {ok, Left} = ct_cluster:remove_member(Client, A, C),
     ?assertEqual(lists:sort(Nodes), lists:sort(Left)),
     _ = quorate_ct:await_leader(Client, [A, B]),
     ?assertEqual({error, not_found}, remove(Config, A, C)),
@@ -160,7 +166,7 @@ one_is_removed_and_added_again(Config) ->
     ?assertMatch({ok, #{epoch := Epoch, status := running}},
                  quorate_ct:ask(Client, A, {quorate, sandbox}, [<<"kept">>])),
     %% With its directory it is the same member again.
-    {ok, Again} = add(Config, A, C),
+    {ok, Again} = ct_cluster:add_member(Client, A, C),
     ?assertEqual(3, length(Again)),
     ok = goes_on(Load),
     ?assertWithin(?GAP_MS, ct_load:longest_gap(Load)),
@@ -199,9 +205,9 @@ five_become_three(Config) ->
     _ = quorate_ct:await_worker(Client, A, Worker),
     Load = [ct_load:start(Worker, {names, five})],
     ok = goes_on(Load),
-    {ok, [_, _, _, _]} = remove(Config, A, E),
+    {ok, [_, _, _, _]} = ct_cluster:remove_member(Client, A, E),
     ok = goes_on(Load),
-    {ok, [_, _, _] = Three} = remove(Config, B, D),
+    {ok, [_, _, _] = Three} = ct_cluster:remove_member(Client, B, D),
     ok = goes_on(Load),
     ?assertEqual(lists:sort([node_of(M) || M <- [A, B, C]]), lists:sort(Three)),
     [quorate_ct:kill_member(Context, M) || M <- [D, E]],
@@ -250,9 +256,9 @@ lost_member_is_replaced(Config) ->
     ok = file:del_dir_r(maps:get(dir, C)),
     New = quorate_ct:start_member(Context, C#{args := joins([A, B])}),
     true = logs(Config, New, <<"remove the member and add it again">>),
-    {ok, [_, _]} = remove(Config, A, New),
+    {ok, [_, _]} = ct_cluster:remove_member(Client, A, New),
     true = quorate_ct:await(added, fun() ->
-        case add(Config, A, New) of
+        case ct_cluster:add_member(Client, A, New) of
             {ok, Three} -> length(Three) =:= 3;
             {error, {refused, _}} -> false
         end
@@ -412,12 +418,15 @@ old_copy_of_a_directory(Config) ->
                  quorate_ct:ask(Client, Leader, {quorate, status}, [])),
     _ = quorate_ct:start_member(Context, Other),
     _ = quorate_ct:await_leader(Client, [Leader, Other]),
-    {ok, [_, _]} = remove(Config, Leader, Old),
+    {ok, [_, _]} = ct_cluster:remove_member(Client, Leader, Old),
+    %% Until then its name belongs to the old directory.
+    [true = quorate_ct:await(forgotten, fun() -> length(standings(Config, M)) =:= 2 end)
+     || M <- [Leader, Other]],
     quorate_ct:kill_member(Context, Old),
     New = quorate_ct:start_member(Context, Old#{args := joins([Leader, Other]),
                                                 dir := maps:get(dir, Old) ++ "_new"}),
     true = logs(Config, New, <<"event=cluster_found">>),
-    {ok, [_, _, _]} = add(Config, Leader, New),
+    {ok, [_, _, _]} = ct_cluster:add_member(Client, Leader, New),
     _ = quorate_ct:await_leader(Client, [Leader, Other, New]),
     ?assertEqual([], outdated(Config, New)).
 
@@ -428,7 +437,13 @@ restart_on_copy(Config, Leader, #{dir := Dir} = Member) ->
     quorate_ct:kill_member(Context, Member),
     {0, _, _} = quorate_ct:run(Context, "cp", ["-a", Dir, Dir ++ "_copy"]),
     _ = quorate_ct:start_member(Context, Member),
-    {ok, _} = create(Config, Leader, <<"later">>),
+    %% A follower applies an entry before it has written it, and acknowledges it afterwards. The
+    %% first write is complete when the second one is seen, and the read follows its
+    %% acknowledgement to the leader.
+    [begin
+         {ok, _} = create(Config, Leader, Id),
+         true = quorate_ct:await({written, Id}, fun() -> is_in_log(Dir, Id) end)
+     end || Id <- [<<"later">>, <<"latest">>]],
     true = quorate_ct:await(acknowledged, fun() ->
         ok =:= element(1, quorate_ct:ask(?config(client, Config), Member,
                                          {quorate, sandbox}, [<<"later">>]))
@@ -438,6 +453,10 @@ restart_on_copy(Config, Leader, #{dir := Dir} = Member) ->
     ok = file:rename(Dir ++ "_copy", Dir),
     _ = quorate_ct:start_member(Context, Member),
     ok.
+
+is_in_log(Dir, Text) ->
+    {ok, Log} = file:read_file(filename:join(Dir, "0000000000000001.wal")),
+    binary:match(Log, Text) =/= nomatch.
 
 outdated(Config, Member) ->
     [Name || #{name := Name, outdated := true} <-
@@ -479,7 +498,7 @@ founders(Config, Numbers) ->
 
 founders(Config, Numbers, Args) ->
     Names = [?config(letter, Config) ++ N || N <- Numbers],
-    Members = quorate_ct:members(?config(context, Config), Names, Args),
+    Members = quorate_ct:members(?config(context, Config), Names, ?config(args, Config) ++ Args),
     _ = quorate_ct:await_leader(?config(client, Config), Members),
     Members.
 
@@ -487,7 +506,8 @@ founders(Config, Numbers, Args) ->
 member(Config, Number, Args) ->
     Name = ?config(letter, Config) ++ Number,
     [Port] = quorate_ct:free_ports(1),
-    quorate_ct:member(?config(context, Config), Name, [{Name, Port}], Args).
+    quorate_ct:member(?config(context, Config), Name, [{Name, Port}],
+                      ?config(args, Config) ++ Args).
 
 joiner(Config, Number, Members) ->
     New = quorate_ct:start_member(?config(context, Config),
