@@ -32,9 +32,7 @@ init_per_testcase(kill_nine_fifty, Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),
     Members = [A, B, C] =
-        quorate_ct:members(Context, ["k1", "k2", "k3"],
-                           ["--ttl-owner-ms", "60000", "--stop-budget-ms", "1000",
-                            "--ttl-leader-ms", "64000"]),
+        quorate_ct:members(Context, ["k1", "k2", "k3"], ct_cluster:long_leases()),
     _ = quorate_ct:await_leader(Client, Members),
     Workers = [quorate_ct:worker(Context, Name, Order, #{})
                || {Name, Order} <- [{"fifty_w1", [A, B, C]}, {"fifty_w2", [B, C, A]}]],
@@ -116,6 +114,9 @@ stale_epoch_after_a_move(Config) ->
             _ -> false
         end
     end),
+    %% A write doesn't wait until its member has applied the move; a read does.
+    [{ok, #{epoch := NewEpoch}} = quorate_ct:ask(Client, M, {quorate, sandbox}, [Id])
+     || M <- Members],
     [?assertEqual({error, {stale_epoch, NewEpoch}},
                   ask(Config, M, replicate_state, [Id, Epoch, stale, #{seq => 99}]))
      || M <- Members],
@@ -144,8 +145,11 @@ late_write_of_what_was_removed(Config) ->
         ok = quorate_ct:signal(OsPid, "STOP"),
         Writer = quorate_ct:call(Client, ?MODULE, start_late_write, [Node, Id, Epoch]),
         Removed = quorate_ct:ask(Client, Leader, {quorate, stop_sandbox}, [Id]),
+        %% After these reads both other replicas have applied the removal.
+        Known = [quorate_ct:ask(Client, M, {quorate, sandbox}, [Id]) || M <- Members -- [Late]],
         ok = quorate_ct:signal(OsPid, "CONT"),
         ?assertEqual(ok, Removed),
+        ?assertEqual([{error, not_found}, {error, not_found}], Known),
         Answer = quorate_ct:call(Client, ?MODULE, await_late_write, [Writer]),
         {Id, _} = sandbox(Config, Id),
         ?assertEqual({error, not_found}, ask(Config, Late, recover_state, [Id])),
@@ -176,13 +180,15 @@ large_state(Config) ->
     {Id, Epoch} = sandbox(Config, ?FUNCTION_NAME),
     Client = ?config(client, Config),
     [#{node := A}, #{node := B} | _] = ?config(members, Config),
+    Patient = #{timeout => 20000},
     %% Made and compared on the client: it does not travel to us.
     quorate_ct:on(Client, fun() ->
         [begin
              State = random_bytes(Size, N),
              {ok, #{version := {Epoch, N}}} =
-                 rpc:call(A, state_replicator, replicate_state, [Id, Epoch, State, #{seq => N}]),
-             {ok, Back, {Epoch, N}} = rpc:call(B, state_replicator, recover_state, [Id]),
+                 rpc:call(A, state_replicator, replicate_state,
+                          [Id, Epoch, State, Patient#{seq => N}]),
+             {ok, Back, {Epoch, N}} = rpc:call(B, state_replicator, recover_state, [Id, Patient]),
              ?assert(Back =:= State)
          end || {N, Size} <- [{1, 4 bsl 20}, {2, 100}, {3, 16 bsl 20}]],
         TooLarge = binary:copy(<<0>>, (64 bsl 20) + 1),
@@ -190,7 +196,7 @@ large_state(Config) ->
         %% Either the call is refused or, past what a frame may have, the link.
         ?assertMatch({error_or_badrpc, true},
                      {error_or_badrpc, lists:member(element(1, Answer), [error, badrpc])}),
-        {ok, _, {Epoch, 3}} = rpc:call(B, state_replicator, recover_state, [Id]),
+        {ok, _, {Epoch, 3}} = rpc:call(B, state_replicator, recover_state, [Id, Patient]),
         ok % The value would be written to the log of this test.
     end).
 
@@ -349,8 +355,10 @@ one_damaged_replica_of_two(Config) ->
     [begin
          ?assertMatch({ok, _, _}, ask(Config, recover_state, [Id])),
          [true = quorate_ct:await({repaired, Id, M}, fun() ->
-              {ok, State, _} = ask(Config, M, get_state, [Id]),
-              State =:= state_of(Id)
+              case ask(Config, M, get_state, [Id]) of
+                  {ok, State, _} -> State =:= state_of(Id);
+                  {error, corrupt} -> false
+              end
           end) || #{node := N} = M <- Members, lists:member(N, Replicas)]
      end || {Id, _, Replicas} <- Boxes],
     quorate_ct:kill_node(Context, Worker).
