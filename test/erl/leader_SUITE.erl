@@ -9,6 +9,7 @@
 
 %% Three election timeouts (500 ms each), and a loaded machine.
 -define(NO_QUORUM_MS, 4000).
+-define(ELECTION_MS, 500).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -20,7 +21,7 @@ all() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(leader),
-    Members = quorate_ct:members(Context, ["q1", "q2", "q3"]),
+    Members = quorate_ct:members(Context, ["q1", "q2", "q3"], ct_cluster:long_leases()),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     Worker = quorate_ct:worker(Context, "w", Members, #{}),
@@ -176,14 +177,16 @@ leadership_goes_round_under_load(Config) ->
     Load = [ct_load:start(Client, {states, nodes_of(Config), <<"round">>, Epoch}),
             ct_load:start(Client, {creations, nodes_of(Config)}),
             ct_load:start(Worker, {names, round})],
-    Moved = [begin
+    Times = [begin
         Before = ct_load:progress(Load),
-        ?assertEqual({ok, To}, transfer(Client, Asked, To)),
+        {Took, Answer} = quorate_ct:take_time(fun() -> transfer_patiently(Client, Asked, To) end),
+        ?assertEqual({ok, To}, Answer),
         ?assertMatch(#{leader := To}, quorate_ct:ask(Client, #{node => To}, {quorate, status}, [])),
         true = quorate_ct:await(goes_on, fun() -> ct_load:progress(Load) > Before + 20 end),
-        To
+        Took
     end || _ <- lists:seq(1, 5), #{node := To} <- Members, Asked <- Members],
-    ?assertEqual(45, length(Moved)),
+    ?assertEqual(45, length(Times)),
+    ?assertWithin(?ELECTION_MS, lists:nth(40, lists:sort(Times))),
     ?assertWithin(2000, ct_load:longest_gap(Load)),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     ?assertEqual([], [L || All <- Acknowledged, L <- ct_load:lost(Client, nodes_of(Config), All)]).
@@ -220,6 +223,20 @@ transfer_by_command(Config) ->
     ?assertEqual(<<"LEADER\n", (atom_to_binary(To))/binary, "\n">>, Text),
     {78, <<>>, Why} = command(Context, Leader, ["member", "transfer", "nobody@127.0.0.1"]),
     ?assertMatch({_, _}, binary:match(Why, <<"no such member">>)).
+
+%% The leader gives up on a successor that needs more than an election timeout to write its log
+%% and its vote. The successor may still take over late, and be busy with that.
+transfer_patiently(Client, Asked, To) ->
+    case quorate_ct:take_time(fun() -> transfer(Client, Asked, To) end) of
+        {Took, {error, not_taken_over}} when Took >= ?ELECTION_MS * 9 div 10 ->
+            quorate_ct:await({taken_over, To}, fun() ->
+                Answer = transfer(Client, Asked, To),
+                not lists:member(Answer, [{error, not_taken_over}, {error, busy}])
+                    andalso {true, Answer}
+            end);
+        {_, Answer} ->
+            Answer
+    end.
 
 transfer(Client, Asked, To) ->
     quorate_ct:ask(Client, Asked, {quorum_manager, transfer_leadership}, [To]).

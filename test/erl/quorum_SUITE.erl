@@ -128,15 +128,25 @@ collect(Caller) ->
 %% The answer comes in time, and the member has nothing left of it.
 not_in_time(Config) ->
     [M | _] = ?config(members, Config),
-    {Took, Answer} = quorate_ct:take_time(fun() ->
-        ask(Config, M, [{?MODULE, wait, []}, #{timeout => 300}])
+    outlasts(?config(client, Config), fun(Args) -> ask(Config, M, Args) end),
+    ?assertMatch({ok, _, _}, ask(Config, M, [{erlang, node, []}])).
+
+%% The work goes on after the timeout. It never begins if the proof of the quorum takes all of
+%% the time, and is asked for again then.
+outlasts(Peer, Execute) ->
+    {Took, Answer, Pids} = quorate_ct:await(begun, fun() ->
+        {Ms, Late} = quorate_ct:take_time(fun() ->
+            Execute([{?MODULE, wait, []}, #{timeout => 300}])
+        end),
+        case waiting(Peer) of
+            [] when Late =:= {error, timeout}; Late =:= {error, no_quorum} -> false;
+            Waiting -> {true, {Ms, Late, Waiting}}
+        end
     end),
     ?assertEqual({error, timeout}, Answer),
     ?assertWithin(3000, Took),
-    %% It goes on.
-    [Pid] = waiting(?config(client, Config)),
-    end_waiting(?config(client, Config), [Pid]),
-    ?assertMatch({ok, _, _}, ask(Config, M, [{erlang, node, []}])).
+    ?assertMatch([_], Pids),
+    end_waiting(Peer, Pids).
 
 waiting(Peer) ->
     quorate_ct:on(Peer, fun() ->
@@ -246,11 +256,7 @@ by_the_application(Config) ->
                   Execute([{?MODULE, fail, [How]}, #{node => N}]))
      || {How, Class, Reason} <- failures(), N <- [Node, Other]],
     ?assertEqual({error, {exception, error, undef}}, Execute([{no_module, f, []}])),
-    {Took, Late} = quorate_ct:take_time(fun() -> Execute([{?MODULE, wait, []},
-                                                          #{timeout => 300}]) end),
-    ?assertEqual({error, timeout}, Late),
-    ?assertWithin(3000, Took),
-    end_waiting(Worker, waiting(Worker)),
+    outlasts(Worker, Execute),
     ?assertEqual({error, {not_connected, nobody@nowhere}},
                  Execute([{erlang, node, []}, #{node => nobody@nowhere}])),
     [?assertEqual({error, {badarg, What}}, Execute(Args))

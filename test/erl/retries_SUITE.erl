@@ -22,9 +22,10 @@ all() ->
     [leader_killed, leader_frozen].
 
 init_per_suite(Config) ->
-    %% Calls are the matter here, not leases: none is to run out meanwhile.
+    %% Calls are the matter here, not leases: none is to run out meanwhile. But a worker stays
+    %% with a frozen member for 3/5 of its lease, and stop_sandbox waits for it only 5 s.
     ct_cluster:start(quorate_ct:start(retries),
-                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"], Config).
+                     ["--ttl-owner-ms", "5500", "--ttl-leader-ms", "9000"], Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -73,6 +74,7 @@ round(Config, Hit, N) ->
     Workers = ?config(workers, Config),
     Leader = quorate_ct:await_leader(Client, Members),
     Asked = [Node || #{node := Node} = M <- Members, M =/= Leader],
+    [ok = await_session(Client, M) || M <- Members -- [Leader]],
     Callers = [{W, quorate_ct:call(W, ?MODULE, start_caller, [Asked, {N, C}])}
                || C <- lists:seq(1, ?CALLERS), W <- [lists:nth(1 + C rem 2, Workers)]],
     _ = quorate_ct:await(load, fun() -> done(Callers) > 4 * ?CALLERS end),
@@ -88,6 +90,19 @@ round(Config, Hit, N) ->
     Times = [Took || {_, Calls, _} <- Logs, {Start, Took} <- Calls,
                      Start =< HitAt, Start + Took > HitAt + ?WAITED_MS],
     {lists:sum([Count || {Count, _, _} <- Logs]), length(Times), lists:max([0 | Times])}.
+
+%% A member that has just started can't repeat calls before it has a session. It proposes that
+%% at one tick, and uses it from the first tick after it is applied. Deadlines end at ticks too.
+await_session(Client, Member) ->
+    Ask = fun(Function, Args) -> quorate_ct:ask(Client, Member, Function, Args) end,
+    Tick = fun() ->
+        Ask({state_replicator, replicate_state}, [<<"none">>, 1 bsl 60, x, #{timeout => 1}])
+    end,
+    {error, timeout} = Tick(),
+    {error, _} = Ask({quorate, stop_sandbox}, [<<"none">>]), % behind the session in the log
+    {ok, _} = Ask({quorum_manager, token}, []),
+    {error, timeout} = Tick(),
+    ok.
 
 leads_another(Client, [First | _], #{node := Old}) ->
     case quorate_ct:call(Client, rpc, call, [First, quorate, status, []]) of

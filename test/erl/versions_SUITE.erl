@@ -27,8 +27,12 @@ raised_when_all_are_there(Config) ->
     [A, B, C] = Members = quorate_ct:members(Context, ["a1", "a2", "a3"]),
     _ = await_version(Client, A, 4),
     [?assertEqual(<<"quorate 3">>, first_line(M)) || M <- Members],
-    #{known := 4, held := false, members := Known} = version(Client, B),
-    ?assertEqual([4, 4, 4], maps:values(Known)),
+    %% That needs only the links of the leader; the two followers may not have met yet.
+    _ = quorate_ct:await_leader(Client, Members),
+    true = quorate_ct:await(known, fun() ->
+        #{known := 4, held := false, members := Known} = version(Client, B),
+        maps:values(Known) =:= [4, 4, 4]
+    end),
     ?assertMatch(#{cluster_version := 4}, quorate_ct:ask(Client, C, {quorate, status}, [])),
     {error, already_raised} = quorate_ct:ask(Client, A, {quorum_manager, hold_cluster_version}, []),
     {78, _, Why} = cluster_version(Config, A, ["--hold"]),
