@@ -272,12 +272,25 @@ patience(Now, #lease{until = Until}) ->
 
 %% The answer repeats the clock of the attach. It identifies the member that answers, and the
 %% lease begins at that time.
+%%
+%% An attach that was delayed, for example by a partition, has used up part of its lease, so the
+%% first renewal is due at once. If too little is left for that, a node without a lease waits for
+%% the answer to its next attach: available sandboxes would get new epochs under a lease that
+%% ends at once, and become their own duplicates.
 attached(Body, Now, Lease) ->
     #{lease := Id, clock := Clock, ttl_owner := Ttl,
       keepalive_interval := Interval, members := Members} = Body,
     #lease{home = Home, incarnation = I} = Lease,
+    Needed = case Lease#lease.until of
+                 infinity -> Ttl div 5;
+                 _ -> 0
+             end,
+    Next = case Now - Clock < Interval of
+               true -> Now + Interval;
+               false -> Now
+           end,
     case lists:keyfind(Clock, 1, Lease#lease.pending) of
-        {Clock, Member} when Now < Clock + Ttl ->
+        {Clock, Member} when Now + Needed < Clock + Ttl ->
             Known = order(Lease#lease.own, Member, Members, Lease#lease.members),
             {[{monitor, Member} || Member =/= Lease#lease.member]
              ++ [{left, Home, I} || Home =/= undefined, Home =/= Member]
@@ -287,7 +300,7 @@ attached(Body, Now, Lease) ->
                          cluster = maps:get(cluster, Body, 0),
                          floor = floor(Id, Lease), interval = Interval,
                          until = later(Clock + Ttl, Lease#lease.until), absent = no,
-                         heard = Now, next = Now + Interval}};
+                         heard = Now, next = Next}};
         _ ->
             {[], Lease}
     end.

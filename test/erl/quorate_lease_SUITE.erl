@@ -11,6 +11,7 @@
          end_of_lease_kills_then_attaches_anew/1, lost_member_keeps_the_lease/1,
          silent_member_is_left_in_time/1, answer_of_an_earlier_attach_counts/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
+         late_grant_is_renewed_at_once/1, first_grant_needs_time_for_a_renewal/1,
          lease_lost_starts_a_new_incarnation/1, old_claims_are_not_started/1,
          own_member_is_preferred_when_ready/1, members_come_and_go/1,
          member_that_is_ready_again_changes_nothing/1,
@@ -211,6 +212,17 @@ answer_to_an_old_incarnation_is_ignored(_) ->
 grant_that_is_over_is_ignored(_) ->
     {_, Lease} = quorate_lease:step(tick, 0, new()),
     ?assertEqual({[], Lease}, quorate_lease:step({attached, body(Lease, 0, 7)}, ?TTL, Lease)).
+
+late_grant_is_renewed_at_once(_) ->
+    Lease = attached(new(), 0, 1900, 7),
+    ?assertEqual(1900, quorate_lease:deadline(Lease)),
+    ?assertMatch({[{keepalive, ?OWN, _, 1900}], _}, quorate_lease:step(tick, 1900, Lease)).
+
+first_grant_needs_time_for_a_renewal(_) ->
+    Ignored = attached(new(), 0, ?TTL - 100, 7),
+    ?assertEqual(infinity, quorate_lease:until(Ignored)),
+    Next = attached(Ignored, ?TTL - 100, ?TTL - 90, 7),
+    ?assertEqual(2 * ?TTL - 100, quorate_lease:until(Next)).
 
 lease_lost_starts_a_new_incarnation(_) ->
     Lease = attached(),
