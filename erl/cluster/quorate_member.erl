@@ -259,7 +259,10 @@ await_ready(#state{port = Port} = State, Until) ->
         {Port, {exit_status, ?BAD_OPTION}} ->
             {error, failed(State, ?BAD_OPTION)};
         {Port, {exit_status, Status}} ->
-            start_again(State, Status, Until)
+            start_again(State, Status, Until);
+        {'EXIT', Port, epipe} ->
+            %% It exited before the cookie was written, and the exit status is lost.
+            start_again(State, 1, Until)
     after left(Until) ->
         ok = close(Port),
         {error, text(State, "did not become ready within 30 s")}

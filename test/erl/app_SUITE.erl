@@ -20,7 +20,7 @@ all() ->
      a_port_that_is_taken_is_waited_for, stop_ends_the_member, member_ends_with_its_node,
      member_ends_with_its_node_20, node_killed_while_starting, node_halts, existing_members,
      links_that_are_only_set_up_if_asked_for, existing_members_that_are_not_there, wrong_program,
-     program_is_no_member, other_folder_of_that_name, unknown_setting,
+     program_is_no_member, exit_status_is_lost, other_folder_of_that_name, unknown_setting,
      flags_for_the_nodes_are_no_settings, wrong_settings,
      settings_that_only_the_member_knows, data_directory_in_use,
      supervised_with_voters, a_node_that_stops_hands_over_first, under_another_supervisor,
@@ -36,7 +36,7 @@ end_per_suite(Config) ->
 end_per_testcase(_, Config) ->
     #{work := Work} = Context = ?config(context, Config),
     ok = quorate_ct:end_all(Context),
-    quorate_ct:await(no_member_left, fun() -> members_in(Work) =:= [] end, 5000).
+    quorate_ct:await(no_member_left, fun() -> members_in(Work) =:= [] end).
 
 %% With a member of its own
 
@@ -138,7 +138,7 @@ data_of_another_name_are_named(Config) ->
     %% One that runs has its data.
     {_, false} = Start("july"),
     ok = quorate_ct:kill_node(?config(context, Config), First),
-    quorate_ct:await(member_gone, fun() -> length(members_in(Work)) =:= 1 end, ?GONE_MS),
+    quorate_ct:await(member_gone, fun() -> length(members_in(Work)) =:= 1 end),
     {_, Text} = Start("august"),
     [?assertNotEqual({nomatch, Dir}, {string:find(Text, Dir), Dir})
      || Dir <- ["data-home/quorate/june@127.0.0.1", "data-home/quorate/august@127.0.0.1"]],
@@ -166,14 +166,14 @@ each_run_has_an_empty_directory(Config) ->
         kept(First, kept, Epoch, 3),
         Other = Start("others", Settings, Loaded),
         ok = quorate_ct:kill_node(?config(context, Config), First),
-        quorate_ct:await(member_gone, fun() -> length(members_in(Work)) =:= 1 end, ?GONE_MS),
+        quorate_ct:await(member_gone, fun() -> length(members_in(Work)) =:= 1 end),
         Second = Start("tests", Settings, Loaded),
         ?assertEqual({error, not_found}, quorate_ct:call(Second, quorate, sandbox, [kept])),
         %% What ended has left nothing; what runs is left alone.
         ?assertEqual(2, length(filelib:wildcard(
                                  filename:join(Work, "tests-home/quorate/temporary/*")))),
         [ok = quorate_ct:kill_node(?config(context, Config), N) || N <- [Other, Second]],
-        quorate_ct:await(members_gone, fun() -> members_in(Work) =:= [] end, ?GONE_MS)
+        quorate_ct:await(members_gone, fun() -> members_in(Work) =:= [] end)
     end, [{[{data_dir, temporary}], []}, {[], [Mix]}]),
     Third = Start("tests", [], [mix_in_environment(dev)]),
     _ = counter(Third, kept, 3),
@@ -218,8 +218,10 @@ alone_and_slow_to_start(Config) ->
     Named = named_process(Node),
     {Epoch, Pid} = counter(Node, kept, 3),
     [Member] = member_pids(Node),
-    ok = quorate_ct:signal(Member, "KILL"),
-    {Took, true} = quorate_ct:take_time(fun() -> has_quorum_again(Node) end),
+    {Took, true} = quorate_ct:take_time(fun() ->
+        ok = quorate_ct:signal(Member, "KILL"),
+        has_quorum_again(Node)
+    end),
     ?assert(Took > 3500),
     {ok, #{epoch := Epoch, pid := Pid, status := running}} =
         quorate_ct:call(Node, quorate, sandbox, [kept]),
@@ -228,9 +230,9 @@ alone_and_slow_to_start(Config) ->
     %% And the lease is one that ends, as ever.
     [Again] = member_pids(Node),
     ok = quorate_ct:signal(Again, "STOP"),
-    true = quorate_ct:await(ended, fun() ->
+    ok = await_within(5000, ended, fun() ->
         not quorate_ct:call(Node, erlang, is_process_alive, [Named])
-    end, 5000),
+    end),
     ok = quorate_ct:signal(Again, "CONT").
 
 %% The others may give away what it had.
@@ -242,16 +244,19 @@ not_alone_and_slow_to_start(Config) ->
     #{name := Own} = quorate_ct:call(Node, quorate, status, []),
     Context = ?config(context, Config),
     Join = lists:flatten(io_lib:format("~s=127.0.0.1:~b", [Own, Port])),
-    #{node := Other} = quorate_ct:start_member(
+    #{node := Other} = Joiner = quorate_ct:start_member(
         Context, quorate_ct:member(Context, "other", [{"other", OtherPort}], ["--join", Join])),
+    true = quorate_ct:await(other_answers, fun() ->
+        is_binary(quorate_ct:ask(Node, Joiner, {quorate, version}, []))
+    end),
     Address = "127.0.0.1:" ++ integer_to_list(OtherPort),
     {ok, [_, _]} = quorate_ct:call(Node, quorate, add_member, [Other, #{address => Address}]),
     Named = named_process(Node),
     [Member] = member_pids(Node),
     ok = quorate_ct:signal(Member, "KILL"),
-    true = quorate_ct:await(ended, fun() ->
+    await_within(3500, ended, fun() ->
         not quorate_ct:call(Node, erlang, is_process_alive, [Named])
-    end, 3500).
+    end).
 
 %% The member, but from the second start on it takes some seconds more.
 slow_program(Config, Name, Seconds) ->
@@ -282,8 +287,11 @@ a_port_that_is_taken_is_waited_for(Config) ->
     {ok, _} = start(Node, [{listen, {"127.0.0.1", Port}}]),
     receive Free -> ok after 0 -> ct:fail(port_was_taken) end,
     [Member] = member_pids(Node),
+    %% Else the next member may be the first to get the port.
+    ok = quorate_ct:call(Node, sys, suspend, [quorate_member]),
     ok = quorate_ct:signal(Member, "KILL"),
     FreeAgain = take_port(Port, 1000),
+    ok = quorate_ct:call(Node, sys, resume, [quorate_member]),
     true = quorate_ct:await(another_member, fun() ->
         quorate_ct:call(Node, quorate, has_quorum, [])
     end),
@@ -297,8 +305,8 @@ take_port(Port, Ms) ->
         Socket = take_port(Port),
         Test ! {taken, Ref},
         ok = timer:sleep(Ms),
-        ok = gen_tcp:close(Socket),
-        Test ! Ref
+        Test ! Ref,
+        ok = gen_tcp:close(Socket)
     end),
     receive {taken, Ref} -> Ref end.
 
@@ -321,7 +329,7 @@ member_ends_with_its_node(Config) ->
     {ok, _} = start(Node),
     [Member] = member_pids(Node),
     ok = quorate_ct:kill_node(?config(context, Config), Node),
-    quorate_ct:await(member_gone, fun() -> not quorate_ct:is_os_process(Member) end, ?GONE_MS).
+    await_within(?GONE_MS, member_gone, fun() -> not quorate_ct:is_os_process(Member) end).
 
 %% Twenty times, five at once, with sandboxes that write.
 member_ends_with_its_node_20(Config) ->
@@ -340,10 +348,9 @@ end_of(Config, N) ->
     _ = quorate_ct:on(Node, fun() -> spawn(fun() -> count(Pid) end) end),
     [Member] = member_pids(Node),
     ok = quorate_ct:kill_node(?config(context, Config), Node),
-    Gone = fun() -> not quorate_ct:is_os_process(Member) end,
-    case quorate_ct:await({member_gone, N}, Gone, ?GONE_MS) of
-        true -> gone
-    end.
+    ok = await_within(?GONE_MS, {member_gone, N},
+                      fun() -> not quorate_ct:is_os_process(Member) end),
+    gone.
 
 count(Pid) ->
     {ok, _} = ct_counter:add(Pid),
@@ -360,7 +367,7 @@ node_killed_while_starting(Config) ->
          end,
          ok = quorate_ct:kill_node(Context, Node),
          true = exit(Starter, kill),
-         quorate_ct:await({no_member_left, Ms}, fun() -> members_in(Work) =:= [] end, ?GONE_MS)
+         await_within(?GONE_MS, {no_member_left, Ms}, fun() -> members_in(Work) =:= [] end)
      end || Ms <- [0, 20, 40, 60, 80, 120, 200]],
     ok.
 
@@ -370,7 +377,7 @@ node_halts(Config) ->
     [Member] = member_pids(Node),
     #{peer := Peer} = Node,
     ok = peer:cast(Peer, erlang, halt, [0]),
-    quorate_ct:await(member_gone, fun() -> not quorate_ct:is_os_process(Member) end, 3000).
+    await_within(3000, member_gone, fun() -> not quorate_ct:is_os_process(Member) end).
 
 %% With other members
 
@@ -438,6 +445,22 @@ program_is_no_member(Config) ->
     Node = node(Config, "badprogram"),
     Text = reason(start(Node, [{daemon_path, File}])),
     one_line(Text, ["78"]).
+
+%% If a member exits before its cookie is written, the port closes with `epipe' and without an exit
+%% status. Here the first start ends like that, and the second start tells the cause.
+exit_status_is_lost(Config) ->
+    #{work := Work} = ?config(context, Config),
+    File = filename:join(Work, "early.sh"),
+    ok = file:write_file(File, "#!/bin/sh\n[ -e \"$0.once\" ] && exit 64\n: >\"$0.once\"\n"
+                               "while read -r line; do :; done\n"),
+    ok = file:change_mode(File, 8#755),
+    Node = node(Config, "pipe"),
+    Starter = erpc:send_request(node(), fun() -> start(Node, [{daemon_path, File}]) end),
+    true = quorate_ct:await(first_start, fun() -> filelib:is_regular(File ++ ".once") end),
+    [true] = quorate_ct:on(Node, fun() ->
+        [exit(Port, epipe) || Port <- erlang:ports(), erlang:port_info(Port, name) =:= {name, File}]
+    end),
+    one_line(reason(erpc:receive_response(Starter)), ["exit code 64"]).
 
 %% `quorate-docs' looks like the application's folder, with `docs' for a version.
 other_folder_of_that_name(Config) ->
@@ -509,18 +532,18 @@ with_voters(Config, Names) ->
         Tell ! {self(), start(Node, Settings)}
     end) || {Node, {Own, _}} <- lists:zip(Nodes, Voters)],
     [receive {S, Result} -> {ok, _} = Result end || S <- Starters],
+    true = ct_nodes:await_one(Nodes),
     Nodes.
 
 supervised_with_voters(Config) ->
     Context = ?config(context, Config),
     [One | _] = Nodes = with_voters(Config, ["v1", "v2", "v3"]),
-    true = quorate_ct:await(all_attached, fun() ->
+    %% Each is at home with its own member, though another one may have granted its first lease.
+    Homes = [{N, list_to_atom("m-" ++ atom_to_list(N))} || #{node := N} <- Nodes],
+    true = quorate_ct:await(at_home, fun() ->
         Rows = quorate_ct:call(One, quorate, workers, []),
-        is_list(Rows) andalso length([up || #{up := true} <- Rows]) =:= 3
+        lists:sort([{N, M} || #{name := N, member := M} <- Rows]) =:= Homes
     end),
-    %% Each is at home with its own member.
-    Rows = quorate_ct:call(One, quorate, workers, []),
-    [?assertEqual("m-" ++ atom_to_list(N), atom_to_list(M)) || #{name := N, member := M} <- Rows],
     {ok, #{epoch := Epoch, worker := Owner, pid := Pid}} =
         quorate_ct:call(One, quorate, create_sandbox, [moved, ct_counter:spec()]),
     {ok, 1} = quorate_ct:call(One, ct_counter, add, [Pid]),
@@ -616,6 +639,10 @@ start(Node, Settings) ->
     [ok = quorate_ct:call(Node, application, set_env, [quorate, Key, Value])
      || {Key, Value} <- Settings],
     start(Node).
+
+await_within(LimitMs, What, Check) ->
+    {Took, true} = quorate_ct:take_time(fun() -> quorate_ct:await(What, Check) end),
+    ?assertWithin(LimitMs, Took).
 
 %% What the user sees of a start that failed.
 reason({error, {quorate, {Text, {quorate_app, start, _}}}}) -> Text.
