@@ -17,6 +17,8 @@
 %% Between them a worker is back in time; an owner's term is the default.
 -define(TTL_OWNER_MS, 2500).
 -define(TTL_LEADER_MS, 8000).
+%% Shorter than the wait in goes_on_in_a_minority/1.
+-define(STOP_BUDGET_MS, 2000).
 -define(MANY, 40).
 
 suite() ->
@@ -57,11 +59,7 @@ end_per_testcase(_, Config) ->
     ok = heal(Config),
     _ = [start_member(Config, I) || I <- ?HOSTS, not is_up(Config, I)],
     _ = quorate_ct:await_leader(client(Config), members(Config)),
-    ok = lists:foreach(fun(#{id := Id}) ->
-        true = quorate_ct:await({stopped, Id}, fun() ->
-            lists:member(ask(Config, quorate, stop_sandbox, [Id]), [ok, {error, not_found}])
-        end)
-    end, ask(Config, quorate, sandboxes, [])),
+    ok = stop_sandboxes(Config),
     #{node := Client} = client(Config),
     ok = lists:foreach(fun(Worker) ->
         ok = quorate_ct:call(Worker, application, stop, [quorate]),
@@ -70,7 +68,15 @@ end_per_testcase(_, Config) ->
     true = quorate_ct:await(no_worker_left, fun() ->
         [] =:= [W || #{up := true} = W <- ask(Config, quorate, workers, [])]
     end),
-    ok.
+    %% A worker may have offered provisional sandboxes since.
+    stop_sandboxes(Config).
+
+stop_sandboxes(Config) ->
+    lists:foreach(fun(#{id := Id}) ->
+        true = quorate_ct:await({stopped, Id}, fun() ->
+            lists:member(ask(Config, quorate, stop_sandbox, [Id]), [ok, {error, not_found}])
+        end)
+    end, ask(Config, quorate, sandboxes, [])).
 
 net(Config) -> ?config(net, Config).
 
@@ -95,7 +101,9 @@ member(I) -> ct_net:member(I).
 start_member(Config, I) ->
     #{work := Work} = context(Config),
     _ = ct_net:start_member(context(Config), net(Config), I, ?HOSTS,
-                            ["--ttl-leader-ms", integer_to_list(?TTL_LEADER_MS)]),
+                            ["--ttl-leader-ms", integer_to_list(?TTL_LEADER_MS),
+                             "--stop-budget-ms", integer_to_list(?STOP_BUDGET_MS),
+                             "--rebalance", "none"]),
     #{node => list_to_atom(member(I)), port => 4370, dir => filename:join(Work, name(I)),
       args => []}.
 
@@ -106,7 +114,7 @@ is_up(Config, I) ->
 node(Config, Name, I) ->
     ct_net:node(context(Config), net(Config), Name, I, ?HOSTS).
 
-%% A worker on a host, which asks the member there first, with a journal.
+%% A worker on a host, which is attached to the member there, with a journal.
 worker(Config, Letter, I) -> worker(Config, Letter, I, ?CAPACITY).
 
 worker(Config, Letter, I, Capacity) ->
@@ -120,8 +128,19 @@ worker(Config, Letter, I, Capacity) ->
                                       {ownership_journal,
                                        #{dir => filename:join([Work, "journals", Name])}}]}]]),
     {ok, _} = quorate_ct:call(Peer, application, ensure_all_started, [quorate]),
+    true = quorate_ct:await(own_member, fun() ->
+        quorate_ct:on(Peer, fun() -> is_attached_or_asks(hd(Members)) end)
+    end),
     _ = quorate_ct:await_worker(client(Config), hd(tl(members(Config))), Peer),
     Peer.
+
+%% An agent goes to the next member if the first member takes a second to answer, and stays there.
+is_attached_or_asks(Member) ->
+    ok = gen_server:call(quorate_agent, await_attached, 20000),
+    case quorate_node_table:members() of
+        [Member | _] -> true;
+        _ -> ok = quorate_agent:member_ready(Member), false
+    end.
 
 %% From the side of the majority.
 ask(Config, M, F, A) ->

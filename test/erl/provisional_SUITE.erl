@@ -193,6 +193,10 @@ two_minorities(Config) ->
     A = worker(Config, "a", 1),
     B = worker(Config, "b", 2),
     ok = cut_all(Config),
+    %% A leader that has not noticed the cut would log the call, and may commit it after the cut.
+    true = quorate_ct:await(no_quorum, fun() ->
+        not lists:any(fun(W) -> quorate_ct:call(W, quorate, has_quorum, []) end, [A, B])
+    end),
     Pids = [provisional(W, Id) || W <- [A, B]],
     [ok = count(W, P, N) || {W, P, N} <- lists:zip3([A, B], Pids, [2, 4])],
     ok = heal(Config),
