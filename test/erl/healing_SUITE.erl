@@ -40,6 +40,8 @@ one_becomes_three(Config) ->
     Third = joiner(Config, "3", [Second]),
     All = [First, Second, Third],
     [ok = await_standings(Config, M, [{V, voter} || V <- All]) || M <- All],
+    %% Members show the new voters before the change is committed and logged.
+    true = logs(Config, [First], <<"event=voters_grown">>),
     ?assertEqual([<<"3">>], voter_counts(Config, First)),
     _ = quorate_ct:await_leader(?config(client, Config), All).
 
@@ -56,8 +58,8 @@ lost_voter_is_replaced(Config) ->
     ok = await_standings(Config, Leader, [{New, learner} | Voters]),
     quorate_ct:kill_member(Context, Lost),
     ok = await_voters(Config, New, [Leader, Other, New]),
-    true = logs(Config, Leader, <<"event=voter_lost">>),
-    true = logs(Config, Leader, <<"event=voter_replaced">>),
+    true = logs(Config, [Leader, Other], <<"event=voter_lost">>),
+    true = logs(Config, [Leader, Other], <<"event=voter_replaced">>),
     %% A second one may go now.
     quorate_ct:kill_member(Context, Other),
     _ = quorate_ct:await_leader(Client, [Leader, New]),
@@ -99,8 +101,8 @@ empty_disk_under_the_old_name(Config) ->
     quorate_ct:kill_member(Context, Lost),
     ok = file:del_dir_r(Dir),
     New = quorate_ct:start_member(Context, Lost#{args := settings() ++ joins([Other])}),
-    true = logs(Config, Leader, <<"event=name_passed_on">>),
-    true = logs(Config, Leader, <<"event=voter_replaced">>),
+    true = logs(Config, [Leader, Other], <<"event=name_passed_on">>),
+    true = logs(Config, [Leader, Other], <<"event=voter_replaced">>),
     %% No state needs the old disk.
     [ok = await_standings(Config, M, [{V, voter} || V <- Members]) || M <- [Leader, New]],
     quorate_ct:kill_member(Context, Leader),
@@ -151,7 +153,8 @@ who_leaves_gives_its_vote_away(Config) ->
     {Ms, 0} = quorate_ct:take_time(fun() -> quorate_ct:stop_member(Context, Leader, "TERM") end),
     ?assertWithin(4000, Ms),
     ok = await_voters(Config, New, [A, B, New]),
-    %% Its state is elsewhere, too.
+    %% Its state is elsewhere, too. `replicas' is a local read, so A catches up first.
+    {ok, _} = quorate_ct:ask(Client, A, {quorate, sandbox}, [<<"kept">>]),
     {ok, Replicas} = quorate_ct:ask(Client, A, {state_replicator, replicas}, [<<"kept">>]),
     ?assertEqual(lists:sort([N || #{node := N} <- [A, B, New]]), lists:sort(Replicas)),
     _ = quorate_ct:await_leader(Client, [A, B, New]),
@@ -245,7 +248,10 @@ voter_counts(Config, Member) ->
                              [global, {capture, [1], binary}]),
     lists:append(Counts).
 
-logs(Config, Member, Text) ->
+%% Whichever of them leads.
+logs(Config, Members, Text) ->
     quorate_ct:await(Text, fun() ->
-        nomatch =/= binary:match(quorate_ct:log_of(?config(context, Config), Member), Text)
+        lists:any(fun(Member) ->
+            nomatch =/= binary:match(quorate_ct:log_of(?config(context, Config), Member), Text)
+        end, Members)
     end).

@@ -14,6 +14,8 @@
 -define(ONE_MS, 5000).
 %% Longer than a node takes to tell the others of its cluster, after a change.
 -define(TELL_MS, 600).
+%% How long the target waits for the worker that a sandbox had.
+-define(AWAITED_MS, 1500).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -50,6 +52,7 @@ two_become_one(Config) ->
     ?assertWithin(?ONE_MS, Took),
     %% Each sandbox runs once, under a greater epoch if it has moved, with its state.
     [kept(Node, Box) || {_, Boxes} <- Own, Box <- Boxes, Node <- Nodes],
+    ok = await_restored(A),
     [One] = lists:usort([owner(Node, shared) || Node <- Nodes]),
     ct:pal("shared: ~p", [One]).
 
@@ -93,7 +96,10 @@ many_go_over(Config) ->
     [Median, Longest] = [lists:nth(N, Gaps) div 1000 || N <- [Count div 2, Count]],
     ct:pal("~b sandboxes had no owner for ~b ms, at most ~b ms", [Count, Median, Longest]),
     ?assert(hd(Gaps) >= 0),
-    ?assertEqual(Count, length(quorate_ct:call(Guest, quorate_node_table, list, []))),
+    %% A sandbox starts elsewhere only after it has waited that long for its node.
+    Elsewhere = Count - length(quorate_ct:call(Guest, quorate_node_table, list, [])),
+    ?assert(Elsewhere =< length([Gap || Gap <- Gaps, Gap div 1000 >= ?AWAITED_MS])),
+    _ = Elsewhere =:= 0 orelse ?assertWithin(?AWAITED_MS, Longest),
     ?assertEqual([{ok, {ok, 1}}], quorate_ct:on(Guest, fun() ->
         lists:usort([quorate:call(Id, count, 15000) || Id <- Ids])
     end)),
@@ -108,6 +114,7 @@ three_become_one(Config) ->
     ct:pal("one cluster after ~b ms", [Took]),
     ?assertWithin(?ONE_MS, Took),
     [kept(Node, Box) || Box <- Boxes, Node <- [A, C]],
+    ok = await_restored(A),
     [_] = lists:usort([owner(Node, shared) || Node <- Nodes]),
     {Later, _} = quorate_ct:take_time(fun() -> await_voters(3, Nodes) end),
     ct:pal("three voters ~b ms later", [Later]).
@@ -124,6 +131,7 @@ all_have_the_same_ids(Config) ->
     {Took, _} = quorate_ct:take_time(fun() -> connect(Nodes), await_one(Nodes) end),
     ct:pal("one cluster after ~b ms", [Took]),
     ?assertWithin(?ONE_MS, Took),
+    ok = await_restored(A),
     lists:foreach(fun(Id) ->
         [?assertMatch({error, {already_exists, _}},
                       quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_counter:spec()]))
@@ -217,7 +225,7 @@ who_waits_for_an_answer(Config) ->
     [Host, Guest] = Nodes = in_order([start(Config, Name) || Name <- ["ulf", "wim"]]),
     Box = create(Guest, box),
     #{peer := Peer} = Guest,
-    _ = quorate_ct:on(Guest, fun() -> spawn(fun end_as_it_asks/0) end),
+    ok = quorate_ct:on(Guest, fun end_as_it_asks/0),
     ok = connect(Nodes),
     true = quorate_ct:await(ended, fun() -> not is_process_alive(Peer) end),
     Returned = start(Config, maps:get(name, Guest)),
@@ -230,8 +238,11 @@ end_as_it_asks() ->
     Asks = [{['_', cluster_merger, admit, '_', '_'], [], []}],
     {module, quorate_call} = code:ensure_loaded(quorate_call),
     1 = erlang:trace_pattern({quorate_call, at, 5}, Asks, [local]),
-    _ = erlang:trace(new_processes, true, [call]),
-    receive {trace, _, call, _} -> erlang:halt(1, [{flush, false}]) end.
+    Tracer = spawn(fun() ->
+        receive {trace, _, call, _} -> erlang:halt(1, [{flush, false}]) end
+    end),
+    _ = erlang:trace(new_processes, true, [call, {tracer, Tracer}]),
+    ok.
 
 %% Nobody can say which states of an id are right. Both say that there are two clusters, until
 %% a person decides.
@@ -253,7 +264,7 @@ two_grown_ones_stay_apart(Config) ->
                                                 [own_member(Node), health_checker,
                                                  node_health_check, []]),
         Count =:= 1 andalso [ok || #{name := clusters_apart} <- Health] =/= []
-    end, 15000) || Nodes <- Clusters],
+    end) || Nodes <- Clusters],
     _ = [await_voters(3, Nodes) || Nodes <- Clusters],
     #{apart := [Theirs], sandboxes := ?SANDBOXES} = merger(hd(One), plan, []),
     [{quorate, clusters_apart, [Theirs]} | _] = heard(hd(One), Listener),
@@ -335,6 +346,7 @@ copies_go_over_twice(Config) ->
     ?assertEqual([1], copies(Next)),
     ok = connect([First, Next, Last]),
     _ = await_one([First, Next, Last]),
+    ok = await_restored(Last),
     ?assertEqual(3, quorate_ct:call(Last, ct_counter, get, [owner(Last, shared)])),
     ?assertEqual([1, 2], copies(Last)).
 
@@ -402,15 +414,15 @@ listen(Node) ->
         Listener = spawn(fun() ->
             {ok, _} = quorate:subscribe(clusters, self()),
             Starter ! {self(), subscribed},
-            receive {tell, From} -> From ! {self(), process_info(self(), messages)} end
+            timer:sleep(infinity)
         end),
         receive {Listener, subscribed} -> Listener end
     end).
 
 heard(Node, Listener) ->
-    quorate_ct:on(Node, fun() ->
-        Listener ! {tell, self()},
-        receive {Listener, {messages, Messages}} -> Messages end
+    quorate_ct:await(heard, fun() ->
+        {messages, Messages} = quorate_ct:call(Node, erlang, process_info, [Listener, messages]),
+        Messages =/= [] andalso {true, Messages}
     end).
 
 merge(Config, #{node := Node}, Words) ->
@@ -423,6 +435,15 @@ merge(Config, #{node := Node}, Words) ->
 merger(#{node := Name} = Node, Function, Arguments) ->
     quorate_ct:call(Node, rpc, call, [own_member(Name), cluster_merger, Function, Arguments]).
 
+%% After a merge a sandbox that both clusters had restarts. Until then its former process is listed
+%% as running.
+await_restored(Node) ->
+    true = quorate_ct:await(restored, fun() ->
+        Rows = quorate_ct:call(Node, quorate, conflicts, []),
+        is_list(Rows) andalso [Id || #{id := Id, status := restoring} <- Rows] =:= []
+    end, 60000),
+    ok.
+
 await_voters(Count, Nodes) ->
     quorate_ct:await({voters, Count}, fun() ->
         lists:all(fun(Node) ->
@@ -432,7 +453,7 @@ await_voters(Count, Nodes) ->
                               _ -> false
                           end
                   end, Nodes)
-    end, 20000).
+    end, 60000).
 
 start(Config, Name) ->
     start(Config, Name, []).

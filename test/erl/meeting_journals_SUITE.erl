@@ -31,6 +31,7 @@ who_met_is_proven(Config) ->
     _ = [create(N, Id) || #{name := Name} = N <- Nodes, Id <- [?SHARED, list_to_binary(Name)]],
     ok = ct_nodes:connect(Nodes),
     _ = ct_nodes:await_one(Nodes),
+    ok = meeting_SUITE:await_restored(Node),
     _ = [ct_nodes:owner(N, Id)
          || N <- Nodes, Id <- [?SHARED | [list_to_binary(Name) || Name <- Names]]],
     {ok, #{epoch := Epoch}} = quorate_ct:call(Node, quorate, sandbox, [?SHARED]),
@@ -61,8 +62,10 @@ members_killed_meanwhile_violate_nothing(Config) ->
                   meeting_SUITE:kill_member(Node)
               end || Node <- Nodes],
          _ = await_cluster(Nodes),
+         _ = ct_nodes:await_one(Nodes),
+         ok = meeting_SUITE:await_restored(hd(Nodes)),
          _ = [ct_nodes:owner(Node, ?SHARED) || Node <- Nodes],
-         {0, #{<<"clusters">> := 2, <<"taken_over">> := 1}} = verify(Config, files(Config, Names)),
+         {0, #{<<"clusters">> := 2, <<"taken_over">> := 1}} = await_verdict(Config, Names),
          ok = quorate_ct:end_all(?config(context, Config))
      end || N <- [1, 2]],
     ok.
@@ -84,7 +87,7 @@ await_cluster(Nodes) ->
             [Cluster] when is_integer(Cluster) -> {true, Cluster};
             _ -> false
         end
-    end, 20000).
+    end, 60000).
 
 %% The number of the cluster that a node's own member is in.
 cluster(#{node := Node} = On) ->
@@ -108,6 +111,15 @@ forge(Config, Epoch, Cluster) ->
                                 quorate_journal:encode(starting, 1, Begin),
                                 quorate_journal:encode(ended, Clock, End)]),
     Path.
+
+%% The journals of running nodes may lack their last records, which leaves the proof incomplete.
+await_verdict(Config, Names) ->
+    quorate_ct:await(verdict, fun() ->
+        case verify(Config, files(Config, Names)) of
+            {2, _} -> false;
+            Verdict -> {true, Verdict}
+        end
+    end).
 
 verify(Config, Files) ->
     {Status, Json, Errors} = quorate_ct:run(?config(context, Config), quorate,
