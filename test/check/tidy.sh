@@ -11,6 +11,32 @@ mkdir -p "$CACHE"
 # six times as long for a few large functions.
 export STATES_MAX=50000
 
+# What the results of all files depend on: the rules, this script, and the system's headers.
+COMMON_KEY=$({
+    cat .clang-tidy test/check/tidy.sh
+    clang-tidy --version
+    find /usr/include /usr/share/include "$ERL_INCLUDE/" -printf '%p %s %T@\n' 2>&1 || true
+} | sha256sum)
+export COMMON_KEY
+
+# Prints a file and the headers of c_src that it includes, directly or not. A preprocessor
+# would spend a tenth of the time of this check in the system's headers.
+with_headers() {
+    awk 'BEGIN {
+        files[count = 1] = ARGV[1]
+        for (i = 1; i <= count; i++) {
+            print files[i]
+            while ((getline line <files[i]) > 0) {
+                print line
+                if (line !~ /^[ \t]*#[ \t]*include[ \t]*"/) continue
+                split(line, part, "\"")
+                if (!seen[part[2]]++) files[++count] = "c_src/" part[2]
+            }
+            close(files[i])
+        }
+    }' "$1"
+}
+
 tidy_one() {
     local file=$1 key log
     local flags=(-std=c11 -D_GNU_SOURCE -Ic_src -isystem "$ERL_INCLUDE"
@@ -18,13 +44,8 @@ tidy_one() {
     local analyzer=(--extra-arg=-Xclang --extra-arg=-analyzer-config
         --extra-arg=-Xclang --extra-arg="max-nodes=$STATES_MAX")
 
-    key=$(
-        {
-            # Comments count too: NOLINT is one.
-            clang -E -C "${flags[@]}" "$file"
-            cat .clang-tidy
-        } 2>&1 | sha256sum | cut -d' ' -f1
-    )
+    key=$({ echo "$COMMON_KEY"; with_headers "$file"; } | sha256sum)
+    key=${key%% *}
     [ ! -e "$CACHE/$key" ] || return 0
     log=$CACHE/$(tr / _ <<<"$file").log
     if clang-tidy --quiet "${analyzer[@]}" "$file" -- "${flags[@]}" \
@@ -37,7 +58,7 @@ tidy_one() {
         return 1
     fi
 }
-export -f tidy_one
+export -f with_headers tidy_one
 
 mapfile -t files < <(files_in "c" c_src)
 if ! printf '%s\0' "${files[@]}" |
