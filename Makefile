@@ -57,6 +57,7 @@ BUILD=dir       where C objects go (default _build/c)
 FOLDERS="a b"   folders of c_src whose tests `make unit` runs
 LTO=no          links quickly; the program is a fifth slower
 SAN=1           address and undefined-behaviour sanitizers, own objects
+DEBUG=1         unit test programs keep their debug information, for gdb
 DEPS=no         installs no packages
 WERROR=yes      takes warnings for errors, as tests and checks do
 V=1             shows the commands
@@ -316,7 +317,7 @@ $(UNIT_TESTS:%=%.o): private CFLAGS += -O0 -U_FORTIFY_SOURCE \
 # A program takes from it what it refers to.
 UNIT_ARCHIVE := $B/unit.a
 $(UNIT_ARCHIVE).list: FORCE
-	$(call remember,$(UNIT_OBJECTS))
+	$(call remember,$(UNIT_OBJECTS) $(UNIT_LDFLAGS))
 $(UNIT_ARCHIVE): $(UNIT_OBJECTS) $(UNIT_ARCHIVE).list
 	$(archive)
 # The simulator takes the place of the C library's functions for files.
@@ -325,9 +326,13 @@ $(filter $B/test/unit/raft/%,$(UNIT_TESTS)): $(SIM_CALLS)
 # They start hundreds of members.
 $(filter $B/test/unit/node/%,$(UNIT_TESTS)): $B/test/lib/system/no_sync.o
 # gold links these hundreds of programs in a third of the time.
-FAST_LINKER := $(if $(shell command -v ld.gold),-fuse-ld=gold)
+UNIT_LDFLAGS := $(if $(shell command -v ld.gold),-fuse-ld=gold)
+# Most of a link is copying debug information. Sanitizers need it for their reports.
+ifeq ($(MODE)$(DEBUG),plain)
+UNIT_LDFLAGS += -Wl,--strip-debug
+endif
 $(UNIT_TESTS): %: %.o $(UNIT_ARCHIVE) $B/link
-	$(call link,$(FAST_LINKER),-lcmocka)
+	$(call link,$(UNIT_LDFLAGS),-lcmocka)
 
 .PHONY: unit unit-programs
 unit-programs: $(UNIT_TESTS)
