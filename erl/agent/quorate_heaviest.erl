@@ -101,7 +101,13 @@ weigh([], _, Sum) ->
 weigh(_, _, {_, Stuck} = Sum) when Stuck > ?STUCK_MAX ->
     Sum;
 weigh(Pids, Memory, {Weights, Stuck}) ->
-    {Helper, Ref} = spawn_opt(?MODULE, look, [Pids, Memory], [monitor, {priority, low}]),
+    try spawn_opt(?MODULE, look, [Pids, Memory], [monitor, {priority, low}]) of
+        Helper -> await_helper(Helper, Pids, Memory, {Weights, Stuck})
+    catch
+        error:system_limit -> {Weights, ?STUCK_MAX + 1} % ends the pass
+    end.
+
+await_helper({Helper, Ref}, Pids, Memory, {Weights, Stuck}) ->
     receive
         {'DOWN', Ref, process, _, {weights, More}} ->
             {maps:merge_with(fun(_, A, B) -> add(A, B) end, Weights, More), Stuck}

@@ -62,7 +62,11 @@ handle_info(measure, State) ->
          || {Position, Node} <- lists:enumerate(nodes())],
     {noreply, State};
 handle_info({nodeup, Node}, State) when Node =/= node() ->
-    _ = spawn_monitor(?MODULE, measure, [Node]),
+    _ = try
+            spawn_monitor(?MODULE, measure, [Node])
+        catch
+            error:system_limit -> measured_next_time
+        end,
     {noreply, State};
 handle_info({'DOWN', _, process, _, {round_trip, Node, Us}}, #state{known = Known} = State) ->
     State1 = State#state{known = maps:with(nodes(), Known#{Node => Us})},

@@ -5,14 +5,16 @@
 -include_lib("stdlib/include/assert.hrl").
 
 -export([all/0, suite/0]).
--export([the_heaviest_come_first/1, native_code_hides_no_other_process/1, many_cost_little/1]).
--export([weigh_beside_native_code/0, weigh_many/1]).
+-export([the_heaviest_come_first/1, native_code_hides_no_other_process/1, many_cost_little/1,
+         a_full_process_table_ends_only_the_pass/1]).
+-export([weigh_beside_native_code/0, weigh_many/1, weigh_without_free_processes/0]).
 
 suite() ->
     [{timetrap, {seconds, 60}}].
 
 all() ->
-    [the_heaviest_come_first, native_code_hides_no_other_process, many_cost_little].
+    [the_heaviest_come_first, native_code_hides_no_other_process, many_cost_little,
+     a_full_process_table_ends_only_the_pass].
 
 the_heaviest_come_first(_) ->
     %% 7 has no common divisor with 1000: each weight comes once.
@@ -33,10 +35,17 @@ many_cost_little(_) ->
     ?assertEqual(20, Known),
     ?assert(Ms * 8 < TookMs).
 
+%% A crash would be repeated after each restart, and stop the application.
+a_full_process_table_ends_only_the_pass(_) ->
+    ?assertEqual({none, 15}, on_a_node(weigh_without_free_processes, [], ["+P", "1024"])).
+
 %% Its schedulers are more than those that hang.
 on_a_node(Function, Args) ->
-    {ok, Peer, _} = peer:start_link(#{connection => standard_io,
-                                      args => ["+S", "4", "-pa" | code:get_path()]}),
+    on_a_node(Function, Args, []).
+
+on_a_node(Function, Args, Flags) ->
+    {ok, Peer, _} = peer:start_link(#{connection => standard_io, wait_boot => 30000,
+                                      args => Flags ++ ["+S", "4", "-pa" | code:get_path()]}),
     Result = peer:call(Peer, ?MODULE, Function, Args, 50000),
     ok = peer:stop(Peer),
     Result.
@@ -76,6 +85,30 @@ await_lists() ->
     case quorate_node_table:take_heaviest() of
         {ok, Lists} -> Lists;
         none -> receive after 50 -> await_lists() end
+    end.
+
+weigh_without_free_processes() ->
+    _ = sandboxes(15),
+    {ok, Heaviest} = quorate_heaviest:start_link(),
+    _ = await_lists(),
+    Crowd = fill_process_table([]),
+    Heaviest ! look,
+    Full = await_pass(Heaviest),
+    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Crowd),
+    [] = lists:filter(fun is_process_alive/1, Crowd),
+    Heaviest ! look,
+    #{memory := Known} = await_lists(),
+    {Full, length(Known)}.
+
+await_pass(Heaviest) ->
+    _ = sys:get_state(Heaviest, infinity),
+    quorate_node_table:take_heaviest().
+
+fill_process_table(Pids) ->
+    try spawn(fun wait/0) of
+        Pid -> fill_process_table([Pid | Pids])
+    catch
+        error:system_limit -> Pids
     end.
 
 weigh_many(Count) ->
