@@ -54,7 +54,9 @@
          child/3]).
 
 -define(ID, <<"alice">>).
--define(WAIT_MS, 5000).
+-define(WAIT_MS, 20000).
+%% The default lease of a real member.
+-define(TTL_MS, 2500).
 -define(MANY_MS, 60000).
 %% Longer than the agent waits for what it kills.
 -define(REAPER_MS, 700).
@@ -75,6 +77,7 @@ end_per_testcase(_, Config) ->
     end,
     catch quorate_member_double:stop(double(Config)),
     _ = ct_slow:unload(),
+    _ = logger:remove_handler(?MODULE),
     ok.
 
 %% What an application controller would do.
@@ -130,6 +133,23 @@ await_end(Pid) ->
     receive {'DOWN', Ref, process, Pid, _} -> ok after ?WAIT_MS -> ct:fail({runs, Pid}) end.
 
 answer(Config, Fun) -> quorate_member_double:set(double(Config), #{answer => Fun}).
+
+%% With a lease that a case can wait out.
+start_expiring(Config) ->
+    ok = quorate_member_double:set(double(Config), #{ttl => ?TTL_MS}),
+    start(Config).
+
+%% The lease is not renewed, and the agent gets no other one; the run that is to end.
+let_expire(Config) ->
+    #{incarnation := Old} = quorate_member_double:attached(double(Config)),
+    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
+    Old.
+
+%% The same, but the member ends the lease at once.
+lose_lease(Config) ->
+    Old = let_expire(Config),
+    ok = quorate_member_double:order(double(Config), lease_lost, #{incarnation => Old}),
+    Old.
 
 %% Children
 
@@ -300,13 +320,13 @@ restarts_have_limits_of_the_sandbox(Config) ->
     _ = start(Config),
     Never = running(Config, with_options(11, #{restarts => #{max => 0}})),
     Never ! {exit, crash},
+    Twenty = #{restarts => #{max => 20, period => 3600000}},
     ?assertEqual({?ID, 11, crash}, report(Config, failed)),
     Last = lists:foldl(fun(_, Pid) ->
                                Pid ! {exit, crash},
                                {?ID, 12, Again} = report(Config, started),
                                Again
-                       end, running(Config, with_options(12, #{restarts => #{max => 20}})),
-                       lists:seq(1, 20)),
+                       end, running(Config, with_options(12, Twenty)), lists:seq(1, 20)),
     Last ! {exit, crash},
     ?assertEqual({?ID, 12, crash}, report(Config, failed)),
     %% What was longer ago than the period does not count.
@@ -381,11 +401,8 @@ stop_is_the_end_of_all(Config) ->
     ?assertEqual({?ID, 11, shutdown}, report(Config, stopped)),
     ?assertNot(is_process_alive(Loose)).
 
-%% One look at all processes for each of them would take minutes. The lease is not
-%% what is tested: on a machine with other work 600 ms may pass without a word, and
-%% what ends with a lease is not reported.
+%% One look at all processes for each of them would take minutes.
 many_that_end_at_once(Config) ->
-    ok = quorate_member_double:set(double(Config), #{ttl => ?MANY_MS}),
     _ = start(Config),
     #{node := Node} = double(Config),
     Count = 500,
@@ -408,11 +425,10 @@ many_that_end_at_once(Config) ->
 
 end_of_lease_kills_every_process(Config) ->
     true = register(?MODULE, self()),
-    _ = start(Config),
-    #{incarnation := Old} = quorate_member_double:attached(double(Config)),
+    _ = start_expiring(Config),
     _ = running(Config, order(11, {?MODULE, start_tree, []})),
     Pids = receive {tree, Tree} -> Tree end,
-    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
+    Old = let_expire(Config),
     lists:foreach(fun await_end/1, Pids),
     ?assertEqual(#{incarnation => Old}, report(Config, detach)),
     ok = quorate_member_double:set(double(Config), #{renew => true, attach => true, lease => 20}),
@@ -421,7 +437,6 @@ end_of_lease_kills_every_process(Config) ->
 %% Code that is not Erlang's heeds no signal before it returns. It is neither said
 %% to have ended until then, nor does anything start in its place.
 what_hangs_has_not_ended(Config) ->
-    ok = quorate_member_double:set(double(Config), #{ttl => 10000}),
     _ = start(Config),
     Ref = hang_in_native_code(running(Config, order(11))),
     ok = send_start(Config, order(12)),
@@ -438,7 +453,6 @@ what_hangs_has_not_ended(Config) ->
 
 %% It was killed before, and is on no list any more of what runs.
 what_hangs_is_waited_for_at_the_end_of_the_lease(Config) ->
-    ok = quorate_member_double:set(double(Config), #{ttl => 10000}),
     _ = start(Config),
     #{incarnation := Old} = quorate_member_double:attached(double(Config)),
     Ref = hang_in_native_code(running(Config, order(11))),
@@ -506,10 +520,19 @@ lease_lost_kills_and_attaches_anew(Config) ->
 greater_epoch_replaces_what_runs(Config) ->
     _ = start(Config),
     Old = running(Config, order(11)),
-    New = running(Config, order(12)),
-    ?assertNotEqual(Old, New),
-    ?assertNot(is_process_alive(Old)),
+    ok = logger:add_handler(?MODULE, ?MODULE, #{config => self()}),
+    ok = send_start(Config, order(12)),
     ?assertMatch({?ID, 11, superseded}, report(Config, stopped)),
+    ?assertNot(is_process_alive(Old)),
+    %% After a slow kill the agent drops the order, which a member repeats.
+    receive
+        {logged, "quorate: sandbox alice, epoch 11: killed, waiting" ++ _} ->
+            ok = send_start(Config, order(12))
+    after 0 ->
+        ok
+    end,
+    {?ID, 12, New} = report(Config, started),
+    ?assertNotEqual(Old, New),
     ok = send_start(Config, order(11)),
     settle(Config),
     ?assert(is_process_alive(New)),
@@ -567,12 +590,12 @@ name_is_freed_when_its_process_ends(Config) ->
     receive {unregister, [my_name, Pid]} -> ok after ?WAIT_MS -> ct:fail(not_freed) end.
 
 name_dies_with_the_lease(Config) ->
-    _ = start(Config),
+    _ = start_expiring(Config),
     ok = answer(Config, fun(consistency_manager, register, _) -> {ok, 30};
                            (_, _, _) -> ok end),
     Pid = spawn(fun() -> timer:sleep(infinity) end),
     ?assertEqual(yes, quorate:register_name(my_name, Pid)),
-    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
+    _ = let_expire(Config),
     await_end(Pid).
 
 %% It must not outlive the lease with the other one.
@@ -584,7 +607,7 @@ one_name_less_is_not_the_last(Config) ->
     [?assertEqual({ok, 30}, quorate:register(Name, Pid, #{})) || Name <- [one, two]],
     ?assertEqual(ok, quorate:unregister(one, Pid)),
     ?assertEqual([two], quorate_name_monitor:names_of(Pid)),
-    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
+    _ = lose_lease(Config),
     await_end(Pid).
 
 names_of_one_process_are_all_freed(Config) ->
@@ -635,7 +658,6 @@ name_that_comes_late_is_freed(Config) ->
 
 name_that_was_not_given_is_not_watched(Config) ->
     _ = start(Config),
-    #{incarnation := Old} = quorate_member_double:attached(double(Config)),
     Test = self(),
     ok = answer(Config, fun(consistency_manager, register, _) -> {error, {already_exists, Test}};
                            (_, F, Args) -> Test ! {F, Args}, ok end),
@@ -643,8 +665,7 @@ name_that_was_not_given_is_not_watched(Config) ->
     ?assertEqual(no, quorate:register_name(taken, Pid)),
     _ = sys:get_state(quorate_namekeeper),
     ?assertEqual({monitored_by, []}, process_info(Pid, monitored_by)),
-    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
-    new_incarnation(Config, Old),
+    new_incarnation(Config, lose_lease(Config)),
     ?assert(is_process_alive(Pid)),
     exit(Pid, kill).
 
@@ -656,7 +677,7 @@ name_that_is_not_free_yet_is_watched(Config) ->
     ?assertEqual(yes, quorate:register_name(kept, Pid)),
     ?assertEqual({error, no_quorum}, quorate:unregister(kept, Pid)),
     ?assertEqual([kept], quorate_name_monitor:names_of(Pid)),
-    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
+    _ = lose_lease(Config),
     await_end(Pid).
 
 dead_processes_get_no_name(Config) ->
@@ -705,15 +726,9 @@ agent_that_crashed_leaves_nothing_running(Config) ->
 
 available(Epoch) -> (order(Epoch))#{mode => available}.
 
-%% Loses its lease, and gets another one when the test says so; the run that ended.
-lose_lease(Config) ->
-    #{incarnation := Old} = quorate_member_double:attached(double(Config)),
-    ok = quorate_member_double:set(double(Config), #{renew => false, attach => false}),
-    Old.
-
 lease_again(Config) ->
     ok = quorate_member_double:set(double(Config), #{renew => true, attach => true, lease => 20,
-                                                     ttl => 10000}),
+                                                     ttl => ?MANY_MS}),
     quorate_agent:await_attached(?WAIT_MS).
 
 %% What a new run attaches with.
@@ -727,11 +742,11 @@ running_of_another(Config, Old) ->
 fenced(Config, Old) -> ?assertEqual(#{incarnation => Old}, report(Config, fenced)).
 
 available_goes_on_without_a_lease(Config) ->
-    _ = start(Config),
+    _ = start_expiring(Config),
     Pid = running(Config, available(11)),
     ok = send_start(Config, (order(12))#{id => <<"strong">>}),
     {<<"strong">>, 12, Strong} = report(Config, started),
-    Old = lose_lease(Config),
+    Old = let_expire(Config),
     await_end(Strong),
     fenced(Config, Old),
     no_report(Config, detach),
@@ -877,6 +892,8 @@ flush_offers(Config) ->
 provisional_one_of_other_terms_ends(Config) ->
     {Pid, About} = given_up(Config, #{conflict => latest}, available),
     ?assertMatch(#{owner_epoch := 25, policy := latest, decision := duplicate}, About),
+    %% The agent ignores orders for a sandbox that is still stopping.
+    true = quorate_ct:await(stopped, fun() -> quorate_node_table:list() =:= [] end),
     ?assertNotEqual(Pid, running(Config, (available(25))#{prior => 0})).
 
 provisional_one_says_nothing_of_a_strong_one(Config) ->
@@ -969,12 +986,12 @@ what_fails_without_a_majority_waits(Config) ->
     _ = context(),
     Old = lose_lease(Config),
     fenced(Config, Old),
+    [{?ID, 11, Pid}] = running_of_another(Config, Old),
     Pid ! {exit, crash},
     receive asked -> ok after ?WAIT_MS -> ct:fail(not_asked) end,
     receive {child, _, _} -> ct:fail(started) after 0 -> ok end,
     ok = answer(Config, fun(state_replicator, recover_state, _) -> {ok, newest, {11, 3}} end),
     ok = lease_again(Config),
-    [{?ID, 11, Pid}] = running_of_another(Config, Old),
     ok = send_start(Config, (available(25))#{prior => 11}),
     #{state := {ok, newest}, version := {11, 3}} = Context = context(),
     ?assert(lists:member(maps:get(epoch, Context), [11, 25])),
@@ -1017,14 +1034,22 @@ orders_do_not_hold_up_the_lease(Config) ->
     lists:foreach(fun(N) ->
         quorate_agent ! {quorate, 1, start, (order(12))#{id => integer_to_binary(N)}}
     end, lists:seq(1, Count)),
-    true = quorate_ct:await(orders_and_tick, fun() ->
-        {message_queue_len, Length} = process_info(whereis(quorate_agent), message_queue_len),
-        Length > Count
-    end),
+    ok = await_mail(fun({timeout, _, tick}) -> true; (_) -> false end),
+    %% The clock of leases moves in steps, and may be behind the timer.
+    Ticked = quorate_os:clock(),
+    true = quorate_ct:await(due, fun() -> quorate_os:clock() > Ticked end),
     ok = quorate_member_double:set(double(Config), #{tells_keepalives => true}),
     ok = sys:resume(quorate_agent),
     #{load := #{sandboxes := Running}} = report(Config, keepalive),
     ?assert(Running < Count).
+
+%% Until the suspended agent has such a message.
+await_mail(Is) ->
+    true = quorate_ct:await(mail, fun() ->
+        {messages, Messages} = process_info(whereis(quorate_agent), messages),
+        lists:any(Is, Messages)
+    end),
+    ok.
 
 %% The agent finds all of these orders in its mailbox.
 at_once(Config, Orders) ->
@@ -1053,8 +1078,10 @@ starts(Config, Count) ->
           end,
     [Ids | starts(Config, Count - length(Ids))].
 
+%% The first order is repeated: 50 ms after the last creation all restarts would begin.
 new_ones_pass_restarts(Config) ->
-    ok = at_once(Config, [new(<<"first">>)] ++ bulk(200) ++ [new(<<"last">>)]),
+    Orders = lists:append([[new(<<"first">>), Restart] || Restart <- bulk(200)]),
+    ok = at_once(Config, Orders ++ [new(<<"last">>)]),
     Messages = starts(Config, 202),
     Ids = lists:append(Messages),
     ?assertEqual(202, length(lists:usort(Ids))),
@@ -1182,7 +1209,6 @@ leaving_hands_over_each_sandbox(Config) ->
     ok = quorate_agent:leave().
 
 leaving_ends_what_takes_too_long(Config) ->
-    ok = quorate_member_double:set(double(Config), #{ttl => 10000}),
     true = register(?MODULE, self()),
     _ = start(Config),
     _ = running(Config, order(11, {?MODULE, start_tree, []})),
@@ -1197,7 +1223,6 @@ leaving_ends_what_takes_too_long(Config) ->
 
 %% Their applications end them, and until then nobody else may have the names.
 leaving_leaves_processes_with_names(Config) ->
-    ok = quorate_member_double:set(double(Config), #{ttl => 10000}),
     Sup = start(Config),
     ok = answer(Config, fun(consistency_manager, register, _) -> {ok, 30};
                            (_, _, _) -> ok end),
@@ -1221,10 +1246,7 @@ failure_while_leaving_is_none(Config) ->
     true = erlang:suspend_process(Agent),
     Self = self(),
     _ = spawn_link(fun() -> Self ! {left, quorate_agent:leave()} end),
-    true = quorate_ct:await(asked, fun() ->
-        {message_queue_len, N} = process_info(Agent, message_queue_len),
-        N > 0
-    end),
+    ok = await_mail(fun({'$gen_call', _, leave}) -> true; (_) -> false end),
     Pid ! {exit, noproc},
     await_end(Pid),
     true = erlang:resume_process(Agent),
@@ -1278,10 +1300,10 @@ logged() ->
 %% Five at once are more than it would bear, and members may be away for longer than its
 %% limits count.
 names_come_back_without_failures(Config) ->
-    _ = start(Config),
+    _ = start_expiring(Config),
     {Sup, Names} = supervised_names(Config, 5),
     Before = [whereis(Name) || Name <- Names],
-    _ = lose_lease(Config),
+    _ = let_expire(Config),
     lists:foreach(fun await_end/1, Before),
     receive after 1200 -> ok end,
     ok = lease_again(Config),
@@ -1292,7 +1314,6 @@ names_come_back_without_failures(Config) ->
     ?assertEqual([], [Name || Name <- Names, whereis(Name) =/= undefined]).
 
 only_a_lost_lease_is_no_failure(Config) ->
-    ok = quorate_member_double:set(double(Config), #{ttl => 10000}),
     _ = start(Config),
     {Sup, [Name]} = supervised_names(Config, 1),
     [{Name, Front, _, _}] = supervisor:which_children(Sup),

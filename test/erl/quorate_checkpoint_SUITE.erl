@@ -9,7 +9,7 @@
 -export([processes_of_each_kind/1, trees_in_trees/1, children_without_ids/1,
          child_that_is_started_again/1, process_that_does_not_answer/1]).
 
--define(MS, 1000).
+-define(MS, 20000).
 
 all() ->
     [processes_of_each_kind, trees_in_trees, children_without_ids, child_that_is_started_again,

@@ -6,12 +6,14 @@
 -export([start/1, stop/1, order/3, set/2, attached/1]).
 -export([init/2]).
 
--define(TTL_MS, 600).
+%% Longer than any pause of a busy machine. Cases that let a lease expire set `ttl'.
+-define(TTL_MS, 60000).
 -define(INTERVAL_MS, 100).
 
 %% The test gets {double, Node, {Kind, Body}}.
 start(Name) ->
     {ok, Peer, Node} = peer:start_link(#{name => Name, host => "127.0.0.1", longnames => true,
+                                         wait_boot => 30000,
                                          args => ["-hidden", "-setcookie",
                                                   atom_to_list(erlang:get_cookie())]}),
     ok = erpc:call(Node, code, add_pathsa, [code:get_path()]),
@@ -29,7 +31,7 @@ order(#{pid := Pid}, Kind, Body) -> Pid ! {order, Kind, Body}, ok.
 set(#{pid := Pid}, Settings) -> Pid ! {set, self(), Settings}, receive {set, Pid} -> ok end.
 
 attached(#{node := Node}) ->
-    receive {double, Node, {attach, Body}} -> Body after 10000 -> ct:fail(no_attach) end.
+    receive {double, Node, {attach, Body}} -> Body after 20000 -> ct:fail(no_attach) end.
 
 init(Test, Node) ->
     true = register(quorate, self()),

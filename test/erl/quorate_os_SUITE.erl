@@ -29,12 +29,14 @@ held_clock_never_goes_back(_) ->
     ok = in_a_process(fun() ->
         ok = quorate_os:hold_clock(),
         First = quorate_os:clock(),
-        Last = looks(until(?LOOK_MS), First, fun(Before) ->
+        Look = fun(Before) ->
             Now = quorate_os:clock(),
             ?assert(Now >= Before),
             Now
-        end),
-        ?assert(Last - First >= ?LOOK_MS - ?CUT_MS),
+        end,
+        %% The last reading of the loop may be long before its end.
+        Last = Look(looks(until(?LOOK_MS), First, Look)),
+        ?assert(Last - First >= ?LOOK_MS - ?CUT_MS - ?READ_MS),
         ok
     end).
 
@@ -60,11 +62,16 @@ held_clock_notices_a_suspension(_) ->
 %% The child of a program that never asks how it ended.
 what_has_ended_is_not_alive(_) ->
     Port = open_port({spawn_executable, "/bin/sh"},
-                     [{args, ["-c", "sleep 0.1 & echo $!; exec sleep 20"]}, {line, 20}]),
+                     [{args, ["-c", "sleep 60 & echo $!; exec sleep 60"]}, {line, 20}]),
     {os_pid, Parent} = erlang:port_info(Port, os_pid),
     Child = receive {Port, {data, {eol, Digits}}} -> list_to_integer(Digits) end,
     ?assert(quorate_os:is_alive(Parent)),
-    true = quorate_ct:await(ended, fun() -> not quorate_os:is_alive(Child) end, 5000),
+    %% The shell would ask.
+    true = quorate_ct:await(exec, fun() ->
+        file:read_file("/proc/" ++ integer_to_list(Parent) ++ "/comm") =:= {ok, <<"sleep\n">>}
+    end),
+    ok = quorate_ct:signal(Child, "KILL"),
+    true = quorate_ct:await(ended, fun() -> not quorate_os:is_alive(Child) end),
     ?assert(filelib:is_dir("/proc/" ++ integer_to_list(Child))),
     ok = quorate_ct:signal(Parent, "KILL").
 

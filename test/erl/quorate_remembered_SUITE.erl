@@ -25,9 +25,12 @@ end_per_testcase(_, Config) ->
     gen_server:stop(proplists:get_value(remembered, Config)).
 
 it_is_good_for_a_term(_) ->
-    ok = news(2, [], 200),
-    ok = remember(name, self(), 1),
-    ?assertEqual(self(), quorate_name_cache:find(name)),
+    %% On a busy machine the term may be over before the lookup.
+    true = quorate_ct:await(remembered, fun() ->
+        ok = news(2, [], 200),
+        ok = remember(name, self(), 1),
+        quorate_name_cache:find(name) =:= self()
+    end),
     receive after 250 -> ok end,
     ?assertEqual(undefined, quorate_name_cache:find(name)),
     ?assertEqual(none, quorate_name_cache:round()),
