@@ -7,7 +7,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
--define(ARGS, ["--snapshot-log-size", "1MiB"]).
+-define(ARGS, ["--snapshot-log-size", "1MiB" | ct_cluster:long_leases()]).
 -define(FILL_SIZE, 40000).
 
 suite() ->
@@ -46,7 +46,7 @@ all_start_again_from_snapshots(Config) ->
      || M <- Members],
     [?assert(recovered_snapshot(Config, M) > 0) || M <- Members],
     ?assertEqual([], lost(Config, Members, Acknowledged)),
-    %% The worker kept its lease, or got another one; it works either way.
+    %% The worker is attached again, and works.
     ?assert(lease(Config, hd(Members), Worker) >= Lease),
     {ok, _} = create(Config, hd(Members), <<"after">>).
 
@@ -63,7 +63,7 @@ late_member_gets_the_state(Config) ->
     Acknowledged = [ct_load:stop(L) || L <- Load],
     _ = quorate_ct:await_leader(?config(client, Config), Members),
     ?assertEqual([], lost(Config, [C], Acknowledged)),
-    ?assertEqual(counts(Config, A), counts(Config, C)),
+    true = have_the_same(Config, A, C),
     %% It starts again from what it got.
     quorate_ct:kill_member(Context, C),
     _ = quorate_ct:start_member(Context, C),
@@ -98,7 +98,7 @@ killed_while_it_is_sent(Config) ->
     Acknowledged = [ct_load:stop(L) || L <- Load],
     ?assertEqual([], lost(Config, [C], Acknowledged)),
     ?assertEqual([], lost(Config, [A], Acknowledged)),
-    %% Without a leader for a while owners change; what they saved does not.
+    %% There is no leader for a while; what the owner has saved stays.
     Counts = [ct_load:start(Client, {counts, [node_of(M) || M <- Members], <<"state-2">>})],
     {ok, _} = create(Config, A, <<"state-2">>),
     ok = goes_on(Counts),
@@ -118,7 +118,7 @@ killed_while_it_is_sent(Config) ->
     _ = quorate_ct:await_leader(Client, Members),
     ok = goes_on(Counts),
     ?assertEqual([], lost(Config, [C], [ct_load:stop(L) || L <- Counts])),
-    true = quorate_ct:await(same, fun() -> counts(Config, A) =:= counts(Config, C) end).
+    true = have_the_same(Config, A, C).
 
 new_member_after_a_cut(Config) ->
     Context = ?config(context, Config),
@@ -131,16 +131,13 @@ new_member_after_a_cut(Config) ->
     New = quorate_ct:start_member(Context, quorate_ct:member(Context, Name, [{Name, Port}],
                                                              ["--join", Join | ?ARGS])),
     true = quorate_ct:await(found, fun() -> logs(Config, New, <<"event=cluster_found">>) end),
-    Address = list_to_binary("127.0.0.1:" ++ integer_to_list(Port)),
-    {ok, [_, _]} = quorate_ct:call(Client, rpc, call,
-                                   [node_of(A), quorum_manager, add_member,
-                                    [node_of(New), #{address => Address}], 35000]),
+    {ok, [_, _]} = ct_cluster:add_member(Client, A, New),
     true = installed(Config, New),
     ok = goes_on(Load),
     Acknowledged = [ct_load:stop(L) || L <- Load],
     _ = quorate_ct:await_leader(Client, [A, New]),
     ?assertEqual([], lost(Config, [New], Acknowledged)),
-    ?assertEqual(counts(Config, A), counts(Config, New)),
+    true = have_the_same(Config, A, New),
     %% It takes snapshots of its own, and starts from one.
     ok = cut(Config, [A, New], 1),
     ok = restart_all(Config, [A, New]),
@@ -169,19 +166,21 @@ killed_at_any_moment(Config) ->
 failed_writing_is_tried_again(Config) ->
     {[#{dir := Dir} = A], _, Load} = given_load(Config, ["1"]),
     ok = cut(Config, [A], 1),
-    #{applied_index := Applied, snapshot := #{index := Index}} = status(Config, A),
-    InTheWay = [filename:join(Dir, io_lib:format("~16.16.0b.snap.new", [N]))
-                || N <- lists:seq(Applied + 1, Applied + 5000)],
-    _ = [file:make_dir(D) || D <- InTheWay],
-    true = quorate_ct:await(failed, fun() ->
+    #{applied_index := Applied} = status(Config, A),
+    %% In one command, or the log may grow past them while they are made.
+    _ = os:cmd(lists:concat(["cd '", Dir, "' && mkdir $(printf '%016x.snap.new ' $(seq ",
+                             Applied + 1, " ", Applied + 5000, "))"])),
+    %% A snapshot that has begun by now may still be completed, and no later one.
+    #{applied_index := Begun} = status(Config, A),
+    Index = quorate_ct:await(failed, fun() ->
         ok = churn(Config, A, 20),
-        #{snapshot := Now} = status(Config, A),
-        ?assertMatch(#{index := Index}, Now),
-        maps:get(failed, Now) > 0
+        #{snapshot := #{index := Newest, failed := Failed}} = status(Config, A),
+        ?assert(Newest =< Begun),
+        Failed > 0 andalso {true, Newest}
     end),
     true = logs(Config, A, <<"event=snapshot_failed">>),
     ok = goes_on(Load),
-    _ = [file:del_dir(D) || D <- InTheWay],
+    _ = os:cmd(lists:concat(["cd '", Dir, "' && rmdir *.snap.new"])),
     true = quorate_ct:await(taken, fun() ->
         #{snapshot := #{index := Now}} = status(Config, A),
         Now > Index
@@ -298,9 +297,12 @@ each(Fun, Items) ->
 create(Config, Member, Id) ->
     create(Config, Member, Id, 0).
 
-create(Config, Member, Id, FillSize) ->
-    quorate_ct:ask(?config(client, Config), Member, {quorate, create_sandbox},
-                   [Id, ct_counter:spec(#{fill => binary:copy(<<7>>, FillSize)}), #{}]).
+%% The client makes the specification: its standard input is too slow for megabytes.
+create(Config, #{node := Node}, Id, FillSize) ->
+    quorate_ct:on(?config(client, Config), fun() ->
+        Spec = ct_counter:spec(#{fill => binary:copy(<<7>>, FillSize)}),
+        rpc:call(Node, quorate, create_sandbox, [Id, Spec, #{timeout => 20000}], 30000)
+    end).
 
 stop(Config, Member, Id) ->
     quorate_ct:ask(?config(client, Config), Member, {quorate, stop_sandbox}, [Id]).
@@ -330,6 +332,10 @@ installed(Config, Member) ->
             _ -> false
         end
     end).
+
+%% A call that has timed out may still take effect between the two reads.
+have_the_same(Config, One, Other) ->
+    quorate_ct:await(same, fun() -> counts(Config, One) =:= counts(Config, Other) end).
 
 counts(Config, Member) ->
     maps:with([sandboxes, names, workers], status(Config, Member)).
