@@ -10,6 +10,8 @@
 
 -define(GAP_MS, 2000).
 -define(SAVERS, 50).
+%% For calls with states of megabytes.
+-define(PATIENT, #{timeout => 20000}).
 
 suite() ->
     [{timetrap, {seconds, 90 + count() div 50}}].
@@ -83,9 +85,7 @@ a_removed_member_is_replaced(Config) ->
     ?assert(lists:any(fun({Id, _}) ->
         lists:member(node_of(Gone), replicas(Config, First, Id))
     end, States)),
-    {ok, Left} = quorate_ct:call(Client, rpc, call,
-                                 [node_of(First), quorum_manager, remove_member,
-                                  [node_of(Gone), #{timeout => 30000}], 35000]),
+    {ok, Left} = ct_cluster:remove_member(Client, First, Gone),
     ok = complete(Config, First),
     [?assertEqual(lists:sort(Left), replicas(Config, First, Id)) || {Id, _} <- States],
     Count = count(),
@@ -145,7 +145,8 @@ a_damaged_replica_is_renewed(Config) ->
         <<Before/binary, (Byte bxor 32), After/binary>>
     end, Bytes, binary:matches(Bytes, <<Id/binary, 0, 1, 3>>))),
     _ = quorate_ct:start_member(Context, Third),
-    true = quorate_ct:await(renewed, fun() -> is_stored(Config, Third, Id) end).
+    %% A leader that has just been elected ignores the report, which is repeated after 30 s.
+    true = quorate_ct:await(renewed, fun() -> is_stored(Config, Third, Id) end, 50000).
 
 %% The disks of new members are too small for the states. These stay where they are, and can
 %% be written to all the same.
@@ -160,19 +161,21 @@ full_members_are_no_home(Config) ->
     Write = fun(Fill) ->
         quorate_ct:on(Client, fun() ->
             [rpc:call(Node, state_replicator, replicate_state,
-                      [Id, Epoch, binary:copy(Fill, 20000000)]) || {Id, Epoch} <- Boxes]
+                      [Id, Epoch, binary:copy(Fill, 20000000), ?PATIENT]) || {Id, Epoch} <- Boxes]
         end)
     end,
     [{ok, _}, {ok, _}] = Write(<<"a">>),
-    _ = [join(Config, Number, First, ["--state-map-size", "16MiB"]) || Number <- ["2", "3"]],
-    true = logs(Config, First, <<"event=state_not_moved">>),
+    Full = [join(Config, Number, First, ["--state-map-size", "16MiB"]) || Number <- ["2", "3"]],
+    true = quorate_ct:await(not_moved, fun() ->
+        lists:any(fun(M) -> has_logged(Config, M, <<"event=state_not_moved">>) end, [First | Full])
+    end),
     [{ok, _}, {ok, _}] = Write(<<"b">>),
     ?assertMatch(#{states := 2, states_complete := 0},
                  quorate_ct:ask(Client, First, {quorate, status}, [])),
     ?assertEqual(["b", "b"], quorate_ct:on(Client, fun() ->
         [binary_to_list(Found, 1, 1)
          || {Id, _} <- Boxes,
-            {ok, Found, _} <- [rpc:call(Node, state_replicator, recover_state, [Id])]]
+            {ok, Found, _} <- [rpc:call(Node, state_replicator, recover_state, [Id, ?PATIENT])]]
     end)).
 
 %% A member whose disk is full gives states to others, until the rest has room. Writes go on.
@@ -196,14 +199,14 @@ a_full_member_is_relieved(Config) ->
     Write = fun(Fill) ->
         quorate_ct:on(Client, fun() ->
             [rpc:call(Node, state_replicator, replicate_state,
-                      [Id, Epoch, binary:copy(Fill, 3000000)]) || {Id, Epoch} <- Boxes]
+                      [Id, Epoch, binary:copy(Fill, 3000000), ?PATIENT]) || {Id, Epoch} <- Boxes]
         end)
     end,
     ?assertEqual([], [W || W <- Write(<<"a">>), element(1, W) =/= ok]),
     true = quorate_ct:await(relieved, fun() ->
         Status = quorate_ct:ask(Client, First, {quorate, status}, []),
         OnSmall() =< 5 andalso maps:get(states_complete, Status) =:= 16
-    end),
+    end, 50000), % each move that fails is followed by a pause of 10 s
     ?assert(Before > 5),
     ?assertEqual([], [W || W <- Write(<<"b">>), element(1, W) =/= ok]).
 
@@ -320,7 +323,8 @@ node_of(#{node := Node}) -> Node.
 
 founders(Config, Numbers) ->
     Members = quorate_ct:members(?config(context, Config),
-                                 [?config(letter, Config) ++ N || N <- Numbers]),
+                                 [?config(letter, Config) ++ N || N <- Numbers],
+                                 ct_cluster:long_leases()),
     _ = quorate_ct:await_leader(?config(client, Config), Members),
     Members.
 
@@ -328,19 +332,16 @@ founders(Config, Numbers) ->
 join(Config, Number, First) ->
     join(Config, Number, First, []).
 
-join(Config, Number, #{node := Node, port := Port}, Args) ->
+join(Config, Number, #{node := Node, port := Port} = First, Args) ->
     Name = ?config(letter, Config) ++ Number,
     [OwnPort] = quorate_ct:free_ports(1),
     Known = lists:flatten(io_lib:format("~s=127.0.0.1:~b", [Node, Port])),
     Context = ?config(context, Config),
-    #{node := New} = Member =
-        quorate_ct:start_member(Context, quorate_ct:member(Context, Name, [{Name, OwnPort}],
-                                                           ["--join", Known | Args])),
-    Address = list_to_binary("127.0.0.1:" ++ integer_to_list(OwnPort)),
+    All = ["--join", Known | Args] ++ ct_cluster:long_leases(),
+    Member = quorate_ct:start_member(Context,
+                                     quorate_ct:member(Context, Name, [{Name, OwnPort}], All)),
     true = quorate_ct:await(added, fun() ->
-        case quorate_ct:call(?config(client, Config), rpc, call,
-                             [Node, quorum_manager, add_member,
-                              [New, #{address => Address, timeout => 30000}], 35000]) of
+        case ct_cluster:add_member(?config(client, Config), First, Member) of
             {ok, _} -> true;
             {error, _} -> false
         end

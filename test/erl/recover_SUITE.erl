@@ -80,7 +80,7 @@ three_of_five_are_lost(Config) ->
     ok = file:rename(Aside, maps:get(dir, Ghost)),
     _ = quorate_ct:start_member(Context, Ghost),
     true = logs(Config, Ghost, <<"event=refused_by_member">>),
-    ?assertMatch({error, {refused, _}}, add(Config, First, Ghost)),
+    ?assertMatch({error, {refused, _}}, ct_cluster:add_member(Client, First, Ghost)),
     ?assertMatch(#{members := 1, quorum := true},
                  quorate_ct:ask(Client, First, {quorate, status}, [])),
     ok = quorate_ct:kill_member(Context, Ghost),
@@ -91,7 +91,7 @@ three_of_five_are_lost(Config) ->
                   ok = file:del_dir_r(maps:get(dir, M)),
                   Started = quorate_ct:start_member(Context, M#{args := Join}),
                   true = logs(Config, M, <<"event=cluster_found">>),
-                  {ok, _} = add(Config, First, M),
+                  {ok, _} = ct_cluster:add_member(Client, First, M),
                   Started
               end || M <- [Second, Ghost]],
     All = [First | Others],
@@ -160,7 +160,7 @@ cut(Config, M) ->
         {ok, _} = quorate_ct:ask(Client, M, {quorate, create_sandbox}, [<<"churn">>, Spec]),
         ok = quorate_ct:ask(Client, M, {quorate, stop_sandbox}, [<<"churn">>]),
         Index() > Was
-    end),
+    end, 60000),
     ok.
 
 %% A sandbox whose state all its replicas have.
@@ -195,7 +195,14 @@ refused(Config) ->
     Members = [A, B, C] = quorate_ct:members(Context, ["b1", "b2", "b3"]),
     [Other] = quorate_ct:members(Context, ["b9"]),
     _ = quorate_ct:await_leader(Client, Members),
+    _ = quorate_ct:await_leader(Client, [Other]),
     DirA = maps:get(dir, A),
+    %% Records must follow the one that is damaged below, or it counts as an unfinished write.
+    Segment = filename:join(DirA, "0000000000000001.wal"),
+    true = quorate_ct:await(records, fun() ->
+        {ok, <<_:400/binary, Later:1024/unit:8, _/binary>>} = file:read_file(Segment),
+        Later =/= 0
+    end),
     {75, InUse} = recover(Config, ["plan", DirA]),
     says(InUse, <<"in use by process">>),
     %% One that lacks what the two others have.
@@ -231,7 +238,6 @@ refused(Config) ->
     says(Behind, <<"lacks entries up to">>),
     ?assert(Term =< TermB),
     %% Damage in the middle of its log.
-    [Segment | _] = lists:sort(filelib:wildcard(filename:join(DirA, "*.wal"))),
     {ok, <<Good:4096/binary, Byte, Rest/binary>>} = file:read_file(Segment),
     <<Head:200/binary, H, Tail/binary>> = Good,
     ok = file:write_file(Segment, [Head, H bxor 16#ff, Tail, Byte, Rest]),
@@ -340,11 +346,6 @@ recover(Config, Args) ->
 
 says(Text, What) ->
     ?assertMatch({{_, _}, _, _}, {binary:match(Text, What), What, Text}).
-
-add(Config, #{node := Node}, #{node := New, port := Port}) ->
-    Address = list_to_binary("127.0.0.1:" ++ integer_to_list(Port)),
-    quorate_ct:call(?config(client, Config), rpc, call,
-                    [Node, quorum_manager, add_member, [New, #{address => Address}], 30000]).
 
 logs(Config, Member, Text) ->
     quorate_ct:await({Text, node_of(Member)}, fun() ->

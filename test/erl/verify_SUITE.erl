@@ -104,6 +104,7 @@ lost_host_is_proven(Config) ->
     [Owner] = [W || #{node := N} = W <- Workers, N =:= Node],
     #{member := Home} = quorate_ct:await_worker(Client, hd(Members), Owner),
     [Member] = [M || #{node := N} = M <- Members, N =:= Home],
+    ok = flush(Owner),
     %% Stopped, so that it finds no other member to see it.
     ok = quorate_ct:signal(maps:get(os_pid, Owner), "STOP"),
     ok = quorate_ct:kill_member(Context, Member),
@@ -115,6 +116,7 @@ lost_host_is_proven(Config) ->
             _ -> false
         end
     end),
+    [ok = flush(W) || W <- Workers -- [Owner]],
     %% That its process is gone is not known before its next run.
     {2, #{<<"findings">> := [#{<<"reason">> := <<"nothing tells", _/binary>>}]}} =
         verify(Config, all(Config)),
@@ -138,9 +140,11 @@ restarted_journal_says_that_the_run_before_is_gone(Config) ->
     Context = ?config(context, Config),
     A = worker(Config, "a", #{}),
     {ok, _} = create(A, <<"here">>),
+    ok = flush(A),
     ok = quorate_ct:kill_node(Context, A),
-    _ = worker(Config, "a", #{}),
-    ok = await_all(Config, [<<"here">>], [#{node => maps:get(node, A)}]),
+    Next = worker(Config, "a", #{}),
+    ok = await_all(Config, [<<"here">>], [Next]),
+    ok = flush(Next),
     {0, #{<<"proven">> := Proven}} = verify(Config, all(Config)),
     ?assertEqual(1, lists:sum(maps:values(Proven))).
 
@@ -155,6 +159,7 @@ journal_of_version_1_is_gone_on_with(Config) ->
     ok = file:write_file(Before, [<<"QUORATEJ", 1:16>>, without_cluster(1, Open)]),
     A = worker(Config, "a", #{}),
     {ok, _} = create(A, <<"here">>),
+    ok = flush(A),
     {0, #{<<"runs">> := Runs, <<"intervals">> := 1}} = verify(Config, all(Config)),
     ?assertEqual(3 + 2, Runs),
     Next = filename:join(dir(Config, "a"), "worker-00000002.ownership"),
@@ -172,10 +177,11 @@ small_journal_keeps_to_its_size(Config) ->
     A = worker(Config, "a", #{journal => #{size => 262144}}),
     {ok, _} = create(A, <<"stays">>),
     ok = quorate_ct:on(A, fun() ->
+        ok = quorate_os:hold_clock(), % or each record opens a file
         [quorate_journal:record(running, #{id => <<"stays">>, epoch => N})
          || N <- lists:seq(1, 20000)],
         %% What it has in its queue is written before this is answered.
-        gen_server:call(quorate_journal, sync)
+        gen_server:call(quorate_journal, sync, 20000)
     end),
     Files = filelib:wildcard(filename:join(dir(Config, "a"), "worker-*.ownership")),
     Size = lists:sum([filelib:file_size(F) || F <- Files]),
@@ -226,6 +232,10 @@ worker(Config, Name, Options) ->
 dir(Config, Name) ->
     #{work := Work} = ?config(context, Config),
     filename:join([Work, "journals", Name]).
+
+%% Nothing waits for the journal, so a sandbox may run before its start is written.
+flush(Worker) ->
+    quorate_ct:call(Worker, gen_server, call, [quorate_journal, sync, 20000]).
 
 create(Worker, Id) ->
     quorate_ct:call(Worker, quorate, create_sandbox, [Id, ct_counter:spec()]).
