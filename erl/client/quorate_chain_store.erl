@@ -62,15 +62,24 @@ open(Id, Epoch, Options, Stored) ->
     Store.
 
 %% @doc Begins with the value of the replicas, after it has given the sandbox those of the `Wanted'
-%% options that it lacks.
+%% options that it lacks. A plain write of this node may be acknowledged until the first store is
+%% open, so the value is read again if it lacks such a write.
 -spec load(quorate:id(), quorate:epoch(), Wanted :: map(), Timeout :: pos_integer()) ->
           {ok, store(), Options :: map()} | {error, term()}.
 load(Id, Epoch, Wanted, Timeout) ->
+    WasPlain = [false] =:= [quorate_node_table:is_chained(Counters)
+                            || {ok, Counters} <- [quorate_node_table:counters(Id, Epoch)]],
     case read(Id, 0, Timeout) of
         {ok, Stored, Options} ->
             case maps:without(maps:keys(Options), Wanted) of
-                Lacking when map_size(Lacking) > 0 -> enable(Id, Epoch, Lacking, Timeout);
-                _ -> reopen(Id, Epoch, Options, Stored)
+                Lacking when map_size(Lacking) > 0 ->
+                    enable(Id, Epoch, Lacking, Timeout);
+                _ ->
+                    Opened = reopen(Id, Epoch, Options, Stored),
+                    case WasPlain andalso lacks_write(Opened) of
+                        true -> load(Id, Epoch, #{}, Timeout);
+                        false -> Opened
+                    end
             end;
         {error, Reason} ->
             {error, Reason}
@@ -226,6 +235,12 @@ reopen(Id, Epoch, Options, Stored) ->
     catch
         error:badarg -> {error, corrupt}
     end.
+
+lacks_write({ok, #store{epoch = Epoch, counters = Counters, version = Version}, _}) ->
+    Begun = quorate_node_table:writes(Counters, begun),
+    Begun > 0 andalso Version < {Epoch, Begun};
+lacks_write({error, _}) ->
+    false.
 
 %% The agent reports this when the sandbox falls asleep.
 publish(#store{counters = Counters, status = acknowledged, timers = Timers}) ->

@@ -15,10 +15,12 @@
 
 -export_type([request/0, news/0]).
 
-%% `mark': the write is a checkpoint, and `timers' is its cut; see quorate_writer.
+%% `mark': the write is a checkpoint, and `timers' is its cut; see quorate_writer. `plain': the
+%% write was sent as a plain state with this number; the answer is `loaded' if the chain began with
+%% it or with a later write.
 -type request() :: {write, #{state := binary(), timers => quorate_timers:changes(),
                              expect => quorate:version() | undefined, seq => pos_integer(),
-                             mark => quorate_writer:mark()}}
+                             mark => quorate_writer:mark(), plain => pos_integer()}}
                  | {plan, quorate_timers:changes()} | {receive_timers, pid()}.
 -type news() :: {options, map()} | {child, pid()}.
 
@@ -27,6 +29,7 @@
                 sandbox :: pid(),
                 counters :: quorate_node_table:counters(),
                 store :: quorate_chain_store:store() | unloaded,
+                loaded :: quorate:version() | undefined, % of the value that this process has read
                 options = #{} :: map(),
                 delivery = quorate_chain_timers:new() :: quorate_chain_timers:delivery(),
                 %% Until the next write is acknowledged; the newest first.
@@ -239,6 +242,9 @@ prepare(Request, Until, #state{id = Id, options = Options} = State) ->
 needs_timers({write, Write}) -> maps:get(timers, Write, #{}) =/= #{};
 needs_timers({Kind, _}) -> Kind =/= settle.
 
+carry_out({write, #{plain := Seq}}, From, _, #state{epoch = Epoch, loaded = Loaded} = State)
+  when Loaded >= {Epoch, Seq} ->
+    answer(From, loaded, State);
 carry_out({write, #{mark := Mark} = Write}, From, Until, #state{counters = Counters} = State) ->
     case quorate_node_table:writes(Counters, begun) of
         Mark -> write(Write, #{}, {From, Until}, State);
@@ -303,7 +309,8 @@ wait(Waiter, #state{waiting = Waiting} = State) -> State#state{waiting = [Waiter
 load(Wanted, Timeout, #state{id = Id, epoch = Epoch} = State) ->
     case quorate_chain_store:load(Id, Epoch, Wanted, Timeout) of
         {ok, Store, Options} ->
-            {ok, fire(State#state{store = Store, options = Options})};
+            #{version := Version} = quorate_chain_store:written(Store),
+            {ok, fire(State#state{store = Store, loaded = Version, options = Options})};
         {error, Reason} ->
             {error, Reason}
     end.

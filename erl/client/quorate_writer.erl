@@ -16,6 +16,11 @@
 %% process, so an idle sandbox has no process for them. A chained sandbox has one
 %% (quorate_chain_writer): the members refuse its plain writes, which then go there, also from
 %% other nodes.
+%%
+%% A plain write may still be in transit when a chain is opened with the stored value. So a plain
+%% write is acknowledged only if the sandbox is not chained afterwards, and the chain's writer
+%% reads again after it has marked the sandbox as chained (quorate_chain_store:load/4). A write that
+%% ends later is repeated by that writer, unless it has loaded it.
 -module(quorate_writer).
 
 -export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,
@@ -33,7 +38,13 @@ write(Id, Epoch, State, Options) when is_map(Options) ->
     case is_map_key(expect, Options) orelse is_map_key(timers, Options) orelse is_chained(Local)
         orelse write_plain(Local, [Id, Epoch, State], Options) of
         Answer when Answer =:= true; Answer =:= {error, not_owner} ->
-            write_chained(Id, Epoch, quorate_chain_store:encode(State), Options);
+            write_chained(Id, Epoch, #{state => quorate_chain_store:encode(State)}, Options);
+        {late, Seq, Answer} ->
+            Write = #{state => quorate_chain_store:encode(State), plain => Seq},
+            case write_chained(Id, Epoch, Write, Options) of
+                loaded -> Answer;
+                Repeated -> Repeated
+            end;
         Answer ->
             Answer
     end;
@@ -48,7 +59,7 @@ delete(Id, Epoch) ->
     _ = [quorate_node_table:next_write(Counters) || not IsChained, {ok, Counters} <- [Local]],
     case IsChained orelse quorate_client:read(state_replicator, delete_state, [Id, Epoch]) of
         Answer when Answer =:= true; Answer =:= {error, not_owner} ->
-            without_version(write_chained(Id, Epoch, <<>>, #{}));
+            without_version(write_chained(Id, Epoch, #{state => <<>>}, #{}));
         Answer ->
             Answer
     end.
@@ -92,6 +103,7 @@ write_after(Mark, Id, Epoch, {State, Timers}, Timeout) ->
             case quorate_node_table:replace_write(Counters, Mark, Mark + 1)
                 andalso send(Counters, [Id, Epoch, State], Options) of
                 false -> superseded;
+                {late, _, _} -> superseded;
                 {ok, _} -> {ok, Mark + 1};
                 {error, {stale_version, {Epoch, Stored}}} ->
                     ok = quorate_node_table:raise(Counters, begun, Stored),
@@ -140,8 +152,8 @@ is_chained(error) -> false.
 without_version({ok, _}) -> ok;
 without_version(Other) -> Other.
 
-write_chained(Id, Epoch, State, Options) ->
-    try maps:fold(fun option/3, #{state => State}, Options) of
+write_chained(Id, Epoch, Given, Options) ->
+    try maps:fold(fun option/3, Given, Options) of
         Write -> ask_writer(Id, Epoch, {write, Write}, Options)
     catch
         throw:{badarg, _} = Reason -> {error, Reason}
@@ -213,13 +225,19 @@ write_next(Counters, [_, Epoch, _] = Args, Options) ->
             Answer
     end.
 
+%% A number that was taken after the chain was opened could be above those of the chain.
 send(Counters, Args, #{seq := Seq} = Options) ->
-    case call(repeatable, Args, Options) of
-        {ok, _} = Answer ->
+    Answer = case quorate_node_table:is_chained(Counters) of
+                 true -> {error, not_owner};
+                 false -> call(repeatable, Args, Options)
+             end,
+    case {Answer, quorate_node_table:is_chained(Counters)} of
+        {{ok, _}, false} ->
             ok = quorate_node_table:raise(Counters, acknowledged, Seq),
             Answer;
-        Error ->
-            Error
+        {{ok, _}, true} -> {late, Seq, Answer};
+        {{error, {stale_version, _}}, true} -> {late, Seq, Answer};
+        _ -> Answer
     end.
 
 call(repeatable, Args, Options) ->

@@ -149,6 +149,12 @@ static void answer_written(struct node *node, struct request *request,
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
+    /* The chain may have begun with the value before this write. The owner's
+     * node, which numbers its writes, checks that itself. */
+    if (sandbox != NULL && sandbox->is_chained && !request->api.has_seq) {
+        request_fail(node, request, ERR_TIMEOUT);
+        return;
+    }
     audit_acknowledged(node, request->api.id, version);
     if (request->api.type == API_DELETE_STATE) {
         results_put_ok(result_begin(node));

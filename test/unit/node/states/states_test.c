@@ -80,6 +80,27 @@ static void an_epoch_of_tomorrow_is_waited_for(void **state)
                         "{error,not_found}");
 }
 
+/* The writer of the chain may have read the state before it. */
+static void a_write_that_a_chain_overtakes_is_not_acknowledged(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    unsigned long long epoch = own(f, worker);
+    struct list *waiting = &f->node->states->waiting_applied;
+    struct sandbox *sandbox =
+        registry_sandbox(&f->node->machine.registry, bytes_of("a", 1));
+    uint32_t number = replicate(worker, epoch + 1000000, "late");
+
+    /* It begins between two turns, so it can't end before the change. */
+    await(f, !list_is_empty(waiting));
+    LIST_ENTRY(waiting->next, struct request, queue)->api.epoch = epoch;
+    states_applied(f->node);
+    sandbox->is_chained = true;
+    assert_string_equal(fixture_await_answer(f, worker, number),
+                        "{error,timeout}");
+    sandbox->is_chained = false;
+}
+
 /* --- Big ones, which are looked at beside the loop ------------------------ */
 
 static const char *big(char letter)
@@ -226,6 +247,7 @@ int main(void)
         TEST(the_owners_state_is_kept),
         TEST(an_owner_of_yesterday_writes_nothing),
         TEST(an_epoch_of_tomorrow_is_waited_for),
+        TEST(a_write_that_a_chain_overtakes_is_not_acknowledged),
         TEST(a_small_state_does_not_overtake_a_big_one),
         TEST(a_big_state_that_cannot_be_read_is_refused),
         TEST(a_read_takes_its_time_as_an_option),

@@ -1,0 +1,125 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Writes while a sandbox gets its first option for a chain. The process of the case is the member,
+%% and chooses the order of its answers.
+-module(quorate_writer_SUITE).
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(ID, <<"s">>).
+-define(EPOCH, 7).
+-define(WAIT_MS, 20000).
+
+all() ->
+    [a_write_stored_after_the_load, a_write_acknowledged_during_the_load,
+     a_loaded_write_is_not_repeated, a_checkpoint_stored_after_the_load,
+     patches_leave_time_for_a_plain_write].
+
+%% A plain sandbox with the state `old'.
+init_per_testcase(_, Config) ->
+    true = register(quorate_local, self()),
+    ok = quorate_node_table:new(),
+    ok = quorate_node_table:put_members([local]),
+    ok = quorate_node_table:add(?ID, ?EPOCH, group_leader(), self()),
+    ok = quorate_node_table:put_role(?ID, ?EPOCH, open),
+    put(options, #{}),
+    {ok, _} = serve(write(old, #{})),
+    Config.
+
+end_per_testcase(_, _) ->
+    ok = quorate_chain_writer:stop(?ID),
+    true = ets:delete(quorate_node_table),
+    true = unregister(quorate_local).
+
+a_write_stored_after_the_load(_) ->
+    Plain = write(new, #{}),
+    InTransit = take(replicate_state),
+    put(options, #{timers => true}),
+    ok = serve(run(fun() -> quorate_writer:receive_timers(?ID, ?EPOCH) end)),
+    answer(InTransit),
+    {ok, _} = serve(Plain),
+    ok = serve(set_timer()),
+    ?assertEqual(new, stored()).
+
+a_write_acknowledged_during_the_load(_) ->
+    Plain = write(new, #{}),
+    InTransit = take(replicate_state),
+    put(options, #{timers => true}),
+    Timer = set_timer(),
+    {From, Read} = take(stored_value),
+    Old = carry_out(Read),
+    answer(InTransit),
+    {ok, _} = serve(Plain),
+    ok = gen_server:reply(From, Old),
+    ok = serve(Timer),
+    ?assertEqual(new, stored()).
+
+a_loaded_write_is_not_repeated(_) ->
+    Plain = write(new, #{}),
+    {From, Write} = take(replicate_state),
+    {ok, #{version := Version}} = Acknowledged = carry_out(Write),
+    {ok, _} = serve(write(newer, #{expect => Version})),
+    ok = gen_server:reply(From, Acknowledged),
+    ?assertEqual(Acknowledged, serve(Plain)),
+    ?assertEqual(newer, stored()).
+
+a_checkpoint_stored_after_the_load(_) ->
+    Mark = quorate_writer:mark(?ID, ?EPOCH),
+    Saver = run(fun() -> quorate_writer:write_after(Mark, ?ID, ?EPOCH, {new, #{}}, ?WAIT_MS) end),
+    InTransit = take(replicate_state),
+    {error, {conflict, _}} = serve(write(never, #{expect => undefined})),
+    answer(InTransit),
+    ?assertEqual(superseded, serve(Saver)),
+    ?assertNot(quorate_writer:is_acknowledged_after(Mark, ?ID, ?EPOCH)).
+
+%% The write of a small server has 10 s.
+patches_leave_time_for_a_plain_write(_) ->
+    Storage = quorate_server_storage:new(#{id => ?ID, epoch => ?EPOCH}),
+    Server = run(fun() -> quorate_server_storage:write(large, 16384, #{}, Storage) end),
+    {From, {stored_value, [_, _, #{timeout := Ms}]}} = take(stored_value),
+    ok = gen_server:reply(From, {error, unsupported}),
+    {ok, _} = serve(Server),
+    ?assertEqual(large, stored()),
+    ?assert(Ms =< 5000).
+
+%% Callers
+
+run(Fun) ->
+    {_, Ref} = spawn_monitor(fun() -> exit({result, Fun()}) end),
+    Ref.
+
+write(State, Options) ->
+    run(fun() -> quorate_writer:write(?ID, ?EPOCH, State, Options#{timeout => ?WAIT_MS}) end).
+
+set_timer() ->
+    run(fun() -> quorate_writer:change_timers(?ID, ?EPOCH, #{a => {{in, 3600000}, x}}) end).
+
+%% The member
+
+%% Answers all calls until this caller has its result.
+serve(Ref) ->
+    receive
+        {'$gen_call', From, {_, Function, Args}} -> answer({From, {Function, Args}}), serve(Ref);
+        {'DOWN', Ref, process, _, Reason} -> {result, Result} = Reason, Result
+    after ?WAIT_MS -> ct:fail(no_result)
+    end.
+
+take(Function) ->
+    receive {'$gen_call', From, {_, Function, Args}} -> {From, {Function, Args}}
+    after ?WAIT_MS -> ct:fail({not_called, Function})
+    end.
+
+answer({From, Call}) -> ok = gen_server:reply(From, carry_out(Call)).
+
+carry_out({replicate_state, [_, _, State, #{seq := Seq}]}) ->
+    put(stored, {{?EPOCH, Seq}, term_to_binary(State)}),
+    {ok, #{version => {?EPOCH, Seq}}};
+carry_out({write_chain, [_, _, Bytes, Base, #{seq := Seq}]}) ->
+    put(stored, {{?EPOCH, Seq}, quorate_local_history:append(get(stored), ?EPOCH, Bytes, Base)}),
+    {ok, 0, 1, none};
+carry_out({stored_value, _}) ->
+    {ok, get(stored), term_to_binary(get(options))};
+carry_out({change_sandbox, [_, Changes]}) ->
+    put(options, maps:merge(get(options), Changes)),
+    ok.
+
+stored() -> element(2, quorate_local_history:state(get(stored))).
