@@ -13,7 +13,10 @@
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "registry/conflict_copies.h"
+#include "registry/options.h"
 #include "registry/tables.h"
+
+enum { REVERT_AGE_MAX_S = 24 * 3600 }; /* far above the timeout of any call */
 
 void apply_drop_copy(struct apply *apply, struct copy *copy)
 {
@@ -32,6 +35,52 @@ uint64_t apply_next_copy(const struct apply *apply)
     return last < apply->index ? apply->index : last + 1;
 }
 
+/* A revert passes the earlier state to the new owner as a copy, which that
+ * owner discards (node/workers/reverts.c). */
+static bool is_of_revert(const struct apply *apply, struct bytes about)
+{
+    return apply_has_version(apply, COMMAND_VERSION_4) &&
+           options_have(about, "revert");
+}
+
+/* Drops the copies that interrupted reverts have left. */
+static void drop_old_reverts(struct apply *apply)
+{
+    const struct list *copies = &apply->machine->registry.copies;
+    uint64_t now_s = apply->command->copy.time_s;
+    struct list *next;
+
+    for (struct list *item = copies->next; item != copies; item = next) {
+        struct copy *copy = LIST_ENTRY(item, struct copy, link);
+
+        next = item->next;
+        if (copy->restore_epoch == 0 && now_s > copy->time_s &&
+            now_s - copy->time_s > REVERT_AGE_MAX_S &&
+            is_of_revert(apply, copy->about)) {
+            apply_drop_copy(apply, copy);
+        }
+    }
+}
+
+/* Returns false if there can't be room. The copy of a revert is outside the
+ * limits for duplicates, so it replaces none of their copies. */
+static bool make_room(struct apply *apply, const struct copy *values)
+{
+    const struct registry *registry = &apply->machine->registry;
+    struct copy *copy;
+    bool is_full;
+
+    if (values->kind == COPY_LASTS) {
+        drop_old_reverts(apply);
+        return registry->copy_count < REGISTRY_COPIES_ALL_MAX;
+    }
+    while ((copy = registry_copy_in_the_way(registry, values->id, values->size,
+                                            &is_full)) != NULL) {
+        apply_drop_copy(apply, copy);
+    }
+    return !is_full;
+}
+
 int apply_keep(struct apply *apply)
 {
     const struct command *command = apply->command;
@@ -42,11 +91,13 @@ int apply_keep(struct apply *apply)
                           .time_s = command->copy.time_s,
                           .size = command->copy.size,
                           .how = COPY_TAKE,
+                          .kind = is_of_revert(apply, command->copy.about)
+                                      ? COPY_LASTS
+                                      : COPY_OF_DUPLICATE,
                           .replica_count = command->replica_count,
                           .id = command->id,
                           .about = command->copy.about};
     struct copy *copy = NULL;
-    bool is_full;
     int rv;
 
     if (sandbox == NULL) {
@@ -57,11 +108,7 @@ int apply_keep(struct apply *apply)
     }
     memcpy(values.replicas, command->replicas,
            command->replica_count * sizeof(values.replicas[0]));
-    while ((copy = registry_copy_in_the_way(
-                registry, command->id, command->copy.size, &is_full)) != NULL) {
-        apply_drop_copy(apply, copy);
-    }
-    if (is_full) {
+    if (!make_room(apply, &values)) {
         return ERR_BUSY;
     }
     rv = registry_add_copy(registry, &values, &copy);

@@ -136,6 +136,35 @@ static void oldest_of_a_sandbox_gives_way(void **state)
     assert_non_null(find(f, kept));
 }
 
+static void the_copy_of_a_revert_replaces_no_other(void **state)
+{
+    static const char about[] = "t\0\0\0\1w\6reverth\2a\1a\1";
+    struct fixture *f = *state;
+    uint64_t lease = given_worker(f, "a");
+    uint64_t epoch = given_running(f, "s", "a", lease);
+    struct command revert = keep_of("s", epoch);
+    uint64_t unused;
+
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_4}));
+    for (int i = 0; i < REGISTRY_COPIES_OF_ONE_MAX; i++) {
+        (void)given_copy(f, "s", epoch);
+    }
+    revert.copy.about = bytes_of(about, sizeof(about) - 1);
+    assert_ok(apply(f, revert));
+    assert_events(f, "copy_kept s\n");
+    unused = f->result.epoch;
+    assert_ok(apply(f, revert));
+    assert_ok(apply(f, restore_of("s", f->result.epoch)));
+    assert_non_null(find(f, unused));
+    buf_clear(&f->trace);
+    /* What an interrupted revert has left doesn't stay for ever. */
+    revert.copy.time_s += 2 * 24 * 3600;
+    assert_ok(apply(f, revert));
+    assert_events(f, "copy_dropped s\ncopy_kept s\n");
+    assert_null(find(f, unused));
+}
+
 static void all_copies_have_a_limit(void **state)
 {
     enum { SANDBOXES = REGISTRY_COPIES_MAX / REGISTRY_COPIES_OF_ONE_MAX };
@@ -417,6 +446,7 @@ int main(void)
         TEST(copy_is_of_what_there_was),
         TEST(numbers_grow),
         TEST(oldest_of_a_sandbox_gives_way),
+        TEST(the_copy_of_a_revert_replaces_no_other),
         TEST(all_copies_have_a_limit),
         TEST(bytes_of_copies_have_a_limit),
         TEST(restore_goes_to_a_new_owner),
