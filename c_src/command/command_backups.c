@@ -48,10 +48,9 @@ bool apply_backups_allow(const struct apply *apply, bool only_ends)
     enum command_type type = command->type;
 
     if (is_about_merge(type)) {
-        /* New nodes join as empty clusters. */
+        /* A source runs nothing until apply_admit() has answered it. */
         return !backups_has_ancestor(backups, command->merge.cluster) &&
-               (backups->phase == BACKUPS_RUNNING ||
-                (type == COMMAND_ADMIT && command->merge.count == 0));
+               (backups->phase == BACKUPS_RUNNING || type == COMMAND_ADMIT);
     }
     if (backups->phase == BACKUPS_STOPPED) {
         return only_ends || keeps_lease(apply) || type == COMMAND_MOVE ||

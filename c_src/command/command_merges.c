@@ -300,6 +300,10 @@ int apply_admit(struct apply *apply)
      * source. Before version 4 apply_is_allowed() lets the source wait. */
     bool is_running = apply->machine->outgoing.phase == MERGE_NONE ||
                       COMMAND_IS_MUTATED(SOURCE_WORKS);
+    /* During a final backup or a restore only empty clusters join: new nodes.
+     */
+    bool may_add = apply->machine->backups.phase == BACKUPS_RUNNING ||
+                   command->merge.count == 0;
     int rv;
 
     if (is_unrecorded(apply, source)) {
@@ -313,7 +317,7 @@ int apply_admit(struct apply *apply)
     if (source->answer == SOURCE_ADMITTED) {
         return 0;
     }
-    rv = is_running && is_complete(source, command->merge.count)
+    rv = is_running && may_add && is_complete(source, command->merge.count)
              ? check_limits(apply, source)
              : ERR_CLOSED;
     rv = rv == 0 ? apply_raise_epochs(apply, command->merge.last_epoch) : rv;

@@ -266,6 +266,51 @@ static void a_stopped_cluster_grants_nothing(void **state)
     assert_int_not_equal(attach(f, INCARNATION_2, 0), 0);
 }
 
+/* Returns the ADMIT of a source that has brought one sandbox. */
+static struct command given_source(struct fixture *f, uint64_t cluster,
+                                   const char *id)
+{
+    struct command command = {.type = COMMAND_RECEIVE,
+                              .merge = {.cluster = cluster, .attempt = 1}};
+    struct command bring = command;
+
+    assert_ok(step(f, command));
+    bring.type = COMMAND_BRING;
+    bring.id = text(id);
+    bring.epoch = 1;
+    bring.merge.spec = text("spec");
+    bring.merge.options = text("options");
+    bring.merge.about = text("about");
+    bring.replica_count = 1;
+    bring.replicas[0] = 7;
+    assert_ok(step(f, bring));
+    command.type = COMMAND_ADMIT;
+    command.merge.count = 1;
+    command.merge.last_epoch = 1;
+    return command;
+}
+
+/* A source runs nothing until it has its answer. */
+static void a_stopped_cluster_answers_a_waiting_source(void **state)
+{
+    struct fixture *f = *state;
+    const struct command early = given_source(f, 1, "early");
+    const struct command late = given_source(f, 2, "late");
+    const struct command empty = {.type = COMMAND_ADMIT,
+                                  .merge = {.cluster = 3, .attempt = 1}};
+
+    assert_ok(step(f, early));
+    assert_ok(step(
+        f, (struct command){.type = COMMAND_BACKUP_STOP, .backup.run = RUN}));
+    assert_err(step(f, late), ERR_CLOSED);
+    assert_ok(step(f, early));
+    assert_ok(step(f, empty));
+    assert_ok(step(f, (struct command){.type = COMMAND_BACKUP_RESUME,
+                                       .epoch = f->machine.backups.since}));
+    assert_err(step(f, late), ERR_CLOSED);
+    assert_null(sandbox_of(f, "late"));
+}
+
 static void a_failure_keeps_the_last_success(void **state)
 {
     struct fixture *f = *state;
@@ -300,6 +345,7 @@ int main(void)
         TEST(copies_keep_their_numbers),
         TEST(a_restored_cluster_never_merges_with_its_ancestor),
         TEST(a_stopped_cluster_grants_nothing),
+        TEST(a_stopped_cluster_answers_a_waiting_source),
         TEST(a_failure_keeps_the_last_success),
     };
 
