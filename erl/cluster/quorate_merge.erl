@@ -52,6 +52,7 @@
                   has_data => boolean(), born => non_neg_integer(), may_vote => boolean(),
                   members => non_neg_integer(),
                   ancestors => [binary()], % clusters whose backup it was restored from
+                  recovered_from => [binary()], % its ids before recoveries
                   %% Added by the node: it was set up by a list of members.
                   is_listed => boolean(), atom() => term()}.
 -type plan() :: #{own := node(), target := node(), mine := look(), theirs := look(),
@@ -123,7 +124,7 @@ is_look(#{cluster := Cluster, version := Version, phase := Phase, host := Target
                           [Leads, HasGrown, Quorum, IsUnjoined
                            | maps:values(maps:with([is_listed, has_data, may_vote], Look))])
         andalso is_binary(Identity) andalso are_records(Merged)
-        andalso are_binaries(ancestors(Look));
+        andalso are_binaries(ancestors(Look)) andalso are_binaries(recovered_from(Look));
 is_look(_) ->
     false.
 
@@ -183,13 +184,16 @@ are_binaries(Rest) -> Rest =:= [].
 
 ancestors(Look) -> maps:get(ancestors, Look, []).
 
+recovered_from(Look) -> maps:get(recovered_from, Look, []).
+
 %% Whether one cluster was restored from a backup of the other cluster, or both from backups of
 %% the same cluster. A merge would bring back old states and erased sandboxes.
 share_past(Mine, Other) ->
     descends(Mine, Other) orelse descends(Other, Mine).
 
 descends(Look, #{cluster := Cluster, wards := Merged} = Other) ->
-    Past = [Cluster | [Source || {Source, _} <- Merged]] ++ ancestors(Other),
+    Past = [Cluster | [Source || {Source, _} <- Merged]]
+        ++ ancestors(Other) ++ recovered_from(Other),
     lists:any(fun(Ancestor) -> lists:member(Ancestor, Past) end, ancestors(Look)).
 
 %% Whether our cluster was merged into theirs, directly or not. What is left of it follows.

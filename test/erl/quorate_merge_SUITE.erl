@@ -8,7 +8,7 @@ all() ->
     [the_greater_number_goes, several_voters_stay, who_agreed_goes,
      who_waits_for_a_cluster_that_went_over, who_is_taken_in_by_none, members_of_one_name,
      voters_win_then_data_then_age, an_earlier_release_does_not_merge_into_an_empty_cluster,
-     the_wait_for_peers_is_bounded].
+     a_restored_cluster_stays_apart_from_a_recovered_one, the_wait_for_peers_is_bounded].
 
 the_greater_number_goes(_) ->
     ?assertEqual(merges, quorate_merge:decide(look(<<2>>, #{}), look(<<1>>, #{}))),
@@ -69,6 +69,13 @@ an_earlier_release_does_not_merge_into_an_empty_cluster(_) ->
     ?assertEqual({stays, merges}, {decide(Earlier, Empty), decide(Empty, Earlier)}),
     Used = new(<<1>>, #{}),
     ?assertEqual({merges, stays}, {decide(Earlier, Used), decide(Used, Earlier)}).
+
+a_restored_cluster_stays_apart_from_a_recovered_one(_) ->
+    Restored = new(<<1>>, #{ancestors => [<<2>>]}),
+    Old = new(<<4>>, #{recovered_from => [<<3>>, <<2>>]}),
+    ?assertEqual({apart, apart}, {decide(Restored, Old), decide(Old, Restored)}),
+    ?assertEqual(merges, decide(Old#{recovered_from := [<<3>>]}, Restored)),
+    ?assertNot(quorate_merge:is_look(Old#{recovered_from := none})).
 
 the_wait_for_peers_is_bounded(_) ->
     Step = fun(IsBooting, HasTarget, Now, Wait) ->

@@ -4,6 +4,8 @@
  * was merged into it, or was the cluster before a recovery. Otherwise a member
  * that has come back under a known name with an empty disk would answer from
  * its own new cluster. */
+#include "node/membership/lineage.h"
+
 #include "node/membership/internal.h"
 
 #include <inttypes.h>
@@ -37,6 +39,13 @@ void lineage_open(struct node *node)
         cluster = recovered_from(node, cluster);
         node->membership->recovered_from[i] = cluster;
     }
+}
+
+uint64_t lineage_recovered_from(const struct node *node, size_t index)
+{
+    return index < LINEAGE_RECOVERIES_MAX
+               ? node->membership->recovered_from[index]
+               : 0;
 }
 
 bool lineage_has_merged(const struct node *node, uint64_t cluster)

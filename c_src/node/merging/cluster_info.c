@@ -5,12 +5,13 @@
 #include "api/results.h"
 #include "cluster/descriptor.h"
 #include "etf/writer.h"
+#include "node/membership/lineage.h"
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
 #include "node/partitions/partitions.h"
 #include "node/shared/metric_read.h"
 
-enum { INFO_KEYS = 25 };
+enum { INFO_KEYS = 26 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -47,6 +48,23 @@ static void put_sources(const struct merge_sources *sources, bool are_admitted,
             merge_put_cluster(result, source->cluster);
             etf_put_u64(result, source->attempt);
         }
+    }
+    etf_put_nil(result);
+}
+
+/* Appends the keys `ancestors` and `recovered_from`, with their lists. */
+static void put_past(const struct node *node, struct buf *result)
+{
+    etf_put_atom(result, "ancestors");
+    for (uint8_t i = 0; i < node->machine.backups.ancestor_count; i++) {
+        etf_put_list(result, 1);
+        merge_put_cluster(result, node->machine.backups.ancestors[i]);
+    }
+    etf_put_nil(result);
+    etf_put_atom(result, "recovered_from");
+    for (size_t i = 0; lineage_recovered_from(node, i) != 0; i++) {
+        etf_put_list(result, 1);
+        merge_put_cluster(result, lineage_recovered_from(node, i));
     }
     etf_put_nil(result);
 }
@@ -158,12 +176,7 @@ static void put_info(struct node *node, const struct api_request *api,
     put_sources(&node->machine.sources, true, result);
     etf_put_atom(result, "attempts");
     put_sources(&node->machine.sources, false, result);
-    etf_put_atom(result, "ancestors");
-    for (uint8_t i = 0; i < node->machine.backups.ancestor_count; i++) {
-        etf_put_list(result, 1);
-        merge_put_cluster(result, node->machine.backups.ancestors[i]);
-    }
-    etf_put_nil(result);
+    put_past(node, result);
     etf_put_atom(result, "identity");
     put_identity(node, result);
 }
