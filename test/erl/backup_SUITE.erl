@@ -464,10 +464,16 @@ running(Config) ->
     [Id || #{id := Id, status := Status} <- ask(Config, quorate, sandboxes, []),
            Status =:= running orelse Status =:= starting].
 
+%% A sandbox answers calls from its own node before the log has its start.
 descriptions(Config) ->
-    [maps:with([id, status, mode, pinned, priority, resources, rf], Row)
-     || #{id := Id} = Row <- ask(Config, quorate, sandboxes, [#{consistency => linearizable}]),
-        Id =/= <<"brief">>].
+    quorate_ct:await(started, fun() ->
+        All = ask(Config, quorate, sandboxes, [#{consistency => linearizable}]),
+        Rows = [maps:with([id, status, mode, pinned, priority, resources, rf], Row)
+                || is_list(All), #{id := Id} = Row <- All, Id =/= <<"brief">>],
+        Starting = [Row || #{status := Status} = Row <- Rows,
+                           Status =:= starting orelse Status =:= unplaced],
+        is_list(All) andalso Starting =:= [] andalso {true, Rows}
+    end).
 
 findings(Config) -> ct_backup:findings(?config(client, Config), hd(fact(members))).
 

@@ -13,7 +13,8 @@ suite() ->
     [{timetrap, {minutes, 8}}].
 
 all() ->
-    [s3, servers_with_embedded_members, the_largest_state, more_than_one_page].
+    [s3, servers_with_embedded_members, a_recovered_cluster, merged_without_a_state,
+     the_largest_state, more_than_one_page].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -76,7 +77,7 @@ s3(#{work := Work} = Context, Rclone) ->
     ok = quorate_ct:signal(Server, "STOP"),
     ct_backup:refused(Context, Env, Args("verify", ["--timeout", "1s"]), {75, "failed"}),
     ok = quorate_ct:signal(Server, "CONT"),
-    #{cluster := Id} = quorate_ct:ask(Client, Old, {cluster_merger, look}, []),
+    #{cluster := Id} = look(Client, Old),
     ok = quorate_ct:kill_member(Context, Old),
     [New] = cluster(Context, Client, ["new"]),
     #{<<"sandboxes">> := 49, <<"erased">> := 1} = Run(New, "restore", ["--cluster", Id]),
@@ -108,6 +109,7 @@ servers_with_embedded_members(Config) ->
     [First, Second] = Nodes = [ct_nodes:start(Context, Name, Awaits) || Name <- ["new1", "new2"]],
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes, 60000),
+    true = ct_backup:await_same_cluster(Nodes),
     %% A call that comes too early must not create an empty server.
     ?assertMatch({error, _},
                  quorate_ct:call(First, ct_server, call, [?AWAKE, x, #{timeout => 300}])),
@@ -125,6 +127,46 @@ servers_with_embedded_members(Config) ->
      end, 60000) || Node <- [Old, First]],
     ?assertEqual(apart, quorate_merge:decide(ct_nodes:look(Old), ct_nodes:look(First))),
     ?assertEqual([4, 3, 1], Push(First, ?AWAKE, 4)).
+
+%% A recovery gives the old cluster another id.
+a_recovered_cluster(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [Ordinary, Final] = [filename:join(Work, Name) || Name <- ["ordinary", "final"]],
+    Client = quorate_ct:node(Context, "client"),
+    [#{dir := Dir} = Old | _] = Members = cluster(Context, Client, ["old1", "old2", "old3"]),
+    [New] = cluster(Context, Client, ["new"]),
+    [AtOld, AtNew] = [ct_backup:target(Context, Member) || Member <- [Old, New]],
+    #{<<"cluster">> := Id} = ct_backup:json(Context, AtOld, ["backup", "create", Ordinary]),
+    _ = ct_backup:json(Context, AtOld, ["backup", "create", Final, "--final"]),
+    [ok = quorate_ct:kill_member(Context, Member) || Member <- Members],
+    {0, _, _} = ct_backup:run(Context, [], ["recover", "apply", Dir, "--cluster", Id]),
+    _ = quorate_ct:start_member(Context, Old),
+    true = ct_backup:await_version(Client, [Old]),
+    true = quorate_ct:await(answers, fun() ->
+        {78, _, Errors} = ct_backup:run(Context, AtNew, ["backup", "restore", Ordinary]),
+        string:find(Errors, "still answers as the cluster") =/= nomatch
+    end),
+    _ = ct_backup:json(Context, AtNew, ["backup", "restore", Final]),
+    ct_backup:refused(Context, AtOld, ["backup", "resume", Final], {78, "was restored into"}),
+    [Recovered, #{cluster := NewId} = Restored] = [look(Client, Member) || Member <- [Old, New]],
+    ?assertEqual(apart, quorate_merge:decide(Recovered#{agreed := NewId}, Restored)).
+
+%% Without a worker, the sandboxes of a merge never start, and their states remain copies.
+merged_without_a_state(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Client = quorate_ct:node(Context, "client"),
+    [Old] = cluster(Context, Client, ["old"]),
+    Attempt = {<<"0123456789abcdef">>, 1, maps:get(cluster, look(Client, Old))},
+    Step = fun(Function, Args) ->
+        ok = quorate_ct:ask(Client, Old, {cluster_merger, Function}, [Attempt | Args])
+    end,
+    Step(receive_guest, []),
+    [Step(bring, [{ct_backup:id(N), ct_counter:spec(), #{}, #{}, 5, true}, 1, State])
+     || {N, State} <- [{1, undefined}, {2, saved}]],
+    Step(admit, [1, 2, []]),
+    [New] = move(Context, Client, [Old], ["new"], filename:join(Work, "backups")),
+    ?assertMatch({ok, _}, quorate_ct:ask(Client, New, {quorate, sandbox}, [ct_backup:id(1)])),
+    ?assertMatch([{error, not_found}, {ok, saved, _}], [recover(Client, New, N) || N <- [1, 2]]).
 
 %% BACKUP_BIG_STATES=N makes N of them, on three members.
 the_largest_state(Config) ->
@@ -172,6 +214,9 @@ move(Context, Client, Old, Names, Url) ->
     _ = ct_backup:json(Context, ct_backup:target(Context, lists:last(New)),
                        ["backup", "restore", Url, "--cluster", Id]),
     New.
+
+look(Client, Member) ->
+    quorate_ct:ask(Client, Member, {cluster_merger, look}, []).
 
 recover(Client, Member, N) ->
     quorate_ct:ask(Client, Member, {state_replicator, recover_state}, [ct_backup:id(N)]).

@@ -4,7 +4,8 @@
 -include_lib("stdlib/include/assert.hrl").
 
 -export([target/2, run/3, json/3, refused/4, key/2, files/1, flip/1]).
--export([blocks/1, block/4, findings/2, await_version/2, record/3, import/5, fill/4, id/1]).
+-export([blocks/1, block/4, findings/2, await_version/2, await_same_cluster/1]).
+-export([record/3, import/5, fill/4, id/1]).
 
 -define(RUN_MS, 600000).
 
@@ -75,6 +76,15 @@ await_version(Client, Members) ->
                   end, Members)
     end).
 
+%% After a merge, a node's worker attaches to the target before its embedded member has joined.
+await_same_cluster(Nodes) ->
+    true = quorate_ct:await(same_cluster, fun() ->
+        case lists:usort([maps:with([cluster, quorum], ct_nodes:look(Node)) || Node <- Nodes]) of
+            [#{quorum := true}] -> true;
+            _ -> false
+        end
+    end).
+
 %% The record of a counter, as docs/internals/backup-protocol.md describes it.
 record(Id, Birth, Status) ->
     Term = fun(T) ->
@@ -99,7 +109,7 @@ import(Member, Id, Status, State, Timeout) ->
                 {error, _} -> import(Member, Id, Status, State, Timeout)
             end;
         {error, already_exists} -> ok;
-        {error, Reason} when Reason =:= busy; Reason =:= no_quorum ->
+        {error, Reason} when Reason =:= busy; Reason =:= no_quorum; Reason =:= timeout ->
             import(Member, Id, Status, State, Timeout)
     end.
 

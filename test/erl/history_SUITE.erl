@@ -30,6 +30,7 @@ init_per_group(Mode, Config) ->
     Context = quorate_ct:start(history),
     Node = quorate_ct:node(Context, atom_to_list(Mode), #{name => Mode =:= member}),
     _ = ct_nodes:run_application(Node, [{member, local} || Mode =:= local]),
+    true = ct_nodes:await_one([Node]),
     [{context, Context}, {node, Node} | Config].
 
 end_per_group(_, Config) ->

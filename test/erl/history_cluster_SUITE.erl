@@ -17,11 +17,12 @@ suite() ->
 
 all() ->
     [from_another_node, commands, a_replica_misses_appends, more_replicas, the_largest_state,
-     from_a_backup, a_restore_is_undone, all_members_restart, timers_survive_kills].
+     from_a_backup, a_restore_is_undone, a_merge, all_members_restart, timers_survive_kills].
 
-init_per_suite(Config) ->
-    ct_cluster:workers(["a", "b"], ?CAPACITY, [],
-                       ct_cluster:start(quorate_ct:start(history_cluster), Config)).
+init_per_suite(Given) ->
+    Config = ct_cluster:start(quorate_ct:start(history_cluster), Given),
+    true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),
+    ct_cluster:workers(["a", "b"], ?CAPACITY, [], Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -204,6 +205,34 @@ create_here(Id) ->
     {ok, _} = quorate:create_sandbox(Id, ct_notebook:spec(true),
                                      #{timers => true, checkpoint => manual}),
     write(Id, deleted).
+
+%% Two further clusters, each with a sandbox that sleeps. Either cluster may be the source, and the
+%% first timer may be due before, during or after the merge.
+a_merge(Config) ->
+    Context = ?config(context, Config),
+    Nodes = [ct_nodes:start(Context, Name) || Name <- ["left", "right"]],
+    Boxes = [begin
+         Id = list_to_binary(Name),
+         true = ct_nodes:await_one([Node]),
+         _ = create(Node, Id, #{history => true, timers => true}),
+         {Node, Id, write_texts(Node, Id, [1, 2, 3])}
+     end || #{name := Name} = Node <- Nodes],
+    [on(Node, fun() ->
+         Timers = #{soon => {{in, 1500}, x}, far => {{in, 3600000}, y}},
+         {ok, _} = write(Id, [], #{timers => Timers}),
+         ok = quorate:sleep(Id)
+     end) || {Node, Id, _} <- Boxes],
+    ok = ct_nodes:connect(Nodes),
+    true = ct_nodes:await_one(Nodes, 60000),
+    _ = ct_backup:await_same_cluster(Nodes),
+    [begin
+         on(Node, fun() ->
+             await(Id, [{soon, x}]),
+             ?assertEqual({[{soon, x}], [far]}, {read(Id), history_SUITE:timers(Id)})
+         end),
+         check_texts(Node, Id, Written)
+     end || {Node, Id, Written} <- Boxes],
+    [ok = quorate_ct:kill_node(Context, Node) || Node <- Nodes].
 
 all_members_restart(Config) ->
     {Id, Context} = {<<"restarted">>, ?config(context, Config)},
