@@ -424,10 +424,19 @@ start_epmd(#{epmd_port := Port} = Context) ->
     end),
     OsPid.
 
+%% After STOP, threads run on until one of them has been scheduled and has taken the signal.
 -spec signal(pos_integer(), string()) -> ok.
+signal(OsPid, "STOP") ->
+    ok = test_cluster:signal(OsPid, "STOP"),
+    true = await({frozen, OsPid}, fun() -> not has_running_thread(OsPid) end),
+    ok;
 signal(OsPid, Signal) ->
-    _ = os:cmd(lists:flatten(io_lib:format("kill -~s ~b", [Signal, OsPid]))),
-    ok.
+    test_cluster:signal(OsPid, Signal).
+
+has_running_thread(OsPid) ->
+    Files = filelib:wildcard(lists:concat(["/proc/", OsPid, "/task/*/stat"])),
+    [] =/= [File || File <- Files, {ok, Stat} <- [file:read_file(File)],
+                    binary:match(Stat, [<<") R ">>, <<") S ">>]) =/= nomatch].
 
 -spec is_os_process(pos_integer()) -> boolean().
 is_os_process(OsPid) ->
