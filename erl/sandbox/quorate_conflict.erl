@@ -94,7 +94,7 @@ surrender(Duplicate, GroupLeader) ->
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
         {Given, Chain} = read_copy(Beginning),
-        Record = record(Id, Copy),
+        Record = record(Id, Copy, until(?RESTORE_MS)),
         Owner = #{epoch => owner_epoch(Record, Version), state => Registered},
         Other = #{epoch => maps:get(epoch, Record), state => Given},
         {Kept, Outcome} = choose(Beginning, Owner, Other),
@@ -136,12 +136,25 @@ act(duplicate, Id, Copy, Until) -> restore(Id, Copy, take, Until);
 act(callback, Id, Copy, Until) -> restore(Id, Copy, resolve, Until).
 
 restore(Id, Copy, How, Until) ->
-    try again(restore_copy, [Id, Copy, #{how => How}], Until) of
+    try again(fun() -> begin_restore(Id, Copy, How, Until) end, Until) of
         {ok, _} -> ok
     catch
         throw:Reason ->
             logger:warning("quorate: sandbox ~ts starts without conflict copy ~b: ~0tp",
                            [Id, Copy, Reason])
+    end.
+
+%% The answer comes when the sandbox runs again, which may take longer than a call. A second
+%% restore would restart the sandbox once more, and merge the copy twice.
+begin_restore(Id, Copy, How, Until) ->
+    case quorate_call:once(conflict_resolver, restore_copy, [Id, Copy, #{how => How}], ?CALL_MS) of
+        {error, timeout} ->
+            case record(Id, Copy, Until) of
+                #{status := kept, outcome := undefined} -> {error, timeout};
+                Begun -> {ok, Begun}
+            end;
+        Answer ->
+            Answer
     end.
 
 stored(#{state := {ok, State}}) -> State;
@@ -162,8 +175,8 @@ read_copy(#{id := Id, copy := Copy}) ->
     {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
     {given(Stored), none}.
 
-record(Id, Copy) ->
-    Rows = again(copies, [Id], until(?RESTORE_MS)),
+record(Id, Copy, Until) ->
+    Rows = again(copies, [Id], Until),
     case [Row || #{copy := Number} = Row <- Rows, Number =:= Copy] of
         [Record] -> Record;
         [] -> throw(not_found)

@@ -19,8 +19,11 @@ all() ->
      callback_chooses, callbacks_that_fail, oldest_copy_gives_way, lies_are_refused,
      duplicate_of_nothing_just_ends].
 
+%% A duplicate ends with its lease, so leases outlast several elections.
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(conflict), Config).
+    ct_cluster:start(quorate_ct:start(conflict),
+                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "8000", "--rebalance", "none"],
+                     Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -177,9 +180,20 @@ callbacks_that_fail(Config) ->
      end || {Id, Why} <- [{<<"crash">>, <<"no_idea">>}, {<<"rubbish">>, <<"bad_return">>},
                           {<<"exit">>, <<"neither">>}, {<<"hog">>, <<"killed">>},
                           {<<"hang">>, <<"timeout">>}]],
+    %% The last restore took longer than the call that asked for it, and is not repeated.
+    {ok, Restored} = ask(Config, quorate, sandbox, [<<"hang">>]),
+    true = quorate_ct:await(conflicts_are_over, fun() ->
+        not lists:any(fun(W) -> quorate_ct:on(W, fun handles_a_conflict/0) end,
+                      ?config(workers, Config))
+    end),
+    ?assertEqual({ok, Restored}, ask(Config, quorate, sandbox, [<<"hang">>])),
     [?assert(quorate_ct:call(W, erlang, is_process_alive,
                              [quorate_ct:call(W, erlang, whereis, [quorate_sup])]))
      || W <- ?config(workers, Config)].
+
+handles_a_conflict() ->
+    [Pid || Pid <- processes(), Pid =/= self(), {backtrace, Text} <- [process_info(Pid, backtrace)],
+            binary:match(Text, <<"quorate_conflict:">>) =/= nomatch] =/= [].
 
 oldest_copy_gives_way(Config) ->
     Id = <<"many">>,
@@ -271,6 +285,9 @@ forge(Config, Id, Epoch, Count, Options) ->
 
 %% Not where that epoch has ended.
 forge(Config, Id, Epoch, Count, Options, Except) ->
+    %% A member judges a duplicate by the log that it has applied.
+    [{ok, _} = quorate_ct:ask(?config(client, Config), Member, {quorate, sandbox}, [Id])
+     || Member <- ?config(members, Config)],
     [Other | _] = [W || #{node := Node} = W <- others(Config, Id), not lists:member(Node, Except)],
     Order = #{id => Id, epoch => Epoch, state => none, restore => none,
               spec => term_to_binary(ct_counter:spec(#{save => false})),
@@ -278,19 +295,15 @@ forge(Config, Id, Epoch, Count, Options, Except) ->
     ok = quorate_ct:on(Other, fun() ->
         _ = erlang:send(quorate_agent, {quorate, 1, start, Order}), ok
     end),
-    true = quorate_ct:await(forged, fun() -> children(Other, Id) =/= [] end),
-    [Pid] = children(Other, Id),
+    %% The child answers before its agent knows of it, and the agent lists only those it knows.
+    Pid = quorate_ct:await(forged, fun() ->
+        case quorate_ct:call(Other, quorate_node_table, child, [Id]) of
+            {ok, Child, _} -> {true, Child};
+            error -> false
+        end
+    end),
     [{ok, _} = quorate_ct:call(Other, ct_counter, add, [Pid]) || _ <- lists:seq(1, Count)],
     {Other, Pid}.
-
-%% Of the sandbox here, the child.
-children(Worker, Id) ->
-    quorate_ct:on(Worker, fun() ->
-        [Pid || #{id := Present, sandbox := Sandbox} <- quorate_node_table:list(), Present =:= Id,
-                {links, Links} <- [process_info(Sandbox, links)], Pid <- Links, is_pid(Pid),
-                {dictionary, Dictionary} <- [process_info(Pid, dictionary)],
-                {'$initial_call', {ct_counter, init, 1}} <- Dictionary]
-    end).
 
 ended(Worker, Pid) ->
     true = quorate_ct:await(ended, fun() ->
