@@ -93,7 +93,7 @@ full_log_disk(Config) ->
     true = quorate_ct:await(other_leader, fun() -> is_led_by(Client, One, Rest) end),
     await_event(Context, Full, "log_full"),
     nomatch = re:run(quorate_ct:log_of(Context, Full), "event=log_(has_room|write_failed)"),
-    {ok, _} = quorate_ct:call(Worker, quorate, create_sandbox, [<<"a">>, ct_counter:spec()]),
+    ok = create_when_attached(Worker),
     {Leader, [Other]} = quorate_ct:leader(Client, Rest),
     %% It answers, but takes nothing: without one of the others nothing can be written.
     ok = quorate_ct:kill_member(Context, Other),
@@ -118,15 +118,26 @@ full_log_disk_alone(Config) ->
     _ = quorate_ct:await_worker(Client, Member, Worker),
     limit_log(Member, Worker),
     await_event(Context, Member, "log_full"),
-    Create = fun() -> quorate_ct:call(Worker, quorate, create_sandbox,
-                                      [<<"a">>, ct_counter:spec()])
-             end,
-    ?assertEqual({error, no_space}, Create()),
+    ?assertEqual({error, no_space}, create(Worker)),
     limit_files(Member, "unlimited"),
     await_event(Context, Member, "log_has_room"),
-    {ok, _} = Create(),
+    ok = create_when_attached(Worker),
     ok = quorate_ct:kill_node(Context, Worker),
     ok = quorate_ct:kill_member(Context, Member).
+
+create(Worker) ->
+    quorate_ct:call(Worker, quorate, create_sandbox,
+                    [<<"a">>, ct_counter:spec(), #{timeout => 20000}]).
+
+%% A full log renews no lease, so the worker may have to attach again first.
+create_when_attached(Worker) ->
+    true = quorate_ct:await(created, fun() ->
+        case create(Worker) of
+            {ok, _} -> true;
+            {error, no_capacity} -> false
+        end
+    end),
+    ok.
 
 %% The file of states loses what it had, while the member leads: it says so, and another one
 %% leads; states are written and found as before.

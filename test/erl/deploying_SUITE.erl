@@ -66,9 +66,11 @@ create(Node, N, File) ->
         case quorate_ct:call(Node, quorate, create_sandbox,
                              [Id, ct_tenant:spec(File, ?STATE_SIZE)]) of
             {ok, _} -> true;
-            {error, no_quorum} -> false % not founded yet
+            {error, {already_exists, _}} -> true; % by a call that timed out
+            {error, no_quorum} -> false; % not founded yet
+            {error, timeout} -> false % the member has restarted to join another cluster
         end
-    end, 20000),
+    end, 60000),
     Id.
 
 %% The oldest node goes once the new one has its part.

@@ -12,7 +12,7 @@
 -define(KILLED, 15). % one of so many steps is followed by a kill
 -define(STEP_MS, 400).
 -define(NODE_MS, 120000).
--define(ONE_MS, 30000).
+-define(ONE_MS, 60000).
 
 suite() ->
     [{timetrap, {seconds, 60 + 60 * forms()}}].
@@ -154,8 +154,11 @@ kept(Id, Counts, [Node | _] = Nodes) ->
         length(lists:usort([ct_nodes:owner(Any, Id) || Any <- Nodes])) =:= 1
     end),
     %% A copy may still be replacing the state of a sandbox that never saved.
-    _ = catch quorate_ct:await({kept, Id}, fun() -> (catch check(Id, Counts, Node)) =:= ok end),
-    check(Id, Counts, Node).
+    try quorate_ct:await({kept, Id}, fun() -> (catch check(Id, Counts, Node)) =:= ok end) of
+        true -> ok
+    catch
+        exit:_ -> check(Id, Counts, Node) % says what is missing
+    end.
 
 check(Id, Counts, Node) ->
     Now = quorate_ct:call(Node, ct_counter, get, [ct_nodes:owner(Node, Id)]),

@@ -51,25 +51,29 @@ run(#{name := Name, work := Work} = Options) ->
     case test_net:build(Name, hosts(Options)) of
         {ok, Net} ->
             Record = filename:join(Work, "record"),
-            {_, Ref} = spawn_monitor(fun() -> clusters(Net, Record, Options) end),
+            {_, Ref} = spawn_monitor(fun() -> exit({done, clusters(Net, Record, Options)}) end),
             End = receive {'DOWN', Ref, process, _, Reason} -> Reason end,
             ok = clear(Options),
-            End =:= normal orelse error({broken, End}),
-            {ok, judge(Record)};
+            case End of
+                {done, Takeovers} -> {ok, judge(Record, Takeovers)};
+                _ -> error({broken, End})
+            end;
         {error, Why} ->
             {error, Why}
     end.
 
-%% All are linked: if one cannot go on, none does.
+%% All are linked: if one cannot go on, none does. Returns {Id, Epoch} of each takeover.
 clusters(Net, Record, #{work := Work, clusters := Clusters, seed := Seed} = Options) ->
     Sink = filename:join(Work, "sink"),
     {ok, Server} = test_sink:start(Sink, Record),
-    Runs = [spawn_opt(fun() ->
+    Self = self(),
+    Runs = [spawn_link(fun() ->
                 _ = rand:seed(exsss, {Seed, I, 0}),
-                cluster(I, Net, Sink, Options)
-            end, [link, monitor]) || I <- lists:seq(1, Clusters)],
-    _ = [receive {'DOWN', Ref, process, _, normal} -> ok end || {_, Ref} <- Runs],
-    test_sink:stop(Server).
+                Self ! {self(), cluster(I, Net, Sink, Options)}
+            end) || I <- lists:seq(1, Clusters)],
+    Takeovers = lists:append([receive {Run, Result} -> Result end || Run <- Runs]),
+    ok = test_sink:stop(Server),
+    Takeovers.
 
 %% Ends all that runs in the net, and takes it down: for whoever was ended while run/1 ran.
 -spec clear(options()) -> ok.
@@ -99,10 +103,11 @@ cluster(I, Net, Sink, #{rounds := Rounds, work := Work, program := Program}) ->
                 nodes => Node ++ "=" ++ Address},
     [First, _] = Hosts = [host(Host, Context) || Host <- [2 * I - 1, 2 * I]],
     ok = start(First, Context),
-    Epoch = create(First, Sink, Context),
-    _ = lists:foldl(fun(_, State) -> replace(State, Context) end, {Hosts, Epoch},
-                    lists:seq(1, Rounds)),
-    lists:foreach(fun(#{peer := Peer}) -> ok = peer:stop(Peer) end, Hosts).
+    ok = create(First, Sink, Context),
+    {Takeovers, _} = lists:mapfoldl(fun(_, Pair) -> replace(Pair, Context) end, Hosts,
+                                    lists:seq(1, Rounds)),
+    lists:foreach(fun(#{peer := Peer}) -> ok = peer:stop(Peer) end, Hosts),
+    Takeovers.
 
 %% It ends with this virtual machine, if it is not ended before.
 member(Net, Command, Log) ->
@@ -149,14 +154,14 @@ start(#{peer := Peer}, #{member := Member}) ->
 create(#{peer := Peer}, Sink, #{id := Id}) ->
     Spec = test_sink_sandbox:spec(#{sink => Sink}),
     await({created, Id}, fun() ->
-        case peer:call(Peer, quorate, create_sandbox, [Id, Spec], ?WAIT_MS) of
-            {ok, #{epoch := Epoch}} -> {true, Epoch};
+        case peer:call(Peer, quorate, ensure_sandbox, [Id, Spec], ?WAIT_MS) of
+            {ok, _} -> {true, ok};
             _ -> false
         end
     end).
 
 %% At any moment between two keep-alives, and soon after.
-replace({[Owner, Next], Epoch}, #{net := Net, id := Id, member := Member} = Context) ->
+replace([Owner, #{peer := NextPeer} = Next], #{net := Net, id := Id, member := Member} = Context) ->
     #{host := Host, peer := Peer} = Owner,
     ok = pause(rand:uniform(?KEEPALIVE_MS)),
     ok = test_net:link(Net, Host, down),
@@ -164,8 +169,9 @@ replace({[Owner, Next], Epoch}, #{net := Net, id := Id, member := Member} = Cont
     ok = pause(rand:uniform(?START_MS)),
     ok = start(Next, Context),
     New = await({taken_over, Id}, fun() ->
-        case peer:call(maps:get(peer, Next), quorate, sandbox, [Id], ?WAIT_MS) of
-            {ok, #{status := running, epoch := Now}} when Now > Epoch -> {true, Now};
+        case {peer:call(NextPeer, quorate, sandbox, [Id], ?WAIT_MS),
+              peer:call(NextPeer, quorate_node_table, list, [], ?WAIT_MS)} of
+            {{ok, #{status := running, epoch := Epoch}}, [#{epoch := Epoch}]} -> {true, Epoch};
             _ -> false
         end
     end),
@@ -174,7 +180,7 @@ replace({[Owner, Next], Epoch}, #{net := Net, id := Id, member := Member} = Cont
     ok = peer:call(Peer, application, stop, [quorate], ?WAIT_MS),
     _ = peer:call(Peer, erlang, disconnect_node, [Member], ?WAIT_MS),
     ok = test_net:link(Net, Host, up),
-    {[Next, Owner], New}.
+    {{Id, New}, [Next, Owner]}.
 
 await(What, Check) ->
     await(What, Check, now_ms() + ?WAIT_MS).
@@ -194,7 +200,8 @@ now_ms() -> erlang:monotonic_time(millisecond).
 
 %% The record
 
-judge(Record) ->
+%% A host that stalls may lose its lease and start the sandbox again, which is no replacement.
+judge(Record, Takeovers) ->
     Seen = test_sink:fold(fun(#{kind := write, id := Id, epoch := Epoch, at := At}, All) ->
                                   maps:update_with({Id, Epoch}, fun({First, _}) -> {First, At} end,
                                                    {At, At}, All);
@@ -206,6 +213,7 @@ judge(Record) ->
     Gaps = [{Id, Epoch, Next, (First - Last) div 1000}
             || {{{Id, Epoch}, {_, Last}}, {{Same, Next}, {First, _}}}
                    <- lists:zip(lists:droplast(Owners), tl(Owners)), Same =:= Id],
-    #{replaced => length(Gaps), longest_gap_ms => lists:max([0 | [Ms || {_, _, _, Ms} <- Gaps]]),
+    #{replaced => length([Id || {Id, _, Next, _} <- Gaps, lists:member({Id, Next}, Takeovers)]),
+      longest_gap_ms => lists:max([0 | [Ms || {_, _, _, Ms} <- Gaps]]),
       two_owners => [#{id => Id, epoch => Epoch, next => Next, ms => -Ms}
                      || {Id, Epoch, Next, Ms} <- Gaps, Ms < 0]}.
