@@ -14,6 +14,9 @@ enum {
     ACCEPTS_MAX = 64,   /* between two sweeps */
     HANDSHAKES_MAX = 8, /* the same over TLS, where each takes its time */
     TOKEN_SIZE_MAX = HTTP_AUTHORIZATION_SIZE_MAX,
+    /* A page that would need a longer rest was interrupted by a pause of the
+     * process. Probes must be answered soon after that. */
+    REST_MAX_US = 1000 * 1000,
 };
 
 /* --- The loop's time ------------------------------------------------------ */
@@ -32,12 +35,15 @@ static void answer_waiting(struct http_server *server)
         struct http_connection *connection = LIST_ENTRY(
             list_take_first(&server->waiting), struct http_connection, waiting);
         uint64_t began_us = now_us;
+        uint64_t rest_us;
 
         http_connection_answer(connection);
         server->counters.requests++;
         server->counters.refused += connection->answer.status >= 400;
         now_us = loop_clock_us();
-        server->rest_until_us = now_us + (now_us - began_us) * (HTTP_SHARE - 1);
+        rest_us = (now_us - began_us) * (HTTP_SHARE - 1);
+        server->rest_until_us =
+            now_us + (rest_us < REST_MAX_US ? rest_us : REST_MAX_US);
     }
     if (!list_is_empty(&server->waiting)) {
         uint64_t rest_ms = (server->rest_until_us - now_us) / 1000 + 1;

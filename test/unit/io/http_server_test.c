@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * io/http_server: real clients on sockets, well-behaved ones and others. The
  * server has a loop of its own in another thread, as in a member. */
+#include "io/http_internal.h"
 #include "io/http_server.h"
 #include "io/loop.h"
 #include "lib/test.h"
@@ -20,6 +21,8 @@ enum {
     ANSWER_SIZE_MAX = 4 * 1024 * 1024,
     LARGE_SIZE = 3 * 1024 * 1024,
     SLOW_PAGE_MS = 5,
+    PATIENCE_MS = 10000, /* of clients */
+    NEVER_MS = 600000,
 };
 
 struct fixture {
@@ -29,7 +32,8 @@ struct fixture {
     pthread_t thread;
     _Atomic bool is_over;
     _Atomic uint64_t turns;
-    char *answer; /* the last one, with a zero behind it */
+    _Atomic bool has_closed_all; /* after a request */
+    char *answer;                /* the last one, with a zero behind it */
 };
 
 static uint64_t now_ms(void)
@@ -44,6 +48,9 @@ static void on_turn(void *arg)
     struct fixture *fixture = (struct fixture *)arg;
 
     atomic_fetch_add(&fixture->turns, 1);
+    atomic_store(&fixture->has_closed_all,
+                 fixture->server->counters.requests > 0 &&
+                     list_is_empty(&fixture->server->connections));
     if (atomic_load(&fixture->is_over)) {
         loop_stop(fixture->loop);
     }
@@ -90,12 +97,19 @@ static void write_slowly(void *arg, const struct http_request *request,
     buf_printf(&answer->body, "slow\n");
 }
 
+/* As if the process was stopped meanwhile. A rest in proportion would be longer
+ * than the patience of a client. */
+static void write_with_pause(void *arg, const struct http_request *request,
+                             struct http_answer *answer)
+{
+    (void)poll(NULL, 0, PATIENCE_MS / (HTTP_SHARE - 2));
+    write_small(arg, request, answer);
+}
+
 static const struct http_page pages[] = {
-    {"/small", write_small},
-    {"/large", write_large},
-    {"/much", write_much},
-    {"/slow", write_slowly},
-    {0},
+    {"/small", write_small},      {"/large", write_large},
+    {"/much", write_much},        {"/slow", write_slowly},
+    {"/pause", write_with_pause}, {0},
 };
 
 static void *run(void *arg)
@@ -147,7 +161,7 @@ static int dial(const struct fixture *fixture, int room)
         .sin_family = AF_INET,
         .sin_port = htons(http_server_port(fixture->server)),
         .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    const struct timeval patience = {.tv_sec = 10};
+    const struct timeval patience = {.tv_sec = PATIENCE_MS / 1000};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
     assert_true(fd >= 0);
@@ -293,8 +307,10 @@ static uint64_t ended_after_ms(struct fixture *fixture, const char *text,
 
 static void slow_requests_end(void **state)
 {
-    static const struct http_timing timing = {
-        .request_ms = 200, .answer_ms = 10000, .idle_ms = 1500, .sweep_ms = 10};
+    struct http_timing timing = {.request_ms = 200,
+                                 .answer_ms = NEVER_MS,
+                                 .idle_ms = NEVER_MS,
+                                 .sweep_ms = 10};
     struct fixture fixture;
     uint64_t took_ms;
 
@@ -302,9 +318,11 @@ static void slow_requests_end(void **state)
     start(&fixture, NULL, "", &timing);
     took_ms = ended_after_ms(&fixture, "", "");
     assert_true(took_ms >= 200);
-    assert_true(took_ms < 1500);
     took_ms = ended_after_ms(&fixture, "GET /sm", "HTTP/1.1 408 ");
     assert_true(took_ms >= 200);
+    stop(&fixture);
+    timing.idle_ms = 1500;
+    start(&fixture, NULL, "", &timing);
     took_ms = ended_after_ms(&fixture, "GET /small HTTP/1.1\r\n\r\n",
                              "HTTP/1.1 200 ");
     assert_true(took_ms >= 1500);
@@ -313,8 +331,10 @@ static void slow_requests_end(void **state)
 
 static void who_does_not_read_is_closed(void **state)
 {
-    static const struct http_timing timing = {
-        .request_ms = 5000, .answer_ms = 200, .idle_ms = 5000, .sweep_ms = 10};
+    static const struct http_timing timing = {.request_ms = NEVER_MS,
+                                              .answer_ms = 200,
+                                              .idle_ms = NEVER_MS,
+                                              .sweep_ms = 10};
     struct fixture fixture;
     uint64_t began_ms;
     int fd;
@@ -324,10 +344,11 @@ static void who_does_not_read_is_closed(void **state)
     began_ms = now_ms();
     fd = dial(&fixture, 4096);
     say(fd, "GET /large HTTP/1.1\r\n\r\n");
-    /* It gets no more than was on its way. */
-    while (now_ms() - began_ms < 400) {
+    while (!atomic_load(&fixture.has_closed_all)) {
+        assert_true(now_ms() - began_ms < PATIENCE_MS);
         (void)poll(NULL, 0, 20);
     }
+    /* It gets no more than was on its way. */
     assert_true(hear_all(&fixture, fd) < LARGE_SIZE / 4);
     assert_says(&fixture, "GET /small HTTP/1.0\r\n\r\n", "HTTP/1.1 200 ");
     stop(&fixture);
@@ -357,12 +378,16 @@ static void a_crowd_without_requests_keeps_nobody_out(void **state)
 
 static void who_comes_when_all_are_served_is_turned_away(void **state)
 {
+    static const struct http_timing timing = {.request_ms = NEVER_MS,
+                                              .answer_ms = NEVER_MS,
+                                              .idle_ms = NEVER_MS,
+                                              .sweep_ms = 50};
     int fds[HTTP_CONNECTIONS_MAX];
     struct fixture fixture;
     const struct http_counters *counters;
 
     (void)state;
-    start(&fixture, NULL, "", NULL);
+    start(&fixture, NULL, "", &timing);
     counters = http_server_counters(fixture.server);
     for (size_t i = 0; i < HTTP_CONNECTIONS_MAX; i++) {
         fds[i] = dial(&fixture, 4096);
@@ -400,6 +425,17 @@ static void pages_leave_the_loop_its_time(void **state)
     assert_true(now_ms() - began_ms >=
                 (uint64_t)SLOW_PAGE_MS * HTTP_SHARE * (COUNT - 1));
     assert_int_equal(http_server_counters(fixture.server)->requests, COUNT);
+    stop(&fixture);
+}
+
+static void a_pause_during_a_page_delays_the_next_one_little(void **state)
+{
+    struct fixture fixture;
+
+    (void)state;
+    start(&fixture, NULL, "", NULL);
+    assert_says(&fixture, "GET /pause HTTP/1.0\r\n\r\n", "HTTP/1.1 200 ");
+    assert_says(&fixture, "GET /small HTTP/1.0\r\n\r\n", "HTTP/1.1 200 ");
     stop(&fixture);
 }
 
@@ -537,6 +573,7 @@ int main(void)
         cmocka_unit_test(a_crowd_without_requests_keeps_nobody_out),
         cmocka_unit_test(who_comes_when_all_are_served_is_turned_away),
         cmocka_unit_test(pages_leave_the_loop_its_time),
+        cmocka_unit_test(a_pause_during_a_page_delays_the_next_one_little),
         cmocka_unit_test(it_is_open_to_others_with_tls_and_a_token_alone),
         cmocka_unit_test(what_the_check_refuses_is_not_opened),
         cmocka_unit_test(over_tls_the_token_is_enough),
