@@ -325,6 +325,9 @@ SIM_CALLS := $B/test/sim/system/calls.o
 $(filter $B/test/unit/raft/%,$(UNIT_TESTS)): $(SIM_CALLS)
 # They start hundreds of members.
 $(filter $B/test/unit/node/%,$(UNIT_TESTS)): $B/test/lib/system/no_sync.o
+# A pause of the machine is to begin no election, and to end no lease or handshake.
+$(filter $B/test/unit/node/% %/io/peers_crossing_test,$(UNIT_TESTS)): \
+    $B/test/lib/system/steady_clock.o
 # gold links these hundreds of programs in a third of the time.
 UNIT_LDFLAGS := $(if $(shell command -v ld.gold),-fuse-ld=gold)
 # Most of a link is copying debug information. Sanitizers need it for their reports.

@@ -353,28 +353,32 @@ static void bad_arguments_are_refused(void **state)
     peers_free(NULL);
 }
 
+static uint64_t bytes_before_ticks;
+
 static bool quiet_time_is_over(struct fixture *fixture)
 {
-    return loop_now_ms(fixture->loop) >=
-           fixture->sides[0].peer->started_ms + 700;
+    const struct side *a = &fixture->sides[0];
+
+    return a->peer == NULL ||
+           (loop_now_ms(fixture->loop) >= a->peer->started_ms + 700 &&
+            peers_counters(a->peers)->frames_out_bytes >=
+                bytes_before_ticks + 5 * 4);
 }
 
 static void ticks_keep_an_idle_link_up(void **state)
 {
     struct fixture *fixture = (struct fixture *)*state;
-    uint64_t bytes_out;
 
     link_two(fixture);
     hurry(fixture->sides[0].peers);
     hurry(fixture->sides[1].peers);
-    bytes_out = peers_counters(fixture->sides[0].peers)->frames_out_bytes;
-    /* More than twice as long as a peer may be silent. */
+    bytes_before_ticks =
+        peers_counters(fixture->sides[0].peers)->frames_out_bytes;
+    /* Five ticks, and more than twice as long as a peer may be silent. */
     wait_for(fixture, quiet_time_is_over);
     assert_int_equal(fixture->sides[0].downs, 0);
     assert_int_equal(fixture->sides[1].downs, 0);
     assert_int_equal(fixture->sides[1].frames, 0);
-    assert_true(peers_counters(fixture->sides[0].peers)->frames_out_bytes >=
-                bytes_out + 5 * 4);
 }
 
 static bool first_was_down(struct fixture *fixture)

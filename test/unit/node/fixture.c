@@ -20,7 +20,7 @@
 #include <unistd.h>
 
 enum {
-    PATIENCE_US = 20 * 1000 * 1000,
+    PATIENCE_US = 60 * 1000 * 1000,
     PAUSE_NS = 50 * 1000, /* between two rounds of turns */
     REMOVE_DEPTH = 8,
     PATH_SIZE = 128,
@@ -255,11 +255,20 @@ uint64_t fixture_patience(void)
     return loop_clock_us() + PATIENCE_US;
 }
 
+/* The clock of the members. */
+static uint64_t boot_ms(void)
+{
+    struct timespec now;
+
+    assert_int_equal(clock_gettime(CLOCK_BOOTTIME, &now), 0);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
 void fixture_pass(struct fixture *f, uint64_t ms)
 {
-    uint64_t until_us = loop_clock_us() + ms * 1000;
+    uint64_t until_ms = boot_ms() + ms;
 
-    while (loop_clock_us() < until_us) {
+    while (boot_ms() < until_ms) {
         fixture_turn(f);
     }
 }

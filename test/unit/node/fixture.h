@@ -4,8 +4,9 @@
  * are members. Nothing runs but in the turns that the test lets them have: a
  * member that gets none stands still.
  *
- * Their time is that of the clock, but a test may call a function of a part
- * with another node->now_ms, which counts until the next turn. */
+ * Their time is that of the clock, without the pauses of this process
+ * (lib/system/steady_clock.c). A test may call a function of a part with
+ * another node->now_ms, which counts until the next turn. */
 #ifndef QUORATE_TEST_UNIT_NODE_FIXTURE_H
 #define QUORATE_TEST_UNIT_NODE_FIXTURE_H
 
@@ -151,6 +152,10 @@ void assert_has(const char *text, const char *part);
 uint64_t number_of(const char *text, const char *key);
 
 /* --- Workers -------------------------------------------------------------- */
+
+/* These workers renew no lease. Call this first in a test that has so many
+ * steps that a busy machine needs longer than a lease for them. */
+void fixture_keep_leases(struct fixture *f);
 
 /* A worker whose agent has got its lease: `running` as in its attach. */
 struct remote *fixture_worker(struct fixture *f, size_t remote,

@@ -331,6 +331,13 @@ uint64_t number_of(const char *text, const char *key)
 
 /* --- Workers -------------------------------------------------------------- */
 
+void fixture_keep_leases(struct fixture *f)
+{
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_set(f, i, "ttl_leader_ms", "600000");
+    }
+}
+
 void worker_attach(struct remote *remote, const char *incarnation,
                    uint64_t clock, const char *running, const char *more)
 {

@@ -62,6 +62,7 @@ static int start_three(void **state)
 {
     int rv = fixture_three(state);
 
+    fixture_keep_leases(*state);
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         fixture_set(*state, i, "snapshot_log_size", "1MiB");
         fixture_start(*state, i);

@@ -17,6 +17,7 @@ static void given_workers(struct fixture *f, struct remote *workers[WORKERS])
     static const char *const labels[] = {"#{zone => x}", "#{\"zone\" => \"x\"}",
                                          "#{zone => y, disk => ssd}"};
 
+    fixture_keep_leases(f);
     await(f, f->node->machine.version >= COMMAND_VERSION_3);
     for (size_t i = 0; i < WORKERS; i++) {
         workers[i] = fixture_worker(f, i, names[i], "[]");

@@ -95,12 +95,14 @@ static void the_next_owner_begins_with_the_state(void **state)
 static void big_states_are_recovered_a_few_at_a_time(void **state)
 {
     struct fixture *f = *state;
-    struct remote *owner = fixture_worker(f, 0, NAME, "[]");
+    struct remote *owner;
     struct remote *next;
     uint64_t most = 0;
     uint64_t until;
     char id[8];
 
+    fixture_keep_leases(f);
+    owner = fixture_worker(f, 0, NAME, "[]");
     for (uint32_t i = 0; i < STATES; i++) {
         (void)snprintf(id, sizeof(id), "s%u", i);
         (void)remote_ask(owner, "quorate", "create_sandbox",
@@ -153,10 +155,12 @@ static void many_restarts_are_ordered_and_reported_in_bulk(void **state)
 {
     enum { LOST = 150 }; /* more than a batch */
     struct fixture *f = *state;
-    struct remote *owner = fixture_worker(f, 0, NAME, "[]");
+    struct remote *owner;
     struct remote *next;
     uint64_t unknown;
 
+    fixture_keep_leases(f);
+    owner = fixture_worker(f, 0, NAME, "[]");
     for (uint32_t i = 0; i < LOST; i++) {
         char id[8];
 
@@ -210,6 +214,7 @@ static void a_long_list_takes_more_than_a_turn(void **state)
     struct remote *worker = fixture_connect(f, 0, NAME, 0);
     size_t size = 0;
 
+    fixture_keep_leases(f);
     running[size++] = '[';
     for (int i = 0; i < MANY; i++) {
         size += (size_t)snprintf(running + size, sizeof(running) - size,
