@@ -154,7 +154,8 @@ struct content {
     uint64_t records; /* ACCEPTED */
     uint64_t first;
     uint64_t last;
-    uint64_t lost; /* as GAPs tell */
+    uint64_t lost;        /* as GAPs tell */
+    uint64_t lost_before; /* of these, before `first` */
     uint64_t gaps;
     bool is_closed;
     uint64_t size;
@@ -174,6 +175,7 @@ static void take(struct content *content, const struct journal_record *record)
         assert_true(record->since <= record->clock);
         content->gaps++;
         content->lost += record->count;
+        content->lost_before += content->records == 0 ? record->count : 0;
     } else {
         assert_int_equal(record->type, JOURNAL_CLOSE);
         content->is_closed = true;
@@ -256,8 +258,8 @@ static void old_files_go(void **state)
     uint64_t number = 0;
 
     begin(fixture);
-    for (int i = 0; i < 40; i++) {
-        for (int j = 0; j < 200; j++) {
+    while (number - status_of(fixture).dropped < 8000) {
+        for (int i = 0; i < 200; i++) {
             add(fixture, ++number);
         }
         pause_ms(JOURNAL_WRITE_MS + 5); /* so that the buffer has room */
@@ -269,7 +271,7 @@ static void old_files_go(void **state)
     assert_true(content.size > SIZE_MAX_BYTES / 2);
     assert_true(content.first > 1);
     assert_int_equal(content.last, number);
-    assert_int_equal(content.records + content.lost,
+    assert_int_equal(content.records + content.lost - content.lost_before,
                      content.last - content.first + 1);
     assert_true(fixture->count >= 3);
 }
@@ -315,8 +317,7 @@ static void too_much_at_once_is_a_gap(void **state)
     } while (status.dropped < 100 && number < 1000000);
     assert_true(status.dropped > 0);
     assert_int_equal(status.records, number);
-    pause_ms(3 * JOURNAL_WRITE_MS);
-    add(fixture, ++number);
+    number = add_last(fixture, number);
     status = status_of(fixture);
     end(fixture);
     content = content_of(fixture);

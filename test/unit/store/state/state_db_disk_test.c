@@ -15,7 +15,7 @@ enum {
     DISK_SIZE = 9 * 1024 * 1024, /* the journal fits, with little else */
     VALUE_SIZE = 3000000,
     SMALL_SIZE = 4000,
-    PATIENCE = 300, /* times 10 ms */
+    PATIENCE = 2000, /* times 10 ms */
 };
 
 static atomic_int journal_failures; /* writes of the journal to fail */

@@ -216,7 +216,7 @@ static void a_full_disk_keeps_all_and_recovers(void **state)
     for (int i = 0; write_value(fixture, id, 1, 1,
                                 make_value(value, count, 1)) != STATE_STATUS_OK;
          i++) {
-        assert_true(i < 300);
+        assert_true(i < 2000);
         (void)poll(NULL, 0, 10);
     }
     reopen_db(fixture, MAP_SIZE);

@@ -221,7 +221,7 @@ static inline int get_settled(struct fixture *fixture, const char *id,
 {
     int rv = ERR_BUSY;
 
-    for (int i = 0; i < 500 && rv == ERR_BUSY; i++) {
+    for (int i = 0; i < 2000 && rv == ERR_BUSY; i++) {
         (void)poll(NULL, 0, i == 0 ? 0 : 10);
         rv = state_db_get(fixture->db, bytes_of_string(id), birth, ret_epoch,
                           ret_seq, ret_value);

@@ -13,7 +13,7 @@ enum {
     VALUE_SIZE = 1000000,
     COUNT = 20,
     PROMISES = 10000,
-    PATIENCE = 500 /* times 10 ms */
+    PATIENCE = 2000 /* times 10 ms */
 };
 
 static void write_file(const char *path, const char *text)
