@@ -76,6 +76,15 @@ answer(Label, Result) ->
         [_] -> holds(false, Text, no_such_label)
     end.
 
+settled_answer(Label, Ask) ->
+    answer(Label, compat:settled(Ask, fun(Result) ->
+        case ets:lookup(answers, expected) of
+            [{_, #{Label := Expected}}] ->
+                compat_shape:fits(Expected, compat_shape:of_term(Result));
+            _ -> true
+        end
+    end)).
+
 %% Calls from this node, which has no code of the product.
 
 call(rpc, Member, M, F, A) -> rpc:call(Member, M, F, A, 10000);
@@ -359,14 +368,19 @@ membership(First) ->
     Address = "127.0.0.1:" ++ integer_to_list(compat:base() + 2),
     Second = 'api2@127.0.0.1',
     Member = compat:member(Second, 2, work("api2"),
-                           ["--join", lists:concat([First, "=127.0.0.1:", compat:base() + 1])]),
+                           ["--lease-profile", "patient",
+                            "--join", lists:concat([First, "=127.0.0.1:", compat:base() + 1])]),
+    ok = compat:ready(Member),
     answer("add_member/2",
            rpc:call(First, quorum_manager, add_member,
                     [Second, #{address => list_to_binary(Address)}])),
     answer("members of two", settled_members(First)),
-    answer("partition_report of two", rpc:call(First, partition_detector, partition_report, [])),
-    answer("transfer_leadership/2",
-           rpc:call(First, quorum_manager, transfer_leadership, [Second, #{timeout => 9000}])),
+    settled_answer("partition_report of two", fun() ->
+        rpc:call(First, partition_detector, partition_report, [])
+    end),
+    settled_answer("transfer_leadership/2", fun() ->
+        rpc:call(First, quorum_manager, transfer_leadership, [Second, #{timeout => 9000}])
+    end),
     answer("remove_member/2",
            rpc:call(First, quorum_manager, remove_member, [Second, #{timeout => 9000}])),
     _ = compat:kill(Member),

@@ -47,16 +47,26 @@ write() -> os:getenv("COMPAT_WRITE", "") =/= "".
 tell(Label, Arguments) -> tell(Label, Arguments, []).
 
 tell(Label, Arguments, Env) ->
-    {Code, Text} = Result = command(Arguments, Env),
-    Shape = {list_to_atom(lists:concat(["exit_", Code])),
-             case compat_json:decode(Text) of
-                 {ok, #{schema := Schema} = Json} ->
-                     (compat_shape:of_term(rounded(Json)))#{schema => binary_to_atom(Schema)};
-                 _ when Code =:= 0 -> words(Text);
-                 _ -> one_line(Text)
-             end},
-    _ = compare(Label, Shape),
+    Result = command(Arguments, Env),
+    _ = compare(Label, shape(Result)),
     Result.
+
+tell_settled(Label, Arguments) ->
+    compare(Label, compat:settled(fun() -> shape(command(Arguments)) end, fun(Shape) ->
+        case ets:lookup(answers, expected) of
+            [{_, #{Label := Expected}}] -> compat_shape:fits(Expected, Shape);
+            _ -> true
+        end
+    end)).
+
+shape({Code, Text}) ->
+    {list_to_atom(lists:concat(["exit_", Code])),
+     case compat_json:decode(Text) of
+         {ok, #{schema := Schema} = Json} ->
+             (compat_shape:of_term(rounded(Json)))#{schema => binary_to_atom(Schema)};
+         _ when Code =:= 0 -> words(Text);
+         _ -> one_line(Text)
+     end}.
 
 compare(Words, Shape) ->
     Label = unicode:characters_to_list(Words),
@@ -207,8 +217,7 @@ effects(Place, Number, Dir, Member) ->
     Target = lists:concat(["cli@127.0.0.1=127.0.0.1:", compat:base() + Number]),
     {Code, _} = command(["status", "-t", Target, "--cookie-file", work("cookie")]),
     holds(Code =:= 0, ["name, listen and cookie_file from ", Place], Code),
-    holds(binary:match(log(Member), <<"level=debug">>) =/= nomatch, ["log_level from ", Place],
-          info),
+    holds(shows(Member, <<"level=debug">>), ["log_level from ", Place], info),
     holds(compat:stop(Member) =:= 0, ["SIGTERM ends it in order with 0, ", Place], other).
 
 fill(Value, Number, Dir) ->
@@ -260,7 +269,7 @@ commands() ->
     First = "cli1@127.0.0.1",
     Address = fun(Number) -> "127.0.0.1:" ++ integer_to_list(compat:base() + Number) end,
     Common = ["--cookie-file", work("cookie"), "--snapshot-log-size", "1MiB", "--log-level",
-              "debug"],
+              "debug", "--lease-profile", "patient"],
     One = start("one", ["--name", First, "--data-dir", work("one"),
                         "--listen", Address(1), "--http-listen", Address(10) | Common], []),
     true = ready(One),
@@ -273,13 +282,13 @@ commands() ->
         quorate:create_sandbox(<<"box">>, {compat_box, start_link, [x]})
     end),
     Live = ["-t", First, "--cookie-file", work("cookie")],
-    Show = fun(When) ->
+    Show = fun(When, Tell) ->
         [begin
-             tell(Command ++ " -o json" ++ When, [Command | Live] ++ ["-o", "json"]),
-             tell(Command ++ When, [Command | Live])
+             Tell(Command ++ " -o json" ++ When, [Command | Live] ++ ["-o", "json"]),
+             Tell(Command ++ When, [Command | Live])
          end || Command <- ["status", "members", "workers", "sandboxes", "partitions"]]
     end,
-    _ = Show(""),
+    _ = Show("", fun tell/2),
     _ = [compare(Label, Shape) || {Label, Shape} <- compat_http:answers(compat:base() + 10)],
     operate(Live, Worker, First),
     Target = First ++ "=" ++ Address(1),
@@ -311,9 +320,9 @@ commands() ->
         {_, Text} = command(["partitions", "-o", "json" | Live], []),
         string:find(Text, "median") =/= nomatch
     end),
-    _ = Show(", two members"),
-    tell("member transfer -o json", ["member", "transfer", Second, "-o", "json" | Live]),
-    tell("member transfer", ["member", "transfer", First | Live]),
+    _ = Show(", two members", fun tell_settled/2),
+    tell_settled("member transfer -o json", ["member", "transfer", Second, "-o", "json" | Live]),
+    tell_settled("member transfer", ["member", "transfer", First | Live]),
     tell("member transfer, nobody", ["member", "transfer", "nobody@127.0.0.1" | Live]),
     tell("member remove", ["member", "remove", Second | Live]),
     tell("member add", ["member", "add", "nobody@127.0.0.1=" ++ Address(9) | Live]),

@@ -83,6 +83,14 @@ start(Members, Arguments) ->
     Started = [compat:member(Name, Number, Dir, Set ++ Arguments)
                || {Name, Number, Dir} <- Members],
     _ = [ok = compat:ready(Member) || Member <- Started],
+    %% A member also reports `ready' if it finds no leader soon, or before it knows how much is
+    %% committed. A token is a linearizable read.
+    _ = [compat:await({caught_up, Name}, fun() ->
+             case ask(Name, quorum_manager, token, []) of
+                 {ok, _} -> true;
+                 Other -> Other
+             end
+         end) || {Name, _, _} <- Members],
     Started.
 
 %% One fact, asked of the members.
