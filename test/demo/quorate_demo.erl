@@ -30,7 +30,7 @@ how(State, ["stay" | How]) ->
 
 story(Given) ->
     State = with_ports(Given),
-    Started = erlang:monotonic_time(millisecond),
+    Started = now_ms(),
     say("~n== 1. Three members and three workers on this machine", []),
     Members = start_members(State),
     Workers = start_workers(State, Members),
@@ -51,36 +51,36 @@ story(Given) ->
     Shopper = demo_cart:start(Victim, Survivor),
     Lost = [Id || #{id := Id, worker := W} <- Owned, W =:= Victim],
     Log1 = drain(Log0),
-    T1 = erlang:monotonic_time(millisecond),
+    T1 = now_ms(),
     test_cluster:kill(VictimPid),
     say("   ~s is dead; ~b sandboxes lost their owner", [Victim, length(Lost)]),
     Owned1 = await_running(Members, ?SANDBOXES, [Victim]),
-    T2 = erlang:monotonic_time(millisecond),
+    T2 = now_ms(),
     say("   all of them run elsewhere after ~b ms", [T2 - T1]),
     demo_cart:finish(Shopper),
     show_table(Owned1),
     Log2 = await_counting(Log1, 3),
     say("~n== 4. kill -9 of the leading member", []),
-    #{leader := Leader} = ask(Members, quorate, status, []),
+    Leader = await_leader(Members),
     {Leader, LeaderPid} = lists:keyfind(Leader, 1, Members),
     Others = lists:keydelete(Leader, 1, Members),
     test_cluster:kill(LeaderPid),
-    T3 = erlang:monotonic_time(millisecond),
+    T3 = now_ms(),
     await("another member to lead", fun() ->
         case ask(Others, quorate, status, []) of
             #{leader := New, quorum := true} -> New =/= Leader andalso New =/= undefined;
             _ -> false
         end
     end),
-    T4 = erlang:monotonic_time(millisecond),
+    T4 = now_ms(),
     #{leader := New} = ask(Others, quorate, status, []),
     say("   ~s is dead; ~s leads after ~b ms", [Leader, New, T4 - T3]),
-    Owned2 = await_running(Others, ?SANDBOXES, [Victim]),
-    Log3 = await_counting(Log2, 3),
+    _ = await_running(Others, ?SANDBOXES, [Victim]),
+    {Log3, Owned2, Live} = census(await_counting(Log2, 3), Others, [Victim], now_ms() + ?WAIT_MS),
     show_table(Owned2),
     say("~n== 5. What was claimed, checked", []),
-    verdict(Log3, Owned2, Others),
-    say("   took ~.1f s", [(erlang:monotonic_time(millisecond) - Started) / 1000]),
+    verdict(Log3, Owned2, Live, Others),
+    say("   took ~.1f s", [(now_ms() - Started) / 1000]),
     case State of
         #{stays := true} -> stay(State, Leader, Others);
         #{} -> say("~n`make demo STAY=1` keeps the cluster running, for its dashboard.", [])
@@ -127,13 +127,16 @@ start_member(#{voters := Voters} = State, Name) ->
 
 start_members(#{voters := Voters} = State) ->
     Members = [start_member(State, Name) || {Name, _} <- Voters],
+    _ = await_leader(Members),
+    Members.
+
+await_leader(Members) ->
     await("the members to elect a leader", fun() ->
         case ask(Members, quorate, status, []) of
-            #{leader := L, quorum := true} -> L =/= undefined;
+            #{leader := L, quorum := true} -> L =/= undefined andalso {true, L};
             _ -> false
         end
-    end),
-    Members.
+    end).
 
 start_workers(State, Members) ->
     Nodes = [N || {N, _} <- Members],
@@ -293,7 +296,7 @@ note(_Other, Log) ->
 %% Until every sandbox had `More` further counts acknowledged.
 await_counting(Log0, More) ->
     #{acknowledged := Before} = Log = drain(Log0),
-    await_counting(Log, Before, More, erlang:monotonic_time(millisecond) + ?WAIT_MS).
+    await_counting(Log, Before, More, now_ms() + ?WAIT_MS).
 
 await_counting(Log0, Before, More, Deadline) ->
     Log = drain(Log0),
@@ -303,7 +306,7 @@ await_counting(Log0, Before, More, Deadline) ->
     progress("   ~b counts acknowledged, ~b sandboxes still to count on", [
         lists:sum(maps:values(Acked)), Behind
     ]),
-    case {Behind, erlang:monotonic_time(millisecond) > Deadline} of
+    case {Behind, now_ms() > Deadline} of
         {0, _} ->
             say("   every sandbox counts: ~b counts acknowledged", [
                 lists:sum(maps:values(Acked))
@@ -319,7 +322,27 @@ await_counting(Log0, Before, More, Deadline) ->
             end
     end.
 
-verdict(Log0, Owned, Members) ->
+%% Returns the owners and the live processes of one moment. A slow election costs workers their
+%% leases, so sandboxes may be restarting: then the owners change meanwhile, or are not alive.
+census(Log0, Members, Gone, Deadline) ->
+    Owned = await_running(Members, ?SANDBOXES, Gone),
+    #{starts := Starts} = Log = drain(Log0),
+    Live = [P || {_, _, P} <- Starts, is_live(P)],
+    Owners = owners(Owned),
+    IsCalm = Owners -- Live =:= []
+        andalso Owners =:= owners(await_running(Members, ?SANDBOXES, Gone)),
+    case IsCalm orelse now_ms() > Deadline of
+        true -> {Log, Owned, Live};
+        false -> receive after 200 -> census(Log, Members, Gone, Deadline) end
+    end.
+
+owners(Owned) ->
+    lists:sort([Pid || #{pid := Pid} <- Owned]).
+
+now_ms() ->
+    erlang:monotonic_time(millisecond).
+
+verdict(Log0, Owned, Live, Members) ->
     Log = drain(Log0),
     #{faults := Faults, starts := Starts, acknowledged := Acked} = Log,
     claim("every sandbox runs", length(Owned) =:= ?SANDBOXES),
@@ -327,24 +350,30 @@ verdict(Log0, Owned, Members) ->
     claim("no acknowledged count was lost at a restart", Lost =:= []),
     claim("no sandbox ran twice at one epoch", [F || {twice, _, _} = F <- Faults] =:= []),
     claim("epochs only grew", [F || {epoch_went_back, _, _} = F <- Faults] =:= []),
-    Pids = maps:from_list([{Id, Pid} || #{id := Id, pid := Pid} <- Owned]),
-    Live = [P || {_, _, P} <- Starts, is_live(P)],
-    Owners = maps:values(Pids),
+    Owners = owners(Owned),
     Unowned = Live -- Owners,
     Unowned =:= [] orelse say("   live and not owner: ~p", [lists:sublist(Unowned, 5)]),
     Dead = Owners -- Live,
     Dead =:= [] orelse say("   owner and not live: ~p", [lists:sublist(Dead, 5)]),
-    claim("one live process for each sandbox", lists:sort(Live) =:= lists:sort(Owners)),
+    claim("one live process for each sandbox", lists:sort(Live) =:= Owners),
     Stored = [
         Id
      || {Id, N} <- maps:to_list(Acked),
-        case ask(Members, state_replicator, recover_state, [Id]) of
+        case stored(Members, Id) of
             {ok, Count, _} -> Count < N;
             _ -> true
         end
     ],
     claim("the stored counts are not behind the acknowledged ones", Stored =:= []),
     say("   ~b starts, ~b acknowledged counts", [length(Starts), lists:sum(maps:values(Acked))]).
+
+%% Two members are left, so a pause of either one interrupts the majority.
+stored(Members, Id) ->
+    await("a majority to answer", fun() ->
+        Answer = ask(Members, state_replicator, recover_state, [Id]),
+        not lists:member(Answer, [no_answer, {error, no_quorum}, {error, timeout}])
+            andalso {true, Answer}
+    end).
 
 is_live(Pid) ->
     try

@@ -239,7 +239,7 @@ finish(Work) ->
     ok = signal_all("TERM", Pids),
     Stubborn = left(Pids, 50),
     ok = signal_all("KILL", Stubborn),
-    left(Stubborn, 20).
+    left(Stubborn, 200).
 
 %% At once, as far as that can be; those that have ended are left out.
 -spec signal_all(string(), [pos_integer()]) -> ok.
