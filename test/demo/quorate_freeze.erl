@@ -22,6 +22,7 @@
 -define(FREEZE_MORE_MS, 6000).
 %% The default: no renewal gives a worker more time to act than this.
 -define(TTL_OWNER_US, 2500000).
+-define(KILL_WAIT_MS, 6000).
 -define(WAIT_MS, 40000).
 
 main([Program, Ebin, Work, Cookie, How, Rounds]) ->
@@ -135,22 +136,31 @@ victims(Workers, Owned, Count) ->
     [Worker || {_, Worker} <- lists:sublist(Sorted, Count)].
 
 freeze(State, Victims, Owned) ->
-    Freezing = [{Victim, spawn_monitor(fun() -> exit({woken, freeze_one(Victim)}) end)}
+    Freezing = [spawn_monitor(fun() -> exit({woken, freeze_one(State, Victim, Owned)}) end)
                 || Victim <- Victims],
-    [begin
-         Woken = await_woken(State, Ref),
-         Woken#{worker => Victim, lost => [{Id, Epoch} || {Id, Epoch, W} <- Owned, W =:= Node]}
-     end || {{Node, _, _} = Victim, {_, Ref}} <- Freezing].
+    [await_woken(State, Ref) || {_, Ref} <- Freezing].
 
-freeze_one({_, _, Pid}) ->
+freeze_one(State, {Node, _, Pid} = Victim, Owned) ->
+    Lost = [{Id, Epoch} || {Id, Epoch, W} <- Owned, W =:= Node],
     Ms = ?FREEZE_LEAST_MS + rand:uniform(?FREEZE_MORE_MS),
     ok = test_cluster:signal(Pid, "STOP"),
     FrozenUs = test_sink:now_us(),
     receive after Ms -> ok end,
-    IsThere = test_cluster:is_running(Pid),
+    %% After an election the leases last another term, and a member that was paused itself waits
+    %% longer before it kills a worker.
+    _ = firsts(State, Lost),
+    IsThere = survives(Pid, kill_wait_ms(State)),
     WokenUs = test_sink:now_us(),
     _ = IsThere andalso test_cluster:signal(Pid, "CONT"),
-    #{frozen_us => FrozenUs, woken_us => WokenUs, is_there => IsThere}.
+    #{worker => Victim, lost => Lost, frozen_us => FrozenUs, woken_us => WokenUs,
+      is_there => IsThere}.
+
+kill_wait_ms(#{how := "kill"}) -> ?KILL_WAIT_MS;
+kill_wait_ms(#{how := "report"}) -> 0.
+
+survives(Pid, Ms) ->
+    test_cluster:is_running(Pid)
+        andalso (Ms =< 0 orelse receive after 100 -> survives(Pid, Ms - 100) end).
 
 await_woken(State, Ref) ->
     receive
@@ -268,7 +278,7 @@ survived(Rounds) ->
 
 %% After the record was read.
 is_refused(#{sink := Sink}, Rounds) ->
-    {ok, Client} = test_sink:connect(Sink, 1000),
+    {ok, Client} = test_sink:connect(Sink, ?WAIT_MS),
     Answers = [test_sink:write(Client, Id, Epoch, 0)
                || #{lost := Lost} <- Rounds, {Id, Epoch} <- Lost],
     ok = test_sink:close(Client),
