@@ -133,8 +133,7 @@ setnth(I, List, New) ->
 %% still of the other version.
 replace_member(2, Version, [_, Member, #{node := Leader} = Third], Config) ->
     Context = ?config(context, Config),
-    {ok, Leader} = quorate_ct:ask(?config(client, Config), Third,
-                                  {quorum_manager, transfer_leadership}, [Leader]),
+    {ok, Leader} = upgrade_calls:lead(?config(client, Config), Third),
     ?assertEqual(0, quorate_ct:stop_member(Context, Member, "TERM")),
     Before = count("snapshot_taken", Third, Config),
     true = quorate_ct:await(snapshots, fun() ->

@@ -3,13 +3,13 @@
 %% version have to understand, since most of them are forwarded or become an entry of the log.
 -module(upgrade_calls).
 
--export([wrong/3]).
+-export([wrong/3, lead/2]).
 
 -define(RESOURCES, #{cpu => 100, memory => 10}).
 
 %% The functions that gave another answer than they should. `Id' is of no sandbox yet.
 -spec wrong(quorate_ct:peer(), quorate_ct:member(), binary()) -> [{atom(), term()}].
-wrong(Client, #{node := Node} = Member, Id) ->
+wrong(Client, Member, Id) ->
     Ask = fun(M, F, A) -> quorate_ct:ask(Client, Member, {M, F}, A) end,
     Options = #{resources => ?RESOURCES, rf => 3, durability => majority_disk, profile => spread,
                 priority => 3, timeout => 9000, checkpoint => #{interval => 60000},
@@ -27,7 +27,7 @@ wrong(Client, #{node := Node} = Member, Id) ->
          {create_again, Ask(quorate, create_sandbox, [Id, ct_counter:spec()])},
          {sandbox, Ask(quorate, sandbox, [Id])},
          {sandboxes, Ask(quorate, sandboxes, [#{limit => 1, consistency => linearizable}])},
-         {status, Ask(quorate, status, [#{consistency => linearizable}])},
+         {status, status(Client, Member)},
          {members, Ask(quorate, members, [])},
          {workers, Ask(quorate, workers, [])},
          {token, Ask(quorum_manager, token, [#{required => 2}])},
@@ -42,12 +42,30 @@ wrong(Client, #{node := Node} = Member, Id) ->
          {conflicts, Ask(conflict_resolver, conflicts, [])},
          {copies, Ask(conflict_resolver, copies, [Id])},
          {resolve, Ask(conflict_resolver, resolve_duplicate_sandboxes, [Id])},
-         {transfer_leadership, Ask(quorum_manager, transfer_leadership, [Node])},
+         {transfer_leadership, lead(Client, Member)},
          {delete_state, Ask(state_replicator, delete_state, [Id, Epoch])},
          {stop_sandbox, Ask(quorate, stop_sandbox, [Id])},
          {stop_available, Ask(quorate, stop_sandbox, [Available])},
          {stopped, Ask(quorate, sandbox, [Id])}],
     [{Function, Answer} || {Function, Answer} <- Answers, not is_right(Function, Answer, Id)].
+
+%% Unlike other reads, `status' doesn't wait for the end of an election.
+status(Client, Member) ->
+    quorate_ct:await(quorum, fun() ->
+        case quorate_ct:ask(Client, Member, {quorate, status}, [#{consistency => linearizable}]) of
+            #{quorum := false} -> false;
+            Answer -> {true, Answer}
+        end
+    end).
+
+%% Transfers the leadership to a member. A transfer is given up after an election timeout, which
+%% one slow fsync can use up.
+-spec lead(quorate_ct:peer(), quorate_ct:member()) -> term().
+lead(Client, #{node := Node} = Member) ->
+    quorate_ct:await({leads, Node}, fun() ->
+        Answer = quorate_ct:ask(Client, Member, {quorum_manager, transfer_leadership}, [Node]),
+        Answer =/= {error, not_taken_over} andalso {true, Answer}
+    end).
 
 is_right(create_sandbox, {ok, #{status := running}}, _) -> true;
 is_right(create_available, {ok, #{status := running}}, _) -> true;

@@ -61,12 +61,16 @@ fill_log(Peer) ->
 -spec fill_log_here() -> ok.
 fill_log_here() ->
     Meta = #{fill => binary:copy(<<"fill">>, 3000)},
-    Fillers = [spawn_monitor(fun() ->
-                   _ = [{ok, _} = quorate:register({fill, node(), Filler, I}, self(), Meta)
-                        || I <- lists:seq(1, 20)]
-               end) || Filler <- lists:seq(1, 16)],
-    _ = [receive {'DOWN', Ref, process, _, normal} -> ok end || {_, Ref} <- Fillers],
+    Fillers = [spawn_monitor(fun() -> _ = [fill(Meta) || _ <- lists:seq(1, 20)] end)
+               || _ <- lists:seq(1, 16)],
+    _ = [receive {'DOWN', Ref, process, _, Why} -> normal = Why end || {_, Ref} <- Fillers],
     ok.
+
+%% A member has just been stopped, and the names of the last fillers may not be freed yet.
+fill(Meta) ->
+    Name = {fill, node(), erlang:unique_integer()},
+    Answers = until_good(register, Name, fun() -> quorate:register(Name, self(), Meta) end, []),
+    [] = strange(Answers).
 
 -spec run(names | {reads, [binary()]}) -> pid().
 run(names) -> spawn(fun() -> names(1, []) end);
