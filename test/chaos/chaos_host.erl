@@ -26,8 +26,11 @@
                      preload := file:filename(), clocks := boolean()}.
 
 -define(RESTART_MS, 1000).
--define(CALL_MS, 60000).
--define(STOP_MS, 20000).
+-define(CALL_MS, 90000).
+%% The default `stop_timeout', and time to exit.
+-define(STOP_MS, 35000).
+%% Helper processes of a virtual machine notice its end a moment later.
+-define(LINGER_MS, 5000).
 %% What a command line or a setting that is wrong ends with.
 -define(HOPELESS, [64, 78]).
 
@@ -336,12 +339,18 @@ rest(#state{init = undefined}) ->
     [];
 rest(#state{init = {Port, Init}, context = #{net := Net}, host = Host}) ->
     {os_pid, Outer} = erlang:port_info(Port, os_pid),
-    Pids = [list_to_integer(P)
-            || P <- string:lexemes(os:cmd("ip netns pids " ++ test_net:ns(Net, Host)), "\n")],
-    Rest = [{P, Name} || P <- Pids, P =/= Init, P =/= Outer, {ok, Name} <- [program(P)]],
+    Rest = lingering(test_net:ns(Net, Host), [Init, Outer], now_ms() + ?LINGER_MS),
     true = erlang:port_close(Port),
     _ = os_kill(Init, "KILL"),
     [lists:flatten(io_lib:format("host ~b: ~b ~ts", [Host, P, Name])) || {P, Name} <- Rest].
+
+lingering(Ns, Own, Until) ->
+    Pids = [list_to_integer(P) || P <- string:lexemes(os:cmd("ip netns pids " ++ Ns), "\n")],
+    Rest = [{P, Name} || P <- Pids -- Own, {ok, Name} <- [program(P)]],
+    case Rest =/= [] andalso now_ms() < Until of
+        true -> receive after 100 -> lingering(Ns, Own, Until) end;
+        false -> Rest
+    end.
 
 %% Not of one that has ended, nor of what init waits with.
 program(OsPid) ->

@@ -100,7 +100,7 @@ lose(Host, #{client := Client}) ->
     Fault = {replace, Host},
     From = test_sink:now_us(),
     _ = chaos_host:replace(Host, rand:uniform(?DOWN_MS)),
-    ok = peer:call(Client, chaos_api, put_generation, [Host, chaos_api:generation(Host)]),
+    ok = peer:call(Client, chaos_api, put_generation, [Host, chaos_api:generation(Host)], 60000),
     chaos_log:event("fault ~0p: ~s is lost for good, ~s comes",
                     [Fault, Lost, chaos_api:member(Host)]),
     chaos_log:count({fault, replace}),
