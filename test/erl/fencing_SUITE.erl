@@ -11,23 +11,29 @@
 %% The defaults: an owner's term and the time to stop; the leader's.
 -define(FENCED_MS, 3500).
 -define(TTL_LEADER_MS, 4000).
+-define(TTL_OWNER_MS, 2500).
+%% A member that is late at the end of a lease gives the worker another `ttl_owner_ms'. If the
+%% leader ends the lease before that, the worker is never found hung.
+-define(SLOW_LEADER, ["--ttl-leader-ms", "7000"]).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
 
 all() ->
-    [{group, kill}, {group, report}, {group, fast}, {group, mixed}].
+    [{group, frozen}, {group, kill}, {group, report}, {group, fast}, {group, mixed}].
 
 groups() ->
-    [{kill, [], [frozen_worker_is_killed, worker_whose_schedulers_are_taken_is_replaced,
+    [{frozen, [], [frozen_worker_is_killed]},
+     {kill, [], [worker_whose_schedulers_are_taken_is_replaced,
                  hung_agent_costs_the_sandboxes_alone, member_that_slept_kills_nobody,
                  lease_without_a_majority_ends_everything]},
      {report, [], [frozen_worker_fences_itself]},
      {fast, [], [member_lost_keeps_the_sandboxes, frozen_worker_is_replaced_fast]},
      {mixed, [], [leader_waits_for_the_term_of_the_owners_member]}].
 
+arguments(frozen) -> ?SLOW_LEADER;
 arguments(kill) -> [];
-arguments(report) -> ["--on-hung-worker", "report"];
+arguments(report) -> ["--on-hung-worker", "report" | ?SLOW_LEADER];
 arguments(fast) -> ["--lease-profile", "fast"].
 
 members(Context, mixed) ->
@@ -131,6 +137,7 @@ member_that_slept_kills_nobody(Config) ->
     #{node := Node} = Member = member_of(Config, Owner),
     OsPid = member_os_pid(Config, Member),
     Before = counts(Config, Member),
+    Lease = ct_lease:watch(Owner),
     ok = quorate_ct:signal(OsPid, "STOP"),
     [Other | _] = [M || #{node := N} = M <- Members, N =/= Node],
     true = quorate_ct:await(attached_elsewhere, fun() ->
@@ -142,8 +149,9 @@ member_that_slept_kills_nobody(Config) ->
     _ = quorate_ct:await_leader(Client, Members),
     receive after ?FENCED_MS + 1000 -> ok end,
     ?assert(is_process_alive(Peer)),
-    ?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
-                 sandbox(Config, Id)),
+    ok = ct_lease:if_kept(Lease, fun() ->
+        ?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}}, sandbox(Config, Id))
+    end),
     ?assertEqual(Before, counts(Config, Member)).
 
 lease_without_a_majority_ends_everything(Config) ->
@@ -176,14 +184,19 @@ frozen_worker_fences_itself(Config) ->
         owned(Config, <<"wakes">>, ct_stubborn),
     Pids = quorate_ct:call(Owner, ct_stubborn, pids, [Pid]),
     Member = member_of(Config, Owner),
-    ok = quorate_ct:signal(OsPid, "STOP"),
-    {Took, _} = quorate_ct:take_time(fun() -> moved(Config, Sandbox) end),
+    {Took, _} = quorate_ct:take_time(fun() ->
+        ok = quorate_ct:signal(OsPid, "STOP"),
+        moved(Config, Sandbox)
+    end),
     ct:pal("moved after ~b ms", [Took]),
     ?assert(Took > ?FENCED_MS - 1100),
     ok = quorate_ct:says(quorate_ct:log_of(Context, Member), "worker_hung", ["action=report"]),
     ?assertEqual({1, 0}, counts(Config, Member)),
     ok = quorate_ct:signal(OsPid, "CONT"),
-    true = quorate_ct:await(ended, fun() -> alive(Owner, Pids) =:= [] end, 1000),
+    {Ended, true} = quorate_ct:take_time(fun() ->
+        quorate_ct:await(ended, fun() -> alive(Owner, Pids) =:= [] end)
+    end),
+    ?assertWithin(1000, Ended),
     ?assert(is_process_alive(Peer)),
     _ = quorate_ct:await_worker(?config(client, Config), hd(?config(members, Config)), Owner).
 
@@ -193,6 +206,7 @@ member_lost_keeps_the_sandboxes(Config) ->
     Client = ?config(client, Config),
     Members = ?config(members, Config),
     {#{node := Leader}, _} = quorate_ct:leader(Client, Members),
+    Leases = maps:from_list([{W, ct_lease:watch(W)} || W <- ?config(workers, Config)]),
     {Owner, {Id, Pid, Epoch}} = owned(Config, <<"kept">>, ct_counter),
     #{node := Node} = Member = member_of(Config, Owner),
     ct:pal("its member leads: ~p", [Node =:= Leader]),
@@ -203,8 +217,10 @@ member_lost_keeps_the_sandboxes(Config) ->
         node_of_member(Client, Other, Owner) =/= Node
     end),
     receive after 2000 -> ok end,
-    ?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
-                 quorate_ct:ask(Client, Other, {quorate, sandbox}, [Id])).
+    ct_lease:if_kept(maps:get(Owner, Leases), fun() ->
+        ?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
+                     quorate_ct:ask(Client, Other, {quorate, sandbox}, [Id]))
+    end).
 
 frozen_worker_is_replaced_fast(Config) ->
     {#{os_pid := OsPid}, Sandbox} = owned(Config, <<"fast">>, ct_counter),
@@ -231,18 +247,20 @@ leader_waits_for_the_term_of_the_owners_member(Config) ->
                                               [maps:get(node, Fast)])})
     end),
     Frozen = [OsPid, member_os_pid(Config, Patient)],
-    {Took, _} = quorate_ct:take_time(fun() ->
+    {Took, LeaseAge} = quorate_ct:take_time(fun() ->
+        Left = ct_lease:left(Owner),
         ok = lists:foreach(fun(P) -> ok = quorate_ct:signal(P, "STOP") end, Frozen),
-        quorate_ct:await(moved, fun() ->
+        true = quorate_ct:await(moved, fun() ->
             case quorate_ct:ask(Client, Fast, {quorate, sandbox}, [element(1, Sandbox)]) of
                 {ok, #{status := running, pid := Pid}} -> node(Pid) =/= maps:get(node, Owner);
                 _ -> false
             end
-        end)
+        end),
+        ?TTL_OWNER_MS - Left
     end),
     ok = lists:foreach(fun(P) -> ok = quorate_ct:signal(P, "CONT") end, Frozen),
     ct:pal("moved after ~b ms", [Took]),
-    ?assert(Took > ?TTL_LEADER_MS - 1100),
+    ?assert(LeaseAge + Took > ?TTL_LEADER_MS - 250),
     ?assertWithin(?TTL_LEADER_MS + 2000, Took).
 
 %% Internals

@@ -9,6 +9,7 @@
 
 %% The defaults: ttl_leader, and time for the log and the start.
 -define(MOVED_MS, 12000).
+-define(WAIT_MS, 20000).
 %% More than the leader looks for a place for at once.
 -define(BIG_ONES, 300).
 %% More than start elsewhere at once.
@@ -60,10 +61,7 @@ list_of_before_the_start_fails_nothing(Config) ->
         end),
         Epoch = ordered(start, Id),
         {quorate, A} ! {quorate, 1, started, {Id, Epoch, Self}},
-        receive
-            {created, Created} -> {ok, #{status := running}} = Created
-        after 5000 -> error(created)
-        end,
+        receive {created, Created} -> {ok, #{status := running}} = Created end,
 
         ok = attach_by_hand(B, 2),
         Epoch = ordered(confirm, Id),
@@ -71,13 +69,15 @@ list_of_before_the_start_fails_nothing(Config) ->
         %% It is repeated until there is an answer.
         Epoch = ordered(confirm, Id),
         {quorate, B} ! {quorate, 1, started, {Id, Epoch, Self}},
+        %% The two waits together take nearly as long as the lease.
+        {quorate, B} ! {quorate, 1, keepalive, #{incarnation => <<7:128>>, clock => 2}},
         receive {quorate, 1, confirm, _} -> error(asked_again) after 1500 -> ok end,
         {ok, #{status := running, epoch := Epoch}} = erpc:call(A, quorate, sandbox, [Id]),
 
         ok = attach_by_hand(A, 3),
         Epoch = ordered(confirm, Id),
         {quorate, A} ! {quorate, 1, failed, {Id, Epoch, not_running}},
-        Later = ordered(start, Id),
+        Later = ordered(start, Id, Epoch),
         {quorate, A} ! {quorate, 1, detach, #{incarnation => <<7:128>>}},
         ?assert(Later > Epoch)
     end).
@@ -88,12 +88,24 @@ attach_by_hand(Member, Clock) ->
                            running => [], names => [],
                            capacity => #{cpu => 1000, memory => 200000, sandboxes => 1}}},
     receive
-        {quorate, 1, attached, #{clock := Clock}} -> ok
-    after 5000 -> error({attach, Clock})
+        {quorate, 1, attached, #{clock := Clock}} ->
+            ok;
+        {quorate, 1, refused, no_quorum} -> % it has missed some heartbeats
+            receive after 50 -> attach_by_hand(Member, Clock) end
+    after ?WAIT_MS ->
+        error({attach, Clock})
     end.
 
 ordered(Kind, Id) ->
-    receive {quorate, 1, Kind, #{id := Id, epoch := Epoch}} -> Epoch after 5000 -> error(Kind) end.
+    ordered(Kind, Id, none).
+
+%% Not the repetition of an order for that epoch.
+ordered(Kind, Id, Except) ->
+    receive
+        {quorate, 1, Kind, #{id := Id, epoch := Epoch}} when Epoch =/= Except -> Epoch
+    after ?WAIT_MS ->
+        error(Kind)
+    end.
 
 %% Creating and asking
 
@@ -262,8 +274,9 @@ awaited_one_is_before_many_others(Config) ->
     Tell = self(),
     Spec = ct_counter:spec(#{hang_on => maps:get(node, Lost)}),
     _ = spawn_link(fun() ->
-        Tell ! {created, quorate_ct:ask(Client, M, {quorate, create_sandbox},
-                                        [<<"awaited">>, Spec, #{timeout => 20000}])}
+        Tell ! {created, quorate_ct:call(Client, erpc, call,
+                                         [maps:get(node, M), quorate, create_sandbox,
+                                          [<<"awaited">>, Spec, #{timeout => 2 * ?WAIT_MS}]])}
     end),
     _ = quorate_ct:await(begun, fun() -> element(1, sandbox(Client, M, <<"awaited">>)) =:= ok end),
     Other = attach(Config, Booted, #{sandboxes => 2 * ?MANY}),
@@ -415,8 +428,8 @@ frozen_worker(Config) ->
         lists:partition(fun(#{node := N}) -> N =:= Node end, Workers),
     Writer = quorate_ct:on(Owner, fun() -> spawn(fun() -> count(Pid, 0) end) end),
     true = quorate_ct:await(writing, fun() -> on_child(Other, Pid, get) > 20 end),
-    ok = quorate_ct:signal(OsPid, "STOP"),
     {Took, {NewEpoch, New}} = quorate_ct:take_time(fun() ->
+        ok = quorate_ct:signal(OsPid, "STOP"),
         await_epoch_after(Client, M, <<"frozen">>, Epoch)
     end),
     ct:pal("owner elsewhere after ~b ms", [Took]),
@@ -502,6 +515,7 @@ member_of_a_worker_frozen(Config) ->
     Before = [{Id, Epoch, Pid}
               || Id <- Ids, {ok, #{epoch := Epoch, pid := Pid}} <- [create(W, Id)]],
     OsPid = member_os_pid(Context, Victim),
+    Lease = ct_lease:watch(W),
     ok = quorate_ct:signal(OsPid, "STOP"),
     #{node := Node} = W,
     true = quorate_ct:await(attached_elsewhere, fun() ->
@@ -513,13 +527,17 @@ member_of_a_worker_frozen(Config) ->
         end
     end),
     ok = renewed_for(W, 3000),
-    [?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
-                  sandbox(Client, Other, Id)) || {Id, Epoch, Pid} <- Before],
+    AllRun = fun(Asked) ->
+        ct_lease:if_kept(Lease, fun() ->
+            [?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
+                          sandbox(Client, Asked, Id)) || {Id, Epoch, Pid} <- Before]
+        end)
+    end,
+    ok = AllRun(Other),
     ok = quorate_ct:signal(OsPid, "CONT"),
     _ = quorate_ct:await_leader(Client, Members),
     %% What it slept through does not confuse it.
-    [?assertMatch({ok, #{epoch := Epoch, pid := Pid, status := running}},
-                  sandbox(Client, Victim, Id)) || {Id, Epoch, Pid} <- Before].
+    ok = AllRun(Victim).
 
 %% A worker that is attached to a follower, so that no election is in the way;
 %% that member, and the others.
@@ -771,16 +789,18 @@ counts_never_go_back(Config) ->
     Ids = [<<"chaos-", (integer_to_binary(N))/binary>> || N <- lists:seq(1, 20)],
     [{ok, _} = create(hd(Workers), Id) || Id <- Ids],
     Load = [ct_load:start(Client, {counts, Nodes, Id}) || Id <- Ids],
-    Seed = erlang:system_time(),
-    ct:pal("seed ~b", [Seed]),
-    _ = rand:seed(exsss, Seed),
     Left = lists:foldl(fun(N, Present) -> fault(Config, N, Present) end, Workers, lists:seq(1, 12)),
     _ = quorate_ct:await_leader(Client, Members),
     Before = ct_load:progress(Load),
     _ = [quorate_ct:await({runs_again, Id}, fun() ->
              case sandbox(Client, M, Id) of
-                 {ok, #{status := running}} -> true;
-                 _ -> false
+                 {ok, #{status := running}} ->
+                     true;
+                 {ok, #{status := {failed, quarantined}}} -> % four of its nodes were killed
+                     _ = quorate_ct:ask(Client, M, {quorate, retry_sandbox}, [Id]),
+                     false;
+                 _ ->
+                     false
              end
          end) || Id <- Ids],
     true = quorate_ct:await(progress, fun() -> ct_load:progress(Load) > Before + 20 end),

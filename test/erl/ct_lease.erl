@@ -1,0 +1,67 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The lease of a worker is a wall-clock limit: a renewal that comes too late ends the sandboxes.
+-module(ct_lease).
+-include("quorate_test.hrl").
+
+-export([left/1, watch/1, if_kept/2]).
+
+-export_type([watch/0]).
+
+-opaque watch() :: {quorate_ct:peer(), pid()}.
+
+-define(LOOK_MS, 10).
+%% The fence ends a lease this much before its time, at most.
+-define(EARLY_MS, 20).
+
+%% The milliseconds that are left of a worker's lease, once it has one.
+-spec left(quorate_ct:peer()) -> pos_integer().
+left(Worker) ->
+    quorate_ct:on(Worker, fun await_left/0).
+
+%% Notes from now on whether the renewals of a worker come in time.
+-spec watch(quorate_ct:peer()) -> watch().
+watch(Worker) ->
+    {Worker, quorate_ct:on(Worker, fun() ->
+        Now = now_ms(),
+        Left = await_left(),
+        spawn_opt(fun() -> look(Now + Left, -Left) end, [{priority, high}])
+    end)}.
+
+%% Runs assertions that need the lease. If a renewal was late, the case is too slow instead. A
+%% lease that ends before its time is no excuse.
+-spec if_kept(watch(), fun(() -> term())) -> ok.
+if_kept({Worker, Watcher}, Assertions) ->
+    try Assertions() of
+        _ -> ok
+    catch
+        Class:Reason:Stack ->
+            RenewalLate = ?EARLY_MS + quorate_ct:on(Worker, fun() ->
+                Watcher ! {stop, self()},
+                receive {Watcher, Ms} -> Ms end
+            end),
+            RenewalLate >= 0 orelse erlang:raise(Class, Reason, Stack),
+            ?assertWithin(0, RenewalLate)
+    end.
+
+%% On the worker
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+await_left() ->
+    quorate_ct:await(lease, fun() ->
+        case quorate_lease_end:left() of
+            {Left, _} -> {true, Left};
+            none -> false
+        end
+    end).
+
+%% `Late' is the most by which the clock has passed the last known end of the lease.
+look(End, Late) ->
+    Asker = receive {stop, From} -> From after ?LOOK_MS -> none end,
+    Now = now_ms(),
+    Latest = max(Late, Now - End),
+    case {Asker, quorate_lease_end:left()} of
+        {none, {Left, _}} -> look(Now + Left, Latest);
+        {none, none} -> look(End, Latest);
+        _ -> Asker ! {self(), Latest}
+    end.
