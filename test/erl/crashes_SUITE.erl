@@ -3,9 +3,13 @@
 -module(crashes_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 5000}).
+-define(CREATORS, 10).
+%% The timeout of quorate:sleep/1.
+-define(SLEEP_MS, 5000).
 
 suite() ->
     [{timetrap, {seconds, 240}}].
@@ -15,7 +19,8 @@ all() ->
      a_wave_of_kills_is_no_poison, poison_is_quarantined, poison_among_a_thousand].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(crashes), ["--log-level", "debug"], Config).
+    ct_cluster:start(quorate_ct:start(crashes), ["--log-level", "debug", "--rebalance", "none"],
+                     Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -85,14 +90,17 @@ many_sleep_at_once(Config) ->
     Client = ?config(client, Config),
     [#{node := Member} | _] = ?config(members, Config),
     _ = [quorate_ct:call(N, ?MODULE, all_sandboxes, [suspend]) || N <- Workers],
-    Results = quorate_ct:on(Client, fun() ->
+    Sleep = fun() ->
         Calls = [erpc:send_request(Member, quorate, sleep, [Id]) || Id <- Ids],
         %% It is applied after the first attempts of all of them.
         ok = erpc:call(Member, quorate, unpin, [hd(Ids)]),
         [erpc:cast(Node, ?MODULE, all_sandboxes, [resume]) || #{node := Node} <- Workers],
         [erpc:receive_response(Call) || Call <- Calls]
-    end),
-    ?assertEqual([ok], lists:usort(Results)),
+    end,
+    {Took, Results} = quorate_ct:take_time(fun() -> quorate_ct:on(Client, Sleep) end),
+    ct:pal("all answered after ~b ms", [Took]),
+    ?assertWithin(?SLEEP_MS, Took),
+    ?assertEqual([ok], lists:usort(Results) -- [{error, timeout} || Took >= ?SLEEP_MS]),
     quorate_ct:await(logged, fun() -> is_logged("sandbox_sleeps id=\"n[0-9]+\"", Config) end).
 
 %% Many nodes are killed in quick succession, and the sandbox fails over to the next victim.
@@ -151,9 +159,8 @@ poison_among(Count, Config) ->
     ?assert(is_logged("level=error event=sandbox_quarantined id=\"bad\"", Config)),
     ?assertEqual({error, {start_failed, quarantined}},
                  quorate_ct:call(Left, quorate, call, [<<"bad">>, get])),
-    ?assertEqual([{ok, 0}], quorate_ct:on(Left, fun() ->
-        lists:usort([quorate:call(Id, get, 50000) || Id <- Ids])
-    end)),
+    Counts = fun() -> lists:usort([quorate:call(Id, get, 50000) || Id <- Ids]) end,
+    ?assertEqual([{ok, 0}], quorate_ct:call(Left, erlang, apply, [Counts, []], infinity)),
     %% Released too early, it takes down one more node.
     ok = quorate_ct:call(Left, quorate, retry_sandbox, [<<"bad">>]),
     [Last | _] = replace_until_quarantined(Workers, Config),
@@ -168,7 +175,8 @@ replace_until_quarantined(Workers, Config) ->
     Next = quorate_ct:await(a_death, fun() ->
         {ok, #{status := Status}} =
             quorate_ct:ask(?config(client, Config), Member, {quorate, sandbox}, [<<"bad">>]),
-        case [W || #{peer := Peer} = W <- Workers, not is_process_alive(Peer)] of
+        %% Members learn of a death from the kernel, which may be before `peer' does.
+        case [W || #{os_pid := OsPid} = W <- Workers, not quorate_ct:is_os_process(OsPid)] of
             [Dead | _] -> {true, Dead};
             [] -> Status =:= {failed, quarantined} andalso {true, done}
         end
@@ -209,8 +217,13 @@ all_sandboxes(Function) ->
 
 fill(W, Count, Options) ->
     Ids = [<<"n", (integer_to_binary(N))/binary>> || N <- lists:seq(1, Count)],
+    Create = fun(Id) ->
+        {ok, _} = quorate:create_sandbox(Id, ct_counter:spec(), Options#{timeout => 20000})
+    end,
+    Shares = maps:values(maps:groups_from_list(fun(Id) -> erlang:phash2(Id, ?CREATORS) end, Ids)),
     _ = quorate_ct:on(W, fun() ->
-        [{ok, _} = quorate:create_sandbox(Id, ct_counter:spec(), Options) || Id <- Ids]
+        Creators = [spawn_monitor(lists, foreach, [Create, Share]) || Share <- Shares],
+        [receive {'DOWN', Ref, process, _, Why} -> normal = Why end || {_, Ref} <- Creators]
     end),
     Ids.
 

@@ -4,6 +4,7 @@
 -module(crowd_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
 -compile([export_all, nowarn_export_all]).
 -import(ct_crowd, [members/3, worker/5, call/4, on/2, await/1]).
 
@@ -83,7 +84,7 @@ log(Config) ->
     Text.
 
 capacity_follows_the_process_limit(Config) ->
-    Members = members(["q1"], [], Config),
+    Members = members(["q1"], ["--on-hung-worker", "report"], Config),
     Worker = worker("w", Members, #{}, ["+P", "2048"], Config),
     [#{capacity := #{sandboxes := Capacity}}] = call(Worker, quorate, workers, []),
     ?assertEqual(460, Capacity),
@@ -94,9 +95,10 @@ capacity_follows_the_process_limit(Config) ->
         quorate:create_sandbox(last, test_crowd:spec(), #{timeout => 1000})
     end)),
     ?assertEqual(Capacity - 1, length(call(Worker, quorate_node_table, list, []))),
-    %% Fencing needs no free process.
+    %% Fencing needs no free process. The link stays up: a new one would need a process, and
+    %% net_kernel would take the node down.
+    ok = quorate_ct:signal(quorate_ct:os_pid(?config(context, Config), "q1"), "STOP"),
     ?assertEqual([], on(Worker, fun() ->
-        ok = test_crowd:cut([Node || #{node := Node} <- Members]),
         Crowd = fill_process_table([]),
         Rows = await_no_sandboxes(),
         lists:foreach(fun(Pid) -> exit(Pid, kill) end, Crowd),
@@ -211,19 +213,26 @@ changes_of_parked_sandboxes_are_saved(Config) ->
 parked_sandboxes_sleep_when_due(Config) ->
     Worker = patient(Config),
     lists:foreach(fun({Id, Checkpoint}) ->
-        Idle = on(Worker, fun() ->
+        {UsedAfter, Idle} = on(Worker, fun() ->
             Options = #{checkpoint => Checkpoint, sleep_after => 2000},
+            Created = now_ms(),
             {ok, #{pid := Pid}} = quorate:create_sandbox(Id, test_crowd:spec(), Options),
             Ref = monitor(process, Pid),
             timer:sleep(1500),
-            Used = erlang:monotonic_time(millisecond),
+            Used = now_ms(),
             ok = gen_server:cast(Pid, add),
-            receive {'DOWN', Ref, _, _, _} -> erlang:monotonic_time(millisecond) - Used end
+            After = now_ms() - Created,
+            receive {'DOWN', Ref, _, _, _} -> {After, now_ms() - Used} end
         end),
-        ?assertMatch(_ when Idle >= 2000, Idle)
+        case Idle < 2000 andalso UsedAfter >= 2000 of
+            true -> ?assertWithin(2000, UsedAfter); % its sleep was due before the use
+            false -> ?assertMatch(_ when Idle >= 2000, Idle)
+        end
     end, [{a, #{interval => 100}}, {b, manual}]).
 
 %% On the worker
+
+now_ms() -> erlang:monotonic_time(millisecond).
 
 woken(Pids, Ms) ->
     Read = fun() -> [element(2, process_info(Pid, reductions)) || Pid <- Pids] end,

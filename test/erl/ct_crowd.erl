@@ -14,11 +14,12 @@ worker(Name, Members, Capacity, Args, Config) ->
     Node = quorate_ct:node(?config(context, Config), Name, #{args => Args}),
     ok = quorate_ct:load(Node, [test_crowd]),
     _ = quorate_ct:await_leader(Node, Members),
+    %% First, or the worker would learn only with a later renewal that it can extend its budget.
+    await(fun() ->
+        maps:get(cluster_version, quorate_ct:ask(Node, hd(Members), {quorate, status}, [])) >= 4
+    end),
     Worker = quorate_ct:attach(Node, Members, Capacity),
     _ = quorate_ct:await_worker(Worker, hd(Members), Worker),
-    await(fun() ->
-        maps:get(cluster_version, quorate_ct:ask(Worker, hd(Members), {quorate, status}, [])) >= 4
-    end),
     Worker.
 
 call(Worker, M, F, A) -> quorate_ct:call(Worker, M, F, A, 2 * ?WAIT_MS).
