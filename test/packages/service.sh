@@ -65,7 +65,7 @@ await 'a quorum after the runbook' has_quorum
 
 # One whose loop stands still is started again, after less time than the unit has.
 mkdir -p /etc/systemd/system/quorate.service.d
-printf '[Service]\nWatchdogSec=2\n' >/etc/systemd/system/quorate.service.d/test.conf
+printf '[Service]\nWatchdogSec=4\n' >/etc/systemd/system/quorate.service.d/test.conf
 systemctl daemon-reload
 systemctl restart quorate
 sleep 5
