@@ -41,7 +41,9 @@ a_returning_member_catches_up(Config) ->
     ct:pal("~b stale states were current ~b ms after the member's start", [Count, Took]),
     [ok = quorate_ct:kill_member(Context, M) || M <- [A, B]],
     ?assertEqual([new], read(Boxes, Away, get_state, Config)),
-    ok = quorate_ct:says(quorate_ct:log_of(Context, Away), "replicas_caught_up", ["repaired="]).
+    %% Once for each pass, and a link that comes up late begins another pass.
+    ?assertNotEqual(nomatch, binary:match(quorate_ct:log_of(Context, Away),
+                                          <<"event=replicas_caught_up repaired=">>)).
 
 %% Two of five members are lost. Some states had two of their three replicas there.
 the_surviving_copy_is_accepted(Config) ->
@@ -76,9 +78,7 @@ the_surviving_copy_is_accepted(Config) ->
         maps:with([states_unreachable, states_moving], ask(Leader, {quorate, status}, [], Config))
             =:= #{states_unreachable => 0, states_moving => 0}
     end),
-    [{ok, _} = quorate_ct:call(?config(client, Config), erpc, call,
-                               [Name, quorum_manager, remove_member, [Node, #{timeout => 30000}]])
-     || #{node := Node} <- Lost],
+    [{ok, _} = ct_cluster:remove_member(?config(client, Config), A, M) || M <- Lost],
     await_complete(Leader, Config),
     ?assertEqual([new], read(Boxes, A, recover_state, Config)),
     ok = write(Boxes, A, later, Config),

@@ -53,12 +53,12 @@ worker_with_a_million_is_lost(Config) ->
     ?assertMatch(#{sandboxes := ?HALF, names := 1}, status(Worker, Member)),
     %% This worker has kept its lease meanwhile.
     ?assert(quorate_ct:call(Worker, erlang, is_process_alive, [Named])),
-    ?assertMatch(Ms when Ms > 0 andalso Ms =< ?LONGEST_MS, longest_ms(Turns)).
+    ?assertWithin(?LONGEST_MS, longest_ms(Turns)).
 
 %% It was attached to the member that was started again, and says what it runs; a part of it
 %% has to be started.
 worker_with_very_many_comes_back(Config) ->
-    {Member, Turns} = given_member(Config, "b", {?COMES_BACK, 0}),
+    {Member, Turns} = given_member(Config, "b", {?COMES_BACK, 0}, ct_cluster:long_leases()),
     Worker = quorate_ct:node(?config(context, Config), "worker"),
     Runs = ?COMES_BACK - 1000,
     ok = quorate_ct:load(Worker, [?MODULE, quorate_ct]),
@@ -66,7 +66,7 @@ worker_with_very_many_comes_back(Config) ->
     {TookMs, Wanted} = quorate_ct:call(Worker, ?MODULE, attach, [maps:get(node, Member), Runs]),
     ct:pal("all orders after ~b ms", [TookMs]),
     ?assertMatch(#{sandboxes := ?COMES_BACK}, status(Worker, Member)),
-    ?assertMatch(Ms when Ms > 0 andalso Ms =< ?LONGEST_MS, longest_ms(Turns)).
+    ?assertWithin(?LONGEST_MS, longest_ms(Turns)).
 
 %% With a hundred thousand sandboxes, and without a look at each of them.
 a_scrape_is_cheap(Config) ->
@@ -122,7 +122,8 @@ attach_and_wait(Member, Runs) ->
 ordered(Member, Runs, Numbers) when length(Numbers) < ?COMES_BACK - Runs ->
     receive
         {quorate, 1, start, #{id := <<"sandbox-", Digits/binary>>}} ->
-            ordered(Member, Runs, [binary_to_integer(Digits) | Numbers]);
+            %% Orders are repeated, since none is answered here.
+            ordered(Member, Runs, ordsets:add_element(binary_to_integer(Digits), Numbers));
         {quorate, 1, confirm, #{id := Id}} ->
             error({runs_here, Id})
     after 400 ->
@@ -131,7 +132,7 @@ ordered(Member, Runs, Numbers) when length(Numbers) < ?COMES_BACK - Runs ->
         ordered(Member, Runs, Numbers)
     end;
 ordered(_, _, Numbers) ->
-    lists:sort(Numbers).
+    Numbers.
 
 id(Number) ->
     iolist_to_binary(io_lib:format("sandbox-~8..0b", [Number])).
@@ -173,4 +174,5 @@ built(Name) ->
 longest_ms(Turns) ->
     {ok, <<Ns:64/native>>} = file:read_file(Turns),
     ct:pal("longest piece: ~b us", [Ns div 1000]),
+    ?assert(Ns > 0),
     Ns / 1000000.

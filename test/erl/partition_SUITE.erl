@@ -188,8 +188,9 @@ between(Sides) ->
 %% On one host the member has ended, nothing comes from the other one any more.
 a_dead_and_a_silent_host_are_named(Config) ->
     Cuts = between([[1, 2, 3, 5], [4]]),
-    ok = cut(Config, Cuts),
+    %% First, since it counts as silent until its host has refused a connection.
     137 = quorate_ct:kill_process(context(Config), name(5), "KILL"),
+    ok = cut(Config, Cuts),
     BeginMs = now_ms(),
     Names = [list_to_binary(member(I)) || I <- [4, 5]],
     {Took, Findings} = quorate_ct:await(named, fun() ->
@@ -217,7 +218,10 @@ members_that_are_apart_are_named(Config) ->
     ok = cut(Config, [{1, 2}, {2, 1}]),
     Apart = quorate_ct:await(apart, fun() ->
         Now = Found(),
-        Now =/= [] andalso {true, Now}
+        %% These two come and go with a pause of any member.
+        IsPause = lists:keymember(<<"member_silent">>, 1, Now)
+            orelse lists:keymember(<<"no_quorum">>, 1, Now),
+        Now =/= [] andalso not IsPause andalso {true, Now}
     end),
     [{<<"members_apart">>, About, <<"it does not reach ", Other/binary>>}] = Apart,
     ?assertEqual([list_to_binary(member(I)) || I <- [1, 2]], lists:sort([About, Other])).
@@ -254,9 +258,10 @@ a_stop_of_a_second_is_no_partition(Config) ->
 all_is_quiet(Config, BeginMs, Disturb) ->
     ok = Disturb(),
     [begin
+         AskedMs = now_ms(),
          #{<<"since">> := Since} = Report = report(Config, I),
          ?assertMatch({"no_partition", [?MEMBERS], [], [], []}, seen(Report)),
-         ?assert(Since >= now_ms() - BeginMs - 500)
+         ?assert(Since >= AskedMs - BeginMs - 500)
      end || I <- ?MEMBERS],
     now_ms() - BeginMs > ?QUIET_MS orelse all_is_quiet(Config, BeginMs, Disturb).
 
