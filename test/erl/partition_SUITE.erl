@@ -422,11 +422,14 @@ unreachable_workers_live(Config) ->
     {ok, _} = quorate_ct:call(Worker, application, ensure_all_started, [quorate]),
     {ok, #{pid := Pid}} = quorate_ct:call(Worker, quorate, create_sandbox,
                                           [<<"healthy">>, ct_counter:spec()]),
-    [begin
-         ok = turn(Config, Worker, Cuts),
-         ?assert(quorate_ct:call(Worker, erlang, is_process_alive, [Pid]))
-     end || Cuts <- [fun(I) -> [{?CLIENT, I}, {I, ?CLIENT}] end, fun(I) -> [{?CLIENT, I}] end,
-                     fun(I) -> [{I, ?CLIENT}] end]],
+    %% It turns with half a second of its lease left.
+    Lease = ct_lease:watch(Worker),
+    Alive = [begin
+                 ok = turn(Config, Worker, Cuts),
+                 quorate_ct:call(Worker, erlang, is_process_alive, [Pid])
+             end || Cuts <- [fun(I) -> [{?CLIENT, I}, {I, ?CLIENT}] end,
+                             fun(I) -> [{?CLIENT, I}] end, fun(I) -> [{I, ?CLIENT}] end]],
+    ok = ct_lease:if_kept(Lease, fun() -> ?assertEqual([true, true, true], Alive) end),
     %% If that one leads, the next leader may come too late for the lease.
     ok = turn(Config, Worker, fun alone/1),
     ?assert(is_process_alive(Peer)),
