@@ -75,7 +75,8 @@ terminate(_, State) ->
     note(ended, State).
 
 note(What, #{file := File, id := Id, epoch := Epoch}) ->
-    Line = io_lib:format("~0p.~n", [{Id, Epoch, What, erlang:system_time(microsecond)}]),
+    %% Erlang's own system time differs between virtual machines.
+    Line = io_lib:format("~0p.~n", [{Id, Epoch, What, os:system_time(microsecond)}]),
     %% Not through the one file server of the node, for which a thousand would wait.
     {ok, Device} = file:open(File, [append, raw]),
     ok = file:write(Device, Line),

@@ -13,7 +13,9 @@
 -define(CALLERS, 3).
 %% The bar is 50 ms on a machine of its own.
 -define(PAUSE_MAX_MS, 1000).
--define(BUSY_MS, 3000).
+%% A move waits at least this long for a caller that has looked up a `via' name.
+-define(GRACE_MS, 2).
+-define(WAIT_MS, 20000).
 -define(MANY, 4).
 -define(LATE_MS, 150).
 
@@ -52,13 +54,13 @@ moves_while_called(Config, Spec, Options) ->
     [W | _] = Workers = ?config(workers, Config),
     Id = <<"called">>,
     {ok, #{worker := First}} = quorate_ct:call(W, quorate, create_sandbox, [Id, Spec, Options]),
-    Callers = [{Worker, quorate_ct:on(Worker, fun() -> spawn(?MODULE, calls, [Id, [], []]) end)}
+    Callers = [{Worker, quorate_ct:on(Worker, fun() -> spawn(?MODULE, calls, [{Id}, []]) end)}
                || Worker <- lists:sublist(Workers, ?CALLERS)],
     true = lists:foldl(fun(_, From) -> move_on(W, Id, From, Workers) end, First,
                        lists:seq(1, moves())) =/= undefined,
-    {Counts, Times} = lists:unzip([quorate_ct:on(Worker, fun() -> stop(Pid) end)
-                                   || {Worker, Pid} <- Callers]),
-    All = lists:sort(lists:append(Counts)),
+    Made = [quorate_ct:on(Worker, fun() -> stop(Pid) end) || {Worker, Pid} <- Callers],
+    All = lists:sort([Count || {_, Count} <- answers(lists:append(Made))]),
+    Times = [[Ms || {_, _, Ms} <- Calls] || Calls <- Made],
     %% Each caller waits once in a move.
     Pauses = lists:sort(lists:append([lists:nthtail(max(0, length(T) - moves()), lists:sort(T))
                                       || T <- Times])),
@@ -96,7 +98,7 @@ calls_by_id(Id, Counts) ->
     receive
         {stop, From} -> From ! {self(), Counts}
     after 0 ->
-        case quorate:call(Id, add, 20000) of
+        case quorate:call(Id, add, ?WAIT_MS) of
             {ok, {ok, Count}} -> calls_by_id(Id, [{Id, Count} | Counts]);
             Failed -> receive {stop, From} -> From ! {self(), {call_failed, Failed}} end
         end
@@ -119,9 +121,17 @@ callers_are_late(Config) ->
     ?assertEqual(3, quorate_ct:call(W, ct_counter, get, [Next])).
 
 late_call(Id, Pid, Asker) ->
-    {alive, Way} = quorate_gate:look(Id, Pid),
+    Way = quorate_ct:await(way, fun() ->
+        case quorate_gate:look(Id, Pid) of
+            {alive, Found} -> {true, Found};
+            unknown -> false % the nodes are still connecting
+        end
+    end),
     Asker ! {self(), looked},
-    ok = await_move(Id),
+    %% The owner hides the process when the move begins, and then waits for at most a second.
+    true = quorate_ct:await(hidden, fun() ->
+        erpc:call(node(Pid), quorate_node_table, child, [Id]) =:= error
+    end),
     receive after ?LATE_MS -> ok end,
     Ref = erlang:monitor(process, Pid),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), Ref}, add}),
@@ -130,12 +140,6 @@ late_call(Id, Pid, Asker) ->
                  {'DOWN', Ref, process, _, Why} -> {call_failed, Why}
              end,
     receive {stop, From} -> From ! {self(), Answer} end.
-
-await_move(Id) ->
-    case quorate:sandbox(Id) of
-        {ok, #{moving := true}} -> ok;
-        {ok, _} -> await_move(Id)
-    end.
 
 at(Percent, Sorted) ->
     lists:nth(max(1, ceil(length(Sorted) * Percent / 100)), Sorted).
@@ -147,26 +151,34 @@ moves() ->
 move_on(W, Id, From, Workers) ->
     To = lists:nth(rand:uniform(2), [N || #{node := N} <- Workers, N =/= From]),
     {Took, Moved} = quorate_ct:take_time(fun() ->
-        quorate_ct:call(W, quorate, move_sandbox, [Id, To])
+        quorate_ct:call(W, quorate, move_sandbox, [Id, To, #{timeout => ?WAIT_MS}])
     end),
     ct:log("moved in ~b ms", [Took]),
     ?assertMatch({ok, #{worker := To, status := running}}, Moved),
     receive after 50 -> To end.
 
-%% Calls until it is stopped; what it was told, and how long each call took.
-calls(Id, Counts, Times) ->
+%% Calls these sandboxes by `via' until it is stopped. Returns {Id, Count, Ms} for each call.
+calls(Ids, Made) ->
     receive
-        {stop, From} -> From ! {self(), {Counts, Times}}
+        {stop, From} -> From ! {self(), Made}
     after 0 ->
-        Since = erlang:monotonic_time(millisecond),
-        try gen_server:call(quorate:via(Id), add) of
-            {ok, Count} ->
-                calls(Id, [Count | Counts], [erlang:monotonic_time(millisecond) - Since | Times])
-        catch
-            exit:Why ->
-                receive {stop, From} -> From ! {self(), {call_failed, Why}} end
+        Id = element(rand:uniform(tuple_size(Ids)), Ids),
+        Call = fun() -> catch gen_server:call(quorate:via(Id, ?WAIT_MS), add, ?WAIT_MS) end,
+        case quorate_ct:take_time(Call) of
+            {Ms, {ok, Count}} ->
+                calls(Ids, [{Id, Count, Ms} | Made]);
+            {Ms, {'EXIT', {Why, _}}} when Ms >= ?GRACE_MS, Why =:= noproc orelse Why =:= shutdown ->
+                calls(Ids, [{Id, late, Ms} | Made]);
+            Failed ->
+                receive {stop, From} -> From ! {self(), {call_failed, Failed}} end
         end
     end.
+
+%% Returns {Id, Count} for each call. A call by `via' reaches its process only within a limit of
+%% wall-clock time after the lookup (docs/operations/draining.md), so a late call is an overrun.
+answers(Made) ->
+    [?assertWithin(?GRACE_MS, LateMs) || {_, late, LateMs} <- Made],
+    [{Id, Count} || {Id, Count, _} <- Made, Count =/= late].
 
 stop(Pid) ->
     Ref = erlang:monitor(process, Pid),
@@ -192,10 +204,7 @@ what_is_refused(Config) ->
     %% It is there already, and is left alone.
     ?assertMatch({ok, #{worker := First, epoch := Epoch}}, Move(<<"a">>, First)),
     ok = quorate_ct:kill_node(Context, Gone),
-    true = quorate_ct:await(lease_ended, fun() ->
-        [] =:= [up || #{name := N, up := true} <- quorate_ct:call(W, quorate, workers, []),
-                      N =:= Other]
-    end),
+    ok = await_lease_end(W, Other),
     ?assertEqual({error, worker_not_ready}, Move(<<"a">>, Other)).
 
 %% A supervisor can't be suspended, and its children are in the checkpoint.
@@ -210,7 +219,7 @@ a_tree_moves(Config) ->
                                                          [<<"tree">>, To]),
     ?assertNotEqual(Pid, Next).
 
-%% Its end comes before that of the sandbox at the source, which takes a while.
+%% The members know of its end before the sandbox stops at the source, which is busy until then.
 target_is_killed(Config) ->
     Context = ?config(context, Config),
     [W | _] = Workers = ?config(workers, Config),
@@ -219,8 +228,11 @@ target_is_killed(Config) ->
     #{node := To} = Target = hd([T || #{node := N} = T <- Workers, N =/= From, T =/= W]
                                 ++ [T || #{node := N} = T <- Workers, N =/= From]),
     [Asker | _] = Workers -- [Target],
-    _ = quorate_ct:on(Asker, fun() ->
-        spawn(sys, replace_state, [Pid, fun(S) -> receive after ?BUSY_MS -> S end end, infinity])
+    ok = quorate_ct:on(Asker, fun() ->
+        Self = self(),
+        Hold = fun(Count) -> Self ! held, receive go -> Count end end,
+        _ = spawn(sys, replace_state, [Pid, Hold, infinity]),
+        receive held -> ok end
     end),
     Tell = self(),
     _ = spawn_link(fun() ->
@@ -230,11 +242,12 @@ target_is_killed(Config) ->
     true = quorate_ct:await(moving, fun() ->
         case quorate_ct:call(Asker, quorate, sandbox, [<<"slow">>]) of
             {ok, #{moving := true, worker := From}} -> true;
-            {ok, #{epoch := _, worker := To}} -> true;
             _ -> false
         end
     end),
     ok = quorate_ct:kill_node(Context, Target),
+    ok = await_lease_end(Asker, To),
+    go = quorate_ct:call(Asker, erlang, send, [Pid, go]),
     {ok, #{worker := Where, pid := Next}} = receive {moved, Answer} -> Answer end,
     ?assertNotEqual(To, Where),
     ?assertEqual(1, quorate_ct:call(Asker, ct_counter, get, [Next])).
@@ -321,6 +334,8 @@ options_change(Config) ->
     ?assertEqual({error, no_capacity}, Change(#{resources => #{cpu => 5000}})),
     ?assertEqual({error, {badarg, checkpoint}}, Change(#{checkpoint => #{interval => 0}})),
     ?assertEqual({error, {badarg, {unknown_option, mode}}}, Change(#{mode => available})),
+    %% The list of workers is a member's own copy, which a linearizable read brings up to date.
+    {ok, _} = quorate_ct:call(W, quorate, token, []),
     ?assertMatch([#{committed := #{cpu := 3000}}],
                  [N || #{name := Name} = N <- quorate_ct:call(W, quorate, workers, []),
                        Name =:= From]),
@@ -353,3 +368,10 @@ no_state(_) ->
 
 create(W, Id, Options) ->
     quorate_ct:call(W, quorate, create_sandbox, [Id, ct_counter:spec(), Options]).
+
+await_lease_end(W, Node) ->
+    true = quorate_ct:await(lease_ended, fun() ->
+        [] =:= [up || #{name := N, up := true} <- quorate_ct:call(W, quorate, workers, []),
+                      N =:= Node]
+    end),
+    ok.
