@@ -61,8 +61,7 @@ group_stays_spread(Config) ->
     ok = quorate_ct:call(W, quorate, drain, [One, #{timeout => 20000}]),
     ?assertEqual({Free, Two}, {owner(W, <<"one">>), owner(W, <<"two">>)}),
     %% Now there is none left for the other one.
-    ?assertEqual({error, {left, [<<"two">>]}},
-                 quorate_ct:call(W, quorate, drain, [Two, #{timeout => 2000}])),
+    ?assertEqual([<<"two">>], draining_SUITE:drain_to_one(W, Two, 2000)),
     %% As even as it gets over the zones, of which one has two workers.
     [ok = quorate_ct:call(W, quorate, uncordon, [Node]) || Node <- [One, Two]],
     Even = #{placement => #{group => even, domain => zone}},
@@ -91,6 +90,8 @@ full_worker_refuses(Config) ->
                                    "--cookie-file",
                                    filename:join(maps:get(work, Context), "cookie")]),
     ?assertNotEqual(nomatch, re:run(Text, [atom_to_list(Node), " +refused"])),
+    %% The list of workers is a member's own copy, which a linearizable read brings up to date.
+    {ok, _} = quorate_ct:call(W, quorate, token, []),
     ?assertMatch([#{sandboxes := 0, committed := #{memory := 0}}],
                  [Row || #{name := N} = Row <- quorate_ct:call(W, quorate, workers, []),
                          N =:= Node]).

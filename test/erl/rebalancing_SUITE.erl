@@ -21,7 +21,8 @@ all() ->
      not_while_a_voter_is_away].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(rebalancing), Config).
+    %% Only the leader knows of a request to rebalance, and counts its moves. So it must not change.
+    ct_cluster:start(quorate_ct:start(rebalancing), ["--lease-profile", "patient"], Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -157,7 +158,11 @@ plans_end_early(Config) ->
     ok = Ask(pause_moves, [60000]),
     {ok, #{rebalancing_paused_s := Left}} = {ok, Ask(status, [])},
     ?assert(Left > 50 andalso Left =< 61),
-    {ok, #{'end' := timeout, moved := 0}} = Ask(execute_plan, [Plan, #{timeout => 500}]),
+    %% The leader answers 150 ms before the deadline, unless it is paused just then.
+    {ok, #{'end' := timeout, moved := 0}} = quorate_ct:await(answered, fun() ->
+        Answer = Ask(execute_plan, [Plan, #{timeout => 500}]),
+        Answer =/= {error, timeout} andalso {true, Answer}
+    end),
     Tell = self(),
     _ = spawn_link(fun() -> Tell ! {ended, Ask(execute_plan, [Plan])} end),
     true = quorate_ct:await(aborted, fun() -> Ask(abort_plan, [Plan]) =:= ok end),
@@ -194,8 +199,12 @@ crowded(W, Prefix) ->
 node(#{node := Node}) -> Node.
 
 owners(W) ->
-    maps:from_list([{Id, Worker} || #{id := Id, worker := Worker} <-
-                                        quorate_ct:call(W, quorate, sandboxes, [])]).
+    maps:from_list([{Id, Worker} || #{id := Id, worker := Worker} <- list(W, sandboxes)]).
+
+%% These lists are a member's own copy, which a linearizable read brings up to date.
+list(W, What) ->
+    {ok, _} = quorate_ct:call(W, quorate, token, []),
+    quorate_ct:call(W, quorate, What, []).
 
 count() ->
     list_to_integer(os:getenv("QUORATE_BALANCE_SANDBOXES", "60")).
@@ -215,11 +224,12 @@ created(W, Prefix, Count, Options) ->
 %% On a worker: those that failed.
 create(Ids, Options) ->
     Each = length(Ids) div 32 + 1,
+    Patient = Options#{timeout => 30000},
     Self = self(),
     Creators = [spawn_link(fun() ->
         Self ! {self(), [Error || Id <- Part,
                                   {error, _} = Error <-
-                                      [quorate:create_sandbox(Id, ct_counter:spec(), Options)]]}
+                                      [quorate:create_sandbox(Id, ct_counter:spec(), Patient)]]}
     end) || Part <- parts(Ids, Each)],
     lists:append([receive {Creator, Errors} -> Errors end || Creator <- Creators]).
 
@@ -229,12 +239,12 @@ parts(Ids, Each) ->
     [Part | parts(Rest, Each)].
 
 epochs(W, Ids) ->
-    Rows = quorate_ct:call(W, quorate, sandboxes, []),
+    Rows = list(W, sandboxes),
     maps:with(Ids, maps:from_list([{Id, Epoch} || #{id := Id, epoch := Epoch} <- Rows])).
 
 counts(W) ->
     maps:from_list([{Name, Count} || #{name := Name, sandboxes := Count, up := true} <-
-                                         quorate_ct:call(W, quorate, workers, [])]).
+                                         list(W, workers)]).
 
 %% How many the leader says that it has made, once it is done.
 moves_until_even(Config) ->
