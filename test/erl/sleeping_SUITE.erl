@@ -13,6 +13,7 @@
 -define(CALLED_MS, 3000).
 -define(AT_ONCE, 100).
 -define(KILLS, 5).
+-define(WAIT_MS, 20000).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -23,7 +24,9 @@ all() ->
      without_room, its_node_is_killed_meanwhile, all_are_started_again].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(sleeping), Config).
+    %% Leases outlast an election on slow disks.
+    ct_cluster:start(quorate_ct:start(sleeping),
+                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"], Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -38,11 +41,13 @@ end_per_testcase(_, Config) ->
 sleeps_and_wakes(Config) ->
     [W | _] = ?config(workers, Config),
     Need = (options(?AFTER_MS))#{resources => #{cpu => 3000}},
-    {ok, #{epoch := Epoch}} = create(W, <<"a">>, Need),
-    ?assertEqual({ok, {ok, 1}}, call(W, <<"a">>, add)),
     Since = erlang:monotonic_time(millisecond),
+    {ok, _} = create(W, <<"a">>, Need),
+    ?assertEqual({ok, {ok, 1}}, call(W, <<"a">>, add)),
+    %% It may have slept since its creation.
+    {ok, #{epoch := Epoch}} = call(W, <<"a">>, context),
     await_status(W, <<"a">>, sleeping),
-    ?assert(erlang:monotonic_time(millisecond) - Since >= ?AFTER_MS - 50),
+    ?assert(erlang:monotonic_time(millisecond) - Since >= ?AFTER_MS),
     {ok, Sandbox} = quorate_ct:call(W, quorate, sandbox, [<<"a">>]),
     ?assertEqual(#{id => <<"a">>, epoch => Epoch, status => sleeping, worker => undefined,
                    pid => undefined}, Sandbox),
@@ -123,7 +128,7 @@ calls(Id) ->
 
 calls(Id, Until, Counts) ->
     receive after 200 + rand:uniform(300) -> ok end,
-    {ok, {ok, Count}} = quorate:call(Id, add),
+    {ok, {ok, Count}} = quorate:call(Id, add, ?WAIT_MS),
     case erlang:monotonic_time(millisecond) < Until of
         true -> calls(Id, Until, [Count | Counts]);
         false -> [Count | Counts]
@@ -201,8 +206,9 @@ what_is_refused(Config) ->
      || Function <- [sleep, wake]],
     {ok, _} = create(W, <<"e">>, #{}),
     ?assertEqual({error, {badarg, no_checkpoint}}, Sleep(<<"e">>)),
-    {ok, _} = create(W, <<"pinned">>, options(100)),
+    {ok, _} = create(W, <<"pinned">>, options(infinity)),
     ok = quorate_ct:call(W, quorate, pin, [<<"pinned">>]),
+    ok = quorate_ct:call(W, quorate, change_sandbox, [<<"pinned">>, #{sleep_after => 100}]),
     ?assertEqual({error, pinned}, Sleep(<<"pinned">>)),
     {ok, _} = create(W, <<"f">>, options(infinity)),
     ok = Sleep(<<"f">>),
@@ -285,7 +291,7 @@ create(W, Id, Options) ->
     quorate_ct:call(W, quorate, create_sandbox, [Id, spec(), Options]).
 
 call(W, Id, Request) ->
-    quorate_ct:call(W, quorate, call, [Id, Request]).
+    quorate_ct:call(W, quorate, call, [Id, Request, ?WAIT_MS]).
 
 await_status(W, Id, Status) ->
     true = quorate_ct:await({Status, Id}, fun() ->
