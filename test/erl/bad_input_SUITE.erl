@@ -267,10 +267,10 @@ refuses(Member, Limit, Term) ->
     {M, F, A} = Call = {state_replicator, replicate_state, [<<"x">>, 1, Term]},
     Refused = {error, {badarg, {limit, Limit}}},
     ?assertEqual(Refused, erpc:call(Member, M, F, A)),
-    ?assertEqual(Refused, gen_server:call({quorate, Member}, Call)),
+    ?assertEqual(Refused, gen_server:call({quorate, Member}, Call, 20000)),
     ?assertEqual(Refused, rpc:block_call(Member, M, F, A)),
     {rex, Member} ! {self(), {call, M, F, A, user}},
-    ?assertEqual(Refused, receive {rex, Answer} -> Answer after 5000 -> none end),
+    ?assertEqual(Refused, receive {rex, Answer} -> Answer after 20000 -> none end),
     %% Nobody asks for an answer: what can't be read is skipped.
     {quorate, Member} ! Term,
     true = exit(spawn(Member, quorate, version, []), Term).

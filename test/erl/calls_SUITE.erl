@@ -8,6 +8,7 @@
 
 %% A takeover from a worker that nobody saw end: its lease, and a busy machine.
 -define(TAKEOVER_MS, 15000).
+-define(WAIT_MS, 20000).
 
 suite() ->
     [{timetrap, {seconds, 90}}].
@@ -47,7 +48,8 @@ what_does_not_run_has_no_process(Config) ->
     [W | _] = ?config(workers, Config),
     ?assertEqual({error, not_found}, quorate_ct:call(W, quorate, await_sandbox, [nobody])),
     {error, {start_failed, _}} =
-        quorate_ct:call(W, quorate, create_sandbox, [failed, ct_counter:spec(#{fail => no})]),
+        quorate_ct:call(W, quorate, create_sandbox,
+                        [failed, ct_counter:spec(#{fail => no}), #{timeout => ?WAIT_MS}]),
     ?assertMatch({error, {start_failed, _}}, quorate_ct:call(W, quorate, await_sandbox, [failed])),
     [begin
          {Took, Answer} = quorate_ct:on(W, fun() ->
@@ -64,11 +66,11 @@ what_does_not_run_has_no_process(Config) ->
      || {What, Options} <- [{timeout, #{timeout => 0}}, {options, none}]].
 
 a_start_is_waited_for(Config) ->
-    [W1, W2] = ?config(workers, Config),
-    Spec = ct_counter:spec(#{wait => 1500}),
+    [W1, W2] = Workers = ?config(workers, Config),
+    Args = [slow, {?MODULE, start_when_allowed, []}, #{timeout => ?WAIT_MS}],
     Self = self(),
     _ = spawn_link(fun() ->
-        Self ! {created, quorate_ct:call(W1, quorate, create_sandbox, [slow, Spec])}
+        Self ! {created, quorate_ct:call(W1, quorate, create_sandbox, Args)}
     end),
     true = quorate_ct:await(starting, fun() ->
         quorate_ct:call(W2, quorate, sandbox, [slow]) =/= {error, not_found}
@@ -80,8 +82,13 @@ a_start_is_waited_for(Config) ->
     ?assertMatch({'EXIT', {noproc, _}}, Answer),
     ?assert(Took >= 300),
     ?assertWithin(1300, Took),
-    ?assertEqual(0, quorate_ct:on(W2, fun() -> gen_server:call(quorate:via(slow), get) end)),
+    [ok = quorate_ct:call(W, persistent_term, put, [allowed, true]) || W <- Workers],
+    ?assertEqual(0, quorate_ct:call(W2, gen_server, call, [quorate:via(slow, ?WAIT_MS), get])),
     receive {created, Created} -> ?assertMatch({ok, #{status := running}}, Created) end.
+
+start_when_allowed(Context) ->
+    true = quorate_ct:await(allowed, fun() -> persistent_term:get(allowed, false) end),
+    ct_counter:start_link(#{wait => 700}, Context).
 
 %% Each gets its own answer, also beside requests that no member can read. A name is the same
 %% one, whichever way it comes.

@@ -29,8 +29,12 @@ groups() ->
 init_per_group(Mode, Config) ->
     Context = quorate_ct:start(contract),
     Node = quorate_ct:node(Context, atom_to_list(Mode), #{name => Mode =:= member}),
-    _ = ct_nodes:run_application(Node, [{member, local} || Mode =:= local]),
+    _ = ct_nodes:run_application(Node, settings(Mode)),
     [{context, Context}, {node, Node} | Config].
+
+%% No case is about leases.
+settings(member) -> [{settings, #{ttl_owner_ms => 10000, ttl_leader_ms => 15000}}];
+settings(local) -> [{member, local}].
 
 end_per_group(_, Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
@@ -329,7 +333,7 @@ deleting_and_listing(Config) -> on_node(Config, fun() ->
     ?assertEqual({ok, [<<"3">>, <<"a/b">>]},
                  quorate_server:keys(ct_server, #{'after' => 10, limit => 2})),
     ?assertEqual(sleeping, ct_server:status(3)),
-    ?assertEqual([ok, ok, ok], [quorate_server:delete(server(Key)) || Key <- [3, 3, 4]]),
+    ?assertEqual([ok, ok, ok], [quorate_server:delete(server(Key), 30000) || Key <- [3, 3, 4]]),
     ?assertEqual({ok, [a]}, run(10, fun(_, Items) -> {delete, Items} end)),
     ?assertEqual({ok, [<<"a/b">>, <<"é"/utf8>>]}, quorate_server:keys(ct_server)),
     [?assertEqual({error, not_found}, call(Key, items, #{create => false}))

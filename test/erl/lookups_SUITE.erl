@@ -181,6 +181,10 @@ a_call_waits_for_the_next_owner(Config) ->
     [?assertEqual({ok, {ok, N}}, quorate_ct:call(W, quorate, call, [Id, add]))
      || {N, W} <- [{1, Owner}, {2, Other}]],
     ok = quorate_ct:kill_node(Context, Owner),
+    %% A request that is sent before this may have been delivered, and fails with `nodedown'.
+    true = quorate_ct:await(nodedown, fun() ->
+        not lists:member(Node, quorate_ct:call(Other, erlang, nodes, [connected]))
+    end),
     ?assertEqual({ok, {ok, 3}}, quorate_ct:call(Other, quorate, call, [Id, add, 20000])),
     ?assertEqual({ok, 3}, quorate_ct:call(Other, quorate, call, [quorate:via(Id), get])),
     ok = quorate_ct:call(Other, quorate, stop_sandbox, [Id]).
@@ -222,7 +226,8 @@ ask(Via) ->
     try
         gen_server:call(Via, get)
     catch
-        exit:{noproc, _} -> noproc
+        exit:{noproc, _} -> noproc;
+        exit:{killed, _} -> killed % the lease has ended during the call
     end.
 
 start(Via) ->

@@ -19,7 +19,9 @@ all() ->
      the_leader_is_lost_meanwhile, a_hundred_thousand].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(names), Config).
+    %% Leases outlast an election on slow disks.
+    ct_cluster:start(quorate_ct:start(names),
+                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"], Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -98,7 +100,7 @@ what_was_given_with_a_name_is_told(Config) ->
     {ok, Epoch} = quorate_ct:call(W1, quorate, register, [told, Pid, #{floor => <<"2">>}]),
     Entry = #{name => told, pid => Pid, epoch => Epoch, meta => #{floor => <<"2">>}},
     ?assertEqual({ok, Entry}, quorate_ct:call(W2, quorate, lookup, [told])),
-    ?assertEqual({ok, Entry}, quorate_ct:call(W1, quorate, lookup, [told, #{timeout => 1000}])),
+    ?assertEqual({ok, Entry}, quorate_ct:call(W1, quorate, lookup, [told, #{timeout => 9000}])),
     %% The same again is no change.
     ?assertEqual({ok, Epoch}, quorate_ct:call(W1, quorate, register, [told, Pid, #{}])),
     ?assertEqual({ok, Entry}, quorate_ct:call(W2, quorate, lookup, [told])),

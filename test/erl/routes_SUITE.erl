@@ -21,7 +21,10 @@ all() ->
 init_per_suite(Config) ->
     %% A frozen worker is to stay.
     Config1 = ct_cluster:start(quorate_ct:start(routes), ["--on-hung-worker", "report"], Config),
-    ct_cluster:workers(["caller", "owner", "other"], #{}, [?MODULE], Config1).
+    Config2 = ct_cluster:workers(["caller", "owner", "other"], #{}, [?MODULE], Config1),
+    %% The rebalancer would take sandboxes away from the owner.
+    ok = quorate_ct:call(hd(?config(workers, Config2)), quorate, pause_moves, [3600000]),
+    Config2.
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -189,8 +192,10 @@ a_wake_up_keeps_the_state(Config) ->
             {ok, #{epoch := Epoch, version := Version}} = call(Id, context),
             ?assertEqual({Epoch, 0}, Version),
             ?assertEqual({ok, 1, Version}, quorate:recover_state(Id)),
-            {ok, 1, Stored} = quorate:get_state(Id),
-            Stored < Version
+            case quorate:get_state(Id) of
+                {ok, 1, Stored} -> Stored < Version;
+                {error, not_found} -> false % this member's replica is the slow one
+            end
         end)
     end).
 
@@ -294,7 +299,9 @@ explained(Target) ->
     {Worker, maps:from_list([{Node, {Points, Us}} || #{node := Node, closeness := Points,
                                                        round_trip_us := Us} <- Rows])}.
 
+%% Renews the session meanwhile: the owner waits for callers only until 500 ms after its end.
 await_revoked(Id) ->
+    _ = quorate_routes:find(Id, ?WAIT_MS),
     case ets:member(quorate_routes, Id) of
         true -> receive after 1 -> await_revoked(Id) end;
         false -> ok

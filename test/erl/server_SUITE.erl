@@ -18,7 +18,10 @@ all() ->
 
 init_per_suite(Config) ->
     Started = ct_cluster:start(quorate_ct:start(server), Config),
-    ct_cluster:workers(["a", "b", "c"], ?CAPACITY, [], Started).
+    Attached = ct_cluster:workers(["a", "b", "c"], ?CAPACITY, [], Started),
+    %% Servers stay where a case has put them.
+    ok = quorate_ct:call(hd(?config(workers, Attached)), quorate, pause_moves, [3600000]),
+    Attached.
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

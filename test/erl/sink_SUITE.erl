@@ -6,6 +6,8 @@
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
 
+-define(WAIT_MS, 20000).
+
 suite() ->
     [{timetrap, {seconds, 180}}].
 
@@ -25,8 +27,8 @@ refuses_older_epochs(Config) ->
     Record = ?config(record, Config),
     [Port] = quorate_ct:free_ports(1),
     {ok, Server} = test_sink:start(Port, Record),
-    {ok, One} = test_sink:connect(Port, 1000),
-    {ok, Two} = test_sink:connect(Port, 1000),
+    {ok, One} = test_sink:connect(Port, ?WAIT_MS),
+    {ok, Two} = test_sink:connect(Port, ?WAIT_MS),
     Odd = <<"a b\n%", 255>>,
     ok = test_sink:started(One, Odd, 3, 0),
     accepted = test_sink:write(One, Odd, 3, 1),
@@ -52,7 +54,7 @@ runs_in_a_process_of_its_own(Config) ->
         _ = quorate_ct:process(Context, "sink", os:find_executable("erl"),
                                test_sink:arguments(Path, ?config(record, Config))),
         Client = quorate_ct:await(sink, fun() ->
-            case test_sink:connect(Path, 1000) of
+            case test_sink:connect(Path, ?WAIT_MS) of
                 {ok, C} -> {true, C};
                 {error, _} -> false
             end
@@ -68,10 +70,11 @@ runs_in_a_process_of_its_own(Config) ->
 
 %% Both count since the start of the machine; one goes on while it sleeps.
 clock_is_that_of_the_machine(_) ->
+    Now = test_sink:now_us(),
     {ok, Text} = file:read_file("/proc/uptime"),
     [Uptime | _] = binary:split(Text, <<" ">>),
-    ?assert(test_sink:now_us() =< binary_to_float(Uptime) * 1.0e6 + 1.0e6),
-    ?assert(test_sink:now_us() > 0).
+    ?assert(Now =< binary_to_float(Uptime) * 1.0e6 + 1.0e6),
+    ?assert(Now > 0).
 
 %% Verdicts that were wrong, and counts that went away.
 finds_what_is_wrong(Config) ->

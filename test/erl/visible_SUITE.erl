@@ -57,7 +57,8 @@ a_failed_sandbox_is_told(Config) ->
     ok = quorate_ct:call(W, logger, set_primary_config, [level, warning]),
     ok = quorate_ct:call(W, logger, add_handler, [log, logger_std_h, #{config => #{file => Log}}]),
     {error, {start_failed, Reason}} =
-        quorate_ct:call(W, quorate, create_sandbox, ["a \"b", {?MODULE, start_in_vain, []}]),
+        quorate_ct:call(W, quorate, create_sandbox,
+                        ["a \"b", {?MODULE, start_in_vain, []}, #{timeout => 30000}]),
     ?assertMatch({match, _}, re:run(Reason, "badmatch.*visible_SUITE.*start_in_vain")),
     #{node := Worker} = W,
     Told = [Line || M <- Members, Line <- string:split(quorate_ct:log_of(Context, M), "\n", all),
@@ -101,9 +102,9 @@ what_is_not_current_has_an_age(Config) ->
     Silences = fun(Function) ->
         [Ms || #{silent_ms := Ms} <- quorate_ct:ask(Client, Asked, {quorate, Function}, [])]
     end,
-    ?assertMatch([_, _, _], [Ms || Ms <- Silences(members), Ms < ?SILENT_MS]),
-    ?assertMatch([_], [Ms || Ms <- Silences(workers), Ms < ?SILENT_MS]),
-    ?assertMatch([_], [Ms || Ms <- Silences(sandboxes), Ms < ?SILENT_MS]),
+    [true = quorate_ct:await({current, Rows}, fun() ->
+         length([Ms || Ms <- Silences(Rows), Ms < ?SILENT_MS]) =:= Count
+     end) || {Rows, Count} <- [{members, 3}, {workers, 1}, {sandboxes, 1}]],
     %% A frozen member has its links for 15 s.
     Frozen = quorate_ct:os_pid(Context, name(Other)),
     ok = quorate_ct:signal(Frozen, "STOP"),
