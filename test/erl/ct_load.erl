@@ -36,24 +36,31 @@ lost(Client, Members, Acknowledged) ->
     quorate_ct:on(Client, fun() -> lost_here(hd(Members), Acknowledged) end).
 
 lost_here(M, {states, Id, Epoch, Acknowledged, Tried}) ->
-    case rpc:call(M, state_replicator, recover_state, [Id]) of
+    case read(M, state_replicator, recover_state, Id) of
         {ok, {Id, Seq, _}, {Epoch, Seq}} when Seq >= Acknowledged, Seq =< Tried -> [];
         Other -> [{state, Id, Epoch, Acknowledged, Tried, Other}]
     end;
 lost_here(M, {counts, Id, Acknowledged}) ->
-    case rpc:call(M, state_replicator, recover_state, [Id]) of
+    case read(M, state_replicator, recover_state, Id) of
         {ok, Count, _} when Count >= Acknowledged -> [];
         Other -> [{count, Id, Acknowledged, Other}]
     end;
 lost_here(M, {names, Names}) ->
     [{name, Name, Pid, Epoch, Now}
      || {Name, Pid, Epoch} <- Names,
-        Now <- [rpc:call(M, consistency_manager, whereis, [Name])],
+        Now <- [read(M, consistency_manager, whereis, Name)],
         Now =/= {ok, Pid, Epoch}];
 lost_here(M, {creations, Sandboxes}) ->
     [{sandbox, Id, Epoch, Now}
-     || {Id, Epoch} <- Sandboxes, Now <- [rpc:call(M, quorate, sandbox, [Id])],
+     || {Id, Epoch} <- Sandboxes, Now <- [read(M, quorate, sandbox, Id)],
         not is_same(Now, Epoch)].
+
+%% An error during an election says nothing about what is stored.
+read(Member, Module, Function, Key) ->
+    quorate_ct:await({Function, Key}, fun() ->
+        Answer = rpc:call(Member, Module, Function, [Key]),
+        not lists:member(Answer, [{error, no_quorum}, {error, timeout}]) andalso {true, Answer}
+    end).
 
 is_same({ok, #{epoch := Epoch}}, Epoch) -> true;
 is_same(_, _) -> false.
