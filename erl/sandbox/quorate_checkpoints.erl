@@ -213,11 +213,12 @@ outcome({error, _} = Error) -> Error;
 outcome(Crash) -> {error, Crash}.
 
 finished(Outcome, Child, Watch, #checkpoints{served = Served, waiting = Waiting} = Checkpoints) ->
-    Again = answer(Served, Outcome, Checkpoints),
     Noted = case Child of
                 undefined -> Checkpoints; % the failure is due to the crash of the child
                 _ -> note(Outcome, Checkpoints)
             end,
+    %% After the note, so that a caller finds the problems of its checkpoint reported.
+    Again = answer(Served, Outcome, Checkpoints),
     Checkpoints1 = Noted#checkpoints{served = [], waiting = current(Again ++ Waiting)},
     case {Outcome, Checkpoints1} of
         {{error, {stale_epoch, _}}, #checkpoints{waiting = Rest}} ->
