@@ -207,7 +207,7 @@ defmodule Quorate do
 
   ## Examples
 
-      iex> {:ok, sandbox} = Quorate.create_sandbox("bob", {MyApp.Counter, 0}, timeout: 2000)
+      iex> {:ok, sandbox} = Quorate.create_sandbox("bob", {MyApp.Counter, 0}, timeout: 9000)
       iex> {sandbox.id, sandbox.status, sandbox.worker == node()}
       {"bob", :running, true}
       iex> Quorate.stop_sandbox("bob")

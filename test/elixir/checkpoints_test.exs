@@ -3,6 +3,7 @@ defmodule Quorate.CheckpointsTest do
   # Checkpoints of the process types of Elixir and OTP.
   use ExUnit.Case
 
+  import Quorate.Eventually
   alias Quorate.StateCheckpointer
 
   @wait 30_000
@@ -122,6 +123,10 @@ defmodule Quorate.CheckpointsTest do
 
     assert saved(id) == @empty
     assert :quorate_checkpoint_health.summary() == %{checkpoints_incomplete: {1, id}}
+
+    # The member drops its finding with the next keep-alive, and later tests expect none.
+    :ok = Quorate.stop_sandbox(id)
+    eventually(fn -> Quorate.HealthChecker.node_health_check().findings == [] end)
   end
 
   test "a tree that falls asleep keeps each call that its agent has answered", %{id: id} do

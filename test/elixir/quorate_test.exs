@@ -16,6 +16,8 @@ defmodule QuorateTest do
   doctest Quorate.StateReplicator
   doctest Quorate.Tracing
 
+  setup :await_freed_names
+
   defp sandbox(spec, options \\ %{}) do
     id = "test-#{System.unique_integer([:positive])}"
     {:ok, sandbox} = Quorate.create_sandbox(id, spec, options)

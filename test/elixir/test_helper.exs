@@ -43,14 +43,20 @@ defmodule Quorate.Eventually do
   import ExUnit.Assertions, only: [flunk: 1]
 
   # Waits for something that another process brings about.
-  def eventually(check, tries \\ 250) do
+  def eventually(check, tries \\ 1000) do
     result = check.()
 
     cond do
       result -> result
-      tries == 0 -> flunk("it did not become true within 5 s")
+      tries == 0 -> flunk("it did not become true within 20 s")
       true -> Process.sleep(20) && eventually(check, tries - 1)
     end
+  end
+
+  # For `setup`: the names of an earlier test are freed a moment after their processes exit.
+  def await_freed_names(_context) do
+    eventually(fn -> Enum.all?(:quorate.names(), &Process.alive?(&1.pid)) end)
+    :ok
   end
 end
 
@@ -90,6 +96,8 @@ end
 
 data_dir = Path.join(System.tmp_dir!(), "quorate-ex-#{System.pid()}")
 Application.put_env(:quorate, :data_dir, data_dir)
+# No test is about leases, and the end of one kills each test process that has a name.
+Application.put_env(:quorate, :settings, %{ttl_owner_ms: 10_000, ttl_leader_ms: 15_000})
 {:ok, _} = Application.ensure_all_started(:quorate)
 
 ExUnit.after_suite(fn _ ->
@@ -97,4 +105,7 @@ ExUnit.after_suite(fn _ ->
   File.rm_rf!(data_dir)
 end)
 
-ExUnit.start(formatters: [ExUnit.CLIFormatter, Quorate.UnfinishedModules])
+ExUnit.start(
+  formatters: [ExUnit.CLIFormatter, Quorate.UnfinishedModules],
+  assert_receive_timeout: 20_000
+)

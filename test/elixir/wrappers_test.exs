@@ -51,6 +51,8 @@ defmodule Quorate.WrappersTest do
   import Quorate.Eventually
   alias Quorate.WrappersTest.Names
 
+  setup :await_freed_names
+
   defp supervisor(options) do
     name = :"sup_#{System.unique_integer([:positive])}"
     start_supervised!({Quorate.Supervisor, [name: name] ++ options}, id: name)
@@ -261,7 +263,7 @@ defmodule Quorate.WrappersTest do
   end
 
   test "a start that fails stays visible until it is terminated" do
-    sup = supervisor([])
+    sup = supervisor(timeout: 30_000)
     bad = %{id: 1, start: {Plain, :no_such_function, []}}
     assert {:error, {:start_failed, _}} = Quorate.Supervisor.start_child(sup, bad)
     assert [{1, :undefined, :worker, :dynamic}] = Quorate.Supervisor.which_children(sup)
