@@ -10,7 +10,8 @@ defmodule Shop.Cart do
 end
 
 defmodule Quorate.ServerTest do
-  use Quorate.Case, async: true
+  # Async tests run while the other files are compiled, which can delay a call by seconds.
+  use Quorate.Case, async: false
   import ExUnit.CaptureLog
   import Quorate.Eventually
   require Logger
@@ -33,11 +34,6 @@ defmodule Quorate.ServerTest do
     @impl true
     def handle_call({:run, fun}, from, profile), do: fun.(from, profile)
     def handle_call(:get, _from, profile), do: {:reply, profile, profile}
-  end
-
-  setup_all do
-    {:ok, _} = Application.ensure_all_started(:logger)
-    :ok
   end
 
   defp run(key, fun), do: Profile.call!(key, {:run, fn _, state -> {:reply, fun.(), state} end})

@@ -98,6 +98,7 @@ data_dir = Path.join(System.tmp_dir!(), "quorate-ex-#{System.pid()}")
 Application.put_env(:quorate, :data_dir, data_dir)
 # No test is about leases, and the end of one kills each test process that has a name.
 Application.put_env(:quorate, :settings, %{ttl_owner_ms: 10_000, ttl_leader_ms: 15_000})
+{:ok, _} = Application.ensure_all_started(:logger)
 {:ok, _} = Application.ensure_all_started(:quorate)
 
 ExUnit.after_suite(fn _ ->
