@@ -264,10 +264,12 @@ ask(Config, M, F, A) ->
 options(#{checkpoint := none} = Options) -> maps:remove(checkpoint, Options);
 options(Options) -> maps:merge(#{checkpoint => #{interval => 600000}}, Options).
 
-spec() -> ct_counter:spec(#{save => true}).
+%% With the callback's 5 s, this start surely outlasts the call that asks for the restore.
+spec(<<"hang">>) -> ct_counter:spec(#{save => true, wait => 200});
+spec(_) -> ct_counter:spec(#{save => true}).
 
 create(Config, Id, Options) ->
-    {ok, Sandbox} = ask(Config, quorate, create_sandbox, [Id, spec(), options(Options)]),
+    {ok, Sandbox} = ask(Config, quorate, create_sandbox, [Id, spec(Id), options(Options)]),
     Sandbox.
 
 worker(Config, Node) ->
