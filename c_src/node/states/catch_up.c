@@ -420,7 +420,10 @@ void catch_up_tick(struct node *node)
         up->check_count == 0) {
         end_pass(node);
     }
-    tell(node);
+    /* Until then it may not know of its states, and would report no lag. */
+    if (node->is_ready) {
+        tell(node);
+    }
 }
 
 void catch_up_again(struct node *node)
