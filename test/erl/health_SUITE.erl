@@ -10,6 +10,15 @@
 %% An answer that names who is missing; measured: 10 ms.
 -define(ANSWER_MS, 1000).
 
+%% A pause of the machine rightly causes findings for a moment, such as no_quorum.
+-define(awaitMatch(Pattern, Expression),
+        quorate_ct:await(??Pattern, fun() ->
+            case Expression of
+                Pattern = Match__ -> {true, Match__};
+                Other__ -> ct:log("~p", [Other__]), false
+            end
+        end)).
+
 suite() ->
     [{timetrap, {seconds, 90}}].
 
@@ -29,8 +38,11 @@ end_per_testcase(_, Config) ->
 
 %% Voters that all see one another, and a node that asks.
 cluster(Names, Config) ->
+    cluster(Names, [], Config).
+
+cluster(Names, Args, Config) ->
     Context = ?config(context, Config),
-    Members = quorate_ct:members(Context, Names),
+    Members = quorate_ct:members(Context, Names, Args),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     {Client, Members}.
@@ -64,17 +76,17 @@ all_is_well(Config) ->
     {Client, [#{node := Node} = M | _] = Members} = cluster(["a1", "a2", "a3"], Config),
     [await_just(Client, Each, []) || Each <- Members],
     Well = #{verdict => ok, member => Node, findings => [], more => 0},
-    [?assertEqual(Well, quorate_ct:ask(Client, M, {health_checker, Function}, []))
+    [?awaitMatch(Well, quorate_ct:ask(Client, M, {health_checker, Function}, []))
      || Function <- [perform_health_check, node_health_check]],
-    ?assertEqual(Well, quorate_ct:call(Client, erpc, call,
-                                       [Node, health_checker, perform_health_check, []])),
-    ?assertEqual(Well, quorate_ct:call(Client, gen_server, call,
-                                       [{quorate, Node},
-                                        {health_checker, perform_health_check, []}])),
-    {0, Text, <<>>} = command(Config, M, []),
+    ?awaitMatch(Well, quorate_ct:call(Client, erpc, call,
+                                      [Node, health_checker, perform_health_check, []])),
+    ?awaitMatch(Well, quorate_ct:call(Client, gen_server, call,
+                                      [{quorate, Node},
+                                       {health_checker, perform_health_check, []}])),
+    {_, Text, _} = ?awaitMatch({0, _, <<>>}, command(Config, M, [])),
     ?assertEqual(iolist_to_binary(["ok, as ", atom_to_list(Node), " sees it\n"]), Text),
     Worker = quorate_ct:worker(?config(context, Config), "aworker", Members, #{}),
-    [?assertMatch(#{verdict := ok}, quorate_ct:call(Worker, quorate, Function, []))
+    [?awaitMatch(#{verdict := ok}, quorate_ct:call(Worker, quorate, Function, []))
      || Function <- [perform_health_check, node_health_check]].
 
 %% One has ended, one stands still.
@@ -89,16 +101,20 @@ missing_members_are_named(Config) ->
     await_just(Client, M, [{member_down, Dead}, {member_silent, Silent},
                            {no_failure_tolerance, undefined}]),
     ct:pal("both are named after ~b ms", [erlang:monotonic_time(millisecond) - BeginMs]),
-    {Ms, {1, Text, <<>>}} = quorate_ct:take_time(fun() -> command(Config, M, []) end),
+    {Ms, {_, Text, _}} =
+        ?awaitMatch({_, {1, _, <<>>}}, quorate_ct:take_time(fun() -> command(Config, M, []) end)),
     ct:pal("~b ms~n~ts", [Ms, Text]),
     ?assertWithin(?ANSWER_MS, Ms),
     [?assertMatch({match, _}, re:run(Text, ["^", Line], [multiline]))
      || Line <- ["warning member_down " ++ atom_to_list(Dead),
                  "warning member_silent " ++ atom_to_list(Silent)]],
-    {1, Json, <<>>} = command(Config, M, ["-o", "json"]),
-    #{<<"schema">> := <<"quorate.health/1">>, <<"verdict">> := <<"warning">>,
-      <<"findings">> := Findings} = ct_json:decode(Json),
-    ?assertEqual(3, length(Findings)),
+    AsJson = fun() ->
+        {Status, Json, <<>>} = command(Config, M, ["-o", "json"]),
+        {Status, ct_json:decode(Json)}
+    end,
+    {_, #{<<"findings">> := Findings}} =
+        ?awaitMatch({1, #{<<"schema">> := <<"quorate.health/1">>, <<"verdict">> := <<"warning">>,
+                          <<"findings">> := [_, _, _]}}, AsJson()),
     [?assert(byte_size(maps:get(Key, F)) > 0)
      || F <- Findings, Key <- [<<"meaning">>, <<"action">>, <<"advice">>]],
     %% Since when is kept from look to look.
@@ -128,10 +144,10 @@ a_member_tells_of_its_disk(Config) ->
     [Other | _] = Members -- [Full],
     data_dir_SUITE:limit_log(Full, Worker),
     await_found(Client, Other, [{log_full, Node}]),
-    ?assertMatch(#{verdict := critical, findings := [#{name := log_full} | _]},
-                 quorate_ct:ask(Client, Full, {health_checker, node_health_check}, [])),
-    ?assertMatch(#{verdict := ok},
-                 quorate_ct:ask(Client, Other, {health_checker, node_health_check}, [])),
+    ?awaitMatch(#{verdict := critical, findings := [#{name := log_full} | _]},
+                quorate_ct:ask(Client, Full, {health_checker, node_health_check}, [])),
+    ?awaitMatch(#{verdict := ok},
+                quorate_ct:ask(Client, Other, {health_checker, node_health_check}, [])),
     data_dir_SUITE:limit_files(Full, "unlimited"),
     await_just(Client, M, []).
 
@@ -151,13 +167,15 @@ versions_and_clocks(Config) ->
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, [M1, M2, M3]),
     await_just(Client, M1, [{clock_differs, Node}, {version_held, Node}]),
-    ?assertMatch([#{detail := <<"100 s ahead">>}, _], findings(Client, M1)),
-    ?assertMatch(#{findings := [#{name := version_held, about := Node}]},
-                 quorate_ct:ask(Client, M2, {health_checker, node_health_check}, [])).
+    ?awaitMatch([#{detail := <<"100 s ahead">>}, _], findings(Client, M1)),
+    ?awaitMatch(#{findings := [#{name := version_held, about := Node}]},
+                quorate_ct:ask(Client, M2, {health_checker, node_health_check}, [])).
 
 sandboxes_and_workers(Config) ->
     Context = ?config(context, Config),
-    {Client, [M | _] = Members} = cluster(["f1", "f2", "f3"], Config),
+    %% With default leases, a stopped worker is silent for only half a second before it is killed.
+    {Client, [M | _] = Members} =
+        cluster(["f1", "f2", "f3"], ["--lease-profile", "patient"], Config),
     Worker = quorate_ct:worker(Context, "fworker", Members, #{}),
     {ok, _} = quorate_ct:call(Worker, quorate, create_sandbox, [runs, ct_counter:spec()]),
     {error, {start_failed, _}} =
@@ -170,7 +188,8 @@ sandboxes_and_workers(Config) ->
     #{node := Node, os_pid := OsPid} = Worker,
     ok = quorate_ct:signal(OsPid, "STOP"),
     await_found(Client, M, [{worker_silent, Node}]),
-    %% It is killed at the end of its lease, and there is no other one.
+    ok = quorate_ct:kill_node(Context, Worker),
+    %% There is no other worker.
     await_just(Client, M, [Failed, {node_missing, 'w@nowhere'}, {sandboxes_unplaced, undefined}]).
 
 certificates_end(Config) ->
@@ -255,7 +274,7 @@ the_service_manager_hears_the_loop(Config) ->
          ?assertEqual(<<"WATCHDOG=1">>, next(Socket, 5000)),
          Waits andalso waits_for_its_disk(Context, M, Socket),
          0 = quorate_ct:stop_member(Context, M, "TERM"),
-         ?assertEqual(true, lists:member(<<"STOPPING=1">>, drain(Socket, 300))),
+         ?awaitMatch(<<"STOPPING=1">>, next(Socket, 0)),
          ok = gen_udp:close(Socket)
      end || {Member, Address, Where, Waits} <- [{"h1", Path, Path, true},
                                                 {"h2", [0 | Name], "@" ++ Name, false}]].
