@@ -72,17 +72,18 @@ static void give_back(void)
     }
 }
 
-/* It ends the program then as it would have without us. */
+/* It ends the program then as it would have without us. SA_RESETHAND would let
+ * a second signal end it before the handler runs; `timeout` sends one. */
 static void on_signal(int signum)
 {
     give_back();
+    (void)signal(signum, SIG_DFL); /* cannot fail for these */
     (void)raise(signum);
 }
 
 void terminal_begin(void)
 {
-    struct sigaction action = {.sa_handler = on_signal,
-                               .sa_flags = (int)SA_RESETHAND};
+    struct sigaction action = {.sa_handler = on_signal};
 
     terminal.has_before = tcgetattr(STDIN_FILENO, &terminal.before) == 0;
     terminal.is_taken = 1;

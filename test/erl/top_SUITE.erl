@@ -15,7 +15,8 @@ all() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(top),
-    Members = [M1, M2, _] = quorate_ct:members(Context, ["t1", "t2", "t3"]),
+    Members = [M1, M2, _] = quorate_ct:members(Context, ["t1", "t2", "t3"],
+                                               ["--lease-profile", "patient"]),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     %% Each tells another member.
@@ -35,6 +36,7 @@ end_per_suite(Config) ->
 ask(Config, M, Function, Args) ->
     quorate_ct:ask(?config(client, Config), M, {quorate, Function}, Args).
 
+%% The first figures may be of a sandbox that has only just started.
 the_heaviest_of_all_workers(Config) ->
     Names = [Node || #{node := Node} <- ?config(workers, Config)],
     [quorate_ct:await({heaviest, maps:get(node, M)}, fun() ->
@@ -42,9 +44,8 @@ the_heaviest_of_all_workers(Config) ->
              #{memory := [#{id := <<"big\e[2J">>, worker := Worker, value := Memory} | _],
                messages := [#{id := <<"flooded">>, value := 5000}],
                reductions := [#{id := <<"busy">>, value := Pace} | _],
-               state := [#{id := <<"stored">>, value := Size}], missing := []} ->
-                 ?assert(Memory > 16000000),
-                 ?assert(Pace > 1000000),
+               state := [#{id := <<"stored">>, value := Size}], missing := []}
+               when Memory > 16000000, Pace > 1000000 ->
                  ?assert(Size >= 300000 andalso Size < 300100),
                  ?assert(lists:member(Worker, Names));
              Other ->
@@ -125,13 +126,16 @@ one_page(Config) ->
 
 %% It is asked to be as large as the terminal, which shrinks, and goes by the keys.
 a_page_in_a_terminal(Config) ->
-    Port = terminal(Config, "stty rows 24 cols 80; (sleep 2; stty -F /dev/tty rows 12 cols 60) &"),
+    Port = terminal(Config, "stty rows 24 cols 80; echo device=$(tty),;"),
+    ok = see(Port, <<"device=">>),
+    Device = binary_to_list(until(Port, <<",">>)),
     ok = see(Port, <<"[m memory]">>),
     true = port_command(Port, "s"),
     ok = see(Port, <<"[s state]">>),
     Large = page(Port, fun(Lines) -> length(Lines) > 12 end),
     ?assertMatch([_ | _], [L || L <- Large, binary:match(L, <<"stored ">>) =/= nomatch]),
     ?assert(length(Large) =< 24),
+    ?assertEqual("", os:cmd("stty -F " ++ Device ++ " rows 12 cols 60")),
     Small = page(Port, fun(Lines) -> length(Lines) =< 12 end),
     ?assertEqual([], [L || L <- Small, string:length(L) >= 60]),
     true = port_command(Port, "q"),
