@@ -139,11 +139,16 @@ feature(exceptions, #{peer := P}) ->
     ?assertMatch({badrpc, {'EXIT', {gone, 1}}}, rpc:call(P, t, exit, [{gone, 1}])),
     ?assertMatch({badrpc, {'EXIT', {oops, [_ | _]}}}, rpc:call(P, t, error, [oops]));
 feature(late_replies, #{peer := P}) ->
-    Call = {t, reply_after, [300, late]},
-    ?assertExit({timeout, _}, gen_server:call({quorate, P}, Call, 20)),
-    ?assertError({erpc, timeout}, erpc:call(P, t, reply_after, [300, late], 20)),
-    ?assertEqual({badrpc, timeout}, rpc:call(P, t, reply_after, [300, late], 20)),
+    %% The peer answers when its call to this node returns, which waits for the end of Gate.
+    Gate = spawn(fun() -> receive stop -> ok end end),
+    Wait = fun() -> Ref = monitor(process, Gate), receive {'DOWN', Ref, _, _, _} -> late end end,
+    Args = [node(), erlang, apply, [Wait, []]],
+    ?assertExit({timeout, _}, gen_server:call({quorate, P}, {t, spawn_call, Args}, 20)),
+    ?assertError({erpc, timeout}, erpc:call(P, t, spawn_call, Args, 20)),
+    ?assertEqual({badrpc, timeout}, rpc:call(P, t, spawn_call, Args, 20)),
+    Gate ! stop,
     %% Asked later, answered later.
+    ?assertEqual({return, late}, erpc:call(P, t, spawn_call, Args)),
     ?assertEqual(last, erpc:call(P, t, reply_after, [600, last])),
     {messages, []} = process_info(self(), messages);
 feature(monitors, #{peer := P}) ->
