@@ -69,7 +69,8 @@ start_member(#{work := Work} = Context, Net, I) ->
     ok = file:write_file(Webhook, ["http://127.0.0.1:9472/", ?SECRET]),
     ok = file:change_mode(Webhook, 8#600),
     ct_net:start_member(Context, Net, I, ?HOSTS,
-                        ["--http-listen", "127.0.0.1:" ++ integer_to_list(?HTTP)
+                        ["--lease-profile", "patient",
+                         "--http-listen", "127.0.0.1:" ++ integer_to_list(?HTTP)
                          | ["--alert-webhook-url-file=" ++ Webhook || I =:= 1]]).
 
 start_worker(Context, Net, I) ->

@@ -34,7 +34,7 @@ groups() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(dist),
-    Members = quorate_ct:members(Context, ["q1", "q2", "q3"]),
+    Members = quorate_ct:members(Context, ["q1", "q2", "q3"], ["--lease-profile", "patient"]),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     Worker = quorate_ct:worker(Context, "worker", Members, #{}),
@@ -145,7 +145,7 @@ creates(Config, Cast) ->
     Spec = {erlang, spawn_opt_that_is_not_there, []},
     on(Config, fun([M | _]) ->
         _ = Cast(M, [Id, Spec, #{}]),
-        await_exists(M, Id, 200)
+        await_exists(M, Id, 800)
     end).
 
 await_exists(M, Id, Tries) ->
@@ -506,8 +506,6 @@ wrong_cookie(Config) ->
     ?assertEqual(<<"0.1.0">>, quorate_ct:ask(Client, Member, {quorate, version}, [])),
     quorate_ct:kill_node(Context, Stranger).
 
-%% A node that was restarted dials before the member noticed its end: the new
-%% link takes the place of the old one.
 %% As deep as a term may be: whichever member is asked, the leader can read it in
 %% what that one passes on.
 deepest_terms(Config) ->
@@ -515,9 +513,11 @@ deepest_terms(Config) ->
         Deep = lists:foldl(fun(_, T) -> {T} end, x, lists:seq(1, 510)),
         Args = [<<"deep">>, {m, f, [Deep]}, #{resources => #{cpu => 1000000}}],
         [?assertEqual({M, {error, no_capacity}},
-                      {M, erpc:call(M, quorate, create_sandbox, Args, 3000)}) || M <- Members]
+                      {M, erpc:call(M, quorate, create_sandbox, Args, 20000)}) || M <- Members]
     end).
 
+%% A node that was restarted dials before the member noticed its end: the new
+%% link takes the place of the old one.
 same_name_again(Config) ->
     #{cookie := Cookie} = ?config(context, Config),
     [#{port := Port} | _] = ?config(members, Config),

@@ -20,7 +20,8 @@ groups() ->
     [{Release, [], Cases} || Release <- [otp25, otp27, otp29]].
 
 init_per_suite(Config) ->
-    ct_cluster:start(ct_tls:over_tls(quorate_ct:start(tls)), Config).
+    ct_cluster:start(ct_tls:over_tls(quorate_ct:start(tls)), ["--lease-profile", "patient"],
+                     Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -224,6 +225,7 @@ an_embedded_member(Config) ->
                                              {ca_file, "ca.pem"}]]),
     ok = quorate_ct:call(Node, application, set_env, [[{quorate, [{tls, Tls} | Settings]}]]),
     {ok, _} = quorate_ct:call(Node, application, ensure_all_started, [quorate]),
+    true = ct_nodes:await_one([Node]),
     ?assertMatch(#{name := Own, workers := 1}, quorate_ct:call(Node, quorate, status, [])),
     %% It reads a renewed certificate without a signal.
     EndsSoon = fun() ->
