@@ -42,12 +42,12 @@ a_worker_ignores_a_member_of_another_cluster(Config) ->
         [Row || #{id := <<"foreign">>} = Row <- quorate_node_table:list()]
     end)),
     ok = call(Worker, quorate_agent, know, [[member(Foreign)]]),
+    Run = call(Worker, quorate_agent, run, []),
     ok = quorate_ct:kill_node(?config(context, Config), Ours),
     true = await(down, fun() ->
         not lists:member(member(Ours), call(Worker, erlang, nodes, [connected]))
     end),
     %% The agent has asked the other member by the time that its lease has expired.
-    Run = call(Worker, quorate_agent, run, []),
     true = await(expired, fun() ->
         ?assertMatch({error, Reason} when Reason =:= no_member; Reason =:= timeout,
                      call(Worker, quorate, ensure_sandbox, [id(box), ct_counter:spec()])),
@@ -155,7 +155,12 @@ a_stop_between_two_members_releases_the_lease(Config) ->
 voters(Config, Names, Settings) ->
     [First | _] = Nodes = ct_nodes:by_age([start(Config, Name, Settings) || Name <- Names]),
     ok = connect(Nodes),
-    true = await(voters, fun() -> maps:get(voters, look(First)) =:= length(Names) end),
+    true = await(voters, fun() ->
+        case call(First, quorate_merge, look, [member(First)]) of
+            {ok, #{voters := Voters}} -> Voters =:= length(Names);
+            {error, _} -> false % its member restarts in a merge
+        end
+    end),
     _ = await_one(Nodes),
     Nodes.
 

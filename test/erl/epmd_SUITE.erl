@@ -150,8 +150,7 @@ an_own_member_is_found(Config) ->
     {ok, _} = quorate_ct:call(Node, application, ensure_all_started, [quorate]),
     Member = 'quorate-owner@127.0.0.1',
     ?assertEqual(pong, quorate_ct:call(Node, net_adm, ping, [Member])),
-    ?assertMatch(#{quorum := true},
-                 quorate_ct:call(Node, rpc, call, [Member, quorate, status, []])).
+    serves(Node, Member).
 
 %% Nodes
 
