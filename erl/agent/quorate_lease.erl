@@ -292,11 +292,13 @@ attached(Body, Now, Lease) ->
     case lists:keyfind(Clock, 1, Lease#lease.pending) of
         {Clock, Member} when Now + Needed < Clock + Ttl ->
             Known = order(Lease#lease.own, Member, Members, Lease#lease.members),
+            %% A later attach may still enter the log, and move the lease to its member.
+            Later = [Attach || {At, _} = Attach <- Lease#lease.pending, At > Clock],
             {[{monitor, Member} || Member =/= Lease#lease.member]
              ++ [{left, Home, I} || Home =/= undefined, Home =/= Member]
              ++ [{attached, Member, Known}],
              Lease#lease{phase = attached, member = Member, home = Member, members = Known,
-                         pending = [], failures = 0, id = Id, ttl = Ttl,
+                         pending = Later, failures = 0, id = Id, ttl = Ttl,
                          cluster = maps:get(cluster, Body, 0),
                          floor = floor(Id, Lease), interval = Interval,
                          until = later(Clock + Ttl, Lease#lease.until), absent = no,

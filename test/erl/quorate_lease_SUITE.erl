@@ -10,6 +10,7 @@
          renewal_of_another_lease_is_ignored/1, late_renewal_does_not_save_the_lease/1,
          end_of_lease_kills_then_attaches_anew/1, lost_member_keeps_the_lease/1,
          silent_member_is_left_in_time/1, answer_of_an_earlier_attach_counts/1,
+         later_attach_moves_the_lease/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
          late_grant_is_renewed_at_once/1, first_grant_needs_time_for_a_renewal/1,
          lease_lost_starts_a_new_incarnation/1, old_claims_are_not_started/1,
@@ -203,6 +204,16 @@ answer_of_an_earlier_attach_counts(_) ->
     {Effects, Lease2} = quorate_lease:step({attached, body(Lease1, 0, 7)}, 1100, Lease1),
     ?assertMatch([{monitor, ?OWN}, {attached, ?OWN, _}], Effects),
     ?assertNot(quorate_lease:may_act(8, ?TTL, Lease2)).
+
+%% The log keeps the member of the later attach, in whichever order the answers come.
+later_attach_moves_the_lease(_) ->
+    {_, Once} = quorate_lease:step(tick, 0, new()),
+    {_, Twice} = quorate_lease:step(tick, 1000, Once),
+    Answer = fun(Clock, Lease) ->
+        element(2, quorate_lease:step({attached, body(Lease, Clock, 7)}, 1100, Lease))
+    end,
+    [?assertEqual(?OTHER, quorate_lease:member(lists:foldl(Answer, Twice, Clocks)))
+     || Clocks <- [[0, 1000], [1000, 0]]].
 
 answer_to_an_old_incarnation_is_ignored(_) ->
     {_, Lease} = quorate_lease:step(tick, 0, new()),

@@ -342,8 +342,10 @@ void agents_event(struct node *node, const struct command_event *event)
     if (event->type == EVENT_LEASE_GRANTED) {
         if (worker->member != node->self->id) {
             /* The lease was granted at another member, which sends the orders
-             * now. */
-            agent_remove(node, agent);
+             * now; unless a later attach at this member is still to come. */
+            if (agent->lease != 0 || agent->clock <= worker->renewed_clock) {
+                agent_remove(node, agent);
+            }
             return;
         }
         if (worker->renewed_clock == agent->clock) {

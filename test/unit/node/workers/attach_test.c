@@ -141,6 +141,33 @@ static void who_has_left_is_forgotten(void **state)
     assert_int_not_equal(worker_of(f)->lease, 0);
 }
 
+/* The worker had no answer in time, and has asked a second member. */
+static void the_later_of_two_attaches_is_answered(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *first;
+    struct remote *second;
+    size_t leader = 0;
+    size_t follower;
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    while (f->members[leader].node != fixture_leader(f)) {
+        leader = (leader + 1) % FIXTURE_MEMBERS;
+    }
+    follower = (leader + 1) % FIXTURE_MEMBERS;
+    first = fixture_connect(f, 0, NAME, leader);
+    second = fixture_connect(f, 1, NAME, follower);
+    worker_attach(first, WORKER_RUN, 1000, "[]", "");
+    worker_attach(second, WORKER_RUN, 2000, "[]", "");
+    await(f, remote_heard(second, "attached") != NULL);
+    assert_int_equal(number_of(remote_heard(second, "attached"), "clock"),
+                     2000);
+    await(f,
+          agents_find(f->members[leader].node, bytes_of_string(NAME)) == NULL);
+}
+
 int main(void)
 {
 #define TEST(name) \
@@ -153,6 +180,8 @@ int main(void)
         TEST(after_a_recovery_nobody_attaches_yet),
         TEST(a_renewal_is_of_its_run),
         TEST(who_has_left_is_forgotten),
+        cmocka_unit_test_setup_teardown(the_later_of_two_attaches_is_answered,
+                                        fixture_three, fixture_close),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
