@@ -351,13 +351,14 @@ elixir(Worker) ->
         Answers
     end).
 
-%% The role and the version of a new member arrive with its next heartbeats.
+%% The role, the version and `silent_ms' of a new member arrive with its next heartbeats.
 settled_members(Member) ->
     compat:await(members_of_two, fun() ->
         Rows = rpc:call(Member, quorate, members, []),
         case lists:sort([Role || #{role := Role, up := true, standing := voter, lost := false,
-                                   outdated := false, version := Version} <- Rows,
-                                 is_integer(Version)]) of
+                                   outdated := false, version := Version,
+                                   silent_ms := SilentMs} <- Rows,
+                                 is_integer(Version), is_integer(SilentMs)]) of
             [follower, leader] -> {true, Rows};
             _ -> Rows
         end
