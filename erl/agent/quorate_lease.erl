@@ -285,17 +285,19 @@ attached(Body, Now, Lease) ->
                  infinity -> Ttl div 5;
                  _ -> 0
              end,
-    Next = case Now - Clock < Interval of
-               true -> Now + Interval;
-               false -> Now
-           end,
     case lists:keyfind(Clock, 1, Lease#lease.pending) of
         {Clock, Member} when Now + Needed < Clock + Ttl ->
             Known = order(Lease#lease.own, Member, Members, Lease#lease.members),
-            %% A later attach may still enter the log, and move the lease to its member.
+            %% A later attach may still enter the log, and move the lease to its member. That member
+            %% would drop it on `left', and an older member also on a keepalive.
             Later = [Attach || {At, _} = Attach <- Lease#lease.pending, At > Clock],
+            Next = case Now - Clock < Interval orelse lists:keymember(Member, 2, Later) of
+                       true -> Now + Interval;
+                       false -> Now
+                   end,
             {[{monitor, Member} || Member =/= Lease#lease.member]
-             ++ [{left, Home, I} || Home =/= undefined, Home =/= Member]
+             ++ [{left, Home, I} || Home =/= undefined, Home =/= Member,
+                                    not lists:keymember(Home, 2, Later)]
              ++ [{attached, Member, Known}],
              Lease#lease{phase = attached, member = Member, home = Member, members = Known,
                          pending = Later, failures = 0, id = Id, ttl = Ttl,

@@ -10,7 +10,7 @@
          renewal_of_another_lease_is_ignored/1, late_renewal_does_not_save_the_lease/1,
          end_of_lease_kills_then_attaches_anew/1, lost_member_keeps_the_lease/1,
          silent_member_is_left_in_time/1, answer_of_an_earlier_attach_counts/1,
-         later_attach_moves_the_lease/1,
+         later_attach_moves_the_lease/1, later_attach_is_not_disturbed/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
          late_grant_is_renewed_at_once/1, first_grant_needs_time_for_a_renewal/1,
          lease_lost_starts_a_new_incarnation/1, old_claims_are_not_started/1,
@@ -214,6 +214,20 @@ later_attach_moves_the_lease(_) ->
     end,
     [?assertEqual(?OTHER, quorate_lease:member(lists:foldl(Answer, Twice, Clocks)))
      || Clocks <- [[0, 1000], [1000, 0]]].
+
+%% A member drops an attach on `left', and an older member also on a keepalive.
+later_attach_is_not_disturbed(_) ->
+    Steps = fun(Events, First) ->
+        lists:foldl(fun({Event, Now}, {_, Lease}) -> quorate_lease:step(Event, Now, Lease) end,
+                    {[], First}, Events)
+    end,
+    Alone = quorate_lease:new(?OWN, [], 0),
+    {_, Crossed} = Steps([{tick, 0}, {tick, 1000}, {{attached, body(Alone, 0, 7)}, 1001}], Alone),
+    ?assertEqual(1501, quorate_lease:deadline(Crossed)),
+    Home = attached(),
+    {Effects, _} = Steps([{tick, 1510}, {tick, 2100}, {{attached, body(Home, 1510, 7)}, 2101}],
+                         Home),
+    ?assertMatch([{monitor, ?OTHER}, {attached, ?OTHER, _}], Effects).
 
 answer_to_an_old_incarnation_is_ignored(_) ->
     {_, Lease} = quorate_lease:step(tick, 0, new()),

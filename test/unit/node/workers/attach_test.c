@@ -125,6 +125,22 @@ static void a_renewal_is_of_its_run(void **state)
     assert_int_equal(agent_of(f)->load.value.figures[LOAD_CPU], 500);
 }
 
+/* The answer to the first attach has crossed the second attach. */
+static void a_keepalive_does_not_cancel_an_attach(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = fixture_worker(f, 0, NAME, "[]");
+
+    remote_forget(worker);
+    worker_attach(worker, WORKER_RUN, 2000, "[]", "");
+    remote_tell(worker, "quorate", "keepalive",
+                "#{incarnation => \"%s\", clock => 2001}", WORKER_RUN);
+    await(f, remote_heard(worker, "attached") != NULL);
+    assert_int_equal(number_of(remote_heard(worker, "attached"), "clock"),
+                     2000);
+    assert_int_equal(agent_of(f)->lease, worker_of(f)->lease);
+}
+
 /* It has gone to another member; its lease goes on. */
 static void who_has_left_is_forgotten(void **state)
 {
@@ -179,6 +195,7 @@ int main(void)
         TEST(its_link_is_kept_for_the_holder),
         TEST(after_a_recovery_nobody_attaches_yet),
         TEST(a_renewal_is_of_its_run),
+        TEST(a_keepalive_does_not_cancel_an_attach),
         TEST(who_has_left_is_forgotten),
         cmocka_unit_test_setup_teardown(the_later_of_two_attaches_is_answered,
                                         fixture_three, fixture_close),
