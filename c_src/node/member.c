@@ -74,10 +74,12 @@ static uint64_t earlier(uint64_t a, uint64_t b)
 }
 
 /* The member of a killed node runs a little longer. Until it has left epmd, the
- * new node would connect to that member, and join the cluster of its data. */
+ * new node would connect to that member, and join the cluster of its data. A
+ * member with workers never waits: its node may hold a lease until `leads`. */
 static bool awaits_name(const struct node *node)
 {
     return links_name_may_be_taken(node) &&
+           node->machine.registry.workers.count == 0 &&
            node->now_ms - node->started_ms < NAME_WAIT_MS;
 }
 
