@@ -331,7 +331,9 @@ census(Log0, Members, Gone, Deadline) ->
     Owners = owners(Owned),
     IsCalm = Owners -- Live =:= []
         andalso Owners =:= owners(await_running(Members, ?SANDBOXES, Gone)),
-    case IsCalm orelse now_ms() > Deadline of
+    LiveIds = [Id || {Id, _, P} <- Starts, lists:member(P, Live)],
+    HasDuplicate = length(LiveIds) > length(lists:usort(LiveIds)),
+    case IsCalm orelse HasDuplicate orelse now_ms() > Deadline of
         true -> {Log, Owned, Live};
         false -> receive after 200 -> census(Log, Members, Gone, Deadline) end
     end.

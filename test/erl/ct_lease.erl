@@ -36,7 +36,7 @@ if_kept({Worker, Watcher}, Assertions) ->
     catch
         Class:Reason:Stack ->
             RenewalLate = ?EARLY_MS + quorate_ct:on(Worker, fun() ->
-                Watcher ! {stop, self()},
+                Watcher ! {late, self()},
                 receive {Watcher, Ms} -> Ms end
             end),
             RenewalLate >= 0 orelse erlang:raise(Class, Reason, Stack),
@@ -57,11 +57,11 @@ await_left() ->
 
 %% `Late' is the most by which the clock has passed the last known end of the lease.
 look(End, Late) ->
-    Asker = receive {stop, From} -> From after ?LOOK_MS -> none end,
+    Askers = receive {late, From} -> [From] after ?LOOK_MS -> [] end,
     Now = now_ms(),
     Latest = max(Late, Now - End),
-    case {Asker, quorate_lease_end:left()} of
-        {none, {Left, _}} -> look(Now + Left, Latest);
-        {none, none} -> look(End, Latest);
-        _ -> Asker ! {self(), Latest}
+    _ = [Asker ! {self(), Latest} || Asker <- Askers],
+    case quorate_lease_end:left() of
+        {Left, _} -> look(Now + Left, Latest);
+        none -> look(End, Latest)
     end.
