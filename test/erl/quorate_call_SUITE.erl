@@ -43,7 +43,15 @@ a_lost_request_is_not_sent_again(Config) ->
         element(2, quorate_node_table:connection(Node)) =/= none
     end),
     ok = quorate_member_double:set(First, #{answer => fun(_, _, _) -> timer:sleep(infinity) end}),
+    %% Otherwise the connection may keep up with the callers, and send each call alone.
+    {Connection, _} = quorate_node_table:connection(Node),
+    true = erlang:suspend_process(Connection),
     Callers = callers(),
+    true = quorate_ct:await(queued, fun() ->
+        {messages, Queued} = process_info(Connection, messages),
+        length([Call || {call, Call} <- Queued]) + lists:sum(waiting(Pid)) =:= ?CALLERS - 1
+    end),
+    true = erlang:resume_process(Connection),
     true = quorate_ct:await(sent, fun() -> lists:sum(waiting(Pid)) =:= ?CALLERS - 1 end),
     ?assert(length(waiting(Pid)) < ?CALLERS - 1),
     ok = quorate_member_double:stop(First),
