@@ -238,17 +238,19 @@ deps-test:
 $B/c_src/%.o: c_src/%.c $B/flags | deps-build
 	@mkdir -p $(@D)
 	$(progress)$(call compile)
-# The files of the dashboard are part of the program, as arrays of bytes.
+# The files of the dashboard are part of the program, as arrays of bytes: without
+# indentation and lines of comments, but with the same line numbers.
 $B/www.list: FORCE
 	$(call remember,$(WWW_FILES))
 $B/www.c: $(WWW_FILES) $B/www.list
 	$(Q){ echo '#include "http/site.h"'; \
 	    echo 'const struct http_file dashboard_files[] = {'; \
 	    for file in $(WWW_FILES); do \
+	        sed -e 's/^ *//' -e '1!s,^//.*,,' "$$file" >$@.file; \
 	        echo "{\"/$${file##*/}\", (const uint8_t[]){"; \
-	        od -An -v -tu1 "$$file" | sed 's/[0-9][0-9]*/&,/g'; \
-	        echo "}, $$(wc -c <"$$file")},"; \
-	    done; echo '{0}};'; } >$@
+	        od -An -v -tu1 $@.file | sed 's/[0-9][0-9]*/&,/g'; \
+	        echo "}, $$(wc -c <$@.file)},"; \
+	    done; echo '{0}};'; } >$@; rm $@.file
 $B/www.o: $B/www.c c_src/http/site.h $B/flags | deps-build
 	$(call compile)
 $B/libquorate_core.a: $(CORE_OBJECTS) $B/link
