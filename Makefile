@@ -146,6 +146,11 @@ $(call objects,$(call sources,cli pki verify recovery config node/dashboard \
 endif
 # -Wnull-dereference sees ghosts in the checks that sanitizers insert.
 OPTIMIZE_san := $(SANITIZE) -fsanitize=address,undefined
+ifeq ($(MODE),san)
+# Tests spend less time in these folders than the optimizer does.
+$(call objects,$(call sources,cli $(filter node node/%,$(ALL_FOLDERS)))): \
+    private HOT := -O0 $(if $(IS_CLANG),,-Wno-maybe-uninitialized)
+endif
 # The analyzer is for C at -O1; more inlining hides from it what it looks for.
 OPTIMIZE_analyzer := -O1 -fanalyzer
 OPTIMIZE_fuzz := $(SANITIZE) -fsanitize=fuzzer-no-link,address,undefined

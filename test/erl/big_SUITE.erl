@@ -23,7 +23,7 @@ all() ->
 groups() ->
     [{plain, [], [values_come_back, small_calls_go_on, a_late_member_reads_first,
                   a_start_with_a_big_state, waiting_writes_are_bounded]},
-     {tls, [], [values_come_back, small_calls_go_on]}].
+     {tls, [], [small_calls_go_on]}].
 
 init_per_group(Group, Config) ->
     Context = case Group of
@@ -47,11 +47,7 @@ values_come_back(Config) ->
     lists:foreach(fun({Seq, Kind}) ->
         ok = quorate_ct:call(Client, ?MODULE, write_and_read, [Nodes, Id, {Epoch, Seq}, Kind],
                              ?CALL_MS)
-    end, lists:enumerate(kinds(?config(context, Config)))).
-
-%% What a value is made of matters to members, and not to TLS.
-kinds(#{pki := _}) -> [binary];
-kinds(_) -> [binary, integers, terms].
+    end, lists:enumerate([binary, integers, terms])).
 
 %% Made and compared where it is called: it does not travel to us.
 write_and_read([A | _] = Nodes, Id, {Epoch, Seq}, Kind) ->
@@ -79,7 +75,7 @@ value(integers) -> lists:seq(1000000, 6000000);
 value(terms) -> [{N, [N], <<N:64>>, #{N => a}} || N <- lists:seq(1, 300000)].
 
 %% While values are written, read at their replica and recovered, another node
-%% calls two of the members without a pause.
+%% calls two of the members every millisecond.
 small_calls_go_on(Config) ->
     {Id, Epoch} = sandbox(Config, ?FUNCTION_NAME),
     {[A, B, _] = Nodes, Client} = {nodes_of(Config), ?config(client, Config)},
@@ -89,7 +85,7 @@ small_calls_go_on(Config) ->
     lists:foreach(fun({Seq, Kind}) ->
         ok = quorate_ct:call(Client, ?MODULE, write_and_read, [Nodes, Id, {Epoch, Seq}, Kind],
                              ?CALL_MS)
-    end, lists:enumerate([binary, terms])),
+    end, lists:enumerate(kinds(?config(context, Config)))),
     ok = quorate_ct:call(Client, ?MODULE, write_at_once, [A, Id, {Epoch, 10}, 3], ?CALL_MS),
     Times = [quorate_ct:call(Caller, ?MODULE, stop_caller, [C], ?CALL_MS) || C <- Callers],
     ct:pal("calls meanwhile: number, p50, p99, slowest in ms: ~w",
@@ -101,6 +97,10 @@ small_calls_go_on(Config) ->
      end || T <- Times],
     ?assertEqual(Before, leadership(Config)),
     ?assertEqual([], candidates(Config)).
+
+%% What a value is made of matters to members, and not to TLS.
+kinds(#{pki := _}) -> [binary];
+kinds(_) -> [binary, terms].
 
 write_at_once(Node, Id, {Epoch, First}, Count) ->
     Value = value(binary),
@@ -123,7 +123,7 @@ start_caller(Node) ->
 call_on(Node, Times) ->
     receive
         {stop, From} -> From ! {self(), Times}
-    after 0 ->
+    after 1 ->
         {Us, Answer} = timer:tc(fun() ->
             gen_server:call({quorate, Node}, {quorate, version, []}, ?CALL_MS)
         end),

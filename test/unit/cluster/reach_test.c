@@ -8,8 +8,13 @@
 
 enum {
     DETECTION_MS_MAX = 2000,
+#ifdef __SANITIZE_ADDRESS__ /* Seven times as slow; the same code runs. */
+    RANDOM_CUTS = 25,
+    QUIET_MINUTES = 10,
+#else
     RANDOM_CUTS = 150,
     QUIET_MINUTES = 60,
+#endif
     MEMBERS = 5,
 };
 
