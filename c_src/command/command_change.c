@@ -7,6 +7,7 @@
 #include "cluster/worker_process.h"
 #include "command/apply.h"
 #include "registry/custom.h"
+#include "registry/homes.h"
 #include "registry/options.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
@@ -38,6 +39,28 @@ static bool can_read(const struct worker *worker, struct bytes options)
            worker_process_reads_chains(worker->process);
 }
 
+/* The chain of a sandbox that gets its first such option must begin with the
+ * last plain write, and members that lag behind the log still send those. So
+ * the state moves, if only to the same replicas: they then refuse writes to the
+ * earlier replica set, and a member that knows the next one knows the option.
+ * A move that is under way does as well, and so does the seal after a sleep. */
+static int exclude_plain_writes(struct apply *apply,
+                                const struct sandbox *sandbox,
+                                struct bytes merged)
+{
+    if (sandbox->is_chained || !options_are_chained(merged) ||
+        sandbox->next != NULL || sandbox->replica_count == 0 ||
+        sandbox->status == SANDBOX_SLEEPING) {
+        return 0;
+    }
+    if (apply->index <= sandbox->birth || apply->index <= sandbox->home) {
+        return ERR_BUSY; /* as in apply_move() */
+    }
+    return registry_begin_move(&apply->machine->registry, sandbox->id,
+                               apply->index, sandbox->replicas,
+                               sandbox->replica_count);
+}
+
 /* Replaces the options by `merged`, which has the command's. */
 static int change(struct apply *apply, struct sandbox *sandbox,
                   struct bytes merged)
@@ -50,6 +73,7 @@ static int change(struct apply *apply, struct sandbox *sandbox,
     bool has_priority = options_have(command->sandbox.options, "priority");
     const struct resources need =
         has_need ? command->sandbox.need : sandbox->need;
+    int rv;
 
     if (registry_mode_of(merged) != sandbox->mode) {
         return ERR_BADARG;
@@ -62,6 +86,10 @@ static int change(struct apply *apply, struct sandbox *sandbox,
         (relocation != NULL &&
          !has_room_for(registry, relocation->target, sandbox, &need, merged))) {
         return ERR_NO_CAPACITY;
+    }
+    rv = exclude_plain_writes(apply, sandbox, merged);
+    if (rv != 0) {
+        return rv;
     }
     return registry_change_options(registry, sandbox, merged, &need,
                                    has_priority ? command->sandbox.priority

@@ -76,6 +76,7 @@ struct state_request {
     bool
         asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
+    bool is_plain;  /* WRITE: for the state_home_cb; no chain (state/chain.h) */
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
     uint64_t granted; /* MOVE: the state's epoch when the move began, or a later
                          one */
@@ -113,6 +114,7 @@ struct state_completion {
     struct state_version version;
     struct state_version found; /* SEAL: the newest version of a majority */
     uint64_t found_home;        /* the replica set that `found` was sent to */
+    uint64_t home;              /* the replica set that has answered */
     bool is_upkeep;             /* `only_version` or `is_repair` */
     bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
@@ -131,7 +133,7 @@ struct state_table;
 
 /* Sets home, replicas and replica_count of `request` to those that are in force
  * for its id and birth, by the log of this member. False: there is no such
- * state any more. */
+ * state any more, or none that this request may follow. */
 typedef bool state_home_cb(void *arg, struct state_request *request);
 
 int state_table_new(uint64_t own_id, uint64_t seed,

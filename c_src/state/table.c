@@ -210,6 +210,7 @@ void table_complete(struct state_table *table, struct operation *operation,
         .version = version,
         .found = operation->newest.version,
         .found_home = operation->newest.home,
+        .home = operation->request.home,
         .is_upkeep =
             operation->request.type == STATE_READ &&
             (operation->request.only_version || operation->request.is_repair),

@@ -62,24 +62,15 @@ open(Id, Epoch, Options, Stored) ->
     Store.
 
 %% @doc Begins with the value of the replicas, after it has given the sandbox those of the `Wanted'
-%% options that it lacks. A plain write of this node may be acknowledged until the first store is
-%% open, so the value is read again if it lacks such a write.
+%% options that it lacks. The members answer once no plain write can be acknowledged any more.
 -spec load(quorate:id(), quorate:epoch(), Wanted :: map(), Timeout :: pos_integer()) ->
           {ok, store(), Options :: map()} | {error, term()}.
 load(Id, Epoch, Wanted, Timeout) ->
-    WasPlain = [false] =:= [quorate_node_table:is_chained(Counters)
-                            || {ok, Counters} <- [quorate_node_table:counters(Id, Epoch)]],
     case read(Id, 0, Timeout) of
         {ok, Stored, Options} ->
             case maps:without(maps:keys(Options), Wanted) of
-                Lacking when map_size(Lacking) > 0 ->
-                    enable(Id, Epoch, Lacking, Timeout);
-                _ ->
-                    Opened = reopen(Id, Epoch, Options, Stored),
-                    case WasPlain andalso lacks_write(Opened) of
-                        true -> load(Id, Epoch, #{}, Timeout);
-                        false -> Opened
-                    end
+                Lacking when map_size(Lacking) > 0 -> enable(Id, Epoch, Lacking, Timeout);
+                _ -> reopen(Id, Epoch, Options, Stored)
             end;
         {error, Reason} ->
             {error, Reason}
@@ -236,12 +227,6 @@ reopen(Id, Epoch, Options, Stored) ->
         error:badarg -> {error, corrupt}
     end.
 
-lacks_write({ok, #store{epoch = Epoch, counters = Counters, version = Version}, _}) ->
-    Begun = quorate_node_table:writes(Counters, begun),
-    Begun > 0 andalso Version < {Epoch, Begun};
-lacks_write({error, _}) ->
-    false.
-
 %% The agent reports this when the sandbox falls asleep.
 publish(#store{counters = Counters, status = acknowledged, timers = Timers}) ->
     quorate_node_table:put_alarm(Counters, quorate_timers:earliest(Timers));
@@ -310,13 +295,6 @@ sent({error, {behind, Behind}}, {Tried, _, _}, Until, Store) ->
              {Seq, _, _} = Earlier when Seq < Tried -> Earlier;
              _ -> none
          end, Until, Store);
-%% A plain write from another node got its number before the sandbox was chained.
-sent({error, {stale_version, {Epoch, Stored}}}, _, Until, #store{epoch = Epoch} = Store) ->
-    ok = quorate_node_table:raise(Store#store.counters, begun, Stored),
-    case Until - now_ms() of
-        Left when Left > 0 -> flush(Left, renumber(Store));
-        _ -> {{error, timeout}, renumber(Store)}
-    end;
 %% The member may not have applied the options yet, or the cluster version.
 sent({error, Reason}, Base, Until, Store)
   when Reason =:= busy; Reason =:= unsupported; Reason =:= no_quorum; Reason =:= no_member ->

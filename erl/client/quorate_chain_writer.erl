@@ -16,8 +16,7 @@
 -export_type([request/0, news/0]).
 
 %% `mark': the write is a checkpoint, and `timers' is its cut; see quorate_writer. `plain': the
-%% write was sent as a plain state with this number; the answer is `loaded' if the chain began with
-%% it or with a later write.
+%% write was sent as a plain state with this number, and the chain may have begun with it.
 -type request() :: {write, #{state := binary(), timers => quorate_timers:changes(),
                              expect => quorate:version() | undefined, seq => pos_integer(),
                              mark => quorate_writer:mark(), plain => pos_integer()}}
@@ -242,9 +241,10 @@ prepare(Request, Until, #state{id = Id, options = Options} = State) ->
 needs_timers({write, Write}) -> maps:get(timers, Write, #{}) =/= #{};
 needs_timers({Kind, _}) -> Kind =/= settle.
 
-carry_out({write, #{plain := Seq}}, From, _, #state{epoch = Epoch, loaded = Loaded} = State)
-  when Loaded >= {Epoch, Seq} ->
-    answer(From, loaded, State);
+%% Under its number it is a repetition or stale, as at a replica, and can't take effect twice.
+carry_out({write, #{plain := Seq} = Write}, From, Until, #state{loaded = Loaded} = State)
+  when Loaded >= {State#state.epoch, Seq} ->
+    write(Write#{seq => Seq}, #{}, {From, Until}, State);
 carry_out({write, #{mark := Mark} = Write}, From, Until, #state{counters = Counters} = State) ->
     case quorate_node_table:writes(Counters, begun) of
         Mark -> write(Write, #{}, {From, Until}, State);

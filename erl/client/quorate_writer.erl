@@ -17,10 +17,8 @@
 %% (quorate_chain_writer): the members refuse its plain writes, which then go there, also from
 %% other nodes.
 %%
-%% A plain write may still be in transit when a chain is opened with the stored value. So a plain
-%% write is acknowledged only if the sandbox is not chained afterwards, and the chain's writer
-%% reads again after it has marked the sandbox as chained (quorate_chain_store:load/4). A write that
-%% ends later is repeated by that writer, unless it has loaded it.
+%% A chain begins with the last plain write that was acknowledged; the replicas refuse later ones
+%% (docs/internals/history-format.md).
 -module(quorate_writer).
 
 -export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,
@@ -39,12 +37,9 @@ write(Id, Epoch, State, Options) when is_map(Options) ->
         orelse write_plain(Local, [Id, Epoch, State], Options) of
         Answer when Answer =:= true; Answer =:= {error, not_owner} ->
             write_chained(Id, Epoch, #{state => quorate_chain_store:encode(State)}, Options);
-        {late, Seq, Answer} ->
+        {refused, Seq} ->
             Write = #{state => quorate_chain_store:encode(State), plain => Seq},
-            case write_chained(Id, Epoch, Write, Options) of
-                loaded -> Answer;
-                Repeated -> Repeated
-            end;
+            write_chained(Id, Epoch, Write, Options);
         Answer ->
             Answer
     end;
@@ -103,7 +98,6 @@ write_after(Mark, Id, Epoch, {State, Timers}, Timeout) ->
             case quorate_node_table:replace_write(Counters, Mark, Mark + 1)
                 andalso send(Counters, [Id, Epoch, State], Options) of
                 false -> superseded;
-                {late, _, _} -> superseded;
                 {ok, _} -> {ok, Mark + 1};
                 {error, {stale_version, {Epoch, Stored}}} ->
                     ok = quorate_node_table:raise(Counters, begun, Stored),
@@ -221,23 +215,19 @@ write_next(Counters, [_, Epoch, _] = Args, Options) ->
         {error, {stale_version, {Epoch, Stored}}} = Stale ->
             ok = quorate_node_table:raise(Counters, begun, Stored),
             Stale;
+        {error, not_owner} ->
+            {refused, map_get(seq, Options)};
         Answer ->
             Answer
     end.
 
-%% A number that was taken after the chain was opened could be above those of the chain.
 send(Counters, Args, #{seq := Seq} = Options) ->
-    Answer = case quorate_node_table:is_chained(Counters) of
-                 true -> {error, not_owner};
-                 false -> call(repeatable, Args, Options)
-             end,
-    case {Answer, quorate_node_table:is_chained(Counters)} of
-        {{ok, _}, false} ->
+    case call(repeatable, Args, Options) of
+        {ok, _} = Answer ->
             ok = quorate_node_table:raise(Counters, acknowledged, Seq),
             Answer;
-        {{ok, _}, true} -> {late, Seq, Answer};
-        {{error, {stale_version, _}}, true} -> {late, Seq, Answer};
-        _ -> Answer
+        Error ->
+            Error
     end.
 
 call(repeatable, Args, Options) ->

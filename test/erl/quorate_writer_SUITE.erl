@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Writes while a sandbox gets its first option for a chain. The process of the case is the member,
-%% and chooses the order of its answers.
+%% and chooses the order of its answers. test/unit/node/states has the member's part.
 -module(quorate_writer_SUITE).
 -include_lib("stdlib/include/assert.hrl").
 -compile([export_all, nowarn_export_all]).
@@ -10,8 +10,8 @@
 -define(WAIT_MS, 20000).
 
 all() ->
-    [a_write_stored_after_the_load, a_write_acknowledged_during_the_load,
-     a_loaded_write_is_not_repeated, a_checkpoint_stored_after_the_load,
+    [a_refused_write_is_repeated, a_loaded_write_is_acknowledged, a_loaded_write_is_not_repeated,
+     another_write_with_that_number_was_loaded, a_refused_checkpoint_is_not_acknowledged,
      patches_leave_time_for_a_plain_write].
 
 %% A plain sandbox with the state `old'.
@@ -30,44 +30,50 @@ end_per_testcase(_, _) ->
     true = ets:delete(quorate_node_table),
     true = unregister(quorate_local).
 
-a_write_stored_after_the_load(_) ->
+a_refused_write_is_repeated(_) ->
     Plain = write(new, #{}),
-    InTransit = take(replicate_state),
+    {From, _} = take(replicate_state),
     put(options, #{timers => true}),
-    ok = serve(run(fun() -> quorate_writer:receive_timers(?ID, ?EPOCH) end)),
-    answer(InTransit),
-    {ok, _} = serve(Plain),
     ok = serve(set_timer()),
+    ok = gen_server:reply(From, {error, not_owner}),
+    {ok, _} = serve(Plain),
     ?assertEqual(new, stored()).
 
-a_write_acknowledged_during_the_load(_) ->
+%% In this case and the next two a minority had stored a write when the state moved.
+a_loaded_write_is_acknowledged(_) ->
     Plain = write(new, #{}),
-    InTransit = take(replicate_state),
+    {From, Write} = take(replicate_state),
+    {ok, #{version := Version}} = carry_out(Write),
     put(options, #{timers => true}),
-    Timer = set_timer(),
-    {From, Read} = take(stored_value),
-    Old = carry_out(Read),
-    answer(InTransit),
-    {ok, _} = serve(Plain),
-    ok = gen_server:reply(From, Old),
-    ok = serve(Timer),
+    ok = gen_server:reply(From, {error, not_owner}),
+    ?assertMatch({ok, #{version := Version}}, serve(Plain)),
+    ok = serve(set_timer()),
     ?assertEqual(new, stored()).
 
 a_loaded_write_is_not_repeated(_) ->
     Plain = write(new, #{}),
     {From, Write} = take(replicate_state),
-    {ok, #{version := Version}} = Acknowledged = carry_out(Write),
-    {ok, _} = serve(write(newer, #{expect => Version})),
-    ok = gen_server:reply(From, Acknowledged),
-    ?assertEqual(Acknowledged, serve(Plain)),
+    {ok, #{version := Version}} = carry_out(Write),
+    {ok, #{version := Newer}} = serve(write(newer, #{expect => Version})),
+    ok = gen_server:reply(From, {error, not_owner}),
+    ?assertEqual({error, {stale_version, Newer}}, serve(Plain)),
     ?assertEqual(newer, stored()).
 
-a_checkpoint_stored_after_the_load(_) ->
+another_write_with_that_number_was_loaded(_) ->
+    Plain = write(new, #{}),
+    {From, {replicate_state, [Id, Epoch, _, Options]}} = take(replicate_state),
+    {ok, #{version := Version}} = carry_out({replicate_state, [Id, Epoch, other, Options]}),
+    put(options, #{timers => true}),
+    ok = gen_server:reply(From, {error, not_owner}),
+    ?assertEqual({error, {stale_version, Version}}, serve(Plain)),
+    ?assertEqual(other, stored()).
+
+a_refused_checkpoint_is_not_acknowledged(_) ->
     Mark = quorate_writer:mark(?ID, ?EPOCH),
     Saver = run(fun() -> quorate_writer:write_after(Mark, ?ID, ?EPOCH, {new, #{}}, ?WAIT_MS) end),
-    InTransit = take(replicate_state),
+    {From, _} = take(replicate_state),
     {error, {conflict, _}} = serve(write(never, #{expect => undefined})),
-    answer(InTransit),
+    ok = gen_server:reply(From, {error, not_owner}),
     ?assertEqual(superseded, serve(Saver)),
     ?assertNot(quorate_writer:is_acknowledged_after(Mark, ?ID, ?EPOCH)).
 
@@ -111,7 +117,7 @@ take(Function) ->
 answer({From, Call}) -> ok = gen_server:reply(From, carry_out(Call)).
 
 carry_out({replicate_state, [_, _, State, #{seq := Seq}]}) ->
-    put(stored, {{?EPOCH, Seq}, term_to_binary(State)}),
+    put(stored, {{?EPOCH, Seq}, quorate_chain_store:encode(State)}),
     {ok, #{version => {?EPOCH, Seq}}};
 carry_out({write_chain, [_, _, Bytes, Base, #{seq := Seq}]}) ->
     put(stored, {{?EPOCH, Seq}, quorate_local_history:append(get(stored), ?EPOCH, Bytes, Base)}),

@@ -122,6 +122,27 @@ static void read_timers(struct node *node, struct request *request,
 
 /* --- stored_value --------------------------------------------------------- */
 
+bool states_may_lack_write(const struct sandbox *sandbox,
+                           const struct state_completion *done)
+{
+    return sandbox->is_chained && !chain_is(done->value) &&
+           (sandbox->next != NULL || sandbox->home != done->home);
+}
+
+/* A chain begins with this value, so the read waits for the move that ends the
+ * plain writes (command/command_change.c). */
+static void read_after_move(struct node *node, struct request *request)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    if (sandbox != NULL && sandbox->is_chained && sandbox->next != NULL) {
+        list_append(&node->states->waiting_applied, &request->queue);
+    } else {
+        states_recover(node, request);
+    }
+}
+
 /* Reads the sandbox's value, or that of its conflict copy if one is named. */
 static void read_value(struct node *node, struct request *request)
 {
@@ -133,7 +154,7 @@ static void read_value(struct node *node, struct request *request)
     int rv = ERR_NOT_FOUND;
 
     if (request->api.copy == 0) {
-        states_recover(node, request);
+        read_after_move(node, request);
         return;
     }
     if (copy != NULL && bytes_equal(copy->id, request->api.id)) {
@@ -164,6 +185,11 @@ static void answer_value(struct node *node, struct request *request,
 
     if (done->rv != 0 || sandbox == NULL) {
         request_fail(node, request, done->rv != 0 ? done->rv : ERR_NOT_FOUND);
+        return;
+    }
+    if (request->api.copy == 0 && states_may_lack_write(sandbox, done)) {
+        /* The options have changed during the read. */
+        list_append(&node->states->waiting_applied, &request->queue);
         return;
     }
     results_put_ok_tuple(result, 3);

@@ -22,7 +22,8 @@ struct rehoming {
     uint64_t due_ms;   /* when the next move may begin */
     uint64_t retry_ms; /* when one that failed twice may */
     bool is_urgent;    /* a leaver waits */
-    uint32_t window;   /* moves at a time while it does */
+    bool is_awaited;   /* the log may have moves that are not under way */
+    uint32_t window;   /* moves at a time for which a leaver or the log waits */
     size_t big_size;   /* of the biggest state that was moved recently */
     uint64_t done;     /* moves, since the start */
 };
@@ -232,9 +233,10 @@ bool full_is(const struct node *node, uint64_t member);
 /* rehoming.c: leader only: gives a damaged replica its state again. */
 void rehoming_renew(struct node *node, struct bytes key);
 
-/* Once a tick; when a move has ended; at an event of the log. */
+/* Once a tick; when a move has ended; after entries; at an event of the log. */
 void rehoming_tick(struct node *node);
 void rehoming_go_on(struct node *node);
+void rehoming_applied(struct node *node);
 void rehoming_event(struct node *node, const struct command_event *event);
 void rehoming_close(struct node *node);
 

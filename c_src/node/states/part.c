@@ -31,6 +31,13 @@ static void tick(struct node *node)
     rehoming_tick(node);
     catch_up_tick(node);
     appends_tick(node);
+    states_applied(node); /* reads that have to be repeated */
+}
+
+static void on_applied(struct node *node)
+{
+    states_applied(node);
+    rehoming_applied(node);
 }
 
 static void on_event(struct node *node, const struct command_event *event)
@@ -63,5 +70,5 @@ const struct part states_part = {
     .state_restored = catch_up_again,
     .members_changed = survivors_forget,
     .event = on_event,
-    .applied = states_applied,
+    .applied = on_applied,
     .sandbox_replaced = states_sandbox_replaced};

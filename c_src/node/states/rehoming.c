@@ -11,7 +11,8 @@
  *
  * While a leaver waits, only its states move, and without pauses. Their sizes
  * are not known before, so the number of moves at a time grows with each move,
- * as far as the sizes seen until then allow. */
+ * as far as the sizes seen until then allow. The same holds for moves that the
+ * log has already, such as those of sandboxes that get a chain. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/membership/membership.h"
@@ -41,6 +42,7 @@ struct move {
     uint64_t birth;
     uint64_t home;    /* the next one; 0: not yet in the log */
     bool is_back;     /* to the replicas that the state has */
+    bool is_awaited;  /* the log had a move of this state before */
     struct bytes key; /* after this structure */
 };
 
@@ -87,11 +89,12 @@ static bool has_room(const struct rehoming *rehoming)
     return rehoming->count < MOVES_MAX || rehoming->count < rehoming->window;
 }
 
-static void count_move(struct rehoming *rehoming, size_t size)
+static void count_move(struct rehoming *rehoming, const struct move *move,
+                       size_t size)
 {
     size_t faded = rehoming->big_size - rehoming->big_size / URGENT_MOVES_MAX;
 
-    if (!rehoming->is_urgent) {
+    if (!rehoming->is_urgent && !move->is_awaited) {
         rehoming->due_ms += EACH_MS + size / BYTES_PER_MS;
         return;
     }
@@ -152,7 +155,7 @@ static void copied(struct node *node, struct states_task *task,
         }
         go_back(node, move);
     } else if (consensus_propose(node, &command, moved, move) == 0) {
-        count_move(rehoming, done->value.size);
+        count_move(rehoming, move, done->value.size);
         return;
     }
     end_move(node, move); /* the next scan finds it again */
@@ -193,6 +196,7 @@ static int begin(struct node *node, struct bytes key, uint64_t birth,
                  bool is_back, struct command *command)
 {
     struct move *move = mem_alloc(sizeof(*move) + key.size);
+    struct home home;
     int rv;
 
     if (move == NULL) {
@@ -202,6 +206,9 @@ static int begin(struct node *node, struct bytes key, uint64_t birth,
     move->key = bytes_of(move + 1, key.size);
     move->birth = birth;
     move->is_back = is_back;
+    move->is_awaited =
+        registry_find_home(&node->machine.registry, key, &home) &&
+        home.next != NULL;
     move->task.done = copied;
     command->type = COMMAND_MOVE;
     command->id = move->key;
@@ -333,7 +340,9 @@ static bool may_begin(const struct node *node)
 {
     const struct rehoming *rehoming = &node->states->rehoming;
 
-    return has_room(rehoming) && node->now_ms >= rehoming->due_ms;
+    return (rehoming->is_urgent ? has_room(rehoming)
+                                : rehoming->count < MOVES_MAX) &&
+           node->now_ms >= rehoming->due_ms;
 }
 
 /* These wait for nothing, since their writes do. */
@@ -425,6 +434,7 @@ void rehoming_tick(struct node *node)
         rehoming->move_ms = MOVE_MS;
     }
     if (!has_work) {
+        rehoming->window = 0;
         return;
     }
     if (rehoming->due_ms + CREDIT_MS < node->now_ms) {
@@ -438,10 +448,24 @@ void rehoming_tick(struct node *node)
     }
 }
 
+void rehoming_applied(struct node *node)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
+
+    if (rehoming->is_awaited && may_lead(node)) {
+        rehoming->move_ms =
+            rehoming->move_ms == 0 ? MOVE_MS : rehoming->move_ms;
+        look_at_moving(node);
+    }
+    rehoming->is_awaited = false;
+}
+
 /* --- Replicas that are none any more -------------------------------------- */
 
 void rehoming_event(struct node *node, const struct command_event *event)
 {
+    node->states->rehoming.is_awaited |=
+        event->type == EVENT_CHANGED || event->type == EVENT_MOVED;
     for (size_t i = 0; i < event->left_count; i++) {
         if (event->left[i] == node->self->id &&
             state_db_retire(node->states->db, event->key, event->index) != 0) {

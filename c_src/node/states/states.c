@@ -149,12 +149,6 @@ static void answer_written(struct node *node, struct request *request,
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
-    /* The chain may have begun with the value before this write. The owner's
-     * node, which numbers its writes, checks that itself. */
-    if (sandbox != NULL && sandbox->is_chained && !request->api.has_seq) {
-        request_fail(node, request, ERR_TIMEOUT);
-        return;
-    }
     audit_acknowledged(node, request->api.id, version);
     if (request->api.type == API_DELETE_STATE) {
         results_put_ok(result_begin(node));
@@ -162,6 +156,27 @@ static void answer_written(struct node *node, struct request *request,
         results_put_replicated(result_begin(node), version.epoch, version.seq,
                                sandbox == NULL ? 0 : sandbox->replica_count);
     }
+    request_finish(node, request);
+}
+
+/* Returns whether a plain write has ended because its sandbox got a chain. */
+static bool is_overtaken(const struct node *node, const struct request *request,
+                         const struct state_completion *done)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
+
+    return done->type == STATE_WRITE && done->rv == ERR_NOT_FOUND &&
+           sandbox != NULL && sandbox->is_chained &&
+           sandbox->birth <= request->api.epoch;
+}
+
+/* The chain may begin with this write, if a minority has stored it. The writer
+ * of the chain recognizes it by its number, if the caller knows that. */
+static void answer_overtaken(struct node *node, struct request *request)
+{
+    results_put_error(result_begin(node),
+                      request->api.has_seq ? "not_owner" : "timeout");
     request_finish(node, request);
 }
 
@@ -175,6 +190,8 @@ static void completed(struct node *node, const struct state_completion *done)
     if (handler_of(node, &request->api)->stored != NULL) {
         (void)result_begin(node);
         handler_of(node, &request->api)->stored(node, request, done);
+    } else if (is_overtaken(node, request, done)) {
+        answer_overtaken(node, request);
     } else if (done->rv != 0) {
         states_fail_write(node, request, done);
     } else if (done->type == STATE_WRITE) {
@@ -330,10 +347,15 @@ void states_turn(struct node *node)
 
 bool states_find_home(void *arg, struct state_request *request)
 {
-    const struct node *node = (const struct node *)arg;
+    const struct registry *registry =
+        &((const struct node *)arg)->machine.registry;
+    const struct sandbox *sandbox =
+        request->is_plain ? registry_sandbox(registry, request->id) : NULL;
     struct home home;
 
-    if (!registry_find_home(&node->machine.registry, request->id, &home) ||
+    /* A plain write must not reach the replica set in which a chain begins. */
+    if ((sandbox != NULL && sandbox->is_chained) ||
+        !registry_find_home(registry, request->id, &home) ||
         home.birth != request->birth) {
         return false;
     }
@@ -381,6 +403,7 @@ void states_write(struct node *node, struct request *request,
     write->type = STATE_WRITE;
     write->id = api->id;
     write->birth = sandbox->birth;
+    write->is_plain = !api->is_chain;
     write->epoch = api->epoch;
     write->seq = api->has_seq ? api->seq : 0;
     write->blob = request->blob;
@@ -421,8 +444,10 @@ void states_applied(struct node *node)
     }
     while ((first = list_take_first(&again)) != NULL) {
         struct request *request = LIST_ENTRY(first, struct request, queue);
+        const struct handler *handler = handler_of(node, &request->api);
 
-        handler_of(node, &request->api)->start(node, request);
+        (handler->start != NULL ? handler->start : handler->at_read)(node,
+                                                                     request);
     }
 }
 

@@ -80,6 +80,11 @@ struct states_task {
  * it if the sandbox has no history. */
 void states_read_history(struct node *node, struct request *request);
 
+/* Returns whether a chain must not begin with what a read or a seal has found,
+ * since a plain write may have been acknowledged afterwards, or still may. */
+bool states_may_lack_write(const struct sandbox *sandbox,
+                           const struct state_completion *done);
+
 /* A record of a chain, with terms that other nodes can decode. Borrowed. */
 struct states_folded {
     struct chain_at at;

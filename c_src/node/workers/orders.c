@@ -258,8 +258,10 @@ void orders_start(struct node *node, struct sandbox *sandbox)
     if (note->sealing_epoch == sandbox->epoch) {
         return;
     }
-    if (sandbox->birth == sandbox->epoch) {
-        /* No state is stored under an id before its birth. */
+    if (sandbox->birth == sandbox->epoch &&
+        !(sandbox->is_chained && sandbox->has_changed)) {
+        /* No state is stored under an id before its birth. But a chain that was
+         * added since has to begin with any plain write. */
         send_start(node, agent, sandbox, NULL);
         return;
     }

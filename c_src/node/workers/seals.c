@@ -145,7 +145,8 @@ static void sealed(struct node *node, struct states_task *states,
         log_line(LOG_WARN, "recovery_failed", "epoch=%llu cause=%s trace_id=%s",
                  (unsigned long long)seal->epoch, err_atom(done->rv),
                  trace.text);
-    } else if (sandbox != NULL && sandbox->epoch == seal->epoch) {
+    } else if (sandbox != NULL && sandbox->epoch == seal->epoch &&
+               !states_may_lack_write(sandbox, done)) {
         struct state_completion begun = *done;
 
         /* An owner begins with {Epoch, 0}, also if the seal wrote nothing. */

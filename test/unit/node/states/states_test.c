@@ -2,6 +2,7 @@
  * States, as their owners and others see them. */
 #include "base/mem.h"
 #include "node/states/internal.h"
+#include "node/workers/internal.h"
 #include "state/message.h"
 #include "unit/node/fixture.h"
 
@@ -80,25 +81,136 @@ static void an_epoch_of_tomorrow_is_waited_for(void **state)
                         "{error,not_found}");
 }
 
-/* The writer of the chain may have read the state before it. */
-static void a_write_that_a_chain_overtakes_is_not_acknowledged(void **state)
+/* --- A running sandbox gets a chain --------------------------------------- */
+
+static struct sandbox *sandbox_a(const struct fixture *f)
+{
+    return registry_sandbox(&f->node->machine.registry, bytes_of("a", 1));
+}
+
+static struct remote *chain_worker(struct fixture *f)
+{
+    struct remote *worker = fixture_connect(f, 0, "w@127.0.0.1", 0);
+
+    fixture_keep_leases(f);
+    await(f, f->node->machine.version >= COMMAND_VERSION_4);
+    worker_attach(worker, WORKER_RUN, 1000, "[]", ", chains => true");
+    await(f, remote_heard(worker, "attached") != NULL);
+    return worker;
+}
+
+static void add_timers(struct fixture *f, struct remote *worker)
+{
+    assert_string_equal(ask(f, worker, "quorate", "change_sandbox",
+                            "[\"a\", #{timers => true}]"),
+                        "ok");
+}
+
+static uint32_t ask_value(struct remote *worker)
+{
+    return remote_ask(worker, "state_replicator", "stored_value",
+                      "[\"a\", 0, #{timeout => 60000}]");
+}
+
+/* Begins a plain write as a member does that has not applied the change of the
+ * options yet, and returns its answer. `rest` follows the epoch. */
+static const char *write_lagging(struct fixture *f, struct remote *worker,
+                                 const char *function, const char *rest)
+{
+    struct list *waiting = &f->node->states->waiting_applied;
+    struct sandbox *sandbox = sandbox_a(f);
+    uint64_t home = sandbox->home;
+    bool is_chained = sandbox->is_chained;
+    uint64_t calls = f->node->counters.calls;
+    struct request *request;
+    uint32_t number =
+        remote_ask(worker, "state_replicator", function, "[\"a\", %llu%s]",
+                   (unsigned long long)sandbox->epoch + 1000000, rest);
+
+    await(f, f->node->counters.calls > calls && !list_is_empty(waiting));
+    request = LIST_ENTRY(waiting->prev, struct request, queue);
+    list_remove(&request->queue);
+    request->api.epoch = sandbox->epoch;
+    sandbox->home = 0;
+    sandbox->is_chained = false;
+    handler_of(f->node, &request->api)->start(f->node, request);
+    sandbox->home = home;
+    sandbox->is_chained = is_chained;
+    return fixture_await_answer(f, worker, number);
+}
+
+static void hold_moves(const struct fixture *f, bool are_held)
+{
+    f->node->states->rehoming.retry_ms = are_held ? UINT64_MAX : 0;
+}
+
+static void no_plain_write_follows_the_read_for_a_chain(void **state)
 {
     struct fixture *f = *state;
-    struct remote *worker = fixture_worker(f, 0, "w@127.0.0.1", "[]");
+    struct remote *worker = chain_worker(f);
     unsigned long long epoch = own(f, worker);
-    struct list *waiting = &f->node->states->waiting_applied;
-    struct sandbox *sandbox =
-        registry_sandbox(&f->node->machine.registry, bytes_of("a", 1));
-    uint32_t number = replicate(worker, epoch + 1000000, "late");
 
-    /* It begins between two turns, so it can't end before the change. */
-    await(f, !list_is_empty(waiting));
-    LIST_ENTRY(waiting->next, struct request, queue)->api.epoch = epoch;
-    states_applied(f->node);
-    sandbox->is_chained = true;
-    assert_string_equal(fixture_await_answer(f, worker, number),
+    assert_has(fixture_await_answer(f, worker, replicate(worker, epoch, "old")),
+               "{ok,");
+    add_timers(f, worker);
+    assert_has(fixture_await_answer(f, worker, ask_value(worker)), "{ok,");
+    assert_string_equal(
+        write_lagging(f, worker, "replicate_state", ", late, #{seq => 9}"),
+        "{error,not_owner}");
+    assert_string_equal(write_lagging(f, worker, "replicate_state", ", late"),
                         "{error,timeout}");
-    sandbox->is_chained = false;
+    assert_string_equal(write_lagging(f, worker, "delete_state", ""),
+                        "{error,timeout}");
+    assert_has(ask(f, worker, "state_replicator", "recover_state", "[\"a\"]"),
+               "{ok,old,");
+}
+
+static void a_chain_begins_with_the_last_plain_write(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = chain_worker(f);
+    unsigned long long epoch = own(f, worker);
+    char expected[64];
+    uint32_t number;
+
+    hold_moves(f, true);
+    add_timers(f, worker);
+    number = ask_value(worker);
+    await(f, remote_answer(worker, number) != NULL ||
+                 !list_is_empty(&f->node->states->waiting_applied));
+    assert_has(
+        write_lagging(f, worker, "replicate_state", ", late, #{seq => 9}"),
+        "{ok,");
+    hold_moves(f, false);
+    (void)snprintf(expected, sizeof(expected), "{ok,{{%llu,9},", epoch);
+    assert_has(fixture_await_answer(f, worker, number), expected);
+}
+
+/* The worker has missed the first order, which had no option for a chain. */
+static void a_start_order_has_the_last_plain_write(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *worker = chain_worker(f);
+    char expected[64];
+
+    (void)remote_ask(worker, "quorate", "create_sandbox",
+                     "[\"a\", {m, start_link, []}, #{}]");
+    await(f, remote_heard(worker, "start") != NULL);
+    hold_moves(f, true);
+    add_timers(f, worker);
+    remote_forget(worker);
+    orders_start(f->node, sandbox_a(f));
+    await(f,
+          ((struct sandbox_note *)sandbox_a(f)->user_data)->sealing_epoch == 0);
+    assert_has(
+        write_lagging(f, worker, "replicate_state", ", late, #{seq => 9}"),
+        "{ok,");
+    assert_null(remote_heard(worker, "start"));
+    hold_moves(f, false);
+    await(f, remote_heard(worker, "start") != NULL);
+    (void)snprintf(expected, sizeof(expected), "{{%llu,9},",
+                   (unsigned long long)sandbox_a(f)->epoch);
+    assert_has(remote_heard(worker, "start"), expected);
 }
 
 /* --- Big ones, which are looked at beside the loop ------------------------ */
@@ -247,7 +359,9 @@ int main(void)
         TEST(the_owners_state_is_kept),
         TEST(an_owner_of_yesterday_writes_nothing),
         TEST(an_epoch_of_tomorrow_is_waited_for),
-        TEST(a_write_that_a_chain_overtakes_is_not_acknowledged),
+        TEST(no_plain_write_follows_the_read_for_a_chain),
+        TEST(a_chain_begins_with_the_last_plain_write),
+        TEST(a_start_order_has_the_last_plain_write),
         TEST(a_small_state_does_not_overtake_a_big_one),
         TEST(a_big_state_that_cannot_be_read_is_refused),
         TEST(a_read_takes_its_time_as_an_option),
