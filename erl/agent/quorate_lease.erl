@@ -352,13 +352,17 @@ host(Node) ->
     lists:last(string:split(atom_to_list(Node), "@")).
 
 %% A member that has not answered for 3/5 of the lease may be cut off from the others. The
-%% remaining time is enough to ask another member.
-keep_alive(Now, #lease{heard = Heard, ttl = Ttl} = Lease)
-  when (Now - Heard) * 5 >= Ttl * 3 ->
-    {Effects, Lease1} = attach(Now, Lease),
-    {[{moving, Lease#lease.member, silent} | Effects], Lease1};
-keep_alive(Now, #lease{member = Member, incarnation = I} = Lease) ->
-    {[{keepalive, Member, I, Now}], Lease#lease{next = Now + Lease#lease.interval}}.
+%% remaining time is enough to ask another member. That moment has its own tick: answers come a
+%% little after the ticks for keepalives, so the next of those would be nearly an interval late.
+keep_alive(Now, #lease{member = Member, incarnation = I, heard = Heard, ttl = Ttl} = Lease) ->
+    case Heard + Ttl * 3 div 5 of
+        Silent when Now >= Silent ->
+            {Effects, Lease1} = attach(Now, Lease),
+            {[{moving, Member, silent} | Effects], Lease1};
+        Silent ->
+            {[{keepalive, Member, I, Now}],
+             Lease#lease{next = min(Now + Lease#lease.interval, Silent)}}
+    end.
 
 lost_member(Now, #lease{phase = Phase, failures = Failures} = Lease) ->
     Next = case Failures + 1 < length(Lease#lease.members) of

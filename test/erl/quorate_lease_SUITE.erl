@@ -9,6 +9,7 @@
          acts_only_between_grant_and_end/1, renewal_moves_the_end/1,
          renewal_of_another_lease_is_ignored/1, late_renewal_does_not_save_the_lease/1,
          end_of_lease_kills_then_attaches_anew/1, lost_member_keeps_the_lease/1,
+         member_is_left_in_time_after_a_renewal/1,
          silent_member_is_left_in_time/1, answer_of_an_earlier_attach_counts/1,
          later_attach_moves_the_lease/1, later_attach_is_not_disturbed/1,
          answer_to_an_old_incarnation_is_ignored/1, grant_that_is_over_is_ignored/1,
@@ -175,6 +176,13 @@ silent_member_is_left_in_time(_) ->
     {Effects, Now} = run_until_moving(attached()),
     ?assert(Now < ?TTL - 500),
     ?assertMatch([{moving, ?OWN, silent}, {monitor, ?OTHER}, {attach, ?OTHER, _, _}], Effects).
+
+%% The answer to a keepalive comes a little after its tick.
+member_is_left_in_time_after_a_renewal(_) ->
+    {[{keepalive, ?OWN, _, Asked}], Lease} = quorate_lease:step(tick, 510, attached()),
+    {_, Renewed} = quorate_lease:step({renewed, #{lease => 7, clock => Asked}}, Asked + 5, Lease),
+    {_, Now} = run_until_moving(Renewed),
+    ?assertEqual(?TTL * 2 div 5 - 5, quorate_lease:until(Renewed) - Now).
 
 %% The one that is asked next may be out of reach as well.
 others_are_asked_while_the_lease_lasts(_) ->
