@@ -283,6 +283,8 @@ static int check_empty(struct restoration *restoration)
             : "");
 }
 
+/* A recovery changes the id of a cluster, but not its first epoch. So members
+ * that were lost in a recovery before the backup are known by that epoch. */
 static void put_ancestors(const struct restoration *restoration,
                           struct buf *ids)
 {
@@ -291,6 +293,9 @@ static void put_ancestors(const struct restoration *restoration,
     buf_init(ids, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t));
     if (!cluster_view_contains(&restoration->target, old)) {
         buf_put_u64(ids, old->id);
+        if (old->born != 0) {
+            buf_put_u64(ids, old->born);
+        }
     }
     for (uint8_t i = 0; i < old->ancestor_count && ids->size < ids->size_max;
          i++) {

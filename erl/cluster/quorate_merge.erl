@@ -186,6 +186,12 @@ ancestors(Look) -> maps:get(ancestors, Look, []).
 
 recovered_from(Look) -> maps:get(recovered_from, Look, []).
 
+%% In the form in which ancestors have it. Unlike the id, it stays the same in a recovery.
+first_epoch(#{born := Born}) when is_integer(Born), Born > 0 ->
+    [iolist_to_binary(io_lib:format("~16.16.0b", [Born]))];
+first_epoch(_) ->
+    [].
+
 %% Whether one cluster was restored from a backup of the other cluster, or both from backups of
 %% the same cluster. A merge would bring back old states and erased sandboxes.
 share_past(Mine, Other) ->
@@ -193,7 +199,7 @@ share_past(Mine, Other) ->
 
 descends(Look, #{cluster := Cluster, wards := Merged} = Other) ->
     Past = [Cluster | [Source || {Source, _} <- Merged]]
-        ++ ancestors(Other) ++ recovered_from(Other),
+        ++ ancestors(Other) ++ recovered_from(Other) ++ first_epoch(Other),
     lists:any(fun(Ancestor) -> lists:member(Ancestor, Past) end, ancestors(Look)).
 
 %% Whether our cluster was merged into theirs, directly or not. What is left of it follows.

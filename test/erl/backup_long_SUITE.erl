@@ -13,8 +13,8 @@ suite() ->
     [{timetrap, {minutes, 8}}].
 
 all() ->
-    [s3, servers_with_embedded_members, a_recovered_cluster, merged_without_a_state,
-     the_largest_state, more_than_one_page].
+    [s3, servers_with_embedded_members, a_recovered_cluster, members_lost_before_the_backup,
+     merged_without_a_state, the_largest_state, more_than_one_page].
 
 init_per_testcase(Case, Config) ->
     [{context, quorate_ct:start(Case)} | Config].
@@ -150,6 +150,25 @@ a_recovered_cluster(Config) ->
     ct_backup:refused(Context, AtOld, ["backup", "resume", Final], {78, "was restored into"}),
     [Recovered, #{cluster := NewId} = Restored] = [look(Client, Member) || Member <- [Old, New]],
     ?assertEqual(apart, quorate_merge:decide(Recovered#{agreed := NewId}, Restored)).
+
+%% Such members still have the id and the cluster info of the time before the recovery.
+members_lost_before_the_backup(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    Client = quorate_ct:node(Context, "client"),
+    [#{dir := Dir} = Old, Other | _] = Members = cluster(Context, Client, ["old1", "old2", "old3"]),
+    #{cluster := Id} = Lost = quorate_ct:await(first_epoch, fun() ->
+        [#{born := Born} = Look, #{born := Same}] = [look(Client, M) || M <- [Other, Old]],
+        Born > 0 andalso Born =:= Same andalso {true, Look}
+    end),
+    [ok = quorate_ct:kill_member(Context, Member) || Member <- Members],
+    {0, _, _} = ct_backup:run(Context, [], ["recover", "apply", Dir, "--cluster", Id]),
+    _ = quorate_ct:start_member(Context, Old),
+    true = ct_backup:await_version(Client, [Old]),
+    ?assertNotMatch(#{cluster := Id}, look(Client, Old)),
+    [New] = move(Context, Client, [Old], ["new"], filename:join(Work, "repository")),
+    #{cluster := NewId} = Restored = look(Client, New),
+    ?assertEqual({apart, apart}, {quorate_merge:decide(Lost#{agreed := NewId}, Restored),
+                                  quorate_merge:decide(Restored, Lost#{agreed := NewId})}).
 
 %% Without a worker, the sandboxes of a merge never start, and their states remain copies.
 merged_without_a_state(Config) ->
