@@ -155,12 +155,7 @@ a_stop_between_two_members_releases_the_lease(Config) ->
 voters(Config, Names, Settings) ->
     [First | _] = Nodes = ct_nodes:by_age([start(Config, Name, Settings) || Name <- Names]),
     ok = connect(Nodes),
-    true = await(voters, fun() ->
-        case call(First, quorate_merge, look, [member(First)]) of
-            {ok, #{voters := Voters}} -> Voters =:= length(Names);
-            {error, _} -> false % its member restarts in a merge
-        end
-    end),
+    true = await(voters, fun() -> maps:get(voters, look(First)) =:= length(Names) end),
     _ = await_one(Nodes),
     Nodes.
 

@@ -99,18 +99,11 @@ capacity_follows_the_process_limit(Config) ->
     %% net_kernel would take the node down.
     ok = quorate_ct:signal(quorate_ct:os_pid(?config(context, Config), "q1"), "STOP"),
     ?assertEqual([], on(Worker, fun() ->
-        Crowd = fill_process_table([]),
+        Crowd = test_crowd:fill_process_table(),
         Rows = await_no_sandboxes(),
         lists:foreach(fun(Pid) -> exit(Pid, kill) end, Crowd),
         Rows
     end)).
-
-fill_process_table(Pids) ->
-    try spawn(timer, sleep, [infinity]) of
-        Pid -> fill_process_table([Pid | Pids])
-    catch
-        error:system_limit -> Pids
-    end.
 
 await_no_sandboxes() ->
     case quorate_node_table:list() of

@@ -6,7 +6,8 @@
 
 -export([start/2, start/3, with/3, stop/1]).
 -export([workers/4, names/2, clear/1]).
--export([long_leases/0, add_member/3, remove_member/3]).
+-export([long_leases/0, medium_leases/0, add_member/3, remove_member/3]).
+-export([transfer_leadership/3, drain_to_one/3]).
 
 -type config() :: [{atom(), term()}].
 -type change() :: {ok, Voters :: [node()]} | {error, term()}.
@@ -65,6 +66,32 @@ clear(Config) ->
 -spec long_leases() -> [string()].
 long_leases() ->
     ["--ttl-owner-ms", "60000", "--ttl-leader-ms", "64000"].
+
+%% @doc Arguments of members for cases that wait for the end of a lease: leases outlast an election
+%% on slow disks.
+-spec medium_leases() -> [string()].
+medium_leases() ->
+    ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"].
+
+%% @doc Transfers the leadership through a member. The leader gives up on a successor that needs
+%% more than an election timeout, which one slow fsync can use up. The successor may still take over
+%% late, and be busy with that.
+-spec transfer_leadership(quorate_ct:peer(), quorate_ct:member(), node()) -> term().
+transfer_leadership(Client, Asked, To) ->
+    quorate_ct:retry({taken_over, To}, [not_taken_over, busy], fun() ->
+        quorate_ct:ask(Client, Asked, {quorum_manager, transfer_leadership}, [To])
+    end).
+
+%% @doc Returns the one sandbox that a drain leaves. On a slow machine more are left when the time
+%% is over, or the leader misses the last 150 ms, in which it names them.
+-spec drain_to_one(quorate_ct:peer(), node(), pos_integer()) -> [quorate:id()].
+drain_to_one(Asking, Node, Timeout) ->
+    quorate_ct:await(one_left, fun() ->
+        case quorate_ct:call(Asking, quorate, drain, [Node, #{timeout => Timeout}]) of
+            {error, {left, Left}} -> length(Left) =:= 1 andalso {true, Left};
+            {error, timeout} -> false
+        end
+    end).
 
 %% @doc Adds a member through another member, also if an election interrupts the change.
 -spec add_member(quorate_ct:peer(), quorate_ct:member(), quorate_ct:member()) -> change().

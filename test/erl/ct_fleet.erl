@@ -124,13 +124,11 @@ save_all(Node, Count, State) ->
 kept(Node, Count) ->
     %% An election may interrupt a read. A lost state fails every attempt.
     Read = fun(Id) ->
-        quorate_ct:await({read, Id}, fun() ->
-            case quorate:recover_state(Id, 10000) of
-                {ok, State, _} -> {true, {ok, State}};
-                {error, Reason} when Reason =:= no_quorum; Reason =:= timeout -> false;
-                {error, Reason} -> exit({unreadable, Id, Reason})
-            end
-        end)
+        case quorate_ct:retry({read, Id}, [no_quorum, timeout],
+                              fun() -> quorate:recover_state(Id, 10000) end) of
+            {ok, State, _} -> {ok, State};
+            {error, Reason} -> exit({unreadable, Id, Reason})
+        end
     end,
     true = quorate_ct:await(readable, fun() ->
         element(1, quorate_ct:call(Node, quorate, sandbox, [<<"1">>])) =:= ok

@@ -57,10 +57,8 @@ lost_here(M, {creations, Sandboxes}) ->
 
 %% An error during an election says nothing about what is stored.
 read(Member, Module, Function, Key) ->
-    quorate_ct:await({Function, Key}, fun() ->
-        Answer = rpc:call(Member, Module, Function, [Key]),
-        not lists:member(Answer, [{error, no_quorum}, {error, timeout}]) andalso {true, Answer}
-    end).
+    quorate_ct:retry({Function, Key}, [no_quorum, timeout],
+                     fun() -> rpc:call(Member, Module, Function, [Key]) end).
 
 is_same({ok, #{epoch := Epoch}}, Epoch) -> true;
 is_same(_, _) -> false.

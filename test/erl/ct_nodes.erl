@@ -6,7 +6,7 @@
 
 -export([start/2, start/3, boot/2, boot/3, run_application/2, connect/1, await_one/1,
          await_one/2, await_member/2, own_member/1, look/1, by_age/1, in_order/1]).
--export([id/1, create/2, kept/2, owner/2]).
+-export([await_restored/1, id/1, create/2, kept/2, owner/2]).
 
 -export_type([ct_node/0]).
 
@@ -96,6 +96,16 @@ look(#{node := Node} = Peer) ->
         end
     end).
 
+%% After a merge a sandbox that both clusters had restarts. Until then its former process is listed
+%% as running.
+-spec await_restored(ct_node()) -> ok.
+await_restored(Node) ->
+    true = quorate_ct:await(restored, fun() ->
+        Rows = quorate_ct:call(Node, quorate, conflicts, []),
+        is_list(Rows) andalso [Id || #{id := Id, status := restoring} <- Rows] =:= []
+    end, ?ONE_MS),
+    ok.
+
 %% The oldest cluster first.
 -spec by_age([ct_node()]) -> [ct_node()].
 by_age(Nodes) ->
@@ -119,11 +129,9 @@ id(Term) -> iolist_to_binary(io_lib:format("~0p", [Term])).
 %% A sandbox that has counted to 2.
 -spec create(ct_node(), term()) -> {binary(), quorate:epoch()}.
 create(Node, Term) ->
-    {Epoch, Pid} = quorate_ct:await({created, Term}, fun() ->
-        case quorate_ct:call(Node, quorate, create_sandbox, [id(Term), ct_counter:spec()]) of
-            {ok, #{epoch := E, pid := P}} -> {true, {E, P}};
-            {error, no_quorum} -> false % not founded yet
-        end
+    %% The cluster may not be founded yet.
+    {ok, #{epoch := Epoch, pid := Pid}} = quorate_ct:retry({created, Term}, [no_quorum], fun() ->
+        quorate_ct:call(Node, quorate, create_sandbox, [id(Term), ct_counter:spec()])
     end),
     [{ok, _} = quorate_ct:call(Node, ct_counter, add, [Pid]) || _ <- [1, 2]],
     {id(Term), Epoch}.

@@ -192,13 +192,11 @@ await_worker(Worker) ->
 
 %% A member that has just restarted may not have a majority yet.
 root(#model{id = Id}) ->
-    quorate_ct:await({runs, Id}, fun() ->
-        case quorate:await_sandbox(Id, #{timeout => ?WAIT_MS}) of
-            {ok, #{pid := Pid}} -> {true, Pid};
-            {error, Reason} when Reason =:= no_member; Reason =:= no_quorum -> false;
-            {error, Reason} -> error(Reason)
-        end
-    end, ?WAIT_MS).
+    Await = fun() -> quorate:await_sandbox(Id, #{timeout => ?WAIT_MS}) end,
+    case quorate_ct:retry({runs, Id}, [no_member, no_quorum], Await, ?WAIT_MS) of
+        {ok, #{pid := Pid}} -> Pid;
+        {error, Reason} -> error(Reason)
+    end.
 
 front(Model) -> ct_ledger:front(root(Model)).
 

@@ -131,12 +131,7 @@ create(Worker) ->
 
 %% A full log renews no lease, so the worker may have to attach again first.
 create_when_attached(Worker) ->
-    true = quorate_ct:await(created, fun() ->
-        case create(Worker) of
-            {ok, _} -> true;
-            {error, no_capacity} -> false
-        end
-    end),
+    {ok, _} = quorate_ct:retry(created, [no_capacity], fun() -> create(Worker) end),
     ok.
 
 %% The file of states loses what it had, while the member leads: it says so, and another one

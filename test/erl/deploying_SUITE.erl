@@ -62,16 +62,14 @@ at(Percent, Sorted) ->
 
 create(Node, N, File) ->
     Id = ct_nodes:id({tenant, N}),
-    quorate_ct:await({created, Id}, fun() ->
-        case quorate_ct:call(Node, quorate, create_sandbox,
-                             [Id, ct_tenant:spec(File, ?STATE_SIZE)]) of
-            {ok, _} -> true;
-            {error, {already_exists, _}} -> true; % by a call that timed out
-            {error, no_quorum} -> false; % not founded yet
-            {error, timeout} -> false % the member has restarted to join another cluster
-        end
-    end, 60000),
-    Id.
+    Create = fun() ->
+        quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_tenant:spec(File, ?STATE_SIZE)])
+    end,
+    %% The cluster may not be founded yet, or the member restarts to join another cluster.
+    case quorate_ct:retry({created, Id}, [no_quorum, timeout], Create, 60000) of
+        {ok, _} -> Id;
+        {error, {already_exists, _}} -> Id % by a call that timed out
+    end.
 
 %% The oldest node goes once the new one has its part.
 replace(Context, Name, [Oldest | Others], Load) ->

@@ -17,9 +17,7 @@ all() ->
      the_command_says_what_is_left, leader_is_killed, drained_leader_hands_over].
 
 init_per_suite(Config) ->
-    %% Leases outlast an election on slow disks.
-    ct_cluster:start(quorate_ct:start(draining),
-                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"], Config).
+    ct_cluster:start(quorate_ct:start(draining), ct_cluster:medium_leases(), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
@@ -136,7 +134,7 @@ what_has_no_place_stays(Config) ->
      || Id <- Small],
     ok = quorate_ct:call(W, quorate, pin, [<<"small-1">>]),
     ?assertMatch({ok, #{pinned := true}}, quorate_ct:call(W, quorate, sandbox, [<<"small-1">>])),
-    ?assertEqual([<<"big-1">>], drain_to_one(W, Node, 3000)),
+    ?assertEqual([<<"big-1">>], ct_cluster:drain_to_one(W, Node, 3000)),
     %% Four move at a time.
     [Pinned | Others] = [Epoch || Id <- Small,
                                   {ok, #{epoch := Epoch}} <-
@@ -148,16 +146,6 @@ what_has_no_place_stays(Config) ->
     end),
     ?assertMatch({ok, #{worker := Node, status := running}},
                  quorate_ct:call(W, quorate, sandbox, [<<"big-1">>])).
-
-%% Returns the one sandbox that a drain leaves. On a slow machine more are left when the time is
-%% over, or the leader misses the last 150 ms, in which it names them.
-drain_to_one(W, Node, Timeout) ->
-    quorate_ct:await(one_left, fun() ->
-        case quorate_ct:call(W, quorate, drain, [Node, #{timeout => Timeout}]) of
-            {error, {left, Left}} -> length(Left) =:= 1 andalso {true, Left};
-            {error, timeout} -> false
-        end
-    end).
 
 %% While it waits, and by name when the time is over.
 the_command_says_what_is_left(Config) ->

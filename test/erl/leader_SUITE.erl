@@ -224,16 +224,11 @@ transfer_by_command(Config) ->
     {78, <<>>, Why} = command(Context, Leader, ["member", "transfer", "nobody@127.0.0.1"]),
     ?assertMatch({_, _}, binary:match(Why, <<"no such member">>)).
 
-%% The leader gives up on a successor that needs more than an election timeout to write its log
-%% and its vote. The successor may still take over late, and be busy with that.
+%% Only a transfer that has used up an election timeout is repeated.
 transfer_patiently(Client, Asked, To) ->
     case quorate_ct:take_time(fun() -> transfer(Client, Asked, To) end) of
         {Took, {error, not_taken_over}} when Took >= ?ELECTION_MS * 9 div 10 ->
-            quorate_ct:await({taken_over, To}, fun() ->
-                Answer = transfer(Client, Asked, To),
-                not lists:member(Answer, [{error, not_taken_over}, {error, busy}])
-                    andalso {true, Answer}
-            end);
+            ct_cluster:transfer_leadership(Client, Asked, To);
         {_, Answer} ->
             Answer
     end.

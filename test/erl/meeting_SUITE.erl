@@ -6,7 +6,7 @@
 -include_lib("stdlib/include/assert.hrl").
 -include("quorate_test.hrl").
 -import(ct_nodes, [connect/1, await_one/1, own_member/1, id/1, create/2, kept/2, look/1,
-                   in_order/1]).
+                   in_order/1, await_restored/1]).
 -compile([export_all, nowarn_export_all]).
 
 -define(SANDBOXES, 20).
@@ -434,15 +434,6 @@ merge(Config, #{node := Node}, Words) ->
 
 merger(#{node := Name} = Node, Function, Arguments) ->
     quorate_ct:call(Node, rpc, call, [own_member(Name), cluster_merger, Function, Arguments]).
-
-%% After a merge a sandbox that both clusters had restarts. Until then its former process is listed
-%% as running.
-await_restored(Node) ->
-    true = quorate_ct:await(restored, fun() ->
-        Rows = quorate_ct:call(Node, quorate, conflicts, []),
-        is_list(Rows) andalso [Id || #{id := Id, status := restoring} <- Rows] =:= []
-    end, 60000),
-    ok.
 
 await_voters(Count, Nodes) ->
     quorate_ct:await({voters, Count}, fun() ->

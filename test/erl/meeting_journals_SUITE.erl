@@ -31,7 +31,7 @@ who_met_is_proven(Config) ->
     _ = [create(N, Id) || #{name := Name} = N <- Nodes, Id <- [?SHARED, list_to_binary(Name)]],
     ok = ct_nodes:connect(Nodes),
     _ = ct_nodes:await_one(Nodes),
-    ok = meeting_SUITE:await_restored(Node),
+    ok = ct_nodes:await_restored(Node),
     _ = [ct_nodes:owner(N, Id)
          || N <- Nodes, Id <- [?SHARED | [list_to_binary(Name) || Name <- Names]]],
     {ok, #{epoch := Epoch}} = quorate_ct:call(Node, quorate, sandbox, [?SHARED]),
@@ -63,7 +63,7 @@ members_killed_meanwhile_violate_nothing(Config) ->
               end || Node <- Nodes],
          _ = await_cluster(Nodes),
          _ = ct_nodes:await_one(Nodes),
-         ok = meeting_SUITE:await_restored(hd(Nodes)),
+         ok = ct_nodes:await_restored(hd(Nodes)),
          _ = [ct_nodes:owner(Node, ?SHARED) || Node <- Nodes],
          {0, #{<<"clusters">> := 2, <<"taken_over">> := 1}} = await_verdict(Config, Names),
          ok = quorate_ct:end_all(?config(context, Config))
@@ -72,13 +72,12 @@ members_killed_meanwhile_violate_nothing(Config) ->
 
 %% Internals
 
+%% The cluster may not be founded yet.
 create(Node, Id) ->
-    true = quorate_ct:await({created, Id}, fun() ->
-        case quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_counter:spec()]) of
-            {ok, _} -> true;
-            {error, no_quorum} -> false % not founded yet
-        end
-    end).
+    {ok, _} = quorate_ct:retry({created, Id}, [no_quorum], fun() ->
+        quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_counter:spec()])
+    end),
+    true.
 
 %% The number of the cluster that the members of all nodes are in at last.
 await_cluster(Nodes) ->

@@ -130,13 +130,10 @@ two_adds_at_once(Config) ->
     Answers = [receive {Adder, Answer} -> Answer end || Adder <- Adders],
     [?assert(Answer =:= {error, busy} orelse element(1, Answer) =:= ok) || Answer <- Answers],
     ?assertMatch([_ | _], [V || {ok, V} <- Answers]),
-    [true = quorate_ct:await(added, fun() ->
-        case add(Config, A, M) of
-            {error, already_member} -> true;
-            {ok, _} -> true;
-            {error, busy} -> false
-        end
-    end) || M <- New],
+    [case quorate_ct:retry(added, [busy], fun() -> add(Config, A, M) end) of
+         {error, already_member} -> ok;
+         {ok, _} -> ok
+     end || M <- New],
     _ = quorate_ct:await_leader(?config(client, Config), New ++ Members).
 
 %% Removing

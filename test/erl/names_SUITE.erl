@@ -19,9 +19,7 @@ all() ->
      the_leader_is_lost_meanwhile, a_hundred_thousand].
 
 init_per_suite(Config) ->
-    %% Leases outlast an election on slow disks.
-    ct_cluster:start(quorate_ct:start(names),
-                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"], Config).
+    ct_cluster:start(quorate_ct:start(names), ct_cluster:medium_leases(), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

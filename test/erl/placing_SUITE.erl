@@ -61,7 +61,7 @@ group_stays_spread(Config) ->
     ok = quorate_ct:call(W, quorate, drain, [One, #{timeout => 20000}]),
     ?assertEqual({Free, Two}, {owner(W, <<"one">>), owner(W, <<"two">>)}),
     %% Now there is none left for the other one.
-    ?assertEqual([<<"two">>], draining_SUITE:drain_to_one(W, Two, 2000)),
+    ?assertEqual([<<"two">>], ct_cluster:drain_to_one(W, Two, 2000)),
     %% As even as it gets over the zones, of which one has two workers.
     [ok = quorate_ct:call(W, quorate, uncordon, [Node]) || Node <- [One, Two]],
     Even = #{placement => #{group => even, domain => zone}},

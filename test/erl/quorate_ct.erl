@@ -19,7 +19,7 @@
          load/2]).
 -export([ask/4, leader/2, await_worker/3, clear/4]).
 -export([process/4, kill_process/3, os_pid/2, start_epmd/1, run/3, run/4, is_os_process/1]).
--export([await/2, await/3, take_time/1]).
+-export([await/2, await/3, retry/3, retry/4, take_time/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([context/0, member/0, peer/0]).
@@ -499,6 +499,18 @@ await_until(What, Check, Deadline) ->
             after 20 -> await_until(What, Check, Deadline)
             end
     end.
+
+-spec retry(term(), [term()], fun(() -> Answer)) -> Answer.
+retry(What, Reasons, Call) ->
+    retry(What, Reasons, Call, ?WAIT_MS).
+
+%% Repeats a call while it fails for one of these reasons, and returns its first other answer.
+-spec retry(term(), [term()], fun(() -> Answer), pos_integer()) -> Answer.
+retry(What, Reasons, Call, TimeoutMs) ->
+    await(What, fun() ->
+        Answer = Call(),
+        not lists:member(Answer, [{error, Reason} || Reason <- Reasons]) andalso {true, Answer}
+    end, TimeoutMs).
 
 %% Milliseconds, and the result.
 -spec take_time(fun(() -> Result)) -> {non_neg_integer(), Result}.

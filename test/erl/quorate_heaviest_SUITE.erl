@@ -91,7 +91,7 @@ weigh_without_free_processes() ->
     _ = sandboxes(15),
     {ok, Heaviest} = quorate_heaviest:start_link(),
     _ = await_lists(),
-    Crowd = fill_process_table([]),
+    Crowd = test_crowd:fill_process_table(),
     Heaviest ! look,
     Full = await_pass(Heaviest),
     lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Crowd),
@@ -103,13 +103,6 @@ weigh_without_free_processes() ->
 await_pass(Heaviest) ->
     _ = sys:get_state(Heaviest, infinity),
     quorate_node_table:take_heaviest().
-
-fill_process_table(Pids) ->
-    try spawn(fun wait/0) of
-        Pid -> fill_process_table([Pid | Pids])
-    catch
-        error:system_limit -> Pids
-    end.
 
 weigh_many(Count) ->
     _ = sandboxes(Count),

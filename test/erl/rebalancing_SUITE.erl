@@ -159,9 +159,8 @@ plans_end_early(Config) ->
     {ok, #{rebalancing_paused_s := Left}} = {ok, Ask(status, [])},
     ?assert(Left > 50 andalso Left =< 61),
     %% The leader answers 150 ms before the deadline, unless it is paused just then.
-    {ok, #{'end' := timeout, moved := 0}} = quorate_ct:await(answered, fun() ->
-        Answer = Ask(execute_plan, [Plan, #{timeout => 500}]),
-        Answer =/= {error, timeout} andalso {true, Answer}
+    {ok, #{'end' := timeout, moved := 0}} = quorate_ct:retry(answered, [timeout], fun() ->
+        Ask(execute_plan, [Plan, #{timeout => 500}])
     end),
     Tell = self(),
     _ = spawn_link(fun() -> Tell ! {ended, Ask(execute_plan, [Plan])} end),

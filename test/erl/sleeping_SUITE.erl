@@ -24,9 +24,7 @@ all() ->
      without_room, its_node_is_killed_meanwhile, all_are_started_again].
 
 init_per_suite(Config) ->
-    %% Leases outlast an election on slow disks.
-    ct_cluster:start(quorate_ct:start(sleeping),
-                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"], Config).
+    ct_cluster:start(quorate_ct:start(sleeping), ct_cluster:medium_leases(), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

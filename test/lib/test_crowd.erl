@@ -4,6 +4,7 @@
 -behaviour(gen_server).
 
 -export([spec/0, create/3, stop/2, spawn_idle/1, cut/1, writer/1, epochs/1, overlap/1]).
+-export([fill_process_table/0]).
 -export([start_link/1, start_writer/2]).
 -export([init/1, handle_call/3, handle_cast/2]).
 
@@ -25,6 +26,19 @@ create(Prefix, Count, Options) ->
                 || First <- lists:seq(1, min(Count, ?CREATORS))],
     lists:foreach(fun({_, Ref}) -> receive {'DOWN', Ref, _, _, Why} -> normal = Why end end,
                   Monitors).
+
+%% Spawns idle processes until this node can have no more, and returns them.
+-spec fill_process_table() -> [pid()].
+fill_process_table() ->
+    {module, timer} = code:ensure_loaded(timer),
+    fill_process_table([]).
+
+fill_process_table(Pids) ->
+    try spawn(timer, sleep, [infinity]) of
+        Pid -> fill_process_table([Pid | Pids])
+    catch
+        error:system_limit -> Pids
+    end.
 
 %% Stops them, one at a time.
 -spec stop(string(), non_neg_integer()) -> ok.

@@ -133,7 +133,8 @@ setnth(I, List, New) ->
 %% still of the other version.
 replace_member(2, Version, [_, Member, #{node := Leader} = Third], Config) ->
     Context = ?config(context, Config),
-    {ok, Leader} = upgrade_calls:lead(?config(client, Config), Third),
+    {ok, Leader} = ct_cluster:transfer_leadership(?config(client, Config), Third,
+                                                  map_get(node, Third)),
     ?assertEqual(0, quorate_ct:stop_member(Context, Member, "TERM")),
     Before = count("snapshot_taken", Third, Config),
     true = quorate_ct:await(snapshots, fun() ->

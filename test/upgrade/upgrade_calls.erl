@@ -3,7 +3,7 @@
 %% version have to understand, since most of them are forwarded or become an entry of the log.
 -module(upgrade_calls).
 
--export([wrong/3, lead/2]).
+-export([wrong/3]).
 
 -define(RESOURCES, #{cpu => 100, memory => 10}).
 
@@ -42,7 +42,8 @@ wrong(Client, Member, Id) ->
          {conflicts, Ask(conflict_resolver, conflicts, [])},
          {copies, Ask(conflict_resolver, copies, [Id])},
          {resolve, Ask(conflict_resolver, resolve_duplicate_sandboxes, [Id])},
-         {transfer_leadership, lead(Client, Member)},
+         {transfer_leadership,
+          ct_cluster:transfer_leadership(Client, Member, map_get(node, Member))},
          {delete_state, Ask(state_replicator, delete_state, [Id, Epoch])},
          {stop_sandbox, Ask(quorate, stop_sandbox, [Id])},
          {stop_available, Ask(quorate, stop_sandbox, [Available])},
@@ -56,15 +57,6 @@ status(Client, Member) ->
             #{quorum := false} -> false;
             Answer -> {true, Answer}
         end
-    end).
-
-%% Transfers the leadership to a member. A transfer is given up after an election timeout, which
-%% one slow fsync can use up.
--spec lead(quorate_ct:peer(), quorate_ct:member()) -> term().
-lead(Client, #{node := Node} = Member) ->
-    quorate_ct:await({leads, Node}, fun() ->
-        Answer = quorate_ct:ask(Client, Member, {quorum_manager, transfer_leadership}, [Node]),
-        Answer =/= {error, not_taken_over} andalso {true, Answer}
     end).
 
 is_right(create_sandbox, {ok, #{status := running}}, _) -> true;

@@ -77,13 +77,7 @@ answer(Label, Result) ->
     end.
 
 settled_answer(Label, Ask) ->
-    answer(Label, compat:settled(Ask, fun(Result) ->
-        case ets:lookup(answers, expected) of
-            [{_, #{Label := Expected}}] ->
-                compat_shape:fits(Expected, compat_shape:of_term(Result));
-            _ -> true
-        end
-    end)).
+    answer(Label, compat:settled(Label, Ask, fun compat_shape:of_term/1)).
 
 %% Calls from this node, which has no code of the product.
 

@@ -52,12 +52,7 @@ tell(Label, Arguments, Env) ->
     Result.
 
 tell_settled(Label, Arguments) ->
-    compare(Label, compat:settled(fun() -> shape(command(Arguments)) end, fun(Shape) ->
-        case ets:lookup(answers, expected) of
-            [{_, #{Label := Expected}}] -> compat_shape:fits(Expected, Shape);
-            _ -> true
-        end
-    end)).
+    compare(Label, shape(compat:settled(Label, fun() -> command(Arguments) end, fun shape/1))).
 
 shape({Code, Text}) ->
     {list_to_atom(lists:concat(["exit_", Code])),
