@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "registry/homes.h"
 #include "registry/tables.h"
 
 /* --- The target -------------------------------------------------------------
@@ -395,6 +396,19 @@ static bool is_for_leaver(const struct apply *apply)
     return worker != NULL && worker->serves == SERVES_NONE;
 }
 
+/* Returns whether the command continues the move of a state. Until that ends,
+ * the state takes no last checkpoint, and can't be read for the target. */
+static bool continues_move(const struct apply *apply)
+{
+    const struct command *command = apply->command;
+    struct home home;
+
+    return (command->type == COMMAND_MOVE || command->type == COMMAND_MOVED) &&
+           apply_has_version(apply, COMMAND_VERSION_4) &&
+           registry_find_home(&apply->machine->registry, command->id, &home) &&
+           home.next != NULL;
+}
+
 bool apply_is_allowed(const struct apply *apply)
 {
     if (!apply_backups_allow(apply,
@@ -408,7 +422,7 @@ bool apply_is_allowed(const struct apply *apply)
     return apply->machine->outgoing.phase == MERGE_NONE ||
            COMMAND_IS_MUTATED(SOURCE_WORKS) ||
            effect_of(apply->command->type) == EFFECT_ENDS ||
-           is_for_leaver(apply) ||
+           is_for_leaver(apply) || continues_move(apply) ||
            (apply->command->type == COMMAND_ADMIT &&
             apply_has_version(apply, COMMAND_VERSION_4));
 }

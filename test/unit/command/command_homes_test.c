@@ -147,6 +147,23 @@ static void a_recovery_ends_a_move(void **state)
     assert_null(x_of(f)->next);
 }
 
+/* The replicas refuse the last checkpoint and the merge's read until then. */
+static void the_source_of_a_merge_ends_its_moves(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t birth = given_x(f);
+
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_4}));
+    assert_ok(apply(f, move_of("x", birth, 7)));
+    assert_ok(
+        apply(f, (struct command){.type = COMMAND_SUSPEND,
+                                  .merge = {.cluster = 5, .attempt = 1}}));
+    assert_ok(apply(f, move_of("x", birth, 7)));
+    assert_ok(apply(f, moved_of("x", f->index)));
+    assert_err(apply(f, move_of("x", birth, 7)), ERR_BUSY);
+}
+
 static void older_clusters_know_no_moves(void **state)
 {
     struct fixture *f = *state;
@@ -165,6 +182,7 @@ int main(void)
         TEST(a_move_is_of_one_sandbox),
         TEST(conflict_copies_move_too),
         TEST(a_recovery_ends_a_move),
+        TEST(the_source_of_a_merge_ends_its_moves),
         TEST(older_clusters_know_no_moves),
     };
 
