@@ -53,6 +53,7 @@
          resolve_duplicate_sandboxes/1]).
 -export([select_optimal_node/1, select/2, explain/1]).
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
+-export([violations/0, violations/1]).
 -export([capacity/0, alerts/0, test_alerts/0]).
 -export([backups/0, erase_sandbox/1]).
 -export([add_member/2, remove_member/1, remove_member/2]).
@@ -63,7 +64,7 @@
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
               checkpoint/0, difference/0, history_limits/0, state_version/0, at/0, timer/0,
-              timer_time/0, write_options/0,
+              timer_time/0, write_options/0, budget/0, violation/0,
               log_levels/0, plan/0, plan_result/0, time_limit/0, opts/1]).
 
 -import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
@@ -121,6 +122,16 @@
                                         max_size => pos_integer()}.
 %% Earlier states are kept for `max_age' ms (7 days), within `max_size' bytes (the size of the
 %% state, at least 16 KiB). See docs/guides/history.md.
+-type budget() :: #{memory | processes | messages | reductions => pos_integer(),
+                    action => report | restart | stop}.
+%% Limits that catch mistakes: MiB with binaries and ETS tables, processes, waiting messages, and
+%% reductions per second. <em>A budget is no security boundary.</em> `stop' keeps the state, and
+%% {@link retry_sandbox/1} starts the sandbox again. See docs/guides/budgets.md.
+-type violation() :: #{sandbox := id() | undefined, kind := atom(), object := binary() | undefined,
+                       count := pos_integer(), worker := node(), first := non_neg_integer(),
+                       last := non_neg_integer()}.
+%% `object' is printable UTF-8, and the times are Unix milliseconds. A sandbox or an object is
+%% `undefined' in the sum of reports that a flood has left without it.
 -type state_version() :: #{version := version(), time := non_neg_integer(),
                            size := non_neg_integer(), timers := non_neg_integer(),
                            after_gap := boolean(), next_timer => pos_integer(),
@@ -141,14 +152,14 @@
                      durability => majority_disk, profile => spread | balanced | pack | random,
                      priority => 0..9, timeout => time_limit(),
                      conflict => quorate_conflict:policy(), allow_move => module(),
-                     checkpoint => checkpoint(),
+                     checkpoint => checkpoint(), budget => budget(),
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true}.
 %% See {@link create_sandbox/3}.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      conflict => quorate_conflict:policy(), allow_move => module(),
-                     checkpoint => checkpoint(), restarts => map(),
+                     checkpoint => checkpoint(), restarts => map(), budget => budget(),
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true,
                      spec => spec()}.
@@ -246,6 +257,8 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% `max' (3) times within `period' (5,000) ms, and then on another worker.</li>
 %% <li>`history': keeps earlier states; see {@link state_history/1}. `timers => true': see {@link
 %% set_timer/3}. With either, or with `patches => true', a write sends only what has changed.</li>
+%% <li>`budget': limits that catch mistakes, and are no security boundary; see {@link
+%% budget()}.</li>
 %% <li>`resources', `placement': see {@link resources()} and {@link placement()}.</li>
 %% <li>`profile': how the first worker is chosen; `spread' (default), `balanced', `pack' or
 %% `random'.</li>
@@ -849,6 +862,15 @@ unsubscribe(_) ->
                       missing => [node()]}
                   | {error, reason()}.
 heaviest() -> read(quorate, heaviest, []).
+
+%% @doc Returns what sandboxes were denied, and the budgets that they exceeded, the newest first.
+%% Needs no majority. See docs/operations/violations.md.
+-spec violations() -> [violation()] | {error, reason()}.
+violations() -> quorate_violations:list([]).
+
+%% @doc As {@link violations/0}, for one sandbox, also after it has stopped.
+-spec violations(any_id()) -> [violation()] | {error, reason()}.
+violations(Id) -> quorate_violations:list([id(Id)]).
 
 %% @doc Returns what the cluster knows of its backups (docs/operations/backups.md). `last_backup'
 %% and `last_drill' are `undefined' or `#{name, time_ms, duration_ms, sandboxes, size}'.

@@ -56,6 +56,11 @@ int arguments_resources(struct bytes raw, struct resources *ret_resources,
 int arguments_needs(struct bytes raw, struct api_request *request,
                     struct buf *reason) MUST_USE;
 
+/* budget.c: checks the option `budget`. The What is `budget`, or {budget,
+ * Key}. */
+int arguments_budget(struct bytes raw, struct api_request *request,
+                     struct buf *reason) MUST_USE;
+
 /* options.c: reads the options map of `request->function`. */
 int arguments_options(struct bytes raw, struct api_request *request,
                       struct buf *reason) MUST_USE;

@@ -100,6 +100,9 @@
     ONE(HEAVIEST, 1, QUORATE, "heaviest", 0, LOCAL, READ, A(0), 0)             \
     BOTH(HISTORY, 1, QUORATE, "history", 0, LOCAL, READ, A(0),                 \
          API_OPTION_TIMEOUT | API_OPTION_LIMIT, A(OPTIONS))                    \
+    ONE(VIOLATIONS, 1, ISOLATION, "violations", 0, LOCAL, READ, A(0), 0)       \
+    ONE(SANDBOX_VIOLATIONS, 1, ISOLATION, "violations", 1, LOCAL, READ, A(ID), \
+        0)                                                                     \
     ONE(CAPACITY, 1, QUORATE, "capacity", 0, LOCAL, READ, A(0), 0)             \
     ONE(ALERTS, 1, QUORATE, "alerts", 0, LOCAL, READ, A(0), 0)                 \
     BOTH(TEST_ALERTS, 1, QUORATE, "test_alerts", 0, STATE, MANAGE, A(0),       \

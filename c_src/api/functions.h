@@ -85,6 +85,7 @@ enum api_argument {
 #define API_OPTION_HOW         (UINT64_C(1) << 17)
 #define API_OPTION_RESTARTS    (UINT64_C(1) << 18)
 #define API_OPTION_ALLOW_MOVE  (UINT64_C(1) << 20)
+#define API_OPTION_BUDGET      (UINT64_C(1) << 45)
 #define API_OPTION_SLEEP_AFTER (UINT64_C(1) << 19)
 #define API_OPTION_SPEC        (UINT64_C(1) << 22)
 #define API_OPTION_PLACEMENT   (UINT64_C(1) << 21)

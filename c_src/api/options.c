@@ -330,6 +330,7 @@ static const struct option {
     {"priority", API_OPTION_PRIORITY, read_priority},
     {"checkpoint", API_OPTION_CHECKPOINT, read_checkpoint},
     {"restarts", API_OPTION_RESTARTS, read_agents_own},
+    {"budget", API_OPTION_BUDGET, NULL},
     {"sleep_after", API_OPTION_SLEEP_AFTER, read_sleep_after},
     {"consistency", API_OPTION_CONSISTENCY, read_consistency},
     {"limit", API_OPTION_LIMIT, read_limit},
@@ -376,6 +377,9 @@ static int read_option(struct bytes key, struct bytes value,
     }
     if (option->option == API_OPTION_RESOURCES) {
         return arguments_needs(value, request, reason);
+    }
+    if (option->option == API_OPTION_BUDGET) {
+        return arguments_budget(value, request, reason);
     }
     if (option->option == API_OPTION_AFTER) {
         return read_after(value, request, reason);

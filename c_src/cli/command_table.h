@@ -132,6 +132,9 @@
     ASK(TRACE, "trace", client_run, trace_question, "[ID]", 1, ASKS,           \
         "show a trace, or slow and failed requests",                           \
         "quorate trace user-42 -t q1@10.0.0.1")                                \
+    ASK(VIOLATIONS, "violations", client_run, violations_question, "[ID]", 1,  \
+        ASKS, "list denials and exceeded budgets",                             \
+        "quorate violations user-42 -t q1@10.0.0.1")                           \
     ASK(REBALANCE, "rebalance", client_run, rebalance_question,                \
         "plan|run|pause TIME|resume", 2, ASKS,                                 \
         "plan, run or pause "                                                  \

@@ -10,6 +10,7 @@
 
 #include "json/json.h"
 #include <string.h>
+#include <time.h>
 
 /* Shorter silence isn't shown, since it is normal between renewals. */
 enum { SILENT_MS_MIN = 2000 };
@@ -64,6 +65,25 @@ static int put_silence(struct buf *text, struct bytes raw)
     return 0;
 }
 
+/* Appends Unix milliseconds as a time in UTC. */
+static int put_time(struct buf *text, struct bytes raw)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    char formatted[sizeof("2026-03-01T12:00:00Z")];
+    uint64_t ms = 0;
+    int rv = etf_read_u64(&reader, &ms);
+    time_t seconds = (time_t)(ms / 1000);
+    struct tm utc;
+
+    if (rv != 0 || gmtime_r(&seconds, &utc) == NULL ||
+        strftime(formatted, sizeof(formatted), "%Y-%m-%dT%H:%M:%SZ", &utc) ==
+            0) {
+        return put_value(text, raw);
+    }
+    buf_printf(text, "%s", formatted);
+    return 0;
+}
+
 /* Appends a map as `quorate worker label` takes it: "rack=7,zone=a". */
 static int put_labels(struct buf *text, struct bytes raw)
 {
@@ -91,6 +111,8 @@ static int put_cell(struct columns *columns, const struct ask_column *column,
 
     if (rv == 0 && strcmp(column->key, "silent_ms") == 0) {
         rv = put_silence(&columns->text, value);
+    } else if (rv == 0 && strcmp(column->key, "last") == 0) {
+        rv = put_time(&columns->text, value);
     } else if (rv == 0 && strcmp(column->key, "labels") == 0) {
         rv = put_labels(&columns->text, value);
     } else if (rv == 0) {

@@ -242,6 +242,17 @@ static void note_first_start(const struct apply *apply, struct sandbox *sandbox)
                           sandbox->epoch == sandbox->birth;
 }
 
+/* Returns whether the worker reports {quorate_halt, Why}, since version 4: a
+ * budget or a policy has stopped the sandbox until somebody retries it. */
+static bool is_halted(const struct apply *apply)
+{
+    struct etf_reader reader = etf_reader_of(apply->command->report.reason);
+
+    return apply_has_version(apply, COMMAND_VERSION_4) &&
+           etf_read_tuple_of(&reader, 2) == 0 &&
+           etf_take_atom(&reader, "quorate_halt");
+}
+
 /* Handles a failed start: the sandbox tries another worker, unless it has
  * failed too often. */
 static int start_failed(struct apply *apply, struct sandbox *sandbox)
@@ -259,8 +270,8 @@ static int start_failed(struct apply *apply, struct sandbox *sandbox)
         return rv;
     }
     note_first_start(apply, sandbox);
-    if (sandbox->failures >= COMMAND_START_FAILURES_MAX &&
-        !has_run(apply, sandbox)) {
+    if (is_halted(apply) || (sandbox->failures >= COMMAND_START_FAILURES_MAX &&
+                             !has_run(apply, sandbox))) {
         apply_forget_restore(apply, sandbox);
         registry_fail_sandbox(registry, sandbox);
     } else {

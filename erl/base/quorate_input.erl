@@ -63,7 +63,7 @@ option(timeout, Timeout) -> timeout(Timeout);
 option(close_to, caller) -> node();
 option(Key, Value)
   when Key =:= resources; Key =:= placement; Key =:= checkpoint; Key =:= restarts;
-       Key =:= history ->
+       Key =:= history; Key =:= budget ->
     options(Value);
 option(Key, Value)
   when Key =:= custom; Key =:= required; Key =:= forbidden; Key =:= preferred ->

@@ -14,6 +14,11 @@
 
 %% @doc Returns the reason, or its beginning as text if it is too long.
 -spec short(term()) -> term().
+short({quorate_halt, Why} = Reason) ->
+    case erlang:external_size(Reason) =< ?SIZE_MAX of
+        true -> Reason;
+        false -> {quorate_halt, string:slice(text(Why), 0, ?WIDE_CHARACTERS_MAX)}
+    end;
 short(Reason) ->
     case erlang:external_size(Reason) =< ?SIZE_MAX of
         true -> Reason;

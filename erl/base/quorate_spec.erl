@@ -8,7 +8,7 @@
 -module(quorate_spec).
 
 -export([parse/1, adapt/2, checkpoint/1, restarts/1, restarts/2, sleep_after/1]).
--export([warn_of_local_funs/1]).
+-export([check_budget/1, warn_of_local_funs/1]).
 
 -export_type([child/0, checkpoint/0, restarts/0, reason/0]).
 
@@ -32,6 +32,8 @@
 -define(RESTARTS_PERIOD_MS, 5000).
 -define(RESTARTS_MAX_MAX, 1000).
 -define(SLEEP_AFTER_MIN_MS, 100).
+%% More is a number of bytes, by mistake.
+-define(BUDGET_MIB_MAX, 999999).
 %% The longest time of a timer.
 -define(SLEEP_AFTER_MAX_MS, 16#ffffffff).
 
@@ -108,6 +110,18 @@ sleep_after(#{sleep_after := Given}) ->
 sleep_after(_) ->
     {ok, infinity}.
 
+%% @doc Checks the value of the option `budget', as the members do (c_src/api/budget.c).
+-spec check_budget(term()) -> ok | {error, budget | {budget, Key :: term()}}.
+check_budget(#{} = Budget) ->
+    case {[Key || {Key, Value} <- maps:to_list(Budget), not is_in_budget(Key, Value)],
+          maps:keys(Budget)} of
+        {[Key | _], _} -> {error, {budget, Key}};
+        {[], [action]} -> {error, budget};
+        {[], _} -> ok
+    end;
+check_budget(_) ->
+    {error, budget}.
+
 %% @doc Returns whether a child that ended with this reason is restarted.
 -spec restarts(restart(), term()) -> boolean().
 restarts(permanent, _) -> true;
@@ -147,6 +161,14 @@ warn_of_local_funs(_) ->
     ok.
 
 %% Internals
+
+is_in_budget(action, Action) ->
+    lists:member(Action, [report, restart, stop]);
+is_in_budget(memory, MiB) ->
+    is_integer(MiB) andalso MiB > 0 andalso MiB =< ?BUDGET_MIB_MAX;
+is_in_budget(Key, Limit) ->
+    lists:member(Key, [processes, messages, reductions])
+        andalso is_integer(Limit) andalso Limit > 0 andalso Limit < 1 bsl 63.
 
 %% A call to a process that shuts down exits with `{shutdown, {Module, Function, Args}}'. The
 %% caller has crashed; it has not finished its work.

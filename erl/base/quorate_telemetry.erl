@@ -9,7 +9,7 @@
 -module(quorate_telemetry).
 
 -export([find/0, now/0]).
--export([called/3, started/4, crashed/4, taken_over/3, ended/4]).
+-export([called/3, started/4, crashed/4, taken_over/3, ended/4, violation/4]).
 
 -export_type([since/0, library/0]).
 
@@ -83,6 +83,12 @@ ended(Id, Epoch, Kind, Reason) ->
             _ = spawn(fun() -> execute([quorate, sandbox, stopped], #{count => 1}, Metadata) end),
             ok
     end.
+
+%% @doc Publishes a report of {@link quorate_violations}. An empty id: dropped reports.
+-spec violation(binary(), atom(), binary() | undefined, pos_integer()) -> ok.
+violation(Id, Kind, Object, Count) ->
+    execute([quorate, sandbox, violation], #{count => Count},
+            #{id => case Id of <<>> -> undefined; _ -> Id end, kind => Kind, object => Object}).
 
 %% Internals
 

@@ -186,6 +186,9 @@ defmodule Quorate do
       `:checkpoint`.
     * `:restarts` - `[max: 3, period: 5000]`: how often a crashed child is restarted on its worker
       before it moves to another worker.
+    * `:budget` - `[memory: mib, processes: n, messages: n, reductions: per_second, action: :report]`:
+      [limits](budgets.md) that catch mistakes; the other actions are `:restart` and `:stop`. A
+      budget is no security boundary.
     * `:resources` - `[cpu: millicores, memory: mib, custom: [gpu: 1]]`.
     * `:placement` - [constraints](placement.md), such as `[required: [disk: :ssd], group: :shop,
       max_per_worker: 1]`.
@@ -356,7 +359,7 @@ defmodule Quorate do
   Changes options of a sandbox without restarting it.
 
   Accepts `:resources`, `:rf`, `:priority`, `:conflict`, `:allow_move`, `:checkpoint`,
-  `:restarts`, `:sleep_after` and `:placement`; see `create_sandbox/3`. Options that are not given
+  `:budget`, `:restarts`, `:sleep_after` and `:placement`; see `create_sandbox/3`. Options that are not given
   keep their values. Errors: `:not_found`, `:no_capacity`, `{:badarg, :no_checkpoint}`.
 
   `:spec` replaces the specification from the next start or restart on. A sandbox that has failed

@@ -19,6 +19,8 @@
 -record(state, {sandboxes :: quorate_local_sandboxes:sandboxes(),
                 names = quorate_local_names:new() :: quorate_local_names:names(),
                 traces = quorate_local_traces:new() :: quorate_local_traces:traces(),
+                violations = quorate_local_violations:new()
+                    :: quorate_local_violations:violations(),
                 attachment :: map() | undefined,  % the agent's last `attach'
                 lease = 0 :: non_neg_integer(),
                 is_retired = false :: boolean()}).
@@ -115,6 +117,8 @@ from_agent(Kind, {Id, Epoch, Detail}, #state{sandboxes = Sandboxes} = State)
     State#state{sandboxes = quorate_local_sandboxes:report(Kind, {Id, Epoch}, Detail, Sandboxes)};
 from_agent(spans, {_, Spans}, #state{traces = Traces} = State) ->
     State#state{traces = lists:foldl(fun quorate_local_traces:add/2, Traces, Spans)};
+from_agent(violations, Reports, #state{violations = Violations} = State) ->
+    State#state{violations = quorate_local_violations:add(Reports, Violations)};
 from_agent(all_started, Reports, State) ->
     lists:foldl(fun(Report, Acc) -> from_agent(started, Report, Acc) end, State, Reports);
 from_agent(_, _, State) ->
@@ -265,6 +269,7 @@ read(workers, [], #state{attachment = #{capacity := Capacity, serves := Serves}}
 read(version, [], _) ->
     {ok, Version} = application:get_key(quorate, vsn),
     list_to_binary(Version);
+read(violations, Args, #state{violations = All}) -> quorate_local_violations:list(Args, All);
 read(has_quorum, [], _) -> true;
 read(detect_partition, [], _) -> no_partition;
 read(needs_rebalancing, [], _) -> false;

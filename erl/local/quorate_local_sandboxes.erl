@@ -440,6 +440,8 @@ fall_asleep(Box, All) ->
     _ = save(Sleeping, All),
     put(Sleeping, All).
 
+failed({quorate_halt, _} = Reason, Box, All) ->
+    give_up(Reason, Box, All);
 failed(Reason, #box{failures = Before, has_run = HasRun} = Box, All) ->
     Failed = Box#box{status = unplaced, pid = undefined, failures = Before + 1},
     case Before + 1 >= ?FIRST_STARTS of
@@ -449,6 +451,9 @@ failed(Reason, #box{failures = Before, has_run = HasRun} = Box, All) ->
             put(in(min(?PAUSE_MAX_MS, 50 * Before), tell({error, {start_failed, Reason}}, Failed)),
                 All);
         true ->
-            put(in(never, tell({error, {start_failed, Reason}},
-                               Failed#box{status = {failed, Reason}})), All)
+            give_up(Reason, Failed, All)
     end.
+
+give_up(Reason, Box, All) ->
+    Failed = Box#box{status = {failed, Reason}, pid = undefined},
+    put(in(never, tell({error, {start_failed, Reason}}, Failed)), All).

@@ -17,9 +17,10 @@
 %% it.
 -module(quorate_sandbox).
 -behaviour(gen_server).
+-compile({no_auto_import, [halt/2]}).
 
 -export([start_link/1, start/2, stop/2, hand_over/3, move/2, surrender/3, take_over/2,
-         change/2, change_spec/2, checkpoint/2, hold/4]).
+         change/2, change_spec/2, checkpoint/2, hold/4, halt/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([arguments/0, order/0, ending/0]).
@@ -42,6 +43,8 @@
 -define(MOVE_MS, 10000).
 %% Limits the shutdown time of a specification, because a caller waits for the stop.
 -define(SHUTDOWN_MAX_MS, 30000).
+%% The period for the limit on restarts by a budget, which are seconds apart at least.
+-define(BUDGET_RESTARTS_MS, 60000).
 
 -record(state,
         {id :: quorate:id(),
@@ -55,6 +58,7 @@
          last = [] :: [pid()],                  % the last child, alive or not
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it
          restarts = [] :: [integer()],          % when, newest first
+         overruns = [] :: [integer()],          % restarts by the budget, likewise
          checkpoints :: quorate_checkpoints:checkpoints(),
          held = none :: none | {quorate_freeze:freeze(), Holder :: reference()},
          recover_ms = ?RECOVER_MS :: pos_integer(),
@@ -128,6 +132,12 @@ checkpoint(Sandbox, Timeout) ->
 hold(Sandbox, Holder, Purpose, Until) ->
     gen_server:cast(Sandbox, {hold, {self(), Holder}, Purpose, Until}).
 
+%% @doc Kills the sandbox, which keeps its state and the status `{failed, {quorate_halt, Why}}'
+%% until it is retried. A child's exit with `{shutdown, {quorate_halt, Why}}' has the same effect.
+-spec halt(pid(), term()) -> ok.
+halt(Sandbox, Why) ->
+    gen_server:cast(Sandbox, {halt, Why}).
+
 -spec init(arguments()) -> no_return().
 init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}) ->
     _ = process_flag(trap_exit, true),
@@ -186,6 +196,8 @@ handle_cast({change_spec, Spec}, State) ->
         {ok, Child} -> {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}};
         {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
     end;
+handle_cast({halt, Why}, State) ->
+    failed({quorate_halt, Why}, State);
 handle_cast({stop, restore}, State) ->
     stop_gracefully(leave, until(?MOVE_MS), restore, State);
 handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->
@@ -219,6 +231,9 @@ handle_info({'EXIT', Pid, Reason}, #state{id = Id, pid = Child} = State) when is
     {noreply, State};
 handle_info({released, Ref, process, _, _}, #state{held = {_, Ref}} = State) ->
     {noreply, release(State)};
+handle_info({over_budget, Child, Action, Reason}, #state{pid = Pid, held = none} = State)
+  when is_pid(Pid), Child =:= Pid orelse Child =:= starting ->
+    over_budget(Action, Reason, State);
 handle_info(restart, State) ->
     restart(State);
 handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
@@ -268,6 +283,7 @@ start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Chi
 
 call_start(#{version := Version} = Context, #state{child = #{start := {M, F, Args}}} = State) ->
     Since = quorate_telemetry:now(),
+    ok = watch_budget(starting, State),
     try apply(M, F, Args ++ [Context]) of
         {ok, Pid} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
         {ok, Pid, _} when node(Pid) =:= node() -> started(Pid, {Version, Since}, State);
@@ -292,18 +308,42 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
 
 %% The members have checked the option.
 watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
+    _ = is_pid(Pid) andalso watch_budget(Pid, State),
     After = maps:get(sleep_after, Options, infinity),
     put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
 
 put_watch(Watch, Checkpoints, State) ->
     State#state{idleness = Watch, checkpoints = quorate_checkpoints:follow(Watch, Checkpoints)}.
 
+watch_budget(Child, #state{id = Id, leader = Leader, options = Options}) ->
+    quorate_budget:watch({Id, Leader}, Options, Child).
+
+%% Another worker would be no help, so a sandbox that restarts too often is halted.
+over_budget(Action, Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
+    Now = erlang:monotonic_time(millisecond),
+    Recent = [At || At <- State#state.overruns, Now - At < max(Period, ?BUDGET_RESTARTS_MS)],
+    case Action =:= restart andalso Restart =/= temporary andalso length(Recent) < Max of
+        true ->
+            ok = quorate_telemetry:crashed(State#state.id, State#state.epoch, Reason, restart),
+            restart(State#state{pid = undefined, overruns = [Now | Recent]});
+        false ->
+            failed({quorate_halt, Reason}, State)
+    end.
+
+failed({shutdown, {quorate_halt, _} = Reason}, State) ->
+    failed(Reason, State);
 failed(Reason, State) ->
-    finish({failed, Reason}, State).
+    receive
+        {over_budget, starting, _, Why} -> finish({failed, {quorate_halt, Why}}, State)
+    after 0 ->
+        finish({failed, Reason}, State)
+    end.
 
 %% A server that has no state any more (quorate_server.hrl).
 ended({shutdown, quorate_delete} = Reason, State) ->
     finish({stopped, Reason}, State);
+ended({shutdown, {quorate_halt, _}} = Reason, State) ->
+    failed(Reason, State);
 ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
     #state{id = Id, epoch = Epoch} = State,
     Now = erlang:monotonic_time(millisecond),

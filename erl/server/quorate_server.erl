@@ -46,7 +46,7 @@
                      keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
                      resources => quorate:resources(), rf => 1..7, priority => 0..9,
                      profile => atom(), placement => quorate:placement(),
-                     allow_move => module(), restarts => map(),
+                     allow_move => module(), restarts => map(), budget => quorate:budget(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
 %% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting

@@ -20,9 +20,9 @@
                     restarts => #{max => 10, period => 5000}}).
 %% The options that can be changed later, with the values that undo them.
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
-                      history => false}).
+                      history => false, budget => #{}}).
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
-                  history, timers]).
+                  history, timers, budget]).
 -define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after]).
 
 %% @doc Returns the options of a module, with defaults.
@@ -157,6 +157,7 @@ text(_) ->
 is_valid(name, Name) -> name(Name) =/= error;
 is_valid(vsn, Vsn) -> is_integer(Vsn) andalso Vsn >= 0;
 is_valid(history, Limits) -> quorate_history:is_option(Limits);
+is_valid(budget, Budget) -> quorate_spec:check_budget(Budget) =:= ok;
 is_valid(timers, Value) -> Value =:= true;
 is_valid(delete_after, Ms) ->
     Ms =:= infinity orelse (is_integer(Ms) andalso Ms > 0 andalso Ms < 1 bsl 42);

@@ -9,6 +9,7 @@ defmodule QuorateTest do
   doctest Quorate.History
   doctest Quorate.NodeSelector
   doctest Quorate.HealthChecker
+  doctest Quorate.IsolationEnforcer
   doctest Quorate.PartitionDetector
   doctest Quorate.ConflictResolver
   doctest Quorate.QuorumManager

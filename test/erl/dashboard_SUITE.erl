@@ -32,7 +32,8 @@ suite() ->
 all() ->
     [every_view_is_a_click_away, the_keyboard_is_enough, sandboxes_are_found,
      earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
-     timers_are_shown, text_stays_text, a_finding_has_its_command, no_secret_is_served,
+     timers_are_shown, text_stays_text, violations_are_shown,
+     a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
      a_hundred_thousand_are_searched]
@@ -270,6 +271,19 @@ no_secret_is_served(Config) ->
                                              atom_to_binary(Cookie)])),
     ok = call(Config, stop_sandbox, [<<"broken">>]).
 
+violations_are_shown(Config) ->
+    Id = <<"Shop.Cart/user-007">>,
+    ok = quorate_ct:call(lists:last(?config(workers, Config)), quorate_violations, report,
+                         [Id, file, <<"<img src=x>\e">>, 3]),
+    B = open(Config, "sandboxes"),
+    click(B, ".heading a[href='#/violations']"),
+    await_view(B, "Violations"),
+    IsShown = "texts('.rows span.id').join() === args[0] && !$('main img')",
+    true = await(B, IsShown, [<<"<img src=x>\\x1B">>]),
+    click(B, ".rows a"),
+    await_view(B, "Sandbox"),
+    true = await(B, IsShown, [<<"<img src=x>\\x1B">>]).
+
 the_reference_names_every_field(Config) ->
     {ok, Page} = file:read_file(filename:join(quorate_ct:top(), "docs/reference/http-api.md")),
     Names = lists:usort(lists:append([[list_to_binary(["/api/", name(Path)])
@@ -494,7 +508,7 @@ tabs() ->
      {"operations", "Operations"}].
 
 views() ->
-    [{"sandbox?id=Shop.Cart%2Fuser-007", "Sandbox"} | tabs()].
+    [{"sandbox?id=Shop.Cart%2Fuser-007", "Sandbox"}, {"violations", "Violations"} | tabs()].
 
 www() -> filename:join(quorate_ct:top(), "c_src/node/dashboard/www").
 

@@ -6,9 +6,6 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(WITHOUT, "-module(telemetry). -export([attach/4]). attach(_, _, _, _) -> ok.").
--define(WITH, "-module(telemetry). -export([execute/3]). "
-              "execute(Event, Measurements, Metadata) -> "
-              "telemetry_events ! {event, {Event, Measurements, Metadata}}, ok.").
 
 suite() ->
     [{timetrap, {seconds, 60}}].
@@ -27,50 +24,17 @@ end_per_suite(Config) ->
 %% A worker that has the library, and gets all sandboxes from now on.
 worker(Name, Config) ->
     Node = quorate_ct:node(?config(context, Config), Name),
-    ok = load(Node, ?WITH),
-    ok = quorate_ct:call(Node, ?MODULE, listen, []),
+    ok = ct_telemetry:install(Node),
     #{node := Own} = Worker = quorate_ct:attach(Node, ?config(members, Config), #{}),
     [ok = quorate_ct:call(Worker, quorate, cordon, [Other])
      || #{name := Other} <- quorate_ct:call(Worker, quorate, workers, []), Other =/= Own],
     Worker.
 
-load(Node, Source) ->
-    {module, telemetry} =
-        quorate_ct:call(Node, code, load_binary, [telemetry, "telemetry.beam", binary(Source)]),
-    ok.
-
-binary(Source) ->
-    {ok, Tokens, _} = erl_scan:string(Source),
-    {ok, telemetry, Binary} = compile:forms(forms(Tokens, [])),
-    Binary.
-
-forms([], []) ->
-    [];
-forms([{dot, _} = Dot | Rest], Form) ->
-    {ok, Parsed} = erl_parse:parse_form(lists:reverse([Dot | Form])),
-    [Parsed | forms(Rest, [])];
-forms([Token | Rest], Form) ->
-    forms(Rest, [Token | Form]).
-
-%% On the node: remembers all events.
-listen() ->
-    true = register(telemetry_events, spawn(fun() -> remember([]) end)),
-    ok.
-
-remember(Events) ->
-    receive
-        {event, Event} -> remember([Event | Events]);
-        {tell, Pid} -> Pid ! {events, lists:reverse(Events)}, remember(Events)
-    end.
-
-events() ->
-    telemetry_events ! {tell, self()},
-    receive {events, Events} -> Events end.
-
 %% Until that one has come; all that are about this sandbox.
 events(Node, Id, Last) ->
     quorate_ct:await({event, Last}, fun() ->
-        Of = [Event || {_, _, #{id := Of}} = Event <- quorate_ct:call(Node, ?MODULE, events, []),
+        Of = [Event || {_, _, #{id := Of}} = Event
+                           <- quorate_ct:call(Node, ct_telemetry, events, []),
                        Of =:= Id],
         lists:keymember(Last, 1, Of) andalso {true, Of}
     end).
@@ -118,7 +82,7 @@ calls(Config) ->
     {error, not_found} = quorate_ct:call(Node, quorate, sandbox, [nobody]),
     {error, {badarg, _}} = quorate_ct:call(Node, quorate, create_sandbox, [cart, nonsense]),
     Calls = [Metadata || {[quorate, call, stop], #{duration := _}, Metadata}
-                             <- quorate_ct:call(Node, ?MODULE, events, [])],
+                             <- quorate_ct:call(Node, ct_telemetry, events, [])],
     ?assert(lists:member(#{module => quorate, function => status, result => ok}, Calls)),
     ?assert(lists:member(#{module => quorate, function => sandbox, result => not_found}, Calls)).
 
@@ -126,11 +90,11 @@ calls(Config) ->
 without_the_library(Config) ->
     Node = quorate_ct:node(?config(context, Config), "w3"),
     ?assertEqual(off, quorate_ct:call(Node, quorate_telemetry, now, [])),
-    ok = load(Node, ?WITHOUT),
+    ok = ct_telemetry:load(Node, ?WITHOUT),
     ?assertEqual(off, quorate_ct:call(Node, quorate_telemetry, find, [])),
     End = [<<"a">>, 1, stopped, normal],
     ?assertEqual(ok, quorate_ct:call(Node, quorate_telemetry, ended, End)),
-    ok = load(Node, ?WITH),
+    ok = ct_telemetry:load(Node, ct_telemetry:source()),
     ?assertEqual(off, quorate_ct:call(Node, quorate_telemetry, now, [])),
     ?assertEqual({telemetry, none}, quorate_ct:call(Node, quorate_telemetry, find, [])).
 
@@ -139,9 +103,10 @@ an_application_that_does_not_run_yet(Config) ->
     Node = quorate_ct:node(?config(context, Config), "w4"),
     Ebin = filename:join([?config(priv_dir, Config), "telemetry-1.0.0", "ebin"]),
     ok = filelib:ensure_dir(filename:join(Ebin, "x")),
-    ok = file:write_file(filename:join(Ebin, "telemetry.beam"), binary(?WITH)),
+    ok = file:write_file(filename:join(Ebin, "telemetry.beam"),
+                         ct_telemetry:binary(ct_telemetry:source())),
     true = quorate_ct:call(Node, code, add_patha, [Ebin]),
-    ok = quorate_ct:call(Node, ?MODULE, listen, []),
+    ok = quorate_ct:call(Node, ct_telemetry, listen, []),
     Tell = fun(Id) ->
         ok = quorate_ct:call(Node, quorate_telemetry, crashed, [Id, 1, why, restart])
     end,
@@ -153,7 +118,7 @@ an_application_that_does_not_run_yet(Config) ->
     end),
     ok = Tell(late),
     ?assertMatch([{[quorate, sandbox, crashed], _, #{id := late}}],
-                 quorate_ct:call(Node, ?MODULE, events, [])).
+                 quorate_ct:call(Node, ct_telemetry, events, [])).
 
 %% The last case: the member is gone for a while. A strong sandbox ends then, an available
 %% one is taken over afterwards.

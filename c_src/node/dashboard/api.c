@@ -7,10 +7,11 @@
 #include "metrics/history.h"
 #include "node/calls/handlers.h"
 #include "node/dashboard/internal.h"
+#include "node/violations/violations.h"
 
 #include "json/json.h"
 
-enum { ARGUMENTS_SIZE_MAX = 1024 };
+enum { ARGUMENTS_SIZE_MAX = 1024, VIOLATIONS_SHOWN = 200 };
 
 /* A member function that answers from memory. */
 struct source {
@@ -95,6 +96,30 @@ static void page_metrics(struct node *node, const struct http_request *request,
     buf_close(&options);
 }
 
+static void page_violations(struct node *node,
+                            const struct http_request *request,
+                            struct http_answer *answer)
+{
+    char room[HTTP_TARGET_SIZE_MAX];
+    struct bytes id = bytes_of(NULL, 0);
+    struct buf *rows;
+    int rv;
+
+    if (http_request_query(request, "id", NULL) &&
+        !dashboard_read_id(request, room, answer, &id)) {
+        return;
+    }
+    rows = result_begin(node);
+    violations_put(node, id, VIOLATIONS_SHOWN, rows);
+    rv = buf_error(rows);
+    answer->body.error =
+        rv != 0 ? rv
+                : json_put_fields(&answer->body, buf_bytes(rows),
+                                  "sandbox kind object count worker first "
+                                  "last");
+    result_end(node);
+}
+
 static const struct path paths[] = {
     {"status",
      .source = {"quorate", "status",
@@ -139,6 +164,7 @@ static const struct path paths[] = {
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},
     {"traces", .page = dashboard_traces},
+    {"violations", .page = page_violations},
     {"events", .page = dashboard_events},
 };
 

@@ -5,6 +5,7 @@
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
 #include "node/shared/notes.h"
+#include "node/violations/violations.h"
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"
 #include "registry/troubles.h"
@@ -139,6 +140,20 @@ void check_sandboxes_filling(const struct node *node, struct findings *findings)
     const struct map *all = &node->machine.registry.sandboxes;
 
     add_count(findings, all->count >= all->count_max / 5 * 4 ? all->count : 0);
+}
+
+void check_budget_exceeded(const struct node *node, struct findings *findings)
+{
+    enum { RECENT_MS = 60000 };
+    const struct sandbox *example;
+    size_t count =
+        violations_over_budget(node, sys_wall_ms() - RECENT_MS, &example);
+
+    if (count > 0) {
+        findings_add(findings, bytes_of(NULL, 0),
+                     "count: %zu, for example: \"%s\"", count,
+                     sandboxes_label(example).text);
+    }
 }
 
 static void add_problem(struct findings *findings, struct bytes about,

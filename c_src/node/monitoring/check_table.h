@@ -207,10 +207,17 @@
           "`quorate explain ID` shows why. Start workers, or raise their "     \
           "capacity.")                                                         \
     CHECK(sandboxes_failed, CLUSTER, WARNING, 0,                               \
-          "Sandboxes failed to start several times in a row.",                 \
+          "Sandboxes failed to start several times in a row, or were stopped " \
+          "for a violation.",                                                  \
           "They are not restarted, but keep their states.",                    \
           "`quorate sandbox show ID` shows the reason. After fixing it, run "  \
           "`quorate sandbox retry ID`.")                                       \
+    CHECK(budget_exceeded, CLUSTER, WARNING, 0,                                \
+          "Sandboxes have exceeded their `budget` within the last minute.",    \
+          "By the `action` of its budget, each sandbox keeps running, is "     \
+          "restarted, or is stopped.",                                         \
+          "`quorate violations` shows the values. Fix the sandbox, or raise "  \
+          "its budget.")                                                       \
     CHECK(checkpoints_failing, MEMBER, WARNING, 0,                             \
           "The last checkpoint of sandboxes on this worker failed, so their "  \
           "newest changes are only in memory.",                                \

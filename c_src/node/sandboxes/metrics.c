@@ -14,7 +14,8 @@ const struct metric sandboxes_metrics[] = {
      "Sandboxes in the cluster.", .read = read_sandboxes, .status = "sandboxes",
      .is_main = true},
     {"quorate_sandboxes_failed", METRIC_GAUGE, METRIC_COUNT,
-     "Sandboxes that failed to start too often and are not started again.",
+     "Sandboxes that failed to start too often, or were stopped for a "
+     "violation, and are not started again.",
      .read = read_failed, .status = "sandboxes_failed", .is_main = true},
     {"quorate_sandboxes_quarantined", METRIC_GAUGE, METRIC_COUNT,
      "Failed sandboxes that are quarantined because they took nodes down.",

@@ -43,6 +43,7 @@ struct scheduling;
 struct spans;
 struct states;
 struct tracing;
+struct violations;
 struct workers;
 
 /* What the supervising Erlang node has last said about its worker. */
@@ -112,6 +113,7 @@ struct node {
     struct spans *spans;
     struct states *states;
     struct tracing *tracing;
+    struct violations *violations;
     struct workers *workers;
 };
 

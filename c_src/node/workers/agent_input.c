@@ -6,6 +6,7 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/links/access.h"
+#include "node/violations/violations.h"
 #include "node/workers/attach_message.h"
 #include "node/workers/internal.h"
 
@@ -390,6 +391,7 @@ void agents_receive(struct node *node, struct link *link, struct bytes kind,
         {"left", receive_left},
         {"answer", surveys_agent_answer},
         {"spans", receive_spans},
+        {"violations", violations_receive_report},
         {NULL, NULL},
     };
 

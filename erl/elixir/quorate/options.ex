@@ -29,9 +29,10 @@ defmodule Quorate.Options do
   @spec to_map(Enumerable.t()) :: map()
   def to_map(options) do
     for {key, value} <- :quorate_input.options(Map.new(options)), value != nil, into: %{} do
-      if key in [:checkpoint, :restarts, :resources, :placement, :history] and is_map(value),
-        do: {key, Map.reject(value, &(elem(&1, 1) == nil))},
-        else: {key, value}
+      if key in [:checkpoint, :restarts, :resources, :placement, :history, :budget] and
+           is_map(value),
+         do: {key, Map.reject(value, &(elem(&1, 1) == nil))},
+         else: {key, value}
     end
   end
 

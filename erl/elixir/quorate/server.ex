@@ -51,6 +51,8 @@ defmodule Quorate.Server do
     * `:history`: `true`, or `[max_age: ms, max_size: bytes]`, keeps earlier states for `history/1`,
       `state_at/2` and `revert/2`
     * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
+    * `:budget`: [limits](budgets.md) that catch mistakes, such as `[memory: 64, action: :restart]`.
+      They are no security boundary.
     * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as in
       `Quorate.create_sandbox/3`, but `:restarts` defaults to `[max: 10, period: 5000]`
   """

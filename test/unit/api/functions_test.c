@@ -140,6 +140,8 @@ static const struct {
     {"health_checker", "probes", 0, API_PROBES, API_LOCAL},
     {"quorate", "heaviest", 0, API_HEAVIEST, API_LOCAL},
     {"quorate", "replicas", 0, API_HOMES, API_LOCAL},
+    {"isolation_enforcer", "violations", 0, API_VIOLATIONS, API_LOCAL},
+    {"isolation_enforcer", "violations", 1, API_SANDBOX_VIOLATIONS, API_LOCAL},
     {"quorate", "history", 0, API_HISTORY, API_LOCAL},
     {"quorate", "history", 1, API_HISTORY, API_LOCAL},
     {"quorate", "capacity", 0, API_CAPACITY, API_LOCAL},

@@ -299,6 +299,31 @@ static void snapshots_keep_the_evidence_and_the_specification(void **state)
     assert_bytes(sandbox_of(f, "x")->spec, "new", 3);
 }
 
+#define HALT "h\2w\14quorate_haltw\1x"
+
+static void a_halted_sandbox_waits_for_a_retry(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, HALT)));
+    through_a_snapshot(f);
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_FAILED);
+    assert_bytes(sandbox_of(f, "x")->reason, HALT, sizeof(HALT) - 1);
+    assert_ok(
+        apply(f, (struct command){.type = COMMAND_RETRY, .id = text("x")}));
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_UNPLACED);
+}
+
+static void version_3_halts_nothing(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_3, true);
+    assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, HALT)));
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_UNPLACED);
+}
+
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up_machine, tear_down_machine)
 
@@ -312,6 +337,8 @@ int main(void)
         TEST(a_node_that_returns_ends_the_quarantine),
         TEST(the_only_node_may_halt),
         TEST(version_3_counts_nothing),
+        TEST(a_halted_sandbox_waits_for_a_retry),
+        TEST(version_3_halts_nothing),
         TEST(crashes_count_until_it_has_run_for_a_while),
         TEST(an_unrelated_loss_after_the_culprit_convicts_nobody),
         TEST(the_culprit_releases_the_victim_of_an_unrelated_loss),

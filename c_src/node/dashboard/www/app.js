@@ -17,10 +17,11 @@ import operations from './operations.js';
 import overview, {verdictOf} from './overview.js';
 import sandbox from './sandbox.js';
 import sandboxes from './sandboxes.js';
+import violations from './violations.js';
 import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
 import workers from './workers.js';
 
-const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, events, capacity, operations];
+const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, violations, events, capacity, operations];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
 

@@ -35,6 +35,7 @@ const CHECKS = {
     'quorate sandbox show ID', 'quorate sandbox retry ID'],
   sandboxes_unplaced: ['Sandboxes wait for a worker', 'sandboxes?status=unplaced', 'quorate workers'],
   sandboxes_failed: ['Sandboxes have failed', 'sandboxes?status=failed'],
+  budget_exceeded: ['A sandbox exceeds its budget', 'violations', 'quorate violations'],
   calls_failing: ['Calls to NODE fail', null, 'quorate trace'],
   sandbox_calls_failing: ['Calls to sandboxes fail', null, 'quorate trace'],
   starts_failing: ['Starts of sandboxes fail', 'events'],

@@ -5,6 +5,7 @@ import {h} from './dom.js';
 import {count, textOf, time, words} from './format.js';
 import {statusOf} from './sandboxes.js';
 import {traces} from './traces.js';
+import {violationTable} from './violations.js';
 import {card, command, commandLine, empty, facts, link, muted, nodeName, none} from './widgets.js';
 
 const TRACES_MS = 3000;
@@ -71,8 +72,9 @@ export default {
   async load(get, {id}, before) {
     // A busy sandbox has many spans, so they are requested less often.
     const isFresh = before && before.id === id && Math.abs(Date.now() - before.traced) < TRACES_MS;
-    const [data, spans] = await Promise.all([get('sandbox', {id}), isFresh ? before.spans : get('traces', {id})]);
-    return {...data, id, spans, traced: isFresh ? before.traced : Date.now()};
+    const [data, violations, spans] = await Promise.all([get('sandbox', {id}), get('violations', {id}),
+      isFresh ? before.spans : get('traces', {id})]);
+    return {...data, id, violations, spans, traced: isFresh ? before.traced : Date.now()};
   },
   render(data, cluster, {id}) {
     const {sandbox} = data;
@@ -84,6 +86,7 @@ export default {
         sandbox ? details(sandbox)
           : h('section.card', empty('No such sandbox', 'It was stopped, or it never existed.')),
         owners(data, cluster)),
+      data.violations.length > 0 && card('Violations', null, violationTable(data.violations)),
       traces(data.spans),
       sandbox && card('Commands', null, commandsOf(sandbox).map(([what, verb]) =>
         h('.step', h('p.muted', what), command(commandLine(cluster, verb, sandbox.key))))),
