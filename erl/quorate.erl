@@ -149,6 +149,7 @@
                            timers => #{Key :: term() =>
                                            {timer_time(), Message :: term()} | cancel}}.
 -type options() :: #{resources => resources(), rf => 1..7, mode => strong | available,
+                     store => members | postgres,
                      durability => majority_disk, profile => spread | balanced | pack | random,
                      priority => 0..9, timeout => time_limit(),
                      conflict => quorate_conflict:policy(), allow_move => module(),
@@ -158,6 +159,7 @@
                      history => history_limits(), timers => true, patches => true}.
 %% See {@link create_sandbox/3}.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
+                     store => members | postgres,
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(), restarts => map(), budget => budget(),
                      sleep_after => pos_integer() | infinity, placement => placement(),
@@ -197,6 +199,7 @@
                 | {already_exists, sandbox() | pid()} | {stale_epoch, epoch()}
                 | {stale_version, version()} | {start_failed, term()}
                 | no_capacity | {no_capacity, map()} | busy | too_many_sandboxes | no_space
+                | store_unavailable
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
@@ -264,6 +267,8 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% `random'.</li>
 %% <li>`priority': 0 to 9; default 5. Higher priorities are restarted first.</li>
 %% <li>`rf': the number of replicas of the state, 1 to 7; default 3.</li>
+%% <li>`store': `members' or `postgres', where the state is kept; by default as the members'
+%% setting `state_store' says. Changing it moves the state.</li>
 %% <li>`mode': `strong' (default) or `available'. An available sandbox keeps running without a
 %% majority, and may run twice during a partition. If it is created without a majority, it has
 %% `status => provisional' and `epoch => 0' until the partition heals.</li>

@@ -240,6 +240,10 @@
         A(BACKUP), 0)                                                          \
     ONE(BACKUP_END_RESTORE, 4, BACKUPS, "end_restore", 1, LEADER, MANAGE,      \
         A(BACKUP), 0)                                                          \
+    ONE(STORE_STATUS, 1, STORE, "status", 0, LOCAL, READ, A(0), 0)             \
+    ONE(STORE_MIGRATE, 4, STORE, "migrate", 1, LEADER, MANAGE, A(META), 0)     \
+    ONE(STORE_ACCEPT, 4, STORE, "accept", 0, LEADER, MANAGE, A(0), 0)          \
+    ONE(STORE_ADOPT, 4, STORE, "adopt", 1, LEADER, MANAGE, A(META), 0)         \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \
     ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0),   \

@@ -309,6 +309,13 @@ static int read_chain_switch(struct bytes raw, struct api_request *request)
     return is_atom(raw, "true") ? 0 : ERR_BADARG;
 }
 
+/* The leader reads it from `options`. */
+static int read_store(struct bytes raw, struct api_request *request)
+{
+    need_version(request, API_CHAIN_SINCE);
+    return is_atom(raw, "members") || is_atom(raw, "postgres") ? 0 : ERR_BADARG;
+}
+
 static int read_spec(struct bytes raw, struct api_request *request)
 {
     request->spec = raw;
@@ -347,6 +354,7 @@ static const struct option {
     {"history", API_OPTION_CHAIN, read_history},
     {"timers", API_OPTION_CHAIN, read_chain_switch},
     {"patches", API_OPTION_CHAIN, read_chain_switch},
+    {"store", API_OPTION_STORE, read_store},
     {"how", API_OPTION_HOW, read_how},
     {"placement", API_OPTION_PLACEMENT, NULL},
 };

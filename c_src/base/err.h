@@ -33,7 +33,8 @@
     X(CLOSED, "closed", "the connection or object is closed")                 \
     X(AUTH, "auth", "the peer could not prove that it knows the cookie")      \
     X(REFUSED, "refused", "the other side refused")                           \
-    X(UNSUPPORTED, "unsupported", "this version or feature is not supported")
+    X(UNSUPPORTED, "unsupported", "this version or feature is not supported") \
+    X(STORE, "store_unavailable", "PostgreSQL is not available")
 
 enum err {
     ERR_OK = 0,

@@ -160,6 +160,20 @@
         "NAME@HOST [KEY=VALUE...]", OPTIONS_WORDS_MAX,                         \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG), "replace its labels",      \
         "quorate worker label app1@10.0.0.1 zone=a rack=7")                    \
+    ASK(STORE_STATUS, "store status", client_run, store_status_question, NULL, \
+        0, ASKS, "show where the states are, and the database",                \
+        "quorate store status -t q1@10.0.0.1")                                 \
+    ASK(STORE_MIGRATE, "store migrate", store_migrate_run,                     \
+        store_migrate_question, "postgres|members", 1, ASKS,                   \
+        "move all states to the other store",                                  \
+        "quorate store migrate postgres -t q1@10.0.0.1")                       \
+    ASK(STORE_ACCEPT, "store accept", client_run, store_accept_question, NULL, \
+        0, ASKS, "continue with a database that may lack commits",             \
+        "quorate store accept -t q1@10.0.0.1")                                 \
+    ASK(STORE_ADOPT, "store adopt", store_adopt_run, store_adopt_question,     \
+        NULL, 0, ASKS TAKES(CLUSTER) TAKES(FORCE),                             \
+        "take over the sandboxes of a lost cluster",                           \
+        "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
     ASK(BACKUP_CREATE, "backup create", backup_create_run,                     \
         backup_create_question, "URL", 1,                                      \
         ASKS TAKES(KEY_FILE) TAKES(FULL) TAKES(FINAL) TAKES(FORCE),            \
@@ -249,6 +263,7 @@
     GROUP("state", "earlier versions of the state of a sandbox")      \
     GROUP("worker", "cordon, drain and label a worker")               \
     GROUP("backup", "backups, restores and drills")                   \
+    GROUP("store", "states in PostgreSQL")                            \
     GROUP("pki", "certificates for TLS between the nodes")            \
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
     GROUP("recover", "recover from the permanent loss of a majority") \
@@ -284,7 +299,8 @@
         "a name; for recover and restore, an id",                              \
         "`pki init`: a name to recognize the cluster by; default `cluster`. "  \
         "`recover apply`: the cluster that `recover plan` shows. "             \
-        "`backup restore`: confirms that the cluster of this id is gone")      \
+        "`backup restore`, `store adopt`: confirms that the cluster of this "  \
+        "id is gone")                                                          \
     OPTION(DAYS, days, 0, NUMBER, "N", NULL, PKI_DAYS_MAX,                     \
            "days until expiry (default: init 3650, else 365)",                 \
            "`pki`: days until the certificate expires, 1 to 36500; default "   \
@@ -298,6 +314,7 @@
            "`pki issue`: replace an existing key and certificate. "            \
            "`backup create`: use a repository of another cluster. "            \
            "`backup restore`: accept a partial backup. "                       \
+           "`store adopt`: the old cluster still reaches the database. "       \
            "`backup resume`: the repository is lost")                          \
     OPTION(FILE, file, 0, PATH, "PATH", NULL, 0,                               \
            "write it to a new file (default: print it)",                       \

@@ -203,6 +203,26 @@ static const struct advice {
      "the member runs an older release; upgrade it"},
     {"refused", "too_old", CLI_EXIT_CONFIG,
      "its release does not support the cluster version; upgrade it"},
+    {"store_unavailable", NULL, CLI_EXIT_TEMPFAIL,
+     "the member can't use PostgreSQL; `quorate store status` shows why"},
+    {"badarg", "no_postgres", CLI_EXIT_CONFIG,
+     "the leader has no PostgreSQL URL; give all members postgres_url_file"},
+    {"not_connected", "", CLI_EXIT_CONFIG,
+     "this member doesn't reach PostgreSQL; run `quorate store status` on it"},
+    {"not_suspect", NULL, CLI_EXIT_CONFIG,
+     "there is nothing to accept; see `quorate store status`"},
+    {"not_empty", NULL, CLI_EXIT_CONFIG,
+     "this cluster has sandboxes; adopt into a new cluster, whose members have "
+     "the setting `await_restore`"},
+    {"unknown_cluster", NULL, CLI_EXIT_CONFIG,
+     "the database has no other cluster with this id; `quorate store adopt` "
+     "without --cluster lists them"},
+    {"ambiguous_cluster", NULL, CLI_EXIT_CONFIG,
+     "several clusters in the database have this id; give the key that "
+     "`quorate store adopt` without --cluster shows"},
+    {"still_active", NULL, CLI_EXIT_CONFIG,
+     "that cluster is running and uses the database; stop it, or give --force "
+     "to fence it off"},
     {"badarg", "part", CLI_EXIT_CONFIG,
      "unknown subsystem; docs/reference/log-events.md lists them"},
     {"badarg", "cluster", CLI_EXIT_CONFIG,

@@ -133,7 +133,8 @@ static bool is_repeated(struct member_session *session, struct bytes error)
         return !session->skips_unreachable;
     }
     return (bytes_is(error, "busy") || bytes_is(error, "no_quorum") ||
-            bytes_is(error, "timeout")) &&
+            bytes_is(error, "timeout") ||
+            bytes_is(error, "store_unavailable")) &&
            !is_overdue(session, 0);
 }
 
@@ -451,7 +452,7 @@ int session_unexpected(struct member_session *session,
     if (bytes_is(answer->error, "undef") ||
         bytes_is(answer->error, "unsupported")) {
         code = CLI_EXIT_CONFIG;
-        advice = "backups need cluster version 4; finish the upgrade, and see "
+        advice = "this needs cluster version 4; finish the upgrade, and see "
                  "`quorate cluster version`";
     } else if (bytes_is(answer->error, "no_space")) {
         advice = "free space on the members' disks, or raise state_map_size";

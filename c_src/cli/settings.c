@@ -8,6 +8,7 @@
 #include "io/sys.h"
 #include "io/tls.h"
 #include "node/monitoring/monitoring.h"
+#include "node/postgres/postgres.h"
 #include "node/tracing/tracing.h"
 
 #include "json/json.h"
@@ -175,6 +176,7 @@ static int check_files(const struct settings *settings, struct buf *error)
     rv = rv != 0 ? rv : tls_open_member(settings, &tls, error);
     rv = rv != 0 ? rv : monitoring_check(settings, tls, error);
     rv = rv != 0 ? rv : tracing_check(settings, error);
+    rv = rv != 0 ? rv : postgres_check(settings, error);
     tls_free(tls);
     return rv;
 }

@@ -20,9 +20,9 @@ enum {
     PORT_MAX = 65535,
 };
 
-/* Variables of the Erlang application. */
-static const char *const application[] = {"QUORATE_EPMD_NODES",
-                                          "QUORATE_EPMD_FALLBACK"};
+/* Variables that are no settings: a secret, and those of the application. */
+static const char *const application[] = {
+    "QUORATE_POSTGRES_URL", "QUORATE_EPMD_NODES", "QUORATE_EPMD_FALLBACK"};
 
 const char *variables_find(const char *const environment[], const char *name)
 {

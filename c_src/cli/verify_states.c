@@ -116,7 +116,8 @@ static int check_sandbox(struct stores *stores, const struct sandbox *sandbox,
                                       .count = sandbox->replica_count};
     struct proof_version wanted;
 
-    if (!proof_acknowledged(proof, cluster, sandbox->id, sandbox->birth,
+    if (database_is_among(sandbox->replicas, sandbox->replica_count) ||
+        !proof_acknowledged(proof, cluster, sandbox->id, sandbox->birth,
                             &wanted)) {
         return 0;
     }

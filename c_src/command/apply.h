@@ -164,6 +164,14 @@ int apply_raise_epochs(struct apply *apply, uint64_t past) MUST_USE;
  * command. `only_ends`: its effect is ENDS. */
 bool apply_backups_allow(const struct apply *apply, bool only_ends);
 
+/* For an adoption as for a restore: adds a conflict copy with the command's
+ * replicas; and gives a failed sandbox the status in its record. */
+struct backup_record;
+int apply_import_copy(struct apply *apply,
+                      const struct backup_record *record) MUST_USE;
+int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
+                           const struct backup_record *record) MUST_USE;
+
 /* command_apply.c: reports events to the caller. */
 void apply_emit_worker(struct apply *apply, enum command_event_type type,
                        struct worker *worker);

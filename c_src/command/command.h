@@ -22,6 +22,7 @@
 #include "command/command_table.h"
 #include "command/sessions.h"
 #include "registry/backups.h"
+#include "registry/database.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
 
@@ -83,6 +84,7 @@ struct command {
         struct command_recovery recovery;
         struct command_merge merge;
         struct command_backup backup;
+        struct command_database database;
     };
 };
 
@@ -208,6 +210,7 @@ struct command_machine {
     struct merge_sources sources;   /* clusters that merge into this one */
     struct outgoing_merge outgoing; /* this cluster merges into another one */
     struct backups backups;
+    struct database database;
     /* The members that a new cluster must have before it creates anything; 0:
      * it has them, or needs no number. */
     uint32_t awaited_members;

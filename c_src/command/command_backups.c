@@ -146,6 +146,9 @@ int apply_import_begin(struct apply *apply)
     bool is_restoring = backups->phase == BACKUPS_RESTORING;
     int rv;
 
+    if (apply->machine->database.is_adopting) {
+        return ERR_IN_USE;
+    }
     if (!is_restoring &&
         (registry->sandboxes.count > 0 || registry->copy_count > 0)) {
         return ERR_EXISTS;
@@ -225,7 +228,7 @@ static int take_record(const struct apply *apply,
 
 /* A copy keeps its number, which makes the command idempotent. The epochs of a
  * restored cluster are far above these numbers. */
-static int import_copy(struct apply *apply, const struct backup_record *record)
+int apply_import_copy(struct apply *apply, const struct backup_record *record)
 {
     const struct command *command = apply->command;
     struct registry *registry = &apply->machine->registry;
@@ -314,7 +317,7 @@ int apply_import(struct apply *apply)
     if (rv != 0) {
         return rv;
     }
-    return record.kind == BACKUP_COPY ? import_copy(apply, &record)
+    return record.kind == BACKUP_COPY ? apply_import_copy(apply, &record)
                                       : import_sandbox(apply, &record);
 }
 
@@ -333,6 +336,28 @@ static int import_failure(struct apply *apply, struct sandbox *sandbox,
         registry, sandbox,
         (struct trouble_facts){.losses = count > 2 ? count : 2,
                                .is_quarantined = true});
+}
+
+int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
+                           const struct backup_record *record)
+{
+    struct registry *registry = &apply->machine->registry;
+    int rv;
+
+    if (record->sandbox.status >= BACKUP_FAILED) {
+        return import_failure(apply, sandbox, record);
+    }
+    rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
+    ensure(rv == 0); /* clearing allocates nothing */
+    /* Only the state tells when its timers are due, so such a sandbox wakes. */
+    if (record->sandbox.status == BACKUP_SLEEPING &&
+        !options_have(sandbox->options, "timers")) {
+        registry_sleep_imported(registry, sandbox);
+    } else {
+        registry_revive_sandbox(registry, sandbox);
+        apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
+    }
+    return 0;
 }
 
 /* The record has the birth that IMPORT gave. */
@@ -357,18 +382,5 @@ int apply_imported(struct apply *apply)
     if (!backup_is_importing(sandbox)) {
         return 0; /* repeated */
     }
-    if (record.sandbox.status >= BACKUP_FAILED) {
-        return import_failure(apply, sandbox, &record);
-    }
-    rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
-    ensure(rv == 0); /* clearing allocates nothing */
-    /* Only the state tells when its timers are due, so such a sandbox wakes. */
-    if (record.sandbox.status == BACKUP_SLEEPING &&
-        !options_have(sandbox->options, "timers")) {
-        registry_sleep_imported(registry, sandbox);
-    } else {
-        registry_revive_sandbox(registry, sandbox);
-        apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
-    }
-    return 0;
+    return apply_release_imported(apply, sandbox, &record);
 }

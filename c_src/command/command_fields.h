@@ -145,4 +145,13 @@ struct field {
 #define ANCESTORS \
     BYTES(backup.ancestors, 0, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t))
 
+#define DATABASE_STEP                                                         \
+    U8(database.action, DATABASE_BIND, DATABASE_ADOPTED),                     \
+        U64(database.key, 0, UINT64_MAX), U64(database.owner, 0, UINT64_MAX), \
+        U64(database.system, 0, UINT64_MAX),                                  \
+        U32(database.timeline, 0, UINT32_MAX),                                \
+        U8(database.is_synchronous, 0, 1),                                    \
+        U64(database.number, 0, UINT64_MAX),                                  \
+        U64(database.ancestor, 0, UINT64_MAX)
+
 #endif

@@ -111,6 +111,7 @@ int apply_recover_home(struct apply *apply, struct bytes key)
     const struct command *command = apply->command;
     struct home home;
     bool is_here = false;
+    bool is_in_database;
     int rv;
 
     ensure(registry_find_home(&apply->machine->registry, key, &home));
@@ -121,13 +122,15 @@ int apply_recover_home(struct apply *apply, struct bytes key)
                    (home.next != NULL &&
                     is_among(member, home.next->replicas, home.next->count));
     }
-    is_here |= home.count == 0;
+    is_in_database = database_is_among(home.replicas, home.count);
+    is_here |= home.count == 0 || is_in_database;
     /* The lost members may have begun moves that this one was asked about, but
      * doesn't have in its log. */
     rv = registry_lone_home(&apply->machine->registry, key,
                             apply_has_version(apply, COMMAND_VERSION_3)
                                 ? apply->index + command->recovery.jump
                                 : 0,
-                            command->recovery.member);
+                            is_in_database ? DATABASE_REPLICA
+                                           : command->recovery.member);
     return rv == 0 && !is_here ? ERR_NOT_FOUND : rv;
 }

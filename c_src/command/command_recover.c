@@ -113,6 +113,11 @@ int apply_recover(struct apply *apply)
     forget_others(apply);
     machine->epoch_base += command->recovery.jump;
     machine->held_epoch = apply->index;
+    if (machine->database.key != 0) {
+        /* The database then refuses the lost members. */
+        machine->database.generation = apply->index + command->recovery.jump;
+        machine->database.beat = 0;
+    }
     return 0;
 }
 

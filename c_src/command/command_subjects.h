@@ -113,7 +113,7 @@ struct command_merge {
     struct bytes about;
 };
 
-/* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END */
+/* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT */
 struct command_backup {
     uint64_t run;     /* see struct backups */
     uint64_t time_ms; /* Unix time */
@@ -126,6 +126,28 @@ struct command_backup {
     struct bytes record;    /* backup_record.h */
     uint8_t job;            /* enum backups_job */
     uint8_t has_failed;
+};
+
+enum database_action {
+    DATABASE_BIND, /* to this server; the first time also to a key */
+    DATABASE_NOTE,
+    DATABASE_SUSPECT,
+    DATABASE_TO_MEMBERS,
+    DATABASE_TO_POSTGRES,
+    DATABASE_ADOPTED,
+};
+
+/* DATABASE ADOPT_BEGIN: see struct database. */
+struct command_database {
+    uint64_t key;
+    uint64_t owner;
+    uint64_t system;
+    /* NOTE: the beat. ADOPTED: Unix time, ms. ADOPT_BEGIN: the former owner. */
+    uint64_t number;
+    uint64_t ancestor; /* ADOPT_BEGIN: id of the lost cluster, or 0 */
+    uint32_t timeline;
+    uint8_t is_synchronous;
+    uint8_t action; /* enum database_action */
 };
 
 #endif

@@ -149,6 +149,13 @@
     ROW(IMPORTED, 59, 4, imported, (ID, BACKUP_RECORD), SANDBOX, CHANGES)      \
     /* The restore ends, if the cluster has all sandboxes and copies. */       \
     ROW(IMPORT_END, 60, 4, import_end,                                         \
-        (BACKUP_RUN, BACKUP_TIME, BACKUP_COUNTS), NOTHING, CHANGES)
+        (BACKUP_RUN, BACKUP_TIME, BACKUP_COUNTS), NOTHING, CHANGES)            \
+    /* A step of the database that stores states; EPOCH is its generation. */  \
+    ROW(DATABASE, 61, 4, database, (EPOCH, DATABASE_STEP), NOTHING, ENDS)      \
+    /* An empty cluster adopts rows; its epochs continue above EPOCH. */       \
+    ROW(ADOPT_BEGIN, 62, 4, adopt_begin, (EPOCH, DATABASE_STEP), NOTHING,      \
+        CREATES)                                                               \
+    /* A sandbox or a conflict copy whose state is in the database. */         \
+    ROW(ADOPT, 63, 4, adopt, (REPLICAS, BACKUP_RECORD), NOTHING, CREATES)
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "command/apply.h"
 #include "command/backups_extra.h"
+#include "command/database_extra.h"
 #include "registry/alarms.h"
 #include "registry/troubles.h"
 
@@ -28,6 +29,7 @@ static int take_first_epoch(struct command_machine *machine,
 const struct extra machine_extras[] = {
     {10, put_first_epoch, take_first_epoch},
     {20, backups_extra_put, backups_extra_take},
+    {80, database_extra_put, database_extra_take},
     {0},
 };
 

@@ -244,6 +244,16 @@
         "which sandboxes the rebalancer moves",                                \
         "which sandboxes are [rebalanced automatically](placement.md): those " \
         "with checkpoints (`checkpoint`), `all`, or `none`")                   \
+    VALUE(PATH, postgres_url_file, START, NULL, 0, 0,                          \
+          "a file with the URL of a PostgreSQL database",                      \
+          "file with the URL of the [PostgreSQL](postgres.md) database for "   \
+          "states, mode 600; if not given, `QUORATE_POSTGRES_URL`")            \
+    WORDS(state_store, START, "members", "members|postgres", "is no store",    \
+          WORD(STORE_MEMBERS, "members") WORD(STORE_POSTGRES, "postgres"),     \
+          "where new sandboxes keep their states",                             \
+          "where new sandboxes keep their states: `members` or "               \
+          "[`postgres`](postgres.md); after `quorate store migrate`, its "     \
+          "target counts instead")                                             \
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
           16 * SETTING_TIB, "the size limit of all states on disk",            \
           "size limit of all states on disk; a multiple of 4 KiB")             \

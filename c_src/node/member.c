@@ -19,6 +19,7 @@
 #include "node/merging/merging.h"
 #include "node/monitoring/monitoring.h"
 #include "node/partitions/partitions.h"
+#include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
 #include "node/shared/notes.h"
@@ -56,25 +57,11 @@ static const struct part lifecycle_part = {
  * Closing follows the reverse order: first the calls end that wait in other
  * parts, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &audit_part,
-    &spans_part,
-    &membership_part,
-    &scheduling_part,
-    &workers_part,
-    &merging_part,
-    &backups_part,
-    &states_part,
-    &sandboxes_part,
-    &consensus_part,
-    &links_part,
-    &partitions_part,
-    &calls_part,
-    &monitoring_part,
-    &dashboard_part,
-    &tracing_part,
-    &violations_part,
-    &lifecycle_part,
-    NULL,
+    &audit_part,      &spans_part,      &membership_part, &scheduling_part,
+    &workers_part,    &merging_part,    &backups_part,    &postgres_part,
+    &states_part,     &sandboxes_part,  &consensus_part,  &links_part,
+    &partitions_part, &calls_part,      &monitoring_part, &dashboard_part,
+    &tracing_part,    &violations_part, &lifecycle_part,  NULL,
 };
 
 static void command_event(void *arg, const struct command_event *event)
@@ -183,6 +170,7 @@ void member_turn(struct node *node)
     }
     node->now_ms = loop_now_ms(node->loop);
     audit_set_cluster(node, membership_descriptor(node)->cluster);
+    postgres_set_cluster(node, membership_descriptor(node)->cluster);
     workers_begin_turn(node);
     consensus_drain(node);
     states_drain(node);
@@ -210,6 +198,7 @@ void member_turn(struct node *node)
 static void flushed(void *arg)
 {
     states_release((struct node *)arg);
+    postgres_release((struct node *)arg);
 }
 
 static void on_signal(void *arg, int signum)
@@ -283,7 +272,8 @@ static int open_node(struct node *node, loop_cb *turn, struct buf *error)
     loop_set_busy_poll(node->loop, node->settings->busy_poll_us);
     node->now_ms = loop_now_ms(node->loop);
     node->started_ms = node->now_ms;
-    rv = open_stores(node, error);
+    rv = postgres_open(node, error);
+    rv = rv != 0 ? rv : open_stores(node, error);
     if (rv == 0) {
         partitions_start(node);
         rv = links_listen(node, error);

@@ -131,6 +131,9 @@ static enum recover_find judge(const struct sandbox *sandbox, uint32_t asked,
 {
     uint32_t lost = sandbox->replica_count - asked;
 
+    if (database_is_among(sandbox->replicas, sandbox->replica_count)) {
+        return RECOVER_KEPT;
+    }
     if (sandbox->replica_count > 0 && asked == 0 && !has_copy) {
         return RECOVER_LOST;
     }

@@ -40,6 +40,7 @@ kind(bootstrap_wait) -> integer;
 kind(size) -> size;
 kind(on_stop) -> {word, [auto, stay, leave]};
 kind(stop_timeout) -> milliseconds;
+kind(state_store) -> {word, [members, postgres]};
 kind(lookups) -> {word, [memory, cluster]};
 kind(verify_name) -> {word, [strict, off]};
 kind(settings) -> settings;

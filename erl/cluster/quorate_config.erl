@@ -22,6 +22,8 @@
 %%                needed where this node speaks TLS
 %%   settings     #{Name => Value}: other settings of the embedded member, by the names of its
 %%                options; Value is a word, a number, a text, or a list of these
+%%   postgres_url  URL of the database for states; the member gets it in its environment
+%%   state_store  members or postgres: where new sandboxes keep their states
 %%   cluster      its name: only clusters with the same name merge
 %%   cluster_size  a new cluster creates nothing before it has this many nodes
 %%   found        false: the embedded member joins a cluster, and never bootstraps
@@ -47,13 +49,13 @@
 -define(SETTINGS,
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
-         bootstrap_wait, vote, stop_timeout]).
+         bootstrap_wait, vote, stop_timeout, postgres_url, state_store]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
 -define(MEMBER_SETTINGS,
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
-         on_stop, vote]).
+         on_stop, vote, postgres_url, state_store]).
 -define(SIZE_MAX, 1000).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name]).
 
@@ -63,7 +65,8 @@
                     listen := address(), members := [{node(), address()}],
                     join := [{node(), address()}],
                     daemon_path := file:filename_all() | undefined,
-                    tls := tls() | none, settings => [{Option :: string(), string()}]}.
+                    tls := tls() | none, postgres_url => fun(() -> string()),
+                    settings => [{Option :: string(), string()}]}.
 -type tls() :: #{cert_file := file:filename_all(), key_file := file:filename_all(),
                  ca_file := file:filename_all(), verify_name => strict | off}.
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
@@ -167,7 +170,8 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             tls => tls(maps:get(tls, Settings, none)),
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
     #{own => with_options(maps:get(settings, Settings, #{}),
-                          with_vote(Settings, Defaults, formed(Settings, Own))),
+                          with_store(Settings, with_vote(Settings, Defaults,
+                                                         formed(Settings, Own)))),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
 
 %% Without a list of members, the cluster forms and grows automatically.
@@ -212,6 +216,23 @@ with_vote(Settings, Defaults, Own) ->
         Other -> invalid("vote is true or false, not ~0tp", [Other])
     end.
 
+%% The URL is inside a fun, so that no crash report shows its password.
+with_store(#{postgres_url := Given} = Settings, Own) ->
+    try unicode:characters_to_list(Given) of
+        [_ | _] = Url ->
+            with_store(maps:remove(postgres_url, Settings), Own#{postgres_url => fun() -> Url end});
+        _ ->
+            invalid("postgres_url is a text that is not empty", [])
+    catch
+        error:badarg -> invalid("postgres_url is a text that is not empty", [])
+    end;
+with_store(#{state_store := Store}, Own) when Store =:= members; Store =:= postgres ->
+    Own#{settings => maps:get(settings, Own, []) ++ [{"--state-store", atom_to_list(Store)}]};
+with_store(#{state_store := Other}, _) ->
+    invalid("state_store is members or postgres, not ~0tp", [Other]);
+with_store(#{}, Own) ->
+    Own.
+
 %% Such a node is likely to halt, and to take its vote along.
 is_short_lived(_, #{is_runner := true}, _) ->
     true;
@@ -238,6 +259,9 @@ options(Key, [Value | _] = Values) when not is_integer(Value) ->
 options(Key, Value) ->
     [option(Key, Value)].
 
+option(postgres_url, _) ->
+    invalid("postgres_url is not allowed in settings, which other users can see; give it beside "
+            "them", []);
 option(Key, Value) when is_atom(Key) ->
     Option = "--" ++ [case C of $_ -> $-; _ -> C end || C <- atom_to_list(Key)],
     case lists:member(Option, own_options()) of

@@ -230,9 +230,10 @@ priv_dir(File) ->
 open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = State) ->
     %% The member creates the directory itself, with access for nobody else.
     _ = filelib:ensure_dir(DataDir),
+    Secrets = [{"QUORATE_POSTGRES_URL", Url()} || #{postgres_url := Url} <- [Member]],
     Port = erlang:open_port({spawn_executable, Program},
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
-                             {env, quorate_member_log:environment()},
+                             {env, Secrets ++ quorate_member_log:environment()},
                              {args, quorate_config:arguments(Member)}]),
     try
         true = port_command(Port, ["cookie ", atom_to_binary(erlang:get_cookie()),

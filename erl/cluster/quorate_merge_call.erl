@@ -15,7 +15,8 @@
 %% @doc Repeats a call after errors that may pass, for `Patience' ms.
 -spec settled(node(), request(), Timeout :: pos_integer(), Patience :: pos_integer()) -> term().
 settled(Member, Request, Timeout, Patience) ->
-    repeat([busy, timeout, no_quorum, in_use], Member, Request, Timeout, until(Patience)).
+    repeat([busy, timeout, no_quorum, in_use, store_unavailable], Member, Request, Timeout,
+           until(Patience)).
 
 %% @doc The same for a call that must have no effect after its answer. One that was not
 %% answered in time, or whose member has lost its majority, may still be carried out.

@@ -196,6 +196,8 @@ defmodule Quorate do
       `:random`.
     * `:priority` - 0 to 9; default 5. Higher priorities are restarted first.
     * `:rf` - the number of replicas of the state, 1 to 7; default 3.
+    * `:store` - `:members` or `:postgres`, where the state is kept; by default as the members'
+      setting `state_store` says. Changing it moves the state.
     * `:mode` - `:strong` (default) or `:available`. An available sandbox keeps running without a
       majority, and may run twice during a partition. If it is created without a majority, it has
       the status `:provisional` and epoch 0 until the partition heals.
@@ -358,7 +360,7 @@ defmodule Quorate do
   @doc """
   Changes options of a sandbox without restarting it.
 
-  Accepts `:resources`, `:rf`, `:priority`, `:conflict`, `:allow_move`, `:checkpoint`,
+  Accepts `:resources`, `:rf`, `:store`, `:priority`, `:conflict`, `:allow_move`, `:checkpoint`,
   `:budget`, `:restarts`, `:sleep_after` and `:placement`; see `create_sandbox/3`. Options that are not given
   keep their values. Errors: `:not_found`, `:no_capacity`, `{:badarg, :no_checkpoint}`.
 

@@ -7,7 +7,7 @@
 -export([id/1, name/1, options/2, sandbox_options/2, bytes/3]).
 
 -define(CHANGEABLE, [resources, rf, priority, conflict, allow_move, checkpoint, restarts,
-                     sleep_after, placement, history, timers, patches, budget]).
+                     sleep_after, placement, history, timers, patches, store, budget]).
 
 -spec id(term()) -> quorate:id().
 id(Id) when is_binary(Id), byte_size(Id) >= 1, byte_size(Id) =< 255 -> Id;
@@ -59,6 +59,7 @@ bytes(Term, Max, What) ->
 is_valid(rf, Rf) -> is_integer(Rf) andalso Rf >= 1 andalso Rf =< 7;
 is_valid(priority, Priority) -> is_integer(Priority) andalso Priority >= 0 andalso Priority =< 9;
 is_valid(mode, Mode) -> Mode =:= strong orelse Mode =:= available;
+is_valid(store, Store) -> Store =:= members orelse Store =:= postgres;
 is_valid(durability, Durability) -> Durability =:= majority_disk;
 is_valid(profile, Profile) -> lists:member(Profile, [spread, balanced, pack, random]);
 is_valid(consistency, How) -> How =:= local orelse How =:= linearizable;

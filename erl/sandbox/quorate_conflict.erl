@@ -355,7 +355,7 @@ lengthen(Call, Ms) ->
 again(Call, Until) ->
     case Call() of
         {error, Reason} when Reason =:= no_quorum; Reason =:= no_member; Reason =:= timeout;
-                             Reason =:= busy; Reason =:= no_space ->
+                             Reason =:= busy; Reason =:= no_space; Reason =:= store_unavailable ->
             case erlang:monotonic_time(millisecond) + ?PAUSE_MS < Until of
                 true ->
                     ok = timer:sleep(?PAUSE_MS),

@@ -151,7 +151,8 @@ retry(Reason, #handover{purpose = Purpose, since = Since, until = Until} = Hando
     Patience = case Reason of
                    superseded -> Until;
                    {restarting, _} -> Until;
-                   _ when MustStop, Reason =:= busy orelse Reason =:= timeout -> Until;
+                   _ when MustStop, Reason =:= busy orelse Reason =:= timeout
+                                    orelse Reason =:= store_unavailable -> Until;
                    _ when MustStop, Reason =:= no_quorum orelse Reason =:= no_member ->
                        case quorate_lease_end:is_ahead() of
                            true -> Until;

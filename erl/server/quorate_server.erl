@@ -45,6 +45,7 @@
                      sleep_after => pos_integer() | infinity, max_queue => pos_integer(),
                      keep_request_ids => pos_integer(), max_request_ids => pos_integer(),
                      resources => quorate:resources(), rf => 1..7, priority => 0..9,
+                     store => members | postgres,
                      profile => atom(), placement => quorate:placement(),
                      allow_move => module(), restarts => map(), budget => quorate:budget(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.

@@ -208,7 +208,8 @@ failed(timeout, #call{meta = #{id := _}, attempt_ms = Ms} = Call) ->
 failed({ended, _} = Reason, #call{meta = #{id := _}} = Call) ->
     again(Reason, Call#call{unknown = Reason});
 failed(Reason, #call{meta = #{id := _}} = Call)
-  when Reason =:= no_quorum; Reason =:= no_member; Reason =:= no_capacity; Reason =:= busy ->
+  when Reason =:= no_quorum; Reason =:= no_member; Reason =:= no_capacity; Reason =:= busy;
+       Reason =:= store_unavailable ->
     again(Reason, Call);
 failed(Reason, Call) ->
     give_up(Reason, Call).

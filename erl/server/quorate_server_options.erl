@@ -22,7 +22,7 @@
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
                       history => false, budget => #{}}).
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
-                  history, timers, budget]).
+                  history, timers, store, budget]).
 -define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after]).
 
 %% @doc Returns the options of a module, with defaults.

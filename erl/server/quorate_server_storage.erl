@@ -21,11 +21,13 @@
 
 -define(MIB, (1024 * 1024)).
 -define(PATCHED_MIN, 16384).
-%% A write is repeated for this long, and one more second for each MiB.
+%% A write is repeated for this long, and one more second for each MiB. The time begins again
+%% while PostgreSQL is unavailable, since a restart could not read the state either.
 -define(WRITE_MS, 10000).
 %% Patches are optional, and must leave time for a plain write.
 -define(ENABLE_PATCHES_MS, (?WRITE_MS div 2)).
 -define(PAUSE_MS, 100).
+-define(OUTAGE_PAUSE_MS, 250).
 
 -spec new(map()) -> storage().
 new(#{id := Id, epoch := Epoch} = Context) ->
@@ -50,12 +52,12 @@ write(Value, Size, Timers, Storage) ->
             send({Value, Timers}, Until, Storage);
         #{patches := true} = Wanted ->
             case chain(Wanted, now_ms() + ?ENABLE_PATCHES_MS, Storage) of
-                {ok, Chained} -> send({Value, Timers}, Until, Chained);
+                {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
                 {error, _} -> send({Value, Timers}, Until, Storage#storage{may_patch = false})
             end;
         Wanted ->
             case chain(Wanted, Until, Storage) of
-                {ok, Chained} -> send({Value, Timers}, Until, Chained);
+                {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
                 {error, Reason} -> {refused, Reason}
             end
     end.
@@ -65,6 +67,8 @@ write(Value, Size, Timers, Storage) ->
 now_ms() -> erlang:monotonic_time(millisecond).
 
 left(Until) -> max(1, Until - now_ms()).
+
+at_least(Until) -> max(Until, now_ms() + ?WRITE_MS).
 
 %% Returns the options that the sandbox may lack.
 needs(_, Timers, #storage{chain = none, history = History}) when map_size(Timers) > 0 ->
@@ -83,7 +87,7 @@ needs(_, Timers, #storage{chain = Chain}) ->
 chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
     case quorate_chain_store:load(Id, Epoch, Wanted, left(Until)) of
         {ok, Chain, _} -> {ok, with_history(Storage#storage{chain = Chain})};
-        {error, Reason} -> again(Reason, Until, fun() -> chain(Wanted, Until, Storage) end)
+        {error, Reason} -> again(Reason, Until, fun(Next) -> chain(Wanted, Next, Storage) end)
     end.
 
 with_history(#storage{chain = Chain, history = #{history := _} = History} = Storage)
@@ -100,7 +104,7 @@ send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none}
             {refused, Reason};
         {error, not_owner} -> % the options have changed
             case chain(#{}, Until, Storage) of
-                {ok, Chained} -> send(Content, Until, Chained);
+                {ok, Chained} -> send(Content, at_least(Until), Chained);
                 {error, Reason} -> {unknown, Reason}
             end;
         {error, Reason} ->
@@ -116,19 +120,31 @@ send({Value, Timers}, Until, #storage{chain = Chain} = Storage) ->
 
 plain(Id, Epoch, Value, Until) ->
     case quorate_writer:write(Id, Epoch, Value, #{timeout => left(Until)}) of
-        {error, Reason} -> again(Reason, Until, fun() -> plain(Id, Epoch, Value, Until) end);
+        {error, Reason} -> again(Reason, Until, fun(Next) -> plain(Id, Epoch, Value, Next) end);
         Written -> Written
     end.
 
 flush(Until, #storage{chain = Chain} = Storage) ->
     case quorate_chain_store:flush(left(Until), Chain) of
         {ok, Written} -> {ok, Storage#storage{chain = Written}};
+        {{error, store_unavailable}, Pending} ->
+            flush(outwait(Until), Storage#storage{chain = Pending});
         {{error, Reason}, _} -> {unknown, Reason}
     end.
 
+%% The supervisor's request to stop ends the wait; nothing of the write was acknowledged.
+outwait(Until) ->
+    {_, Parent} = process_info(self(), parent),
+    receive
+        {'EXIT', Parent, Reason} -> exit(Reason)
+    after ?OUTAGE_PAUSE_MS -> at_least(Until)
+    end.
+
+again(store_unavailable, Until, Retry) ->
+    Retry(outwait(Until));
 again(Reason, Until, Retry) ->
     case lists:member(Reason, [timeout, no_quorum, no_member, busy])
          andalso left(Until) > ?PAUSE_MS of
-        true -> receive after ?PAUSE_MS -> Retry() end;
+        true -> receive after ?PAUSE_MS -> Retry(Until) end;
         false -> {error, Reason}
     end.

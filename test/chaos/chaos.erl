@@ -104,7 +104,7 @@ start(Net, Top, Work) ->
     ok = file:write_file(filename:join(Work, "cookie"), Cookie),
     ok = file:change_mode(filename:join(Work, "cookie"), 8#600),
     Context = #{top => Top, work => Work, disks => Disks, cookie => Cookie, net => Net,
-                program => program(Top), voters => ?VOTERS,
+                program => program(Top), voters => ?VOTERS, postgres => postgres(Top, Work, Net),
                 sink => filename:join(Work, "sink"), record => filename:join(Work, "record")},
     Clocks = os:getenv("CLOCKS") =:= "1",
     Host = #{net => Net, clocks => Clocks, work => Work,
@@ -118,6 +118,18 @@ start(Net, Top, Work) ->
     ok = sink(Context),
     lists:foreach(fun(H) -> ok = chaos_host:start(Host, H) end, chaos_plan:hosts()),
     Whole#{plan => #{full => maps:keys(Disks), delay => HasDelay, clocks => Clocks}}.
+
+%% On the router, so each host reaches it unless its own link is down.
+postgres(Top, Work, Net) ->
+    case test_postgres:is_chosen() of
+        true -> test_postgres:new(Top, filename:join(Work, "postgres"),
+                                  #{prefix => ["ip", "netns", "exec", test_net:hub(Net)],
+                                    listen => "0.0.0.0"});
+        false -> none
+    end.
+
+store_env(_, #{postgres := none}) -> [];
+store_env(Host, #{postgres := Server}) -> test_postgres:env(Server, test_net:router(Host)).
 
 disk(Work, Host) -> filename:join(Work, "disk" ++ integer_to_list(Host)).
 
@@ -149,7 +161,7 @@ command(member, Host, #{program := Program, work := Work} = Context) ->
       "--epmd=false", "--listen", chaos_api:address(Host), "--snapshot-log-size", "4MiB",
       "--ownership-journal-dir", Journal, "--ownership-journal-size", "1GiB",
       "--voters", integer_to_list(?VOTERS) | patience() ++ joins(Host, Generation)],
-     [{"CHAOS_DISK", Dir}]};
+     [{"CHAOS_DISK", Dir} | store_env(Host, Context)]};
 command(worker, Host, #{work := Work, sink := Sink} = Context) ->
     Others = [chaos_api:member(H) || H <- chaos_plan:hosts(), H =/= Host],
     {[os:find_executable("erl"), "-noshell", "-noinput", "-name",

@@ -10,7 +10,7 @@
 -module(quorate_ct).
 -behaviour(gen_server).
 
--export([start/1, stop/2, end_all/1, free_ports/1, top/0, program/0]).
+-export([start/1, with_postgres/1, stop/2, end_all/1, free_ports/1, top/0, program/0]).
 -export([members/2, members/3, member/4, start_member/2, failed_start/2, says/3,
          kill_member/2, stop_member/3, await_leader/2, log_of/2]).
 -export([release/2, in_release/2, root/1, test_peer/2]).
@@ -27,7 +27,8 @@
 %% With `pki' all links are TLS, and `host' is localhost: see ct_tls.
 -type context() :: #{keeper := pid(), work := string(), cookie := atom(),
                      epmd_port := inet:port_number(), env := [{string(), string()}],
-                     host => string(), pki => file:filename()}.
+                     host => string(), pki => file:filename(),
+                     postgres => test_postgres:server()}.
 %% `program': if it is not the present one.
 -type member() :: #{node := node(), port := inet:port_number(), dir := string(),
                     args := [string()], program => file:filename()}.
@@ -54,13 +55,25 @@ start(Suite) ->
                 env => [{"ERL_EPMD_PORT", integer_to_list(EpmdPort)},
                         {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"HOME", Work}]},
     _ = start_epmd(Context),
-    Context.
+    case test_postgres:is_chosen() of
+        true -> with_postgres(Context);
+        false -> Context
+    end.
+
+%% Starts a PostgreSQL server, in which all members from now on keep their new states.
+-spec with_postgres(context()) -> context().
+with_postgres(#{postgres := _} = Context) ->
+    Context;
+with_postgres(#{work := Work, env := Env} = Context) ->
+    Server = test_postgres:new(top(), filename:join(Work, "postgres")),
+    Context#{postgres => Server, env := Env ++ test_postgres:env(Server)}.
 
 %% Ends all that runs, and keeps what it logged.
 -spec stop(context(), file:filename()) -> ok.
 stop(#{keeper := Keeper, work := Work} = Context, LogDir) ->
     ok = gen_server:call(Keeper, {end_all, []}, ?CALL_MS),
     ok = gen_server:stop(Keeper),
+    _ = [test_postgres:kill(Server) || #{postgres := Server} <- [Context]],
     _ = [file:copy(Log, filename:join(LogDir, filename:basename(Log)))
          || Log <- filelib:wildcard(filename:join(Work, "*.log"))],
     ok = ct_tls:forget(Context),

@@ -11,7 +11,7 @@
 -module(test_net).
 
 -export([build/2, tear_down/1, ns/2, hub/1, address/1, rules/2, drop/2, drop_all/1, link/3]).
--export([limit/3, shell/1]).
+-export([router/1, limit/3, shell/1]).
 
 -export_type([net/0, host/0]).
 
@@ -65,6 +65,10 @@ hub(#{name := Name}) -> Name ++ "hub".
 %% Of a host.
 -spec address(host()) -> string().
 address(I) -> address(I, 2).
+
+%% Of the router, as a host reaches it.
+-spec router(host()) -> string().
+router(I) -> address(I, 1).
 
 address(I, Host) -> lists:flatten(io_lib:format("10.77.~b.~b", [I, Host])).
 

@@ -96,6 +96,7 @@ static void import(struct node *node, struct request *request)
     request->api.id = record.id;
     if (record.kind == BACKUP_SANDBOX) {
         request->api.rf = registry_wanted_replicas(record.sandbox.options);
+        request->api.options = record.sandbox.options;
     }
     command.replica_count = (uint8_t)sandboxes_choose_replicas(
         node, &request->api, command.replicas);
@@ -113,6 +114,7 @@ static void release(struct node *node, struct request *request,
         .backup = {.run = request->api.backup.run,
                    .record = request->api.backup.record}};
 
+    request->api.id = record->id;
     if (record->kind == BACKUP_COPY) {
         backups_applied(node, request, &(struct command_result){.rv = 0});
     } else {

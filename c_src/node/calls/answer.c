@@ -26,7 +26,7 @@ static bool is_failure(struct bytes result)
     static const char head[] = "h\2w\5error";
     static const int failures[] = {ERR_TIMEOUT,  ERR_NO_QUORUM,   ERR_BUSY,
                                    ERR_NO_SPACE, ERR_NO_CAPACITY, ERR_IO,
-                                   ERR_NOMEM,    ERR_CORRUPT};
+                                   ERR_NOMEM,    ERR_CORRUPT,     ERR_STORE};
     const size_t head_size = sizeof(head) - 1;
     struct etf_reader reader;
     struct bytes reason;

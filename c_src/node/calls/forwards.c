@@ -288,6 +288,7 @@ int forwards_receive_result(struct node *node, struct link *link,
         } else {
             etf_put_raw(answer, result);
         }
+        request->is_settled = true;
         request_finish(node, request);
     }
     return 0;

@@ -67,9 +67,14 @@ struct request *requests_next(const struct node *node, size_t *position)
 
 void request_finish(struct node *node, struct request *request)
 {
-    struct call_result result = answer_result(node);
+    struct call_result result;
     struct link *link = request->link;
 
+    if (node->machine.database.key != 0 && parts_defer_answer(node, request)) {
+        result_end(node);
+        return;
+    }
+    result = answer_result(node);
     if (request->trace.parent.is_sampled || traces_may_be_error(node) ||
         node->now_ms >=
             request->trace.began_ms + node->settings->trace_slow_ms) {

@@ -74,6 +74,7 @@ struct request {
     uint64_t refused_term;      /* last term whose leader refused it */
     bool waits_for_sandbox;     /* in the note of a sandbox */
     bool is_unknown;            /* may have been carried out; see retries.c */
+    bool is_settled;            /* its answer needs no deferral (parts.h) */
     bool is_parked;             /* waits for a leader */
     struct api_request api;     /* borrows from `args` */
     struct bytes args; /* raw list; in `blob`, or after this structure */

@@ -236,7 +236,9 @@ static void put_details(struct node *node, const struct sandbox *sandbox,
 
         buf_printf(body, "%s", i == 0 ? "" : ",");
         if (member == NULL) {
-            buf_printf(body, "null");
+            buf_printf(body, sandbox->replicas[i] == DATABASE_REPLICA
+                                 ? "\"postgres\""
+                                 : "null");
         } else {
             json_put_string(body, member->name);
         }

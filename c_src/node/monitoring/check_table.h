@@ -25,17 +25,41 @@
           "automatically once there is a majority.",                           \
           "Start the missing members on their own data directories. If they "  \
           "are permanently lost, run `quorate recover plan`.")                 \
-    CHECK(                                                                     \
-        restore_incomplete, CLUSTER, CRITICAL, 0,                              \
-        "The restore of a backup has not finished, or `await_restore` "        \
-        "waits for it.",                                                       \
-        "No sandbox runs, and calls that create one return `busy`.",           \
-        "Run `quorate backup restore`; it continues an interrupted restore.")  \
+    CHECK(restore_incomplete, CLUSTER, CRITICAL, 0,                            \
+          "The restore of a backup has not finished, or `await_restore` "      \
+          "waits for it.",                                                     \
+          "No sandbox runs, and calls that create one return `busy`.",         \
+          "Run `quorate backup restore`, or `quorate store adopt`; both "      \
+          "continue "                                                          \
+          "after an interruption.")                                            \
     CHECK(cluster_stopped, CLUSTER, CRITICAL, 0,                               \
           "`quorate backup create --final` has stopped the cluster.",          \
           "No worker gets a lease, so no sandbox runs.",                       \
           "Restore the backup into the new cluster, or run `quorate backup "   \
           "resume`.")                                                          \
+    CHECK(postgres_suspect, CLUSTER, CRITICAL, 0,                              \
+          "PostgreSQL has failed over or was restored, and may lack "          \
+          "acknowledged states.",                                              \
+          "Sandboxes keep running. Saves and starts return "                   \
+          "`store_unavailable` until a person decides.",                       \
+          "Bring back a server that has all commits if you can. Then run "     \
+          "`quorate store accept`.")                                           \
+    CHECK(postgres_fenced, CLUSTER, CRITICAL, 0,                               \
+          "Another cluster has adopted this cluster's states in PostgreSQL.",  \
+          "The database refuses all reads and writes of this cluster.",        \
+          "Stop all members and workers of this cluster, and delete their "    \
+          "data directories.")                                                 \
+    CHECK(postgres_unavailable, BOTH, CRITICAL, 2000,                          \
+          "This member can't use PostgreSQL.",                                 \
+          "Sandboxes keep running. Saves and starts return "                   \
+          "`store_unavailable`, and work again once the database is back.",    \
+          "`quorate store status` on this member shows the cause. Check the "  \
+          "server, the network and the URL.")                                  \
+    CHECK(                                                                     \
+        postgres_refuses, BOTH, CRITICAL, 0,                                   \
+        "PostgreSQL answers this member, but has refused a write or a read.",  \
+        "Such calls return `no_space` or `store_unavailable`.",                \
+        "Free disk space on the server, or grant the missing privilege.")      \
     CHECK(member_down, CLUSTER, WARNING, 0,                                    \
           "The host of this member answers, but no member listens "            \
           "there.",                                                            \

@@ -19,7 +19,8 @@ static bool is_out_of_reach(const struct node *node,
         const struct member *member =
             members_by_id(&node->members, sandbox->replicas[i]);
 
-        there += member != NULL && member->is_up;
+        there += sandbox->replicas[i] == DATABASE_REPLICA ||
+                 (member != NULL && member->is_up);
     }
     return sandbox->replica_count > 0 && there <= sandbox->replica_count / 2U;
 }

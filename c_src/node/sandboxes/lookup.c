@@ -16,6 +16,8 @@ static void put_replicas(const struct node *node, const struct sandbox *sandbox,
 
         if (member != NULL) {
             names[count++] = member->name;
+        } else if (sandbox->replicas[i] == DATABASE_REPLICA) {
+            names[count++] = bytes_of_string("postgres");
         }
     }
     results_put_ok_tuple(result, 2);

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "command/backup_record.h"
 #include "node/membership/membership.h"
+#include "node/postgres/postgres.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
 #include "registry/options.h"
@@ -115,6 +116,10 @@ size_t sandboxes_choose_replicas(const struct node *node,
     uint32_t count = homes_members(node, api->rf, ids);
     size_t wanted = api->rf < count ? api->rf : count;
 
+    if (postgres_is_chosen(node, api)) {
+        chosen[0] = DATABASE_REPLICA;
+        return 1;
+    }
     placement_replicas(api->id.data, api->id.size, ids, count, wanted, chosen);
     return wanted;
 }
@@ -184,6 +189,9 @@ static void claim_again(struct node *node, struct request *request)
         /* The member that forwarded it repeats it, maybe with another leader.
          * So this attempt must not change anything any more. */
         request_drop(node, request);
+        return;
+    }
+    if (postgres_holds_creation(node, request)) {
         return;
     }
     if (request->attempts < CLAIM_ATTEMPTS_MAX) {

@@ -38,6 +38,7 @@ struct membership_part;
 struct merging;
 struct monitoring;
 struct partitions;
+struct postgres;
 struct sandboxes;
 struct scheduling;
 struct spans;
@@ -108,6 +109,7 @@ struct node {
     struct merging *merging;
     struct monitoring *monitoring;
     struct partitions *partitions;
+    struct postgres *postgres;
     struct sandboxes *sandboxes;
     struct scheduling *scheduling;
     struct spans *spans;

@@ -234,3 +234,14 @@ bool parts_are_bound(struct node *node)
     }
     return are_bound;
 }
+
+bool parts_defer_answer(struct node *node, struct request *request)
+{
+    bool is_deferred = false;
+
+    for (size_t i = 0; !is_deferred && node->parts[i] != NULL; i++) {
+        is_deferred = node->parts[i]->defers_answer != NULL &&
+                      node->parts[i]->defers_answer(node, request);
+    }
+    return is_deferred;
+}

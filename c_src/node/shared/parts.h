@@ -119,6 +119,9 @@ struct part {
     /* Returns whether the data directory is durably bound to this cluster.
      * Nothing may enter the log before. */
     bool (*is_bound)(struct node *node);
+    /* Sees the answer to a request in node->result before it is sent, and may
+     * replace it. True: the part sends it later. */
+    bool (*defers_answer)(struct node *node, struct request *request);
 };
 
 /* Allocates the private states, filled with zeros, and opens the parts.
@@ -155,5 +158,6 @@ bool parts_are_hearing(const struct node *node, uint64_t id);
 bool parts_continue(const struct node *node, uint64_t cluster);
 bool parts_without_quorum(struct node *node, struct request *request);
 bool parts_are_bound(struct node *node);
+bool parts_defer_answer(struct node *node, struct request *request);
 
 #endif

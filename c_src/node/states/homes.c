@@ -41,7 +41,9 @@ static size_t count_up(const struct node *node, const uint64_t *replicas,
         const struct member *member =
             members_by_id(&node->members, replicas[i]);
 
-        there += member != NULL && member->is_up;
+        there += replicas[i] == DATABASE_REPLICA
+                     ? postgres_is_available(node)
+                     : member != NULL && member->is_up;
     }
     return there;
 }
@@ -55,7 +57,9 @@ bool homes_has_majority(const struct node *node, const uint64_t *replicas,
 bool states_are_reachable(const struct node *node,
                           const struct state_request *request)
 {
-    return homes_has_majority(node, request->replicas, request->replica_count);
+    /* The database's own refusal says more. */
+    return database_is_among(request->replicas, request->replica_count) ||
+           homes_has_majority(node, request->replicas, request->replica_count);
 }
 
 static size_t count_staying(const struct node *node, const uint64_t *replicas,
@@ -64,7 +68,8 @@ static size_t count_staying(const struct node *node, const uint64_t *replicas,
     size_t staying = 0;
 
     for (size_t i = 0; i < count; i++) {
-        staying += member_stays(members_by_id(&node->members, replicas[i]));
+        staying += replicas[i] == DATABASE_REPLICA ||
+                   member_stays(members_by_id(&node->members, replicas[i]));
     }
     return staying;
 }
@@ -162,8 +167,9 @@ static bool is_complete(const uint64_t *replicas, uint32_t count,
             there += replicas[i] == members[j];
         }
     }
-    return there == count &&
-           there >= (wanted < member_count ? wanted : member_count);
+    return database_is_among(replicas, count) ||
+           (there == count &&
+            there >= (wanted < member_count ? wanted : member_count));
 }
 
 bool homes_is_complete(const struct node *node, const struct home *home)

@@ -4,6 +4,7 @@
 #define QUORATE_NODE_STATES_INTERNAL_H
 
 #include "base/map.h"
+#include "node/postgres/postgres.h"
 #include "node/shared/notes.h"
 #include "node/states/states.h"
 #include "store/state/state_db.h"

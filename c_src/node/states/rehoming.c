@@ -271,6 +271,16 @@ static size_t choose_among(const struct node *node, struct bytes key,
     return home->wanted < member_count ? home->wanted : member_count;
 }
 
+static bool goes_to_database(const struct node *node, struct bytes key,
+                             const struct home *home)
+{
+    enum state_store store = postgres_misplaced(node, key, home);
+
+    return database_is_among(home->replicas, home->count)
+               ? store != STORE_MEMBERS
+               : store == STORE_POSTGRES && postgres_is_available(node);
+}
+
 /* Returns whether to move to the next home now: if it is another one, if an
  * earlier move is to be completed, or if `is_forced`. */
 static bool choose(const struct node *node, struct bytes key,
@@ -280,6 +290,11 @@ static bool choose(const struct node *node, struct bytes key,
     size_t least = choose_among(node, key, home, true, command);
     bool is_same = true;
 
+    if (goes_to_database(node, key, home)) {
+        command->replica_count = 1;
+        command->replicas[0] = DATABASE_REPLICA;
+        return homes_has_majority(node, home->replicas, home->count);
+    }
     if (homes_is_urgent(node, command->replicas, command->replica_count)) {
         (void)choose_among(node, key, home, false, command);
     }
@@ -314,7 +329,8 @@ static void look_at(struct node *node, struct bytes key,
     if (home->next == NULL && !is_forced &&
         (node->states->rehoming.is_urgent
              ? !homes_is_urgent(node, home->replicas, home->count)
-             : homes_is_complete(node, home))) {
+             : homes_is_complete(node, home) &&
+                   postgres_misplaced(node, key, home) == STORE_ANY)) {
         return;
     }
     if (home->count > 0 && choose(node, key, home, is_forced, &command) &&
@@ -381,6 +397,7 @@ static bool look_at_copies(struct node *node)
             return false;
         }
         rehoming->left--;
+        postgres_pass_state(node, registry_key_of_copy(copy), &home);
         look_at(node, registry_key_of_copy(copy), &home, false);
     }
     rehoming->copy = 0;
@@ -401,11 +418,13 @@ void rehoming_go_on(struct node *node)
             break;
         }
         home = registry_home_of(sandbox);
+        postgres_pass_state(node, sandbox->id, &home);
         look_at(node, sandbox->id, &home, false);
     }
     if (rehoming->left == 0 || !may_begin(node) || !look_at_copies(node)) {
         return;
     }
+    postgres_end_pass(node);
     rehoming->position = 0;
     rehoming->left = 0;
     if (!rehoming->has_begun) {
@@ -429,7 +448,8 @@ void rehoming_tick(struct node *node)
         rehoming->big_size = 0;
         rehoming->due_ms = node->now_ms;
     }
-    has_work = rehoming->is_urgent || homes_are_to_move(node);
+    has_work = rehoming->is_urgent || homes_are_to_move(node) ||
+               postgres_is_migrating(node);
     if (rehoming->move_ms == 0 || !has_work) {
         rehoming->move_ms = MOVE_MS;
     }

@@ -69,6 +69,10 @@ static void to_replica(struct node *node, const struct state_send *send)
 {
     int rv;
 
+    if (send->to == DATABASE_REPLICA) {
+        postgres_submit(node, send);
+        return;
+    }
     if (send->to != node->self->id) {
         states_to_member(node, send);
         return;
@@ -258,6 +262,14 @@ static int receive_answer(struct node *node, uint64_t from,
     rv = state_receive(node->states->table, from, message, blob, node->now_ms,
                        &effects);
     if (rv == 0) {
+        struct state_completion refused;
+
+        if (from == DATABASE_REPLICA && effects.completion_count == 1 &&
+            effects.completions[0].rv == ERR_IO) {
+            refused = effects.completions[0];
+            refused.rv = ERR_STORE;
+            effects.completions = &refused;
+        }
         replicas_answered(node, effects.answered, from);
         carry_out(node, &effects);
     }
@@ -312,7 +324,7 @@ static void take_answer(struct node *node, uint64_t to, struct buf *message)
     if (message->size > CHUNKS_MESSAGE_MIN) {
         send.blob = blob_take(message); /* NULL: copied */
     }
-    if (to == node->self->id) {
+    if (to == node->self->id || to == DATABASE_REPLICA) {
         int rv = receive_answer(node, to, send.message, send.blob);
 
         ensure(rv == 0 || rv == ERR_NOMEM);
@@ -330,6 +342,10 @@ void states_drain(struct node *node)
 
     while (state_db_take(node->states->db, &to, &message) == 0) {
         take_answer(node, to, &message);
+    }
+    postgres_drain(node);
+    while (postgres_take(node, &message)) {
+        take_answer(node, DATABASE_REPLICA, &message);
     }
 }
 
@@ -470,7 +486,7 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         return;
     }
     read.birth = sandbox->birth;
-    if (!is_own) {
+    if (!is_own || postgres_stores(sandbox)) {
         bool is_sealed = sandbox->status == SANDBOX_RUNNING ||
                          sandbox->status == SANDBOX_SLEEPING;
 
@@ -509,6 +525,9 @@ static bool answer_own(struct node *node, const struct api_request *api,
     if (sandbox == NULL) {
         results_put_error_code(result, ERR_NOT_FOUND);
         return true;
+    }
+    if (postgres_stores(sandbox)) {
+        return false;
     }
     buf_init(&value, STATE_SHARED_MIN);
     rv = state_db_get(node->states->db, sandbox->id, sandbox->birth, &epoch,

@@ -43,7 +43,8 @@ static enum fate fate_of(const struct node *node, const uint64_t *replicas,
 {
     size_t left = 0;
 
-    if (count == 0 || homes_has_majority(node, replicas, count)) {
+    if (count == 0 || database_is_among(replicas, count) ||
+        homes_has_majority(node, replicas, count)) {
         return FATE_SAFE;
     }
     for (size_t i = 0; i < count; i++) {

@@ -7,6 +7,7 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/links/access.h"
+#include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
 #include "registry/relocations.h"
@@ -258,10 +259,11 @@ void orders_start(struct node *node, struct sandbox *sandbox)
     if (note->sealing_epoch == sandbox->epoch) {
         return;
     }
-    if (sandbox->birth == sandbox->epoch &&
+    if (sandbox->birth == sandbox->epoch && !postgres_stores(sandbox) &&
         !(sandbox->is_chained && sandbox->has_changed)) {
         /* No state is stored under an id before its birth. But a chain that was
-         * added since has to begin with any plain write. */
+         * added since has to begin with any plain write, and the seal gives a
+         * database the sandbox's entry. */
         send_start(node, agent, sandbox, NULL);
         return;
     }

@@ -9,6 +9,7 @@
  * time out and start again, and delay writes and a leaver's handover. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
 
 enum {
@@ -84,8 +85,10 @@ static uint32_t count_reached(const struct node *node,
     for (uint32_t i = 0; i < sandbox->replica_count; i++) {
         uint64_t id = sandbox->replicas[i];
 
-        count += id == node->self->id || (links_member(node, id) != NULL &&
-                                          parts_are_hearing(node, id));
+        count += id == DATABASE_REPLICA ? postgres_is_available(node)
+                                        : id == node->self->id ||
+                                              (links_member(node, id) != NULL &&
+                                               parts_are_hearing(node, id));
     }
     return count;
 }
@@ -138,7 +141,9 @@ static void sealed(struct node *node, struct states_task *states,
     if (sandbox != NULL) {
         note_outcome(node, sandbox, done->rv);
     }
-    if (sandbox != NULL && done->rv != 0) {
+    if (done->rv == ERR_STORE) {
+        /* The outage has its own line in the log; the order is repeated. */
+    } else if (sandbox != NULL && done->rv != 0) {
         const struct trace_text trace =
             trace_id_text(ownership_trace(node, seal->id, seal->epoch));
 

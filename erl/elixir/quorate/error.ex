@@ -102,6 +102,7 @@ defmodule Quorate.Error do
 
   defp explain(:expired), do: "the request id is older than :keep_request_ids"
   defp explain(:reply_lost), do: "the reply for this request id no longer exists"
+  defp explain(:store_unavailable), do: "PostgreSQL is not available; see `quorate store status`"
   defp explain(:no_quorum), do: "the cluster has no majority"
 
   defp explain(:no_member),

@@ -53,6 +53,7 @@ defmodule Quorate.Server do
     * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
     * `:budget`: [limits](budgets.md) that catch mistakes, such as `[memory: 64, action: :restart]`.
       They are no security boundary.
+    * `:store`: `:members` or [`:postgres`](postgres.md), where the state is kept.
     * `:resources`, `:rf`, `:priority`, `:placement`, `:profile`, `:allow_move`, `:restarts`: as in
       `Quorate.create_sandbox/3`, but `:restarts` defaults to `[max: 10, period: 5000]`
   """

@@ -179,6 +179,10 @@ static const struct {
     {"backup_manager", "import_state", 2, API_BACKUP_IMPORT_STATE, API_LEADER},
     {"backup_manager", "import_bytes", 1, API_BACKUP_IMPORT_BYTES, API_LEADER},
     {"backup_manager", "end_restore", 1, API_BACKUP_END_RESTORE, API_LEADER},
+    {"store_manager", "status", 0, API_STORE_STATUS, API_LOCAL},
+    {"store_manager", "migrate", 1, API_STORE_MIGRATE, API_LEADER},
+    {"store_manager", "accept", 0, API_STORE_ACCEPT, API_LEADER},
+    {"store_manager", "adopt", 1, API_STORE_ADOPT, API_LEADER},
     {"cluster_merger", "peek", 1, API_MERGE_PEEK, API_STATE},
     {"cluster_merger", "copies", 0, API_MERGE_COPIES, API_LOCAL},
     {"cluster_merger", "take_copy", 2, API_MERGE_TAKE_COPY, API_STATE},
@@ -259,6 +263,9 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "abort",
                                          "pause",
                                          "resume",
+                                         "migrate",
+                                         "accept",
+                                         "adopt",
                                          "write_chain"};
 
     (void)state;

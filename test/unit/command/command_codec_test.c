@@ -115,7 +115,7 @@ static struct command full_command(enum command_type t)
                                              .epoch_base = EPOCH,
                                              .paused_until = CLOCK};
     } else if (is_one_of(t, " backup_note backup_stop import_begin import "
-                            "imported import_end ")) {
+                            "imported import_end adopt ")) {
         c.backup = (struct command_backup){.run = INSTANCE,
                                            .time_ms = CLOCK,
                                            .duration_ms = 1000,
@@ -127,6 +127,15 @@ static struct command full_command(enum command_type t)
                                            .record = text("the record"),
                                            .job = BACKUPS_DRILL,
                                            .has_failed = 1};
+    } else if (is_one_of(t, " database adopt_begin ")) {
+        c.database = (struct command_database){.key = MEMBER,
+                                               .owner = INSTANCE,
+                                               .system = CLOCK,
+                                               .number = 1000,
+                                               .ancestor = 2000,
+                                               .timeline = 3,
+                                               .is_synchronous = 1,
+                                               .action = DATABASE_ADOPTED};
     } else if (is_one_of(t, " recover ")) {
         c.recovery = (struct command_recovery){
             .member = MEMBER, .cluster = INSTANCE, .jump = EPOCH};

@@ -671,6 +671,9 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_IMPORT:
     case COMMAND_IMPORTED:
     case COMMAND_IMPORT_END:
+    case COMMAND_DATABASE:
+    case COMMAND_ADOPT_BEGIN:
+    case COMMAND_ADOPT:
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }

@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The database that stores states (registry/database.h).
+ *
+ *   none ──BIND──> in use ──SUSPECT──> suspect ──BIND──> in use
+ *   empty cluster ──ADOPT_BEGIN──> ADOPT for each row ──ADOPTED──> in use
+ *
+ * Each step names the generation that its proposer has seen, so a step that is
+ * late or repeated changes nothing. An adoption counts as a restore: nothing is
+ * created or placed until it ends. */
+#include "base/ensure.h"
+#include "base/err.h"
+#include "command/apply.h"
+#include "command/backup_record.h"
+#include "registry/tables.h"
+
+static const uint64_t replicas[] = {DATABASE_REPLICA};
+
+static void bind(struct apply *apply)
+{
+    const struct command_database *step = &apply->command->database;
+    struct database *database = &apply->machine->database;
+
+    database->generation = apply->index;
+    database->server = (struct database_server){.system = step->system,
+                                                .timeline = step->timeline};
+    database->beat = 0;
+    database->is_suspect = false;
+}
+
+static void end_adoption(struct apply *apply)
+{
+    struct command_machine *machine = apply->machine;
+
+    if (machine->database.is_adopting) {
+        machine->database.is_adopting = false;
+        machine->backups.phase = BACKUPS_RUNNING;
+        machine->backups.restored_ms = apply->command->database.number;
+    }
+}
+
+int apply_database(struct apply *apply)
+{
+    const struct command_database *step = &apply->command->database;
+    struct database *database = &apply->machine->database;
+
+    if (apply->command->epoch != database->generation) {
+        return ERR_STALE_EPOCH;
+    }
+    if (database->key == 0 && step->action == DATABASE_BIND) {
+        database->key = step->key;
+        database->owner = step->owner;
+    }
+    if (database->key == 0) {
+        return ERR_NOT_FOUND;
+    }
+    switch ((enum database_action)step->action) {
+    case DATABASE_BIND:
+        bind(apply);
+        break;
+    case DATABASE_NOTE:
+        database->server.is_synchronous = step->is_synchronous != 0;
+        database->beat =
+            step->number > database->beat ? step->number : database->beat;
+        break;
+    case DATABASE_SUSPECT:
+        database->is_suspect = true;
+        break;
+    case DATABASE_TO_MEMBERS:
+        database->target = STORE_MEMBERS;
+        break;
+    case DATABASE_TO_POSTGRES:
+        database->target = STORE_POSTGRES;
+        break;
+    case DATABASE_ADOPTED:
+        end_adoption(apply);
+        break;
+    }
+    return 0;
+}
+
+/* --- Adoption ------------------------------------------------------------- */
+
+int apply_adopt_begin(struct apply *apply)
+{
+    static const char name[] = "postgres";
+    const struct command_database *step = &apply->command->database;
+    struct command_machine *machine = apply->machine;
+    struct backups *backups = &machine->backups;
+    int rv;
+
+    if (machine->registry.sandboxes.count > 0 ||
+        machine->registry.copy_count > 0) {
+        return ERR_EXISTS;
+    }
+    if (step->key == 0 ||
+        (backups->phase != BACKUPS_RUNNING && !machine->database.is_adopting)) {
+        return ERR_IN_USE;
+    }
+    rv = apply_raise_epochs(apply, apply->command->epoch > apply->index
+                                       ? apply->command->epoch
+                                       : apply->index);
+    if (rv != 0) {
+        return rv;
+    }
+    machine->database = (struct database){.key = step->key,
+                                          .owner = step->owner,
+                                          .former_owner = step->number,
+                                          .is_adopting = true};
+    bind(apply);
+    backups->phase = BACKUPS_RESTORING;
+    backups->since = apply->index;
+    backups->run = step->owner;
+    backups->restored_ms = 0;
+    memset(backups->restored_name, 0, sizeof(backups->restored_name));
+    memcpy(backups->restored_name, name, sizeof(name));
+    backups->ancestors[0] = step->ancestor;
+    backups->ancestor_count = step->ancestor != 0;
+    return 0;
+}
+
+/* A sandbox keeps its birth, so that its row counts as it is. */
+static int adopt_sandbox(struct apply *apply,
+                         const struct backup_record *record)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct sandbox *sandbox = registry_sandbox(registry, record->id);
+    const struct sandbox values = {.id = record->id,
+                                   .spec = record->sandbox.spec,
+                                   .options = record->sandbox.options,
+                                   .birth = record->birth,
+                                   .epoch = apply->index,
+                                   .home = apply->index,
+                                   .need = record->sandbox.need,
+                                   .priority = record->sandbox.priority,
+                                   .has_run = record->sandbox.has_run,
+                                   .replica_count = 1,
+                                   .replicas = replicas};
+    int rv;
+
+    if (sandbox != NULL) {
+        return 0;
+    }
+    if (record->birth == 0 || record->birth >= apply->machine->backups.since ||
+        record->sandbox.status == BACKUP_IMPORTING) {
+        return ERR_BADARG;
+    }
+    rv = registry_add_unplaced(registry, &values, &sandbox);
+    if (rv != 0) {
+        return rv;
+    }
+    registry_fail_sandbox(registry, sandbox);
+    sandbox->is_pinned = record->sandbox.is_pinned;
+    apply->result->sandbox = sandbox;
+    apply_emit_sandbox(apply, EVENT_IMPORTED, sandbox, NULL);
+    return apply_release_imported(apply, sandbox, record);
+}
+
+/* Its replica set is that of this entry, which supersedes a move of the former
+ * owner. */
+int apply_adopt(struct apply *apply)
+{
+    const struct command *command = apply->command;
+    struct backup_record record;
+    int rv;
+
+    if (!apply->machine->database.is_adopting ||
+        command->backup.run != apply->machine->backups.run) {
+        return ERR_IN_USE;
+    }
+    if (backup_record_decode(command->backup.record, &record) != 0 ||
+        !database_is_among(command->replicas, command->replica_count) ||
+        command->replica_count != 1) {
+        return ERR_BADARG;
+    }
+    if (record.kind == BACKUP_SANDBOX) {
+        return adopt_sandbox(apply, &record);
+    }
+    if (registry_copy(&apply->machine->registry, record.birth) != NULL) {
+        return 0;
+    }
+    rv = apply_import_copy(apply, &record);
+    if (rv == 0) {
+        registry_copy(&apply->machine->registry, record.birth)->home =
+            apply->index;
+    }
+    return rv;
+}

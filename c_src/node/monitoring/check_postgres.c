@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Checks of the database that stores states. */
+#include "node/monitoring/internal.h"
+#include "node/postgres/postgres.h"
+
+#define CLUSTER bytes_of(NULL, 0)
+
+/* A member without a URL matters only once the cluster has states there. */
+void check_postgres_unavailable(const struct node *node,
+                                struct findings *findings)
+{
+    enum postgres_status status = postgres_status(node);
+
+    if (status == POSTGRES_UNAVAILABLE ||
+        (status == POSTGRES_NOT_CONFIGURED && postgres_count(node) > 0)) {
+        findings_add(findings, node->self->name, "%s", postgres_why(node));
+    }
+}
+
+void check_postgres_suspect(const struct node *node, struct findings *findings)
+{
+    if (node->machine.database.is_suspect) {
+        findings_add(findings, CLUSTER, "%s", postgres_why(node));
+    }
+}
+
+void check_postgres_fenced(const struct node *node, struct findings *findings)
+{
+    if (postgres_status(node) == POSTGRES_FENCED) {
+        findings_add(findings, CLUSTER, "%s", postgres_why(node));
+    }
+}
+
+void check_postgres_refuses(const struct node *node, struct findings *findings)
+{
+    if (postgres_refusal(node) != NULL) {
+        findings_add(findings, node->self->name, "%s", postgres_refusal(node));
+    }
+}

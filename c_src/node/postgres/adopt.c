@@ -1,0 +1,347 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * An empty cluster takes over the rows of a lost one, where they are.
+ *
+ *   ADOPT_BEGIN ──> the claim fences the former owner ──> ADOPT for each row
+ *   ──> ADOPTED
+ *
+ * The log says that an adoption is under way, and whoever leads carries it
+ * out. A new leader begins with the first row again. */
+#include "api/results.h"
+#include "base/err.h"
+#include "command/backup_record.h"
+#include "etf/keys.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "node/postgres/internal.h"
+#include "registry/options.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <strings.h>
+
+enum {
+    ACTIVE_MS = 5000, /* a cluster with a younger beat is running */
+    ID_TEXT_SIZE = 16,
+};
+
+/* A silent cluster may still grant epochs, and may be recovered. */
+#define EPOCH_MARGIN (4 * COMMAND_EPOCH_JUMP)
+
+/* --- Rows ----------------------------------------------------------------- */
+
+static void add_id(struct id_list *list, struct bytes id)
+{
+    if (list->count++ < ADOPTION_IDS_MAX) {
+        buf_put_block(&list->ids, id);
+    }
+}
+
+void adopt_forget(struct node *node)
+{
+    struct adoption *adoption = &node->postgres->adoption;
+    const size_t size_max = (size_t)ADOPTION_IDS_MAX * 512;
+
+    buf_close(&adoption->in_doubt.ids);
+    buf_close(&adoption->lost.ids);
+    *adoption = (struct adoption){.owner = node->machine.database.owner};
+    buf_init(&adoption->in_doubt.ids, size_max);
+    buf_init(&adoption->lost.ids, size_max);
+}
+
+/* Members pass these terms on to other nodes. */
+static bool is_term(struct node *node, struct bytes raw)
+{
+    const struct etf_limits limits = etf_limits_default(raw.size);
+    size_t size = 0;
+
+    return etf_validate(raw, &limits, &size) == 0 && size == raw.size &&
+           etf_keys_differ(raw, rng_next(&node->rng)) == 0;
+}
+
+static bool is_sound(struct node *node, const struct pg_listed *listed,
+                     const struct backup_record *record)
+{
+    if (record->kind == BACKUP_COPY) {
+        return is_term(node, record->copy.about) &&
+               (record->copy.outcome.size == 0 ||
+                is_term(node, record->copy.outcome));
+    }
+    return bytes_equal(record->id, listed->id) &&
+           record->sandbox.status != BACKUP_IMPORTING &&
+           is_term(node, record->sandbox.spec) &&
+           is_term(node, record->sandbox.options) &&
+           (record->sandbox.reason.size == 0 ||
+            is_term(node, record->sandbox.reason));
+}
+
+static void adopted(struct node *node, void *arg,
+                    const struct command_result *result)
+{
+    struct adoption *adoption = &node->postgres->adoption;
+
+    (void)arg;
+    adoption->pending--;
+    if (result == NULL || result->rv == ERR_BUSY || result->rv == ERR_IN_USE) {
+        adoption->has_failed = true;
+    } else if (result->rv != 0) {
+        adoption->lost.count++;
+    }
+}
+
+/* A state that may be outdated must not run before a person has looked. */
+static void adopt_row(struct node *node, const struct pg_listed *listed)
+{
+    static const char in_doubt[] = "w\016state_in_doubt";
+    struct adoption *adoption = &node->postgres->adoption;
+    struct command command = {.type = COMMAND_ADOPT,
+                              .replica_count = 1,
+                              .replicas = {DATABASE_REPLICA},
+                              .backup.run = node->machine.backups.run};
+    struct backup_record record;
+    struct buf encoded;
+
+    if (backup_record_decode(listed->entry, &record) != 0 ||
+        !is_sound(node, listed, &record)) {
+        add_id(&adoption->lost, listed->id);
+        return;
+    }
+    if (record.kind == BACKUP_SANDBOX &&
+        (listed->is_in_doubt || listed->is_damaged)) {
+        record.sandbox.status = BACKUP_FAILED;
+        record.sandbox.reason = bytes_of_string(in_doubt);
+        add_id(&adoption->in_doubt, listed->id);
+    }
+    buf_init(&encoded, BACKUP_RECORD_SIZE_MAX);
+    backup_record_encode(&encoded, &record);
+    command.backup.record = buf_bytes(&encoded);
+    if (buf_error(&encoded) == 0 &&
+        consensus_propose(node, &command, adopted, NULL) == 0) {
+        adoption->pending++;
+    } else {
+        adoption->has_failed = true;
+    }
+    buf_close(&encoded);
+}
+
+void adopt_listed(struct node *node, const struct pg_job *job)
+{
+    struct adoption *adoption = &node->postgres->adoption;
+    struct cursor answer = cursor_of(buf_bytes(&job->answer));
+    struct pg_listed listed;
+
+    adoption->listing.is_asking = false;
+    if (job->rv != 0 || job->binding.owner != node->machine.database.owner) {
+        return;
+    }
+    adoption->is_listed = job->answer.size == 0;
+    while (!adoption->has_failed &&
+           listing_next(&adoption->listing, &answer, &listed)) {
+        adopt_row(node, &listed);
+    }
+}
+
+static void ended(struct node *node, void *arg,
+                  const struct command_result *result)
+{
+    (void)arg;
+    node->postgres->adoption.pending--;
+    if (result != NULL && result->rv == 0) {
+        log_line(LOG_WARN, "postgres_adopted", "sandboxes=%zu lost=%" PRIu64,
+                 node->machine.registry.sandboxes.count,
+                 node->postgres->adoption.lost.count);
+    }
+}
+
+void adopt_continue(struct node *node)
+{
+    struct adoption *adoption = &node->postgres->adoption;
+    const struct pg_cluster *row = watch_own_row(node);
+    struct command command;
+
+    if (!node->machine.database.is_adopting || adoption->pending > 0 ||
+        adoption->listing.is_asking || !postgres_leads(node) ||
+        !postgres_is_available(node) || row == NULL) {
+        return;
+    }
+    if (adoption->has_failed ||
+        adoption->owner != node->machine.database.owner) {
+        adopt_forget(node);
+    }
+    adoption->elsewhere = row->elsewhere;
+    if (!adoption->is_listed) {
+        listing_ask(node, &adoption->listing);
+        return;
+    }
+    command = watch_step(node, DATABASE_ADOPTED);
+    command.database.number = sys_wall_ms();
+    adoption->pending += consensus_propose(node, &command, ended, NULL) == 0;
+}
+
+/* --- The call ------------------------------------------------------------- */
+
+static void put_ids(struct buf *result, const char *key,
+                    const struct id_list *list)
+{
+    struct cursor cursor = cursor_of(buf_bytes(&list->ids));
+    struct bytes id;
+
+    etf_put_atom(result, key);
+    while (cursor_block(&cursor, &id) == 0) {
+        etf_put_list(result, 1);
+        etf_put_binary(result, id);
+    }
+    etf_put_nil(result);
+}
+
+static void answer_progress(struct node *node, struct request *request)
+{
+    static const char *const not_stored[] = {"names", "worker_labels",
+                                             "cordons"};
+    const struct adoption *adoption = &node->postgres->adoption;
+    const struct pg_cluster *row = watch_own_row(node);
+    struct buf *result = result_begin(node);
+
+    results_put_ok_tuple(result, 2);
+    etf_put_map(result, 10);
+    etf_put_atom(result, "not_recovered");
+    for (size_t i = 0; i < sizeof(not_stored) / sizeof(not_stored[0]); i++) {
+        etf_put_list(result, 1);
+        etf_put_atom(result, not_stored[i]);
+    }
+    etf_put_nil(result);
+    calls_put_number(result, "expected", row == NULL ? 0 : row->states);
+    etf_put_atom(result, "done");
+    etf_put_bool(result, !node->machine.database.is_adopting);
+    calls_put_number(result, "sandboxes",
+                     node->machine.registry.sandboxes.count);
+    calls_put_number(result, "copies", node->machine.registry.copy_count);
+    calls_put_number(result, "epochs_above", node->machine.backups.since - 1);
+    put_ids(result, "in_doubt", &adoption->in_doubt);
+    put_ids(result, "unreadable", &adoption->lost);
+    calls_put_number(result, "lost_in_postgres", adoption->lost.count);
+    calls_put_number(result, "lost_on_members", adoption->elsewhere);
+    request_finish(node, request);
+}
+
+static void begun(struct node *node, struct request *request,
+                  const struct command_result *result)
+{
+    if (result->rv == 0) {
+        answer_progress(node, request);
+    } else if (result->rv == ERR_EXISTS) {
+        results_put_error(result_begin(node), "not_empty");
+        request_finish(node, request);
+    } else {
+        request_fail(node, request, result->rv);
+    }
+}
+
+static bool is_named(struct bytes text, uint64_t id)
+{
+    char digits[ID_TEXT_SIZE + 1];
+
+    (void)snprintf(digits, sizeof(digits), "%016" PRIx64, id);
+    return text.size == ID_TEXT_SIZE &&
+           strncasecmp((const char *)text.data, digits, ID_TEXT_SIZE) == 0;
+}
+
+/* Returns the atom of an error, or NULL. */
+static const char *find_row(const struct node *node, struct bytes name,
+                            const struct pg_cluster **ret_row)
+{
+    const struct pg_probe *look = &node->postgres->watch.look;
+    uint32_t count = 0;
+
+    for (uint32_t i = watch_own_row(node) != NULL; i < look->count; i++) {
+        if (is_named(name, look->clusters[i].key) ||
+            is_named(name, look->clusters[i].cluster)) {
+            *ret_row = &look->clusters[i];
+            count++;
+        }
+    }
+    if (count == 1) {
+        return NULL;
+    }
+    return count == 0 ? "unknown_cluster" : "ambiguous_cluster";
+}
+
+static void begin(struct node *node, struct request *request,
+                  const struct pg_cluster *row)
+{
+    struct command command = watch_step(node, DATABASE_BIND);
+    uint64_t clock = sys_wall_s() << 20;
+    uint64_t past = row->epoch + EPOCH_MARGIN;
+
+    command.type = COMMAND_ADOPT_BEGIN;
+    command.epoch = past > clock ? past : clock;
+    command.database.key = row->key;
+    command.database.owner = rng_next(&node->rng) | 1;
+    command.database.number = row->owner;
+    command.database.ancestor =
+        row->cluster != node->postgres->cluster ? row->cluster : 0;
+    request_propose(node, request, &command, begun);
+}
+
+/* Returns whether this cluster has begun to adopt the cluster of that name. */
+static bool has_begun(const struct node *node, struct bytes name)
+{
+    const struct backups *backups = &node->machine.backups;
+
+    return node->machine.database.former_owner != 0 &&
+           (is_named(name, node->machine.database.key) ||
+            is_named(name, backups->ancestor_count > 0
+                               ? backups->ancestors[0]
+                               : node->postgres->cluster));
+}
+
+static void adopt(struct node *node, struct request *request)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct pg_cluster *row = NULL;
+    struct bytes raw = bytes_of(NULL, 0);
+    struct etf_reader reader;
+    const char *refusal;
+    struct bytes name;
+    bool is_forced;
+
+    (void)options_find(request->api.meta, "force", &raw);
+    reader = etf_reader_of(raw);
+    is_forced = etf_take_atom(&reader, "true");
+    (void)options_find(request->api.meta, "cluster", &raw);
+    reader = etf_reader_of(raw);
+    if (etf_read_binary(&reader, &name) != 0 || node->postgres->store == NULL) {
+        results_put_badarg_atom(result_begin(node),
+                                node->postgres->store == NULL ? "no_postgres"
+                                                              : "options");
+        request_finish(node, request);
+        return;
+    }
+    if (has_begun(node, name) && !watch_is_down(node)) {
+        answer_progress(node, request);
+        return;
+    }
+    if (!node->postgres->watch.has_look || has_begun(node, name)) {
+        request_fail(node, request, watch_is_down(node) ? ERR_STORE : ERR_BUSY);
+        return;
+    }
+    refusal = registry->sandboxes.count + registry->copy_count > 0
+                  ? "not_empty"
+                  : find_row(node, name, &row);
+    if (refusal == NULL && row->silent_ms < ACTIVE_MS && !is_forced) {
+        refusal = "still_active";
+    }
+    if (refusal != NULL) {
+        results_put_error(result_begin(node), refusal);
+        request_finish(node, request);
+    } else {
+        begin(node, request, row);
+    }
+}
+
+const struct handler adopt_handlers[] = {
+    {.type = API_STORE_ADOPT,
+     .repeat = HANDLER_AGAIN,
+     .lead = request_read,
+     .at_read = adopt},
+    {0},
+};

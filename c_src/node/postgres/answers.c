@@ -1,0 +1,168 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A call that deletes or changes a sandbox is answered once the database has
+ * the change. Otherwise an adoption could bring back what was acknowledged as
+ * gone. The same holds for `not_found`, which a repeated call gets. */
+#include "api/results.h"
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "node/postgres/internal.h"
+
+struct deferred {
+    struct list link;
+    uint64_t request;    /* its number */
+    uint64_t mark;       /* the last one that it waits for */
+    bool awaits_scan;    /* which will mark the copies that it has discarded */
+    struct bytes answer; /* after this structure */
+};
+
+static bool is_error(struct bytes answer, int err)
+{
+    struct etf_reader reader = etf_reader_of(answer);
+
+    return etf_read_tuple_of(&reader, 2) == 0 &&
+           etf_take_atom(&reader, "error") &&
+           (err == 0 || etf_take_atom(&reader, err_atom(err)));
+}
+
+static bool discards_copies(enum api_type type)
+{
+    return type == API_DISCARD_COPY || type == API_DISCARD_COPIES;
+}
+
+static bool changes_entry(const struct node *node,
+                          const struct api_request *api)
+{
+    enum command_type command = handler_of(node, api)->command;
+
+    return command == COMMAND_STOP || command == COMMAND_CHANGE ||
+           command == COMMAND_PIN || api->type == API_BACKUP_IMPORT_STATE ||
+           api->type == API_BACKUP_IMPORT_BYTES;
+}
+
+/* Returns whether the answer has to wait for the marks up to now. Without a
+ * complete scan, a mark for a sandbox that is gone may have been lost. */
+static bool needs_database(struct node *node, const struct api_request *api,
+                           bool *ret_has_failed)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, api->id);
+    const struct entries *entries = &node->postgres->entries;
+    bool has_marks = postgres_leads(node) && entries->has_scanned;
+
+    if (sandbox != NULL && !postgres_stores(sandbox) && sandbox->next == NULL) {
+        return false;
+    }
+    if (discards_copies(api->type)) {
+        return entries->count > 0 || !has_marks;
+    }
+    if (sandbox == NULL && has_marks) {
+        return entries_are_marked(node, api->id);
+    }
+    *ret_has_failed = !entries_mark(node, api->id);
+    return true;
+}
+
+static bool defer(struct node *node, struct request *request)
+{
+    struct bytes answer = buf_bytes(&node->result.term);
+    struct deferred *deferred = mem_alloc(sizeof(*deferred) + answer.size);
+    uint8_t *room;
+
+    if (deferred == NULL) {
+        results_put_error_code(result_begin(node), ERR_TIMEOUT);
+        return false;
+    }
+    room = (uint8_t *)(deferred + 1);
+    deferred->answer = bytes_copy_to(&room, answer);
+    deferred->request = request->number;
+    deferred->mark = node->postgres->entries.number;
+    deferred->awaits_scan = discards_copies(request->api.type);
+    list_append(&node->postgres->deferred, &deferred->link);
+    list_remove(&request->queue);
+    request->waits_for_sandbox = false;
+    request->is_settled = true;
+    request_phase(node, request, PHASE_REPLICAS);
+    return true;
+}
+
+bool answers_defer(struct node *node, struct request *request)
+{
+    const struct api_request *api = &request->api;
+    struct bytes answer = buf_bytes(&node->result.term);
+    bool has_failed = false;
+
+    if (api->id.size == 0) {
+        return false;
+    }
+    if (is_error(answer, ERR_TIMEOUT)) {
+        const struct sandbox *sandbox =
+            registry_sandbox(&node->machine.registry, api->id);
+
+        if (sandbox != NULL && postgres_stores(sandbox) &&
+            api->route != API_READ && watch_is_in_doubt(node)) {
+            results_put_error_code(result_begin(node), ERR_STORE);
+        }
+        return false;
+    }
+    if (request->is_settled ||
+        !(discards_copies(api->type) || changes_entry(node, api)) ||
+        (is_error(answer, 0) && !is_error(answer, ERR_NOT_FOUND)) ||
+        !needs_database(node, api, &has_failed)) {
+        return false;
+    }
+    if (has_failed || watch_is_down(node)) {
+        results_put_error_code(result_begin(node), ERR_STORE);
+        return false;
+    }
+    return defer(node, request);
+}
+
+/* Returns whether it has ended. */
+static bool release(struct node *node, struct deferred *deferred)
+{
+    struct request *request = requests_find(node, deferred->request);
+
+    if (request == NULL) {
+        return true;
+    }
+    if (deferred->awaits_scan && node->postgres->entries.has_copies) {
+        deferred->awaits_scan = false;
+        deferred->mark = node->postgres->entries.number;
+    }
+    if (!deferred->awaits_scan && entries_have_written(node, deferred->mark)) {
+        etf_put_raw(result_begin(node), deferred->answer);
+        request_finish(node, request);
+    } else if (watch_is_down(node)) {
+        request_fail(node, request, ERR_STORE);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+void answers_release(struct node *node)
+{
+    struct list *all = &node->postgres->deferred;
+    struct list *next;
+
+    for (struct list *link = all->next; link != all; link = next) {
+        struct deferred *deferred = LIST_ENTRY(link, struct deferred, link);
+
+        next = link->next;
+        if (release(node, deferred)) {
+            list_remove(link);
+            mem_free(deferred);
+        }
+    }
+}
+
+void answers_close(struct node *node)
+{
+    struct list *first;
+
+    while ((first = list_take_first(&node->postgres->deferred)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct deferred, link));
+    }
+}

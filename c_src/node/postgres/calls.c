@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * store_manager: status, migrate and accept. */
+#include "api/merge.h"
+#include "api/results.h"
+#include "base/err.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "node/postgres/internal.h"
+
+enum { CONNECTED_MS = 5000 };
+
+void calls_put_number(struct buf *result, const char *key, uint64_t number)
+{
+    etf_put_atom(result, key);
+    etf_put_u64(result, number);
+}
+
+/* --- The status ----------------------------------------------------------- */
+
+static void put_id(struct buf *result, const char *key, uint64_t id)
+{
+    etf_put_atom(result, key);
+    if (id == 0) {
+        etf_put_atom(result, "undefined");
+    } else {
+        merge_put_cluster(result, id);
+    }
+}
+
+static void put_others(const struct node *node, struct buf *result)
+{
+    const struct pg_probe *look = &node->postgres->watch.look;
+
+    etf_put_atom(result, "other_clusters");
+    for (uint32_t i = watch_own_row(node) != NULL; i < look->count; i++) {
+        const struct pg_cluster *row = &look->clusters[i];
+
+        etf_put_list(result, 1);
+        etf_put_map(result, 4);
+        put_id(result, "cluster", row->cluster);
+        put_id(result, "key", row->key);
+        calls_put_number(result, "states", row->states);
+        calls_put_number(result, "silent_ms", row->silent_ms);
+    }
+    etf_put_nil(result);
+}
+
+static void put_counts(const struct node *node, struct buf *result)
+{
+    const struct registry *registry = &node->machine.registry;
+    uint64_t count = postgres_count(node);
+
+    calls_put_number(result, "in_postgres", count);
+    calls_put_number(result, "on_members",
+                     registry->sandboxes.count + registry->copy_count - count);
+}
+
+static void put_status(struct node *node, const struct api_request *api,
+                       struct buf *result)
+{
+    static const char *const statuses[] = {
+        [POSTGRES_NOT_CONFIGURED] = "not_configured",
+        [POSTGRES_STARTING] = "starting",
+        [POSTGRES_READY] = "ready",
+        [POSTGRES_UNAVAILABLE] = "unavailable",
+        [POSTGRES_SUSPECT] = "suspect",
+        [POSTGRES_FENCED] = "fenced"};
+    const struct database *database = &node->machine.database;
+
+    (void)api;
+    etf_put_map(result, 10);
+    etf_put_atom(result, "postgres");
+    etf_put_atom(result, statuses[postgres_status(node)]);
+    etf_put_atom(result, "why");
+    etf_put_string_binary(result, postgres_why(node));
+    etf_put_atom(result, "default");
+    etf_put_atom(result, choice_is_wanted(node, bytes_of(NULL, 0)) ? "postgres"
+                                                                   : "members");
+    put_counts(node, result);
+    put_id(result, "cluster", node->postgres->cluster);
+    put_id(result, "key", database->key);
+    calls_put_number(result, "timeline", database->server.timeline);
+    etf_put_atom(result, "synchronous");
+    etf_put_bool(result, database->server.is_synchronous);
+    put_others(node, result);
+}
+
+/* --- Migration ------------------------------------------------------------ */
+
+int calls_receive_connected(struct node *node, struct link *link,
+                            struct bytes message, struct blob *shared)
+{
+    struct connected *all = node->postgres->connected;
+    struct connected *place = all;
+
+    (void)message;
+    (void)shared;
+    for (size_t i = 0; i < MEMBERS_MAX && place->id != link->member->id; i++) {
+        if (all[i].id == link->member->id ||
+            all[i].until_ms < place->until_ms) {
+            place = &all[i];
+        }
+    }
+    *place = (struct connected){.id = link->member->id,
+                                .until_ms = node->now_ms + CONNECTED_MS};
+    return 0;
+}
+
+static bool is_connected(const struct node *node, uint64_t id)
+{
+    for (size_t i = 0; i < MEMBERS_MAX; i++) {
+        if (node->postgres->connected[i].id == id) {
+            return node->postgres->connected[i].until_ms > node->now_ms;
+        }
+    }
+    return false;
+}
+
+/* The workers of such a member could save nothing after the migration. */
+static const struct member *find_unconnected(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member != node->self && member->is_up &&
+            !is_connected(node, member->id)) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+static void answer_progress(struct node *node, struct request *request)
+{
+    struct buf *result = result_begin(node);
+
+    results_put_ok_tuple(result, 2);
+    etf_put_map(result, 3);
+    etf_put_atom(result, "done");
+    etf_put_bool(result, node->postgres->is_leading &&
+                             !postgres_is_migrating(node) &&
+                             node->postgres->entries.count == 0);
+    put_counts(node, result);
+    request_finish(node, request);
+}
+
+static void migration_begun(struct node *node, struct request *request,
+                            const struct command_result *result)
+{
+    if (result->rv != 0) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
+    choice_reconsider(node);
+    answer_progress(node, request);
+}
+
+static void migrate(struct node *node, struct request *request)
+{
+    struct etf_reader reader = etf_reader_of(request->api.meta);
+    bool is_in = etf_take_atom(&reader, "postgres");
+    const struct member *member = is_in ? find_unconnected(node) : NULL;
+    const struct command command =
+        watch_step(node, is_in ? DATABASE_TO_POSTGRES : DATABASE_TO_MEMBERS);
+
+    if (!is_in && !etf_take_atom(&reader, "members")) {
+        results_put_badarg_atom(result_begin(node), "store");
+    } else if (node->postgres->store == NULL) {
+        results_put_badarg_atom(result_begin(node), "no_postgres");
+    } else if (!postgres_is_available(node)) {
+        results_put_error_code(result_begin(node),
+                               watch_is_down(node) ? ERR_STORE : ERR_BUSY);
+    } else if (node->machine.database.target ==
+               (is_in ? STORE_POSTGRES : STORE_MEMBERS)) {
+        answer_progress(node, request);
+        return;
+    } else if (member != NULL) {
+        struct buf *result = result_begin(node);
+
+        etf_put_tuple(result, 2);
+        etf_put_atom(result, "error");
+        etf_put_tuple(result, 2);
+        etf_put_atom(result, "not_connected");
+        results_put_node(result, member->name);
+    } else {
+        request_propose(node, request, &command, migration_begun);
+        return;
+    }
+    request_finish(node, request);
+}
+
+/* --- After lost commits --------------------------------------------------- */
+
+static void accepted(struct node *node, struct request *request,
+                     const struct command_result *result)
+{
+    if (result->rv != 0) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
+    log_line(LOG_WARN, "postgres_accepted", "timeline=%u",
+             (unsigned)node->machine.database.server.timeline);
+    results_put_ok(result_begin(node));
+    request_finish(node, request);
+}
+
+static void accept_server(struct node *node, struct request *request)
+{
+    const struct command command = watch_step(node, DATABASE_BIND);
+
+    if (!node->machine.database.is_suspect) {
+        results_put_error(result_begin(node), "not_suspect");
+        request_finish(node, request);
+    } else if (!node->postgres->watch.has_look) {
+        request_fail(node, request, ERR_STORE);
+    } else {
+        request_propose(node, request, &command, accepted);
+    }
+}
+
+const struct handler store_handlers[] = {
+    {.type = API_STORE_STATUS, .answer = put_status},
+    {.type = API_STORE_MIGRATE,
+     .repeat = HANDLER_AGAIN,
+     .lead = request_read,
+     .at_read = migrate},
+    {.type = API_STORE_ACCEPT, .lead = request_read, .at_read = accept_server},
+    {0},
+};

@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Which store a state belongs in: that of its sandbox's option `store`, or else
+ * the target of the last migration. Without either, a state stays where it is,
+ * and a new one follows the leader's setting. A conflict copy goes with its
+ * sandbox. */
+#include "api/results.h"
+#include "base/err.h"
+#include "etf/reader.h"
+#include "node/postgres/internal.h"
+#include "registry/options.h"
+
+uint64_t postgres_count(const struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+    uint64_t count = 0;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        count += homes->sets[i].members[0] == DATABASE_REPLICA
+                     ? homes->sets[i].states
+                     : 0;
+    }
+    return count;
+}
+
+static enum state_store store_in(struct bytes options)
+{
+    struct etf_reader reader;
+    struct bytes value;
+
+    if (!options_find(options, "store", &value)) {
+        return STORE_ANY;
+    }
+    reader = etf_reader_of(value);
+    return etf_take_atom(&reader, "postgres") ? STORE_POSTGRES : STORE_MEMBERS;
+}
+
+/* --- New states ----------------------------------------------------------- */
+
+bool choice_is_wanted(const struct node *node, struct bytes options)
+{
+    enum state_store store = store_in(options);
+
+    store = store != STORE_ANY ? store : node->machine.database.target;
+    return store != STORE_ANY
+               ? store == STORE_POSTGRES
+               : node->settings->state_store == SETTINGS_STORE_POSTGRES;
+}
+
+/* A restore or a merge into a cluster without a database uses the members. */
+bool postgres_is_chosen(const struct node *node, const struct api_request *api)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, api->id);
+
+    if (sandbox != NULL && api->type != API_MERGE_BRING) {
+        return postgres_stores(sandbox); /* for its conflict copy */
+    }
+    return node->postgres->store != NULL &&
+           node->machine.version >= COMMAND_VERSION_4 &&
+           choice_is_wanted(node, api->options);
+}
+
+bool postgres_holds_creation(struct node *node, struct request *request)
+{
+    if (!choice_is_wanted(node, request->api.options) ||
+        postgres_is_available(node)) {
+        return false;
+    }
+    if (node->postgres->store == NULL && node->machine.database.key == 0) {
+        results_put_badarg_atom(result_begin(node), "no_postgres");
+        request_finish(node, request);
+    } else if (watch_is_down(node)) {
+        request_fail(node, request, ERR_STORE);
+    } else {
+        list_append(&node->postgres->waiting, &request->queue);
+    }
+    return true;
+}
+
+void choice_tick(struct node *node)
+{
+    struct list *first;
+    struct list again;
+
+    if (consensus_is_leader(node) && !postgres_is_available(node) &&
+        !watch_is_down(node)) {
+        return;
+    }
+    list_init(&again);
+    list_append_all(&again, &node->postgres->waiting);
+    while ((first = list_take_first(&again)) != NULL) {
+        struct request *request = LIST_ENTRY(first, struct request, queue);
+
+        if (consensus_is_leader(node)) {
+            request_read(node, request);
+        } else {
+            request_again(node, request);
+        }
+    }
+}
+
+/* --- Migration ------------------------------------------------------------ */
+
+static const struct sandbox *owner_of(const struct node *node, struct bytes key,
+                                      const struct home *home)
+{
+    const struct registry *registry = &node->machine.registry;
+
+    return registry_sandbox(registry,
+                            registry_id_is_reserved(key)
+                                ? registry_copy(registry, home->birth)->id
+                                : key);
+}
+
+static enum state_store store_of(const struct home *home)
+{
+    return database_is_among(home->replicas, home->count) ? STORE_POSTGRES
+                                                          : STORE_MEMBERS;
+}
+
+enum state_store postgres_misplaced(const struct node *node, struct bytes key,
+                                    const struct home *home)
+{
+    const struct sandbox *sandbox;
+    enum state_store store;
+
+    if (node->machine.database.key == 0 || home->count == 0) {
+        return STORE_ANY;
+    }
+    sandbox = owner_of(node, key, home);
+    store = sandbox == NULL ? STORE_ANY : store_in(sandbox->options);
+    store = store != STORE_ANY ? store : node->machine.database.target;
+    return store == store_of(home) ? STORE_ANY : store;
+}
+
+void choice_reconsider(struct node *node)
+{
+    node->postgres->migration.is_due = true;
+    node->postgres->migration.is_spoilt = true;
+}
+
+bool postgres_is_migrating(const struct node *node)
+{
+    return node->postgres->migration.is_due && node->machine.database.key != 0;
+}
+
+void postgres_pass_state(struct node *node, struct bytes key,
+                         const struct home *home)
+{
+    struct migration *migration = &node->postgres->migration;
+
+    if (!postgres_is_migrating(node)) {
+        return;
+    }
+    if (postgres_misplaced(node, key, home) != STORE_ANY) {
+        migration->is_spoilt = true;
+    } else if (store_of(home) != node->machine.database.target) {
+        migration->staying++;
+    }
+}
+
+/* A pass can miss states while the table grows, which the counts show. */
+void postgres_end_pass(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct migration *migration = &node->postgres->migration;
+    enum state_store target = node->machine.database.target;
+    uint64_t others = postgres_count(node);
+
+    if (target == STORE_POSTGRES) {
+        others = registry->sandboxes.count + registry->copy_count - others;
+    }
+    *migration = (struct migration){
+        .is_due = migration->is_due &&
+                  (migration->is_spoilt ||
+                   (target != STORE_ANY && others > migration->staying))};
+}

@@ -1,0 +1,350 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Keeps the entries in the database equal to the log (store/postgres/pg_row.h).
+ * The leader marks a key when the log changes something about it, and then
+ * writes what the log says at that time: the entry, or the deletion. Entries
+ * have versions, so any member may write any of them at any time.
+ *
+ * Marks are lost with their leader. So a new leader compares all rows with its
+ * log, and repeats that every hour. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "command/backup_record.h"
+#include "node/postgres/internal.h"
+
+enum {
+    MARKS_MAX = 256 * 1024,
+    SENT_MAX = 512,
+    SCAN_MS = 3600 * 1000,
+};
+
+struct mark {
+    struct list link;
+    uint64_t number;
+    bool is_sent;
+    struct bytes id; /* after this structure */
+};
+
+/* --- What the log says ---------------------------------------------------- */
+
+/* `has_run` changes without an event, and would differ at each scan. */
+static void put_sandbox(const struct registry *registry,
+                        const struct sandbox *sandbox, struct pg_job *job)
+{
+    struct backup_record record = backup_record_of_sandbox(registry, sandbox);
+    const struct copy *copy = registry_restoring(registry, sandbox);
+
+    record.sandbox.has_run |= sandbox->status != SANDBOX_FAILED;
+    backup_record_encode(&job->entry, &record);
+    /* Its state is still in the copy that came with a merge. */
+    job->is_in_doubt |= copy != NULL && copy->kind == COPY_MOVES;
+}
+
+enum entry_kind entries_describe(const struct node *node, struct pg_job *job)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct sandbox *sandbox = registry_sandbox(registry, job->id);
+    struct home home = {.next = NULL};
+    bool is_known = registry_find_home(registry, job->id, &home);
+    bool is_here = database_is_among(home.replicas, home.count);
+    bool is_next = home.next != NULL &&
+                   database_is_among(home.next->replicas, home.next->count);
+
+    buf_clear(&job->entry);
+    job->birth = 0;
+    job->home = home.number;
+    job->is_in_doubt = false;
+    if (!is_known && registry_id_is_reserved(job->id) &&
+        node->machine.sources.sandbox_count > 0) {
+        buf_put_u8(&job->entry, 0);
+        return ENTRY_ARRIVING;
+    }
+    if (!is_here && !is_next) {
+        return ENTRY_NONE;
+    }
+    job->birth = home.birth;
+    job->is_in_doubt = !is_here || (home.next != NULL && !is_next);
+    if (sandbox != NULL) {
+        put_sandbox(registry, sandbox, job);
+    } else {
+        const struct backup_record record =
+            backup_record_of_copy(registry_copy(registry, home.birth));
+
+        backup_record_encode(&job->entry, &record);
+    }
+    return ENTRY_LOGGED;
+}
+
+/* --- Marks ---------------------------------------------------------------- */
+
+static void forget(struct entries *entries, struct mark *mark)
+{
+    if (map_get(&entries->newest, mark->id) == mark) {
+        (void)map_remove(&entries->newest, mark->id);
+    }
+    list_remove(&mark->link);
+    entries->count--;
+    mem_free(mark);
+}
+
+void entries_rescan(struct node *node)
+{
+    struct entries *entries = &node->postgres->entries;
+
+    entries->has_scanned = false;
+    entries->has_copies = false;
+    entries->is_scan_spoilt = entries->scan.is_asking;
+    entries->scan.size = 0;
+    entries->scan_ms = 0;
+}
+
+bool entries_mark(struct node *node, struct bytes key)
+{
+    struct entries *entries = &node->postgres->entries;
+    struct mark *mark = map_get(&entries->newest, key);
+    uint8_t *room;
+
+    if (mark != NULL && !mark->is_sent) {
+        return true;
+    }
+    (void)map_remove(&entries->newest, key);
+    mark =
+        entries->count < MARKS_MAX ? mem_alloc(sizeof(*mark) + key.size) : NULL;
+    if (mark != NULL) {
+        room = (uint8_t *)(mark + 1);
+        mark->id = bytes_copy_to(&room, key);
+    }
+    if (mark == NULL || map_put(&entries->newest, mark->id, mark) != 0) {
+        mem_free(mark);
+        entries_rescan(node);
+        return false;
+    }
+    mark->number = ++entries->number;
+    entries->count++;
+    list_append(&entries->marks, &mark->link);
+    return true;
+}
+
+bool entries_are_marked(const struct node *node, struct bytes key)
+{
+    return map_get(&node->postgres->entries.newest, key) != NULL;
+}
+
+bool entries_have_written(const struct node *node, uint64_t number)
+{
+    const struct list *marks = &node->postgres->entries.marks;
+
+    return list_is_empty(marks) ||
+           LIST_ENTRY(marks->next, struct mark, link)->number > number;
+}
+
+static bool is_in_database(const uint64_t *replicas, size_t count,
+                           const struct next_home *next)
+{
+    return database_is_among(replicas, count) ||
+           (next != NULL && database_is_among(next->replicas, next->count));
+}
+
+/* A seal brings the entry of a sandbox that starts. */
+static bool changes_entry(const struct command_event *event)
+{
+    return event->type == EVENT_CHANGED || event->type == EVENT_REMOVED ||
+           event->sandbox->status == SANDBOX_SLEEPING ||
+           event->sandbox->status == SANDBOX_FAILED;
+}
+
+void entries_event(struct node *node, const struct command_event *event)
+{
+    const struct sandbox *sandbox = event->sandbox;
+    const struct copy *copy = event->copy;
+    struct home home;
+
+    if (sandbox != NULL) {
+        if (changes_entry(event) && !node->machine.database.is_adopting &&
+            is_in_database(sandbox->replicas, sandbox->replica_count,
+                           sandbox->next)) {
+            (void)entries_mark(node, sandbox->id);
+        }
+    } else if (event->type == EVENT_COPY_DROPPED) {
+        if (is_in_database(copy->replicas, copy->replica_count, copy->next)) {
+            (void)entries_mark(node, registry_key_of_copy(copy));
+        }
+    } else if (event->type == EVENT_MOVING || event->type == EVENT_MOVED) {
+        if (database_is_among(event->left, event->left_count) ||
+            (event->type == EVENT_MOVED &&
+             registry_find_home(&node->machine.registry, event->key, &home) &&
+             database_is_among(home.replicas, home.count))) {
+            (void)entries_mark(node, event->key);
+        }
+    } else if (event->type == EVENT_SOURCE_ADMITTED ||
+               event->type == EVENT_SOURCE_REFUSED) {
+        entries_rescan(node);
+    }
+}
+
+/* During an adoption the log lacks most of the rows. */
+static bool may_write(const struct node *node)
+{
+    return postgres_is_available(node) && consensus_applying(node) == 0 &&
+           !node->machine.database.is_adopting;
+}
+
+/* False: no memory. */
+static bool send_mark(struct node *node, struct mark *mark)
+{
+    struct entries *entries = &node->postgres->entries;
+    struct pg_job *job = pg_job_new(PG_ENTRY, mark->id, NULL);
+
+    if (job == NULL) {
+        return false;
+    }
+    /* A marked key was in the log, so no merge is about to bring it. */
+    if (entries_describe(node, job) == ENTRY_ARRIVING) {
+        buf_clear(&job->entry);
+    }
+    if (buf_error(&job->entry) != 0) {
+        pg_job_free(job);
+        return false;
+    }
+    job->logged = postgres_epoch(node);
+    job->user = mark;
+    mark->is_sent = true;
+    entries->sent++;
+    watch_submit(node, job);
+    return true;
+}
+
+void entries_send(struct node *node)
+{
+    struct entries *entries = &node->postgres->entries;
+
+    if (entries->sent == entries->count || entries->is_paused ||
+        !may_write(node)) {
+        return;
+    }
+    LIST_FOREACH (link, &entries->marks) {
+        struct mark *mark = LIST_ENTRY(link, struct mark, link);
+
+        if (entries->sent >= SENT_MAX ||
+            (!mark->is_sent && !send_mark(node, mark))) {
+            return;
+        }
+    }
+}
+
+void entries_done(struct node *node, const struct pg_job *job)
+{
+    struct entries *entries = &node->postgres->entries;
+    struct mark *mark = job->user;
+
+    entries->sent--;
+    mark->is_sent = false;
+    if (job->rv == 0) {
+        forget(entries, mark);
+    } else {
+        entries->is_paused = true;
+    }
+}
+
+void entries_close(struct node *node)
+{
+    struct entries *entries = &node->postgres->entries;
+    struct list *first;
+
+    while ((first = list_take_first(&entries->marks)) != NULL) {
+        mem_free(LIST_ENTRY(first, struct mark, link));
+    }
+    map_close(&entries->newest);
+}
+
+/* --- The scan ------------------------------------------------------------- */
+
+void listing_ask(struct node *node, struct listing *listing)
+{
+    struct pg_job *job =
+        pg_job_new(PG_LIST, bytes_of(listing->after, listing->size), NULL);
+
+    if (job != NULL) {
+        job->user = listing;
+        listing->is_asking = true;
+        watch_submit(node, job);
+    }
+}
+
+bool listing_next(struct listing *listing, struct cursor *answer,
+                  struct pg_listed *ret_listed)
+{
+    if (!pg_job_next(answer, ret_listed)) {
+        return false;
+    }
+    listing->size = (uint8_t)size_min(ret_listed->id.size, UINT8_MAX);
+    memcpy(listing->after, ret_listed->id.data, listing->size);
+    return true;
+}
+
+/* A row that an adoption could not read is left for a person. */
+static bool differs(const struct node *node, const struct pg_listed *listed)
+{
+    struct pg_job job = {.id = listed->id};
+    struct backup_record record;
+    enum entry_kind kind;
+    bool is_same;
+
+    buf_init(&job.entry, BACKUP_RECORD_SIZE_MAX);
+    kind = entries_describe(node, &job);
+    is_same = bytes_equal(buf_bytes(&job.entry), listed->entry) &&
+              job.is_in_doubt == listed->is_in_doubt;
+    buf_close(&job.entry);
+    if (kind == ENTRY_NONE) {
+        return registry_id_is_reserved(listed->id) ||
+               backup_record_decode(listed->entry, &record) == 0;
+    }
+    return kind == ENTRY_LOGGED && !is_same;
+}
+
+static bool is_past_copies(const struct listing *scan)
+{
+    uint8_t last[REGISTRY_COPY_KEY_SIZE];
+
+    registry_copy_key(UINT64_MAX, last);
+    return bytes_compare(bytes_of(scan->after, scan->size),
+                         bytes_of(last, sizeof(last))) > 0;
+}
+
+void entries_listed(struct node *node, const struct pg_job *job)
+{
+    struct entries *entries = &node->postgres->entries;
+    struct cursor answer = cursor_of(buf_bytes(&job->answer));
+    struct pg_listed listed;
+    bool is_spoilt = entries->is_scan_spoilt;
+
+    entries->scan.is_asking = false;
+    entries->is_scan_spoilt = false;
+    if (job->rv != 0 || is_spoilt || node->machine.database.is_adopting ||
+        job->binding.generation != node->machine.database.generation) {
+        return;
+    }
+    while (listing_next(&entries->scan, &answer, &listed)) {
+        if (differs(node, &listed) && !entries_mark(node, listed.id)) {
+            return;
+        }
+    }
+    entries->has_copies |=
+        job->answer.size == 0 || is_past_copies(&entries->scan);
+    if (job->answer.size == 0) {
+        entries->has_scanned = true;
+        entries->scan.size = 0;
+        entries->scan_ms = node->now_ms + SCAN_MS;
+    }
+}
+
+void entries_tick(struct node *node)
+{
+    struct entries *entries = &node->postgres->entries;
+
+    entries->is_paused = false;
+    if (node->postgres->is_leading && may_write(node) &&
+        !entries->scan.is_asking && node->now_ms >= entries->scan_ms &&
+        entries->count < MARKS_MAX / 2) {
+        listing_ask(node, &entries->scan);
+    }
+}

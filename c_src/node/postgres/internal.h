@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Private to node/postgres/. */
+#ifndef QUORATE_NODE_POSTGRES_INTERNAL_H
+#define QUORATE_NODE_POSTGRES_INTERNAL_H
+
+#include "node/postgres/postgres.h"
+#include "store/postgres/pg_store.h"
+
+/* Time is counted in ticks of 50 ms, so that a pause of this member doesn't
+ * look like an outage of the database. */
+enum { TICKS_A_SECOND = 20 };
+
+struct watch {
+    enum postgres_status status;
+    char why[PG_WHY_SIZE_MAX];
+    bool is_probing;
+    uint32_t wait_ticks;   /* until the next probe */
+    uint32_t bad_ticks;    /* since the database has last done any work */
+    bool has_look;         /* the last probe has succeeded: */
+    struct pg_probe look;  /* its result */
+    uint64_t generation;   /* of the log, for the next two */
+    uint64_t beat;         /* the greatest one seen */
+    bool was_synchronous;  /* at the previous probe */
+    enum pg_action action; /* of the next probe */
+    uint64_t noted_ms;     /* when the log got a beat */
+    uint64_t horizon;      /* the next one, at ... */
+    uint64_t horizon_ms;
+    uint64_t refused_ms; /* the last write that the server refused, and why */
+    char refusal[PG_WHY_SIZE_MAX];
+};
+
+/* A pass over the rows, in the order of their ids. */
+struct listing {
+    bool is_asking;
+    uint8_t size;
+    uint8_t after[REGISTRY_ID_SIZE_MAX];
+};
+
+struct entries {
+    struct list marks; /* of struct mark, the oldest first */
+    struct map newest; /* the last one of each id */
+    uint32_t count;    /* of marks */
+    uint32_t sent;     /* of these: in a job */
+    uint64_t number;   /* of the last mark */
+    bool is_paused;    /* until the next tick, after an error */
+    struct listing scan;
+    uint64_t scan_ms;    /* when the next one begins */
+    bool has_scanned;    /* since this member leads: all rows, */
+    bool has_copies;     /* or those of conflict copies */
+    bool is_scan_spoilt; /* a mark got lost during this scan */
+};
+
+enum { ADOPTION_IDS_MAX = 1000 };
+
+/* Ids for the report: blocks, of which there may be fewer than `count`. */
+struct id_list {
+    uint64_t count;
+    struct buf ids;
+};
+
+struct adoption {
+    uint64_t owner; /* of the adoption that all this is about */
+    struct listing listing;
+    uint32_t pending; /* proposals */
+    bool has_failed;  /* one of them; the adoption begins again */
+    bool is_listed;
+    uint64_t elsewhere;
+    struct id_list in_doubt;
+    struct id_list lost;
+};
+
+struct migration {
+    bool is_due;      /* a state may be in the wrong store */
+    bool is_spoilt;   /* this pass can't prove otherwise */
+    uint64_t staying; /* states in this pass that their option keeps there */
+};
+
+/* A member that has said that it reaches the database. */
+struct connected {
+    uint64_t id;
+    uint64_t until_ms;
+};
+
+struct postgres {
+    struct pg_store *store; /* NULL: no URL is given */
+    uint64_t cluster;
+    bool is_leading;      /* and caught up; as of the last tick */
+    struct map requests;  /* jobs at the store, by ticket */
+    size_t request_size;  /* of their values */
+    struct list answers;  /* jobs with an answer for the coordinator */
+    struct list waiting;  /* of struct request: creations */
+    struct list deferred; /* answers.c */
+    struct watch watch;
+    struct entries entries;
+    struct adoption adoption;
+    struct migration migration;
+    struct connected connected[MEMBERS_MAX];
+};
+
+static inline uint64_t postgres_epoch(const struct node *node)
+{
+    return command_epoch(&node->machine, node->machine.applied_index);
+}
+
+static inline bool postgres_leads(const struct node *node)
+{
+    return node->is_ready && consensus_is_leader(node) &&
+           consensus_is_caught_up(node);
+}
+
+/* watch.c */
+void watch_tick(struct node *node);
+void watch_probed(struct node *node, const struct pg_job *job);
+void watch_note(struct node *node, const struct pg_job *job); /* any other */
+/* Gives a job the binding, and queues it. */
+void watch_submit(struct node *node, struct pg_job *job);
+/* Returns whether calls fail at once; and whether a timeout is its fault. */
+bool watch_is_down(const struct node *node);
+bool watch_is_in_doubt(const struct node *node);
+/* Returns this cluster's row at the last look, or NULL. */
+const struct pg_cluster *watch_own_row(const struct node *node);
+/* Returns a step for the present generation, with the server last seen. */
+struct command watch_step(const struct node *node, enum database_action action);
+
+/* requests.c */
+void requests_done(struct node *node, struct pg_job *job); /* takes the job */
+
+/* entries.c */
+enum entry_kind {
+    ENTRY_NONE, /* the database should have no state under this key */
+    ENTRY_LOGGED,
+    ENTRY_ARRIVING, /* it may belong to a merge that has not ended */
+};
+/* Fills in what the log says about the job's id, except `logged`. */
+enum entry_kind entries_describe(const struct node *node, struct pg_job *job);
+/* Has the entry of a key written. False: no memory. */
+bool entries_mark(struct node *node, struct bytes key);
+bool entries_are_marked(const struct node *node, struct bytes key);
+/* Returns whether all marks up to this number were written. */
+bool entries_have_written(const struct node *node, uint64_t number);
+void entries_event(struct node *node, const struct command_event *event);
+void entries_send(struct node *node);
+void entries_done(struct node *node, const struct pg_job *job);
+void entries_rescan(struct node *node);
+void entries_tick(struct node *node);
+void entries_listed(struct node *node, const struct pg_job *job);
+void entries_close(struct node *node);
+
+/* Asks for the next rows of a listing; `user` of the job points to it. */
+void listing_ask(struct node *node, struct listing *listing);
+bool listing_next(struct listing *listing, struct cursor *answer,
+                  struct pg_listed *ret_listed);
+
+/* answers.c */
+bool answers_defer(struct node *node, struct request *request);
+void answers_release(struct node *node);
+void answers_close(struct node *node);
+
+/* choice.c */
+/* Returns whether a new sandbox with these options asks for the database. */
+bool choice_is_wanted(const struct node *node, struct bytes options);
+void choice_tick(struct node *node);
+void choice_reconsider(struct node *node); /* states may have to move */
+
+/* adopt.c */
+extern const struct handler adopt_handlers[];
+void adopt_continue(struct node *node);
+void adopt_listed(struct node *node, const struct pg_job *job);
+void adopt_forget(struct node *node);
+
+/* calls.c */
+extern const struct handler store_handlers[];
+int calls_receive_connected(struct node *node, struct link *link,
+                            struct bytes message, struct blob *shared) MUST_USE;
+void calls_put_number(struct buf *result, const char *key, uint64_t number);
+
+extern const struct metric postgres_metrics[];
+
+#endif

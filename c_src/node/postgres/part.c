@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * PostgreSQL as a part of a member. */
+#include "base/err.h"
+#include "node/postgres/internal.h"
+#include "registry/options.h"
+#include "store/postgres/pg_url.h"
+
+int postgres_check(const struct settings *settings, struct buf *error)
+{
+    struct buf url;
+    int rv;
+
+    if (!pg_url_is_given(settings->postgres_url_file)) {
+        if (settings->state_store != SETTINGS_STORE_POSTGRES) {
+            return 0;
+        }
+        buf_printf(error, "state_store is postgres, but there is no URL; set "
+                          "postgres_url_file or " PG_URL_VARIABLE);
+        return ERR_BADARG;
+    }
+    rv = pg_url_read(settings->postgres_url_file, &url, error);
+    buf_wipe(&url);
+    return rv == 0 ? 0 : ERR_BADARG;
+}
+
+static void wake(void *arg)
+{
+    loop_wake(((const struct node *)arg)->loop);
+}
+
+int postgres_open(struct node *node, struct buf *error)
+{
+    const struct pg_store_config config = {
+        .url_file = node->settings->postgres_url_file,
+        .ready = wake,
+        .ready_arg = node};
+    int rv = postgres_check(node->settings, error);
+
+    return rv != 0 || !pg_url_is_given(config.url_file)
+               ? rv
+               : pg_store_open(&config, error, &node->postgres->store);
+}
+
+void postgres_set_cluster(struct node *node, uint64_t cluster)
+{
+    node->postgres->cluster = cluster;
+}
+
+static void take_job(struct node *node, struct pg_job *job)
+{
+    if (job->type == PG_PROBE) {
+        watch_probed(node, job);
+        if (postgres_is_available(node) && !consensus_is_leader(node)) {
+            links_send_member(node, consensus_leader(node), "postgres",
+                              bytes_of_string("+"));
+        }
+        pg_job_free(job);
+        return;
+    }
+    watch_note(node, job);
+    if (job->type == PG_REQUEST) {
+        requests_done(node, job);
+        return;
+    }
+    if (job->type == PG_ENTRY) {
+        entries_done(node, job);
+    } else if (job->user == &node->postgres->entries.scan) {
+        entries_listed(node, job);
+    } else {
+        adopt_listed(node, job);
+    }
+    pg_job_free(job);
+}
+
+void postgres_drain(struct node *node)
+{
+    struct list done;
+    struct list *first;
+    bool has_entries = false;
+
+    if (node->postgres->store == NULL) {
+        return;
+    }
+    list_init(&done);
+    pg_store_take(node->postgres->store, &done);
+    while ((first = list_take_first(&done)) != NULL) {
+        struct pg_job *job = LIST_ENTRY(first, struct pg_job, link);
+
+        has_entries |= job->type != PG_REQUEST;
+        take_job(node, job);
+    }
+    if (has_entries) {
+        answers_release(node);
+    }
+}
+
+void postgres_release(struct node *node)
+{
+    if (node->postgres->store != NULL) {
+        entries_send(node);
+        pg_store_release(node->postgres->store);
+    }
+}
+
+/* What a leader knows is out of date after another one has led. */
+static void notice_leadership(struct node *node)
+{
+    struct postgres *postgres = node->postgres;
+
+    if (postgres->is_leading != postgres_leads(node)) {
+        postgres->is_leading = !postgres->is_leading;
+        postgres->adoption.has_failed = true;
+        postgres->watch.wait_ticks = 0;
+        entries_rescan(node);
+        choice_reconsider(node);
+    }
+}
+
+static void tick(struct node *node)
+{
+    notice_leadership(node);
+    if (node->postgres->store != NULL) {
+        watch_tick(node);
+        entries_tick(node);
+        adopt_continue(node);
+    }
+    choice_tick(node);
+    answers_release(node);
+}
+
+static void on_event(struct node *node, const struct command_event *event)
+{
+    if (!node->postgres->is_leading || node->postgres->store == NULL) {
+        return;
+    }
+    entries_event(node, event);
+    if (event->type == EVENT_SOURCE_ADMITTED ||
+        (event->type == EVENT_CHANGED &&
+         options_have(event->sandbox->options, "store") &&
+         postgres_stores(event->sandbox) !=
+             choice_is_wanted(node, event->sandbox->options))) {
+        choice_reconsider(node);
+    }
+}
+
+static void open_postgres(struct node *node)
+{
+    struct postgres *postgres = node->postgres;
+
+    map_init(&postgres->requests, 2 * (size_t)STATE_OPERATIONS_MAX,
+             rng_next(&node->rng));
+    map_init(&postgres->entries.newest, SIZE_MAX / 1024, rng_next(&node->rng));
+    list_init(&postgres->answers);
+    list_init(&postgres->waiting);
+    list_init(&postgres->deferred);
+    list_init(&postgres->entries.marks);
+    postgres->watch.status = POSTGRES_STARTING;
+    adopt_forget(node);
+}
+
+static void close_postgres(struct node *node)
+{
+    struct postgres *postgres = node->postgres;
+    struct list *first;
+
+    pg_store_close(postgres->store);
+    postgres->store = NULL;
+    while ((first = list_take_first(&postgres->answers)) != NULL) {
+        pg_job_free(LIST_ENTRY(first, struct pg_job, link));
+    }
+    map_close(&postgres->requests);
+    entries_close(node);
+    answers_close(node);
+    adopt_forget(node);
+}
+
+static const struct member_message messages[] = {
+    {.kind = "postgres", .is_binary = true, .receive = calls_receive_connected},
+    {.kind = NULL},
+};
+
+const struct part postgres_part = {
+    .name = "postgres",
+    .size = sizeof(struct postgres),
+    .place = offsetof(struct node, postgres),
+    .metrics = postgres_metrics,
+    .handlers = PART_HANDLERS(store_handlers, adopt_handlers),
+    .messages = messages,
+    .open = open_postgres,
+    .close = close_postgres,
+    .tick = tick,
+    .event = on_event,
+    .role_changed = notice_leadership,
+    .defers_answer = answers_defer};

@@ -1,0 +1,86 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * States in PostgreSQL (docs/internals/postgres.md). The database is one more
+ * replica, DATABASE_REPLICA, which each member reaches by its own connections.
+ *
+ *   watch.c     probes the database, and decides whether it can be used
+ *   requests.c  requests to that replica
+ *   entries.c   keeps the database's entries equal to the log
+ *   answers.c   acknowledges a change once the database has it
+ *   choice.c    which store a state belongs in
+ *   adopt.c     takes over the rows of a lost cluster
+ *   calls.c     status, migrate and accept */
+#ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
+#define QUORATE_NODE_POSTGRES_POSTGRES_H
+
+#include "node/calls/requests.h"
+#include "registry/database.h"
+#include "state/coordinator.h"
+
+extern const struct part postgres_part;
+
+/* Checks the URL and the settings, without connecting. On error both append a
+ * sentence. */
+int postgres_check(const struct settings *settings, struct buf *error) MUST_USE;
+int postgres_open(struct node *node, struct buf *error) MUST_USE;
+
+/* In each turn: postgres_drain() handles the jobs that are done, and
+ * postgres_release() gives the database its work. */
+void postgres_set_cluster(struct node *node, uint64_t cluster);
+void postgres_drain(struct node *node);
+void postgres_release(struct node *node);
+
+/* Passes on a request of the coordinator, which repeats it if it gets lost. */
+void postgres_submit(struct node *node, const struct state_send *send);
+
+/* Takes the next answer; the caller closes it. STATE_STATUS_IO means that the
+ * database is not available. */
+bool postgres_take(struct node *node, struct buf *ret_message);
+
+static inline bool postgres_stores(const struct sandbox *sandbox)
+{
+    return sandbox->replica_count == 1 &&
+           sandbox->replicas[0] == DATABASE_REPLICA;
+}
+
+/* --- The condition of the database, as this member sees it ---------------- */
+
+enum postgres_status {
+    POSTGRES_NOT_CONFIGURED,
+    POSTGRES_STARTING, /* it answers, and the leader has to take a step */
+    POSTGRES_READY,
+    POSTGRES_UNAVAILABLE,
+    POSTGRES_SUSPECT, /* it may have lost commits */
+    POSTGRES_FENCED,  /* another cluster has adopted the rows */
+};
+
+enum postgres_status postgres_status(const struct node *node);
+const char *postgres_why(const struct node *node); /* of the status; or "" */
+bool postgres_is_available(const struct node *node);
+
+/* Returns why the database has refused writes lately, or NULL. */
+const char *postgres_refusal(const struct node *node);
+
+/* Returns the number of states in the database. */
+uint64_t postgres_count(const struct node *node);
+
+/* --- The choice of the store; on the leader ------------------------------- */
+
+/* Returns whether the new state of this call goes into the database. */
+bool postgres_is_chosen(const struct node *node, const struct api_request *api);
+
+/* Returns true if a call can't create its sandbox now. It has then failed, or
+ * is started again once the database is ready. */
+bool postgres_holds_creation(struct node *node, struct request *request);
+
+/* Returns the store that a state has to move to, or STORE_ANY. */
+enum state_store postgres_misplaced(const struct node *node, struct bytes key,
+                                    const struct home *home);
+
+/* While a migration may have work, the leader passes over all states, and
+ * reports each one, and the end of each pass. */
+bool postgres_is_migrating(const struct node *node);
+void postgres_pass_state(struct node *node, struct bytes key,
+                         const struct home *home);
+void postgres_end_pass(struct node *node);
+
+#endif

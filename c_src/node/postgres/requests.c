@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Requests of this member's coordinator to the database. One that fails for a
+ * reason that may pass is dropped, and the coordinator repeats it. Only when
+ * the database is known to be down does it get a refusal. */
+#include "base/err.h"
+#include "node/postgres/internal.h"
+#include "state/replica.h"
+
+static struct bytes ticket_of(const struct state_message *request)
+{
+    return bytes_of(&request->ticket, sizeof(request->ticket));
+}
+
+static void refuse(struct node *node, struct pg_job *job,
+                   enum state_status status)
+{
+    struct state_message answer;
+
+    state_replica_refuse(&job->request, status, &answer);
+    buf_clear(&job->answer);
+    if (state_message_encode(&answer, &job->answer) == 0) {
+        list_append(&node->postgres->answers, &job->link);
+        loop_wake(node->loop);
+    } else {
+        pg_job_free(job);
+    }
+}
+
+/* The last entry of the log may be applied only in part. But a sandbox and a
+ * move are known from the entry that made them; the number of a conflict copy
+ * may be ahead of the log. */
+static uint64_t logged_of(const struct node *node,
+                          const struct state_message *request)
+{
+    uint64_t epoch = postgres_epoch(node);
+
+    return request->birth == epoch ||
+                   (request->is_move && request->stamp.home == epoch)
+               ? epoch
+               : epoch - 1;
+}
+
+/* False: the log has no such state in the database. */
+static bool add_entry(const struct node *node, struct pg_job *job)
+{
+    enum entry_kind kind = entries_describe(node, job);
+
+    job->logged = logged_of(node, &job->request);
+    if (kind == ENTRY_ARRIVING) {
+        job->birth = job->request.birth;
+    }
+    if (kind == ENTRY_NONE || job->birth != job->request.birth ||
+        buf_error(&job->entry) != 0) {
+        buf_clear(&job->entry);
+        job->is_in_doubt = true;
+    }
+    return job->entry.size > 0;
+}
+
+static void start(struct node *node, struct pg_job *job)
+{
+    struct postgres *postgres = node->postgres;
+
+    if (map_put(&postgres->requests, ticket_of(&job->request), job) != 0) {
+        pg_job_free(job);
+        return;
+    }
+    postgres->request_size += job->request.value.size;
+    watch_submit(node, job);
+}
+
+void postgres_submit(struct node *node, const struct state_send *send)
+{
+    struct postgres *postgres = node->postgres;
+    struct state_message request;
+    struct pg_job *job;
+    bool is_down = watch_is_down(node);
+
+    if (state_message_decode_pieces(send->message, send->value, &request) !=
+        0) {
+        return;
+    }
+    if (!is_down &&
+        (!node->is_ready || node->machine.database.key == 0 ||
+         postgres->request_size > STATE_OPERATION_BYTES_MAX ||
+         map_get(&postgres->requests, ticket_of(&request)) != NULL)) {
+        return;
+    }
+    request.blob = send->value.size > 0 ? send->blob : NULL;
+    job = pg_job_new(PG_REQUEST, request.id, &request);
+    if (job == NULL) {
+        return;
+    }
+    if (is_down) {
+        refuse(node, job, STATE_STATUS_IO);
+        return;
+    }
+    job->logged = logged_of(node, &request);
+    if (request.kind == STATE_KIND_PROMISE || request.is_move) {
+        (void)add_entry(node, job);
+    }
+    start(node, job);
+}
+
+void requests_done(struct node *node, struct pg_job *job)
+{
+    struct postgres *postgres = node->postgres;
+
+    (void)map_remove(&postgres->requests, ticket_of(&job->request));
+    postgres->request_size -= job->request.value.size;
+    if (job->rv == 0) {
+        list_append(&postgres->answers, &job->link);
+    } else if (job->rv == ERR_NOT_FOUND && add_entry(node, job)) {
+        start(node, job);
+    } else if (job->rv == ERR_NO_SPACE) {
+        refuse(node, job, STATE_STATUS_NO_SPACE);
+    } else if (job->rv == ERR_STORE || watch_is_down(node)) {
+        refuse(node, job, STATE_STATUS_IO);
+    } else {
+        pg_job_free(job);
+    }
+}
+
+bool postgres_take(struct node *node, struct buf *ret_message)
+{
+    struct list *first = list_take_first(&node->postgres->answers);
+    struct pg_job *job;
+
+    if (first == NULL) {
+        return false;
+    }
+    job = LIST_ENTRY(first, struct pg_job, link);
+    *ret_message = job->answer;
+    buf_init(&job->answer, 0);
+    pg_job_free(job);
+    return true;
+}

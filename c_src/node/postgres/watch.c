@@ -1,0 +1,421 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Probes the database once a second, and compares it with the log. Safety
+ * doesn't depend on that, since each statement checks its binding. The probes
+ * tell why statements fail, and what the leader has to do about it.
+ *
+ * The leader's probes count up `beat` in the cluster's row. A smaller beat than
+ * any member has seen proves that commits were lost. */
+#include "base/err.h"
+#include "base/mem.h"
+#include "node/postgres/internal.h"
+
+#include <stdio.h>
+
+enum {
+    RETRY_TICKS = 4,
+    DOWN_TICKS = 2 * TICKS_A_SECOND, /* calls outwait a shorter outage */
+    NOTE_MS = 60000,                 /* between two beats in the log */
+    HORIZON_MS = 60000,              /* how long tombstones stay at least */
+    REFUSAL_MS = 10000,
+    ABANDONED_MS = 24 * 3600 * 1000,
+};
+
+enum postgres_status postgres_status(const struct node *node)
+{
+    if (node->postgres->store == NULL) {
+        return POSTGRES_NOT_CONFIGURED;
+    }
+    return node->machine.database.is_suspect ? POSTGRES_SUSPECT
+                                             : node->postgres->watch.status;
+}
+
+const char *postgres_why(const struct node *node)
+{
+    return node->postgres->store == NULL ? "this member has no URL"
+                                         : node->postgres->watch.why;
+}
+
+bool postgres_is_available(const struct node *node)
+{
+    return postgres_status(node) == POSTGRES_READY &&
+           node->postgres->watch.generation ==
+               node->machine.database.generation;
+}
+
+bool watch_is_in_doubt(const struct node *node)
+{
+    return node->postgres->watch.bad_ticks >= DOWN_TICKS || watch_is_down(node);
+}
+
+bool watch_is_down(const struct node *node)
+{
+    enum postgres_status status = postgres_status(node);
+
+    return status == POSTGRES_UNAVAILABLE
+               ? node->postgres->watch.bad_ticks >= DOWN_TICKS
+               : status != POSTGRES_READY && status != POSTGRES_STARTING;
+}
+
+const char *postgres_refusal(const struct node *node)
+{
+    const struct watch *watch = &node->postgres->watch;
+
+    return watch->refused_ms != 0 &&
+                   node->now_ms < watch->refused_ms + REFUSAL_MS
+               ? watch->refusal
+               : NULL;
+}
+
+const struct pg_cluster *watch_own_row(const struct node *node)
+{
+    const struct pg_probe *look = &node->postgres->watch.look;
+
+    return look->count > 0 &&
+                   look->clusters[0].key == node->machine.database.key
+               ? &look->clusters[0]
+               : NULL;
+}
+
+struct command watch_step(const struct node *node, enum database_action action)
+{
+    const struct database_server *server = &node->postgres->watch.look.server;
+
+    return (struct command){.type = COMMAND_DATABASE,
+                            .epoch = node->machine.database.generation,
+                            .database = {.action = (uint8_t)action,
+                                         .system = server->system,
+                                         .timeline = server->timeline}};
+}
+
+static uint64_t known_beat(const struct node *node)
+{
+    const struct database *database = &node->machine.database;
+    const struct watch *watch = &node->postgres->watch;
+
+    return watch->generation == database->generation &&
+                   watch->beat > database->beat
+               ? watch->beat
+               : database->beat;
+}
+
+void watch_submit(struct node *node, struct pg_job *job)
+{
+    const struct database *database = &node->machine.database;
+
+    job->binding = (struct pg_binding){.key = database->key,
+                                       .owner = database->owner,
+                                       .generation = database->generation,
+                                       .server = database->server,
+                                       .beat = known_beat(node)};
+    pg_store_submit(node->postgres->store, job);
+}
+
+void watch_note(struct node *node, const struct pg_job *job)
+{
+    struct watch *watch = &node->postgres->watch;
+
+    if (job->rv == 0 && watch->status == POSTGRES_READY) {
+        watch->bad_ticks = 0;
+    } else if (job->rv == ERR_NO_SPACE || job->rv == ERR_STORE) {
+        bool is_new = postgres_refusal(node) == NULL;
+
+        watch->refused_ms = node->now_ms;
+        pg_store_why(node->postgres->store, job->type, watch->refusal);
+        if (is_new) {
+            log_line(LOG_WARN, "postgres_refuses", "why=\"%s\"",
+                     watch->refusal);
+        }
+    }
+}
+
+/* --- The judgement -------------------------------------------------------- */
+
+static void set_status(struct node *node, enum postgres_status status,
+                       const char *why)
+{
+    struct watch *watch = &node->postgres->watch;
+    bool is_new = status != watch->status;
+
+    if (status == POSTGRES_READY && is_new) {
+        log_line(LOG_INFO, "postgres_ready", "key=%016llx timeline=%u",
+                 (unsigned long long)node->machine.database.key,
+                 (unsigned)node->machine.database.server.timeline);
+    } else if (status == POSTGRES_UNAVAILABLE && is_new) {
+        log_line(LOG_WARN, "postgres_unavailable", "why=\"%s\"", why);
+    } else if (status == POSTGRES_SUSPECT && is_new) {
+        log_line(LOG_ERROR, "postgres_suspect", "why=\"%s\"", why);
+    } else if (status == POSTGRES_FENCED && is_new) {
+        log_line(LOG_ERROR, "postgres_fenced", "why=\"%s\"", why);
+    }
+    watch->status = status;
+    if (status == POSTGRES_READY || status == POSTGRES_STARTING) {
+        watch->bad_ticks = 0;
+    }
+    (void)snprintf(watch->why, sizeof(watch->why), "%s", why);
+}
+
+static void bind(struct node *node)
+{
+    struct command command = watch_step(node, DATABASE_BIND);
+
+    if (postgres_leads(node) && node->machine.version >= COMMAND_VERSION_4) {
+        command.database.key = rng_next(&node->rng) | 1;
+        command.database.owner = rng_next(&node->rng) | 1;
+        consensus_submit(node, &command);
+    }
+    set_status(node, POSTGRES_STARTING, "the log doesn't name the server yet");
+}
+
+static void suspect(struct node *node, const char *why)
+{
+    const struct command command = watch_step(node, DATABASE_SUSPECT);
+
+    /* Without states there is nothing to lose. */
+    if (postgres_count(node) == 0 && !node->machine.database.is_adopting) {
+        bind(node);
+        return;
+    }
+    if (!node->machine.database.is_suspect) {
+        consensus_submit(node, &command);
+    }
+    set_status(node, POSTGRES_SUSPECT, why);
+}
+
+/* The log has `is_synchronous` only while each commit waits for a standby, and
+ * after one of them has done so, which covers all earlier ones. */
+static void judge_other_server(struct node *node)
+{
+    const struct database_server *was = &node->machine.database.server;
+    const struct database_server *now = &node->postgres->watch.look.server;
+
+    if (!postgres_leads(node)) {
+        set_status(node, POSTGRES_UNAVAILABLE,
+                   "this member reaches another server than the log names");
+    } else if (now->system != was->system) {
+        suspect(node, "the server has another system identifier");
+    } else if (now->timeline < was->timeline) {
+        set_status(node, POSTGRES_UNAVAILABLE,
+                   "the server is a former primary");
+    } else if (!was->is_synchronous) {
+        suspect(node, "a standby was promoted that was not synchronous");
+    } else {
+        log_line(LOG_WARN, "postgres_failover", "timeline=%u",
+                 (unsigned)now->timeline);
+        bind(node);
+    }
+}
+
+static void note(struct node *node)
+{
+    const struct database *database = &node->machine.database;
+    struct watch *watch = &node->postgres->watch;
+    struct command command = watch_step(node, DATABASE_NOTE);
+    bool has_waited = watch->was_synchronous && watch->look.has_acted &&
+                      watch->look.action == PG_ACTION_BEAT;
+
+    command.database.number = watch->beat;
+    command.database.is_synchronous =
+        watch->look.server.is_synchronous &&
+        (database->server.is_synchronous || has_waited);
+    if (database->beat == 0 || node->now_ms >= watch->noted_ms + NOTE_MS ||
+        (command.database.is_synchronous != 0) !=
+            database->server.is_synchronous) {
+        watch->noted_ms = node->now_ms;
+        consensus_submit(node, &command);
+    }
+}
+
+static void judge_current(struct node *node, const struct pg_cluster *row)
+{
+    struct watch *watch = &node->postgres->watch;
+
+    watch->beat = row->beat;
+    if (postgres_leads(node)) {
+        note(node);
+        watch->action = PG_ACTION_BEAT;
+    }
+    if (node->machine.database.server.is_synchronous &&
+        !watch->look.server.is_synchronous) {
+        set_status(node, POSTGRES_STARTING, "commits are asynchronous now");
+    } else {
+        set_status(node, POSTGRES_READY, "");
+    }
+}
+
+static void judge(struct node *node, const struct pg_binding *binding)
+{
+    const struct database *database = &node->machine.database;
+    const struct pg_cluster *row = watch_own_row(node);
+    struct watch *watch = &node->postgres->watch;
+    const struct database_server *server = &watch->look.server;
+    bool is_ours = row != NULL && row->owner == database->owner;
+    bool is_current = is_ours && row->generation == database->generation;
+    bool is_former = server->system == database->server.system &&
+                     server->timeline < database->server.timeline;
+
+    if (row != NULL && !is_ours && row->owner != database->former_owner) {
+        set_status(node, POSTGRES_FENCED,
+                   "another cluster has adopted the states");
+    } else if (is_ours && row->generation > database->generation) {
+        set_status(
+            node, postgres_leads(node) ? POSTGRES_FENCED : POSTGRES_UNAVAILABLE,
+            "the database is ahead of this member's log");
+    } else if (database->is_suspect) {
+        if (watch->status != POSTGRES_SUSPECT || postgres_count(node) == 0) {
+            suspect(node, "a member has seen a failover or lost commits");
+        }
+    } else if (!is_former && (is_current ? row->beat : 0) < binding->beat &&
+               (server->system == database->server.system ||
+                postgres_leads(node))) {
+        suspect(node, "the database lacks commits that it had acknowledged");
+    } else if (server->system != database->server.system ||
+               server->timeline != database->server.timeline) {
+        judge_other_server(node);
+    } else if (!is_current) {
+        watch->action = postgres_leads(node) ? PG_ACTION_CLAIM : PG_ACTION_NONE;
+        set_status(node, POSTGRES_STARTING,
+                   "the leader has not claimed it yet");
+    } else {
+        judge_current(node, row);
+    }
+}
+
+/* --- Probes --------------------------------------------------------------- */
+
+void watch_probed(struct node *node, const struct pg_job *job)
+{
+    const struct database *database = &node->machine.database;
+    struct watch *watch = &node->postgres->watch;
+
+    watch->is_probing = false;
+    watch->action = PG_ACTION_NONE;
+    watch->wait_ticks = 0;
+    if (job->binding.generation != database->generation) {
+        return;
+    }
+    if (watch->generation != database->generation) {
+        watch->generation = database->generation;
+        watch->beat = 0;
+        entries_rescan(node);
+    }
+    watch->was_synchronous =
+        watch->has_look && watch->look.server.is_synchronous;
+    watch->has_look = job->rv == 0;
+    if (job->rv != 0) {
+        char why[PG_WHY_SIZE_MAX];
+
+        pg_store_why(node->postgres->store, PG_PROBE, why);
+        set_status(node, POSTGRES_UNAVAILABLE, why);
+        watch->wait_ticks = RETRY_TICKS;
+        return;
+    }
+    watch->look = *job->probe;
+    if (watch->look.is_stalled) {
+        set_status(node, POSTGRES_UNAVAILABLE,
+                   "commits wait for a synchronous standby");
+    } else if (database->key == 0 || !node->is_ready) {
+        bind(node);
+    } else {
+        judge(node, &job->binding);
+    }
+    if (watch->status == POSTGRES_READY) {
+        watch->wait_ticks = TICKS_A_SECOND;
+    } else if (watch->action != PG_ACTION_CLAIM ||
+               job->probe->action == PG_ACTION_CLAIM) {
+        watch->wait_ticks = RETRY_TICKS;
+    }
+}
+
+/* Returns a cluster whose rows are of no use any more: it was merged into this
+ * one, or it has been gone for a day and had no states. */
+static const struct pg_cluster *find_ended(const struct node *node)
+{
+    const struct pg_probe *look = &node->postgres->watch.look;
+
+    for (uint32_t i = 1; i < look->count; i++) {
+        const struct pg_cluster *row = &look->clusters[i];
+        const struct merge_source *source =
+            merge_sources_find(&node->machine.sources, row->cluster);
+
+        if ((row->merges_into == node->postgres->cluster && source != NULL &&
+             source->answer == SOURCE_ADMITTED) ||
+            (row->states == 0 && row->silent_ms > ABANDONED_MS)) {
+            return row;
+        }
+    }
+    return NULL;
+}
+
+static void plan_beat(struct node *node, struct pg_probe *probe)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct pg_cluster *own = watch_own_row(node);
+    struct watch *watch = &node->postgres->watch;
+    const struct pg_cluster *ended = find_ended(node);
+    struct pg_cluster *subject = &probe->subject;
+
+    if (ended != NULL && watch->look.action == PG_ACTION_BEAT) {
+        probe->action = PG_ACTION_DROP;
+        *subject = *ended;
+        return;
+    }
+    subject->states = postgres_count(node);
+    subject->elsewhere =
+        registry->sandboxes.count + registry->copy_count - subject->states;
+    if (node->machine.database.is_adopting && own != NULL) {
+        subject->states = own->states;
+        subject->elsewhere = own->elsewhere;
+    }
+    if (node->machine.outgoing.phase != MERGE_NONE) {
+        subject->merges_into = node->machine.outgoing.cluster;
+    }
+    if (node->now_ms >= watch->horizon_ms) {
+        probe->horizon = watch->horizon;
+        watch->horizon = subject->epoch - 1;
+        watch->horizon_ms = node->now_ms + HORIZON_MS;
+    }
+}
+
+static void probe(struct node *node)
+{
+    struct watch *watch = &node->postgres->watch;
+    struct pg_job *job = pg_job_new(PG_PROBE, bytes_of(NULL, 0), NULL);
+
+    if (job == NULL || (job->probe = mem_alloc(sizeof(*job->probe))) == NULL) {
+        pg_job_free(job);
+        return;
+    }
+    if (postgres_leads(node) && !node->machine.database.is_suspect &&
+        watch->generation == node->machine.database.generation) {
+        job->probe->action = watch->action;
+    }
+    job->probe->former_owner = node->machine.database.former_owner;
+    job->probe->subject.cluster = node->postgres->cluster;
+    job->probe->subject.epoch = postgres_epoch(node);
+    if (job->probe->action == PG_ACTION_BEAT) {
+        plan_beat(node, job->probe);
+    }
+    watch->is_probing = true;
+    watch_submit(node, job);
+}
+
+void watch_tick(struct node *node)
+{
+    const struct database *database = &node->machine.database;
+    struct watch *watch = &node->postgres->watch;
+
+    if (watch->is_probing || watch->status == POSTGRES_UNAVAILABLE) {
+        watch->bad_ticks += watch->bad_ticks < UINT32_MAX;
+    }
+    if (watch->generation != database->generation ||
+        (watch->status == POSTGRES_READY && watch->has_look &&
+         node->machine.outgoing.phase != MERGE_NONE && postgres_leads(node) &&
+         watch->look.clusters[0].merges_into == 0)) {
+        watch->wait_ticks = 0;
+    }
+    if (watch->wait_ticks > 0) {
+        watch->wait_ticks--;
+    } else if (!watch->is_probing) {
+        probe(node);
+    }
+}

@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What the log knows about the PostgreSQL database that stores states
+ * (docs/internals/postgres.md). Plain data: command/command_database.c decides
+ * what may change. Since cluster version 4. */
+#ifndef QUORATE_REGISTRY_DATABASE_H
+#define QUORATE_REGISTRY_DATABASE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* The database is the only replica of its states, under this member id. */
+#define DATABASE_REPLICA UINT64_MAX
+
+enum state_store { STORE_ANY, STORE_MEMBERS, STORE_POSTGRES };
+
+struct database_server {
+    uint64_t system;     /* its system identifier */
+    uint32_t timeline;   /* grows with each promotion */
+    bool is_synchronous; /* commits wait for a standby */
+};
+
+struct database {
+    /* Random, and part of the key of all rows; 0: there is no database. Ids of
+     * clusters won't do, since the same first voters get the same id. */
+    uint64_t key;
+    /* Random. A cluster that adopts the rows replaces it, which fences the
+     * former owner. */
+    uint64_t owner;
+    uint64_t former_owner;
+    /* The epoch at which the server was accepted, or of a recovery. The
+     * database refuses members that know another generation. */
+    uint64_t generation;
+    struct database_server server;
+    uint64_t beat;   /* a count of commits that the database has reached */
+    bool is_suspect; /* it may have lost commits; a person must accept that */
+    bool is_adopting;
+    enum state_store target; /* of the last migration */
+};
+
+static inline bool database_is_among(const uint64_t *replicas, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (replicas[i] == DATABASE_REPLICA) {
+            return true;
+        }
+    }
+    return false;
+}
+
+#endif

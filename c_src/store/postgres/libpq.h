@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * libpq, which is optional (io/library.h). After libpq_load() has succeeded,
+ * PQname() is called as libpq.name().
+ *
+ * The few functions and constants that we use have been the same in every
+ * libpq.so.5, and all its types are opaque. So they are declared here, and a
+ * build needs no headers; libpq_test.c compares them with libpq's own. */
+#ifndef QUORATE_STORE_POSTGRES_LIBPQ_H
+#define QUORATE_STORE_POSTGRES_LIBPQ_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+
+struct pg_conn;
+struct pg_result;
+
+enum {
+    LIBPQ_CONNECTION_OK = 0,
+    LIBPQ_COMMAND_OK = 1,
+    LIBPQ_TUPLES_OK = 2,
+    LIBPQ_DIAG_SEVERITY = 'V', /* not translated */
+    LIBPQ_DIAG_SQLSTATE = 'C',
+    LIBPQ_DIAG_MESSAGE = 'M',
+};
+
+typedef void libpq_notice_fn(void *arg, const struct pg_result *notice);
+
+struct libpq {
+    void *(*parse_url)(const char *url, char **ret_error);
+    void (*free_url)(void *options);
+    struct pg_conn *(*connect)(const char *const *keys,
+                               const char *const *values, int expands);
+    void (*finish)(struct pg_conn *conn);
+    int (*status)(const struct pg_conn *conn);
+    char *(*error_message)(const struct pg_conn *conn);
+    int (*socket)(const struct pg_conn *conn);
+    int (*set_nonblocking)(struct pg_conn *conn, int is_on);
+    libpq_notice_fn *(*set_notice_receiver)(struct pg_conn *conn,
+                                            libpq_notice_fn *receive,
+                                            void *arg);
+    int (*send)(struct pg_conn *conn, const char *sql, int count,
+                const unsigned *types, const char *const *values,
+                const int *sizes, const int *formats, int result_format);
+    int (*flush)(struct pg_conn *conn);
+    int (*consume_input)(struct pg_conn *conn);
+    int (*is_busy)(struct pg_conn *conn);
+    struct pg_result *(*get_result)(struct pg_conn *conn);
+    int (*result_status)(const struct pg_result *result);
+    char *(*error_field)(const struct pg_result *result, int field);
+    int (*rows)(const struct pg_result *result);
+    int (*columns)(const struct pg_result *result);
+    char *(*value)(const struct pg_result *result, int row, int column);
+    int (*size)(const struct pg_result *result, int row, int column);
+    void (*clear)(struct pg_result *result);
+};
+
+extern struct libpq libpq;
+
+/* Loads libpq, once. 0; or ERR_UNSUPPORTED, and `error` gets a sentence with
+ * the package to install. */
+int libpq_load(struct buf *error) MUST_USE;
+
+#endif

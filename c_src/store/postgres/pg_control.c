@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The statements about the server and about whole clusters. */
+#include "base/err.h"
+#include "store/postgres/internal.h"
+#include "store/postgres/pg_schema.h"
+
+enum { LOCK_ATTEMPTS_MAX = 4, LIST_ROWS_MAX = 500 };
+
+/* A commit that has waited for 3 s has no standby. More of them would use up
+ * the server's connections. */
+static const char look_sql[] =
+    "SELECT s.system_id, s.timeline, s.synchronous,"
+    " s.synchronous > 0 AND EXISTS (SELECT FROM pg_stat_activity"
+    "  WHERE wait_event = 'SyncRep' AND usename = session_user"
+    "  AND query_start < now() - interval '3 s'),"
+    " c.key, c.cluster, c.owner, c.generation, c.beat, c.epoch, c.states,"
+    " c.elsewhere, c.merges_into,"
+    " greatest(0, extract(epoch FROM now() - c.seen) * 1000)::bigint"
+    " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"
+    " ORDER BY c.key = $2 DESC, c.states DESC, c.seen LIMIT $3";
+
+int pg_run_locking(struct pg_link *link, const char *sql,
+                   const struct pg_parameters *parameters, uint64_t key,
+                   struct pg_result **ret_result)
+{
+    int rv = pg_run(link, sql, parameters, 0, ret_result);
+
+    for (int i = 1;
+         i < LOCK_ATTEMPTS_MAX && strcmp(link->code, PG_LOCK_TIMEOUT) == 0;
+         i++) {
+        struct pg_parameters blocked;
+
+        pg_parameters_init(&blocked);
+        pg_add_number(&blocked, key);
+        rv = pg_run(link, "SELECT quorate.unblock($1)", &blocked, 0, NULL);
+        pg_parameters_close(&blocked);
+        if (rv != ERR_CLOSED) {
+            rv = pg_run(link, sql, parameters, 0, ret_result);
+        }
+    }
+    return rv;
+}
+
+static int act(struct pg_link *link, const struct pg_job *job)
+{
+    const struct pg_probe *probe = job->probe;
+    const struct pg_cluster *subject = &probe->subject;
+    struct pg_parameters parameters;
+    const char *sql;
+    int rv;
+
+    pg_parameters_init(&parameters);
+    pg_add_binding(&parameters, &job->binding);
+    if (probe->action == PG_ACTION_CLAIM) {
+        sql = "SELECT quorate.claim($1, $2, $3, $4)";
+        pg_add_number(&parameters, subject->cluster);
+        pg_add_number(&parameters, probe->former_owner);
+        pg_add_number(&parameters, subject->epoch);
+    } else if (probe->action == PG_ACTION_BEAT) {
+        sql = "SELECT quorate.beat($1, $2, $3, $4, $5, $6)";
+        pg_add_number(&parameters, subject->epoch);
+        pg_add_number(&parameters, subject->states);
+        pg_add_number(&parameters, subject->elsewhere);
+        pg_add_number(&parameters, subject->merges_into);
+        pg_add_number(&parameters, probe->horizon);
+    } else {
+        sql = "SELECT quorate.drop($1, $2, $3)";
+        pg_add_number(&parameters, subject->key);
+        pg_add_number(&parameters, subject->owner);
+    }
+    rv = pg_run_locking(link, sql, &parameters, job->binding.key, NULL);
+    pg_parameters_close(&parameters);
+    return rv;
+}
+
+static void take_look(const struct pg_result *result, struct pg_probe *probe)
+{
+    probe->server = (struct database_server){
+        .system = pg_number(result, 0, 0),
+        .timeline = (uint32_t)pg_number(result, 0, 1),
+        .is_synchronous = pg_number(result, 0, 2) != 0};
+    probe->is_stalled = pg_number(result, 0, 3) != 0;
+    for (int i = 0; i < PG_CLUSTERS_MAX && pg_number(result, i, 4) != 0; i++) {
+        probe->clusters[probe->count++] =
+            (struct pg_cluster){.key = pg_number(result, i, 4),
+                                .cluster = pg_number(result, i, 5),
+                                .owner = pg_number(result, i, 6),
+                                .generation = pg_number(result, i, 7),
+                                .beat = pg_number(result, i, 8),
+                                .epoch = pg_number(result, i, 9),
+                                .states = pg_number(result, i, 10),
+                                .elsewhere = pg_number(result, i, 11),
+                                .merges_into = pg_number(result, i, 12),
+                                .silent_ms = pg_number(result, i, 13)};
+    }
+}
+
+static bool lacks_schema(const struct pg_link *link)
+{
+    return strcmp(link->code, "3F000") == 0 ||
+           strcmp(link->code, "42P01") == 0 || strcmp(link->code, "42883") == 0;
+}
+
+static int look(struct pg_link *link, const struct pg_job *job)
+{
+    struct pg_parameters parameters;
+    struct pg_result *result = NULL;
+    int rv;
+
+    pg_parameters_init(&parameters);
+    pg_add_number(&parameters, PG_SCHEMA_VERSION);
+    pg_add_number(&parameters, job->binding.key);
+    pg_add_number(&parameters, PG_CLUSTERS_MAX);
+    rv = pg_run(link, look_sql, &parameters, 0, &result);
+    if (lacks_schema(link)) {
+        rv = pg_schema_migrate(link);
+        rv = rv != 0 ? rv : pg_run(link, look_sql, &parameters, 0, &result);
+    }
+    pg_parameters_close(&parameters);
+    if (rv == 0) {
+        take_look(result, job->probe);
+        libpq.clear(result);
+    }
+    return rv;
+}
+
+/* The look shows why a binding was refused. A full disk still serves reads. */
+static int act_and_look(struct pg_link *link, struct pg_job *job)
+{
+    if (job->probe->action != PG_ACTION_NONE) {
+        int rv = act(link, job);
+
+        job->probe->has_acted = rv == 0;
+        if (rv == ERR_CLOSED || (rv == ERR_STORE && !lacks_schema(link))) {
+            return rv;
+        }
+    }
+    return look(link, job);
+}
+
+static int list(struct pg_link *link, struct pg_job *job)
+{
+    struct pg_parameters parameters;
+    struct pg_result *result;
+    int rv;
+
+    pg_parameters_init(&parameters);
+    pg_add_binding(&parameters, &job->binding);
+    pg_add_bytes(&parameters, job->id);
+    pg_add_number(&parameters, LIST_ROWS_MAX);
+    rv = pg_run(link, "SELECT * FROM quorate.list($1, $2, $3)", &parameters,
+                PG_BATCH_SIZE_MAX, &result);
+    pg_parameters_close(&parameters);
+    if (rv != 0) {
+        return rv;
+    }
+    for (int i = 0; i < libpq.rows(result); i++) {
+        for (int column = 0; column < 3; column++) {
+            buf_put_block(&job->answer, pg_bytes(result, i, column));
+        }
+        buf_put_u8(&job->answer, pg_number(result, i, 3) != 0);
+    }
+    libpq.clear(result);
+    return buf_error(&job->answer);
+}
+
+int pg_control_run(struct pg_link *link, struct pg_job *job)
+{
+    job->rv = job->type == PG_PROBE ? act_and_look(link, job) : list(link, job);
+    return job->rv;
+}

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "store/postgres/pg_job.h"
+
+#include "base/mem.h"
+#include "command/backup_record.h"
+#include "store/state/state_db_record.h"
+
+struct pg_job *pg_job_new(enum pg_job_type type, struct bytes id,
+                          const struct state_message *request)
+{
+    size_t copied =
+        request == NULL || request->blob != NULL ? 0 : request->value.size;
+    struct pg_job *job = mem_alloc(sizeof(*job) + id.size + copied);
+    uint8_t *room;
+
+    if (job == NULL) {
+        return NULL;
+    }
+    room = (uint8_t *)(job + 1);
+    list_init(&job->link);
+    job->type = type;
+    job->id = bytes_copy_to(&room, id);
+    buf_init(&job->entry, BACKUP_RECORD_SIZE_MAX);
+    buf_init(&job->answer, STATE_MESSAGE_SIZE_MAX);
+    if (request != NULL) {
+        job->request = *request;
+        job->request.id = job->id;
+        job->size = request->value.size;
+        if (request->blob != NULL) {
+            job->request.blob = blob_hold(request->blob);
+        } else {
+            job->request.value = bytes_copy_to(&room, request->value);
+        }
+    }
+    return job;
+}
+
+void pg_job_free(struct pg_job *job)
+{
+    if (job != NULL) {
+        blob_release(job->request.blob);
+        buf_close(&job->entry);
+        buf_close(&job->answer);
+        mem_free(job->probe);
+        mem_free(job);
+    }
+}
+
+/* id entry record in_doubt:8 */
+bool pg_job_next(struct cursor *answer, struct pg_listed *ret_listed)
+{
+    struct state_record record = {.place = 0};
+    struct pg_listed listed = {.is_damaged = false};
+    struct bytes encoded;
+    uint8_t is_in_doubt;
+
+    if (cursor_block(answer, &listed.id) != 0 ||
+        cursor_block(answer, &listed.entry) != 0 ||
+        cursor_block(answer, &encoded) != 0 ||
+        cursor_u8(answer, &is_in_doubt) != 0) {
+        return false;
+    }
+    listed.is_damaged = state_record_decode(encoded, listed.id, &record) != 0;
+    listed.is_in_doubt = is_in_doubt != 0;
+    *ret_listed = listed;
+    return true;
+}

@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The work that a member gives to PostgreSQL (pg_store.h), and its results.
+ * docs/internals/postgres.md describes the tables and the rules. */
+#ifndef QUORATE_STORE_POSTGRES_PG_JOB_H
+#define QUORATE_STORE_POSTGRES_PG_JOB_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+#include "base/list.h"
+#include "registry/database.h"
+#include "state/message.h"
+
+enum { PG_WHY_SIZE_MAX = 240, PG_CLUSTERS_MAX = 64 };
+
+/* What a member expects of the database. Each statement checks it first. */
+struct pg_binding {
+    uint64_t key;
+    uint64_t owner;
+    uint64_t generation;
+    struct database_server server;
+    uint64_t beat; /* the greatest that it has seen in this generation */
+};
+
+/* A row of quorate.clusters. */
+struct pg_cluster {
+    uint64_t key;
+    uint64_t cluster; /* its id, which is not unique */
+    uint64_t owner;
+    uint64_t generation;
+    uint64_t beat;
+    uint64_t epoch;
+    uint64_t states;
+    uint64_t elsewhere;   /* states on its members */
+    uint64_t merges_into; /* id of a cluster, or 0 */
+    uint64_t silent_ms;   /* since its last beat, by the server's clock */
+};
+
+enum pg_action {
+    PG_ACTION_NONE,
+    PG_ACTION_CLAIM, /* makes the cluster's row that of the binding */
+    PG_ACTION_BEAT,
+    PG_ACTION_DROP, /* deletes some rows of a cluster that has ended */
+};
+
+struct pg_probe {
+    enum pg_action action;
+    struct pg_cluster subject; /* BEAT: its numbers; DROP: which one */
+    uint64_t former_owner;     /* CLAIM */
+    uint64_t horizon;          /* BEAT: see pg_row.h; 0: unchanged */
+    /* Results. */
+    bool has_acted;
+    struct database_server server;
+    bool is_stalled; /* commits wait for a standby */
+    uint32_t count;
+    struct pg_cluster clusters[PG_CLUSTERS_MAX]; /* the own one first */
+};
+
+enum pg_job_type {
+    PG_REQUEST, /* a request to a replica; `answer` gets its answer */
+    PG_ENTRY,   /* stores `entry`, or deletes the state if that is empty */
+    PG_PROBE,   /* creates the schema, acts, and looks at the server */
+    PG_LIST,    /* `answer` gets the next entries after `id`: pg_job_next() */
+};
+
+struct pg_job {
+    struct list link;
+    enum pg_job_type type;
+    struct pg_binding binding;
+    struct bytes id; /* after this structure */
+
+    /* What the log says about the id: all up to the epoch `logged`. */
+    uint64_t logged;
+    uint64_t birth;
+    struct buf entry; /* command/backup_record.h; REQUEST: may be empty */
+    /* REQUEST of a move: afterwards the members may have a newer state.
+     * ENTRY: they may have one now. */
+    bool is_in_doubt;
+    uint64_t home; /* ENTRY: number of the replica set in force */
+
+    struct state_message request; /* its blob is held */
+    size_t size;                  /* of the value to write or to read */
+    struct pg_probe *probe;       /* owned */
+    void *user;
+
+    /* 0; ERR_NOT_FOUND: the request needs an entry; ERR_STALE_EPOCH: `logged`
+     * is too old; or an error of pg_run(). */
+    int rv;
+    struct buf answer;
+};
+
+/* Returns a job with a copy of the id, and of a value that is not in a blob.
+ * `request` may be NULL. NULL: no memory. */
+struct pg_job *pg_job_new(enum pg_job_type type, struct bytes id,
+                          const struct state_message *request) MUST_USE;
+void pg_job_free(struct pg_job *job); /* NULL is allowed */
+
+/* An entry in the answer of PG_LIST. Borrowed from it. */
+struct pg_listed {
+    struct bytes id;
+    struct bytes entry;
+    bool is_in_doubt;
+    bool is_damaged;
+};
+
+/* False: there are no more. */
+bool pg_job_next(struct cursor *answer, struct pg_listed *ret_listed);
+
+#endif

@@ -1,0 +1,333 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "store/postgres/pg_link.h"
+
+#include "base/ensure.h"
+#include "base/err.h"
+#include "io/loop.h"
+#include "store/postgres/pg_schema.h"
+#include "store/postgres/pg_url.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+enum {
+    OID_BYTEA = 17,
+    OID_BIGINT = 20,
+    PARAMETER_SIZE_MAX = 128 * 1024 * 1024,
+    STATEMENT_MS = 5000,
+    BYTES_PER_MS = 1024, /* a big statement has this much more time */
+    POLL_MS = 100,
+};
+
+/* --- Parameters ----------------------------------------------------------- */
+
+void pg_parameters_init(struct pg_parameters *parameters)
+{
+    parameters->count = 0;
+}
+
+void pg_parameters_close(struct pg_parameters *parameters)
+{
+    while (parameters->count > 0) {
+        buf_close(&parameters->values[--parameters->count]);
+    }
+}
+
+static struct buf *add(struct pg_parameters *parameters)
+{
+    ensure(parameters->count < PG_PARAMETERS_MAX);
+    buf_init(&parameters->values[parameters->count], PARAMETER_SIZE_MAX);
+    return &parameters->values[parameters->count++];
+}
+
+static struct buf *add_array(struct pg_parameters *parameters, uint32_t type,
+                             size_t count)
+{
+    struct buf *array = add(parameters);
+
+    buf_put_u32(array, 1); /* dimensions */
+    buf_put_u32(array, 0); /* has NULLs */
+    buf_put_u32(array, type);
+    buf_put_u32(array, (uint32_t)count);
+    buf_put_u32(array, 1); /* the first index */
+    return array;
+}
+
+void pg_add_number(struct pg_parameters *parameters, uint64_t number)
+{
+    buf_put_u64(add(parameters), number);
+}
+
+void pg_add_bytes(struct pg_parameters *parameters, struct bytes bytes)
+{
+    buf_put_bytes(add(parameters), bytes);
+}
+
+struct buf *pg_add_numbers(struct pg_parameters *parameters, size_t count)
+{
+    return add_array(parameters, OID_BIGINT, count);
+}
+
+struct buf *pg_add_byte_strings(struct pg_parameters *parameters, size_t count)
+{
+    return add_array(parameters, OID_BYTEA, count);
+}
+
+void pg_put_number(struct buf *array, uint64_t number)
+{
+    buf_put_u32(array, sizeof(number));
+    buf_put_u64(array, number);
+}
+
+/* In the order that quorate.enter() expects. */
+void pg_add_binding(struct pg_parameters *parameters,
+                    const struct pg_binding *binding)
+{
+    const uint64_t numbers[] = {PG_SCHEMA_VERSION,
+                                binding->key,
+                                binding->owner,
+                                binding->generation,
+                                binding->server.system,
+                                binding->server.timeline,
+                                binding->server.is_synchronous,
+                                binding->beat};
+    const size_t count = sizeof(numbers) / sizeof(numbers[0]);
+    struct buf *array = pg_add_numbers(parameters, count);
+
+    for (size_t i = 0; i < count; i++) {
+        pg_put_number(array, numbers[i]);
+    }
+}
+
+struct bytes pg_bytes(const struct pg_result *result, int row, int column)
+{
+    if (row >= libpq.rows(result) || column >= libpq.columns(result)) {
+        return bytes_of(NULL, 0);
+    }
+    return bytes_of(libpq.value(result, row, column),
+                    (size_t)libpq.size(result, row, column));
+}
+
+uint64_t pg_number(const struct pg_result *result, int row, int column)
+{
+    struct bytes cell = pg_bytes(result, row, column);
+    uint64_t number = 0;
+
+    for (size_t i = 0; i < cell.size; i++) {
+        number = number << 8 | cell.data[i];
+    }
+    return number;
+}
+
+/* --- Errors --------------------------------------------------------------- */
+
+/* Keeps the first line, in characters that are safe in a log line. */
+static int fail(struct pg_link *link, int rv, struct bytes text)
+{
+    size_t size = 0;
+
+    while (size < text.size && size + 1 < sizeof(link->why) &&
+           text.data[size] != '\n') {
+        uint8_t byte = text.data[size];
+
+        link->why[size++] =
+            (char)(byte == '"' ? '\''
+                               : (byte < ' ' || byte > '~' ? '?' : byte));
+    }
+    link->why[size] = '\0';
+    return rv;
+}
+
+void pg_disconnect(struct pg_link *link)
+{
+    if (link->conn != NULL) {
+        libpq.finish(link->conn);
+        link->conn = NULL;
+    }
+}
+
+/* `text` NULL: libpq's own message. */
+static int lose(struct pg_link *link, const char *text)
+{
+    const char *reason;
+
+    text = text != NULL ? text : libpq.error_message(link->conn);
+    reason = strstr(text, "FATAL:  ");
+    (void)fail(
+        link, 0,
+        bytes_of_string(reason != NULL ? reason + strlen("FATAL:  ") : text));
+    pg_disconnect(link);
+    return ERR_CLOSED;
+}
+
+static int error_of(const char *code)
+{
+    if (strcmp(code, "53100") == 0) {
+        return ERR_NO_SPACE;
+    }
+    /* Connection errors, and interventions such as a shutdown. */
+    if (code[0] == '\0' || strncmp(code, "08", 2) == 0 ||
+        strncmp(code, "57", 2) == 0) {
+        return ERR_CLOSED;
+    }
+    return strncmp(code, "40", 2) == 0 || strcmp(code, PG_LOCK_TIMEOUT) == 0 ||
+                   strcmp(code, PG_OUTDATED_BINDING) == 0
+               ? ERR_BUSY
+               : ERR_STORE;
+}
+
+static int refuse(struct pg_link *link, const struct pg_result *result)
+{
+    const char *code = libpq.error_field(result, LIBPQ_DIAG_SQLSTATE);
+    const char *text = libpq.error_field(result, LIBPQ_DIAG_MESSAGE);
+
+    (void)snprintf(link->code, sizeof(link->code), "%s",
+                   code == NULL ? "" : code);
+    return fail(
+        link, error_of(link->code),
+        bytes_of_string(text != NULL ? text : libpq.error_message(link->conn)));
+}
+
+/* A commit whose wait for the standby is cancelled succeeds with a warning. */
+static void receive_notice(void *arg, const struct pg_result *notice)
+{
+    const char *severity = libpq.error_field(notice, LIBPQ_DIAG_SEVERITY);
+    const char *code = libpq.error_field(notice, LIBPQ_DIAG_SQLSTATE);
+
+    if (severity != NULL && strcmp(severity, "WARNING") == 0 && code != NULL &&
+        (strcmp(code, "01000") == 0 || strncmp(code, "57", 2) == 0)) {
+        ((struct pg_link *)arg)->was_warned = true;
+    }
+}
+
+/* --- Statements ----------------------------------------------------------- */
+
+/* The URL is read each time, since its password may have been rotated. Its own
+ * parameters replace these defaults. */
+static int connect_link(struct pg_link *link)
+{
+    static const char *const keys[] = {
+        "connect_timeout", "target_session_attrs", "fallback_application_name",
+        "dbname", NULL};
+    struct buf error;
+    struct buf url;
+    int rv;
+
+    buf_init(&error, PG_WHY_SIZE_MAX);
+    rv = pg_url_read(link->url_file, &url, &error);
+    if (rv == 0) {
+        const char *const values[] = {"3", "read-write", "quorate",
+                                      (const char *)url.data, NULL};
+
+        link->conn = libpq.connect(keys, values, 1);
+    }
+    buf_wipe(&url);
+    if (link->conn == NULL) {
+        rv = fail(link, ERR_CLOSED, buf_bytes(&error));
+    } else if (libpq.status(link->conn) != LIBPQ_CONNECTION_OK ||
+               libpq.set_nonblocking(link->conn, 1) != 0) {
+        rv = lose(link, NULL);
+    } else {
+        (void)libpq.set_notice_receiver(link->conn, receive_notice, link);
+    }
+    buf_close(&error);
+    return rv;
+}
+
+/* Counts a pause of this process as one step, so that it fails no statement. */
+static int await_result(struct pg_link *link, uint64_t *left_us)
+{
+    for (;;) {
+        int unsent = libpq.flush(link->conn);
+        struct pollfd socket = {.fd = libpq.socket(link->conn),
+                                .events =
+                                    unsent > 0 ? POLLIN | POLLOUT : POLLIN};
+        uint64_t began_us = loop_clock_us();
+
+        if (unsent == 0 && libpq.is_busy(link->conn) == 0) {
+            return 0;
+        }
+        if (unsent >= 0 && (*left_us == 0 || atomic_load(link->is_closing))) {
+            return lose(link, "the server does not answer");
+        }
+        if (unsent < 0 || (poll(&socket, 1, POLL_MS) > 0 &&
+                           libpq.consume_input(link->conn) == 0)) {
+            return lose(link, NULL);
+        }
+        *left_us -= size_min(*left_us, size_min(loop_clock_us() - began_us,
+                                                (size_t)2000 * POLL_MS));
+    }
+}
+
+static int send_statement(struct pg_link *link, const char *sql,
+                          const struct pg_parameters *parameters, size_t *size)
+{
+    const char *values[PG_PARAMETERS_MAX] = {NULL};
+    int sizes[PG_PARAMETERS_MAX] = {0};
+    int formats[PG_PARAMETERS_MAX] = {0};
+    int count = parameters == NULL ? 0 : parameters->count;
+
+    for (int i = 0; i < count; i++) {
+        const struct buf *value = &parameters->values[i];
+
+        if (buf_error(value) != 0) {
+            return fail(link, ERR_NOMEM, bytes_of_string(err_text(ERR_NOMEM)));
+        }
+        values[i] = value->size == 0 ? "" : (const char *)value->data;
+        sizes[i] = (int)value->size;
+        formats[i] = 1;
+        *size += value->size;
+    }
+    return libpq.send(link->conn, sql, count, NULL, values, sizes, formats,
+                      1) == 1
+               ? 0
+               : lose(link, NULL);
+}
+
+/* Takes all results: the commit follows the first one, and may fail. */
+static int receive(struct pg_link *link, size_t size, struct pg_result **kept)
+{
+    uint64_t left_us = 1000 * (STATEMENT_MS + (uint64_t)size / BYTES_PER_MS);
+    int rv = 0;
+
+    while (await_result(link, &left_us) == 0) {
+        struct pg_result *result = libpq.get_result(link->conn);
+        int status;
+
+        if (result == NULL) {
+            return rv == 0 && (link->was_warned || *kept == NULL)
+                       ? lose(link, "the server has not confirmed the commit")
+                       : rv;
+        }
+        status = libpq.result_status(result);
+        if (status != LIBPQ_COMMAND_OK && status != LIBPQ_TUPLES_OK) {
+            rv = rv != 0 ? rv : refuse(link, result);
+        }
+        libpq.clear(*kept);
+        *kept = result;
+    }
+    return ERR_CLOSED;
+}
+
+int pg_run(struct pg_link *link, const char *sql,
+           const struct pg_parameters *parameters, size_t size,
+           struct pg_result **ret_result)
+{
+    struct pg_result *result = NULL;
+    int rv = link->conn == NULL ? connect_link(link) : 0;
+
+    link->code[0] = '\0';
+    link->was_warned = false;
+    rv = rv != 0 ? rv : send_statement(link, sql, parameters, &size);
+    rv = rv != 0 ? rv : receive(link, size, &result);
+    if (rv == 0 && ret_result != NULL) {
+        *ret_result = result;
+    } else if (result != NULL) {
+        libpq.clear(result);
+    }
+    /* After a failover, the next connection may reach another server. */
+    if (rv == ERR_CLOSED || strcmp(link->code, PG_UNSAFE_SERVER) == 0) {
+        pg_disconnect(link);
+    }
+    return rv;
+}

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "store/postgres/pg_row.h"
+
+#include "base/err.h"
+
+/* Gives the row the job's entry. The state of an earlier sandbox goes. */
+static void take_entry(const struct pg_job *job, struct pg_change *change)
+{
+    struct pg_row *next = &change->next;
+
+    if (next->birth != job->birth || job->birth == 0) {
+        uint64_t home = job->birth == 0    ? job->logged
+                        : next->birth != 0 ? job->birth
+                                           : next->record.replica.home;
+
+        *next = (struct pg_row){.birth = job->birth,
+                                .is_in_doubt = job->is_in_doubt,
+                                .record.replica.home = home};
+        change->sets_value = true;
+    }
+    next->logged = job->logged;
+    change->sets_entry = true;
+    change->writes = true;
+}
+
+static void decide_entry(const struct pg_job *job, struct pg_change *change)
+{
+    struct pg_row *next = &change->next;
+
+    if (job->logged < next->logged) {
+        /* The later entry may not have reached the standby yet. */
+        change->writes = !next->is_damaged;
+        return;
+    }
+    take_entry(job, change);
+    if (next->is_damaged) {
+        change->writes = false; /* a new record would hide the damage */
+    } else if (next->record.replica.home <= job->home ||
+               next->record.replica.home <= next->birth) {
+        /* Otherwise a move has begun that the job doesn't know of. */
+        next->is_in_doubt = job->is_in_doubt;
+    }
+}
+
+static void take_decision(const struct pg_job *job, struct pg_change *change)
+{
+    const struct state_message *request = &job->request;
+    const struct state_decision *decision = &change->decision;
+    struct state_record *record = &change->next.record;
+
+    record->replica = decision->next;
+    if (decision->takes_value) {
+        record->piece_count = 0;
+        record->pieces_size = 0;
+        change->sets_value = true;
+        change->content = request->value;
+    } else if (decision->piece.size > 0) {
+        record->piece_count++;
+        record->pieces_size += (uint32_t)decision->piece.size;
+        change->adds_patch = true;
+        change->content = decision->piece;
+    }
+    if (request->is_move) {
+        change->next.is_in_doubt = job->is_in_doubt;
+    } else if (request->stamp.version.seq > 0) {
+        change->next.is_in_doubt = false;
+    }
+}
+
+static void decide_request(const struct pg_job *job, struct pg_change *change)
+{
+    const struct state_message *request = &job->request;
+    struct pg_row *next = &change->next;
+
+    if (job->entry.size > 0 && job->logged > next->logged) {
+        take_entry(job, change);
+    }
+    /* With one replica, nothing else can mend it. */
+    if (next->is_damaged &&
+        (request->kind != STATE_KIND_WRITE || request->base.seq != 0)) {
+        change->decision.status = STATE_STATUS_CORRUPT;
+        change->writes = false;
+        return;
+    }
+    state_replica_decide(&next->record.replica, request, &change->decision);
+    if (request->kind == STATE_KIND_READ ||
+        change->decision.status != STATE_STATUS_OK) {
+        change->writes = false;
+        return;
+    }
+    if (next->birth != request->birth) {
+        change->rv = job->entry.size == 0 ? ERR_NOT_FOUND : ERR_STALE_EPOCH;
+        return;
+    }
+    /* A repetition is written, too: the first attempt may be visible although
+     * the standby lacks it, and only a commit waits for the standby. */
+    change->writes = true;
+    next->is_damaged = false;
+    if (change->decision.is_changed) {
+        take_decision(job, change);
+    }
+}
+
+void pg_row_decide(const struct pg_row *row, const struct pg_job *job,
+                   uint64_t horizon, struct pg_change *ret_change)
+{
+    *ret_change = (struct pg_change){.next = *row};
+    if (row->revision == 0 && job->logged < horizon) {
+        ret_change->rv = ERR_STALE_EPOCH;
+    } else if (job->type == PG_ENTRY) {
+        decide_entry(job, ret_change);
+    } else {
+        decide_request(job, ret_change);
+    }
+}

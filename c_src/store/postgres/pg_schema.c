@@ -1,0 +1,237 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The functions only compare and store; all decisions are made in C. They keep
+ * each batch to one statement, whose plans the server caches also behind a
+ * pooler. Sequential scans are off, since a plan outlives the time when the
+ * tables were small.
+ *
+ * A released step never changes. A later version adds a step, and keeps the
+ * functions of the previous version working while members are upgraded. */
+#include "store/postgres/pg_schema.h"
+
+#include "base/err.h"
+#include "store/postgres/pg_link.h"
+
+enum { SQL_SIZE_MAX = 64 * 1024, MIGRATION_SIZE = 30 * 1024 * 1024 };
+
+#define FUNCTION                                                        \
+    " LANGUAGE plpgsql SET enable_seqscan = off SET jit = off"          \
+    " SET lock_timeout = '200ms' SET search_path = pg_catalog, pg_temp" \
+    " AS $f$ "
+
+/* Each write replaces a row, so autovacuum must run early and at full speed. */
+#define VACUUM                                      \
+    "autovacuum_vacuum_scale_factor = 0.02,"        \
+    " autovacuum_vacuum_cost_delay = 0,"            \
+    " toast.autovacuum_vacuum_scale_factor = 0.02," \
+    " toast.autovacuum_vacuum_cost_delay = 0, toast_tuple_target = 8160"
+
+static const char *const version_1[] = {
+    "CREATE TABLE quorate.version (version bigint NOT NULL);"
+    "INSERT INTO quorate.version VALUES (1);"
+
+    "CREATE TABLE quorate.clusters ("
+    " key bigint PRIMARY KEY, cluster bigint NOT NULL, owner bigint NOT NULL,"
+    " generation bigint NOT NULL, beat bigint NOT NULL DEFAULT 1,"
+    " epoch bigint NOT NULL, horizon bigint NOT NULL DEFAULT 0,"
+    " states bigint NOT NULL DEFAULT 0, elsewhere bigint NOT NULL DEFAULT 0,"
+    " merges_into bigint NOT NULL DEFAULT 0,"
+    " seen timestamptz NOT NULL DEFAULT now());"
+
+    "CREATE TABLE quorate.states ("
+    " key bigint NOT NULL, revision bigint NOT NULL, birth bigint NOT NULL,"
+    " logged bigint NOT NULL, in_doubt boolean NOT NULL, id bytea NOT NULL,"
+    " record bytea NOT NULL, entry bytea NOT NULL, value bytea NOT NULL,"
+    " PRIMARY KEY (key, id)) WITH (fillfactor = 70, " VACUUM ");"
+    "ALTER TABLE quorate.states ALTER value SET STORAGE EXTERNAL;"
+    "CREATE INDEX tombstones ON quorate.states (birth) WHERE birth = 0;"
+
+    "CREATE TABLE quorate.patches ("
+    " key bigint NOT NULL, number bigint NOT NULL, id bytea NOT NULL,"
+    " patch bytea NOT NULL, PRIMARY KEY (key, id, number)) WITH (" VACUUM ");"
+    "ALTER TABLE quorate.patches ALTER patch SET STORAGE EXTERNAL;",
+
+    /* Refuses a server that could lose a commit, and describes it. */
+    "CREATE FUNCTION quorate.server(known bigint, OUT system_id bigint,"
+    " OUT timeline bigint, OUT synchronous bigint)" FUNCTION
+    "DECLARE why text; have bigint := (SELECT max(version) FROM"
+    " quorate.version);"
+    "BEGIN"
+    " why := CASE WHEN have > known THEN"
+    "  format('the schema has version %s, and this release knows %s;"
+    " upgrade Quorate', have, known)"
+    " WHEN pg_is_in_recovery() OR"
+    "  current_setting('transaction_read_only')::boolean THEN"
+    "  'the server is read-only; connect to the primary'"
+    " WHEN NOT current_setting('fsync')::boolean THEN"
+    "  'the server has fsync = off, and can lose commits; turn it on'"
+    " WHEN current_setting('transaction_isolation') <> 'read committed' THEN"
+    "  'set default_transaction_isolation to read committed for this role'"
+    " END;"
+    " IF why IS NOT NULL THEN"
+    "  RAISE '%', why USING ERRCODE = '" PG_UNSAFE_SERVER "';"
+    " END IF;"
+    " IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply')"
+    " THEN PERFORM set_config('synchronous_commit', 'on', true); END IF;"
+    " system_id := (pg_control_system()).system_identifier;"
+    " timeline := ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
+    "  ::bit(32)::bigint;"
+    " synchronous := (current_setting('synchronous_standby_names') <> '')::int;"
+    "END $f$;",
+
+    /* Checks a binding (pg_add_binding()), and returns the horizon. A writer
+     * holds the shared lock, so that no write commits after a claim. */
+    "CREATE FUNCTION quorate.enter(b bigint[], writes boolean)"
+    " RETURNS bigint" FUNCTION "DECLARE s record; h bigint;"
+    "BEGIN"
+    " s := quorate.server(b[1]);"
+    " IF writes THEN PERFORM pg_advisory_xact_lock_shared(b[2]); END IF;"
+    " SELECT horizon INTO h FROM quorate.clusters WHERE key = b[2]"
+    "  AND owner = b[3] AND generation = b[4] AND beat >= b[8];"
+    " IF NOT FOUND OR s.system_id <> b[5] OR s.timeline <> b[6]"
+    "  OR s.synchronous < b[7] THEN"
+    "  RAISE 'the database is not the one that the log names'"
+    "  USING ERRCODE = '" PG_OUTDATED_BINDING "';"
+    " END IF;"
+    " RETURN h;"
+    "END $f$;",
+
+    /* One row for each id. The value is left out above its limit. */
+    "CREATE FUNCTION quorate.read(b bigint[], ids bytea[], limits bigint[])"
+    " RETURNS TABLE (o_horizon bigint, o_revision bigint, o_birth bigint,"
+    " o_logged bigint, o_in_doubt boolean, o_record bytea, o_value bytea,"
+    " o_patches bytea)" FUNCTION "DECLARE r record; k bigint := b[2];"
+    "BEGIN"
+    " o_horizon := quorate.enter(b, false);"
+    " FOR r IN SELECT * FROM unnest(ids, limits) u (id, most) LOOP"
+    "  SELECT s.revision, s.birth, s.logged, s.in_doubt, s.record,"
+    "   CASE WHEN length(s.value) <= r.most THEN s.value END,"
+    "   CASE WHEN length(s.value) <= r.most THEN"
+    "    (SELECT CASE WHEN sum(length(p.patch)) <= r.most"
+    "      THEN string_agg(p.patch, ''::bytea ORDER BY p.number) END"
+    "     FROM quorate.patches p WHERE p.key = k AND p.id = r.id) END"
+    "  INTO o_revision, o_birth, o_logged, o_in_doubt, o_record, o_value,"
+    "   o_patches FROM quorate.states s WHERE s.key = k AND s.id = r.id;"
+    "  RETURN NEXT;"
+    " END LOOP;"
+    "END $f$;",
+
+    /* Writes the rows that still have the expected revision; 0: none. Returns
+     * a digit for each. The ids are sorted, against deadlocks. */
+    "CREATE FUNCTION quorate.write(b bigint[], fresh bigint, ids bytea[],"
+    " revisions bigint[], births bigint[], loggeds bigint[], all_flags "
+    "bigint[],"
+    " records bytea[], entries bytea[], contents bytea[])"
+    " RETURNS text" FUNCTION "DECLARE r record; k bigint := b[2];"
+    " h bigint := quorate.enter(b, true); done text := '';"
+    "BEGIN"
+    " FOR r IN SELECT * FROM unnest(ids, revisions, births, loggeds, all_flags,"
+    "  records, entries, contents)"
+    "  u (id, revision, birth, logged, flags, record, entry, content) LOOP"
+    "  IF r.revision = 0 THEN"
+    "   INSERT INTO quorate.states SELECT k, fresh, r.birth, r.logged,"
+    "    r.flags & 1 > 0, r.id, r.record, r.entry, r.content"
+    "    WHERE r.logged >= h ON CONFLICT DO NOTHING;"
+    "  ELSE"
+    "   UPDATE quorate.states s SET revision = fresh, birth = r.birth,"
+    "    logged = r.logged, in_doubt = r.flags & 1 > 0, record = r.record,"
+    "    entry = CASE WHEN r.flags & 2 > 0 THEN r.entry ELSE s.entry END,"
+    "    value = CASE WHEN r.flags & 4 > 0 THEN r.content ELSE s.value END"
+    "    WHERE s.key = k AND s.id = r.id AND s.revision = r.revision;"
+    "  END IF;"
+    "  done := done || FOUND::int;"
+    "  CONTINUE WHEN NOT FOUND;"
+    "  IF r.flags & 8 > 0 THEN"
+    "   DELETE FROM quorate.patches p WHERE p.key = k AND p.id = r.id;"
+    "  ELSIF r.flags >> 4 > 0 THEN"
+    "   INSERT INTO quorate.patches VALUES (k, r.flags >> 4, r.id, r.content);"
+    "  END IF;"
+    " END LOOP;"
+    " RETURN done;"
+    "END $f$;",
+
+    "CREATE FUNCTION quorate.list(b bigint[], after bytea, most bigint)"
+    " RETURNS TABLE (o_id bytea, o_entry bytea, o_record bytea,"
+    " o_in_doubt boolean)" FUNCTION "BEGIN"
+    " PERFORM quorate.enter(b, false);"
+    " RETURN QUERY SELECT s.id, s.entry, s.record, s.in_doubt"
+    "  FROM quorate.states s WHERE s.key = b[2] AND s.id > after"
+    "  AND s.birth <> 0 ORDER BY s.id LIMIT most;"
+    "END $f$;"
+
+    /* Ends the sessions that hold locks while they wait for a frozen member. */
+    "CREATE FUNCTION quorate.unblock(k bigint) RETURNS void" FUNCTION "BEGIN"
+    " PERFORM pg_terminate_backend(a.pid)"
+    "  FROM pg_locks l JOIN pg_stat_activity a USING (pid)"
+    "  WHERE l.locktype = 'advisory' AND l.granted AND l.objsubid = 1"
+    "  AND (l.classid::bigint << 32 | l.objid::bigint) = k"
+    "  AND a.datname = current_database() AND a.wait_event_type = 'Client';"
+    "END $f$;",
+
+    "CREATE FUNCTION quorate.claim(b bigint[], c bigint, former bigint,"
+    " e bigint) RETURNS void" FUNCTION "DECLARE s record;"
+    "BEGIN"
+    " s := quorate.server(b[1]);"
+    " IF s.system_id <> b[5] OR s.timeline <> b[6] THEN RETURN; END IF;"
+    " PERFORM set_config('lock_timeout', '2s', true);"
+    " PERFORM pg_advisory_xact_lock(b[2]);"
+    " INSERT INTO quorate.clusters AS o (key, cluster, owner, generation, "
+    "epoch)"
+    "  VALUES (b[2], c, b[3], b[4], e) ON CONFLICT (key) DO UPDATE"
+    "  SET cluster = c, owner = b[3], generation = b[4], beat = 1,"
+    "   epoch = greatest(o.epoch, e), merges_into = 0, seen = now()"
+    "  WHERE o.owner = former OR (o.owner = b[3] AND o.generation < b[4]);"
+    "END $f$;"
+
+    /* Removes tombstones below the previous horizon: no statement that has
+     * read an earlier one is still running. */
+    "CREATE FUNCTION quorate.beat(b bigint[], e bigint, stored bigint,"
+    " others bigint, target bigint, next_horizon bigint)"
+    " RETURNS void" FUNCTION "DECLARE h bigint := quorate.enter(b, true);"
+    "BEGIN"
+    " DELETE FROM quorate.states WHERE ctid = ANY (ARRAY("
+    "  SELECT ctid FROM quorate.states WHERE birth = 0 AND key + 0 = b[2]"
+    "  AND logged < h LIMIT 10000 FOR UPDATE SKIP LOCKED));"
+    " UPDATE quorate.clusters SET beat = beat + 1, epoch = greatest(epoch, e),"
+    "  states = stored, elsewhere = others, merges_into = target, seen = now(),"
+    "  horizon = greatest(horizon, next_horizon) WHERE key = b[2];"
+    "END $f$;"
+
+    "CREATE FUNCTION quorate.drop(b bigint[], k bigint, o bigint)"
+    " RETURNS void" FUNCTION "BEGIN"
+    " PERFORM quorate.enter(b, false);"
+    " PERFORM pg_advisory_xact_lock(k);"
+    " PERFORM FROM quorate.clusters WHERE key = k AND owner = o;"
+    " IF NOT FOUND THEN RETURN; END IF;"
+    " WITH gone AS (DELETE FROM quorate.states WHERE key = k AND id IN"
+    "  (SELECT id FROM quorate.states WHERE key = k LIMIT 1000) RETURNING id)"
+    " DELETE FROM quorate.patches WHERE key = k AND id IN (TABLE gone);"
+    " DELETE FROM quorate.clusters WHERE key = k"
+    "  AND NOT EXISTS (SELECT FROM quorate.states WHERE key = k);"
+    "END $f$;",
+
+    NULL,
+};
+
+/* Members start together, so the lock lets one of them do it. */
+int pg_schema_migrate(struct pg_link *link)
+{
+    struct buf sql;
+    int rv;
+
+    buf_init(&sql, SQL_SIZE_MAX);
+    buf_printf(&sql, "DO $m$ BEGIN PERFORM pg_advisory_xact_lock(7369, 1);"
+                     "IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname ="
+                     " 'quorate') THEN CREATE SCHEMA quorate; END IF;"
+                     "IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname ="
+                     " 'quorate' AND tablename = 'version') THEN ");
+    for (const char *const *part = version_1; *part != NULL; part++) {
+        buf_put_bytes(&sql, bytes_of_string(*part));
+    }
+    buf_printf(&sql, "END IF; END $m$");
+    buf_put_u8(&sql, 0);
+    rv = buf_error(&sql) != 0
+             ? ERR_NOMEM
+             : pg_run(link, (const char *)sql.data, NULL, MIGRATION_SIZE, NULL);
+    buf_close(&sql);
+    return rv;
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The connection string: from the file `postgres_url_file`, or else from the
+ * environment. It may have a password, so it is no setting, and no message
+ * quotes any part of it. */
+#ifndef QUORATE_STORE_POSTGRES_PG_URL_H
+#define QUORATE_STORE_POSTGRES_PG_URL_H
+
+#include "base/attr.h"
+#include "base/buf.h"
+
+#include <stdbool.h>
+
+#define PG_URL_VARIABLE "QUORATE_POSTGRES_URL"
+
+/* `file` is empty if the setting is not given. */
+bool pg_url_is_given(const char *file);
+
+/* Loads libpq, and reads and checks the string. `ret_url` gets it with a
+ * terminating zero; the caller wipes it, also after an error. On error appends
+ * a sentence. */
+int pg_url_read(const char *file, struct buf *ret_url,
+                struct buf *error) MUST_USE;
+
+#endif
