@@ -206,7 +206,7 @@
                 | {left, [id()]}
                 | already_member | last_member | limit | unreachable | stalled | too_slow
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
-                | {holds_states, pos_integer()}
+                | {holds_states, pos_integer()} | {would_lose_majority, [node()]} | not_connected
                 | unsupported | io | corrupt | nomem
                 | {conflict, version() | undefined} | {thinned, version()} | not_owner
                 | {ended, term()} | {checkpoint_failed, term()}.

@@ -14,7 +14,8 @@
 -define(ATTACH_MS, 5000).
 %% After `stop_timeout': time for killing the last sandboxes, and for releasing the lease.
 -define(RELEASE_MS, 5000).
--define(CLUSTER_ONLY, [quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
+-define(CLUSTER_ONLY, [quorate_credentials,
+                       quorate_neighbours, quorate_load, quorate_heaviest, quorate_round_trips]).
 
 %% @doc Starts the parts that the settings ask for. When it returns, they run and have a
 %% lease. An error is one line that says what to do.
@@ -113,6 +114,8 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_violations, start => {quorate_violations, start_link, []},
                 shutdown => 1000},
               #{id => quorate_journal, start => {quorate_journal, start_link, [Journal]}},
+              #{id => quorate_credentials,
+                start => {quorate_credentials, start_link, [maps:get(cookie_file, Config, none)]}},
               #{id => quorate_neighbours,
                 start => {quorate_neighbours, start_link, [neighbours(Own, Cluster, WaitMs)]}},
               #{id => quorate_process_index, start => {quorate_process_index, start_link, []}},
@@ -157,7 +160,15 @@ defaults() ->
       is_runner => os:getenv("FLAME_PARENT") =/= false}.
 
 prepare(Settings) ->
-    find_program(check_tls(quorate_config:read(Settings, node(), defaults()))).
+    read_cookies(find_program(check_tls(quorate_config:read(Settings, node(), defaults())))).
+
+read_cookies({ok, #{cookie_file := File}} = Result) ->
+    case quorate_cookies:read(File) of
+        {ok, Cookies} -> ok = quorate_cookies:set(Cookies, #{}), Result;
+        {error, Text} -> {error, "quorate: " ++ Text}
+    end;
+read_cookies(Result) ->
+    Result.
 
 %% For the agent, local mode is an existing member named `local'.
 prepare_local(Settings) when is_list(Settings) ->
@@ -231,6 +242,7 @@ start_checked(Config) ->
             %% The applications that connect this node to its peers start after this one.
             _ = quorate_node_table:cluster() =:= undecided
                 orelse quorate_agent:await_attached(?ATTACH_MS),
+            ok = quorate_credentials:settle(),
             {ok, Pid};
         {error, Reason} ->
             {error, Reason}

@@ -107,6 +107,20 @@
     ONE(ALERTS, 1, QUORATE, "alerts", 0, LOCAL, READ, A(0), 0)                 \
     BOTH(TEST_ALERTS, 1, QUORATE, "test_alerts", 0, STATE, MANAGE, A(0),       \
          API_OPTION_TIMEOUT, A(OPTIONS))                                       \
+    BOTH(SECURITY_CHECK, 1, SECURITY, "setup_secure_cluster", 0, STATE, READ,  \
+         A(0), API_OPTION_TIMEOUT, A(OPTIONS))                                 \
+    BOTH(SECURITY_IDENTITY, 1, SECURITY, "verify_node_identity", 1, STATE,     \
+         READ, A(NODE), API_OPTION_TIMEOUT, A(NODE, OPTIONS))                  \
+    BOTH(SECURITY_CREDENTIALS, 1, SECURITY, "credentials", 0, STATE, MANAGE,   \
+         A(0), API_OPTION_TIMEOUT, A(OPTIONS))                                 \
+    BOTH(SECURITY_REVOKE, 4, SECURITY, "revoke", 1, LEADER, MANAGE,            \
+         A(SERIALS), API_OPTION_TIMEOUT, A(SERIALS, OPTIONS))                  \
+    ONE(SECURITY_REVOKED, 1, SECURITY, "revoked", 0, LOCAL, READ, A(0), 0)     \
+    BOTH(SECURITY_DISCONNECT, 1, SECURITY, "disconnect_stale", 0, STATE,       \
+         MANAGE, A(0), API_OPTION_TIMEOUT, A(OPTIONS))                         \
+    /* For workers, during a rotation. */                                      \
+    ONE(SECURITY_COOKIES, 1, SECURITY, "exchange_cookie_ids", 1, STATE, AGENT, \
+        A(META), 0)                                                            \
     ONE(LOG_LEVEL, 1, QUORATE, "log_level", 0, LOCAL, READ, A(0), 0)           \
     ONE(SET_LOG_LEVEL, 1, QUORATE, "set_log_level", 2, LOCAL, MANAGE,          \
         A(PART, LEVEL), 0)                                                     \

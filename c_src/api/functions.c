@@ -15,6 +15,7 @@
 #define PARTITION    NAME("partition_detector")
 #define CONSISTENT   NAME("consistency_manager")
 #define REPLICATOR   NAME("state_replicator")
+#define SECURITY     NAME("security")
 #define SELECTOR     NAME("node_selector")
 #define RESOLVER     NAME("conflict_resolver")
 #define HEALTH       NAME("health_checker")
@@ -65,6 +66,7 @@
 #define PART       API_ARG_PART
 #define LEVEL      API_ARG_LEVEL
 #define PLAN       API_ARG_PLAN
+#define SERIALS    API_ARG_SERIALS
 #define PERIOD     API_ARG_PERIOD
 #define MERGE      API_ARG_MERGE
 #define CLUSTER    API_ARG_CLUSTER

@@ -45,14 +45,15 @@ enum api_argument {
     API_ARG_WORKER, /* the node name of a worker */
     API_ARG_TOPIC,  /* of a subscription: `partition`, `clusters`, `traces` */
     API_ARG_REFERENCE,
-    API_ARG_MFA,    /* {Module, Function, Args} */
-    API_ARG_COPY,   /* the number of a conflict copy */
-    API_ARG_ABOUT,  /* a short term that describes a copy */
-    API_ARG_PART,   /* of the program, whose log lines are meant; or `all` */
-    API_ARG_LEVEL,  /* of the log; or `default` */
-    API_ARG_PLAN,   /* of moves, as load_rebalancer:plan() returns it */
-    API_ARG_BACKUP, /* the map of api/backup.h */
-    API_ARG_PERIOD, /* ms */
+    API_ARG_MFA,     /* {Module, Function, Args} */
+    API_ARG_COPY,    /* the number of a conflict copy */
+    API_ARG_ABOUT,   /* a short term that describes a copy */
+    API_ARG_PART,    /* of the program, whose log lines are meant; or `all` */
+    API_ARG_LEVEL,   /* of the log; or `default` */
+    API_ARG_PLAN,    /* of moves, as load_rebalancer:plan() returns it */
+    API_ARG_BACKUP,  /* the map of api/backup.h */
+    API_ARG_SERIALS, /* of certificates: api/serials.h */
+    API_ARG_PERIOD,  /* ms */
     /* Of a cluster that merges into another one (api/merge.h): */
     API_ARG_MERGE,
     API_ARG_CLUSTER,

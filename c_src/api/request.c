@@ -5,6 +5,7 @@
 #include "api/arguments.h"
 #include "api/backup.h"
 #include "api/merge.h"
+#include "api/serials.h"
 #include "api/stored.h"
 #include "base/ensure.h"
 #include "base/err.h"
@@ -288,10 +289,11 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_LEVEL:
         return take_atom(raw, "level", &request->level, reason);
     case API_ARG_PLAN:
-        request->plan = raw;
-        return 0;
+        return take_term(raw, SIZE_MAX, "plan", &request->plan, reason);
     case API_ARG_BACKUP:
         return backup_take_arguments(raw, request, reason);
+    case API_ARG_SERIALS:
+        return serials_take(raw, request, reason);
     case API_ARG_PERIOD:
         return take_period(raw, request, reason);
     case API_ARG_MERGE:

@@ -12,8 +12,9 @@
 enum manifest_type {
     MANIFEST_PACK = 1,
     MANIFEST_ENTRY = 2,
-    MANIFEST_MEMBERS = 3, /* the text of cluster/descriptor.h */
-    MANIFEST_LABELS = 4,  /* two blocks: a worker's name, and a raw map */
+    MANIFEST_MEMBERS = 3,     /* the text of cluster/descriptor.h */
+    MANIFEST_LABELS = 4,      /* two blocks: a worker's name, and a raw map */
+    MANIFEST_REVOCATIONS = 5, /* entries of security/revocations.h */
     MANIFEST_TYPES_END
 };
 

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/backup_cluster.h"
 
+#include "api/serials.h"
 #include "base/err.h"
 #include "cli/fields.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "security/revocations.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -192,6 +194,42 @@ static void put_labels(struct bytes worker, struct buf *manifest,
     }
 }
 
+static int save_revocations(struct member_session *session,
+                            struct buf *manifest)
+{
+    struct session_answer answer;
+    struct buf entries;
+    int rv;
+
+    (void)session_begin(session, "security", "revoked", 0);
+    rv = session_call(session, &answer);
+    if (rv != 0) {
+        return rv;
+    }
+    buf_init(&entries, REVOCATIONS_SIZE_MAX);
+    rv = serials_read(answer.term, &entries) == 0
+             ? buf_error(&entries)
+             : session_unexpected(session, &answer);
+    if (rv == 0 && entries.size > 0) {
+        manifest_put_item(manifest, MANIFEST_REVOCATIONS, buf_bytes(&entries));
+    }
+    buf_close(&entries);
+    return rv;
+}
+
+int cluster_restore_revocations(struct member_session *session,
+                                const struct manifest *manifest)
+{
+    struct bytes entries;
+    size_t position = 0;
+
+    if (!manifest_next(manifest, MANIFEST_REVOCATIONS, &position, &entries)) {
+        return 0;
+    }
+    serials_put(session_begin(session, "security", "revoke", 1), entries);
+    return session_call_ok(session);
+}
+
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view, struct buf *manifest)
 {
@@ -221,7 +259,7 @@ int cluster_save(struct member_session *session,
     }
     rv = buf_error(&item);
     buf_close(&item);
-    return rv;
+    return rv != 0 ? rv : save_revocations(session, manifest);
 }
 
 int cluster_restore_labels(struct member_session *session,

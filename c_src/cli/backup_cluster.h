@@ -48,10 +48,14 @@ struct cluster_text {
 };
 struct cluster_text cluster_text(uint64_t id);
 
-/* Appends the members, and the labels of the workers, to a manifest. */
+/* Appends the members, the labels of the workers, and the revoked certificates
+ * to a manifest. */
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view,
                  struct buf *manifest) MUST_USE;
+
+int cluster_restore_revocations(struct member_session *session,
+                                const struct manifest *manifest) MUST_USE;
 
 /* Gives the workers their labels, and counts those that the cluster doesn't
  * know. */

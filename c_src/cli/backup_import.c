@@ -416,8 +416,9 @@ int import_cluster(struct import *import, struct member_session *session,
 {
     struct comparison comparison = {.import = import, .session = session};
     struct cluster_view view;
-    int rv = begin_restore(import, session, epoch, ancestors);
+    int rv = cluster_restore_revocations(session, &import->reader.manifest);
 
+    rv = rv != 0 ? rv : begin_restore(import, session, epoch, ancestors);
     rv = rv != 0 ? rv : cluster_view_ask(session, &view);
     rv = rv != 0 ? rv
                  : repository_list(&import->job->repository, NOTES_ERASURES,

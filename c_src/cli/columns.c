@@ -158,3 +158,26 @@ void columns_print(struct columns *columns, struct buf *text)
         buf_printf(text, "%*s", (int)GAP, "");
     }
 }
+
+void columns_wrap(struct buf *text, struct bytes words, size_t indent)
+{
+    size_t column = 0;
+
+    while (words.size > 0) {
+        const uint8_t *blank = memchr(words.data, ' ', words.size);
+        size_t size = blank == NULL ? words.size : (size_t)(blank - words.data);
+
+        if (column == 0 || column + 1 + size > COLUMNS_WIDTH) {
+            buf_printf(text, "%s%*s", column == 0 ? "" : "\n", (int)indent, "");
+            column = indent;
+        } else {
+            buf_put_u8(text, ' ');
+            column++;
+        }
+        buf_put(text, words.data, size);
+        column += size;
+        size += blank != NULL;
+        words = bytes_of(words.data + size, words.size - size);
+    }
+    buf_put_u8(text, '\n');
+}

@@ -36,4 +36,7 @@ void columns_put(struct columns *columns, const char *cell);
  * first; such a cell ends with "..". Errors are those of the buffers. */
 void columns_print(struct columns *columns, struct buf *text);
 
+/* Appends words on lines with `indent` leading blanks, wrapped at the width. */
+void columns_wrap(struct buf *text, struct bytes words, size_t indent);
+
 #endif

@@ -205,6 +205,30 @@
             TAKES(FORCE),                                                      \
         "restart a cluster after a final backup",                              \
         "quorate backup resume /backups -t q1@10.0.0.1")                       \
+    ASK(SECURITY_CHECK, "security check", client_run, security_check_question, \
+        NULL, 0, ASKS, "list weaknesses and how to fix them",                  \
+        "quorate security check -t q1@10.0.0.1")                               \
+    ASK(SECURITY_CREDENTIALS, "security credentials", client_run,              \
+        security_credentials_question, NULL, 0, ASKS,                          \
+        "list what each node has loaded",                                      \
+        "quorate security credentials -t q1@10.0.0.1")                         \
+    ASK(SECURITY_IDENTITY, "security identity", client_run,                    \
+        security_identity_question, "NAME@HOST", 1, ASKS,                      \
+        "show what a node has proved",                                         \
+        "quorate security identity app1@10.0.0.1 -t q1@10.0.0.1")              \
+    ASK(SECURITY_REVOKE, "security revoke", client_run,                        \
+        security_revoke_question, "SERIAL|FILE...", OPTIONS_WORDS_MAX,         \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
+        "revoke certificates; cut their links",                                \
+        "quorate security revoke pki/app1@10.0.0.1/cert.pem -t q1@10.0.0.1")   \
+    ASK(SECURITY_REVOKED, "security revoked", client_run,                      \
+        security_revoked_question, NULL, 0, ASKS,                              \
+        "list the revoked certificates",                                       \
+        "quorate security revoked -t q1@10.0.0.1")                             \
+    ASK(SECURITY_DISCONNECT, "security disconnect", client_run,                \
+        security_disconnect_question, NULL, 0, ASKS,                           \
+        "cut links with stale credentials",                                    \
+        "quorate security disconnect -t q1@10.0.0.1")                          \
     RUN(PKI_INIT, "pki init", pki_init_run, NULL, 0,                           \
         NEEDS(DIR) TAKES(CLUSTER) TAKES(DAYS),                                 \
         "create a certificate authority (CA)",                                 \
@@ -264,6 +288,7 @@
     GROUP("worker", "cordon, drain and label a worker")               \
     GROUP("backup", "backups, restores and drills")                   \
     GROUP("store", "states in PostgreSQL")                            \
+    GROUP("security", "check the cluster, and revoke certificates")   \
     GROUP("pki", "certificates for TLS between the nodes")            \
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
     GROUP("recover", "recover from the permanent loss of a majority") \

@@ -22,4 +22,7 @@ CLI_COMMANDS(RUN, ASK)
 int sandbox_render(struct buf *text, enum options_output output,
                    struct bytes answer);
 
+/* Returns the exit code for the `verdict` of a map. */
+enum cli_exit health_judge(const struct options *options, struct bytes answer);
+
 #endif

@@ -26,9 +26,11 @@ static const char *cookie_file(const struct settings *settings,
 }
 
 static int read_cookie(const struct options *options, const char *name,
-                       struct buf *ret_cookie, struct buf *why)
+                       struct buf *ret_cookie, struct buf *ret_alternate,
+                       struct buf *why)
 {
     const char *file = cookie_file(&options->settings, name);
+    int rv;
 
     if (options->cookie != NULL) {
         buf_init(ret_cookie, strlen(options->cookie));
@@ -40,7 +42,8 @@ static int read_cookie(const struct options *options, const char *name,
         buf_printf(why, "no cookie found; give --cookie-file FILE");
         return ERR_NOT_FOUND;
     }
-    return sys_read_cookie(file, ret_cookie, why);
+    rv = sys_read_cookie(file, ret_cookie, why);
+    return rv != 0 ? rv : sys_read_alternate_cookie(file, ret_alternate, why);
 }
 
 enum cli_exit connection_open(struct connection *connection,
@@ -48,13 +51,15 @@ enum cli_exit connection_open(struct connection *connection,
                               struct peers_config config, struct buf *why)
 {
     struct buf cookie;
+    struct buf alternate;
     int rv;
 
     buf_init(&cookie, 0);
+    buf_init(&alternate, 0);
     rv = tls_open(&options->settings, &connection->tls, why);
     if (rv == 0) {
         client_name_make(connection->tls, connection->name);
-        rv = read_cookie(options, connection->name, &cookie, why);
+        rv = read_cookie(options, connection->name, &cookie, &alternate, why);
     }
     if (rv != 0) {
         buf_wipe(&cookie);
@@ -62,9 +67,12 @@ enum cli_exit connection_open(struct connection *connection,
     }
     config.name = bytes_of_string(connection->name);
     config.cookie = buf_bytes(&cookie);
+    config.alternate = buf_bytes(&alternate);
+    config.is_tls_optional = options->settings.tls_optional;
     config.tls = connection->tls;
     rv = peers_new(loop, &config, &connection->peers);
     buf_wipe(&cookie);
+    buf_wipe(&alternate);
     if (rv != 0) {
         return CLI_EXIT_SOFTWARE;
     }

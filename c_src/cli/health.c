@@ -12,30 +12,6 @@ enum { INDENT = 4, MINUTE_S = 60, HOUR_S = 60 * 60, DAY_S = 24 * 60 * 60 };
 
 /* --- Texts ---------------------------------------------------------------- */
 
-/* Appends words on lines with `indent` leading blanks, wrapped at the width. */
-static void put_lines(struct buf *text, struct bytes words, size_t indent)
-{
-    size_t column = 0;
-
-    while (words.size > 0) {
-        const uint8_t *blank = memchr(words.data, ' ', words.size);
-        size_t size = blank == NULL ? words.size : (size_t)(blank - words.data);
-
-        if (column == 0 || column + 1 + size > COLUMNS_WIDTH) {
-            buf_printf(text, "%s%*s", column == 0 ? "" : "\n", (int)indent, "");
-            column = indent;
-        } else {
-            buf_put_u8(text, ' ');
-            column++;
-        }
-        buf_put(text, words.data, size);
-        column += size;
-        size += blank != NULL;
-        words = bytes_of(words.data + size, words.size - size);
-    }
-    buf_put_u8(text, '\n');
-}
-
 /* Appends the value under a key in readable form. */
 static int put_field(struct buf *text, struct bytes map, const char *key)
 {
@@ -108,12 +84,12 @@ static int put_finding(struct buf *text, struct bytes finding)
 
     buf_init(&line, text->size_max);
     rv = put_head(&line, finding);
-    put_lines(text, buf_bytes(&line), 0);
+    columns_wrap(text, buf_bytes(&line), 0);
     for (size_t i = 0; rv == 0 && i < sizeof(parts) / sizeof(parts[0]); i++) {
         buf_clear(&line);
         buf_printf(&line, "%s", parts[i].label);
         rv = put_field(&line, finding, parts[i].key);
-        put_lines(text, buf_bytes(&line), INDENT);
+        columns_wrap(text, buf_bytes(&line), INDENT);
     }
     rv = rv != 0 ? rv : buf_error(&line);
     buf_close(&line);
@@ -150,7 +126,7 @@ static int describe(struct buf *text, struct bytes answer)
     return rv != 0 ? rv : buf_error(text);
 }
 
-static enum cli_exit judge(const struct options *options, struct bytes answer)
+enum cli_exit health_judge(const struct options *options, struct bytes answer)
 {
     struct bytes verdict = bytes_of(NULL, 0);
     struct etf_reader reader;
@@ -172,5 +148,5 @@ const struct question health_question = {
     .function = "perform_health_check",
     .name = "health",
     .describe = describe,
-    .judge = judge,
+    .judge = health_judge,
 };

@@ -186,6 +186,11 @@ static const struct advice {
     {"left", "", CLI_EXIT_TEMPFAIL,
      "these sandboxes keep running there, because no other worker has capacity "
      "or the time ran out; see `quorate workers`, then try again"},
+    {"would_lose_majority", "", CLI_EXIT_CONFIG,
+     "without these members no majority is left, so nothing was changed; "
+     "start them, or give them valid credentials first"},
+    {"not_connected", NULL, CLI_EXIT_CONFIG,
+     "no reachable member has a link to this node"},
     {"moving", NULL, CLI_EXIT_TEMPFAIL,
      "the sandbox is already moving to another worker; wait for that"},
     {"not_moved", NULL, CLI_EXIT_TEMPFAIL,

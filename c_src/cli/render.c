@@ -65,14 +65,14 @@ static int put_silence(struct buf *text, struct bytes raw)
     return 0;
 }
 
-/* Appends Unix milliseconds as a time in UTC. */
-static int put_time(struct buf *text, struct bytes raw)
+/* Appends Unix time, in units of which a second has `per_s`, in UTC. */
+static int put_time(struct buf *text, struct bytes raw, uint64_t per_s)
 {
     struct etf_reader reader = etf_reader_of(raw);
     char formatted[sizeof("2026-03-01T12:00:00Z")];
-    uint64_t ms = 0;
-    int rv = etf_read_u64(&reader, &ms);
-    time_t seconds = (time_t)(ms / 1000);
+    uint64_t units = 0;
+    int rv = etf_read_u64(&reader, &units);
+    time_t seconds = (time_t)(units / per_s);
     struct tm utc;
 
     if (rv != 0 || gmtime_r(&seconds, &utc) == NULL ||
@@ -112,7 +112,9 @@ static int put_cell(struct columns *columns, const struct ask_column *column,
     if (rv == 0 && strcmp(column->key, "silent_ms") == 0) {
         rv = put_silence(&columns->text, value);
     } else if (rv == 0 && strcmp(column->key, "last") == 0) {
-        rv = put_time(&columns->text, value);
+        rv = put_time(&columns->text, value, 1000);
+    } else if (rv == 0 && strcmp(column->key, "expires") == 0) {
+        rv = put_time(&columns->text, value, 1);
     } else if (rv == 0 && strcmp(column->key, "labels") == 0) {
         rv = put_labels(&columns->text, value);
     } else if (rv == 0) {

@@ -160,6 +160,9 @@ static int check_cookie(const char *path, struct buf *error)
     buf_init(&cookie, 0);
     rv = sys_read_cookie(path, &cookie, error);
     buf_wipe(&cookie);
+    buf_init(&cookie, 0);
+    rv = rv != 0 ? rv : sys_read_alternate_cookie(path, &cookie, error);
+    buf_wipe(&cookie);
     return rv;
 }
 

@@ -25,6 +25,7 @@
 #include "registry/database.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
+#include "security/revocations.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -81,6 +82,7 @@ struct command {
         struct command_home home;
         struct command_member member;
         struct command_cluster cluster;
+        struct command_revocation revocation;
         struct command_recovery recovery;
         struct command_merge merge;
         struct command_backup backup;
@@ -205,7 +207,8 @@ struct command_loss {
 
 struct command_machine {
     struct registry registry;
-    struct directory directory;     /* the members, by the log so far */
+    struct directory directory; /* the members, by the log so far */
+    struct revocations revocations;
     struct sessions sessions;       /* outcomes of earlier commands */
     struct merge_sources sources;   /* clusters that merge into this one */
     struct outgoing_merge outgoing; /* this cluster merges into another one */

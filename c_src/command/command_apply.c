@@ -25,6 +25,7 @@ void command_machine_close(struct command_machine *machine)
 {
     if (machine != NULL) {
         registry_close(&machine->registry);
+        revocations_close(&machine->revocations);
         sessions_close(&machine->sessions);
         merge_sources_close(&machine->sources);
     }

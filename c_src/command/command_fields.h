@@ -107,6 +107,10 @@ struct field {
 #define EPOCH_BASE   U64(cluster.epoch_base, 0, UINT64_MAX)
 #define PAUSED_UNTIL U64(cluster.paused_until, 0, UINT64_MAX)
 
+#define REVOCATIONS                        \
+    U64(revocation.time_s, 0, UINT64_MAX), \
+        BYTES(revocation.entries, 0, REVOCATIONS_SIZE_MAX)
+
 #define SURVIVOR    U64(recovery.member, 1, UINT64_MAX)
 #define NEW_CLUSTER U64(recovery.cluster, 0, UINT64_MAX)
 #define JUMP        U64(recovery.jump, 0, UINT64_MAX)

@@ -86,6 +86,12 @@ struct command_cluster {
     uint64_t paused_until; /* Unix time, seconds */
 };
 
+/* REVOKE */
+struct command_revocation {
+    uint64_t time_s;      /* Unix time; expired entries are dropped */
+    struct bytes entries; /* security/revocations.h */
+};
+
 /* RECOVER */
 struct command_recovery {
     uint64_t member;  /* id of the remaining member */

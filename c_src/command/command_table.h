@@ -156,6 +156,8 @@
     ROW(ADOPT_BEGIN, 62, 4, adopt_begin, (EPOCH, DATABASE_STEP), NOTHING,      \
         CREATES)                                                               \
     /* A sandbox or a conflict copy whose state is in the database. */         \
-    ROW(ADOPT, 63, 4, adopt, (REPLICAS, BACKUP_RECORD), NOTHING, CREATES)
+    ROW(ADOPT, 63, 4, adopt, (REPLICAS, BACKUP_RECORD), NOTHING, CREATES)      \
+    /* Certificates that no node accepts any more. */                          \
+    ROW(REVOKE, 64, 4, revoke, (REVOCATIONS), NOTHING, ENDS)
 
 #endif

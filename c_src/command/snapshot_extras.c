@@ -26,9 +26,30 @@ static int take_first_epoch(struct command_machine *machine,
     return machine->first_epoch == 0 ? ERR_MALFORMED : 0;
 }
 
+static void put_revocations(const struct command_machine *machine,
+                            struct buf *bytes, const void *item)
+{
+    (void)item;
+    if (machine->revocations.count > 0) {
+        buf_put_block(bytes, revocations_bytes(&machine->revocations));
+    }
+}
+
+static int take_revocations(struct command_machine *machine,
+                            struct fields *fields, void *item)
+{
+    struct bytes entries =
+        take_block(fields, REVOCATION_SIZE, REVOCATIONS_SIZE_MAX);
+
+    (void)item;
+    return fields->rv != 0 ? ERR_MALFORMED
+                           : revocations_add(&machine->revocations, entries, 0);
+}
+
 const struct extra machine_extras[] = {
     {10, put_first_epoch, take_first_epoch},
     {20, backups_extra_put, backups_extra_take},
+    {70, put_revocations, take_revocations},
     {80, database_extra_put, database_extra_take},
     {0},
 };

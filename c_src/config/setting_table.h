@@ -33,7 +33,8 @@
           "file with the cookie, mode 600; as for Erlang: one line of 1 to "   \
           "255 printable ASCII characters, including blanks at its end; if "   \
           "not given, `.erlang.cookie` in `$HOME`, or else in the directory "  \
-          "`erlang` of `$XDG_CONFIG_HOME` (`~/.config`)")                      \
+          "`erlang` of `$XDG_CONFIG_HOME` (`~/.config`); a file with `.alt` "  \
+          "beside it has the alternate cookie of a [rotation](rotation.md)")   \
     VALUE(PATH, data_dir, START, NULL, 0, 0,                                   \
           "the directory of the log and the states",                           \
           "directory of the log and the states; created with mode 700 if it "  \
@@ -167,6 +168,10 @@
           "a peer's name must be in its certificate",                          \
           "`strict`: a peer's name must be in its certificate; `off`: any "    \
           "name is accepted")                                                  \
+    VALUE(BOOL, tls_optional, ASKING, "false", 0, 0,                           \
+          "also link to peers without TLS",                                    \
+          "also accept and make plain links, while a running cluster "         \
+          "[changes to TLS](tls.md#turning-tls-on-in-a-running-cluster)")      \
     VALUE(BOOL, epmd, START, "true", 0, 0,                                     \
           "register with the port mapper (epmd)",                              \
           "register with the port mapper (epmd) of this host")                 \

@@ -7,9 +7,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "dist/flags.h"
+#include "dist/handshake_digest.h"
 #include "dist/node_name.h"
-
-#include <stdio.h>
 
 _Static_assert((int)HANDSHAKE_NODE_NAME_MAX == (int)NODE_NAME_SIZE_MAX,
                "one limit for node names");
@@ -20,7 +19,6 @@ enum {
     TAG_STATUS = 's',
     TAG_RESPONSE = 'r',
     TAG_ACK = 'a',
-    CHALLENGE_DIGITS_MAX = 10, /* of a 32-bit number */
 };
 
 /* Moves to FAILED. Returns the error, for callers that return it too. */
@@ -77,42 +75,6 @@ static void put_status(const struct handshake *handshake, struct buf *out,
     put_header(handshake, out, 1 + text.size);
     buf_put_u8(out, TAG_STATUS);
     buf_put_bytes(out, text);
-}
-
-/* erl_dist_protocol: "a MD5 digest of the cookie concatenated with the
- * challenge as text". */
-static void make_digest(const struct handshake *handshake, uint32_t challenge,
-                        uint8_t ret_digest[HANDSHAKE_DIGEST_SIZE])
-{
-    uint8_t text[HANDSHAKE_COOKIE_MAX + CHALLENGE_DIGITS_MAX + 1];
-    struct bytes cookie = handshake->config.cookie(
-        handshake->config.cookie_arg, bytes_of_string(handshake->peer_name));
-    volatile uint8_t *wipe = text;
-    int digits;
-
-    ensure(handshake->peer_name[0] != '\0');
-    ensure(cookie.size <= HANDSHAKE_COOKIE_MAX);
-    if (cookie.size > 0) {
-        memcpy(text, cookie.data, cookie.size);
-    }
-    digits = snprintf((char *)text + cookie.size, CHALLENGE_DIGITS_MAX + 1,
-                      "%lu", (unsigned long)challenge);
-    ensure(digits > 0);
-    handshake->config.digest(bytes_of(text, cookie.size + (size_t)digits),
-                             ret_digest);
-    /* Overwrites the copy of the cookie on the stack. */
-    for (size_t i = 0; i < sizeof(text); i++) {
-        wipe[i] = 0;
-    }
-}
-
-static bool is_digest_right(const struct handshake *handshake,
-                            struct bytes digest)
-{
-    uint8_t expected[HANDSHAKE_DIGEST_SIZE];
-
-    make_digest(handshake, handshake->config.challenge, expected);
-    return bytes_equal_secret(digest, bytes_of(expected, sizeof(expected)));
 }
 
 /* --- Checks that both roles make ------------------------------------------ */
@@ -240,7 +202,7 @@ static int on_challenge(struct handshake *handshake, struct cursor *cursor,
                     "the peer lacks a mandatory flag");
     }
     keep_peer(handshake, name, flags, creation);
-    make_digest(handshake, challenge, digest);
+    handshake_prove(handshake, challenge, digest);
     put_header(handshake, out, 5 + sizeof(digest));
     buf_put_u8(out, TAG_RESPONSE);
     buf_put_u32(out, handshake->config.challenge);
@@ -259,7 +221,7 @@ static int on_ack(struct handshake *handshake, struct cursor *cursor,
         return fail(handshake, ERR_MALFORMED, "the digest has a wrong size");
     }
     digest = bytes_of(cursor->next, HANDSHAKE_DIGEST_SIZE);
-    if (!is_digest_right(handshake, digest)) {
+    if (!handshake_verify(handshake, digest)) {
         return fail(handshake, ERR_AUTH, "the peer has another cookie");
     }
     handshake->state = HANDSHAKE_DONE;
@@ -354,11 +316,11 @@ static int on_response(struct handshake *handshake, struct cursor *cursor,
         cursor_left(cursor) != HANDSHAKE_DIGEST_SIZE) {
         return fail(handshake, ERR_MALFORMED, "the digest has a wrong size");
     }
-    if (!is_digest_right(handshake,
-                         bytes_of(cursor->next, HANDSHAKE_DIGEST_SIZE))) {
+    if (!handshake_verify(handshake,
+                          bytes_of(cursor->next, HANDSHAKE_DIGEST_SIZE))) {
         return fail(handshake, ERR_AUTH, "the peer has another cookie");
     }
-    make_digest(handshake, challenge, digest);
+    handshake_prove(handshake, challenge, digest);
     put_header(handshake, out, 1 + sizeof(digest));
     buf_put_u8(out, TAG_ACK);
     buf_put(out, digest, sizeof(digest));
@@ -393,7 +355,8 @@ int handshake_init(struct handshake *handshake,
     ensure(config->is_initiator || config->verdict != NULL);
     ensure(config->cookie != NULL);
 
-    *handshake = (struct handshake){.config = *config};
+    *handshake = (struct handshake){.config = *config,
+                                    .uses_alternate = config->tries_alternate};
     if (!node_name_is_valid(config->name)) {
         return fail(handshake, ERR_BADARG, "our node name is not valid");
     }

@@ -64,6 +64,9 @@ struct handshake_config {
     uint32_t challenge;     /* random */
     handshake_digest_fn *digest;
     handshake_cookie_fn *cookie;
+    /* A second cookie that is accepted; empty or NULL: none. */
+    handshake_cookie_fn *alternate;
+    bool tries_alternate; /* initiator: proves that cookie */
     void *cookie_arg;
     handshake_verdict_fn *verdict; /* acceptor */
     void *verdict_arg;
@@ -90,6 +93,7 @@ struct handshake {
     char peer_name[HANDSHAKE_NODE_NAME_MAX + 1]; /* once known */
     uint64_t peer_flags;
     uint32_t peer_creation;
+    bool uses_alternate; /* once DONE: the peer has proved that cookie */
 };
 
 /* Starts the handshake. Appends the initiator's first packet to `out`. */
@@ -105,5 +109,10 @@ int handshake_init(struct handshake *handshake,
  * (nok, not_allowed) to be sent before the connection is closed. */
 int handshake_input(struct handshake *handshake, struct bytes input,
                     struct buf *out, size_t *ret_used) MUST_USE;
+
+/* Returns the cookie or the alternate cookie for the peer, once its name is
+ * known. Borrowed until the next call. */
+struct bytes handshake_cookie(const struct handshake *handshake,
+                              bool is_alternate);
 
 #endif

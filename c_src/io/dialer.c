@@ -31,6 +31,8 @@ struct dial {
     bool was_held;          /* has given way once */
     bool has_refused;       /* has refused the peer's attempt */
     bool was_renewed;       /* was started again for that reason */
+    bool is_plain;          /* the peer does not speak TLS */
+    bool uses_alternate;    /* the peer has refused the first cookie */
     const char *reason;     /* of the last failure */
     size_t name_size;
     char name[HANDSHAKE_NODE_NAME_MAX];
@@ -112,6 +114,26 @@ void dial_lose(struct dial *dial, const char *reason)
     } else {
         dial_fail(dial, reason);
     }
+}
+
+/* Peers react to an unknown protocol and to a wrong cookie only by closing. */
+bool dial_tries_otherwise(struct dial *dial)
+{
+    const struct peer *peer = dial->peer;
+
+    if (peer->tls != NULL && !peer->has_spoken &&
+        dial->peers->is_tls_optional) {
+        dial->is_plain = true;
+    } else if (peer->handshake != NULL &&
+               peer->handshake->state == HANDSHAKE_RECV_ACK &&
+               !dial->uses_alternate &&
+               handshake_cookie(peer->handshake, true).size > 0) {
+        dial->uses_alternate = true;
+    } else {
+        return false;
+    }
+    begin_anew(dial);
+    return true;
 }
 
 void dials_close(struct peers *peers)
@@ -342,6 +364,16 @@ enum simultaneous_dial dial_crossing(const struct dial *dial)
 bool dial_is_firm(const struct dial *dial)
 {
     return dial->was_held && !dial->is_held;
+}
+
+bool dial_is_plain(const struct dial *dial)
+{
+    return dial->is_plain;
+}
+
+bool dial_uses_alternate(const struct dial *dial)
+{
+    return dial->uses_alternate;
 }
 
 void dial_is_answered(struct dial *dial)

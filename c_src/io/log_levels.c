@@ -11,7 +11,7 @@
 static const char *const parts[] = {
     "audit",      "calls",      "consensus", "io",         "links",
     "membership", "monitoring", "node",      "partitions", "sandboxes",
-    "scheduling", "tracing",    "workers",
+    "scheduling", "security",   "tracing",   "workers",
 };
 
 enum { PARTS = sizeof(parts) / sizeof(parts[0]) };

@@ -101,6 +101,13 @@ void peer_cut_for_memory(struct peer *peer)
     }
 }
 
+void peer_cut_for_credentials(struct peer *peer, const char *reason)
+{
+    if (peer->stage == PEER_UP) {
+        peer_end(peer, PEERS_END_CREDENTIALS, reason);
+    }
+}
+
 void peer_cut_for_silence(struct peer *peer)
 {
     if (peer->stage == PEER_UP) {
@@ -125,20 +132,25 @@ static bool is_linked(void *arg)
     return peers_find(peer->peers, peer_name(peer)) != NULL;
 }
 
+void peer_address(const struct peer *peer, char ret_text[PEERS_ADDRESS_SIZE])
+{
+    struct sockaddr_storage storage = {0};
+    struct sockaddr *address = (struct sockaddr *)(void *)&storage;
+    int size = sizeof(storage);
+
+    if (uv_tcp_getpeername(&peer->tcp, address, &size) != 0 ||
+        uv_ip_name(address, ret_text, PEERS_ADDRESS_SIZE) != 0) {
+        memcpy(ret_text, "-", sizeof("-"));
+    }
+}
+
 static void log_handshake(const struct peer *peer, const char *reason)
 {
     const struct handshake *handshake = peer->handshake;
     const char *name = handshake == NULL ? "" : handshake->peer_name;
-    struct sockaddr_storage address = {0};
-    int size = sizeof(address);
-    char text[INET6_ADDRSTRLEN] = "-";
+    char text[PEERS_ADDRESS_SIZE];
 
-    if (uv_tcp_getpeername(&peer->tcp, (struct sockaddr *)(void *)&address,
-                           &size) == 0) {
-        /* On failure the text stays as it is. */
-        (void)uv_ip_name((struct sockaddr *)(void *)&address, text,
-                         sizeof(text));
-    }
+    peer_address(peer, text);
     log_line(LOG_WARN, "handshake_failed",
              "peer=\"%s\" address=%s reason=\"%s\"", name, text, reason);
 }
@@ -152,6 +164,9 @@ void peer_fail_handshake(struct peer *peer, const char *reason)
     }
     if (peer->stage == PEER_DIALLED && is_linked(peer)) {
         dial_free(peer->dial); /* not an error here either; closes the peer */
+        return;
+    }
+    if (peer->stage == PEER_DIALLED && dial_tries_otherwise(peer->dial)) {
         return;
     }
     peer->peers->counters.handshakes_failed++;
@@ -271,6 +286,8 @@ int peer_new(struct peers *peers, enum peer_stage stage, struct peer **ret_peer)
 int peer_start(struct peer *peer, bool is_initiator)
 {
     struct handshake_config config = peers_handshake_config(peer->peers);
+    bool has_tls = peer->peers->tls != NULL &&
+                   (peer->dial == NULL || !dial_is_plain(peer->dial));
     int rv;
 
     peer->handshake = mem_alloc(sizeof(*peer->handshake));
@@ -278,7 +295,9 @@ int peer_start(struct peer *peer, bool is_initiator)
         return ERR_NOMEM;
     }
     config.is_initiator = is_initiator;
-    config.is_wide = peer->peers->tls != NULL;
+    config.is_wide = has_tls;
+    config.tries_alternate =
+        peer->dial != NULL && dial_uses_alternate(peer->dial);
     config.peer_name = peer_name(peer);
     config.verdict = listener_verdict;
     config.verdict_arg = peer;
@@ -290,7 +309,7 @@ int peer_start(struct peer *peer, bool is_initiator)
     if (rv != 0) {
         return rv;
     }
-    if (peer->peers->tls != NULL) {
+    if (has_tls) {
         rv = tls_link_new(peer->peers->tls, is_initiator, peer_name(peer),
                           &peer->tls);
         if (rv != 0) {
@@ -327,6 +346,16 @@ uint32_t peer_creation(const struct peer *peer)
 struct bytes peer_certificate_role(const struct peer *peer)
 {
     return peer->tls == NULL ? bytes_of_string("") : tls_link_role(peer->tls);
+}
+
+const struct tls_identity *peer_certificate(const struct peer *peer)
+{
+    return peer->tls == NULL ? NULL : tls_link_identity(peer->tls);
+}
+
+uint32_t peer_cookie_id(const struct peer *peer)
+{
+    return peer->cookie_id;
 }
 
 void peer_set_paced(struct peer *peer, bool is_paced)

@@ -10,6 +10,8 @@
 #include "base/mem.h"
 #include "dist/flags.h"
 #include "io/peers_internal.h"
+#include "io/sys.h"
+#include "io/tls_link.h"
 
 /* Stores the beginning of an incomplete frame, which needs `need` bytes
  * next. */
@@ -145,6 +147,12 @@ static void finish_handshake(struct peer *peer)
 {
     const struct handshake *handshake = peer->handshake;
 
+    if (peer->tls != NULL && tls_link_is_revoked(peer->tls)) {
+        peer_fail_handshake(peer, TLS_REVOKED);
+        return;
+    }
+    peer->cookie_id =
+        sys_cookie_id(handshake_cookie(handshake, handshake->uses_alternate));
     peer->flags = DIST_FLAGS_OFFERED & handshake->peer_flags;
     peer->creation = handshake->peer_creation;
     if (peer->stage == PEER_ACCEPTED) {
@@ -258,6 +266,9 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf)
         peer_break(peer, size == UV_EOF ? "the peer closed the connection"
                                         : uv_strerror((int)size));
         return;
+    }
+    if (!peer->has_spoken) {
+        peer_choose_transport(peer, data[0]);
     }
     peer->has_spoken = true;
     peer->received_ms = loop_now_ms(peer->peers->loop);

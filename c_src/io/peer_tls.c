@@ -5,6 +5,19 @@
 #include "io/peers_internal.h"
 #include "io/tls_link.h"
 
+/* RFC 8446, section 5.1. A plain handshake begins with a length below 1280. */
+enum { RECORD_HANDSHAKE = 22 };
+
+void peer_choose_transport(struct peer *peer, uint8_t first_byte)
+{
+    if (peer->peers->is_tls_optional && peer->stage == PEER_ACCEPTED &&
+        first_byte != RECORD_HANDSHAKE) {
+        tls_link_free(peer->tls);
+        peer->tls = NULL;
+        peer->handshake->config.is_wide = false;
+    }
+}
+
 static bool is_open(const struct peer *peer)
 {
     return peer->stage != PEER_CUT && peer->stage != PEER_CLOSED;

@@ -172,10 +172,20 @@ static struct bytes cookie_of(void *arg, struct bytes peer_name)
                : peers->find_cookie(peers->arg, peer_name);
 }
 
+static struct bytes alternate_of(void *arg, struct bytes peer_name)
+{
+    const struct peers *peers = (const struct peers *)arg;
+
+    return peers->find_alternate == NULL
+               ? buf_bytes(&peers->alternate)
+               : peers->find_alternate(peers->arg, peer_name);
+}
+
 struct handshake_config peers_handshake_config(struct peers *peers)
 {
     struct handshake_config config = {.name = buf_bytes(&peers->name),
                                       .cookie = cookie_of,
+                                      .alternate = alternate_of,
                                       .cookie_arg = peers,
                                       .flags = DIST_FLAGS_OFFERED,
                                       .creation = peers->creation,
@@ -232,6 +242,7 @@ void peers_free(struct peers *peers)
     }
     uv_close((uv_handle_t *)&peers->sweep, on_close);
     buf_wipe(&peers->cookie);
+    buf_wipe(&peers->alternate);
     peers_release(peers);
 }
 
@@ -255,12 +266,15 @@ static uint32_t choose_creation(uint32_t wanted)
 static int copy_config(struct peers *peers, const struct peers_config *config)
 {
     if (!node_name_is_valid(config->name) ||
-        config->cookie.size > HANDSHAKE_COOKIE_MAX) {
+        config->cookie.size > HANDSHAKE_COOKIE_MAX ||
+        config->alternate.size > HANDSHAKE_COOKIE_MAX) {
         return ERR_BADARG;
     }
     buf_put_bytes(&peers->name, config->name);
     buf_put_bytes(&peers->cookie, config->cookie);
-    if (buf_error(&peers->name) != 0 || buf_error(&peers->cookie) != 0) {
+    buf_put_bytes(&peers->alternate, config->alternate);
+    if (buf_error(&peers->name) != 0 || buf_error(&peers->cookie) != 0 ||
+        buf_error(&peers->alternate) != 0) {
         return ERR_NOMEM;
     }
     peers->creation = choose_creation(config->creation);
@@ -269,6 +283,8 @@ static int copy_config(struct peers *peers, const struct peers_config *config)
     peers->epmd_port = find_epmd_port();
     peers->callbacks = config->callbacks;
     peers->find_cookie = config->find_cookie;
+    peers->find_alternate = config->find_alternate;
+    peers->is_tls_optional = config->is_tls_optional;
     peers->arg = config->arg;
     peers->tls = config->tls;
     if (peers->tls != NULL) {
@@ -297,6 +313,7 @@ static void init(struct peers *peers, struct loop *loop)
                               .sweep_ms = SWEEP_MS};
     buf_init(&peers->name, HANDSHAKE_NODE_NAME_MAX);
     buf_init(&peers->cookie, HANDSHAKE_COOKIE_MAX);
+    buf_init(&peers->alternate, HANDSHAKE_COOKIE_MAX);
     list_init(&peers->accepted);
     list_init(&peers->links);
     list_init(&peers->cuts);

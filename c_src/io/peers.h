@@ -29,11 +29,13 @@ enum {
     PEERS_SILENCE_MS = 15000, /* silence after which such a peer is cut */
     PEERS_QUIET_MS = 60000,   /* the same for peers without monitors */
     PEERS_CONNECT_MS = 2000,  /* time to connect to one address */
+    PEERS_ADDRESS_SIZE = 46,  /* bytes of a numeric address as text */
 };
 
 struct loop;
 struct peers;
 struct tls;
+struct tls_identity;
 struct peer;
 
 struct peers_callbacks {
@@ -65,23 +67,29 @@ struct peers_config {
     /* Returns the cookie for a peer by its name, at most 255 bytes, borrowed
      * until the next call. It gets `arg`. NULL: `cookie` for all peers. */
     struct bytes (*find_cookie)(void *arg, struct bytes peer_name);
+    /* The same two for a second cookie. It is accepted, and tried if a peer
+     * refuses the first cookie. Empty: none. */
+    struct bytes alternate;
+    struct bytes (*find_alternate)(void *arg, struct bytes peer_name);
     const char *listen_address; /* numeric, IPv4 or IPv6; NULL: no listener */
     uint16_t listen_port;       /* 0: any */
     bool use_epmd;              /* register, and keep registered */
     uint32_t creation;          /* own; 0: random */
     struct tls *tls;            /* for all links; borrowed; NULL: no TLS */
+    bool is_tls_optional;       /* peers without TLS get plain links */
     struct peers_callbacks callbacks;
     void *arg;
 };
 
 /* The reasons for the end of a link that was up. */
 enum peers_end {
-    PEERS_END_CLOSED,   /* closed by the peer, or the connection broke */
-    PEERS_END_SILENT,   /* no sign of life */
-    PEERS_END_REPLACED, /* replaced by a newer link of the same name */
-    PEERS_END_INPUT,    /* cut because of the peer's input */
-    PEERS_END_UNREAD,   /* cut because the peer did not read its output */
-    PEERS_END_MEMORY,   /* cut for lack of memory */
+    PEERS_END_CLOSED,      /* closed by the peer, or the connection broke */
+    PEERS_END_SILENT,      /* no sign of life */
+    PEERS_END_REPLACED,    /* replaced by a newer link of the same name */
+    PEERS_END_INPUT,       /* cut because of the peer's input */
+    PEERS_END_UNREAD,      /* cut because the peer did not read its output */
+    PEERS_END_MEMORY,      /* cut for lack of memory */
+    PEERS_END_CREDENTIALS, /* cut because they are no longer valid */
     PEERS_END_COUNT
 };
 
@@ -90,7 +98,7 @@ struct peers_counters {
     uint64_t handshakes_failed; /* wrong cookie, wrong bytes, too slow, ... */
     uint64_t frames_in;
     uint64_t frames_out_bytes;
-    uint64_t cut; /* links that we cut: the last three reasons */
+    uint64_t cut; /* links that we cut: the last four reasons */
     uint64_t ended[PEERS_END_COUNT]; /* links that were up */
 };
 
@@ -129,6 +137,12 @@ uint32_t peer_creation(const struct peer *peer);
 /* Returns the role in the peer's certificate: "member", "worker" or "client";
  * "" if it has none, or without TLS. A static text. */
 struct bytes peer_certificate_role(const struct peer *peer);
+/* Returns the peer's certificate; NULL: a plain link. */
+const struct tls_identity *peer_certificate(const struct peer *peer);
+/* Returns sys_cookie_id() of the cookie that the peer has proved. */
+uint32_t peer_cookie_id(const struct peer *peer);
+/* Writes the peer's IP address, or "-". */
+void peer_address(const struct peer *peer, char ret_text[PEERS_ADDRESS_SIZE]);
 struct buf *peer_out(struct peer *peer); /* append whole frames */
 /* As peer_out(), for frames that may wait. They keep their order, but those of
  * peer_out() overtake them: at most 128 KiB of this bulk output (or one frame,
@@ -146,6 +160,7 @@ bool peer_is_paused(const struct peer *peer);
  * follows later in the turn. */
 void peer_cut(struct peer *peer, const char *reason);
 void peer_cut_for_memory(struct peer *peer);
+void peer_cut_for_credentials(struct peer *peer, const char *reason);
 void peer_cut_for_silence(struct peer *peer); /* as the caller decides */
 /* Returns sys_tcp_traffic() of the peer's connection. */
 struct sys_tcp_traffic;

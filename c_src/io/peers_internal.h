@@ -108,6 +108,7 @@ struct peer {
     size_t unsent_size; /* unsent output at the last check */
     uint64_t flags;
     uint32_t creation;
+    uint32_t cookie_id;
     uint8_t origin; /* PEER_ACCEPTED: bucket of its address */
     size_t name_size;
     char name[HANDSHAKE_NODE_NAME_MAX];
@@ -137,6 +138,9 @@ struct peers {
     struct buf name;     /* own */
     struct buf cookie;   /* wiped at the end */
     struct bytes (*find_cookie)(void *arg, struct bytes peer_name);
+    struct buf alternate; /* wiped at the end */
+    struct bytes (*find_alternate)(void *arg, struct bytes peer_name);
+    bool is_tls_optional;
     uint32_t creation;
     uint16_t port;
     uint16_t epmd_port;
@@ -196,6 +200,9 @@ void peer_trim_output(struct buf *buf);
 void peer_write_last(struct peer *peer); /* a last answer before the close */
 
 /* peer_tls.c */
+/* With the first input of a connection: drops TLS if it is optional, and the
+ * accepted peer doesn't speak it. */
+void peer_choose_transport(struct peer *peer, uint8_t first_byte);
 void peer_take_sealed(struct peer *peer, struct bytes sealed);
 
 /* peer_gather.c: output that is not written straight from `out`, because of TLS
@@ -261,6 +268,11 @@ void dial_fail(struct dial *dial, const char *reason);
 /* Handles the failure of its handshake: the attempt fails, or starts again if
  * the peer waits for it. */
 void dial_lose(struct dial *dial, const char *reason);
+/* Starts a failed handshake again with the alternate cookie, or without TLS, if
+ * that may help. */
+bool dial_tries_otherwise(struct dial *dial) MUST_USE;
+bool dial_is_plain(const struct dial *dial);
+bool dial_uses_alternate(const struct dial *dial);
 /* Gives way to the peer's attempt: closes the connection, and starts again if
  * the peer's attempt fails. */
 void dial_hold(struct dial *dial);

@@ -11,6 +11,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#define SYS_ALTERNATE_SUFFIX ".alt"
+
 struct settings;
 
 /* getrandom(); never fails (aborts if the kernel has none). */
@@ -30,6 +32,15 @@ int sys_read_file(const char *path, size_t size_max,
  * line that says what is wrong and what to do. */
 int sys_read_cookie(const char *path, struct buf *ret_cookie,
                     struct buf *error) MUST_USE;
+
+/* Reads the alternate cookie of a rotation, from the cookie file's path with
+ * `.alt`. `ret_cookie` stays as it is if there is no such file. */
+int sys_read_alternate_cookie(const char *path, struct buf *ret_cookie,
+                              struct buf *error) MUST_USE;
+
+/* Returns a number that tells cookies apart without revealing them; not 0,
+ * except for an empty cookie. quorate_cookies.erl computes the same. */
+uint32_t sys_cookie_id(struct bytes cookie);
 
 /* Checks that an open file can hold a secret: a regular file that others can't
  * read. Its group may read it if root has set that and this process can't

@@ -14,8 +14,9 @@
 #include <fcntl.h>
 #include <openssl/err.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
+
+enum { AUTHORITIES_SIZE_MAX = 1024 * 1024 }; /* bytes */
 
 /* Appends OpenSSL's reason for the last failure. */
 static void put_reason(struct buf *error)
@@ -197,17 +198,6 @@ static int check_dates(const struct tls *tls, const SSL_CTX *context,
     return ERR_BADARG;
 }
 
-static uint64_t expiry_s(const X509 *certificate)
-{
-    struct tm until = {0};
-    time_t seconds;
-
-    /* It was read when it was loaded. */
-    (void)ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &until);
-    seconds = timegm(&until);
-    return seconds < 0 ? 0 : (uint64_t)seconds;
-}
-
 static int ignore_dates(int is_ok, X509_STORE_CTX *check)
 {
     int reason = X509_STORE_CTX_get_error(check);
@@ -217,15 +207,14 @@ static int ignore_dates(int is_ok, X509_STORE_CTX *check)
 }
 
 /* Verifies our own certificate with our own authorities, without the dates.
- * Returns X509_V_OK or the reason, and the earliest expiry in the chain. */
-static int verify_chain(SSL_CTX *context, uint64_t *ret_until_s)
+ * Returns X509_V_OK or the reason. */
+static int verify_chain(SSL_CTX *context, struct tls_identity *ret_identity)
 {
     X509 *certificate = SSL_CTX_get0_certificate(context);
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     STACK_OF(X509) *sent = NULL;
     int reason = X509_V_ERR_OUT_OF_MEM;
 
-    *ret_until_s = expiry_s(certificate);
     (void)SSL_CTX_get0_chain_certs(context, &sent);
     if (check != NULL &&
         X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), certificate,
@@ -236,25 +225,53 @@ static int verify_chain(SSL_CTX *context, uint64_t *ret_until_s)
         reason = X509_verify_cert(check) == 1 ? X509_V_OK
                                               : X509_STORE_CTX_get_error(check);
     }
-    for (int i = 0; reason == X509_V_OK &&
-                    i < sk_X509_num(X509_STORE_CTX_get0_chain(check));
-         i++) {
-        uint64_t until_s =
-            expiry_s(sk_X509_value(X509_STORE_CTX_get0_chain(check), i));
-
-        *ret_until_s = until_s < *ret_until_s ? until_s : *ret_until_s;
-    }
+    tls_identify(certificate,
+                 reason == X509_V_OK ? X509_STORE_CTX_get0_chain(check) : NULL,
+                 ret_identity);
     X509_STORE_CTX_free(check);
     ERR_clear_error();
     return reason;
 }
 
-/* Refuses a certificate with which no peer would accept this member. */
-static int check_as_peer(const struct tls *tls, SSL_CTX *context,
-                         uint64_t *ret_until_s, struct buf *error)
+static bool allows_member(const struct tls_identity *identity)
+{
+    return identity->role[0] == '\0' || strcmp(identity->role, "member") == 0;
+}
+
+/* Refuses a certificate that is worse than the certificate in use. */
+static int check_renewal(const struct tls *tls, const struct tls_identity *next,
+                         struct buf *error)
 {
     const struct tls_config *config = &tls->config;
-    int reason = verify_chain(context, ret_until_s);
+
+    if (next->not_after_s < sys_wall_s()) {
+        buf_printf(
+            error,
+            "the authority of the certificate %s has expired; renew %s first",
+            config->cert_file, config->ca_file);
+    } else if (tls->revoked != NULL &&
+               revocations_have(tls->revoked, &next->number)) {
+        buf_printf(error,
+                   "the certificate %s is revoked; `quorate pki issue --force` "
+                   "makes a new one",
+                   config->cert_file);
+    } else if (allows_member(&tls->own) && !allows_member(next)) {
+        buf_printf(error,
+                   "the certificate %s has the role %s; issue it with `--role "
+                   "member`",
+                   config->cert_file, next->role);
+    } else {
+        return 0;
+    }
+    return ERR_BADARG;
+}
+
+/* Refuses a certificate with which no peer would accept this member. */
+static int check_as_peer(const struct tls *tls, SSL_CTX *context,
+                         struct tls_identity *ret_identity, struct buf *error)
+{
+    const struct tls_config *config = &tls->config;
+    int reason = verify_chain(context, ret_identity);
 
     if (config->member == NULL) {
         return 0;
@@ -276,34 +293,55 @@ static int check_as_peer(const struct tls *tls, SSL_CTX *context,
                    config->cert_file, config->member, config->member);
         return ERR_BADARG;
     }
-    if (tls->context != NULL && *ret_until_s < sys_wall_s()) {
-        buf_printf(
-            error,
-            "the authority of the certificate %s has expired; renew %s first",
-            config->cert_file, config->ca_file);
-        return ERR_BADARG;
+    return tls->context == NULL ? 0 : check_renewal(tls, ret_identity, error);
+}
+
+static int list_authorities(const SSL_CTX *context, struct buf *list,
+                            struct buf *error)
+{
+    const STACK_OF(X509_OBJECT) *objects =
+        X509_STORE_get0_objects(SSL_CTX_get_cert_store(context));
+
+    for (int i = 0; i < sk_X509_OBJECT_num(objects); i++) {
+        const X509 *certificate =
+            X509_OBJECT_get0_X509(sk_X509_OBJECT_value(objects, i));
+        char authority[TLS_AUTHORITY_SIZE] = "";
+
+        if (certificate != NULL) {
+            tls_authority_of(certificate, authority);
+            buf_put(list, authority, sizeof(authority));
+        }
     }
-    return 0;
+    if (buf_error(list) != 0) {
+        buf_printf(error, "%s", err_text(buf_error(list)));
+    }
+    return buf_error(list);
 }
 
 int tls_reload(struct tls *tls, struct buf *error)
 {
     SSL_CTX *context = NULL;
-    uint64_t until_s = 0;
+    struct tls_identity own;
+    struct buf authorities;
     int rv = make_context(&tls->config, &context, error);
 
     if (rv != 0) {
         return rv;
     }
+    buf_init(&authorities, AUTHORITIES_SIZE_MAX);
     rv = check_dates(tls, context, error);
-    rv = rv != 0 ? rv : check_as_peer(tls, context, &until_s, error);
+    rv = rv != 0 ? rv : check_as_peer(tls, context, &own, error);
+    rv = rv != 0 ? rv : list_authorities(context, &authorities, error);
     if (rv != 0) {
+        buf_close(&authorities);
         SSL_CTX_free(context);
         return rv;
     }
     SSL_CTX_free(tls->context);
+    buf_close(&tls->authorities);
     tls->context = context;
-    tls->valid_until_s = until_s;
+    tls->authorities = authorities;
+    tls->own = own;
     tls->own_name_size = tls_names_own(SSL_CTX_get0_certificate(context),
                                        tls->own_name, sizeof(tls->own_name));
     return 0;
@@ -367,6 +405,7 @@ void tls_free(struct tls *tls)
 {
     if (tls != NULL) {
         SSL_CTX_free(tls->context);
+        buf_close(&tls->authorities);
         mem_free(tls);
     }
 }
@@ -378,5 +417,35 @@ struct bytes tls_own_name(const struct tls *tls)
 
 uint64_t tls_valid_until_s(const struct tls *tls)
 {
-    return tls->valid_until_s;
+    return tls->own.not_after_s;
+}
+
+const struct tls_identity *tls_own_identity(const struct tls *tls)
+{
+    return &tls->own;
+}
+
+const char *tls_authority(const struct tls *tls, size_t position)
+{
+    return position < tls->authorities.size / TLS_AUTHORITY_SIZE
+               ? (const char *)tls->authorities.data +
+                     position * TLS_AUTHORITY_SIZE
+               : NULL;
+}
+
+bool tls_trusts(const struct tls *tls, const char *authority)
+{
+    const char *trusted;
+
+    for (size_t i = 0; (trusted = tls_authority(tls, i)) != NULL; i++) {
+        if (strcmp(trusted, authority) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void tls_set_revocations(struct tls *tls, const struct revocations *revoked)
+{
+    tls->revoked = revoked;
 }

@@ -8,6 +8,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "security/revocations.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -19,8 +20,31 @@
 /* A certificate names the role of its node as a URI: this and the role. */
 #define TLS_ROLE_URI "urn:quorate:role:"
 
+/* The reason for refusing or cutting a link. */
+#define TLS_REVOKED "the peer's certificate is revoked"
+
 struct settings;
 struct tls;
+
+enum {
+    TLS_NAME_SIZE = 256,
+    TLS_FINGERPRINT_SIZE = 65,
+    /* An authority is known by the first 16 digits of its fingerprint. */
+    TLS_AUTHORITY_SIZE = 17,
+};
+
+/* A certificate. Its texts are printable ASCII, and may be truncated. */
+struct tls_identity {
+    char subject[TLS_NAME_SIZE]; /* RFC 2253 */
+    char issuer[TLS_NAME_SIZE];
+    char serial[SERIAL_TEXT_SIZE];
+    char fingerprint[TLS_FINGERPRINT_SIZE]; /* SHA-256 */
+    char authority[TLS_AUTHORITY_SIZE];     /* at the top of its chain */
+    struct serial number;
+    uint64_t not_after_s; /* the earliest expiry in its chain; Unix time */
+    const char *role;     /* static; "": none */
+    bool names_node;      /* and not only a host */
+};
 
 struct tls_config {
     const char *cert_file; /* PEM, ours first; borrowed for life */
@@ -60,5 +84,16 @@ struct bytes tls_own_name(const struct tls *tls);
 
 /* The earliest expiry in our own certificate chain: Unix time, seconds. */
 uint64_t tls_valid_until_s(const struct tls *tls);
+
+/* Returns our own certificate, borrowed until the next reload. */
+const struct tls_identity *tls_own_identity(const struct tls *tls);
+
+/* Iterates over the trusted authorities; NULL after the last one. */
+const char *tls_authority(const struct tls *tls, size_t position);
+bool tls_trusts(const struct tls *tls, const char *authority);
+
+/* Makes handshakes and reloads refuse the certificates in a list, which is
+ * borrowed for the life of all links, and may change. */
+void tls_set_revocations(struct tls *tls, const struct revocations *revoked);
 
 #endif

@@ -45,6 +45,27 @@ static bool set_host(SSL *ssl, struct bytes peer_name)
     return !is_host_name(text) || SSL_set_tlsext_host_name(ssl, text) == 1;
 }
 
+/* OpenSSL calls it for each certificate of the peer's chain, and tells the peer
+ * the reason of a refusal. */
+static int refuse_revoked(int is_ok, X509_STORE_CTX *check)
+{
+    const SSL *ssl =
+        X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
+    const struct tls_link *link = SSL_get_app_data(ssl);
+    struct serial serial;
+
+    if (!is_ok || link->revoked == NULL ||
+        X509_STORE_CTX_get_error_depth(check) != 0) {
+        return is_ok;
+    }
+    serial = tls_serial_of(X509_STORE_CTX_get0_cert(check));
+    if (revocations_have(link->revoked, &serial)) {
+        X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REVOKED);
+        return 0;
+    }
+    return 1;
+}
+
 int tls_link_new(struct tls *tls, bool is_initiator, struct bytes peer_name,
                  struct tls_link **ret_link)
 {
@@ -54,6 +75,7 @@ int tls_link_new(struct tls *tls, bool is_initiator, struct bytes peer_name,
     SSL *ssl = SSL_new(tls->context);
 
     if (link == NULL || in == NULL || out == NULL || ssl == NULL ||
+        SSL_set_app_data(ssl, link) != 1 ||
         (is_initiator && !set_host(ssl, peer_name))) {
         mem_free(link);
         BIO_free(in);
@@ -63,6 +85,7 @@ int tls_link_new(struct tls *tls, bool is_initiator, struct bytes peer_name,
         return ERR_NOMEM;
     }
     SSL_set_bio(ssl, in, out); /* takes both */
+    SSL_set_verify(ssl, SSL_get_verify_mode(ssl), refuse_revoked);
     if (is_initiator) {
         SSL_set_connect_state(ssl);
     } else {
@@ -71,6 +94,7 @@ int tls_link_new(struct tls *tls, bool is_initiator, struct bytes peer_name,
     *link = (struct tls_link){.ssl = ssl,
                               .in = in,
                               .out = out,
+                              .revoked = tls->revoked,
                               .verifies_name = tls->config.verify_name};
     *ret_link = link;
     return 0;
@@ -102,6 +126,8 @@ static const char *certificate_failure(const SSL *ssl)
         return NULL;
     case X509_V_ERR_CERT_HAS_EXPIRED:
         return "the peer's certificate has expired";
+    case X509_V_ERR_CERT_REVOKED:
+        return TLS_REVOKED;
     case X509_V_ERR_CERT_NOT_YET_VALID:
         return "the peer's certificate is not valid yet: check the clocks";
     case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
@@ -131,6 +157,8 @@ static const struct {
     {SSL_R_NO_SHARED_CIPHER, "the peer has no cipher in common with us"},
     {SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED,
      "the peer says that our certificate has expired"},
+    {SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED,
+     "the peer says that our certificate is revoked"},
     {SSL_R_TLSV1_ALERT_UNKNOWN_CA,
      "the peer does not know the authority of our certificate"},
     {SSL_R_SSLV3_ALERT_BAD_CERTIFICATE, "the peer refuses our certificate"},
@@ -190,6 +218,10 @@ static bool is_same_peer(struct tls_link *link)
     if (!link->is_ready && SSL_is_init_finished(link->ssl) == 1) {
         link->is_ready = true;
         link->peer = SSL_get1_peer_certificate(link->ssl);
+        if (link->peer != NULL) {
+            tls_identify(link->peer, SSL_get0_verified_chain(link->ssl),
+                         &link->identity);
+        }
     }
     if (!link->is_ready || now == NULL || now == link->peer) {
         return true;
@@ -284,6 +316,16 @@ bool tls_link_may_be(const struct tls_link *link, struct bytes node_name)
 
 struct bytes tls_link_role(const struct tls_link *link)
 {
-    return bytes_of_string(link->peer == NULL ? ""
-                                              : tls_names_role(link->peer));
+    return bytes_of_string(link->peer == NULL ? "" : link->identity.role);
+}
+
+const struct tls_identity *tls_link_identity(const struct tls_link *link)
+{
+    return link->peer == NULL ? NULL : &link->identity;
+}
+
+bool tls_link_is_revoked(const struct tls_link *link)
+{
+    return link->peer != NULL && link->revoked != NULL &&
+           revocations_have(link->revoked, &link->identity.number);
 }

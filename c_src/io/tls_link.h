@@ -58,4 +58,10 @@ bool tls_link_may_be(const struct tls_link *link, struct bytes node_name);
  * "". */
 struct bytes tls_link_role(const struct tls_link *link);
 
+/* Returns the peer's certificate; NULL: it has shown none. */
+const struct tls_identity *tls_link_identity(const struct tls_link *link);
+
+/* Returns whether that certificate was revoked after it was verified. */
+bool tls_link_is_revoked(const struct tls_link *link);
+
 #endif

@@ -97,6 +97,16 @@ bool tls_names_allow(X509 *certificate, struct bytes node_name)
     return has_address ? fits : fits_host(certificate, node_name);
 }
 
+bool tls_names_has_node(X509 *certificate)
+{
+    GENERAL_NAMES *names = names_of(certificate);
+    bool has_address;
+
+    (void)fits_address(names, bytes_of_string(""), &has_address);
+    GENERAL_NAMES_free(names);
+    return has_address;
+}
+
 /* Returns the index of the role in a URI; unknown roles have the lowest one.
  * -1: not a role's URI. */
 static int role_of(struct bytes uri)

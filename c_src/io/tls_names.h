@@ -29,4 +29,7 @@ const char *tls_names_role(X509 *certificate);
  * there is none or no room. */
 size_t tls_names_own(X509 *certificate, char *ret_text, size_t room);
 
+/* Returns whether the certificate names nodes, and not only hosts. */
+bool tls_names_has_node(X509 *certificate);
+
 #endif

@@ -25,7 +25,7 @@ struct shutdown {
     bool has_stepped_down;
 };
 
-enum { SUPERVISOR_LINE_MAX = 64 };
+enum { SUPERVISOR_LINE_MAX = 1024 };
 
 struct supervisor {
     char line[SUPERVISOR_LINE_MAX]; /* the incomplete line of standard input */

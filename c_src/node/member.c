@@ -15,6 +15,7 @@
 #include "node/dashboard/dashboard.h"
 #include "node/internal.h"
 #include "node/links/links.h"
+#include "node/links/trust.h"
 #include "node/membership/membership.h"
 #include "node/merging/merging.h"
 #include "node/monitoring/monitoring.h"
@@ -22,6 +23,7 @@
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
+#include "node/security/security.h"
 #include "node/shared/notes.h"
 #include "node/spans/spans.h"
 #include "node/states/states.h"
@@ -57,11 +59,13 @@ static const struct part lifecycle_part = {
  * Closing follows the reverse order: first the calls end that wait in other
  * parts, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &audit_part,      &spans_part,      &membership_part, &scheduling_part,
-    &workers_part,    &merging_part,    &backups_part,    &postgres_part,
-    &states_part,     &sandboxes_part,  &consensus_part,  &links_part,
-    &partitions_part, &calls_part,      &monitoring_part, &dashboard_part,
-    &tracing_part,    &violations_part, &lifecycle_part,  NULL,
+    &audit_part,      &spans_part,      &membership_part,
+    &scheduling_part, &security_part,   &workers_part,
+    &merging_part,    &backups_part,    &postgres_part,
+    &states_part,     &sandboxes_part,  &consensus_part,
+    &links_part,      &partitions_part, &calls_part,
+    &monitoring_part, &dashboard_part,  &tracing_part,
+    &violations_part, &lifecycle_part,  NULL,
 };
 
 static void command_event(void *arg, const struct command_event *event)
@@ -275,6 +279,7 @@ static int open_node(struct node *node, loop_cb *turn, struct buf *error)
     rv = postgres_open(node, error);
     rv = rv != 0 ? rv : open_stores(node, error);
     if (rv == 0) {
+        trust_read_file(node);
         partitions_start(node);
         rv = links_listen(node, error);
     }

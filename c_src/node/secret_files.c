@@ -5,6 +5,7 @@
 #include "node/links/links.h"
 #include "node/monitoring/monitoring.h"
 
+#include <stdio.h>
 #include <sys/stat.h>
 
 enum { POLL_MS = 1000 };
@@ -38,13 +39,21 @@ static uint32_t sum_of(const struct settings *settings)
 
     sum = add_file(sum, settings->tls_key_file);
     sum = add_file(sum, settings->tls_ca_file);
+    if (!settings->supervised) {
+        return sum; /* the other files wait for SIGHUP */
+    }
     sum = add_file(sum, settings->http_token_file);
     sum = add_file(sum, settings->alertmanager_url_file);
     sum = add_file(sum, settings->alert_webhook_url_file);
     sum = add_file(sum, settings->alert_slack_url_file);
     sum = add_file(sum, settings->alert_heartbeat_url_file);
     for (uint32_t i = 0; i < settings->peer_cookie_count; i++) {
-        sum = add_file(sum, settings->peer_cookies[i].file);
+        const char *file = settings->peer_cookies[i].file;
+        char alternate[SETTINGS_PATH_SIZE_MAX + sizeof(SYS_ALTERNATE_SUFFIX)];
+
+        (void)snprintf(alternate, sizeof(alternate), "%s" SYS_ALTERNATE_SUFFIX,
+                       file);
+        sum = add_file(add_file(sum, file), alternate);
     }
     return sum;
 }
@@ -53,7 +62,7 @@ void secret_files_tick(struct node *node, struct secret_files *files)
 {
     uint32_t sum;
 
-    if (!node->settings->supervised || node->now_ms < files->due_ms) {
+    if (node->now_ms < files->due_ms) {
         return;
     }
     sum = sum_of(node->settings);
@@ -62,7 +71,11 @@ void secret_files_tick(struct node *node, struct secret_files *files)
     } else if (sum != files->read && sum == files->seen) {
         /* Unchanged for a second, so that a key and its certificate fit. */
         files->read = sum;
-        secret_files_reload(node);
+        if (node->settings->supervised) {
+            secret_files_reload(node);
+        } else {
+            links_reload_tls(node);
+        }
     }
     files->seen = sum;
     files->due_ms = node->now_ms + POLL_MS;

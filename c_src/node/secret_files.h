@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Reads the files of cookies, TLS and the HTTP token again: at SIGHUP, and in a
- * supervised member, which nobody sends signals, when they have changed. */
+ * Reads the files of cookies, TLS and the HTTP token again: at SIGHUP, and
+ * when they have changed: the TLS files in any member, all files in a
+ * supervised member, which nobody sends signals. */
 #ifndef QUORATE_NODE_SECRET_FILES_H
 #define QUORATE_NODE_SECRET_FILES_H
 

@@ -6,9 +6,11 @@
  *   in    worker WORD    enum own_worker, every second
  *         stopping MS    the node has begun to stop, and has this much time
  *         stop           it needs the member no longer; as the end of the input
+ *         cookies A\tB   its cookie, and the alternate cookie or nothing
  *   out   stops          the answer to `stop`
  *         serves         the worker should attach to this member */
 #include "node/internal.h"
+#include "node/links/secrets.h"
 #include "node/membership/membership.h"
 
 #include <stdio.h>
@@ -23,9 +25,20 @@ static void say(const char *line)
     (void)fflush(stdout);
 }
 
+static void take_cookies(struct node *node, const char *text)
+{
+    const char *tab = strchr(text, '\t');
+
+    if (tab != NULL) {
+        secrets_set_default(node, bytes_of(text, (size_t)(tab - text)),
+                            bytes_of_string(tab + 1));
+    }
+}
+
 static void take_line(struct node *node, const char *line)
 {
     static const char stopping[] = "stopping ";
+    static const char cookies[] = "cookies ";
     static const char *const workers[] = {
         [OWN_WORKER_STARTING] = "worker starting",
         [OWN_WORKER_DETACHED] = "worker detached",
@@ -34,6 +47,8 @@ static void take_line(struct node *node, const char *line)
 
     if (strncmp(line, stopping, sizeof(stopping) - 1) == 0) {
         shutdown_announce(node, strtoul(line + sizeof(stopping) - 1, NULL, 10));
+    } else if (strncmp(line, cookies, sizeof(cookies) - 1) == 0) {
+        take_cookies(node, line + sizeof(cookies) - 1);
     } else if (strcmp(line, "stop") == 0) {
         say("stops");
         shutdown_begin(node, true);
@@ -58,8 +73,9 @@ void supervisor_input(struct node *node, struct bytes bytes)
     for (size_t i = 0; i < bytes.size; i++) {
         if (bytes.data[i] == '\n') {
             supervisor->line[supervisor->size] = '\0';
-            supervisor->size = 0;
             take_line(node, supervisor->line);
+            explicit_bzero(supervisor->line, supervisor->size);
+            supervisor->size = 0;
         } else if (supervisor->size + 1 < sizeof(supervisor->line)) {
             supervisor->line[supervisor->size++] = (char)bytes.data[i];
         }

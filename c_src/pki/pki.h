@@ -10,9 +10,9 @@
  * address, and the role as a URI, `urn:quorate:role:ROLE`.
  *
  * These are standard types, so all tools show them, and Erlang checks the host
- * itself. The authority only signs nodes (`pathlen:0`). There is no revocation
- * list: Erlang's distribution doesn't ask for one, and an outdated list stops a
- * cluster.
+ * itself. The authority only signs nodes (`pathlen:0`). It signs no revocation
+ * list, which would stop a cluster once it is outdated: revocations are in the
+ * replicated log.
  *
  * The files of a node appear together, since their directory is renamed into
  * place. A renewal removes the old certificate first and writes the new one

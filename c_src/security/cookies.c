@@ -4,6 +4,8 @@
 #include "base/err.h"
 #include "security/pattern.h"
 
+enum { STRONG_SIZE_MIN = 24, STRONG_DIFFERENT_MIN = 10 };
+
 void cookies_init(struct cookies *cookies)
 {
     memset(cookies, 0, sizeof(*cookies));
@@ -55,7 +57,8 @@ int cookies_add(struct cookies *cookies, struct bytes pattern,
     return 0;
 }
 
-struct bytes cookies_find(const struct cookies *cookies, struct bytes name)
+static const struct cookies_row *find(const struct cookies *cookies,
+                                      struct bytes name)
 {
     const struct cookies_row *found = &cookies->rest;
 
@@ -66,5 +69,74 @@ struct bytes cookies_find(const struct cookies *cookies, struct bytes name)
             found = row;
         }
     }
-    return bytes_of(found->cookie, found->cookie_size);
+    return found;
+}
+
+struct bytes cookies_find(const struct cookies *cookies, struct bytes name)
+{
+    const struct cookies_row *row = find(cookies, name);
+
+    return bytes_of(row->cookie, row->cookie_size);
+}
+
+int cookies_set_alternate(struct cookies *cookies, struct bytes cookie)
+{
+    struct cookies_row *row = cookies->count == 0
+                                  ? &cookies->rest
+                                  : &cookies->rows[cookies->count - 1];
+
+    if (cookie.size > COOKIES_SIZE_MAX) {
+        return ERR_LIMIT;
+    }
+    row->alternate_size = cookie.size;
+    if (cookie.size > 0) {
+        memcpy(row->alternate, cookie.data, cookie.size);
+    }
+    return 0;
+}
+
+struct bytes cookies_find_alternate(const struct cookies *cookies,
+                                    struct bytes name)
+{
+    const struct cookies_row *row = find(cookies, name);
+
+    return bytes_of(row->alternate, row->alternate_size);
+}
+
+bool cookies_have_alternate(const struct cookies *cookies)
+{
+    bool has = cookies->rest.alternate_size > 0;
+
+    for (size_t i = 0; i < cookies->count; i++) {
+        has = has || cookies->rows[i].alternate_size > 0;
+    }
+    return has;
+}
+
+/* quorate_cookies.erl has the same rule. */
+static bool is_weak(const uint8_t *cookie, size_t size)
+{
+    size_t different = 0;
+
+    for (size_t i = 0; i < size; i++) {
+        different += memchr(cookie, cookie[i], i) == NULL;
+    }
+    return size < STRONG_SIZE_MIN || different < STRONG_DIFFERENT_MIN;
+}
+
+static bool has_weak(const struct cookies_row *row)
+{
+    return is_weak(row->cookie, row->cookie_size) ||
+           (row->alternate_size > 0 &&
+            is_weak(row->alternate, row->alternate_size));
+}
+
+bool cookies_have_weak(const struct cookies *cookies)
+{
+    bool has = has_weak(&cookies->rest);
+
+    for (size_t i = 0; i < cookies->count; i++) {
+        has = has || has_weak(&cookies->rows[i]);
+    }
+    return has;
 }

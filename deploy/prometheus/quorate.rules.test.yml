@@ -321,6 +321,17 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateCertificateExpiresSoon",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuorateCredentialsRejected
+    interval: 1m
+    input_series:
+      - {series: 'quorate_credentials_reload_failed{job="quorate-bad",instance="a"}', values: '1x20'}
+      - {series: 'quorate_credentials_reload_failed{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateCredentialsRejected",alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="QuorateCredentialsRejected",alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateCredentialsRejected",alertstate="firing",severity="warning",instance="a",job="quorate-bad"}', value: 1}
   - name: QuorateHandshakesFail
     interval: 1m
     input_series:

@@ -198,6 +198,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: then nobody can link to it."
           runbook: docs/operations/runbook.md#quoratecertificateexpiressoon
+      - alert: QuorateCredentialsRejected
+        expr: quorate_credentials_reload_failed > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't use its changed cookie files or TLS files."
+          runbook: docs/operations/runbook.md#quoratecredentialsrejected
       - alert: QuorateHandshakesFail
         expr: increase(quorate_links_handshakes_failed_total[15m]) > 20
         labels: {severity: warning}

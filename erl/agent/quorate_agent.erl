@@ -261,11 +261,15 @@ from_member(hand_back, #{incarnation := I}, #state{lease = Lease, returns = Retu
         I -> quorate_agent_leaving:hand_over(State#state{returns = [member]});
         _ -> State
     end;
+from_member(security, Body, State) ->
+    ok = quorate_credentials:told(Body),
+    State;
 from_member(confirm, #{id := Id, epoch := Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State);
 from_member(Kind, Body, State)
   when Kind =:= attached; Kind =:= renewed; Kind =:= members; Kind =:= lease_lost;
        Kind =:= refused; Kind =:= probe ->
+    _ = Kind =:= attached andalso quorate_credentials:attached(),
     State1 = quorate_agent_lease:step({Kind, Body}, State),
     quorate_agent_starts:release_held(quorate_agent_surveys:renewed(Body, State1));
 from_member(Kind, _, State) ->

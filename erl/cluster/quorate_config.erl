@@ -18,8 +18,9 @@
 %%   data_dir     directory of the embedded member; temporary: an empty one for each run
 %%   listen       {Address, Port}, port 0: any
 %%   daemon_path  the program
-%%   tls          #{cert_file, key_file, ca_file, verify_name} of the embedded member;
+%%   tls          #{cert_file, key_file, ca_file, verify_name, optional} of the embedded member;
 %%                needed where this node speaks TLS
+%%   cookie_file  file with the cookie of this node and its embedded member, which is watched
 %%   settings     #{Name => Value}: other settings of the embedded member, by the names of its
 %%                options; Value is a word, a number, a text, or a list of these
 %%   postgres_url  URL of the database for states; the member gets it in its environment
@@ -48,6 +49,7 @@
 
 -define(SETTINGS,
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
+         cookie_file,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
          bootstrap_wait, vote, stop_timeout, postgres_url, state_store]).
 -define(JOURNAL_SETTINGS, [dir, size]).
@@ -57,7 +59,7 @@
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
          on_stop, vote, postgres_url, state_store]).
 -define(SIZE_MAX, 1000).
--define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name]).
+-define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name, optional]).
 
 -type settings() :: [{atom(), term()}].
 -type address() :: {Host :: string() | binary() | inet:ip_address(), inet:port_number()}.
@@ -68,10 +70,11 @@
                     tls := tls() | none, postgres_url => fun(() -> string()),
                     settings => [{Option :: string(), string()}]}.
 -type tls() :: #{cert_file := file:filename_all(), key_file := file:filename_all(),
-                 ca_file := file:filename_all(), verify_name => strict | off}.
+                 ca_file := file:filename_all(), verify_name => strict | off,
+                 optional => boolean()}.
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
-                    bootstrap_wait => non_neg_integer(),
+                    bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
                     journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
                                   memory => non_neg_integer(),
@@ -98,7 +101,8 @@ check(Settings, Node, Defaults) ->
         Known = known(Settings, ?SETTINGS),
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
-        Waiting = maps:merge(Member, maps:merge(bootstrap_wait(Known), stop_timeout(Known))),
+        Waiting = lists:foldl(fun maps:merge/2, Member,
+                              [bootstrap_wait(Known), stop_timeout(Known), cookie_file(Known)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
                       lookups => lookups(maps:get(lookups, Known, memory)),
@@ -130,7 +134,8 @@ tls_arguments(none) ->
     [];
 tls_arguments(#{cert_file := Cert, key_file := Key, ca_file := Ca} = Tls) ->
     ["--tls-cert-file", Cert, "--tls-key-file", Key, "--tls-ca-file", Ca,
-     "--verify-name", atom_to_list(maps:get(verify_name, Tls, strict))].
+     "--verify-name", atom_to_list(maps:get(verify_name, Tls, strict))]
+    ++ ["--tls-optional=true" || maps:get(optional, Tls, false)].
 
 known(Settings, Allowed) when is_list(Settings) ->
     known(maps:from_list(Settings), Allowed);
@@ -393,6 +398,11 @@ path(Key, Settings, Default) ->
         #{} -> Default()
     end.
 
+cookie_file(#{cookie_file := _} = Settings) ->
+    #{cookie_file => path(cookie_file, Settings, fun() -> undefined end)};
+cookie_file(#{}) ->
+    #{}.
+
 tls(none) ->
     none;
 tls(Given) ->
@@ -403,6 +413,8 @@ tls(Given) ->
         [Missing | _] -> invalid("tls needs ~0tp too", [Missing])
     end,
     _ = [path(Key, Tls, fun() -> undefined end) || Key <- Files],
+    _ = is_boolean(maps:get(optional, Tls, false))
+        orelse invalid("optional is true or false, not ~0tp", [maps:get(optional, Tls)]),
     case maps:get(verify_name, Tls, strict) of
         Verify when Verify =:= strict; Verify =:= off -> Tls;
         Other -> invalid("verify_name is strict or off, not ~0tp", [Other])

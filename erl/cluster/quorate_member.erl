@@ -100,6 +100,9 @@ handle_call(_, _, State) ->
 handle_cast(stopping, State) ->
     ok = tell_stopping(State),
     {noreply, State};
+handle_cast(cookies, State) ->
+    ok = tell_cookies(State),
+    {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -188,6 +191,21 @@ tell_stopping(State) ->
         false -> ok
     end.
 
+%% Unlike the other lines, this line is not repeated, so it must not get lost.
+tell_cookies(#state{port = undefined}) ->
+    ok;
+tell_cookies(#state{port = Port}) ->
+    try port_command(Port, cookies_line(quorate_cookies:get()), [nosuspend]) of
+        true -> ok;
+        false -> _ = erlang:send_after(?TELL_MS, self(), {'$gen_cast', cookies}), ok
+    catch
+        error:badarg -> ok % Its exit status follows.
+    end.
+
+cookies_line({Cookie, Alternate}) ->
+    ["cookies ", atom_to_binary(Cookie), "\t", [atom_to_binary(Alternate) || Alternate =/= []],
+     "\n"].
+
 %% A frozen member must not block this process.
 tell(_, #state{port = undefined}) ->
     ok;
@@ -235,9 +253,11 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
                              {env, Secrets ++ quorate_member_log:environment()},
                              {args, quorate_config:arguments(Member)}]),
+    {Cookie, Alternate} = Cookies = quorate_cookies:get(),
     try
-        true = port_command(Port, ["cookie ", atom_to_binary(erlang:get_cookie()),
-                                   "\nworker starting\n"])
+        true = port_command(Port, ["cookie ", atom_to_binary(Cookie), "\n",
+                                   [cookies_line(Cookies) || Alternate =/= []],
+                                   "worker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.
     end,

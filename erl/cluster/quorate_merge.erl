@@ -343,6 +343,7 @@ attempt_empty(Last, #{own := Own, theirs := #{version := Version}} = Plan) ->
     try
         ok = ask_own(suspend, [Attempt], Plan),
         is_empty(look_or_throw(Own), Plan) orelse throw(not_empty),
+        ok = copy_revocations(Plan),
         ok = stop_workers(Plan),
         ok = depart(Attempt, Plan),
         admit(Attempt, Plan)
@@ -378,10 +379,22 @@ transfer(Attempt, Ahead, Plan) ->
     Suspended = quorate_merge_transfer:list_sandboxes(Plan),
     case quorate_merge_transfer:lasting(Copied, Suspended) of
         all ->
+            ok = copy_revocations(Plan),
             stop(Attempt, Copied, Suspended);
         Lasting ->
             ok = ask_own(remain, [Attempt], Plan),
             {removed, Lasting}
+    end.
+
+%% A suspended source revokes nothing more. A target that can't take the list refuses the merge.
+copy_revocations(#{own := Own, target := Target}) ->
+    case quorate_call:at(Own, security, revoked, [], ?CALL_MS) of
+        [] -> ok;
+        {error, {undef, _}} -> ok; % an earlier release
+        {error, Reason} -> throw(Reason);
+        Revoked ->
+            Request = {security, revoke, [Revoked, #{timeout => ?CALL_MS}]},
+            ok = quorate_merge_call:settled(Target, Request, ?CALL_MS, ?CALL_MS)
     end.
 
 stop(Attempt, Copied, Plan) ->

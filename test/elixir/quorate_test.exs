@@ -13,6 +13,7 @@ defmodule QuorateTest do
   doctest Quorate.PartitionDetector
   doctest Quorate.ConflictResolver
   doctest Quorate.QuorumManager
+  doctest Quorate.Security
   doctest Quorate.StateCheckpointer
   doctest Quorate.StateReplicator
   doctest Quorate.Tracing

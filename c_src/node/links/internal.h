@@ -9,12 +9,17 @@
 #include "node/links/links.h"
 #include "node/shared/parts.h"
 #include "security/cookies.h"
+#include "security/revocations.h"
 
-enum { MEMBER_MESSAGES_MAX = 64 };
+enum { MEMBER_MESSAGES_MAX = 64, RELOAD_ERROR_SIZE = 512 };
 
 struct links {
-    struct tls *tls;         /* NULL: links are not encrypted */
-    struct cookies *cookies; /* secrets.c */
+    struct tls *tls;            /* NULL: links are not encrypted */
+    struct cookies *cookies;    /* secrets.c */
+    struct revocations revoked; /* trust.c */
+    /* Why the last reload has failed; "": it has not. */
+    char cookies_error[RELOAD_ERROR_SIZE];
+    char tls_error[RELOAD_ERROR_SIZE];
     struct peers *peers;
     struct inbox inbox;
     struct list all; /* struct link */

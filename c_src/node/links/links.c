@@ -428,6 +428,8 @@ int links_listen(struct node *node, struct buf *error)
     struct links *links = node->links;
     struct peers_config config = {.name = bytes_of_string(settings->name),
                                   .find_cookie = secrets_find_cookie,
+                                  .find_alternate = secrets_find_alternate,
+                                  .is_tls_optional = settings->tls_optional,
                                   .listen_address = settings->listen.host,
                                   .listen_port = settings->listen.port,
                                   .use_epmd = settings->epmd,

@@ -5,7 +5,8 @@
  *               messages of agents to the parts that answer them
  *   send.c      output
  *   access.c    rights
- *   secrets.c   cookies */
+ *   secrets.c   cookies
+ *   trust.c     revoked certificates, and links with outdated credentials */
 #ifndef QUORATE_NODE_LINKS_LINKS_H
 #define QUORATE_NODE_LINKS_LINKS_H
 
@@ -52,8 +53,9 @@ struct link {
     size_t validation_count; /* requests in validation or waiting for it */
     struct stray *stray;     /* its agent was refused a lease; NULL: no */
     struct link_version version;
-    uint8_t flags;    /* enum member_flag, as the peer has told them */
-    uint64_t join_ms; /* when it last asked to be taken in; 0: never */
+    uint64_t security_told; /* what its agent knows: security/agents.c */
+    uint8_t flags;          /* enum member_flag, as the peer has told them */
+    uint64_t join_ms;       /* when it last asked to be taken in; 0: never */
 };
 
 extern const struct part links_part;
@@ -65,8 +67,9 @@ int links_listen(struct node *node, struct buf *error) MUST_USE;
 /* Read the secrets of links. On error they append a sentence. */
 int links_read_cookies(struct node *node, struct buf *error) MUST_USE;
 int links_open_tls(struct node *node, struct buf *error) MUST_USE;
-/* Reads both again, for new links. */
+/* Read both again, or only the TLS files, for new links. */
 void links_reload_secrets(struct node *node);
+void links_reload_tls(struct node *node);
 
 /* Forgets all links. Nothing is sent any more. */
 void links_leave(struct node *node);

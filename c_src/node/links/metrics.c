@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/links/internal.h"
+#include "node/links/trust.h"
 #include "node/shared/metric_read.h"
 
 METRIC_READ(forbidden, node->counters.forbidden)
@@ -17,6 +18,12 @@ METRIC_READ(for_unread,
             peers_counters(node->links->peers)->ended[PEERS_END_UNREAD])
 METRIC_READ(for_memory,
             peers_counters(node->links->peers)->ended[PEERS_END_MEMORY])
+METRIC_READ(for_credentials,
+            peers_counters(node->links->peers)->ended[PEERS_END_CREDENTIALS])
+METRIC_READ(plain, trust_count_links(node).plain)
+METRIC_READ(stale, trust_count_links(node).stale)
+METRIC_READ(revoked, node->links->revoked.count)
+METRIC_READ(reload_failed, trust_reload_error(node) != NULL)
 METRIC_READ(frames_in, peers_counters(node->links->peers)->frames_in)
 METRIC_READ(bytes_out, peers_counters(node->links->peers)->frames_out_bytes)
 METRIC_READ(dropped,
@@ -57,6 +64,19 @@ const struct metric links_metrics[] = {
     {"quorate_links_cut_for_memory_total", METRIC_COUNTER, METRIC_COUNT,
      "Links closed for lack of memory.", .read = read_for_memory,
      .status = "links.cut_for_memory"},
+    {"quorate_links_cut_for_credentials_total", METRIC_COUNTER, METRIC_COUNT,
+     "Links closed because of a revoked certificate, or stale credentials.",
+     .read = read_for_credentials},
+    {"quorate_links_plain", METRIC_GAUGE, METRIC_COUNT,
+     "Established links without TLS.", .read = read_plain},
+    {"quorate_links_stale", METRIC_GAUGE, METRIC_COUNT,
+     "Established links whose cookie or certificate would now be refused.",
+     .read = read_stale},
+    {"quorate_certificates_revoked", METRIC_GAUGE, METRIC_COUNT,
+     "Revoked certificates that this member refuses.", .read = read_revoked},
+    {"quorate_credentials_reload_failed", METRIC_GAUGE, METRIC_COUNT,
+     "1 if the last reload of the cookies or the TLS files has failed.",
+     .read = read_reload_failed},
     {"quorate_links_frames_received_total", METRIC_COUNTER, METRIC_COUNT,
      "Frames received over links.", .read = read_frames_in},
     {"quorate_links_sent_bytes_total", METRIC_COUNTER, METRIC_BYTES,

@@ -6,6 +6,8 @@
 #include "node/links/internal.h"
 #include "node/links/secrets.h"
 
+#include <stdio.h>
+
 static void gather_messages(struct links *links,
                             const struct member_message *messages)
 {
@@ -41,6 +43,7 @@ static void close_links(struct node *node)
     peers_free(node->links->peers);
     tls_free(node->links->tls);
     secrets_close(node);
+    revocations_close(&node->links->revoked);
     inbox_close(&node->links->inbox);
 }
 
@@ -51,11 +54,15 @@ int links_read_cookies(struct node *node, struct buf *error)
 
 int links_open_tls(struct node *node, struct buf *error)
 {
-    return tls_open_member(node->settings, &node->links->tls, error);
+    int rv = tls_open_member(node->settings, &node->links->tls, error);
+
+    if (rv == 0 && node->links->tls != NULL) {
+        tls_set_revocations(node->links->tls, &node->links->revoked);
+    }
+    return rv;
 }
 
-/* Reads new certificates for new links. Existing links stay. */
-static void reload_tls(struct node *node)
+void links_reload_tls(struct node *node)
 {
     struct buf error;
 
@@ -70,13 +77,15 @@ static void reload_tls(struct node *node)
         log_line(LOG_ERROR, "tls_reload_failed", "why=\"%.*s\"",
                  (int)error.size, (const char *)error.data);
     }
+    (void)snprintf(node->links->tls_error, RELOAD_ERROR_SIZE, "%.*s",
+                   (int)error.size, error.size > 0 ? (char *)error.data : "");
     buf_close(&error);
 }
 
 void links_reload_secrets(struct node *node)
 {
     secrets_reload(node);
-    reload_tls(node);
+    links_reload_tls(node);
 }
 
 struct tls *links_tls(const struct node *node)

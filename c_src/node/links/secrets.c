@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "node/links/internal.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -64,6 +65,20 @@ static void warn_of_blank(const char *path, const struct buf *cookie)
     }
 }
 
+/* Reads the alternate of the cookie that was just added. */
+static int read_alternate(const char *path, struct cookies *cookies,
+                          struct buf *error)
+{
+    struct buf cookie;
+    int rv;
+
+    buf_init(&cookie, COOKIE_LINE_MAX);
+    rv = sys_read_alternate_cookie(path, &cookie, error);
+    rv = rv != 0 ? rv : cookies_set_alternate(cookies, buf_bytes(&cookie));
+    buf_wipe(&cookie);
+    return rv;
+}
+
 static int read_default(const struct settings *settings,
                         const struct cookies *old, struct cookies *cookies,
                         struct buf *error)
@@ -72,9 +87,8 @@ static int read_default(const struct settings *settings,
     int rv = 0;
 
     if (settings->supervised && old != NULL) {
-        /* Standard input can only be read once. */
-        return cookies_set_default(
-            cookies, bytes_of(old->rest.cookie, old->rest.cookie_size));
+        cookies->rest = old->rest; /* from standard input */
+        return 0;
     }
     buf_init(&cookie, COOKIE_LINE_MAX);
     rv = settings->supervised
@@ -87,7 +101,9 @@ static int read_default(const struct settings *settings,
         rv = cookies_set_default(cookies, buf_bytes(&cookie));
     }
     buf_wipe(&cookie);
-    return rv;
+    return rv != 0 || settings->supervised
+               ? rv
+               : read_alternate(settings->cookie_file, cookies, error);
 }
 
 static int read_row(const struct settings_peer_cookie *setting,
@@ -104,7 +120,7 @@ static int read_row(const struct settings_peer_cookie *setting,
                          buf_bytes(&cookie));
     }
     buf_wipe(&cookie);
-    return rv;
+    return rv != 0 ? rv : read_alternate(setting->file, cookies, error);
 }
 
 static void free_cookies(struct cookies *cookies)
@@ -157,7 +173,37 @@ void secrets_reload(struct node *node)
         log_line(LOG_ERROR, "cookies_reload_failed", "why=\"%.*s\"",
                  (int)error.size, (const char *)error.data);
     }
+    (void)snprintf(node->links->cookies_error, RELOAD_ERROR_SIZE, "%.*s",
+                   (int)error.size, error.size > 0 ? (char *)error.data : "");
     buf_close(&error);
+}
+
+void secrets_set_default(struct node *node, struct bytes cookie,
+                         struct bytes alternate)
+{
+    struct cookies_row *row = &node->links->cookies->rest;
+
+    if (cookie.size == 0 || cookie.size > COOKIES_SIZE_MAX ||
+        alternate.size > COOKIES_SIZE_MAX ||
+        (bytes_equal(cookie, bytes_of(row->cookie, row->cookie_size)) &&
+         bytes_equal(alternate,
+                     bytes_of(row->alternate, row->alternate_size)))) {
+        return;
+    }
+    explicit_bzero(row, sizeof(*row));
+    row->cookie_size = cookie.size;
+    memcpy(row->cookie, cookie.data, cookie.size);
+    row->alternate_size = alternate.size;
+    if (alternate.size > 0) {
+        memcpy(row->alternate, alternate.data, alternate.size);
+    }
+    log_line(LOG_INFO, "cookies_reloaded", "peer_cookies=%zu",
+             node->links->cookies->count);
+}
+
+const struct cookies *secrets_cookies(const struct node *node)
+{
+    return node->links->cookies;
 }
 
 void secrets_close(struct node *node)
@@ -171,4 +217,11 @@ struct bytes secrets_find_cookie(void *arg, struct bytes peer_name)
     const struct node *node = (const struct node *)arg;
 
     return cookies_find(node->links->cookies, peer_name);
+}
+
+struct bytes secrets_find_alternate(void *arg, struct bytes peer_name)
+{
+    const struct node *node = (const struct node *)arg;
+
+    return cookies_find_alternate(node->links->cookies, peer_name);
 }

@@ -7,6 +7,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 
+struct cookies;
 struct node;
 
 /* Reads the cookies that the settings name. On error appends a sentence. */
@@ -17,7 +18,16 @@ void secrets_reload(struct node *node);
 
 void secrets_close(struct node *node);
 
-/* The callback of peers_config; `arg` is the node. */
+/* Replaces the default cookie and its alternate, which may be empty, in a
+ * supervised member. */
+void secrets_set_default(struct node *node, struct bytes cookie,
+                         struct bytes alternate);
+
+/* Borrowed until the next change. */
+const struct cookies *secrets_cookies(const struct node *node);
+
+/* The callbacks of peers_config; `arg` is the node. */
+struct bytes secrets_find_alternate(void *arg, struct bytes peer_name);
 struct bytes secrets_find_cookie(void *arg, struct bytes peer_name);
 
 #endif

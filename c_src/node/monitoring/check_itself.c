@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks that only the member itself can run: disk, certificate, readiness. */
+#include "io/tls.h"
 #include "node/consensus/consensus.h"
 #include "node/links/links.h"
+#include "node/links/secrets.h"
+#include "node/links/trust.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 #include "node/sandboxes/sandboxes.h"
+#include "security/cookies.h"
 
 #include <string.h>
 
@@ -119,4 +123,36 @@ void check_certificate_ends_soon(const struct node *node,
                                  struct findings *findings)
 {
     add_certificate(node, findings, 0, CERTIFICATE_SOON_DAYS);
+}
+
+void check_certificate_revoked(const struct node *node,
+                               struct findings *findings)
+{
+    const struct tls *tls = links_tls(node);
+
+    if (tls != NULL &&
+        revocations_have(trust_revoked(node), &tls_own_identity(tls)->number)) {
+        findings_add(findings, node->self->name, "serial %s",
+                     tls_own_identity(tls)->serial);
+    }
+}
+
+void check_credentials_rejected(const struct node *node,
+                                struct findings *findings)
+{
+    const char *why = trust_reload_error(node);
+
+    if (why != NULL) {
+        findings_add(findings, node->self->name, "%s", why);
+    }
+}
+
+void check_rotation_unfinished(const struct node *node,
+                               struct findings *findings)
+{
+    if (links_tls(node) != NULL && node->settings->tls_optional) {
+        findings_add(findings, node->self->name, "tls_optional");
+    } else if (cookies_have_alternate(secrets_cookies(node))) {
+        findings_add(findings, node->self->name, "an alternate cookie");
+    }
 }

@@ -151,6 +151,23 @@
           "growing.",                                                          \
           "The member retries at growing intervals.",                          \
           "`snapshot_failed` in its log has the reason.")                      \
+    CHECK(certificate_revoked, MEMBER, CRITICAL, 0,                            \
+          "The certificate of this member is revoked.",                        \
+          "The other members and the workers refuse its links.",               \
+          "Run `quorate pki issue --force`, and install the new "              \
+          "certificate.")                                                      \
+    CHECK(credentials_rejected, MEMBER, WARNING, 0,                            \
+          "The cookie files or TLS files of this member have changed, "        \
+          "and can't be used.",                                                \
+          "The member keeps its earlier credentials, but would not start "     \
+          "again with these files.",                                           \
+          "Correct the files; its log has the whole reason. For cookies, "     \
+          "run `systemctl reload quorate` too.")                               \
+    CHECK(rotation_unfinished, MEMBER, WARNING, 86400000,                      \
+          "For over a day this member has accepted an alternate cookie, "      \
+          "or plain links beside TLS.",                                        \
+          "Both stay accepted.",                                               \
+          "Finish the change; `quorate security check` shows how.")            \
     CHECK(certificate_ends_soon, MEMBER, CRITICAL, 0,                          \
           "The certificate of this member expires within 3 days, or "          \
           "has expired. After that no node can connect to it.",                \

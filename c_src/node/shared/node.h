@@ -41,6 +41,7 @@ struct partitions;
 struct postgres;
 struct sandboxes;
 struct scheduling;
+struct security_part;
 struct spans;
 struct states;
 struct tracing;
@@ -112,6 +113,7 @@ struct node {
     struct postgres *postgres;
     struct sandboxes *sandboxes;
     struct scheduling *scheduling;
+    struct security_part *security;
     struct spans *spans;
     struct states *states;
     struct tracing *tracing;

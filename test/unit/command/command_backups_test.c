@@ -335,9 +335,27 @@ static void a_failure_keeps_the_last_success(void **state)
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
 
+static void revocations_are_kept_also_by_a_stopped_cluster(void **state)
+{
+    static const uint8_t entry[REVOCATION_SIZE] = {[19] = 7, [20] = 1};
+    struct fixture *f = *state;
+
+    assert_ok(step(
+        f, (struct command){.type = COMMAND_BACKUP_STOP, .backup.run = RUN}));
+    assert_ok(step(f, (struct command){.type = COMMAND_REVOKE,
+                                       .revocation.entries =
+                                           bytes_of(entry, sizeof(entry))}));
+    assert_err(step(f, (struct command){.type = COMMAND_REVOKE,
+                                        .revocation.entries = text("cut")}),
+               ERR_MALFORMED);
+    assert_bytes(revocations_bytes(&f->machine.revocations), entry,
+                 sizeof(entry));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        TEST(revocations_are_kept_also_by_a_stopped_cluster),
         TEST(a_restored_sandbox_has_the_record_of_the_backup),
         TEST(a_sleeping_sandbox_with_timers_wakes),
         TEST(nothing_runs_before_the_restore_is_complete),

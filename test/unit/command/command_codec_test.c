@@ -136,6 +136,9 @@ static struct command full_command(enum command_type t)
                                                .timeline = 3,
                                                .is_synchronous = 1,
                                                .action = DATABASE_ADOPTED};
+    } else if (t == COMMAND_REVOKE) {
+        c.revocation = (struct command_revocation){
+            .time_s = CLOCK, .entries = text("the entries")};
     } else if (is_one_of(t, " recover ")) {
         c.recovery = (struct command_recovery){
             .member = MEMBER, .cluster = INSTANCE, .jump = EPOCH};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Links over TLS between real sockets in one loop. */
 #include "base/err.h"
+#include "io/sys.h"
 #include "io/tls.h"
 #include "unit/io/peers_fixture.h"
 #include "unit/io/tls_fixture.h"
@@ -310,6 +311,91 @@ static void a_reload_that_fails_changes_nothing(void **state)
     buf_close(&error);
 }
 
+/* --- Rotation ------------------------------------------------------------- */
+
+static void start_with(struct fixture *fixture, size_t index, bool has_tls,
+                       const char *cookie, const char *alternate)
+{
+    const char *name = index == 0 ? "a@127.0.0.1" : "b@127.0.0.1";
+    const struct tls_config files =
+        certificates_config(&certificates, "ours", name);
+    struct peers_config config;
+
+    fixture->sides[index].tls = has_tls ? certificates_tls(&files) : NULL;
+    config = config_of(fixture, index, name);
+    config.cookie = bytes_of_string(cookie);
+    config.alternate = bytes_of_string(alternate);
+    config.is_tls_optional = true;
+    assert_ok(peers_new(fixture->loop, &config, &fixture->sides[index].peers));
+}
+
+static void assert_linked(struct fixture *fixture, bool has_tls,
+                          const char *cookie)
+{
+    dial(fixture, 0, 1);
+    wait_for(fixture, both_are_up);
+    assert_int_equal(fixture->sides[0].failures, 0);
+    for (size_t i = 0; i < 2; i++) {
+        const struct peer *peer = fixture->sides[i].peer;
+
+        assert_int_equal(peer_certificate(peer) != NULL, has_tls);
+        assert_int_equal(peer_cookie_id(peer),
+                         sys_cookie_id(bytes_of_string(cookie)));
+    }
+}
+
+static void an_acceptor_follows_the_dialler(void **state)
+{
+    start_with(*state, 0, false, "old", "");
+    start_with(*state, 1, true, "new", "old");
+    assert_linked(*state, false, "old");
+}
+
+static void a_dialler_falls_back_within_one_attempt(void **state)
+{
+    start_with(*state, 0, true, "new", "old");
+    start_with(*state, 1, false, "old", "");
+    assert_linked(*state, false, "old");
+}
+
+static void optional_tls_is_used_where_both_have_it(void **state)
+{
+    start_with(*state, 0, true, "new", "old");
+    start_with(*state, 1, true, "old", "new");
+    assert_linked(*state, true, "new");
+}
+
+static void no_alternate_is_not_an_empty_cookie(void **state)
+{
+    start_with(*state, 0, false, "", "other");
+    start_with(*state, 1, false, "old", "");
+    dial(*state, 0, 1);
+    wait_for(*state, acceptor_has_refused);
+}
+
+static void a_revoked_dialler_is_told_why(void **state)
+{
+    struct fixture *fixture = (struct fixture *)*state;
+    struct revocations revoked = {0};
+    struct buf entry;
+
+    start_with(fixture, 0, true, "secret", "");
+    start_with(fixture, 1, true, "secret", "");
+    buf_init(&entry, REVOCATION_SIZE);
+    revocation_put(&entry, &(struct revocation){
+                               tls_own_identity(fixture->sides[0].tls)->number,
+                               REVOCATION_FOREVER});
+    assert_ok(revocations_add(&revoked, buf_bytes(&entry), 0));
+    tls_set_revocations(fixture->sides[1].tls, &revoked);
+    dial(fixture, 0, 1);
+    wait_for(fixture, acceptor_has_refused);
+    assert_string_equal(fixture->sides[0].failed_reason,
+                        "the peer says that our certificate is revoked");
+    assert_int_equal(fixture->sides[1].ups, 0);
+    buf_close(&entry);
+    revocations_close(&revoked);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down_tls)
@@ -322,6 +408,11 @@ int main(void)
         TEST(another_authority_is_turned_away),
         TEST(a_plain_dialler_is_turned_away),
         TEST(a_dialler_over_tls_is_turned_away_by_a_plain_node),
+        TEST(an_acceptor_follows_the_dialler),
+        TEST(a_dialler_falls_back_within_one_attempt),
+        TEST(optional_tls_is_used_where_both_have_it),
+        TEST(no_alternate_is_not_an_empty_cookie),
+        TEST(a_revoked_dialler_is_told_why),
         TEST(hellos_that_are_cut_do_no_harm),
         TEST(who_never_begins_is_closed_in_time),
         cmocka_unit_test(files_that_will_not_do_are_named),

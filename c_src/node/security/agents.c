@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Workers enforce revocations on their links to each other, and agree on a
+ * cookie for each pair of them during a rotation (quorate_credentials.erl). No
+ * cookie passes here, only their ids. */
+#include "node/workers/agents.h"
+
+#include "api/results.h"
+#include "base/err.h"
+#include "etf/writer.h"
+#include "node/links/secrets.h"
+#include "node/links/trust.h"
+#include "node/security/internal.h"
+#include "security/cookies.h"
+
+enum { IDS_SIZE_MAX = 128, ARGUMENT_SIZE_MAX = 1024 }; /* bytes */
+
+/* Returns a number that changes with the message; 0: there is none. */
+static uint64_t news_of(const struct node *node)
+{
+    const struct revocations *revoked = trust_revoked(node);
+
+    return (uint64_t)revoked->sum << 32 | revoked->count << 1 |
+           cookies_have_alternate(secrets_cookies(node));
+}
+
+static void tell(struct node *node, const struct agent *agent, uint64_t news)
+{
+    struct buf *body = result_begin(node);
+
+    etf_put_map(body, 2);
+    etf_put_atom(body, "revoked");
+    etf_put_binary(body, revocations_bytes(trust_revoked(node)));
+    etf_put_atom(body, "rotates");
+    etf_put_bool(body, cookies_have_alternate(secrets_cookies(node)));
+    if (buf_error(body) == 0) {
+        links_send_pid(node, agent->link, agent->pid, "security");
+        agent->link->security_told = news;
+    }
+}
+
+void security_tell_agents(struct node *node)
+{
+    uint64_t news = news_of(node);
+    const struct agent *agent;
+    size_t position = 0;
+
+    if (news == 0 && !node->security->had_news) {
+        return;
+    }
+    node->security->had_news = news != 0;
+    while ((agent = agents_next(node, &position)) != NULL) {
+        if (agent->link != NULL && agent->link->security_told != news) {
+            tell(node, agent, news);
+        }
+    }
+}
+
+/* This part comes before `workers`, so the message precedes `attached`, which
+ * the start of the node's applications waits for. */
+void security_event(struct node *node, const struct command_event *event)
+{
+    const struct agent *agent;
+
+    if (event->type != EVENT_LEASE_GRANTED || news_of(node) == 0) {
+        return;
+    }
+    agent = agents_find(node, event->worker->name);
+    if (agent != NULL && agent->link != NULL) {
+        tell(node, agent, news_of(node));
+    }
+}
+
+/* --- security:exchange_cookie_ids ----------------------------------------- */
+
+/* Answers [{Worker, Ids | no_answer}]. */
+static void pass_ids(struct node *node, struct request *request,
+                     const struct inquiry *inquiry)
+{
+    struct buf *result = result_begin(node);
+    struct inquiry_row row;
+
+    for (size_t position = 0; inquiry_next(inquiry, &position, &row);) {
+        etf_put_list(result, 1);
+        etf_put_tuple(result, 2);
+        results_put_node(result, row.name);
+        if (row.term.size == 0 || row.term.size > IDS_SIZE_MAX) {
+            etf_put_atom(result, "no_answer");
+        } else {
+            etf_put_raw(result, row.term);
+        }
+    }
+    etf_put_nil(result);
+    request_finish(node, request);
+}
+
+/* A worker speaks only for itself. */
+static void start(struct node *node, struct request *request)
+{
+    static const struct inquiry_kind kind = {
+        .question = "cookies", .asks_workers = true, .done = pass_ids};
+    struct buf argument;
+
+    if (request->link == NULL || request->api.meta.size > IDS_SIZE_MAX) {
+        request_fail(node, request, ERR_LIMIT);
+        return;
+    }
+    buf_init(&argument, ARGUMENT_SIZE_MAX);
+    etf_put_tuple(&argument, 2);
+    results_put_node(&argument, request->link->inbox_peer.name);
+    etf_put_raw(&argument, request->api.meta);
+    if (buf_error(&argument) == 0) {
+        inquiry_start(node, request, &kind, buf_bytes(&argument));
+    } else {
+        request_fail(node, request, buf_error(&argument));
+    }
+    buf_close(&argument);
+}
+
+const struct handler security_agent_handlers[] = {
+    {.type = API_SECURITY_COOKIES, .start = start},
+    {0},
+};

@@ -1,0 +1,331 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Keeps the credentials of this node current: reloads changed cookie and TLS files, agrees on
+%% cookies with the other workers during a rotation, and cuts the links of revoked certificates.
+%%
+%% Workers pass revocations on to each other. A worker would learn of one late if its member is
+%% the revoked node, or while it starts.
+-module(quorate_credentials).
+-behaviour(gen_server).
+
+-export([start_link/1, told/1, attached/0, settle/0, set_cookies/1, answer/2]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+-export([exchange/1, inspect/3]).
+
+-define(POLL_MS, 1000).
+-define(CALL_MS, 5000).
+-define(PAUSE_MIN_MS, 500).
+-define(PAUSE_MAX_MS, 30000).
+%% As DISCONNECT_DELAY_MS of the members: the answers must pass the stale links first.
+-define(DISCONNECT_MS, 1000).
+
+-record(link,
+        {controller :: pid() | port(),
+         cookie :: pos_integer(), % its id
+         serial :: non_neg_integer() | undefined,
+         expiry = infinity :: non_neg_integer() | infinity,
+         signers = [] :: [binary()]}). % one of these authorities has vouched for the peer
+
+-record(state,
+        {cookie_file :: file:filename_all() | none,
+         seen :: term(),  % of the cookie files at the last poll
+         tried :: term(),
+         cookie_error :: string() | undefined,
+         changed :: integer(), % when the cookies were set, to order the news about them
+         peers = #{} :: #{node() => {Changed :: integer(), quorate_cookies:ids()}},
+         rotates = false :: boolean(), % the member has an alternate cookie
+         exchange = none :: none | {reference(), Again :: boolean()},
+         pause = ?PAUSE_MIN_MS :: pos_integer(),
+         timer :: reference() | undefined,
+         waiting = [] :: [gen_server:from()],
+         tls :: quorate_dist_tls:files(),
+         links = #{} :: #{node() => #link{}}}).
+
+-spec start_link(file:filename_all() | none) -> gen_server:start_ret().
+start_link(CookieFile) ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, CookieFile, []).
+
+%% @doc Takes the message `security' of a member.
+-spec told(term()) -> ok.
+told(Body) ->
+    gen_server:cast(?MODULE, {told, Body}).
+
+-spec attached() -> ok.
+attached() ->
+    gen_server:cast(?MODULE, attached).
+
+%% @doc Waits until the other workers know this node's cookies, if a rotation is under way.
+-spec settle() -> ok.
+settle() ->
+    try gen_server:call(?MODULE, settle, ?CALL_MS) catch exit:_ -> ok end.
+
+%% @doc Returns once the other workers know of the change, or can't be reached.
+-spec set_cookies(quorate_cookies:cookies()) -> ok | {error, unsupported | timeout}.
+set_cookies(Cookies) ->
+    try gen_server:call(?MODULE, {set_cookies, Cookies}, ?CALL_MS) of
+        ok -> settle()
+    catch
+        exit:{noproc, _} -> {error, unsupported};
+        exit:_ -> {error, timeout}
+    end.
+
+%% @doc Answers a member's question (c_src/node/security/inquiry.c).
+-spec answer(term(), term()) -> term().
+answer(Question, Argument) ->
+    try gen_server:call(?MODULE, {asked, Question, Argument}, ?CALL_MS)
+    catch exit:_ -> no_answer
+    end.
+
+-spec init(file:filename_all() | none) -> {ok, #state{}}.
+init(CookieFile) ->
+    _ = net_kernel:monitor_nodes(true, [{node_type, all}]),
+    State = #state{cookie_file = CookieFile, changed = os:system_time(),
+                   tls = quorate_dist_tls:new()},
+    _ = (CookieFile =/= none orelse quorate_dist_tls:is_on())
+        andalso erlang:send_after(?POLL_MS, self(), poll),
+    Linked = lists:foldl(fun link_up/2, State, nodes(connected)),
+    {ok, start_exchange(has_alternate(), Linked#state{tried = {ok, quorate_cookies:get()}})}.
+
+-spec handle_call(term(), gen_server:from(), #state{}) ->
+          {reply, term(), #state{}} | {noreply, #state{}}.
+handle_call(settle, _, #state{exchange = none} = State) ->
+    {reply, ok, State};
+handle_call(settle, From, #state{waiting = Waiting} = State) ->
+    {noreply, State#state{waiting = [From | Waiting]}};
+handle_call({set_cookies, Cookies}, _, State) ->
+    {reply, ok, change_cookies(Cookies, State)};
+handle_call({asked, cookies, {Node, News}}, _, #state{peers = Peers} = State) ->
+    {reply, news(State), learn([{Node, News}], State#state{peers = maps:remove(Node, Peers)})};
+handle_call({asked, facts, _}, _, State) ->
+    {reply, facts(State), State};
+handle_call({asked, disconnect, _}, _, State) ->
+    _ = erlang:send_after(?DISCONNECT_MS, self(), disconnect),
+    {reply, map_size(stale_links(State)), State};
+handle_call(_, _, State) ->
+    {reply, no_answer, State}.
+
+-spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
+handle_cast({told, #{revoked := Entries} = Body}, #state{rotates = Rotates} = State) ->
+    ok = revoke(Entries, State),
+    {noreply, State#state{rotates = maps:get(rotates, Body, Rotates) =:= true}};
+handle_cast(attached, #state{rotates = Rotates} = State) ->
+    {noreply, start_exchange(Rotates orelse has_alternate(), State)};
+handle_cast(_, State) ->
+    {noreply, State}.
+
+-spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+handle_info(poll, #state{tls = Tls} = State) ->
+    _ = erlang:send_after(?POLL_MS, self(), poll),
+    _ = quorate_revocations:entries() =/= <<>> andalso quorate_dist_tls:guard(),
+    {noreply, poll_cookies(State#state{tls = quorate_dist_tls:poll(Tls)})};
+handle_info({nodeup, Node, _}, State) ->
+    {noreply, link_up(Node, State)};
+handle_info({nodedown, Node, _}, #state{links = Links} = State) ->
+    {noreply, State#state{links = maps:remove(Node, Links)}};
+handle_info({inspected, Node, #link{controller = Controller} = Link},
+            #state{links = All} = State) ->
+    case All of
+        #{Node := #link{controller = Controller}} ->
+            ok = cut_revoked(#{Node => Link}),
+            {noreply, State#state{links = All#{Node := Link}}};
+        #{} ->
+            {noreply, State}
+    end;
+handle_info(disconnect, State) ->
+    ok = cut(stale_links(State), "its cookie or certificate is no longer accepted"),
+    {noreply, State};
+handle_info({'DOWN', Ref, process, _, Result}, #state{exchange = {Ref, Again}} = State) ->
+    {noreply, exchanged(Result, Again, State#state{exchange = none})};
+handle_info({timeout, Timer, exchange}, #state{timer = Timer} = State) ->
+    {noreply, start_exchange(State#state.rotates orelse has_alternate(), State)};
+handle_info(_, State) ->
+    {noreply, State}.
+
+%% @doc Tells all workers the ids of this node's cookies, and exits with theirs.
+-spec exchange(term()) -> no_return().
+exchange(News) ->
+    exit({shutdown, quorate_client:read(security, exchange_cookie_ids, [News])}).
+
+%% @doc Adds the peer's certificate to a link. The TLS connection may be slow to answer.
+-spec inspect(pid(), {node(), #link{}}, [binary()]) -> ok.
+inspect(Server, {Node, #link{controller = Controller} = Link}, Authorities) ->
+    case quorate_dist_tls:peer_certificate(Controller) of
+        {ok, Certificate} ->
+            Signers = case quorate_certificate:signers([Certificate], Authorities) of
+                          [] -> Authorities; % by an intermediate certificate
+                          Direct -> Direct
+                      end,
+            Server ! {inspected, Node, Link#link{serial = quorate_certificate:serial(Certificate),
+                                                 expiry = quorate_certificate:expiry(Certificate),
+                                                 signers = Signers}},
+            ok;
+        none ->
+            ok
+    end.
+
+%% Internals: cookies
+
+has_alternate() -> element(2, quorate_cookies:get()) =/= [].
+
+news(#state{changed = Changed}) -> {Changed, quorate_cookies:ids(quorate_cookies:get())}.
+
+peer_ids(Peers) -> maps:map(fun(_, {_, Ids}) -> Ids end, Peers).
+
+%% Both files must have stayed the same for a poll, since a rotation swaps them.
+poll_cookies(#state{cookie_file = none} = State) ->
+    State;
+poll_cookies(#state{cookie_file = File, seen = Seen, tried = Tried} = State) ->
+    case quorate_cookies:read(File) of
+        Tried ->
+            State#state{seen = Tried};
+        {ok, Cookies} = Seen ->
+            change_cookies(Cookies, State#state{tried = Seen, cookie_error = undefined});
+        {error, Why} = Seen ->
+            logger:error("quorate: ~ts; the earlier cookies stay in use", [Why]),
+            State#state{tried = Seen, cookie_error = Why};
+        Other ->
+            State#state{seen = Other}
+    end.
+
+change_cookies({_, Alternate} = Cookies, #state{peers = Peers} = State) ->
+    case quorate_cookies:get() of
+        Cookies ->
+            State;
+        _ ->
+            ok = quorate_cookies:set(Cookies, peer_ids(Peers)),
+            ok = gen_server:cast(quorate_member, cookies),
+            logger:notice("quorate: this node has changed its cookies"),
+            start_exchange(true, State#state{changed = os:system_time(), pause = ?PAUSE_MIN_MS,
+                                             peers = case Alternate of [] -> #{}; _ -> Peers end})
+    end.
+
+%% An answer may arrive after later news of the same worker. With one cookie there is no choice.
+learn(Rows, #state{peers = Peers} = State) ->
+    case has_alternate() of
+        true ->
+            Given = maps:from_list([Row || {Node, {Changed, [_ | _] = Ids}} = Row <- Rows,
+                                           is_atom(Node), Node =/= node(), is_integer(Changed),
+                                           is_ids(Ids)]),
+            All = maps:merge_with(fun(_, Known, New) -> max(Known, New) end, Peers, Given),
+            ok = quorate_cookies:pin(quorate_cookies:get(), peer_ids(All)),
+            State#state{peers = All};
+        false ->
+            State
+    end.
+
+is_ids([Id]) -> is_integer(Id);
+is_ids([Id, Other]) -> is_integer(Id) andalso is_integer(Other);
+is_ids(_) -> false.
+
+start_exchange(false, State) ->
+    State;
+start_exchange(true, #state{exchange = {Ref, _}} = State) ->
+    State#state{exchange = {Ref, true}};
+start_exchange(true, State) ->
+    try proc_lib:spawn_opt(?MODULE, exchange, [news(State)], [monitor]) of
+        {_, Ref} -> State#state{exchange = {Ref, false}, timer = undefined}
+    catch
+        error:system_limit -> exchange_later(State)
+    end.
+
+exchanged({shutdown, Rows}, Again, State) when is_list(Rows) ->
+    State1 = learn(Rows, State),
+    case {Again, lists:keymember(no_answer, 2, Rows)} of
+        {true, _} -> start_exchange(true, State1);
+        {false, true} -> exchange_later(release(State1));
+        {false, false} -> release(State1#state{pause = ?PAUSE_MIN_MS})
+    end;
+exchanged(_, true, State) ->
+    start_exchange(true, State);
+exchanged(_, false, State) ->
+    exchange_later(release(State)).
+
+exchange_later(#state{pause = Pause} = State) ->
+    State#state{timer = erlang:start_timer(Pause, self(), exchange),
+                pause = min(2 * Pause, ?PAUSE_MAX_MS)}.
+
+release(#state{waiting = Waiting} = State) ->
+    _ = [gen_server:reply(From, ok) || From <- Waiting],
+    State#state{waiting = []}.
+
+%% Internals: links
+
+link_up(Node, #state{links = Links, tls = Tls} = State) ->
+    case lists:keyfind(Node, 1, erlang:system_info(dist_ctrl)) of
+        {Node, Controller} ->
+            Link = #link{controller = Controller,
+                         cookie = quorate_cookies:id(erlang:get_cookie(Node))},
+            ok = start_inspection(Node, Link, Tls),
+            ok = pass_on(quorate_revocations:entries(), [Node || lists:member(Node, nodes())]),
+            State#state{links = Links#{Node => Link}};
+        false ->
+            State
+    end.
+
+start_inspection(Node, #link{controller = Controller} = Link, Tls) when is_pid(Controller) ->
+    Arguments = [self(), {Node, Link}, quorate_dist_tls:authorities(Tls)],
+    try spawn(?MODULE, inspect, Arguments) of
+        _ -> ok
+    catch
+        error:system_limit -> apply(?MODULE, inspect, Arguments)
+    end;
+start_inspection(_, _, _) ->
+    ok.
+
+revoke(Entries, #state{links = Links}) ->
+    case quorate_revocations:add(Entries) of
+        true ->
+            ok = quorate_dist_tls:guard(),
+            ok = cut_revoked(Links),
+            pass_on(quorate_revocations:entries(), nodes());
+        false ->
+            ok
+    end.
+
+pass_on(<<>>, _) ->
+    ok;
+pass_on(Entries, Nodes) ->
+    _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {told, #{revoked => Entries}}},
+                     [noconnect, nosuspend]) || Node <- Nodes],
+    ok.
+
+cut_revoked(Links) ->
+    cut(maps:filter(fun(_, #link{serial = Serial}) ->
+                            Serial =/= undefined andalso quorate_revocations:is_revoked(Serial)
+                    end, Links), "its certificate is revoked").
+
+%% disconnect_node/1 could hit a newer link of that name, and waits for a peer that doesn't read.
+cut(Links, Why) ->
+    maps:foreach(fun(Node, #link{controller = Controller}) ->
+                         true = exit(Controller, kill),
+                         logger:warning("quorate: cut the link to ~ts: ~ts", [Node, Why])
+                 end, Links).
+
+stale_links(#state{links = Links, tls = Tls}) ->
+    Ids = quorate_cookies:ids(quorate_cookies:get()),
+    Trusted = quorate_dist_tls:authorities(Tls),
+    Now = os:system_time(second),
+    maps:filter(fun(Node, #link{cookie = Id, expiry = Expiry, signers = Signers}) ->
+                        Expiry < Now orelse (Signers =/= [] andalso Signers -- Trusted =:= Signers)
+                            orelse not lists:member(Id, [quorate_cookies:id(erlang:get_cookie(Node))
+                                                         | Ids])
+                end, Links).
+
+%% Internals: facts
+
+facts(#state{tls = Tls, links = Links, cookie_error = CookieError} = State) ->
+    {Own, Alternate} = quorate_cookies:get(),
+    %% The application may have set a cookie for the members.
+    Cookie = hd([erlang:get_cookie(Member) || Member <- quorate_node_table:members()] ++ [Own]),
+    Facts = quorate_dist_tls:facts(Tls),
+    Errors = [Text || Text <- [maps:get(reload_error, Facts, undefined), CookieError],
+                      Text =/= undefined],
+    Facts#{cookie => id_text(Cookie), alternate_cookie => id_text(Alternate),
+           rotates => Alternate =/= [],
+           weak_cookie => lists:any(fun quorate_cookies:is_weak/1, [Own, Cookie, Alternate]),
+           plain_links => case quorate_dist_tls:is_on() of true -> 0; false -> map_size(Links) end,
+           stale_links => map_size(stale_links(State)),
+           reload_error => unicode:characters_to_binary(lists:join("; ", Errors))}.
+
+id_text([]) -> undefined;
+id_text(Cookie) -> string:lowercase(binary:encode_hex(<<(quorate_cookies:id(Cookie)):32>>)).

@@ -1,0 +1,226 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The TLS distribution of this node. OTP has no public functions for it, so all that relies
+%% on its internals is here; credentials_SUITE runs it on each supported release.
+%%
+%% OTP reads the options of `-ssl_dist_optfile' from a table, for each new connection. It would
+%% reload each of the files alone and unverified, every two minutes. So the verified contents
+%% replace the paths in that table, all at once.
+-module(quorate_dist_tls).
+
+-export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, peer_certificate/1]).
+
+-export_type([files/0]).
+
+-define(TABLE, ssl_dist_opts).
+-define(ROLES, [server, client]).
+-define(PATHS, {?MODULE, paths}).
+-define(CALL_MS, 5000).
+
+-record(files,
+        {seen :: term(),  % the contents at the last poll
+         tried :: term(), % the contents that were last loaded, or refused
+         loaded = #{} :: #{server | client => quorate_certificate:credentials()},
+         error :: string() | undefined}).
+
+-opaque files() :: #files{}.
+
+-spec is_on() -> boolean().
+is_on() ->
+    whereis(ssl_dist_sup) =/= undefined.
+
+-spec new() -> files().
+new() ->
+    case is_on() of
+        true -> load(read(), #files{});
+        false -> #files{}
+    end.
+
+%% @doc Loads changed files once they have stayed the same for a poll, so that a certificate and
+%% its key fit.
+-spec poll(files()) -> files().
+poll(#files{seen = Seen, tried = Tried} = Files) ->
+    case read() of
+        Tried -> Files#files{seen = Tried};
+        Seen -> load(Seen, Files);
+        Contents -> Files#files{seen = Contents}
+    end.
+
+%% @doc Returns the facts about TLS for c_src/node/security/facts.c.
+-spec facts(files()) -> map().
+facts(#files{loaded = Loaded, error = Error} = Files) ->
+    Own = case Loaded of
+              #{server := #{chain := [Certificate | _] = Chain, signer := Signer}} ->
+                  Serial = binary:encode_unsigned(quorate_certificate:serial(Certificate)),
+                  #{serial => string:lowercase(binary:encode_hex(Serial)),
+                    expires => lists:min([quorate_certificate:expiry(C) || C <- [Signer | Chain]]),
+                    authority => quorate_certificate:authority(Signer),
+                    trusts => [quorate_certificate:authority(C) || C <- authorities(Files)]};
+              #{} ->
+                  #{}
+          end,
+    case is_on() of
+        true ->
+            Own#{tls => required, reload_error => Error,
+                 unverified => not lists:all(fun verifies/1, ?ROLES),
+                 revokes_late => not lists:all(fun can_guard/1, ?ROLES)};
+        false ->
+            #{tls => off}
+    end.
+
+%% @doc Returns the trusted authorities; none if they are unknown.
+-spec authorities(files()) -> [binary()].
+authorities(#files{loaded = Loaded}) ->
+    lists:usort([Authority || #{authorities := All} <- maps:values(Loaded), Authority <- All]).
+
+%% @doc Makes handshakes refuse revoked certificates. A resumed session would not be verified.
+-spec guard() -> ok.
+guard() ->
+    Verify = {verify_fun, {fun quorate_revocations:verify/3, []}},
+    install([{Role, [Verify | without_resumption(Options)]}
+             || Role <- ?ROLES, can_guard(Role), Options <- [options(Role)],
+                not lists:keymember(verify_fun, 1, Options)]).
+
+%% @doc Returns the certificate of the peer behind a distribution controller. May block.
+-spec peer_certificate(pid() | port()) -> {ok, binary()} | none.
+peer_certificate(Controller) ->
+    try
+        {dictionary, Dictionary} = process_info(Controller, dictionary),
+        {_, [Supervisor | _]} = lists:keyfind('$ancestors', 1, Dictionary),
+        {receiver, Receiver, _, _} = lists:keyfind(receiver, 1,
+                                                   supervisor:which_children(Supervisor)),
+        ssl_gen_statem:peer_certificate(Receiver)
+    of
+        {ok, Certificate} when is_binary(Certificate) -> {ok, Certificate};
+        _ -> none
+    catch
+        _:_ -> none % The link is gone.
+    end.
+
+%% Internals: options
+
+options(Role) ->
+    try
+        ets:lookup_element(?TABLE, Role, 2)
+    catch
+        error:badarg -> flags(atom_to_list(Role) ++ "_")
+    end.
+
+%% Those options of `-ssl_dist_opt' that matter here.
+flags(Prefix) ->
+    Words = case init:get_argument(ssl_dist_opt) of
+                {ok, Lists} -> lists:append(Lists);
+                error -> []
+            end,
+    [{Key, case Value of "verify_peer" -> verify_peer; "true" -> true; _ -> Value end}
+     || Key <- [certfile, keyfile, cacertfile, password, verify, fail_if_no_peer_cert],
+        [_, Value | _] <- [lists:dropwhile(fun(Word) -> Word =/= Prefix ++ atom_to_list(Key) end,
+                                           Words)]].
+
+%% Only the owner may write the table. It is a supervisor, which runs a function for `sys'.
+install([]) ->
+    ok;
+install(Rows) ->
+    case ets:info(?TABLE, owner) of
+        undefined ->
+            ok;
+        Owner ->
+            _ = sys:replace_state(Owner, fun(State) -> true = ets:insert(?TABLE, Rows), State end,
+                                  ?CALL_MS),
+            ok
+    end.
+
+%% OTP 26 has changed the defaults.
+verifies(Role) ->
+    Options = options(Role),
+    IsStrict = list_to_integer(erlang:system_info(otp_release)) >= 26,
+    proplists:get_value(verify, Options) =:= verify_peer
+        andalso (Role =:= client
+                 orelse proplists:get_value(fail_if_no_peer_cert, Options, IsStrict) =:= true).
+
+%% A `verify_fun' of the user stays.
+can_guard(Role) ->
+    Options = options(Role),
+    ets:whereis(?TABLE) =/= undefined andalso proplists:get_value(verify, Options) =:= verify_peer
+        andalso is_ours(proplists:get_value(verify_fun, Options)).
+
+is_ours(undefined) ->
+    true;
+is_ours({Verify, _}) ->
+    {module, Module} = erlang:fun_info(Verify, module),
+    Module =:= quorate_revocations orelse Module =:= quorate_security.
+
+without_resumption(Options) ->
+    case proplists:get_value(versions, Options) of
+        ['tlsv1.3'] -> Options;
+        _ -> lists:keystore(reuse_sessions, 1, Options, {reuse_sessions, false})
+    end.
+
+%% Internals: files
+
+%% The table is another one after a restart of the distribution.
+read() ->
+    {ets:whereis(?TABLE), [{Role, {read_file(Certificate), read_file(Key), read_file(Authorities)}}
+                           || Role <- ?ROLES, {Certificate, Key, Authorities} <- paths(Role)]}.
+
+read_file(Path) ->
+    case file:read_file(Path) of
+        {ok, Content} -> Content;
+        {error, _} -> <<>>
+    end.
+
+%% The paths outlast this application, since the table has them no longer.
+paths(Role) ->
+    Known = persistent_term:get(?PATHS, #{}),
+    case maps:from_list([Pair || {_, _} = Pair <- options(Role)]) of
+        #{password := _} ->
+            [];
+        #{certfile := Certificate, cacertfile := Authorities} = Options ->
+            Paths = [{Certificate, maps:get(keyfile, Options, Certificate), Authorities}],
+            ok = persistent_term:put(?PATHS, Known#{Role => Paths}), % nothing, if it is the same
+            Paths;
+        #{} ->
+            maps:get(Role, Known, [])
+    end.
+
+load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
+    Results = [{Role, check(quorate_certificate:load(Pems, node()), maps:get(Role, Before, #{}))}
+               || {Role, Pems} <- ByRole],
+    Files1 = Files#files{seen = Contents, tried = Contents},
+    case [Why || {_, {error, Why}} <- Results] of
+        [] ->
+            ok = install([{Role, with_credentials(Credentials, options(Role))}
+                          || {Role, {ok, Credentials}} <- Results]),
+            _ = map_size(Before) > 0 andalso logger:notice("quorate: reloaded the TLS files"),
+            Files1#files{loaded = maps:from_list([{Role, Credentials}
+                                                  || {Role, {ok, Credentials}} <- Results]),
+                         error = undefined};
+        [Why | _] ->
+            refuse(Why, Files1)
+    end.
+
+%% Files that have never passed stay with OTP, which may understand more of them.
+refuse(Why, Files) ->
+    case lists:keymember(certfile, 1, options(server)) andalso Files#files.loaded =:= #{} of
+        true ->
+            Files;
+        false ->
+            logger:error("quorate: the TLS files of this node can't be used: ~ts; the earlier "
+                         "files stay in use until the node restarts", [Why]),
+            Files#files{error = Why}
+    end.
+
+check({ok, #{fits_name := false}}, #{fits_name := true}) ->
+    {error, "the certificate is not for " ++ atom_to_list(node())};
+check({ok, #{chain := [Certificate | _]}} = Result, _) ->
+    case quorate_revocations:is_revoked(quorate_certificate:serial(Certificate)) of
+        true -> {error, "the certificate is revoked"};
+        false -> Result
+    end;
+check(Error, _) ->
+    Error.
+
+with_credentials(#{chain := Chain, key := Key, authorities := Authorities}, Options) ->
+    [{cert, Chain}, {key, Key}, {cacerts, Authorities}
+     | lists:foldl(fun proplists:delete/2, Options,
+                   [certfile, keyfile, cacertfile, cert, key, cacerts])].
