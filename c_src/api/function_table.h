@@ -223,6 +223,33 @@
     ONE(MERGE_INTRODUCE, 1, MERGER, "introduce", 1, STATE, MANAGE,             \
         A(IDENTITY), 0)                                                        \
     ONE(MERGE_JOIN, 1, MERGER, "join", 1, STATE, MANAGE, A(IDENTITY), 0)       \
+    BOTH(CONFIG_GET, 1, CONFIGS, "get", 1, READ, READ, A(CONFIG), 0,           \
+         A(CONFIG, CONFIG_OPTIONS))                                            \
+    BOTH(CONFIG_LIST, 1, CONFIGS, "list", 0, READ, READ, A(0), 0,              \
+         A(CONFIG_OPTIONS))                                                    \
+    BOTH(CONFIG_HISTORY, 1, CONFIGS, "history", 0, READ, READ, A(0), 0,        \
+         A(CONFIG_OPTIONS))                                                    \
+    ONE(CONFIG_DIFF, 4, CONFIGS, "diff", 2, READ, READ, A(CONFIG, CONFIG), 0)  \
+    BOTH(CONFIG_WATCH, 4, CONFIGS, "watch", 1, READ, READ, A(CONFIG), 0,       \
+         A(CONFIG, CONFIG_OPTIONS))                                            \
+    BOTH(CONFIG_STATUS, 4, CONFIGS, "status", 0, READ, READ, A(0), 0,          \
+         A(CONFIG_OPTIONS))                                                    \
+    BOTH(CONFIG_SET, 4, CONFIGS, "set", 1, LEADER, MANAGE, A(CONFIG), 0,       \
+         A(CONFIG, CONFIG_OPTIONS))                                            \
+    ALSO(CONFIG_SET, 4, CONFIGS, "apply_configuration", 1, LEADER, MANAGE,     \
+         A(CONFIG), 0, A(CONFIG, CONFIG_OPTIONS))                              \
+    BOTH(CONFIG_DELETE, 4, CONFIGS, "delete", 1, LEADER, MANAGE, A(CONFIG), 0, \
+         A(CONFIG, CONFIG_OPTIONS))                                            \
+    BOTH(CONFIG_REVERT, 4, CONFIGS, "revert", 1, LEADER, MANAGE, A(CONFIG), 0, \
+         A(CONFIG, CONFIG_OPTIONS))                                            \
+    BOTH(CONFIG_SYNC, 4, CONFIGS, "sync_configuration_across_cluster", 0,      \
+         READ, MANAGE, A(0), 0, A(CONFIG_OPTIONS))                             \
+    /* The next three are for backups and merges. */                           \
+    BOTH(CONFIG_EXPORT, 1, CONFIGS, "export", 0, READ, MANAGE, A(0), 0,        \
+         A(CONFIG_OPTIONS))                                                    \
+    ONE(CONFIG_MERGE, 4, CONFIGS, "merge", 1, LEADER, MANAGE, A(CONFIG), 0)    \
+    ONE(CONFIG_RESTORE, 4, CONFIGS, "restore", 1, LEADER, MANAGE, A(CONFIG),   \
+        0)                                                                     \
     ONE(TRACE_OPERATION, 1, TRACING, "trace_operation", 3, LOCAL, SANDBOX,     \
         A(ID, TERM, META), 0)                                                  \
     ONE(LOCAL_TRACES, 1, TRACING, "get_local_traces", 1, LOCAL, READ, A(ID),   \

@@ -26,6 +26,7 @@
 #define TRACING      NAME("tracing")
 #define ISOLATION    NAME("isolation_enforcer")
 #define BACKUPS      NAME("backup_manager")
+#define CONFIGS      NAME("config_sync")
 
 #define CREATE_OPTIONS                                                      \
     (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |            \
@@ -45,38 +46,40 @@
 #define LIST_OPTIONS \
     (READ_OPTIONS | API_OPTION_LIMIT | API_OPTION_AFTER | API_OPTION_WORKER)
 
-#define ID         API_ARG_ID
-#define SPEC       API_ARG_SPEC
-#define EPOCH      API_ARG_EPOCH
-#define STATE      API_ARG_STATE
-#define TERM       API_ARG_NAME
-#define PID        API_ARG_PID
-#define META       API_ARG_META
-#define RESOURCES  API_ARG_RESOURCES
-#define OPTIONS    API_ARG_OPTIONS
-#define NODE       API_ARG_NODE
-#define NODES      API_ARG_NODES
-#define WORKER     API_ARG_WORKER
-#define LABELS     API_ARG_LABELS
-#define TOPIC      API_ARG_TOPIC
-#define REFERENCE  API_ARG_REFERENCE
-#define MFA        API_ARG_MFA
-#define COPY       API_ARG_COPY
-#define ABOUT      API_ARG_ABOUT
-#define PART       API_ARG_PART
-#define LEVEL      API_ARG_LEVEL
-#define PLAN       API_ARG_PLAN
-#define SERIALS    API_ARG_SERIALS
-#define PERIOD     API_ARG_PERIOD
-#define MERGE      API_ARG_MERGE
-#define CLUSTER    API_ARG_CLUSTER
-#define RECORD     API_ARG_RECORD
-#define COUNT      API_ARG_COUNT
-#define MERGED     API_ARG_MERGED
-#define SEEN       API_ARG_SEEN
-#define CHECKPOINT API_ARG_CHECKPOINT
-#define IDENTITY   API_ARG_IDENTITY
-#define BACKUP     API_ARG_BACKUP
+#define ID             API_ARG_ID
+#define SPEC           API_ARG_SPEC
+#define EPOCH          API_ARG_EPOCH
+#define STATE          API_ARG_STATE
+#define TERM           API_ARG_NAME
+#define PID            API_ARG_PID
+#define META           API_ARG_META
+#define RESOURCES      API_ARG_RESOURCES
+#define OPTIONS        API_ARG_OPTIONS
+#define NODE           API_ARG_NODE
+#define NODES          API_ARG_NODES
+#define WORKER         API_ARG_WORKER
+#define LABELS         API_ARG_LABELS
+#define TOPIC          API_ARG_TOPIC
+#define REFERENCE      API_ARG_REFERENCE
+#define MFA            API_ARG_MFA
+#define COPY           API_ARG_COPY
+#define ABOUT          API_ARG_ABOUT
+#define PART           API_ARG_PART
+#define LEVEL          API_ARG_LEVEL
+#define PLAN           API_ARG_PLAN
+#define SERIALS        API_ARG_SERIALS
+#define PERIOD         API_ARG_PERIOD
+#define MERGE          API_ARG_MERGE
+#define CLUSTER        API_ARG_CLUSTER
+#define RECORD         API_ARG_RECORD
+#define COUNT          API_ARG_COUNT
+#define MERGED         API_ARG_MERGED
+#define SEEN           API_ARG_SEEN
+#define CHECKPOINT     API_ARG_CHECKPOINT
+#define IDENTITY       API_ARG_IDENTITY
+#define BACKUP         API_ARG_BACKUP
+#define CONFIG         API_ARG_CONFIG
+#define CONFIG_OPTIONS API_ARG_CONFIG_OPTIONS
 
 #define A(...)      \
     {               \

@@ -53,7 +53,9 @@ enum api_argument {
     API_ARG_PLAN,    /* of moves, as load_rebalancer:plan() returns it */
     API_ARG_BACKUP,  /* the map of api/backup.h */
     API_ARG_SERIALS, /* of certificates: api/serials.h */
-    API_ARG_PERIOD,  /* ms */
+    API_ARG_CONFIG,  /* any argument of config_sync but its options */
+    API_ARG_CONFIG_OPTIONS,
+    API_ARG_PERIOD, /* ms */
     /* Of a cluster that merges into another one (api/merge.h): */
     API_ARG_MERGE,
     API_ARG_CLUSTER,

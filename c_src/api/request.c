@@ -4,6 +4,7 @@
 
 #include "api/arguments.h"
 #include "api/backup.h"
+#include "api/config.h"
 #include "api/merge.h"
 #include "api/serials.h"
 #include "api/stored.h"
@@ -229,6 +230,27 @@ static int take_of_source(struct bytes raw, enum api_argument argument,
                                      : merge_take_merged(raw, request, reason);
 }
 
+/* Reads an argument that only one module has. */
+static int take_of_module(struct bytes raw, enum api_argument argument,
+                          struct api_request *request, struct buf *reason)
+{
+    if (argument == API_ARG_BACKUP) {
+        return backup_take_arguments(raw, request, reason);
+    }
+    if (argument == API_ARG_SERIALS) {
+        return serials_take(raw, request, reason);
+    }
+    if (argument == API_ARG_CONFIG_OPTIONS) {
+        return config_take_options(raw, request, reason);
+    }
+    if (argument == API_ARG_CONFIG) {
+        request->config.terms[request->config.terms[0].size > 0] = raw;
+    } else {
+        request->plan = raw;
+    }
+    return 0;
+}
+
 static int take_about(struct bytes raw, struct api_request *request,
                       struct buf *reason)
 {
@@ -289,11 +311,11 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_LEVEL:
         return take_atom(raw, "level", &request->level, reason);
     case API_ARG_PLAN:
-        return take_term(raw, SIZE_MAX, "plan", &request->plan, reason);
-    case API_ARG_BACKUP:
-        return backup_take_arguments(raw, request, reason);
     case API_ARG_SERIALS:
-        return serials_take(raw, request, reason);
+    case API_ARG_BACKUP:
+    case API_ARG_CONFIG:
+    case API_ARG_CONFIG_OPTIONS:
+        return take_of_module(raw, argument, request, reason);
     case API_ARG_PERIOD:
         return take_period(raw, request, reason);
     case API_ARG_MERGE:

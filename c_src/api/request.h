@@ -58,6 +58,19 @@ struct api_backup {
     bool has_failed;
 };
 
+/* Arguments of CONFIG_...: see api/config.h. */
+struct api_config {
+    struct bytes terms[2]; /* raw arguments; SET: then the option `delete` */
+    struct bytes label;    /* raw, or empty */
+    uint64_t revision;     /* the option `expect` or `after` */
+    uint32_t wait_ms;
+    bool has_revision;
+    bool has_wait;
+    bool has_hidden;
+    bool is_hidden;
+    bool skips_validation;
+};
+
 /* A decoded call. Bytes are borrowed from the arguments, except for ids that
  * were given as strings, and arguments from a list of small integers: they are
  * stored here, and `id` and others then point into the request itself, so it
@@ -123,6 +136,7 @@ struct api_request {
     struct bytes merged;   /* MERGE_ADMIT: a raw list */
     struct bytes identity; /* MERGE_DEPART, MERGE_JOIN: text */
 
+    struct api_config config;
     struct api_backup backup;
 
     struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw */

@@ -230,6 +230,46 @@ int cluster_restore_revocations(struct member_session *session,
     return session_call_ok(session);
 }
 
+static int save_config(struct member_session *session, struct buf *manifest)
+{
+    struct session_answer answer;
+    struct etf_reader reader;
+    struct bytes table;
+    int rv;
+
+    (void)session_begin(session, "config_sync", "export", 0);
+    rv = session_call(session, &answer);
+    if (rv != 0) {
+        return rv;
+    }
+    reader = etf_reader_of(answer.term);
+    if (etf_read_binary(&reader, &table) != 0) {
+        return session_unexpected(session, &answer);
+    }
+    if (table.size > 0) {
+        manifest_put_item(manifest, MANIFEST_CONFIG, table);
+    }
+    return 0;
+}
+
+int cluster_restore_config(struct member_session *session,
+                           const struct manifest *manifest)
+{
+    struct session_answer answer;
+    struct bytes table;
+    size_t position = 0;
+    int rv;
+
+    if (!manifest_next(manifest, MANIFEST_CONFIG, &position, &table)) {
+        return 0;
+    }
+    etf_put_binary(session_begin(session, "config_sync", "restore", 1), table);
+    rv = session_call(session, &answer);
+    return rv == 0 && answer.error.size > 0
+               ? session_unexpected(session, &answer)
+               : rv;
+}
+
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view, struct buf *manifest)
 {
@@ -259,6 +299,7 @@ int cluster_save(struct member_session *session,
     }
     rv = buf_error(&item);
     buf_close(&item);
+    rv = rv != 0 ? rv : save_config(session, manifest);
     return rv != 0 ? rv : save_revocations(session, manifest);
 }
 

@@ -48,8 +48,8 @@ struct cluster_text {
 };
 struct cluster_text cluster_text(uint64_t id);
 
-/* Appends the members, the labels of the workers, and the revoked certificates
- * to a manifest. */
+/* Appends the members, the labels of the workers, the revoked certificates and
+ * the cluster's configuration to a manifest. */
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view,
                  struct buf *manifest) MUST_USE;
@@ -62,5 +62,9 @@ int cluster_restore_revocations(struct member_session *session,
 int cluster_restore_labels(struct member_session *session,
                            const struct manifest *manifest,
                            uint64_t *ret_skipped) MUST_USE;
+
+/* Replaces the cluster's configuration, if the backup has one. */
+int cluster_restore_config(struct member_session *session,
+                           const struct manifest *manifest) MUST_USE;
 
 #endif

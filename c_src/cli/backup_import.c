@@ -433,6 +433,8 @@ int import_cluster(struct import *import, struct member_session *session,
     rv = rv != 0 ? rv
                  : cluster_restore_labels(session, &import->reader.manifest,
                                           &import->labels_skipped);
+    rv = rv != 0 ? rv
+                 : cluster_restore_config(session, &import->reader.manifest);
     return rv != 0 ? rv : end_restore(import, session);
 }
 

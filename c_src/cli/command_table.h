@@ -174,6 +174,41 @@
         NULL, 0, ASKS TAKES(CLUSTER) TAKES(FORCE),                             \
         "take over the sandboxes of a lost cluster",                           \
         "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
+    ASK(CONFIG_GET, "config get", config_run, config_get_question, "KEY", 1,   \
+        ASKS TAKES(LABEL), "print the value of a key",                         \
+        "quorate config get shop.max_items -t q1@10.0.0.1")                    \
+    ASK(CONFIG_WATCH, "config watch", config_run, config_watch_question,       \
+        "KEY", 1, ASKS TAKES(LABEL), "print it again at each change",          \
+        "quorate config watch shop.max_items -t q1@10.0.0.1")                  \
+    ASK(CONFIG_LIST, "config list", config_run, config_list_question, NULL, 0, \
+        ASKS TAKES(PREFIX), "list the keys and their values",                  \
+        "quorate config list --prefix shop. -t q1@10.0.0.1")                   \
+    ASK(CONFIG_SET, "config set", config_run, config_set_question,             \
+        "[KEY=VALUE...]", OPTIONS_WORDS_MAX,                                   \
+        ASKS TAKES(EXPECT) TAKES(FORCE) TAKES(LABEL) TAKES(HIDDEN)             \
+            TAKES(FILE),                                                       \
+        "set keys on all nodes",                                               \
+        "quorate config set shop.max_items=50 -t q1@10.0.0.1")                 \
+    ASK(CONFIG_DELETE, "config delete", config_run, config_delete_question,    \
+        "KEY...", OPTIONS_WORDS_MAX,                                           \
+        ASKS TAKES(EXPECT) TAKES(FORCE) TAKES(LABEL), "delete keys",           \
+        "quorate config delete shop.max_items -t q1@10.0.0.1")                 \
+    ASK(CONFIG_HISTORY, "config history", config_run, config_history_question, \
+        "[KEY]", 1, ASKS TAKES(LIMIT), "list the last changes",                \
+        "quorate config history -t q1@10.0.0.1")                               \
+    ASK(CONFIG_DIFF, "config diff", config_run, config_diff_question,          \
+        "REVISION [REVISION]", 2, ASKS, "compare two revisions",               \
+        "quorate config diff 4711 -t q1@10.0.0.1")                             \
+    ASK(CONFIG_REVERT, "config revert", config_run, config_revert_question,    \
+        "REVISION", 1, ASKS TAKES(EXPECT) TAKES(FORCE),                        \
+        "return to the values of a revision",                                  \
+        "quorate config revert 4711 -t q1@10.0.0.1")                           \
+    ASK(CONFIG_STATUS, "config status", config_run, config_status_question,    \
+        NULL, 0, ASKS, "show what each worker has applied",                    \
+        "quorate config status -t q1@10.0.0.1")                                \
+    ASK(CONFIG_SYNC, "config sync", config_run, config_sync_question, NULL, 0, \
+        ASKS, "retry callbacks, and wait for all workers",                     \
+        "quorate config sync -t q1@10.0.0.1")                                  \
     ASK(BACKUP_CREATE, "backup create", backup_create_run,                     \
         backup_create_question, "URL", 1,                                      \
         ASKS TAKES(KEY_FILE) TAKES(FULL) TAKES(FINAL) TAKES(FORCE),            \
@@ -286,6 +321,7 @@
     GROUP("sandbox", "one sandbox")                                   \
     GROUP("state", "earlier versions of the state of a sandbox")      \
     GROUP("worker", "cordon, drain and label a worker")               \
+    GROUP("config", "the configuration that all nodes share")         \
     GROUP("backup", "backups, restores and drills")                   \
     GROUP("store", "states in PostgreSQL")                            \
     GROUP("security", "check the cluster, and revoke certificates")   \
@@ -337,14 +373,16 @@
     OPTION(FORCE, force, 0, FLAG, NULL, NULL, 0,                               \
            "renew a certificate; override a refusal",                          \
            "`pki issue`: replace an existing key and certificate. "            \
+           "`config`: skip the validation on the workers. "                    \
            "`backup create`: use a repository of another cluster. "            \
            "`backup restore`: accept a partial backup. "                       \
            "`store adopt`: the old cluster still reaches the database. "       \
            "`backup resume`: the repository is lost")                          \
     OPTION(FILE, file, 0, PATH, "PATH", NULL, 0,                               \
-           "write it to a new file (default: print it)",                       \
+           "the new cookie file; or the file of values",                       \
            "`cookie new`: write the cookie to a new file, whose directory is " \
-           "created if needed; default: print it")                             \
+           "created if needed; default: print it. `config set`: read the "     \
+           "values from this file; `-` is standard input")                     \
     OPTION(                                                                    \
         FROM, from, 0, INDEX, "INDEX", NULL, INT64_MAX,                        \
         "the first entry to show (default: all)",                              \
@@ -352,7 +390,8 @@
         "the records that shorten the log, reset it, or only have a vote")     \
     OPTION(LIMIT, limit, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,              \
            "the most rows to show (default 100)",                              \
-           "`log inspect`: the most rows to show, 1 to 100000; default 100")   \
+           "`log inspect`, `config history`: the most rows to show, 1 to "     \
+           "100000; default 100")                                              \
     OPTION(POSITION, position, 0, TEXT, "TERM:INDEX", NULL, 0,                 \
            "the most advanced position of all survivors",                      \
            "`recover apply`: the most advanced position of all survivors, as " \
@@ -383,8 +422,9 @@
            "only this subsystem, such as links",                               \
            "`log level`: only this [subsystem](log-events.md)")                \
     OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
-           "only ids that begin with this text",                               \
-           "`sandboxes`: only those whose ids begin with this text")           \
+           "only ids or keys that begin with this text",                       \
+           "`sandboxes`, `config list`: only ids or keys that begin with "     \
+           "this text")                                                        \
     OPTION(KEY_FILE, key_file, 0, PATH, "FILE", NULL, 0,                       \
            "the key of an encrypted repository",                               \
            "`backup`, `sandbox erase`: the key of an encrypted "               \
@@ -410,6 +450,18 @@
            "also keep it out of restores from there",                          \
            "`sandbox erase`: also keep the sandbox out of restores from this " \
            "repository")                                                       \
+    OPTION(EXPECT, expect, 0, TEXT, "REVISION", NULL, 0,                       \
+           "only if this is the present revision",                             \
+           "`config set`, `delete`, `revert`: change nothing unless this is "  \
+           "the present revision")                                             \
+    OPTION(LABEL, label, 0, TEXT, "NAME=VALUE", NULL, 0,                       \
+           "the value for workers with this label",                            \
+           "`config`: the value for workers with this label, in place of the " \
+           "general value")                                                    \
+    OPTION(HIDDEN, hidden, 0, FLAG, NULL, NULL, 0,                             \
+           "keep the values out of lists",                                     \
+           "`config set`: keep the values out of lists, diffs and logs; they " \
+           "are not encrypted")                                                \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

@@ -22,6 +22,7 @@
 #include "command/command_table.h"
 #include "command/sessions.h"
 #include "registry/backups.h"
+#include "registry/config_store.h"
 #include "registry/database.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
@@ -85,6 +86,7 @@ struct command {
         struct command_revocation revocation;
         struct command_recovery recovery;
         struct command_merge merge;
+        struct command_config config;
         struct command_backup backup;
         struct command_database database;
     };
@@ -212,6 +214,7 @@ struct command_machine {
     struct sessions sessions;       /* outcomes of earlier commands */
     struct merge_sources sources;   /* clusters that merge into this one */
     struct outgoing_merge outgoing; /* this cluster merges into another one */
+    struct config_store config;
     struct backups backups;
     struct database database;
     /* The members that a new cluster must have before it creates anything; 0:

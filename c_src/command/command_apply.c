@@ -19,6 +19,7 @@ void command_machine_init(struct command_machine *machine, uint64_t seed,
                                         .event_cb = event_cb,
                                         .event_arg = event_arg};
     registry_init(&machine->registry, seed);
+    config_store_init(&machine->config);
 }
 
 void command_machine_close(struct command_machine *machine)
@@ -27,6 +28,7 @@ void command_machine_close(struct command_machine *machine)
         registry_close(&machine->registry);
         revocations_close(&machine->revocations);
         sessions_close(&machine->sessions);
+        config_store_close(&machine->config);
         merge_sources_close(&machine->sources);
     }
 }

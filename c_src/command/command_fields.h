@@ -133,6 +133,11 @@ struct field {
         U64(merge.size, 0, REGISTRY_COPY_SIZE_MAX)
 #define PAST U8(merge.has_run, 0, 1)
 
+#define CONFIG                                                               \
+    U64(config.expected, 0, UINT64_MAX), U64(config.time_ms, 0, UINT64_MAX), \
+        U8(config.action, CONFIG_SET, CONFIG_RESTORE),                       \
+        BYTES(config.items, 0, CONFIG_SIZE_MAX)
+
 #define BACKUP_RUN  U64(backup.run, 1, UINT64_MAX)
 #define BACKUP_TIME U64(backup.time_ms, 1, UINT64_MAX)
 #define BACKUP_NAME BYTES(backup.name, 1, BACKUPS_NAME_SIZE_MAX)

@@ -124,9 +124,13 @@ bool apply_recall(struct apply *apply, struct session **ret_session)
     return true;
 }
 
-/* Returns whether the leader tries another worker under the same request id. */
-static bool is_tried_elsewhere(const struct command *command, int rv)
+/* Returns whether the leader tries again under the same request id: with
+ * another worker, or after validating against a newer configuration. */
+static bool is_tried_again(const struct command *command, int rv)
 {
+    if (command->type == COMMAND_CONFIGURE) {
+        return rv == ERR_STALE_VERSION;
+    }
     return command->type == COMMAND_CLAIM &&
            (rv == ERR_CLOSED || rv == ERR_BUSY || rv == ERR_NO_CAPACITY);
 }
@@ -137,7 +141,7 @@ void apply_remember(const struct apply *apply)
     struct session *session =
         sessions_find(&apply->machine->sessions, &apply->command->request);
 
-    if (session != NULL && !is_tried_elsewhere(apply->command, result->rv)) {
+    if (session != NULL && !is_tried_again(apply->command, result->rv)) {
         session_remember(session, &(struct session_outcome){
                                       .number = apply->command->request.number,
                                       .index = apply->index,

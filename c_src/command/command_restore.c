@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "command/config_record.h"
 #include "command/merges_record.h"
 #include "command/restore_copies.h"
 #include "command/restore_home.h"
@@ -389,6 +390,7 @@ static int restore_end(struct command_restore *restore, struct fields *fields)
         registry->sandboxes.count != restore->sandbox_total ||
         registry->names.count != restore->name_total ||
         !merge_sources_are_whole(&machine->sources) ||
+        !config_store_is_valid(&machine->config, last_epoch(restore)) ||
         !restore_has_copies(restore)) {
         return ERR_MALFORMED;
     }
@@ -434,6 +436,11 @@ static int restore_record(struct command_restore *restore, struct bytes record)
                restore->version >= SNAPSHOT_STATE_VERSION_4) {
         rv = extras_take(restore->machine, take_extras(restore, &fields),
                          machine_extras, restore->machine);
+    } else if ((kind == SNAPSHOT_CONFIG_ITEMS ||
+                kind == SNAPSHOT_CONFIG_CHANGE) &&
+               restore->version >= SNAPSHOT_STATE_VERSION_4) {
+        rv = config_take_record(&restore->machine->config,
+                                (enum snapshot_record)kind, &fields);
     } else if (kind == SNAPSHOT_SESSION) {
         rv = sessions_take_session(&restore->machine->sessions, &fields.cursor,
                                    last_epoch(restore));

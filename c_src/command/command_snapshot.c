@@ -5,6 +5,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "command/config_record.h"
 #include "command/merges_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
@@ -409,6 +410,8 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     put_sessions(snapshot);
     put_workers(snapshot);
     put_machine_extras(snapshot);
+    snapshot->record_count +=
+        config_put_records(&snapshot->bytes, &machine->config);
     LIST_FOREACH (link, &machine->registry.copies) {
         put_copy(snapshot, LIST_ENTRY(link, struct copy, link));
     }

@@ -119,6 +119,16 @@ struct command_merge {
     struct bytes about;
 };
 
+#define COMMAND_ANY_REVISION UINT64_MAX
+
+/* CONFIGURE */
+struct command_config {
+    uint64_t expected;  /* the present revision, or COMMAND_ANY_REVISION */
+    uint64_t time_ms;   /* Unix time */
+    struct bytes items; /* registry/config_items.h */
+    uint8_t action;     /* enum config_action */
+};
+
 /* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT */
 struct command_backup {
     uint64_t run;     /* see struct backups */

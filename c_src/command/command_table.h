@@ -158,6 +158,8 @@
     /* A sandbox or a conflict copy whose state is in the database. */         \
     ROW(ADOPT, 63, 4, adopt, (REPLICAS, BACKUP_RECORD), NOTHING, CREATES)      \
     /* Certificates that no node accepts any more. */                          \
-    ROW(REVOKE, 64, 4, revoke, (REVOCATIONS), NOTHING, ENDS)
+    ROW(REVOKE, 64, 4, revoke, (REVOCATIONS), NOTHING, ENDS)                   \
+    /* Changes the cluster's configuration. */                                 \
+    ROW(CONFIGURE, 65, 4, configure, (CONFIG), NOTHING, CHANGES)
 
 #endif

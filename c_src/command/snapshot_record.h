@@ -73,6 +73,11 @@ enum snapshot_record {
     SNAPSHOT_PAUSE = 15,
     /* Optional fields of the cluster (snapshot_extras.h); after the WORKERs. */
     SNAPSHOT_EXTRAS = 16,
+    /* A block with a piece of a list (registry/config_items.h): of the last
+     * CONFIG_CHANGE, or before the first one of the present configuration. */
+    SNAPSHOT_CONFIG_ITEMS = 50,
+    /* revision previous time_ms, 64 bits each; action:8. The oldest first. */
+    SNAPSHOT_CONFIG_CHANGE = 51,
 };
 
 /* The history of a sandbox, and what is wanted of it, as bits. */

@@ -391,3 +391,25 @@ tests:
         eval_time: 65m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateNoSpareCapacity",alertstate="firing",severity="warning",job="quorate-bad",loss="zone"}', value: 1}
+  - name: QuorateConfigRefused
+    interval: 1m
+    input_series:
+      - {series: 'quorate_config_workers_refusing{job="quorate-bad",instance="a"}', values: '1x10'}
+      - {series: 'quorate_config_workers_refusing{job="quorate-good",instance="a"}', values: '1x3 0x7'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateConfigRefused",alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="QuorateConfigRefused",alertstate="firing"}'
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateConfigRefused",alertstate="firing",severity="warning",job="quorate-bad"}', value: 1}
+  - name: QuorateConfigNotApplied
+    interval: 1m
+    input_series:
+      - {series: 'quorate_config_workers_behind{job="quorate-bad",instance="a"}', values: '1x10'}
+      - {series: 'quorate_config_workers_behind{job="quorate-good",instance="a"}', values: '1x3 0x7'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateConfigNotApplied",alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="QuorateConfigNotApplied",alertstate="firing"}'
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateConfigNotApplied",alertstate="firing",severity="warning",job="quorate-bad"}', value: 1}

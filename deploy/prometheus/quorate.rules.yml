@@ -239,3 +239,17 @@ groups:
         annotations:
           summary: "{{ $value }} sandboxes of {{ $labels.job }} would not fit after the loss of one {{ $labels.loss }}."
           runbook: docs/operations/runbook.md#quoratenosparecapacity
+      - alert: QuorateConfigRefused
+        expr: sum by (job) (quorate_config_workers_refusing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} workers of {{ $labels.job }} refuse the cluster's configuration."
+          runbook: docs/operations/runbook.md#quorateconfigrefused
+      - alert: QuorateConfigNotApplied
+        expr: sum by (job) (quorate_config_workers_behind) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} workers of {{ $labels.job }} have not applied the cluster's configuration."
+          runbook: docs/operations/runbook.md#quorateconfignotapplied

@@ -23,6 +23,7 @@
 %%   quorate_agent_starts    starts sandboxes
 %%   quorate_agent_stops     has them stop or move
 %%   quorate_agent_lease     keeps the lease
+%%   quorate_agent_config    stores the cluster's configuration
 %%   quorate_agent_ends      waits for their last processes, or kills them
 %%   quorate_agent_reports   tells the member
 %% '''
@@ -50,7 +51,8 @@
 -define(FORGET_MS, 60000).
 -define(PARTS, [quorate_agent_leaving, quorate_agent_surveys, quorate_agent_starts,
                 quorate_agent_stops, quorate_agent_lease, quorate_agent_ends,
-                quorate_agent_reports]).
+                quorate_agent_reports, quorate_agent_config, quorate_config_table,
+                quorate_config_items, quorate_config_server, quorate_config_watchers]).
 
 -type arguments() :: #{own := node() | undefined, others := [node()], capacity := map(),
                        max_load := quorate_admission:max_load()}.
@@ -252,6 +254,9 @@ from_member(running, #{incarnation := I, id := Id}, State) ->
     quorate_agent_reports:tell_running(I, Id, State);
 from_member(ask, {_, _, _, _} = Question, State) ->
     quorate_agent_surveys:asked(Question, State);
+from_member(config, Body, State) ->
+    ok = quorate_agent_config:received(Body, State),
+    State;
 from_member(know, Members, State) when is_list(Members) ->
     ok = know([Member || Member <- Members, is_atom(Member)]),
     State;

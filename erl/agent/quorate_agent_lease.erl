@@ -111,7 +111,7 @@ effect({attach, Member, Incarnation, Clock}, #state{table = Table} = State) ->
              capacity => State#state.capacity, os => State#state.os,
              running => quorate_sandbox_table:running(Table),
              provisional => quorate_sandbox_table:provisional(Table),
-             surveys => true, chains => true, serves => State#state.serves},
+             surveys => true, chains => true, config => true, serves => State#state.serves},
     quorate_agent_reports:say(Member, attach, Body, State);
 effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) ->
     {Measured, #state{budget = Budget} = State1} = take_load(follow_processes(State)),
@@ -125,7 +125,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
                 none -> #{};
                 Index -> #{names => Index}
             end,
-    Extra = maps:merge(maps:merge(Heaviest, Names), quorate_checkpoint_health:summary()),
+    Health = maps:merge(quorate_checkpoint_health:summary(), quorate_config_table:report()),
+    Extra = maps:merge(maps:merge(Heaviest, Names), Health),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
     Rare = maps:merge(maps:merge(Request, quorate_round_trips:take()), quorate_trace:take_counts()),
     quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Rare),
@@ -149,6 +150,7 @@ effect({kill_all, Why}, State) ->
     outlived(quorate_sandbox_table:size(Table), State1);
 effect({attached, Member, Members}, #state{waiting = Waiting} = State) ->
     ok = quorate_node_table:put_members([Member | lists:delete(Member, Members)]),
+    ok = quorate_agent_config:attached(),
     lists:foreach(fun(From) -> gen_server:reply(From, ok) end, Waiting),
     ok = record_lease(Member, State#state.lease),
     ok = quorate_name_cache:attached(quorate_lease:id(State#state.lease)),

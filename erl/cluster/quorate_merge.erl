@@ -9,7 +9,8 @@
 %%             source keeps running
 %%   suspend   the source grants nothing more; its nodes stop their sandboxes after a last
 %%             checkpoint, and give their leases back
-%%   bring     copies the rest: what was created or has changed since
+%%   bring     copies the rest: what was created or has changed since, and the keys of the
+%%             configuration that the target lacks
 %%   depart    from here on only the target's answer releases the source
 %%   admit     yes: the sandboxes belong to the target, and start there
 %%             no: the source resumes
@@ -344,6 +345,7 @@ attempt_empty(Last, #{own := Own, theirs := #{version := Version}} = Plan) ->
         ok = ask_own(suspend, [Attempt], Plan),
         is_empty(look_or_throw(Own), Plan) orelse throw(not_empty),
         ok = copy_revocations(Plan),
+        ok = quorate_merge_transfer:copy_config(Plan),
         ok = stop_workers(Plan),
         ok = depart(Attempt, Plan),
         admit(Attempt, Plan)
@@ -398,6 +400,7 @@ copy_revocations(#{own := Own, target := Target}) ->
     end.
 
 stop(Attempt, Copied, Plan) ->
+    ok = quorate_merge_transfer:copy_config(Plan),
     ok = stop_workers(Plan),
     case quorate_merge_transfer:copy_rest(Copied, Attempt, Plan) of
         ok ->

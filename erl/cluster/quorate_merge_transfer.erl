@@ -9,7 +9,7 @@
 -module(quorate_merge_transfer).
 
 -export([list_sandboxes/1, copy_ahead/3, lasting/2, copy_rest/3, count/1, copy_conflicts/1]).
--export([copy_share/2]).
+-export([copy_config/1, copy_share/2]).
 
 -export_type([copied/0]).
 
@@ -73,6 +73,17 @@ copy_conflicts(#{own := Own, target := Target, mine := #{cluster := Source}}) ->
         [Same || #{about := Same} <- Theirs, Same =:= About] =/= []
             orelse copy_conflict({Id, Copy, Epoch}, About, Own, Target)
     end, quorate_merge_call:rows(Own, cluster_merger, copies, [])).
+
+%% @doc Adds the keys of the configuration that the target lacks. The source is suspended, so its
+%% configuration can't change any more.
+-spec copy_config(quorate_merge:plan()) -> ok.
+copy_config(#{own := Own, target := Target}) ->
+    case quorate_call:at(Own, config_sync, export, [#{consistency => local}], ?CALL_MS) of
+        <<>> -> ok;
+        Items when is_binary(Items) -> send_config(Items, Target);
+        {error, {undef, _}} -> ok; % a member of an earlier release
+        {error, Reason} -> throw(Reason)
+    end.
 
 %% @private The exit reason has the result.
 -spec copy_share(fun((Item) -> list()), [Item]) -> no_return().
@@ -174,6 +185,27 @@ keep_copy(Copy, Target) ->
         {ok, _} -> ok
     catch
         throw:not_found -> ok
+    end.
+
+%% Internals: the configuration
+
+send_config(Items, Target) ->
+    try quorate_merge_call:settled(Target, {config_sync, merge, [Items]}, ?CALL_MS, ?CALL_MS) of
+        {ok, []} ->
+            ok;
+        {ok, Keys} ->
+            logger:warning("quorate: this cluster merges into a cluster whose configuration has "
+                           "other values for ~ts; the values of that cluster stay",
+                           [lists:join(", ", lists:usort(Keys))])
+    catch
+        throw:{too_large, _} ->
+            throw(config_too_large);
+        %% New nodes must be able to join a cluster that is being upgraded.
+        throw:Reason when Reason =:= unsupported; element(1, Reason) =:= undef ->
+            Lost = [Key || {Key, _} <- maps:keys(quorate_config_items:decode(Items))],
+            logger:warning("quorate: this cluster merges into a cluster of an earlier version, "
+                           "which has no configuration; set ~ts again after the upgrade",
+                           [lists:join(", ", lists:usort(Lost))])
     end.
 
 %% Internals: calls

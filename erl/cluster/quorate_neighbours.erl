@@ -321,6 +321,8 @@ obstacle(no_space) ->
     "the disks have no free space for the states";
 obstacle(limit) ->
     "this cluster has more sandboxes than one merge can transfer (docs/operations/merging.md)";
+obstacle(config_too_large) ->
+    "the configurations of both clusters together exceed the limit; delete keys";
 obstacle(forbidden) ->
     "this node lacks the right to manage, or its cluster now has several voters";
 obstacle(_) ->

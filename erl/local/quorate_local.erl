@@ -21,6 +21,7 @@
                 traces = quorate_local_traces:new() :: quorate_local_traces:traces(),
                 violations = quorate_local_violations:new()
                     :: quorate_local_violations:violations(),
+                config :: quorate_local_config:config(),
                 attachment :: map() | undefined,  % the agent's last `attach'
                 lease = 0 :: non_neg_integer(),
                 is_retired = false :: boolean()}).
@@ -41,7 +42,8 @@ init(Place) ->
         {ok, Store, Records} ->
             ok = net_kernel:monitor_nodes(true),
             lists:foreach(fun check_peer/1, nodes()),
-            {ok, #state{sandboxes = quorate_local_sandboxes:new(Store, Records)}};
+            {ok, #state{sandboxes = quorate_local_sandboxes:new(Store, Records),
+                        config = quorate_local_config:new(quorate_local_store:config(Store))}};
         {error, Text} ->
             {stop, {shutdown, Text}}
     end.
@@ -57,6 +59,25 @@ handle_call(_, _, #state{is_retired = true} = State) ->
     {reply, {error, no_member}, State};
 handle_call({backup_manager, _, _}, _, State) ->
     {reply, {error, unsupported}, State};
+handle_call({config_sync, Function, Args}, From, #state{config = Config} = State) ->
+    Server = self(),
+    Commit = fun(Expected, Action, Patch) ->
+                     gen_server:call(Server, {configure, Expected, Action, Patch}, infinity)
+             end,
+    _ = spawn(fun() ->
+                      gen_server:reply(From,
+                                       quorate_local_config:answer(Function, Args, Config, Commit))
+              end),
+    {noreply, State};
+handle_call({configure, Expected, Action, Patch}, _,
+            #state{config = #{revision := Expected}} = State) ->
+    try configure(Action, Patch, State) of
+        {Answer, Next} -> {reply, Answer, Next}
+    catch
+        throw:{error, Reason} -> {reply, {error, Reason}, State}
+    end;
+handle_call({configure, _, _, _}, _, #state{config = Config} = State) ->
+    {reply, {stale, Config}, State};
 handle_call({_, Function, Args}, From, State) when is_list(Args) ->
     try change(Function, Args, From, State) of
         {later, Next} -> {noreply, Next};
@@ -97,6 +118,7 @@ from_agent(attach, #{pid := Agent, incarnation := Run, clock := Clock} = Attach,
                                         #{incarnation := Run} -> Before;
                                         _ -> lease_over(Before)
                                     end,
+    ok = send_config(Attach, State#state.config),
     Agent ! {quorate, 1, attached, #{incarnation => Run, lease => Lease, clock => Clock,
                                      ttl_owner => ?LEASE_MS, keepalive_interval => ?KEEPALIVE_MS,
                                      members => [local],
@@ -123,6 +145,12 @@ from_agent(all_started, Reports, State) ->
     lists:foldl(fun(Report, Acc) -> from_agent(started, Report, Acc) end, State, Reports);
 from_agent(_, _, State) ->
     State.
+
+send_config(#{pid := Agent, incarnation := Run}, Config) ->
+    Agent ! {quorate, 1, config, quorate_local_config:message(Run, Config)},
+    ok;
+send_config(undefined, _) ->
+    ok.
 
 %% The agent accepts only epochs above the number of its lease.
 lease_over(#state{sandboxes = Sandboxes} = State) ->
@@ -169,6 +197,17 @@ change(Function, Args, From, #state{sandboxes = Sandboxes} = State) ->
     case change_sandbox(Function, Args, From, Sandboxes) of
         {Answer, Next} -> {Answer, State#state{sandboxes = Next}};
         none -> answer(Function, Args, State)
+    end.
+
+configure(Action, Patch, #state{sandboxes = Before, config = Old} = State) ->
+    {Revision, Sandboxes} = quorate_local_sandboxes:next_epoch(Before),
+    Config = quorate_local_config:commit(Revision, Action, Patch, Old),
+    case quorate_local_store:put_config(Config, store(State)) of
+        ok ->
+            ok = send_config(State#state.attachment, Config),
+            {{ok, Revision}, State#state{sandboxes = Sandboxes, config = Config}};
+        {error, Reason} ->
+            {{error, Reason}, State#state{sandboxes = Sandboxes}}
     end.
 
 answer(Function, Args, #state{traces = Traces} = State) ->

@@ -6,6 +6,7 @@
 %%   epoch       a number that is greater than every epoch that was granted
 %%   N.sandbox   id, specification and options of the sandbox that was created under epoch N
 %%   N.state     version and bytes of its state
+%%   config      the configuration and its history (quorate_local_config)
 %%   lock-*      see quorate_local_lock
 %% '''
 %%
@@ -15,6 +16,7 @@
 
 -export([open/1, close/1, dir/1, next_epoch/1, last_epoch/1]).
 -export([put_sandbox/3, delete_sandbox/2, put_state/4, state/2, delete_state/2]).
+-export([config/1, put_config/2]).
 
 -export_type([store/0, place/0]).
 
@@ -23,6 +25,7 @@
 -record(store, {dir :: file:filename_all(),
                 syncs :: boolean(),
                 lock :: quorate_local_lock:lock(),
+                config :: map() | none,            % as it was read at the start
                 epoch :: quorate:epoch(),          % the last one granted
                 reserved :: quorate:epoch()}).
 
@@ -82,6 +85,13 @@ state(Number, #store{dir = Dir}) -> read(filename:join(Dir, name(Number, ".state
 -spec delete_state(pos_integer(), store()) -> ok | {error, term()}.
 delete_state(Number, Store) -> delete(name(Number, ".state"), Store).
 
+%% @doc Returns the configuration that the directory had when it was opened.
+-spec config(store()) -> map() | none.
+config(#store{config = Config}) -> Config.
+
+-spec put_config(map(), store()) -> ok | {error, term()}.
+put_config(Config, Store) -> write("config", Config, Store).
+
 %% Internals
 
 name(Number, Extension) -> integer_to_list(Number) ++ Extension.
@@ -93,6 +103,10 @@ locked({ok, Lock}, Kind, Dir) ->
                     true -> needed(Dir, "epoch");
                     false -> 0
                 end,
+        Config = case lists:member("config", Names) of
+                     true -> needed(Dir, "config");
+                     false -> none
+                 end,
         Numbers = fun(Extension) -> [N || Name <- Names, {N, Rest} <- [string:to_integer(Name)],
                                           Rest =:= Extension]
                   end,
@@ -101,12 +115,12 @@ locked({ok, Lock}, Kind, Dir) ->
              || N <- Numbers(".state") -- Numbers(".sandbox")],
         Last = lists:max([Epoch | Numbers(".sandbox")]),
         {ok, #store{dir = Dir, syncs = Kind =:= durable, lock = Lock, epoch = Last,
-                    reserved = Last}, Sandboxes}
+                    reserved = Last, config = Config}, Sandboxes}
     catch
         throw:{Path, Reason} ->
             ok = quorate_local_lock:release(Lock),
             {error, text("local mode can't read ~ts (~0tp); restore that file, or remove "
-                         "it to start without its sandbox", [Path, Reason])}
+                         "it to start without its contents", [Path, Reason])}
     end;
 locked({error, locked}, _, Dir) ->
     {error, text("another running node uses ~ts for local mode; stop that node, or set "

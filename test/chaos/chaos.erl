@@ -320,6 +320,7 @@ check(#{work := Work, record := Record} = Context, Times) ->
     [writes(Id, Ids, MendedUs) || #{id := Id} <- Rows, not chaos_worker:is_free(Id),
                                   not chaos_ledger:is_ledger(Id)],
     ok = chaos_ledger:check(Work),
+    ok = chaos_config:check(Work, maps:get(client, Context)),
     [recovers(Id, Ids, Context) || #{id := Id} <- Rows],
     #{stale := Stale} = Late = chaos_check:state(Sink, Work, chaos_log:faults()),
     chaos_log:say("sink: ~b writes accepted, ~b refused as stale; ~0p", [Accepted, Stale, Late]),

@@ -34,7 +34,8 @@ main([Host, Calls, Sink, Journal | Members]) ->
     Clients = [spawn_link(fun() -> client(list_to_integer(Host), N, Sink) end) || N <- [1, 2]],
     ok = chaos_ledger:start_callers(),
     true = register(?MODULE, self()),
-    rest([spawn_link(chaos_server, client, [Host]) | Clients]).
+    Config = spawn_link(chaos_config, client, [Host]),
+    rest([Config, spawn_link(chaos_server, client, [Host]) | Clients]).
 
 rest(Clients) ->
     receive

@@ -5,6 +5,7 @@ defmodule QuorateTest do
   import Quorate.Eventually
 
   doctest Quorate, import: false
+  doctest Quorate.ConfigSync
   doctest Quorate.ConsistencyManager
   doctest Quorate.History
   doctest Quorate.NodeSelector

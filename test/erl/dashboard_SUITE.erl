@@ -32,7 +32,7 @@ suite() ->
 all() ->
     [every_view_is_a_click_away, the_keyboard_is_enough, sandboxes_are_found,
      earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
-     timers_are_shown, text_stays_text, violations_are_shown,
+     timers_are_shown, text_stays_text, violations_are_shown, the_configuration_is_shown,
      a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
@@ -184,6 +184,16 @@ backups_and_alerts_are_shown(Config) ->
     ?assertMatch([<<"Webhook 1">> | _], texts(B, ".rows tbody td")),
     {_, Json, _} = shell(Config, hd(texts(B, ".command code"))),
     ?assertMatch({match, _}, re:run(Json, "\"ok\":false")).
+
+the_configuration_is_shown(Config) ->
+    {ok, _} = quorate_ct:call(hd(?config(workers, Config)), quorate_config_sync, set,
+                              [#{"<b>max" => ?SECRET}, #{label => "zone=a"}]),
+    B = open(Config, "config"),
+    true = await(B, "texts('.rows .id, .rows .text').join() === '<b>max,zone=a,<b>max'"),
+    screenshot(B, "config"),
+    #{<<"keys">> := [Row]} = api(Config, "config"),
+    ?assertNot(is_map_key(<<"value">>, Row)),
+    ?assertMatch({0, _, _}, shell(Config, hd(texts(B, ".command code")))).
 
 timers_are_shown(Config) ->
     Options = #{history => true, timers => true, checkpoint => #{}, timeout => 60000},
@@ -505,7 +515,7 @@ screenshot(B, Name) ->
 tabs() ->
     [{"", "Overview"}, {"findings", "Findings"}, {"network", "Network"}, {"workers", "Workers"},
      {"sandboxes", "Sandboxes"}, {"events", "Events"}, {"capacity", "Capacity"},
-     {"operations", "Operations"}].
+     {"operations", "Operations"}, {"config", "Config"}].
 
 views() ->
     [{"sandbox?id=Shop.Cart%2Fuser-007", "Sandbox"}, {"violations", "Violations"} | tabs()].

@@ -17,6 +17,7 @@ suite() ->
 
 all() ->
     [another_worker_joins, who_finds_no_place_holds_up_nobody, only_when_asked,
+     the_configuration_overrides_the_setting,
      plans_are_carried_out, plans_end_early, choices_are_explained,
      not_while_a_voter_is_away].
 
@@ -105,6 +106,16 @@ choices_are_explained(Config) ->
     ?assertEqual({error, not_found}, quorate_ct:call(W, quorate, explain, [nobody])),
     {0, Text, <<>>} = run(Config, ["explain", "why"]),
     ?assertMatch({match, _}, re:run(Text, [atom_to_binary(Node), " +chosen"])).
+
+%% By default only sandboxes with checkpoints move.
+the_configuration_overrides_the_setting(Config) ->
+    [W | _] = ?config(workers, Config),
+    _ = created(W, "configured", 40, #{}),
+    _ = join(Config, "configured_fourth"),
+    {ok, _} = quorate_ct:call(W, quorate_config_sync, set, [#{rebalance => all}]),
+    try await_even(W, 4)
+    after {ok, _} = quorate_ct:call(W, quorate_config_sync, delete, [rebalance])
+    end.
 
 %% Those without checkpoints would lose what they have in memory.
 only_when_asked(Config) ->

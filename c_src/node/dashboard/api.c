@@ -11,7 +11,11 @@
 
 #include "json/json.h"
 
-enum { ARGUMENTS_SIZE_MAX = 1024, VIOLATIONS_SHOWN = 200 };
+enum {
+    ARGUMENTS_SIZE_MAX = 1024,
+    VIOLATIONS_SHOWN = 200,
+    CONFIG_CHANGES_SHOWN = 10
+};
 
 /* A member function that answers from memory. */
 struct source {
@@ -120,6 +124,27 @@ static void page_violations(struct node *node,
     result_end(node);
 }
 
+/* The last changes. A change may list thousands of keys. */
+static void page_config_history(struct node *node,
+                                const struct http_request *request,
+                                struct http_answer *answer)
+{
+    static const struct source source = {
+        "config_sync", "history", "revision previous time_ms action keys"};
+    struct buf options;
+
+    (void)request;
+    buf_init(&options, ARGUMENTS_SIZE_MAX);
+    etf_put_map(&options, 1);
+    etf_put_atom(&options, "limit");
+    etf_put_u64(&options, CONFIG_CHANGES_SHOWN);
+    answer->body.error = buf_error(&options);
+    if (buf_error(&options) == 0) {
+        put_answer(node, &source, buf_bytes(&options), &answer->body);
+    }
+    buf_close(&options);
+}
+
 static const struct path paths[] = {
     {"status",
      .source = {"quorate", "status",
@@ -160,6 +185,9 @@ static const struct path paths[] = {
                            "phase last_backup last_drill backup_failed_ms "
                            "drill_failed_ms restore name time_ms duration_ms "
                            "sandboxes size"}},
+    {"config",
+     .source = {"config_sync", "list", "revision keys key label size hidden"}},
+    {"config-history", .page = page_config_history},
     {"metrics", .page = page_metrics},
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},

@@ -36,7 +36,8 @@ static bool is_given(const struct settings *settings, const char *name)
 
 bool voters_are_chosen(const struct node *node)
 {
-    return node->settings->voters > 0 || node->settings->replace_after_ms > 0;
+    return node->settings->voters > 0 ||
+           NODE_SETTING(node, replace_after_ms) > 0;
 }
 
 /* Returns whether the cluster was bootstrapped from a list of members. Only
@@ -56,14 +57,16 @@ static bool has_member_list(const struct node *node)
 static struct voter_plan_settings settings_of(const struct node *node)
 {
     const struct settings *settings = node->settings;
-    struct voter_plan_settings result = {.voters = settings->voters,
-                                         .replace_after_ms =
-                                             settings->replace_after_ms,
-                                         .well_ms = settings->replace_well_ms,
-                                         .settle_ms = MEMBERSHIP_SETTLE_MS,
-                                         .patience_ms = PATIENCE_MS};
+    struct voter_plan_settings result = {
+        .voters = settings->voters,
+        .replace_after_ms = NODE_SETTING(node, replace_after_ms),
+        .well_ms = NODE_SETTING(node, replace_well_ms),
+        .settle_ms = MEMBERSHIP_SETTLE_MS,
+        .patience_ms = PATIENCE_MS};
 
-    if (!is_given(settings, "replace_after_ms") && !has_member_list(node)) {
+    if (!is_given(settings, "replace_after_ms") &&
+        !node->cluster_settings.replace_after_ms.is_set &&
+        !has_member_list(node)) {
         result.replace_after_ms = REPLACE_AFTER_MS;
     }
     return result;

@@ -323,6 +323,20 @@
           "`quorate sandbox show ID` and the logs of the workers have the "    \
           "reasons. "                                                          \
           "Suspect the last deployment.")                                      \
+    CHECK(config_refused, MEMBER, WARNING, 0,                                  \
+          "A callback on this worker has refused the cluster's "               \
+          "configuration, has crashed, or took too long.",                     \
+          "Reads on the worker return the new values. The callback is called " \
+          "again when its values change.",                                     \
+          "`quorate config status` shows the reason. Correct the values or "   \
+          "revert them, or remove the cause and run `quorate config sync`.")   \
+    CHECK(config_not_applied, MEMBER, WARNING, 0,                              \
+          "This worker has not applied the present revision of the cluster's " \
+          "configuration.",                                                    \
+          "A callback is killed at its time limit. A worker of an earlier "    \
+          "release gets no values.",                                           \
+          "Run `quorate config status`. Upgrade the worker, or find out what " \
+          "its callback waits for.")                                           \
     CHECK(storage_full_soon, MEMBER, WARNING, 0,                               \
           "At the present trend, the disk or the state store of this member "  \
           "is full "                                                           \

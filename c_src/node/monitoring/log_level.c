@@ -40,7 +40,7 @@ static void set_level(struct node *node, const struct api_request *api,
         return;
     }
     if (bytes_is(api->part, "all")) {
-        log_set_level(is_default ? (enum log_level)node->settings->log_level
+        log_set_level(is_default ? (enum log_level)NODE_SETTING(node, log_level)
                                  : (enum log_level)level);
     } else if (log_levels_set_part(api->part, level) != 0) {
         results_put_badarg_atom(result, "part");

@@ -157,7 +157,7 @@ static void tell_joined(const struct node *node, struct planner *planner)
  * checkpoints would lose what it has in memory. */
 static bool may_move(const struct node *node, const struct sandbox *sandbox)
 {
-    switch (node->settings->rebalance) {
+    switch ((enum settings_rebalance)NODE_SETTING(node, rebalance)) {
     case SETTINGS_REBALANCE_NONE:
         break;
     case SETTINGS_REBALANCE_CHECKPOINT:
@@ -308,7 +308,7 @@ void rebalancer_turn(struct node *node)
     }
     end_moves(node);
     if (!is_calm(node) ||
-        (node->settings->rebalance == SETTINGS_REBALANCE_NONE &&
+        (NODE_SETTING(node, rebalance) == SETTINGS_REBALANCE_NONE &&
          !rebalancer->is_asked)) {
         rebalancer->is_planning = false;
         rebalancer->due_ms = node->now_ms + NEXT_MS;

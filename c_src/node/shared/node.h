@@ -14,6 +14,7 @@
 #include "base/rng.h"
 #include "cluster/members.h"
 #include "command/command.h"
+#include "config/cluster_settings.h"
 #include "config/settings.h"
 #include "io/loop.h"
 #include "io/sys.h"
@@ -30,6 +31,7 @@ struct request;
 struct audit;
 struct backups_part;
 struct calls;
+struct configuration_part;
 struct consensus;
 struct dashboard;
 struct lifecycle;
@@ -59,7 +61,8 @@ enum own_worker {
 
 struct node {
     const struct settings *settings;
-    const struct part *const *parts; /* NULL-terminated */
+    struct cluster_settings cluster_settings; /* see NODE_SETTING() */
+    const struct part *const *parts;          /* NULL-terminated */
     struct loop *loop;
     struct rng rng;
     uint64_t now_ms; /* time of this turn */
@@ -102,6 +105,7 @@ struct node {
     struct audit *audit;
     struct backups_part *backups;
     struct calls *calls;
+    struct configuration_part *configuration;
     struct consensus *consensus;
     struct dashboard *dashboard;
     struct lifecycle *lifecycle; /* member.c */
@@ -120,6 +124,12 @@ struct node {
     struct violations *violations;
     struct workers *workers;
 };
+
+/* The value of one of CLUSTER_SETTINGS: the cluster's, or else the member's. */
+#define NODE_SETTING(node, name)               \
+    ((node)->cluster_settings.name.is_set      \
+         ? (node)->cluster_settings.name.value \
+         : (uint32_t)(node)->settings->name)
 
 /* Returns whether this is a new cluster that creates nothing before it has its
  * first members. */

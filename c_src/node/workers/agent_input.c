@@ -99,6 +99,8 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = checkpoints_read_problem(&reader, &agent->failing);
         } else if (rv == 0 && bytes_is(key, "checkpoints_incomplete")) {
             rv = checkpoints_read_problem(&reader, &agent->incomplete);
+        } else if (rv == 0 && bytes_is(key, "config")) {
+            rv = config_news_read(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "round_trips")) {
             rv = etf_read_raw(&reader, &round_trips);
         } else if (rv == 0 && bytes_is(key, "names")) {

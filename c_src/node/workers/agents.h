@@ -24,6 +24,14 @@ struct silence_watch {
     bool has_lost;           /* a packet stays unacknowledged */
 };
 
+/* What a worker has made of the cluster's configuration (config_news.c). */
+struct agent_config {
+    bool is_supported;
+    uint64_t applied;   /* the revision that its callbacks have finished */
+    uint64_t behind_ms; /* since when it has made no progress; 0: up to date */
+    char refusing[64];  /* modules whose callbacks have failed, printable */
+};
+
 struct agent {
     struct node *node;
     struct bytes worker; /* node name; owned, the map's key */
@@ -60,6 +68,7 @@ struct agent {
     bool takes_none; /* its limit is 0 */
     bool answers_surveys;
     bool reads_chains;
+    struct agent_config config;
     struct checkpoint_problem failing;    /* as of its last keep-alive */
     struct checkpoint_problem incomplete; /* children are omitted */
     uint64_t calls; /* by id and to servers, that its node has made */
@@ -77,5 +86,9 @@ struct agent {
 struct agent *agents_find(const struct node *node, struct bytes worker);
 /* Iterates over the agents; `position` begins with 0. */
 struct agent *agents_next(const struct node *node, size_t *position);
+
+/* lacks: the present revision is overdue there, or its release is too old. */
+bool agent_refuses_config(const struct agent *agent);
+bool agent_lacks_config(const struct node *node, const struct agent *agent);
 
 #endif

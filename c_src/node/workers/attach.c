@@ -376,6 +376,7 @@ static void attach(struct node *node, struct link *link,
     agent->capacity = message->capacity;
     agent->sandboxes_max = message->sandboxes_max;
     agent->takes_none = message->takes_none;
+    agent->config.is_supported = message->takes_config;
     agent->answers_surveys = message->answers_surveys;
     agent->reads_chains = message->reads_chains;
     agent->serves = message->serves;

@@ -108,6 +108,9 @@ static int read_value(struct etf_reader *reader, struct bytes key,
     if (bytes_is(key, "provisional")) {
         return etf_read_raw(reader, &message->provisional);
     }
+    if (bytes_is(key, "config")) {
+        return etf_read_bool(reader, &message->takes_config);
+    }
     if (bytes_is(key, "surveys")) {
         return etf_read_bool(reader, &message->answers_surveys);
     }

@@ -21,6 +21,7 @@ struct attach_message {
     uint32_t sandboxes_max; /* 0: no limit given */
     bool takes_none;        /* the limit is 0 */
     bool answers_surveys;
+    bool takes_config;
     bool reads_chains;
     enum worker_serves serves;
     struct bytes running;     /* raw list */

@@ -44,8 +44,9 @@ struct workers {
     struct freed_names freed_names;
     struct list surveys; /* struct survey (surveys.c) */
     size_t survey_count;
-    struct list reverts; /* struct revert (reverts.c) */
-    uint64_t reverted;   /* since the start */
+    struct list reverts;      /* struct revert (reverts.c) */
+    uint64_t reverted;        /* since the start */
+    uint64_t config_revision; /* that the agents were sent */
     enum saving saving;
     struct checkpoint_problem missing; /* final checkpoints */
     uint64_t missing_s;                /* Unix time of the last one */
@@ -61,6 +62,16 @@ extern const struct handler reverts_handlers[];
 void conflicts_write(struct node *node, struct request *request,
                      const struct copy *copy,
                      const struct state_request *write);
+
+/* --- config_news.c -------------------------------------------------------- */
+
+void config_news_send(struct node *node, struct agent *agent);
+/* Sends a new revision, if there is one, to all agents. */
+void config_news_follow(struct node *node);
+void config_news_event(struct node *node, const struct command_event *event);
+/* Reads the value of `config` in a keep-alive. */
+int config_news_read(const struct node *node, struct agent *agent,
+                     struct etf_reader *reader) MUST_USE;
 
 /* --- agents.c ------------------------------------------------------------- */
 

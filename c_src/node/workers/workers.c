@@ -73,6 +73,7 @@ static void on_event(struct node *node, const struct command_event *event)
     if (event->type == EVENT_VERSION_RAISED) {
         attach_describe_all(node);
     }
+    config_news_event(node, event);
     name_news_event(node, event);
     loads_event(node, event);
     checkpoints_event(node, event);
@@ -174,6 +175,7 @@ const struct part workers_part = {
     .before_event = readoption_before,
     .event = on_event,
     .refused = agents_command_refused,
+    .applied = config_news_follow,
     .leader_known = orders_leader_changed,
     .state_leaves = state_leaves,
     .state_restored = state_restored,

@@ -7,6 +7,7 @@
  *   watchdog.c      finds hung workers
  *   renewals.c      renews leases while the log is busy
  *   name_news.c     names that nodes must not remember any more
+ *   config_news.c   sends the cluster's configuration
  *   orders.c        start and stop orders
  *   seals.c         the states for start orders
  *   reconcile.c     compares an agent's sandboxes with the log

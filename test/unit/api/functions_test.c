@@ -195,6 +195,33 @@ static const struct {
     {"store_manager", "migrate", 1, API_STORE_MIGRATE, API_LEADER},
     {"store_manager", "accept", 0, API_STORE_ACCEPT, API_LEADER},
     {"store_manager", "adopt", 1, API_STORE_ADOPT, API_LEADER},
+    {"config_sync", "get", 1, API_CONFIG_GET, API_READ},
+    {"config_sync", "get", 2, API_CONFIG_GET, API_READ},
+    {"config_sync", "list", 0, API_CONFIG_LIST, API_READ},
+    {"config_sync", "list", 1, API_CONFIG_LIST, API_READ},
+    {"config_sync", "history", 0, API_CONFIG_HISTORY, API_READ},
+    {"config_sync", "history", 1, API_CONFIG_HISTORY, API_READ},
+    {"config_sync", "diff", 2, API_CONFIG_DIFF, API_READ},
+    {"config_sync", "watch", 1, API_CONFIG_WATCH, API_READ},
+    {"config_sync", "watch", 2, API_CONFIG_WATCH, API_READ},
+    {"config_sync", "status", 0, API_CONFIG_STATUS, API_READ},
+    {"config_sync", "status", 1, API_CONFIG_STATUS, API_READ},
+    {"config_sync", "set", 1, API_CONFIG_SET, API_LEADER},
+    {"config_sync", "set", 2, API_CONFIG_SET, API_LEADER},
+    {"config_sync", "apply_configuration", 1, API_CONFIG_SET, API_LEADER},
+    {"config_sync", "apply_configuration", 2, API_CONFIG_SET, API_LEADER},
+    {"config_sync", "delete", 1, API_CONFIG_DELETE, API_LEADER},
+    {"config_sync", "delete", 2, API_CONFIG_DELETE, API_LEADER},
+    {"config_sync", "revert", 1, API_CONFIG_REVERT, API_LEADER},
+    {"config_sync", "revert", 2, API_CONFIG_REVERT, API_LEADER},
+    {"config_sync", "sync_configuration_across_cluster", 0, API_CONFIG_SYNC,
+     API_READ},
+    {"config_sync", "sync_configuration_across_cluster", 1, API_CONFIG_SYNC,
+     API_READ},
+    {"config_sync", "export", 0, API_CONFIG_EXPORT, API_READ},
+    {"config_sync", "export", 1, API_CONFIG_EXPORT, API_READ},
+    {"config_sync", "merge", 1, API_CONFIG_MERGE, API_LEADER},
+    {"config_sync", "restore", 1, API_CONFIG_RESTORE, API_LEADER},
     {"cluster_merger", "peek", 1, API_MERGE_PEEK, API_STATE},
     {"cluster_merger", "copies", 0, API_MERGE_COPIES, API_LOCAL},
     {"cluster_merger", "take_copy", 2, API_MERGE_TAKE_COPY, API_STATE},
@@ -292,6 +319,8 @@ static void clients_only_read_and_run_sandboxes(void **state)
         bool is_denied = bytes_is(function->module, "backup_manager") &&
                          function->type != API_BACKUP_STATUS;
 
+        is_denied = is_denied || (function->type >= API_CONFIG_SET &&
+                                  function->type <= API_CONFIG_RESTORE);
         for (size_t j = 0; j < sizeof(denied) / sizeof(denied[0]); j++) {
             is_denied = is_denied || bytes_is(function->function, denied[j]);
         }

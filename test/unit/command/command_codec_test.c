@@ -139,6 +139,11 @@ static struct command full_command(enum command_type t)
     } else if (t == COMMAND_REVOKE) {
         c.revocation = (struct command_revocation){
             .time_s = CLOCK, .entries = text("the entries")};
+    } else if (is_one_of(t, " configure ")) {
+        c.config = (struct command_config){.expected = EPOCH,
+                                           .time_ms = CLOCK,
+                                           .items = text("the items"),
+                                           .action = CONFIG_RESTORE};
     } else if (is_one_of(t, " recover ")) {
         c.recovery = (struct command_recovery){
             .member = MEMBER, .cluster = INSTANCE, .jump = EPOCH};

@@ -675,6 +675,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_DATABASE:
     case COMMAND_ADOPT_BEGIN:
     case COMMAND_ADOPT:
+    case COMMAND_CONFIGURE: /* command_configure_test.c has its model */
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }

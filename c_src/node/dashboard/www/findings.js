@@ -43,6 +43,8 @@ const CHECKS = {
   cluster_full_soon: ['The cluster will soon be full', 'capacity', 'quorate capacity'],
   no_spare_capacity: ['A failover would not fit', 'capacity', 'quorate capacity'],
   alerts_failing: ['Alerts of NODE don’t arrive', 'operations', 'quorate alert test'],
+  config_refused: ['NODE refuses the configuration', 'config', 'quorate config status'],
+  config_not_applied: ['NODE lacks the configuration', 'config', 'quorate config status'],
   restore_incomplete: ['The restore has not finished', 'operations'],
   cluster_stopped: ['The cluster is stopped for a final backup', 'operations'],
   backup_failed: ['The last backup failed', 'operations'],

@@ -1,0 +1,398 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate config ...`: makes the call of config_sync from the command line.
+ * config_values.c reads the values, and config_show.c prints the answer. */
+#include "base/err.h"
+#include "cli/client.h"
+#include "cli/commands.h"
+#include "cli/config_show.h"
+#include "cli/config_values.h"
+#include "cli/fields.h"
+#include "cli/tables.h"
+#include "config/cluster_settings.h"
+#include "config/text.h"
+#include "config/value.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "registry/config_store.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+enum {
+    ARGUMENTS_SIZE_MAX = 2 * CONFIG_SIZE_MAX,
+    /* Of the timeout, this part is left for the connection and the answer. */
+    RESERVE_SHARE = 10,
+    READ_SIZE = 64 * 1024,
+    WATCH_PAUSE_MS = 200, /* after an error */
+};
+
+struct config_call {
+    const struct options *options;
+    struct config_values input;
+    struct buf arguments; /* raw terms; the options follow them */
+    uint32_t arity;
+    bool has_revision;
+    uint64_t revision; /* --expect; for `watch` the last one */
+    struct buf shown;  /* `watch`: the last value, raw */
+    enum cli_exit code;
+};
+
+static struct bytes word(const struct config_call *call, size_t i)
+{
+    return text_trimmed(bytes_of_string(call->options->local.words[i]));
+}
+
+/* --- Values --------------------------------------------------------------- */
+
+/* Also from a pipe. */
+static int read_all(FILE *file, struct buf *content)
+{
+    while (feof(file) == 0 && content->size <= CONFIG_FILE_SIZE_MAX) {
+        uint8_t *room = buf_reserve(content, READ_SIZE);
+
+        if (room == NULL) {
+            return ERR_NOMEM;
+        }
+        buf_commit(content, fread(room, 1, READ_SIZE, file));
+        if (ferror(file) != 0) {
+            return ERR_IO;
+        }
+    }
+    return content->size > CONFIG_FILE_SIZE_MAX ? ERR_LIMIT : 0;
+}
+
+static enum cli_exit read_file(struct config_values *input, const char *path)
+{
+    bool is_stdin = strcmp(path, "-") == 0;
+    FILE *file = is_stdin ? stdin : fopen(path, "re");
+    struct buf content;
+    int rv;
+
+    buf_init(&content, CONFIG_FILE_SIZE_MAX + READ_SIZE);
+    rv = file == NULL ? ERR_IO : read_all(file, &content);
+    if (rv == 0) {
+        rv = config_values_add_file(input, is_stdin ? "standard input" : path,
+                                    buf_bytes(&content));
+    } else {
+        buf_printf(&input->error, "cannot read '%s': %s", path,
+                   rv == ERR_LIMIT ? "it is larger than 4 MiB"
+                                   : strerror(errno));
+    }
+    if (file != NULL && !is_stdin) {
+        (void)fclose(file); /* only used for reading */
+    }
+    buf_close(&content);
+    if (rv == 0) {
+        return CLI_EXIT_OK;
+    }
+    return rv == ERR_IO ? CLI_EXIT_IOERR : CLI_EXIT_DATAERR;
+}
+
+/* Reads KEY=VALUE...; or one pair as KEY VALUE or KEY = VALUE. */
+static int read_pairs(struct config_call *call)
+{
+    size_t count = call->options->local.word_count;
+    int rv = 0;
+
+    if (count > 1 && strchr(call->options->local.words[0], '=') == NULL &&
+        (count == 2 || (count == 3 && bytes_is(word(call, 1), "=")))) {
+        return config_values_add(&call->input, word(call, 0),
+                                 word(call, count - 1));
+    }
+    for (size_t i = 0; rv == 0 && i < count; i++) {
+        const char *pair = call->options->local.words[i];
+        size_t size = strcspn(pair, "=");
+
+        if (pair[size] == '\0') {
+            value_put_quoted(&call->input.error, bytes_of_string(pair));
+            buf_printf(&call->input.error,
+                       " has no '='; give KEY=VALUE, or --file PATH");
+            return ERR_BADARG;
+        }
+        rv = config_values_add(&call->input, bytes_of(pair, size),
+                               bytes_of_string(pair + size + 1));
+    }
+    return rv;
+}
+
+static void note_local_setting(struct bytes key)
+{
+    if (settings_find(key) != NULL && !cluster_setting_exists(key) &&
+        !cluster_setting_is_lease_time(key)) {
+        (void)fprintf(stderr,
+                      "quorate: note: the key %.*s doesn't change the members' "
+                      "setting %s\n",
+                      (int)key.size, key.data, settings_find(key)->name);
+    }
+}
+
+static enum cli_exit put_values(struct config_call *call)
+{
+    const struct options_local *local = &call->options->local;
+    enum cli_exit code = local->file == NULL
+                             ? CLI_EXIT_OK
+                             : read_file(&call->input, local->file);
+
+    if (code != CLI_EXIT_OK) {
+        return code;
+    }
+    if (local->file == NULL && local->word_count == 0) {
+        buf_printf(&call->input.error, "give KEY=VALUE, or --file PATH");
+        return CLI_EXIT_USAGE;
+    }
+    if (read_pairs(call) != 0) {
+        return CLI_EXIT_USAGE;
+    }
+    config_values_each_key(&call->input, note_local_setting);
+    buf_put_bytes(&call->arguments, buf_bytes(&call->input.pairs));
+    etf_put_nil(&call->arguments);
+    return CLI_EXIT_OK;
+}
+
+/* --- Other arguments ------------------------------------------------------ */
+
+static int check_keys(struct config_call *call)
+{
+    for (size_t i = 0; i < call->options->local.word_count; i++) {
+        if (!config_key_is_valid(word(call, i))) {
+            value_put_quoted(&call->input.error, word(call, i));
+            buf_printf(&call->input.error,
+                       " is not a key; a key has 1 to 255 ASCII characters, "
+                       "without blanks and '='");
+            return ERR_BADARG;
+        }
+    }
+    return 0;
+}
+
+static int put_revisions(struct config_call *call)
+{
+    for (size_t i = 0; i < call->arity; i++) {
+        uint64_t revision;
+
+        if (i >= call->options->local.word_count ||
+            text_is(word(call, i), "current")) {
+            etf_put_atom(&call->arguments, "current");
+        } else if (value_number(word(call, i), 0, INT64_MAX, &revision,
+                                &call->input.error) == 0) {
+            etf_put_u64(&call->arguments, revision);
+        } else {
+            return ERR_BADARG;
+        }
+    }
+    return 0;
+}
+
+static int check_options(struct config_call *call)
+{
+    const struct options_local *local = &call->options->local;
+    struct bytes name;
+    struct bytes value;
+
+    if (local->label != NULL &&
+        !config_label_split(bytes_of_string(local->label), &name, &value)) {
+        buf_printf(&call->input.error, "--label: give NAME=VALUE, as in "
+                                       "`quorate worker label`");
+        return ERR_BADARG;
+    }
+    call->has_revision = local->expect != NULL;
+    return local->expect == NULL
+               ? 0
+               : value_number(bytes_of_string(local->expect), 0, INT64_MAX,
+                              &call->revision, &call->input.error);
+}
+
+static enum cli_exit put_arguments(struct config_call *call)
+{
+    enum options_command command = call->options->command;
+
+    call->arity = command == OPTIONS_CONFIG_DIFF ? 2 : 1;
+    if (check_options(call) != 0) {
+        return CLI_EXIT_USAGE;
+    }
+    if (command == OPTIONS_CONFIG_SET) {
+        return put_values(call);
+    }
+    if (command == OPTIONS_CONFIG_DIFF || command == OPTIONS_CONFIG_REVERT) {
+        return put_revisions(call) == 0 ? CLI_EXIT_OK : CLI_EXIT_USAGE;
+    }
+    if (command == OPTIONS_CONFIG_DELETE) {
+        for (size_t i = 0; i < call->options->local.word_count; i++) {
+            etf_put_list(&call->arguments, 1);
+            etf_put_binary(&call->arguments, word(call, i));
+        }
+        etf_put_nil(&call->arguments);
+    } else if (command == OPTIONS_CONFIG_GET ||
+               command == OPTIONS_CONFIG_WATCH) {
+        etf_put_binary(&call->arguments, word(call, 0));
+    } else {
+        call->arity = 0;
+    }
+    return check_keys(call) == 0 ? CLI_EXIT_OK : CLI_EXIT_USAGE;
+}
+
+/* --- The call ------------------------------------------------------------- */
+
+/* Begins an element of a list of options; its value follows. */
+static struct buf *option(struct buf *out, const char *name)
+{
+    etf_put_list(out, 1);
+    etf_put_tuple(out, 2);
+    etf_put_atom(out, name);
+    return out;
+}
+
+static void put_options(struct buf *out, const struct config_call *call)
+{
+    const struct options *options = call->options;
+    const struct options_local *local = &options->local;
+    bool is_watch = options->command == OPTIONS_CONFIG_WATCH;
+
+    etf_put_u64(option(out, "timeout"),
+                options->timeout_ms - options->timeout_ms / RESERVE_SHARE);
+    if (call->has_revision) {
+        etf_put_u64(option(out, is_watch ? "after" : "expect"), call->revision);
+    }
+    if (local->label != NULL) {
+        etf_put_string_binary(option(out, "label"), local->label);
+    }
+    if (local->prefix != NULL) {
+        etf_put_string_binary(option(out, "prefix"), local->prefix);
+    }
+    if (local->hidden != 0) {
+        etf_put_bool(option(out, "hidden"), true);
+    }
+    if (local->force != 0) {
+        etf_put_bool(option(out, "validate"), false);
+    }
+    if (local->limit != 0) {
+        etf_put_u64(option(out, "limit"),
+                    size_min(local->limit, CONFIG_HISTORY_MAX));
+    }
+    if (options->command == OPTIONS_CONFIG_HISTORY && local->word_count > 0) {
+        etf_put_binary(option(out, "key"), word(call, 0));
+    }
+    etf_put_nil(out);
+}
+
+static void put_call(void *arg, struct buf *out)
+{
+    const struct config_call *call = (const struct config_call *)arg;
+    bool has_options = call->options->command != OPTIONS_CONFIG_DIFF;
+
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, "config_sync");
+    etf_put_atom(out, cli_command(call->options->command)->question->function);
+    etf_put_list(out, call->arity + has_options);
+    buf_put_bytes(out, buf_bytes(&call->arguments));
+    if (has_options) {
+        put_options(out, call);
+    }
+    etf_put_nil(out);
+}
+
+static uint32_t take_answer(void *arg, struct bytes answer)
+{
+    struct config_call *call = (struct config_call *)arg;
+
+    call->code = config_show(call->options, answer);
+    return ASK_TALK_ENDS;
+}
+
+/* The member answers at each revision, and otherwise with `timeout`. */
+static uint32_t take_watched(void *arg, struct bytes answer)
+{
+    struct config_call *call = (struct config_call *)arg;
+    struct etf_reader reader = etf_reader_of(answer);
+    struct bytes value;
+
+    if (etf_read_tuple_of(&reader, 2) == 0) {
+        return call->has_revision && etf_take_atom(&reader, "error") &&
+                       (etf_take_atom(&reader, "timeout") ||
+                        etf_take_atom(&reader, "no_quorum"))
+                   ? WATCH_PAUSE_MS
+                   : take_answer(arg, answer);
+    }
+    if (fields_find(answer, "value", &value) != 0) {
+        value = bytes_of(NULL, 0);
+    }
+    if (!call->has_revision || !bytes_equal(value, buf_bytes(&call->shown))) {
+        call->code = config_show(call->options, answer);
+        buf_clear(&call->shown);
+        buf_put_bytes(&call->shown, value);
+    }
+    call->has_revision = true;
+    call->revision = fields_number(answer, "revision");
+    return call->code == CLI_EXIT_OK ? 0 : ASK_TALK_ENDS;
+}
+
+static enum cli_exit talk(struct config_call *call)
+{
+    const struct ask_talk steps = {
+        .put_call = put_call,
+        .take = call->options->command == OPTIONS_CONFIG_WATCH ? take_watched
+                                                               : take_answer,
+        .arg = call};
+    struct ask_reply reply;
+    enum cli_exit code;
+
+    ask_reply_init(&reply);
+    code = ask_talk(call->options, &steps, &reply);
+    if (code != CLI_EXIT_OK) {
+        client_tell_failure(call->options, code, buf_bytes(&reply.why));
+    }
+    ask_reply_close(&reply);
+    return code != CLI_EXIT_OK ? code : call->code;
+}
+
+int config_run(const struct options *options)
+{
+    struct config_call call = {.options = options};
+    enum cli_exit code;
+
+    config_values_init(&call.input);
+    buf_init(&call.arguments, ARGUMENTS_SIZE_MAX);
+    buf_init(&call.shown, CONFIG_VALUE_SIZE_MAX);
+    code = put_arguments(&call);
+    if (code != CLI_EXIT_OK) {
+        (void)fprintf(stderr, "quorate: %.*s\n", (int)call.input.error.size,
+                      (const char *)call.input.error.data);
+    } else {
+        code =
+            buf_error(&call.arguments) != 0 ? CLI_EXIT_SOFTWARE : talk(&call);
+    }
+    config_values_close(&call.input);
+    buf_close(&call.arguments);
+    buf_close(&call.shown);
+    return (int)code;
+}
+
+/* With columns, render() expects a list. */
+static const struct ask_column rows[] = {{"KEY", "key", NULL, NULL}};
+
+const struct question config_get_question = {.function = "get",
+                                             .name = "config_value"};
+const struct question config_watch_question = {.function = "watch",
+                                               .name = "config_value"};
+const struct question config_list_question = {.function = "list",
+                                              .name = "config"};
+const struct question config_set_question = {.function = "set",
+                                             .name = "config_change",
+                                             .may_lack_words = true,
+                                             .is_slow = true};
+const struct question config_delete_question = {
+    .function = "delete", .name = "config_change", .is_slow = true};
+const struct question config_revert_question = {
+    .function = "revert", .name = "config_change", .is_slow = true};
+const struct question config_history_question = {.function = "history",
+                                                 .name = "config_history",
+                                                 .may_lack_words = true,
+                                                 .columns = rows};
+const struct question config_diff_question = {
+    .function = "diff", .name = "config_diff", .columns = rows};
+const struct question config_status_question = {.function = "status",
+                                                .name = "config_status"};
+const struct question config_sync_question = {
+    .function = "sync_configuration_across_cluster",
+    .name = "config_sync",
+    .is_slow = true};

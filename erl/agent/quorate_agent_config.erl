@@ -1,0 +1,37 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The part of the agent that stores the cluster's configuration. It does so at once, so the
+%% values are there before the next start order is carried out.
+-module(quorate_agent_config).
+
+-include("quorate_agent.hrl").
+
+-export([received/2, attached/0]).
+
+-spec received(term(), #state{}) -> ok.
+received(#{incarnation := Run, from := Cluster, position := {_, _}, items := Items,
+           labels := #{}} = Body, #state{lease = Lease}) when is_binary(Items) ->
+    %% The first copy comes before `attached', which may bind this node to another cluster.
+    IsOurs = Cluster =:= 0 orelse quorate_lease:member(Lease) =:= undefined
+        orelse quorate_lease:cluster(Lease) =:= Cluster,
+    case IsOurs andalso quorate_lease:incarnation(Lease) of
+        Run -> store((maps:with([position, items, labels], Body))#{source => {Run, Cluster}});
+        _ -> ok
+    end;
+received(_, _) ->
+    ok.
+
+%% @doc A member of an earlier release sends no configuration, and its cluster has none.
+-spec attached() -> ok.
+attached() ->
+    case quorate_config_table:is_missing() of
+        true -> store(#{source => none, position => {0, 0}, items => <<>>, labels => #{}});
+        false -> ok
+    end.
+
+%% Internals
+
+store(Copy) ->
+    ok = quorate_config_table:put(Copy),
+    ok = quorate_config_watchers:changed(),
+    quorate_config_server:changed().

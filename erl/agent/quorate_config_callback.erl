@@ -1,0 +1,82 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Calls the callbacks of {@link quorate_config_sync} in processes of their own, with limits
+%% of time and memory.
+-module(quorate_config_callback).
+
+-export([start/4, await/1, outcome/1]).
+
+-export_type([outcome/0]).
+
+-type outcome() :: ok | {error, term()}.
+
+-define(HEAP_WORDS, 32 * 1024 * 1024).
+%% A reason travels to the members, which limit the size and the depth of terms.
+-define(REASON_SIZE_MAX, 512).
+-define(REASON_CHARS, 300).
+
+%% @doc Calls these functions of the module one after the other, until one fails. The caller gets
+%% a `DOWN' message within the time, whose reason is for {@link outcome/1}.
+-spec start(module(), [validate | apply], quorate_config_items:values(), pos_integer()) ->
+          reference().
+start(Module, Functions, Values, Timeout) ->
+    %% This process enforces the time limit, also if the caller has gone.
+    {_, Ref} = spawn_monitor(fun() ->
+                                     case bounded(Module, Functions, Values, Timeout) of
+                                         ok -> ok;
+                                         {error, Reason} -> exit({error, short(Reason)})
+                                     end
+                             end),
+    Ref.
+
+-spec await(reference()) -> outcome().
+await(Ref) ->
+    receive {'DOWN', Ref, process, _, Exit} -> outcome(Exit) end.
+
+-spec outcome(term()) -> outcome().
+outcome(normal) -> ok;
+outcome({error, Reason}) -> {error, Reason};
+outcome(Reason) -> {error, short({crashed, Reason})}.
+
+%% Internals
+
+bounded(Module, Functions, Values, Timeout) ->
+    Parent = self(),
+    {Pid, Ref} = spawn_opt(fun() -> Parent ! {self(), run(Module, Functions, Values)} end,
+                           [monitor, {max_heap_size, #{size => ?HEAP_WORDS, kill => true,
+                                                       error_logger => false}}]),
+    receive
+        {Pid, Outcome} -> Outcome;
+        {'DOWN', Ref, process, Pid, Reason} -> {error, {crashed, Reason}}
+    after Timeout ->
+        true = exit(Pid, kill),
+        {error, timeout}
+    end.
+
+run(Module, Functions, Values) ->
+    try
+        {module, Module} = code:ensure_loaded(Module),
+        call([Function || Function <- Functions, erlang:function_exported(Module, Function, 1)],
+             Module, maps:map(fun(_, Value) -> quorate_config_items:term(Value) end, Values))
+    catch
+        _:Reason -> {error, {crashed, Reason}}
+    end.
+
+call([], _, _) ->
+    ok;
+call([Function | Others], Module, Config) ->
+    case Module:Function(Config) of
+        ok -> call(Others, Module, Config);
+        {error, Reason} -> {error, Reason};
+        Other -> {error, {bad_return, Other}}
+    end.
+
+short(Reason) ->
+    case erlang:external_size(Reason) =< ?REASON_SIZE_MAX of
+        true -> Reason;
+        false -> text(Reason)
+    end.
+
+text(Reason) ->
+    Chars = lists:flatten(io_lib:format("~0tp", [Reason], [{chars_limit, ?REASON_CHARS}])),
+    unicode:characters_to_binary(lists:sublist(Chars, ?REASON_CHARS)).

@@ -1,0 +1,113 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The values of the cluster's configuration, as members send them
+%% (c_src/registry/config_items.h). Values stay encoded until somebody reads them, since their
+%% atoms may be unknown on this node.
+-module(quorate_config_items).
+
+-export([decode/1, encode/1, patch/2, values/2, has_hidden/2, with_prefix/2, term/1, bytes/1]).
+-export([key/1, label/1]).
+
+-export_type([items/0, item/0, values/0, labels/0]).
+
+%% By key and label; the label of a general value is empty. In a patch an empty value deletes.
+-type items() :: #{{Key :: binary(), Label :: binary()} => item()}.
+-type item() :: {Value :: binary(), IsHidden :: boolean(), Revision :: non_neg_integer()}.
+-type values() :: #{Key :: binary() => Value :: binary()}.
+-type labels() :: #{binary() => binary()}.
+
+-define(TEXT_SIZE_MAX, 255).
+-define(VERSION, 131).
+
+-spec decode(binary()) -> items().
+decode(Bytes) ->
+    maps:from_list([{{Key, Label}, {Value, Hidden =:= 1, Revision}}
+                    || <<K:32, Key:K/binary, L:32, Label:L/binary, Revision:64, Hidden,
+                         V:32, Value:V/binary>> <= Bytes]).
+
+-spec encode(items()) -> binary().
+encode(Items) ->
+    << <<(block(Key))/binary, (block(Label))/binary, Revision:64, (bit(IsHidden)),
+         (block(Value))/binary>>
+       || {{Key, Label}, {Value, IsHidden, Revision}} <- lists:sort(maps:to_list(Items)) >>.
+
+-spec patch(Patch :: items(), items()) -> items().
+patch(Patch, Items) ->
+    maps:filter(fun(_, {Value, _, _}) -> Value =/= <<>> end, maps:merge(Items, Patch)).
+
+%% @doc Chooses the values for a worker. The first label that fits wins over the general value.
+-spec values(items(), labels()) -> values().
+values(Items, Labels) ->
+    Own = [<<Name/binary, "=", Value/binary>> || {Name, Value} <- maps:to_list(Labels)],
+    Fitting = [{Label =:= <<>>, Label, Key, Value}
+               || {{Key, Label}, {Value, _, _}} <- maps:to_list(Items),
+                  Label =:= <<>> orelse lists:member(Label, Own)],
+    maps:from_list([{Key, Value} || {_, _, Key, Value} <- lists:reverse(lists:sort(Fitting))]).
+
+%% @doc Returns whether one of these keys has a hidden value.
+-spec has_hidden(values(), items()) -> boolean().
+has_hidden(Values, Items) ->
+    lists:any(fun({{Key, _}, {_, IsHidden, _}}) -> IsHidden andalso is_map_key(Key, Values) end,
+              maps:to_list(Items)).
+
+-spec with_prefix(binary(), values()) -> values().
+with_prefix(Prefix, Values) ->
+    maps:filter(fun(Key, _) -> binary:longest_common_prefix([Key, Prefix]) =:= byte_size(Prefix)
+                end, Values).
+
+%% @doc Decodes a value. Fails if this release of OTP can't.
+-spec term(binary()) -> term().
+term(Value) -> binary_to_term(<<?VERSION, Value/binary>>).
+
+-spec bytes(term()) -> binary().
+bytes(Term) ->
+    <<?VERSION, Value/binary>> = term_to_binary(Term, [{minor_version, 2}]),
+    Value.
+
+%% @doc Converts a key, which is printable ASCII without blanks and `='.
+-spec key(term()) -> {ok, binary()} | error.
+key(Given) ->
+    case text(Given) of
+        {ok, Key} ->
+            case [C || <<C>> <= Key, C =< $\s orelse C > $~ orelse C =:= $=] of
+                [] -> {ok, Key};
+                _ -> error
+            end;
+        error ->
+            error
+    end.
+
+%% @doc Converts `"zone=a"', `#{zone => a}' or `[{zone, a}]'.
+-spec label(term()) -> {ok, binary()} | error.
+label(Given) when map_size(Given) =:= 1 ->
+    label(maps:to_list(Given));
+label([{Name, Value}]) ->
+    case {text(Name), text(Value)} of
+        {{ok, Left}, {ok, Right}} -> label(<<Left/binary, "=", Right/binary>>);
+        _ -> error
+    end;
+label(Given) ->
+    case text(Given) of
+        {ok, Label} ->
+            case binary:split(Label, <<"=">>) of
+                [<<_, _/binary>>, _] -> {ok, Label};
+                _ -> error
+            end;
+        error ->
+            error
+    end.
+
+%% Internals
+
+block(Bytes) -> <<(byte_size(Bytes)):32, Bytes/binary>>.
+
+bit(true) -> 1;
+bit(false) -> 0.
+
+%% As a member, which doesn't join the parts of an iolist.
+text(Given) ->
+    case (not is_list(Given) orelse io_lib:char_list(Given))
+        andalso quorate_node_table:id(quorate_input:id(Given)) of
+        {ok, Text} when Text =/= <<>>, byte_size(Text) =< ?TEXT_SIZE_MAX -> {ok, Text};
+        _ -> error
+    end.
