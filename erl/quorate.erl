@@ -53,7 +53,7 @@
          resolve_duplicate_sandboxes/1]).
 -export([select_optimal_node/1, select/2, explain/1]).
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
--export([violations/0, violations/1]).
+-export([violations/0, violations/1, audit_log/0, audit_log/1]).
 -export([capacity/0, alerts/0, test_alerts/0]).
 -export([backups/0, erase_sandbox/1]).
 -export([add_member/2, remove_member/1, remove_member/2]).
@@ -913,6 +913,21 @@ alerts() -> read(quorate, alerts, []).
 -spec test_alerts() -> [map()] | {error, reason()}.
 test_alerts() ->
     once(quorate, test_alerts, [#{timeout => ?TEST_ALERTS_TIMEOUT_MS}], ?TEST_ALERTS_TIMEOUT_MS).
+
+%% @equiv audit_log(#{})
+-spec audit_log() -> [map()] | {error, reason()}.
+audit_log() -> audit_log(#{}).
+
+%% @doc Returns the newest management calls in the audit log of the attached member, the oldest
+%% first: at most `limit' (10,000), and as many of peers that lack the right `manage'. Needs that
+%% right. docs/operations/audit-log.md explains the fields.
+-spec audit_log(opts(#{limit => pos_integer(), timeout => time_limit()})) ->
+          [map()] | {error, reason()}.
+audit_log(Options) ->
+    case read_with(quorate, audit_log, [], Options) of
+        {error, {undef, _}} -> {error, unsupported};
+        Answer -> Answer
+    end.
 
 %% @doc Returns the log level of the attached member, and the subsystems (`parts') with a
 %% different level.

@@ -121,6 +121,8 @@
     /* For workers, during a rotation. */                                      \
     ONE(SECURITY_COOKIES, 1, SECURITY, "exchange_cookie_ids", 1, STATE, AGENT, \
         A(META), 0)                                                            \
+    BOTH(AUDIT_LOG, 1, QUORATE, "audit_log", 0, STATE, MANAGE, A(0),           \
+         API_OPTION_TIMEOUT | API_OPTION_LIMIT, A(OPTIONS))                    \
     ONE(LOG_LEVEL, 1, QUORATE, "log_level", 0, LOCAL, READ, A(0), 0)           \
     ONE(SET_LOG_LEVEL, 1, QUORATE, "set_log_level", 2, LOCAL, MANAGE,          \
         A(PART, LEVEL), 0)                                                     \

@@ -135,6 +135,9 @@
     ASK(VIOLATIONS, "violations", client_run, violations_question, "[ID]", 1,  \
         ASKS, "list denials and exceeded budgets",                             \
         "quorate violations user-42 -t q1@10.0.0.1")                           \
+    ASK(AUDIT, "audit", audit_log_run, audit_log_question, NULL, 0,            \
+        ASKS TAKES(LIMIT), "list the newest management calls",                 \
+        "quorate audit --limit 20 -t q1@10.0.0.1")                             \
     ASK(REBALANCE, "rebalance", client_run, rebalance_question,                \
         "plan|run|pause TIME|resume", 2, ASKS,                                 \
         "plan, run or pause "                                                  \
@@ -391,7 +394,7 @@
     OPTION(LIMIT, limit, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,              \
            "the most rows to show (default 100)",                              \
            "`log inspect`, `config history`: the most rows to show, 1 to "     \
-           "100000; default 100")                                              \
+           "100000; `audit`: up to 10000; default 100")                        \
     OPTION(POSITION, position, 0, TEXT, "TERM:INDEX", NULL, 0,                 \
            "the most advanced position of all survivors",                      \
            "`recover apply`: the most advanced position of all survivors, as " \

@@ -266,6 +266,9 @@
           16384 * SETTING_MIB, "the minimum log size between two snapshots",   \
           "minimum size of the log between two snapshots; never less than "    \
           "the size of the last snapshot; a multiple of 4 KiB")                \
+    VALUE(SIZE, audit_log_size, START, "32MiB", 1 * SETTING_MIB,               \
+          16384 * SETTING_MIB, "the size limit of the audit log",              \
+          "size limit of the [audit log](audit-log.md) of management calls")   \
     VALUE(SIZE, ownership_journal_size, START, "64MiB", 0,                     \
           16384 * SETTING_MIB,                                                 \
           "the size limit of the ownership journal; 0: off",                   \

@@ -67,11 +67,15 @@ static size_t find(struct bytes part)
     return i;
 }
 
-/* The events of the state store belong to the part `sandboxes`. */
+/* The events of the state store belong to the part `sandboxes`, and those of
+ * the audit log to `audit`. */
 static struct bytes part_of(const char *file)
 {
     struct bytes folder = folder_of(file);
 
+    if (bytes_is(folder, "trail")) {
+        return bytes_of_string("audit");
+    }
     return bytes_is(folder, "states") ? bytes_of_string("sandboxes") : folder;
 }
 

@@ -16,8 +16,8 @@ enum { OF_OTHERS = 077 }; /* all permissions of the group and of others */
  * whole. */
 static bool is_ours(const char *name)
 {
-    static const char *const ends[] = {".wal", ".snap", ".snap.new",
-                                       ".snap.part", ".ownership"};
+    static const char *const ends[] = {".wal",       ".snap",      ".snap.new",
+                                       ".snap.part", ".ownership", ".jsonl"};
     static const char *const names[] = {
         "lock",          "identity",       "identity.new",  "recovery",
         "recovery.new",  "joining",        "joining.new",   "host",

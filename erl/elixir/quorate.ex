@@ -688,6 +688,16 @@ defmodule Quorate do
   defdelegate test_alerts(), to: :quorate
 
   @doc """
+  Returns the newest management calls in the [audit log](audit-log.md), the oldest first. Options:
+  `:limit` and `:timeout`.
+
+      iex> Enum.any?(Quorate.audit_log(limit: 100), &(&1.function == "quorate:audit_log"))
+      true
+  """
+  @spec audit_log(options()) :: [map()] | {:error, reason()}
+  def audit_log(options \\ []), do: :quorate.audit_log(Quorate.Options.to_map(options))
+
+  @doc """
   Returns the log level of the connected member.
 
       iex> Quorate.log_level().parts

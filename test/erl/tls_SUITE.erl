@@ -11,7 +11,8 @@ suite() ->
 
 all() ->
     [{group, otp25}, {group, otp27}, {group, otp29}, sandboxes_survive, an_embedded_member,
-     commands_use_tls, expired_is_refused, another_authority_is_refused,
+     commands_use_tls, the_audit_log_names_certificates,
+     expired_is_refused, another_authority_is_refused,
      another_name_is_refused, without_a_certificate_is_refused, plain_is_refused,
      files_that_are_wrong_keep_it_from_starting, new_files_count_from_a_hangup_on].
 
@@ -133,6 +134,40 @@ commands_use_tls(Config) ->
     {78, <<>>, Missing} =
         quorate_ct:run(Context, quorate, Args ++ ["--tls-cert-file", "x"], #{}),
     ?assertNotEqual(nomatch, binary:match(Missing, <<"--tls-key-file">>)).
+
+the_audit_log_names_certificates(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [#{node := M1} = First, Second | _] = members(Config),
+    Run = fun(Args, #{node := M, port := Port}, Owner) ->
+        Target = lists:flatten(io_lib:format("~s=127.0.0.1:~b", [M, Port])),
+        quorate_ct:run(Context, quorate, Args ++ ["-t", Target, "--timeout", "30s", "--cookie-file",
+                                                  filename:join(Work, "cookie")]
+                                             ++ ct_tls:member_args(Context, Owner))
+    end,
+    Dir = ct_tls:issue(Context, "intern@localhost", "client"),
+    {0, Shown, <<>>} = quorate_ct:run(Context, quorate, ["pki", "show", "-o", "json",
+                                                         filename:join(Dir, "cert.pem")]),
+    #{<<"certificates">> := [#{<<"serial">> := Serial}]} = ct_json:decode(Shown),
+    {0, _, <<>>} = Run(["log", "level", "default"], First, M1),
+    {_, <<>>, <<_, _/binary>>} =
+        Run(["worker", "cordon", "w@localhost"], First, 'intern@localhost'),
+    %% Another member has copies.
+    Refused = quorate_ct:await(copied, fun() ->
+        {0, Json, <<>>} = Run(["audit", "-o", "json"], Second, M1),
+        #{<<"audit">> := Records} = ct_json:decode(Json),
+        case [R || #{<<"function">> := <<"quorate:cordon">>} = R <- Records] of
+            [] -> false;
+            [Record] -> {true, Record}
+        end
+    end),
+    ?assertMatch(#{<<"peer">> := <<"intern-cli-", _/binary>>, <<"address">> := <<"127.0.0.1">>,
+                   <<"certificate">> := <<"CN=intern@localhost">>, <<"serial">> := Serial,
+                   <<"role">> := <<"client">>, <<"result">> := <<"error: forbidden">>}, Refused),
+    {0, Table, <<>>} = Run(["audit", "--limit", "50"], First, M1),
+    ?assertMatch({match, _},
+                 re:run(Table, "^2\\S+Z +q1-cli-\\S+ +[0-9A-Fa-f]+ +quorate:set_log_level "
+                               "+all, default +ok +1$", [multiline])),
+    ?assertMatch({64, <<>>, _}, Run(["audit", "--limit", "10001"], First, M1)).
 
 %% Who is refused, and what the log says of it
 

@@ -22,8 +22,10 @@ struct own_session {
     uint64_t due_ms; /* time to send the command again */
 };
 
-/* The trace context of the call that is arriving. */
+/* The call that is arriving. */
 struct call_arrival {
+    const struct api_function *audited; /* NULL: it is no management call */
+    bool is_decoded;                    /* `audited` has valid arguments */
     bool has_context;
     struct trace_context parent;
     uint64_t us;
@@ -45,6 +47,7 @@ struct calls {
     uint64_t routed_term;       /* term of the last leader that got calls, */
     uint64_t routed_leader;     /* and its member id */
     struct list waiting_leader; /* struct request; no leader is known */
+    struct list unrecorded;     /* struct request; waiting for the audit log */
 };
 
 /* The function and arguments of a new request. */
@@ -68,6 +71,20 @@ int request_enter(struct node *node, struct request *request, struct link *link,
 /* Gives a request a new number. After ERR_NOMEM the request still needs its
  * end. */
 int request_renumber(struct node *node, struct request *request) MUST_USE;
+
+/* Starts a request that was entered, after the validation of its state. */
+void request_proceed(struct node *node, struct request *request);
+
+/* audited.c, for an arriving management call: audited_refuse() records it with
+ * the answer in node->result; audited_accept() takes over its request, and
+ * audited_turn() starts that. audited_finish() records the answer. */
+void audited_refuse(struct node *node, const struct link *link,
+                    const struct call *call);
+void audited_accept(struct node *node, const struct call *call,
+                    struct request *request);
+void audited_turn(struct node *node);
+void audited_finish(struct node *node, struct request *request);
+extern const struct handler audited_handlers[];
 
 /* Bytes of a state that is checked on the loop's thread at most: a small part
  * of a turn. For shorter ones the way to another thread takes longer. */

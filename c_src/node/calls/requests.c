@@ -8,6 +8,7 @@
 #include "node/calls/internal.h"
 #include "node/links/access.h"
 #include "node/spans/spans.h"
+#include "node/trail/trail.h"
 
 enum { WHY_SIZE_MAX = 4096 }; /* text about a wrong argument */
 
@@ -24,6 +25,9 @@ static void request_free(struct node *node, struct request *request)
     }
     if (request->trace.parent.is_sampled) {
         replicas_forget(node, request->number);
+    }
+    if (request->entry != NULL) {
+        trail_end(node, request->entry, "unknown");
     }
     validation_forget(request);
     if (request->forget != NULL) {
@@ -75,6 +79,9 @@ void request_finish(struct node *node, struct request *request)
         return;
     }
     result = answer_result(node);
+    if (request->entry != NULL) {
+        audited_finish(node, request);
+    }
     if (request->trace.parent.is_sampled || traces_may_be_error(node) ||
         node->now_ms >=
             request->trace.began_ms + node->settings->trace_slow_ms) {
@@ -192,6 +199,9 @@ static void reply(struct node *node, struct link *link, const struct call *call,
 {
     struct call_result result = answer_result(node);
 
+    if (node->calls->arrival.audited != NULL) {
+        audited_refuse(node, link, call);
+    }
     answer_reply(node, link, call, &result);
     if (node->calls->arrival.has_context || traces_may_be_error(node)) {
         traces_replied(node, link, call, api);
@@ -247,7 +257,8 @@ static bool answer_at_once(struct node *node, struct link *link,
     struct buf why;
     int rv;
 
-    if (source->function->route != API_LOCAL) {
+    if (source->function->route != API_LOCAL ||
+        node->calls->arrival.audited != NULL) {
         return false;
     }
     buf_init(&why, WHY_SIZE_MAX);
@@ -263,6 +274,19 @@ static bool answer_at_once(struct node *node, struct link *link,
     reply_as_told(node, link, call, &api, rv, &why);
     buf_close(&why);
     return true;
+}
+
+void request_proceed(struct node *node, struct request *request)
+{
+    const struct link *link = request->link;
+
+    if (validation_is_big(&request->api) ||
+        (link != NULL && link->validation_count > 0 &&
+         request->api.route == API_STATE)) {
+        validation_start(node, request);
+    } else {
+        request_start(node, request);
+    }
 }
 
 /* Adds a request that is answered later. */
@@ -286,11 +310,10 @@ static void wait_for_answer(struct node *node, struct link *link,
         traces_adopt(node, request, &node->calls->arrival.parent,
                      node->calls->arrival.us);
     }
-    if (validation_is_big(&request->api) ||
-        (link->validation_count > 0 && request->api.route == API_STATE)) {
-        validation_start(node, request);
+    if (node->calls->arrival.audited != NULL) {
+        audited_accept(node, call, request);
     } else {
-        request_start(node, request);
+        request_proceed(node, request);
     }
 }
 
@@ -298,6 +321,7 @@ static void start_call(struct node *node, struct link *link,
                        const struct call *call,
                        const struct request_source *source)
 {
+    struct call_arrival *arrival = &node->calls->arrival;
     struct request *request = NULL;
     struct buf why;
     int rv;
@@ -305,6 +329,10 @@ static void start_call(struct node *node, struct link *link,
     buf_init(&why, WHY_SIZE_MAX);
     rv = request_new(node, source, &why, &request);
     if (rv == 0) {
+        if (access_needs_manage(link, &request->api)) {
+            arrival->audited = source->function;
+            arrival->is_decoded = true;
+        }
         rv = check(node, link, call, &request->api, &why);
     }
     /* A call with a start() stays here, and may have a big state. */
@@ -312,8 +340,9 @@ static void start_call(struct node *node, struct link *link,
         handler_of(node, &request->api)->start == NULL) {
         rv = traces_remove_option(node, &request, &why);
     }
-    if (rv == 0 && (request->api.route != API_LOCAL ||
-                    !handler_answer(node, &request->api, result_begin(node)))) {
+    if (rv == 0 &&
+        (request->api.route != API_LOCAL || arrival->audited != NULL ||
+         !handler_answer(node, &request->api, result_begin(node)))) {
         buf_close(&why);
         wait_for_answer(node, link, call, request);
         return;
@@ -335,6 +364,9 @@ static void take_call(struct node *node, struct link *link,
         .spans = call->spans};
 
     node->counters.calls++;
+    if (source.function != NULL && source.function->right == RIGHT_MANAGE) {
+        node->calls->arrival.audited = source.function;
+    }
     if (peer_is_busy(link->peer)) {
         /* The peer doesn't read its answers. An answer can be long, but this
          * error is short. */
@@ -371,6 +403,8 @@ static void receive_call(struct node *node, struct link *link,
     }
     take_call(node, link, &event->call);
     calls->arrival.has_context = false;
+    calls->arrival.audited = NULL;
+    calls->arrival.is_decoded = false;
 }
 
 /* --- Commands ------------------------------------------------------------- */
@@ -481,6 +515,7 @@ static void open_calls(struct node *node)
              rng_next(&node->rng));
     heap_init(&calls->deadlines, node->settings->requests_max);
     list_init(&calls->waiting_leader);
+    list_init(&calls->unrecorded);
     list_init(&calls->validations);
 }
 
@@ -507,6 +542,7 @@ const struct part calls_part = {
     .name = "calls",
     .size = sizeof(struct calls),
     .metrics = calls_metrics,
+    .handlers = PART_HANDLERS(audited_handlers),
     .place = offsetof(struct node, calls),
     .messages = messages,
     .inbox = {[INBOX_CALL] = receive_call, [INBOX_CANCEL] = cancel},

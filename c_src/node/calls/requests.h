@@ -4,6 +4,7 @@
  *
  *   requests.c    from the frame of the peer to the answer
  *   handlers.c    finds the handler of a function
+ *   audited.c     records management calls in the audit log
  *   validation.c  checks big states in a thread
  *   routes.c      chooses who answers: this member, the leader, or the next one
  *   forwards.c    calls that members forward to each other
@@ -22,6 +23,7 @@
 #include "trace/context.h"
 
 struct execution;
+struct trail_entry;
 
 extern const struct part calls_part;
 
@@ -87,6 +89,7 @@ struct request {
                                without a majority; NULL: none */
     bool has_crc;           /* `crc` is the state's checksum */
     uint32_t crc;
+    struct trail_entry *entry; /* in the audit log; owned; NULL: none */
     struct request_trace trace;
 };
 

@@ -349,6 +349,7 @@ void requests_turn(struct node *node)
     uint64_t leader = consensus_leader(node);
     uint64_t term = consensus_term(node);
 
+    audited_turn(node);
     if (leader == 0 || (leader == node->calls->routed_leader &&
                         term == node->calls->routed_term)) {
         return;

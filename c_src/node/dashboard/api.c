@@ -63,6 +63,8 @@ static void put_answer(struct node *node, const struct source *source,
                               buf_bytes(&arguments), argument.size > 0 ? 1 : 0,
                               &api, result);
     if (rv == 0) {
+        /* HTTP has neither roles nor an audit log. */
+        ensure(api.function->right != RIGHT_MANAGE);
         api.route = API_LOCAL;
         ensure(handler_answer(node, &api, result));
         rv = buf_error(result);

@@ -62,25 +62,30 @@ static bool is_own_name(const struct link *link, const struct api_request *api)
            bytes_equal(api->worker, link->inbox_peer.name);
 }
 
-static bool may_manage(const struct link *link)
+bool access_may_manage(const struct link *link)
 {
     return role_may(link->role, RIGHT_MANAGE) || link->may_manage;
 }
 
 /* A caller may run a function on its own node, which obeys it anyway. On other
  * nodes it could use this member to do what they would refuse to it. */
-static bool may_run_there(const struct link *link,
-                          const struct api_request *api)
+static bool runs_elsewhere(const struct link *link,
+                           const struct api_request *api)
 {
-    return api->run_on.size == 0 || may_manage(link) ||
-           bytes_equal(api->run_on, link->inbox_peer.name);
+    return api->run_on.size > 0 &&
+           !bytes_equal(api->run_on, link->inbox_peer.name);
+}
+
+bool access_needs_manage(const struct link *link, const struct api_request *api)
+{
+    return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api);
 }
 
 bool access_allows_call(struct node *node, const struct link *link,
                         const struct api_request *api)
 {
     if (!role_may(link->role, api->function->right) &&
-        !(api->function->right == RIGHT_MANAGE && may_manage(link))) {
+        !(api->function->right == RIGHT_MANAGE && access_may_manage(link))) {
         refuse(node, link, "call", api->function->function);
         return false;
     }
@@ -88,7 +93,7 @@ bool access_allows_call(struct node *node, const struct link *link,
         refuse(node, link, "register for", api->worker);
         return false;
     }
-    if (!may_run_there(link, api)) {
+    if (runs_elsewhere(link, api) && !access_may_manage(link)) {
         refuse(node, link, "run on", api->run_on);
         return false;
     }

@@ -17,6 +17,13 @@ struct link;
  * settings, and its certificate. */
 void access_set_role(const struct node *node, struct link *link);
 
+bool access_may_manage(const struct link *link);
+
+/* Returns whether a call of this peer needs the right `manage`, always or for
+ * these arguments. Such calls are in the audit log. */
+bool access_needs_manage(const struct link *link,
+                         const struct api_request *api);
+
 /* Returns whether a peer may make this call. */
 bool access_allows_call(struct node *node, const struct link *link,
                         const struct api_request *api) MUST_USE;

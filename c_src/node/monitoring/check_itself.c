@@ -8,6 +8,7 @@
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 #include "node/sandboxes/sandboxes.h"
+#include "node/trail/trail.h"
 #include "security/cookies.h"
 
 #include <string.h>
@@ -25,6 +26,15 @@ void check_not_ready(const struct node *node, struct findings *findings)
     if (!node->is_ready && !membership_is_spare(node)) {
         findings_add(findings, node->self->name, "%llu entries applied",
                      (unsigned long long)node->machine.applied_index);
+    }
+}
+
+void check_audit_log_failing(const struct node *node, struct findings *findings)
+{
+    const char *problem = trail_problem(node);
+
+    if (problem != NULL) {
+        findings_add(findings, node->self->name, "%s", problem);
     }
 }
 

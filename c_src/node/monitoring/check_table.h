@@ -168,6 +168,12 @@
           "or plain links beside TLS.",                                        \
           "Both stay accepted.",                                               \
           "Finish the change; `quorate security check` shows how.")            \
+    CHECK(audit_log_failing, MEMBER, WARNING, 0,                               \
+          "This member can't write its audit log.",                            \
+          "Management calls keep working. The member retries, and counts the " \
+          "records that it can't keep.",                                       \
+          "`audit_log_failed` in its log has the file and the reason. Free "   \
+          "space on a full disk.")                                             \
     CHECK(certificate_ends_soon, MEMBER, CRITICAL, 0,                          \
           "The certificate of this member expires within 3 days, or "          \
           "has expired. After that no node can connect to it.",                \

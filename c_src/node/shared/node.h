@@ -47,6 +47,7 @@ struct security_part;
 struct spans;
 struct states;
 struct tracing;
+struct trail;
 struct violations;
 struct workers;
 
@@ -121,6 +122,7 @@ struct node {
     struct spans *spans;
     struct states *states;
     struct tracing *tracing;
+    struct trail *trail;
     struct violations *violations;
     struct workers *workers;
 };

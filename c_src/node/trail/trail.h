@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The audit log of management calls (docs/operations/audit-log.md). The
+ * ownership journal is another thing: node/audit/.
+ *
+ *   entries.c  what is recorded of a call, and the counting of repeated calls
+ *   trail.c    the queues, the copies for other members, and the part
+ *   files.c    writes and rotates the files, in another thread
+ *   reading.c  reads the newest records back, in that thread
+ *   record.c   the format of a line */
+#ifndef QUORATE_NODE_TRAIL_TRAIL_H
+#define QUORATE_NODE_TRAIL_TRAIL_H
+
+#include "api/functions.h"
+#include "node/shared/parts.h"
+
+struct trail_entry;
+
+extern const struct part trail_part;
+
+struct trail_call {
+    const struct link *link;
+    const struct api_function *function;
+    struct bytes args; /* a raw list that was decoded without error; or empty */
+    bool is_accepted;  /* it is going to be carried out */
+};
+
+/* Begins the entry of a call, and records an accepted call as `started`.
+ * NULL: no memory, which counts as a lost record. */
+struct trail_entry *trail_begin(struct node *node,
+                                const struct trail_call *call);
+
+/* Returns whether a call may be carried out: its `started` is on disk, or has
+ * been due for `patience_ms`, or the disk fails. `entry` may be NULL. */
+bool trail_may_proceed(const struct node *node, const struct trail_entry *entry,
+                       uint64_t patience_ms);
+
+/* Record the end, and free the entry, which may be NULL. Of the raw term
+ * `answer` only `ok` or the name of its error is kept. */
+void trail_answered(struct node *node, struct trail_entry *entry,
+                    struct bytes answer);
+void trail_end(struct node *node, struct trail_entry *entry,
+               const char *result);
+
+/* Reads the newest records, at most `limit` of each file series. `done` gets a
+ * raw list of maps, or an error; it is not called after an error here
+ * (ERR_BUSY), or if the member exits first. */
+typedef void trail_read_cb(struct node *node, uint64_t number, int rv,
+                           struct bytes records);
+int trail_read(struct node *node, uint32_t limit, trail_read_cb *done,
+               uint64_t number) MUST_USE;
+
+/* Returns why records don't reach the disk, or NULL. */
+const char *trail_problem(const struct node *node);
+
+#endif
