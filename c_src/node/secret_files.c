@@ -3,12 +3,13 @@
 
 #include "base/crc32c.h"
 #include "node/links/links.h"
+#include "node/links/trust.h"
 #include "node/monitoring/monitoring.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
 
-enum { POLL_MS = 1000 };
+enum { POLL_MS = 1000, RETRY_MS = 60000 };
 
 void secret_files_reload(struct node *node)
 {
@@ -76,6 +77,13 @@ void secret_files_tick(struct node *node, struct secret_files *files)
         } else {
             links_reload_tls(node);
         }
+    }
+    if (!trust_has_refused_tls(node) || sum != files->seen) {
+        files->retry_ms = node->now_ms + RETRY_MS;
+    } else if (node->now_ms >= files->retry_ms) {
+        /* A certificate may not have been valid yet. */
+        files->retry_ms = node->now_ms + RETRY_MS;
+        links_reload_tls(node);
     }
     files->seen = sum;
     files->due_ms = node->now_ms + POLL_MS;

@@ -12,6 +12,7 @@ struct node;
 /* Zeros at first. */
 struct secret_files {
     uint64_t due_ms;
+    uint64_t retry_ms; /* when refused TLS files are tried again */
     uint32_t
         read; /* checksum of the files' times and sizes when they were read */
     uint32_t seen; /* ... at the last tick */

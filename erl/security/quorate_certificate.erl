@@ -41,8 +41,7 @@ authority(Certificate) ->
 %% @doc Returns the authorities under which a chain is valid now. Its first element is the node's.
 -spec signers([der(), ...], [der()]) -> [der()].
 signers(Chain, Authorities) ->
-    [Authority || Authority <- Authorities,
-                  element(1, validate(Chain, Authority, Authorities)) =:= ok].
+    [Authority || Authority <- Authorities, is_valid(Chain, Authority, Authorities)].
 
 %% @doc Verifies the contents of a node's certificate, key and CA files.
 -spec load({binary(), binary(), binary()}, node()) -> {ok, credentials()} | {error, string()}.
@@ -63,11 +62,12 @@ signed_part(Certificate) -> element(2, Certificate).
 certificates(Pem) ->
     [Der || {'Certificate', Der, not_encrypted} <- public_key:pem_decode(Pem)].
 
-validate([Own | Others], Authority, Authorities) ->
+is_valid([Own | Others], Authority, Authorities) ->
+    Path = lists:reverse([Own | Others -- Authorities]),
     try
-        public_key:pkix_path_validation(Authority, lists:reverse([Own | Others -- Authorities]), [])
+        element(1, public_key:pkix_path_validation(Authority, Path, [])) =:= ok
     catch
-        error:Reason -> {error, Reason}
+        error:_ -> false
     end.
 
 verify([], _, _, _) ->
@@ -80,15 +80,15 @@ verify([Own | _] = Chain, [Key | _], Authorities, Node) ->
             {error, "the certificate is not valid now, or no authority in the CA file has signed "
                     "it"};
         [Signer | _] ->
-            {ok, {Public, _}} = validate(Chain, Signer, Authorities),
-            case is_key_of(Key, Public) of
+            case is_key_of(Key, Own) of
                 true -> {ok, #{chain => Chain, key => Key, authorities => Authorities,
                                signer => Signer, fits_name => fits_name(Own, Node)}};
                 false -> {error, "the key does not belong to the certificate"}
             end
     end.
 
-is_key_of({Type, Der}, {Algorithm, Public, Parameters}) ->
+is_key_of({Type, Der}, Certificate) ->
+    {_, {_, Algorithm, Parameters}, Public} = element(8, signed_part(Certificate)),
     {Digest, Key} = case {Public, Parameters} of
                         {{'ECPoint', _}, {namedCurve, _}} when element(3, Algorithm) =/= 101 ->
                             {sha256, {Public, Parameters}};

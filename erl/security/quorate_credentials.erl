@@ -9,7 +9,7 @@
 -behaviour(gen_server).
 
 -export([start_link/1, told/1, attached/0, settle/0, set_cookies/1, answer/2]).
--export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2, format_status/1]).
 -export([exchange/1, inspect/3]).
 
 -define(POLL_MS, 1000).
@@ -140,6 +140,11 @@ handle_info({timeout, Timer, exchange}, #state{timer = Timer} = State) ->
     {noreply, start_exchange(State#state.rotates orelse has_alternate(), State)};
 handle_info(_, State) ->
     {noreply, State}.
+
+%% @doc Keeps keys and cookies out of logs.
+-spec format_status(map()) -> map().
+format_status(Status) ->
+    maps:map(fun(reason, Reason) -> Reason; (log, _) -> []; (_, _) -> hidden end, Status).
 
 %% @doc Tells all workers the ids of this node's cookies, and exits with theirs.
 -spec exchange(term()) -> no_return().

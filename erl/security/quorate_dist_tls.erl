@@ -16,10 +16,13 @@
 -define(ROLES, [server, client]).
 -define(PATHS, {?MODULE, paths}).
 -define(CALL_MS, 5000).
+%% Refused files are tried again: a certificate may not have been valid yet.
+-define(RETRY_MS, 60000).
 
 -record(files,
         {seen :: term(),  % the contents at the last poll
          tried :: term(), % the contents that were last loaded, or refused
+         retry_at = infinity :: integer() | infinity,
          loaded = #{} :: #{server | client => quorate_certificate:credentials()},
          error :: string() | undefined}).
 
@@ -39,9 +42,10 @@ new() ->
 %% @doc Loads changed files once they have stayed the same for a poll, so that a certificate and
 %% its key fit.
 -spec poll(files()) -> files().
-poll(#files{seen = Seen, tried = Tried} = Files) ->
+poll(#files{seen = Seen, tried = Tried, retry_at = RetryAt} = Files) ->
+    IsDue = erlang:monotonic_time(millisecond) >= RetryAt,
     case read() of
-        Tried -> Files#files{seen = Tried};
+        Tried when not IsDue -> Files#files{seen = Tried};
         Seen -> load(Seen, Files);
         Contents -> Files#files{seen = Contents}
     end.
@@ -121,12 +125,15 @@ flags(Prefix) ->
 install([]) ->
     ok;
 install(Rows) ->
+    Insert = fun(State) -> true = ets:insert(?TABLE, Rows), State end,
     case ets:info(?TABLE, owner) of
-        undefined ->
-            ok;
-        Owner ->
-            _ = sys:replace_state(Owner, fun(State) -> true = ets:insert(?TABLE, Rows), State end,
-                                  ?CALL_MS),
+        Owner when is_pid(Owner) ->
+            try sys:replace_state(Owner, Insert, ?CALL_MS) of
+                _ -> ok
+            catch
+                _:_ -> ok % The distribution is stopping, or the owner gets to it later.
+            end;
+        _ ->
             ok
     end.
 
@@ -175,6 +182,9 @@ paths(Role) ->
     case maps:from_list([Pair || {_, _} = Pair <- options(Role)]) of
         #{password := _} ->
             [];
+        #{certfile := _} = Options
+          when is_map_key(cert, Options); is_map_key(key, Options); is_map_key(cacerts, Options) ->
+            [];
         #{certfile := Certificate, cacertfile := Authorities} = Options ->
             Paths = [{Certificate, maps:get(keyfile, Options, Certificate), Authorities}],
             ok = persistent_term:put(?PATHS, Known#{Role => Paths}), % nothing, if it is the same
@@ -186,7 +196,7 @@ paths(Role) ->
 load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
     Results = [{Role, check(quorate_certificate:load(Pems, node()), maps:get(Role, Before, #{}))}
                || {Role, Pems} <- ByRole],
-    Files1 = Files#files{seen = Contents, tried = Contents},
+    Files1 = Files#files{seen = Contents, tried = Contents, retry_at = infinity},
     case [Why || {_, {error, Why}} <- Results] of
         [] ->
             ok = install([{Role, with_credentials(Credentials, options(Role))}
@@ -196,7 +206,7 @@ load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
                                                   || {Role, {ok, Credentials}} <- Results]),
                          error = undefined};
         [Why | _] ->
-            refuse(Why, Files1)
+            refuse(Why, Files1#files{retry_at = erlang:monotonic_time(millisecond) + ?RETRY_MS})
     end.
 
 %% Files that have never passed stay with OTP, which may understand more of them.

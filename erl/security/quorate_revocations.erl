@@ -25,9 +25,11 @@ add(Entries) when is_binary(Entries), byte_size(Entries) rem ?ENTRY_SIZE =:= 0 -
 add(_) ->
     false.
 
+%% @doc Returns the entries for other workers. Two workers would swap expired entries forever.
 -spec entries() -> binary().
 entries() ->
-    << <<Serial:160, Expiry:64>> || {Serial, Expiry} <- maps:to_list(known()) >>.
+    Oldest = os:system_time(second) - ?KEPT_S,
+    << <<Serial:160, Expiry:64>> || {Serial, Expiry} <- maps:to_list(known()), Expiry >= Oldest >>.
 
 -spec is_revoked(Serial :: non_neg_integer()) -> boolean().
 is_revoked(Serial) ->

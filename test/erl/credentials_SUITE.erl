@@ -61,8 +61,7 @@ rotate_cookie(#{work := Work} = Context, [A, B, C]) ->
     [Old, New] = [cookie_id(filename:join(Work, File)) || File <- ["cookie", "new.cookie"]],
     Step = fun(Title, Nodes, Cookie, Alternate) ->
         _ = [step(Context, Title, [{"DIR", dir(Context, Node)}]) || #{node := Node} <- Nodes],
-        ok = await_loaded(A, names(Nodes), #{cookie => Cookie, alternate_cookie => Alternate}),
-        [ok = call(Node, quorate_credentials, settle, []) || Node <- Nodes]
+        await_loaded(A, names(Nodes), #{cookie => Cookie, alternate_cookie => Alternate})
     end,
     _ = Step("Cookie, step 1", [A, B, C], Old, New),
     ?assert(lists:member(alternate_cookie, weaknesses(A))),
@@ -72,12 +71,14 @@ rotate_cookie(#{work := Work} = Context, [A, B, C]) ->
     ?assertEqual(6, length(binary:matches(Table, New))),
     ct:pal("~ts~n~ts", [Report, Table]),
     _ = Step("Cookie, step 2", [C], New, Old),
+    true = await_agreed(B, C),
     ?assertEqual([pong, pong], [relink(B, C), relink(C, B)]),
     %% Nodes with either cookie restart, and meet nodes with the other cookie.
     C1 = restart(Context, C, [A, B]),
     B1 = restart(Context, B, [A, C1]),
     _ = Step("Cookie, step 2", [A, B1], New, Old),
     _ = Step("Cookie, step 3", [C1], New, undefined),
+    true = await_agreed(B1, C1),
     ?assertEqual([pong, pong], [relink(B1, C1), relink(C1, B1)]),
     ?assertEqual([0, 69], [status(Context, C1, File) || File <- ["new.cookie", "cookie"]]),
     ?assertEqual([0, 0], [status(Context, B1, File) || File <- ["new.cookie", "cookie"]]),
@@ -130,7 +131,7 @@ disconnect(Context, [A | _] = Nodes) ->
     true = await(secure, fun() -> weaknesses(A) =:= [] end),
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes),
-    ?assertMatch({0, <<"ok\n">>, _}, cli(Context, A, ["security", "check"])),
+    true = await(ok, fun() -> cli(Context, A, ["security", "check"]) =:= {0, <<"ok\n">>, <<>>} end),
     await_voters(A).
 
 revoke(Context, [A, #{node := NameB} = B, #{node := NameC} = C]) ->
@@ -181,6 +182,23 @@ revoke(Context, [A, #{node := NameB} = B, #{node := NameC} = C]) ->
     ok = for_each(Context, "Renewal", names([C])),
     true = await(linked_again, fun() -> call(C, net_adm, ping, [NameB]) =:= pong end),
     true = ct_nodes:await_one([A, B, C]),
+    ok = await_voters(A),
+
+    %% After a renewal the old certificates of a majority can go, although links still use them.
+    ok = for_each(Context, "Renewal", [MemberA, MemberB]),
+    ok = await_loaded(A, [MemberA, MemberB], fun(#{node := Name, serial := Serial}) ->
+                                                     Serial =/= maps:get(Name, Serials)
+                                             end),
+    ok = Revoke([MemberA, MemberB]),
+    true = await(relinked, fun() ->
+        case call(A, quorate_security, verify_node_identity, [MemberB]) of
+            {ok, #{links := [_, _] = Links}} ->
+                not lists:member(maps:get(MemberB, Serials),
+                                 [Serial || #{certificate := #{serial := Serial}} <- Links]);
+            _ ->
+                false
+        end
+    end),
     await_voters(A).
 
 %% Standalone members
@@ -227,12 +245,23 @@ members_change_to_tls_one_at_a_time(Config) ->
          || {Member, Modes} <- lists:zip(First, [[optional, optional, required],
                                                  [optional, required, required],
                                                  [required, required, required]])],
-    ?assertEqual([weak_cookie], Found()).
+    ?assertEqual([weak_cookie], Found()),
+
+    %% A standalone member needs no signal for a renewed certificate.
+    {0, _, _} = quorate_ct:run(Plain, quorate, ["pki", "issue", "--dir", maps:get(pki, Tls),
+                                                "--role", "member", "--days", "1", "--force",
+                                                atom_to_list(Name)]),
+    true = await(renewed, fun() -> lists:member(certificate_expires, Found()) end).
 
 %% Each cluster here has only the revocations that the step before has passed on.
 revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
     #{work := Work, cookie := Cookie} = Context = ?config(context, Config),
-    [Target, Source] = Nodes = ct_nodes:in_order([ct_nodes:start(Context, N) || N <- ["x", "y"]]),
+    %% Both nodes are plain, but the member of x would take TLS too.
+    Files = ct_tls:issue(Context#{pki => ct_tls:authority(Context, "x-pki")},
+                         "quorate-x@127.0.0.1", "member"),
+    [Target, Source] = Nodes =
+        ct_nodes:in_order([ct_nodes:start(Context, "x", [{tls, (tls(Files))#{optional => true}}]),
+                           ct_nodes:start(Context, "y")]),
     Revoked = [#{serial => <<"0abc">>, expires => undefined}],
     ok = quorate_ct:retry(revoke, [no_quorum, timeout, unsupported], fun() ->
         call(Source, quorate_security, revoke, ["0A:BC"])
@@ -245,9 +274,7 @@ revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
     ?assertEqual({error, {badarg, cookie}}, call(Target, quorate_security, set_cookies, ["", nil])),
     [ok = call(Node, quorate_security, set_cookies, [Cookie, "other\n"]) || Node <- Nodes],
     ok = call(Source, quorate_security, set_cookies, [other, none]),
-    true = await(agreed, fun() ->
-        call(Target, erlang, get_cookie, [maps:get(node, Source)]) =:= other
-    end),
+    true = await_agreed(Source, Target),
     ?assertEqual(pong, relink(Source, Target)),
 
     Member = ct_nodes:own_member(maps:get(node, Target)),
@@ -258,6 +285,9 @@ revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
     _ = Run(["backup", "create", Repository | At(Member)]),
     #{cluster := Cluster} = ct_nodes:look(Target),
     [ok = quorate_ct:kill_node(Context, Node) || Node <- Nodes],
+    true = await(member_has_exited, fun() ->
+        element(1, quorate_ct:run(Context, quorate, ["members" | At(Member)])) =:= 69
+    end),
 
     Has = fun(Node) ->
         await({revoked_at, Node}, fun() ->
@@ -331,11 +361,12 @@ start(#{work := Work} = Context, Name) ->
                    {ok, _} = file:copy(filename:join(Work, "cookie"), Cookie),
                    ok = file:change_mode(Cookie, 8#600)
                end,
-    Tls = maps:from_list([{Key, filename:join(MemberDir, File)}
-                          || {Key, File} <- [{cert_file, "cert.pem"}, {key_file, "key.pem"},
-                                             {ca_file, "ca.pem"}]]),
-    ct_nodes:start(Context, Name, [{cookie_file, Cookie}, {tls, Tls},
+    ct_nodes:start(Context, Name, [{cookie_file, Cookie}, {tls, tls(MemberDir)},
                                    {settings, maps:put(replace_well_ms, 200, ?LEASES)}]).
+
+tls(Dir) ->
+    maps:map(fun(_, File) -> filename:join(Dir, File) end,
+             #{cert_file => "cert.pem", key_file => "key.pem", ca_file => "ca.pem"}).
 
 %% The first attempt to connect to each other node must succeed.
 restart(Context, #{name := Name} = Old, [Other | _] = Others) ->
@@ -345,14 +376,14 @@ restart(Context, #{name := Name} = Old, [Other | _] = Others) ->
     true = ct_nodes:await_one([New | Others]),
     ok = await_voters(Other),
     %% The start waits for that, unless this machine is too slow for its limits.
-    true = await(agreed, fun() ->
-        lists:all(fun(#{node := Node} = Peer) ->
-                          call(New, erlang, get_cookie, [Node])
-                              =:= call(Peer, erlang, get_cookie, [maps:get(node, New)])
-                  end, Others)
-    end),
+    [true = await_agreed(New, Peer) || Peer <- Others],
     ?assertEqual([pong, pong], [call(New, net_adm, ping, [Node]) || #{node := Node} <- Others]),
     New.
+
+await_agreed(#{node := NameA} = A, #{node := NameB} = B) ->
+    await({agreed, NameA, NameB}, fun() ->
+        call(A, erlang, get_cookie, [NameB]) =:= call(B, erlang, get_cookie, [NameA])
+    end).
 
 await_voters(Node) ->
     true = await(three_voters, fun() ->

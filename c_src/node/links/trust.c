@@ -169,3 +169,8 @@ const char *trust_reload_error(const struct node *node)
     }
     return links->cookies_error[0] != '\0' ? links->cookies_error : NULL;
 }
+
+bool trust_has_refused_tls(const struct node *node)
+{
+    return node->links->tls_error[0] != '\0';
+}

@@ -45,4 +45,6 @@ void trust_cut_stale(struct node *node);
 /* Returns why the last reload of cookies or TLS files has failed, or NULL. */
 const char *trust_reload_error(const struct node *node);
 
+bool trust_has_refused_tls(const struct node *node);
+
 #endif

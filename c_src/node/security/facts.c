@@ -88,7 +88,7 @@ static bool may_workers_manage(const struct node *node)
     return false;
 }
 
-void facts_put(struct node *node, struct buf *term)
+void facts_put(struct node *node, struct bytes asker, struct buf *term)
 {
     const struct settings *settings = node->settings;
     const struct cookies *cookies = secrets_cookies(node);
@@ -98,10 +98,9 @@ void facts_put(struct node *node, struct buf *term)
 
     etf_put_map(term, FACTS);
     put_tls(node, term);
-    put_text(term, "cookie",
-             id_of(cookies_find(cookies, node->self->name), room));
+    put_text(term, "cookie", id_of(cookies_find(cookies, asker), room));
     put_text(term, "alternate_cookie",
-             id_of(cookies_find_alternate(cookies, node->self->name), room));
+             id_of(cookies_find_alternate(cookies, asker), room));
     put_flag(term, "rotates", cookies_have_alternate(cookies));
     put_flag(term, "weak_cookie", cookies_have_weak(cookies));
     put_flag(term, "workers_manage", may_workers_manage(node));

@@ -149,14 +149,15 @@ void inquiries_close(struct node *node)
 /* --- Members -------------------------------------------------------------- */
 
 /* Appends this member's answer to {Question, Argument}. */
-static void answer(struct node *node, struct bytes question, struct buf *term)
+static void answer(struct node *node, struct bytes asker, struct bytes question,
+                   struct buf *term)
 {
     struct etf_reader reader = etf_reader_of(question);
     bool is_pair = etf_read_tuple_of(&reader, 2) == 0;
     struct bytes name;
 
     if (is_pair && etf_take_atom(&reader, "facts")) {
-        facts_put(node, term);
+        facts_put(node, asker, term);
     } else if (is_pair && etf_take_atom(&reader, "disconnect")) {
         revoke_plan_disconnect(node, term);
     } else if (is_pair && etf_take_atom(&reader, "identity") &&
@@ -210,7 +211,7 @@ static int receive_question(struct node *node, struct link *link,
         return ERR_MALFORMED;
     }
     buf_init(&term, TERM_SIZE_MAX);
-    answer(node, question, &term);
+    answer(node, link->inbox_peer.name, question, &term);
     if (buf_error(&term) != 0 ||
         !send_term(node, link, "security_answer", number, buf_bytes(&term))) {
         node->counters.dropped_messages++;
@@ -251,7 +252,7 @@ static void ask_members(struct node *node, struct inquiry *inquiry,
     struct buf term;
 
     buf_init(&term, TERM_SIZE_MAX);
-    answer(node, question, &term);
+    answer(node, node->self->name, question, &term);
     add_row(inquiry, true, node->self->name,
             buf_error(&term) == 0 ? buf_bytes(&term) : bytes_of(NULL, 0));
     buf_close(&term);

@@ -59,8 +59,9 @@ extern const struct member_message inquiry_messages[];
 
 /* --- facts.c -------------------------------------------------------------- */
 
-/* Appends this member's facts, a map (docs/internals/protocol.md). */
-void facts_put(struct node *node, struct buf *term);
+/* Appends this member's facts, a map. Its cookies are those for the member that
+ * asks. */
+void facts_put(struct node *node, struct bytes asker, struct buf *term);
 
 /* Read a value of such a map. Anything unexpected counts as empty, 0 or false.
  * A text is a binary, or an atom other than `undefined`. */

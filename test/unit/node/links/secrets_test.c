@@ -117,6 +117,34 @@ static void a_file_that_is_wrong_changes_none(void **state)
     expect_cookie(k, "near@h", "new");
 }
 
+static void expect_alternate(struct keeper *k, const char *peer,
+                             const char *cookie)
+{
+    assert_true(bytes_is(
+        secrets_find_alternate(&k->node, bytes_of_string(peer)), cookie));
+}
+
+static void each_cookie_file_may_have_an_alternate(void **state)
+{
+    struct keeper *k = *state;
+
+    save(k, "abroad", "other\n");
+    save(k, "cookie.alt", "next\r\n");
+    set_peer_cookie(k, "far*@*", "abroad");
+    assert_ok(secrets_open(&k->node, &k->error));
+    assert_int_equal(k->error.size, 0);
+    expect_alternate(k, "near@h", "next");
+    expect_alternate(k, "far1@h", "");
+    save(k, "abroad.alt", "");
+    secrets_reload(&k->node);
+    assert_has(k->links.cookies_error, "abroad.alt");
+    save(k, "abroad.alt", "another");
+    secrets_reload(&k->node);
+    assert_string_equal(k->links.cookies_error, "");
+    expect_alternate(k, "far1@h", "another");
+    expect_cookie(k, "far1@h", "other");
+}
+
 static void a_start_without_the_file_says_which(void **state)
 {
     struct keeper *k = *state;
@@ -179,6 +207,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(an_editor_may_end_the_line),
         TEST(a_peer_has_its_own_cookie),
+        TEST(each_cookie_file_may_have_an_alternate),
         TEST(a_file_that_is_wrong_changes_none),
         TEST(a_start_without_the_file_says_which),
         TEST(a_supervisor_gives_the_cookie_once),
