@@ -62,7 +62,7 @@ int serials_read(struct bytes raw, struct buf *entries)
     bool has_more = false;
     int rv = 0;
 
-    if (etf_list_begin(&reader, &list) != 0 || list.is_string) {
+    if (etf_list_begin(&reader, &list) != 0 || list.string.size > 0) {
         return add(raw, entries);
     }
     for (size_t count = 0; rv == 0; count++) {

@@ -198,14 +198,13 @@ static int save_revocations(struct member_session *session,
                             struct buf *manifest)
 {
     struct session_answer answer;
-    enum etf_type type;
     struct buf entries;
     int rv;
 
     (void)session_begin(session, "security", "revoked", 0);
     rv = session_call(session, &answer);
-    if (rv != 0 || (etf_type_of(answer.term, &type) == 0 && type == ETF_NIL)) {
-        return rv; /* serials_read() refuses an empty list */
+    if (rv != 0) {
+        return rv;
     }
     buf_init(&entries, REVOCATIONS_SIZE_MAX);
     rv = serials_read(answer.term, &entries) == 0

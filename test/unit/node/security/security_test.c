@@ -48,6 +48,7 @@ static void wrong_arguments_revoke_nothing(void **state)
         assert_has(ask(f, caller, "security", "revoke", "[%s]", wrong[i]),
                    "{badarg,serial}");
     }
+    assert_string_equal(ask(f, caller, "security", "revoke", "[[]]"), "ok");
     assert_string_equal(ask(f, caller, "security", "revoked", "[]"), "[]");
 }
 
