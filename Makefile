@@ -13,7 +13,8 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := all
 
 define HELP
-make            priv/quorate (member and command line), _build/libquorate_core.a
+make            priv/quorate (member and command line), priv/quorate-keeper,
+                _build/libquorate_core.a
 make erl        the Erlang application and the Elixir wrapper
 make demo       a cluster on this machine, killed and healed before your eyes;
                 TLS=1: over TLS; EPMD=0: without the port mapper;
@@ -100,7 +101,8 @@ endif
 sources = $(foreach f,$1,$(filter-out %/main.c,$(wildcard c_src/$f/*.c)))
 objects = $(patsubst %.c,$B/%.o,$1)
 
-SOURCES := $(call sources,$(ALL_FOLDERS))
+SOURCES := $(call sources,$(filter-out keeper,$(ALL_FOLDERS)))
+KEEPER_SOURCES := $(wildcard c_src/keeper/*.c)
 CORE_OBJECTS := $(call objects,$(call sources,$(CORE_FOLDERS)))
 WWW_FILES := $(sort $(wildcard c_src/node/dashboard/www/*.*))
 SHELL_OBJECTS := $(filter-out $(CORE_OBJECTS),$(call objects,$(SOURCES))) $B/www.o
@@ -228,7 +230,7 @@ $B/link: FORCE $(LLHTTP_ARCHIVE)
 # --- The program and the core ------------------------------------------------
 
 .PHONY: all erl deps deps-build deps-package deps-test deps-check
-all: priv/quorate _build/libquorate_core.a
+all: priv/quorate keeper _build/libquorate_core.a
 
 install_deps = $(Q)CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' ERL_ROOT='$(ERL_ROOT)' \
     .ci/deps.sh
@@ -273,6 +275,18 @@ $B/quorate: $(MAIN_OBJECT) $(SHELL_OBJECTS) $(CORE_OBJECTS) $B/link
 put = $(Q)cmp -s $< $@ || { mkdir -p $(@D); cp $< $@.new; mv $@.new $@; }
 priv/quorate: $B/quorate FORCE
 	$(put)
+# The keeper of isolated sandboxes is left out without libseccomp 2.5 on a 64-bit system. Its
+# header may have been installed just now, so another make builds it.
+can_build_keeper = printf '\043include <seccomp.h>\n%s\n' \
+    '_Static_assert(SCMP_ACT_NOTIFY && sizeof(long) == 8, "");' | \
+    $(CC) $(CPPFLAGS) $(EXTRA_CFLAGS) -fsyntax-only -xc - 2>/dev/null
+.PHONY: keeper
+keeper: $B/flags | deps-build
+	$(Q)if $(can_build_keeper); then $(MAKE) DEPS=no priv/quorate-keeper; fi
+$B/quorate-keeper: $(call objects,$(KEEPER_SOURCES))
+	$(Q)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ -lseccomp
+priv/quorate-keeper: $B/quorate-keeper FORCE
+	$(put)
 # Not in priv, all of which goes into releases.
 _build/libquorate_core.a: $B/libquorate_core.a FORCE
 	$(put)
@@ -293,6 +307,7 @@ TO = $(DESTDIR)$(PREFIX)
 # compile all of it again.
 install: $(if $(wildcard priv/quorate),,all)
 	$(Q)install -D priv/quorate '$(TO)/bin/quorate'
+	$(Q)[ ! -e priv/quorate-keeper ] || install priv/quorate-keeper '$(TO)/bin'
 	$(Q)install -D -m 644 packaging/quorate.sysusers \
 	    '$(TO)/lib/sysusers.d/quorate.conf'
 	$(Q)install -D -m 644 packaging/quorate.bash \
@@ -506,7 +521,8 @@ bench: all erl deps-test $(BENCH_PROGRAMS)
 # For test/portable/run.
 .PHONY: syntax
 syntax:
-	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only $(SOURCES) c_src/cli/main.c
+	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only $(SOURCES) c_src/cli/main.c \
+	    $$($(can_build_keeper) && echo $(KEEPER_SOURCES))
 
 .PHONY: packages-test
 packages-test: all erl deps-test
@@ -527,7 +543,7 @@ instructions: all deps-test
 
 .PHONY: clean clean-c help
 clean-c:
-	$(Q)rm -rf $(BUILD) priv/quorate priv/*.a _build/libquorate_core.a
+	$(Q)rm -rf $(BUILD) priv/quorate priv/quorate-keeper priv/*.a _build/libquorate_core.a
 clean: clean-c
 	$(Q)rm -rf _build
 help: export HELP := $(HELP)
@@ -536,5 +552,5 @@ help:
 
 -include $(patsubst %.o,%.d,$(UNIT_OBJECTS) $(CORE_OBJECTS) $(SHELL_OBJECTS) \
     $(SIM_OBJECTS) $(REPLAY_OBJECTS) $(MAIN_OBJECT) $(UNIT_TESTS:%=%.o) \
-    $(call objects,$(wildcard test/fuzz/*.c test/bench/*.c \
+    $(call objects,$(KEEPER_SOURCES) $(wildcard test/fuzz/*.c test/bench/*.c \
     test/peer/*.c)))

@@ -122,7 +122,7 @@ defmodule Quorate.MixProject do
       files:
         ~w(erl c_src priv packaging Makefile .ci rebar.config mix.exs) ++
           ~w(docs README.md CHANGELOG.md usage-rules.md LICENSE),
-      exclude_patterns: ["priv/quorate"]
+      exclude_patterns: ["priv/quorate", "priv/quorate-keeper"]
     ]
   end
 end

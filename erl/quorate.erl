@@ -55,6 +55,7 @@
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
 -export([violations/0, violations/1, audit_log/0, audit_log/1]).
 -export([capacity/0, alerts/0, test_alerts/0]).
+-export([enforce_sandbox_isolation/2, call_function/2, call_function/3, decode_isolated/1]).
 -export([backups/0, erase_sandbox/1]).
 -export([add_member/2, remove_member/1, remove_member/2]).
 -export([transfer_leadership/1, transfer_leadership/2]).
@@ -64,7 +65,7 @@
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
               checkpoint/0, difference/0, history_limits/0, state_version/0, at/0, timer/0,
-              timer_time/0, write_options/0, budget/0, violation/0,
+              timer_time/0, write_options/0, budget/0, violation/0, policy/0,
               log_levels/0, plan/0, plan_result/0, time_limit/0, opts/1]).
 
 -import(quorate_client, [read/3, read/4, repeatable/4, once/4, timeout/1]).
@@ -122,6 +123,16 @@
                                         max_size => pos_integer()}.
 %% Earlier states are kept for `max_age' ms (7 days), within `max_size' bytes (the size of the
 %% state, at least 16 KiB). See docs/guides/history.md.
+-type policy() :: opts(#{read | code => [file:filename_all()],
+                         network => [unicode:chardata() | {term(), inet:port_number()}],
+                         functions => #{atom() => mfargs()},
+                         memory => pos_integer() | unicode:chardata(),
+                         cpu => pos_integer() | infinity, priority => low | normal,
+                         on_violation => report | stop}) | true.
+%% What an isolated sandbox may do; by default nothing but compute and save its state. `read':
+%% readable paths. `code': further directories with modules. `network': `"host:port"'.
+%% `functions': see {@link call_function/3}. `memory': MiB (256). `cpu': a quota in millicores,
+%% which needs a cgroup. See docs/guides/isolation.md.
 -type budget() :: #{memory | processes | messages | reductions => pos_integer(),
                     action => report | restart | stop}.
 %% Limits that catch mistakes: MiB with binaries and ETS tables, processes, waiting messages, and
@@ -153,7 +164,7 @@
                      durability => majority_disk, profile => spread | balanced | pack | random,
                      priority => 0..9, timeout => time_limit(),
                      conflict => quorate_conflict:policy(), allow_move => module(),
-                     checkpoint => checkpoint(), budget => budget(),
+                     checkpoint => checkpoint(), budget => budget(), isolation => policy() | false,
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true}.
@@ -162,6 +173,7 @@
                      store => members | postgres,
                      conflict => quorate_conflict:policy(), allow_move => module(),
                      checkpoint => checkpoint(), restarts => map(), budget => budget(),
+                     isolation => policy(),
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true,
                      spec => spec()}.
@@ -209,6 +221,7 @@
                 | {holds_states, pos_integer()} | {would_lose_majority, [node()]} | not_connected
                 | unsupported | io | corrupt | nomem
                 | {conflict, version() | undefined} | {thinned, version()} | not_owner
+                | {unsafe_reply, term()}
                 | {ended, term()} | {checkpoint_failed, term()}.
 -type result(Value) :: {ok, Value} | {error, reason()}.
 
@@ -260,6 +273,8 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% `max' (3) times within `period' (5,000) ms, and then on another worker.</li>
 %% <li>`history': keeps earlier states; see {@link state_history/1}. `timers => true': see {@link
 %% set_timer/3}. With either, or with `patches => true', a write sends only what has changed.</li>
+%% <li>`isolation': runs the sandbox in a confined virtual machine of its own, which is a security
+%% boundary; see {@link policy()}.</li>
 %% <li>`budget': limits that catch mistakes, and are no security boundary; see {@link
 %% budget()}.</li>
 %% <li>`resources', `placement': see {@link resources()} and {@link placement()}.</li>
@@ -868,6 +883,36 @@ unsubscribe(_) ->
                   | {error, reason()}.
 heaviest() -> read(quorate, heaviest, []).
 
+%% @doc Isolates an existing sandbox by a restart with its state, and returns once it runs under the
+%% policy, or sleeps. This can't be undone. Replacing a policy needs the right to manage. Errors:
+%% `not_found', `{badarg, {isolation, {Key, Why}}}', `{start_failed, {cannot_isolate, Why}}',
+%% `unsupported' (its worker has an earlier release), `timeout' after a minute.
+-spec enforce_sandbox_isolation(any_id(), policy()) -> ok | {error, reason()}.
+enforce_sandbox_isolation(Id, Policy) -> quorate_isolation:enforce(id(Id), Policy).
+
+%% @equiv call_function(Name, Argument, 5000)
+-spec call_function(atom(), term()) -> {ok, term()} | {error, term()}.
+call_function(Name, Argument) -> call_function(Name, Argument, ?TIMEOUT_MS).
+
+%% @doc Calls a function of the policy from inside an isolated sandbox. With `functions => #{Name
+%% => {M, F, Args}}' the worker runs `apply(M, F, Args ++ [Argument, #{id => Id, epoch => Epoch}])',
+%% so its credentials stay outside. Errors: `forbidden' (the policy lacks the name), `failed' (an
+%% exception), `timeout', `busy', `not_owner', `{badarg, Why}'; in any other process `{badarg,
+%% not_isolated}'.
+-spec call_function(atom(), term(), time_limit()) -> {ok, term()} | {error, term()}.
+call_function(Name, Argument, Timeout) ->
+    case erlang:whereis(quorate_inside) of
+        undefined -> {error, {badarg, not_isolated}};
+        _ -> quorate_inside_api:call_function(Name, Argument, Timeout)
+    end.
+
+%% @doc Decodes a state, or the key or message of a timer, that an isolated sandbox has stored.
+%% Outside these are opaque pairs of a mark and bytes. Refuses funs, pids, ports,
+%% references, compressed terms, and atoms that this node doesn't know. Any other term is returned
+%% as it is.
+-spec decode_isolated(term()) -> {ok, term()} | {error, atom() | {unknown_atom, binary()}}.
+decode_isolated(Stored) -> quorate_untrusted:open(Stored).
+
 %% @doc Returns what sandboxes were denied, and the budgets that they exceeded, the newest first.
 %% Needs no majority. See docs/operations/violations.md.
 -spec violations() -> [violation()] | {error, reason()}.
@@ -1024,8 +1069,11 @@ select(Resources, Options) -> read_with(node_selector, select, [options(Resource
 %% @doc Explains why a sandbox was placed on its worker, or why no worker accepts it now: returns
 %% every candidate with its score and verdict. Errors: `not_found', also if the placement is too
 %% old or was made by an earlier leader.
+%%
+%% An isolated sandbox always has an answer, with its policy under `isolation'. While it runs,
+%% `enforcement' says what its worker uses, and lists all readable paths.
 -spec explain(any_id()) -> result(map()).
-explain(Id) -> read(node_selector, explain, [id(Id)]).
+explain(Id) -> quorate_isolation:explain(id(Id)).
 
 %% @doc Adds a member that was started with `--join', and returns all voters. The new member first
 %% catches up with the log and then becomes a voter, while the cluster keeps working.

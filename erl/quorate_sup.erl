@@ -123,6 +123,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_process_index, start => {quorate_process_index, start_link, []}},
               #{id => quorate_cleanup, start => {quorate_cleanup, start_link, []}},
               #{id => quorate_idle_monitor, start => {quorate_idle_monitor, start_link, []}},
+              #{id => quorate_keepers, start => {quorate_keepers, start_link, [isolation(Config)]}},
               #{id => quorate_budget, start => {quorate_budget, start_link, []}},
               #{id => quorate_load, start => {quorate_load, start_link, []}},
               #{id => quorate_round_trips, start => {quorate_round_trips, start_link, []}},
@@ -260,6 +261,12 @@ started({error, {shutdown, {failed_to_start_child, _, {shutdown, Text}}}}) -> {e
 started({error, {shutdown, {failed_to_start_child, ?MODULE, Reason}}}) -> {error, Reason};
 started({error, Reason}) -> {error, Reason};
 started(ignore) -> {error, ignore}.
+
+%% No policy may expose the cookies, or the files of the embedded member.
+isolation(#{own := Own} = Config) ->
+    Secrets = [File || #{cookie_file := File} <- [Config]] ++ [Dir || #{data_dir := Dir} <- [Own]]
+        ++ [File || #{tls := #{key_file := File}} <- [Own]],
+    (maps:get(isolation, Config, #{}))#{secrets => Secrets}.
 
 neighbours(Own, Cluster, WaitMs) ->
     #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own), wait_ms => WaitMs}.

@@ -39,7 +39,7 @@
 -define(LOOKUP_MS, 5000).
 -define(SANDBOX_OPTIONS,
         [resources, rf, mode, durability, profile, priority, timeout, conflict, checkpoint,
-         restarts, sleep_after, placement, allow_move, store, budget]).
+         restarts, sleep_after, placement, allow_move, store, budget, isolation]).
 -define(OWN_OPTIONS, [name, strategy, max_children, max_restarts, max_seconds, extra_arguments,
                       context]).
 -define(RESTARTS_MAX, 3).

@@ -17,10 +17,13 @@ none)
         echo "quorate: QUORATE_PROGRAM is no program: $program" >&2
         exit 66
     fi
-    if ! cmp -s "$program" priv/quorate; then
-        cp "$program" priv/quorate.new
-        mv priv/quorate.new priv/quorate
-    fi
+    # The keeper of isolated sandboxes is optional.
+    for suffix in '' -keeper; do
+        if [ -x "$program$suffix" ] && ! cmp -s "$program$suffix" "priv/quorate$suffix"; then
+            cp "$program$suffix" priv/quorate.new
+            mv priv/quorate.new "priv/quorate$suffix"
+        fi
+    done
     exit 0
     ;;
 ?*)
@@ -59,7 +62,7 @@ fi
 # Each job gets a process group of its own, which can be ended as a whole:
 # make, the compilers, and what these have started.
 set -m
-make -s priv/quorate MODE=dependency DEPS=no </dev/null &
+make -s priv/quorate keeper MODE=dependency DEPS=no </dev/null &
 make=$!
 watch=
 # shellcheck disable=SC2086 # there may be no watch

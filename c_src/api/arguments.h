@@ -61,6 +61,11 @@ int arguments_needs(struct bytes raw, struct api_request *request,
 int arguments_budget(struct bytes raw, struct api_request *request,
                      struct buf *reason) MUST_USE;
 
+/* isolation.c: checks a policy. The What is `isolation`, or {isolation, {Key,
+ * Why}}. */
+int arguments_policy(struct bytes raw, struct api_request *request,
+                     struct buf *reason) MUST_USE;
+
 /* options.c: reads the options map of `request->function`. */
 int arguments_options(struct bytes raw, struct api_request *request,
                       struct buf *reason) MUST_USE;

@@ -103,6 +103,9 @@
     ONE(VIOLATIONS, 1, ISOLATION, "violations", 0, LOCAL, READ, A(0), 0)       \
     ONE(SANDBOX_VIOLATIONS, 1, ISOLATION, "violations", 1, LOCAL, READ, A(ID), \
         0)                                                                     \
+    /* Only a sandbox without a policy, or with the same. */                   \
+    ONE(ENFORCE_ISOLATION, 4, ISOLATION, "enforce_sandbox_isolation", 2,       \
+        LEADER, SANDBOX, A(ID, POLICY), 0)                                     \
     ONE(CAPACITY, 1, QUORATE, "capacity", 0, LOCAL, READ, A(0), 0)             \
     ONE(ALERTS, 1, QUORATE, "alerts", 0, LOCAL, READ, A(0), 0)                 \
     BOTH(TEST_ALERTS, 1, QUORATE, "test_alerts", 0, STATE, MANAGE, A(0),       \

@@ -39,8 +39,9 @@ enum api_argument {
     API_ARG_META,
     API_ARG_RESOURCES,
     API_ARG_OPTIONS,
-    API_ARG_NODE,   /* NAME@HOST of a member */
-    API_ARG_NODES,  /* a list of node names */
+    API_ARG_NODE,  /* NAME@HOST of a member */
+    API_ARG_NODES, /* a list of node names */
+    API_ARG_POLICY,
     API_ARG_LABELS, /* a map of texts */
     API_ARG_WORKER, /* the node name of a worker */
     API_ARG_TOPIC,  /* of a subscription: `partition`, `clusters`, `traces` */
@@ -89,6 +90,7 @@ enum api_argument {
 #define API_OPTION_RESTARTS    (UINT64_C(1) << 18)
 #define API_OPTION_ALLOW_MOVE  (UINT64_C(1) << 20)
 #define API_OPTION_BUDGET      (UINT64_C(1) << 45)
+#define API_OPTION_ISOLATION   (UINT64_C(1) << 46)
 #define API_OPTION_SLEEP_AFTER (UINT64_C(1) << 19)
 #define API_OPTION_SPEC        (UINT64_C(1) << 22)
 #define API_OPTION_PLACEMENT   (UINT64_C(1) << 21)

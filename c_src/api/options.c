@@ -338,6 +338,7 @@ static const struct option {
     {"checkpoint", API_OPTION_CHECKPOINT, read_checkpoint},
     {"restarts", API_OPTION_RESTARTS, read_agents_own},
     {"budget", API_OPTION_BUDGET, NULL},
+    {"isolation", API_OPTION_ISOLATION, NULL},
     {"sleep_after", API_OPTION_SLEEP_AFTER, read_sleep_after},
     {"consistency", API_OPTION_CONSISTENCY, read_consistency},
     {"limit", API_OPTION_LIMIT, read_limit},
@@ -386,6 +387,9 @@ static int read_option(struct bytes key, struct bytes value,
     if (option->option == API_OPTION_RESOURCES) {
         return arguments_needs(value, request, reason);
     }
+    if (option->option == API_OPTION_ISOLATION) {
+        return arguments_policy(value, request, reason);
+    }
     if (option->option == API_OPTION_BUDGET) {
         return arguments_budget(value, request, reason);
     }
@@ -433,6 +437,11 @@ int arguments_options(struct bytes raw, struct api_request *request,
     if (rv == 0 && request->sleeps && request->type != API_CHANGE_SANDBOX &&
         !options_have(raw, "checkpoint")) {
         return arguments_fail(reason, "no_checkpoint");
+    }
+    /* Its virtual machine ends with the lease. */
+    if (rv == 0 && options_have(raw, "isolation") &&
+        registry_mode_of(raw) == SANDBOX_AVAILABLE) {
+        return arguments_fail(reason, "isolation");
     }
     if (rv == 0) {
         request->options = raw;

@@ -261,6 +261,20 @@ static int take_about(struct bytes raw, struct api_request *request,
                      "about", &request->meta, reason);
 }
 
+static int take_meta(struct bytes raw, enum api_argument argument,
+                     struct api_request *request, struct buf *reason)
+{
+    if (argument == API_ARG_POLICY) {
+        request->meta = raw;
+        return arguments_policy(raw, request, reason);
+    }
+    return argument == API_ARG_LABELS
+               ? take_term(raw, REGISTRY_LABELS_SIZE_MAX, "labels",
+                           &request->meta, reason)
+               : take_term(raw, API_META_SIZE_MAX, "meta", &request->meta,
+                           reason);
+}
+
 static int take_argument(struct bytes raw, enum api_argument argument,
                          struct api_request *request, struct buf *reason)
 {
@@ -280,8 +294,9 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_PID:
         return take_pid(raw, request, reason);
     case API_ARG_META:
-        return take_term(raw, API_META_SIZE_MAX, "meta", &request->meta,
-                         reason);
+    case API_ARG_LABELS:
+    case API_ARG_POLICY:
+        return take_meta(raw, argument, request, reason);
     case API_ARG_RESOURCES:
         return arguments_needs(raw, request, reason);
     case API_ARG_OPTIONS:
@@ -290,9 +305,6 @@ static int take_argument(struct bytes raw, enum api_argument argument,
         return arguments_node(raw, request, reason);
     case API_ARG_NODES:
         return arguments_nodes(raw, &request->nodes, reason);
-    case API_ARG_LABELS:
-        return take_term(raw, REGISTRY_LABELS_SIZE_MAX, "labels",
-                         &request->meta, reason);
     case API_ARG_WORKER:
         return arguments_id(raw, "worker", request->text[1], &request->worker,
                             reason);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate explain`: why a sandbox got its worker. */
+ * `quorate explain`: why a sandbox got its worker, and its isolation policy. */
 #include "base/err.h"
 #include "cli/commands.h"
 #include "cli/render.h"
@@ -88,14 +88,23 @@ static int render_decision(struct buf *text, enum options_output output,
     struct etf_reader reader = etf_reader_of(answer);
     struct bytes decision;
     struct bytes rows;
+    struct bytes policy;
+    int rv;
 
     if (etf_read_tuple_of(&reader, 2) != 0 || !etf_take_atom(&reader, "ok") ||
         etf_read_raw(&reader, &decision) != 0 ||
         find(decision, "candidates", &rows) != 0) {
         return ERR_MALFORMED;
     }
-    return output == OPTIONS_TABLE ? render_candidates(text, rows)
-                                   : render(text, &whole, output, decision);
+    if (output != OPTIONS_TABLE) {
+        return render(text, &whole, output, decision);
+    }
+    rv = render_candidates(text, rows);
+    if (rv == 0 && find(decision, "isolation", &policy) == 0) {
+        buf_printf(text, "\nisolation policy:\n");
+        rv = render(text, &whole, output, policy);
+    }
+    return rv;
 }
 
 const struct question explain_question = {

@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The options of a sandbox change while it exists: those that the command has
  * replace the earlier ones, and the others stay. Since version 4 a
- * specification that isn't empty replaces the earlier one. */
+ * specification that isn't empty replaces the earlier one. An isolated sandbox
+ * stays isolated, and its specification stays wrapped (registry/isolation.h).
+ */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/worker_process.h"
 #include "command/apply.h"
+#include "etf/writer.h"
 #include "registry/custom.h"
 #include "registry/homes.h"
+#include "registry/isolation.h"
 #include "registry/options.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
@@ -33,9 +37,13 @@ static bool has_room_for(const struct registry *registry,
                                need->memory, worker->capacity.memory)));
 }
 
+/* A worker of an earlier release would also keep a sandbox running
+ * unprotected. */
 static bool can_read(const struct worker *worker, struct bytes options)
 {
-    return worker == NULL || !options_are_chained(options) ||
+    return worker == NULL ||
+           !(options_are_chained(options) ||
+             options_have(options, "isolation")) ||
            worker_process_reads_chains(worker->process);
 }
 
@@ -75,7 +83,9 @@ static int change(struct apply *apply, struct sandbox *sandbox,
         has_need ? command->sandbox.need : sandbox->need;
     int rv;
 
-    if (registry_mode_of(merged) != sandbox->mode) {
+    if (registry_mode_of(merged) != sandbox->mode ||
+        (sandbox->mode == SANDBOX_AVAILABLE &&
+         options_have(merged, "isolation"))) {
         return ERR_BADARG;
     }
     if (!can_read(sandbox->worker, merged) ||
@@ -109,28 +119,48 @@ static void replace_spec(struct apply *apply, struct sandbox *sandbox,
     }
 }
 
-int apply_change(struct apply *apply)
+/* Returns the specification to store, or nothing if the present one stays. A
+ * new policy stores it again, so that a sandbox that has failed is tried. */
+static int next_spec(const struct apply *apply, const struct sandbox *sandbox,
+                     struct bytes changes, struct buf *spec)
 {
-    struct sandbox *sandbox =
-        registry_sandbox(&apply->machine->registry, apply->command->id);
-    struct bytes spec = apply->command->sandbox.spec;
+    struct bytes given = apply_has_version(apply, COMMAND_VERSION_4)
+                             ? apply->command->sandbox.spec
+                             : bytes_of(NULL, 0);
+    bool was_isolated = options_have(sandbox->options, "isolation");
+    bool has_policy = options_have(changes, "isolation");
+
+    if (given.size > 0 && (was_isolated || has_policy)) {
+        isolation_wrap(spec, given);
+    } else if (given.size > 0) {
+        etf_put_raw(spec, given);
+    } else if (has_policy && was_isolated) {
+        etf_put_raw(spec, sandbox->spec);
+    } else if (has_policy) {
+        isolation_wrap(spec, sandbox->spec);
+    }
+    return buf_error(spec);
+}
+
+static int change_both(struct apply *apply, struct sandbox *sandbox,
+                       struct bytes changes)
+{
     void *copy = NULL;
     struct buf merged;
+    struct buf spec;
+    size_t spec_size;
     int rv;
 
-    if (sandbox == NULL || sandbox->status == SANDBOX_STOPPING) {
-        return ERR_NOT_FOUND;
+    buf_init(&spec, REGISTRY_SPEC_SIZE_MAX);
+    rv = next_spec(apply, sandbox, changes, &spec);
+    spec_size = buf_bytes(&spec).size;
+    if (rv == 0 && spec_size > 0) {
+        copy = mem_copy(buf_bytes(&spec).data, spec_size);
+        rv = copy == NULL ? ERR_NOMEM : 0;
     }
-    apply->result->sandbox = sandbox;
-    if (spec.size > 0 && apply_has_version(apply, COMMAND_VERSION_4)) {
-        copy = mem_copy(spec.data, spec.size);
-        if (copy == NULL) {
-            return ERR_NOMEM;
-        }
-    }
+    buf_close(&spec);
     buf_init(&merged, REGISTRY_OPTIONS_SIZE_MAX);
-    rv = options_merge(sandbox->options, apply->command->sandbox.options,
-                       &merged);
+    rv = rv == 0 ? options_merge(sandbox->options, changes, &merged) : rv;
     rv = rv == 0 ? change(apply, sandbox, buf_bytes(&merged)) : rv;
     buf_close(&merged);
     if (rv != 0) {
@@ -138,8 +168,46 @@ int apply_change(struct apply *apply)
         return rv;
     }
     if (copy != NULL) {
-        replace_spec(apply, sandbox, bytes_of(copy, spec.size));
+        replace_spec(apply, sandbox, bytes_of(copy, spec_size));
     }
     apply_emit_sandbox(apply, EVENT_CHANGED, sandbox, sandbox->worker);
     return 0;
+}
+
+/* Decided here, and not by the leader, so that a caller without the right to
+ * manage can't replace a policy that is on its way. */
+static int isolate(struct apply *apply, struct sandbox *sandbox,
+                   struct bytes policy)
+{
+    struct bytes present;
+    struct buf changes;
+    int rv;
+
+    if (options_find(sandbox->options, "isolation", &present)) {
+        return bytes_equal(present, policy) ? 0 : ERR_EXISTS;
+    }
+    buf_init(&changes, REGISTRY_OPTIONS_SIZE_MAX);
+    etf_put_map(&changes, 1);
+    etf_put_atom(&changes, "isolation");
+    etf_put_raw(&changes, policy);
+    rv = buf_error(&changes);
+    rv = rv == 0 ? change_both(apply, sandbox, buf_bytes(&changes)) : rv;
+    buf_close(&changes);
+    return rv;
+}
+
+int apply_change(struct apply *apply)
+{
+    struct sandbox *sandbox =
+        registry_sandbox(&apply->machine->registry, apply->command->id);
+    struct bytes changes = apply->command->sandbox.options;
+    struct bytes policy;
+
+    if (sandbox == NULL || sandbox->status == SANDBOX_STOPPING) {
+        return ERR_NOT_FOUND;
+    }
+    apply->result->sandbox = sandbox;
+    return options_find(changes, ISOLATION_FIRST_KEY, &policy)
+               ? isolate(apply, sandbox, policy)
+               : change_both(apply, sandbox, changes);
 }

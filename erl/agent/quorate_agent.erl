@@ -244,8 +244,9 @@ from_member(stop, #{id := Id, epoch := Epoch} = Order, State) ->
 from_member(options, #{id := Id, epoch := Epoch, options := Options} = Order, State) ->
     _ = case quorate_sandbox_table:current(Id, Epoch, State#state.table) of
             {ok, #{sandbox := Sandbox}} ->
-                ok = quorate_sandbox:change(Sandbox, Options),
-                [quorate_sandbox:change_spec(Sandbox, Spec) || #{spec := Spec} <- [Order]];
+                %% First, since new options may restart the child.
+                _ = [quorate_sandbox:change_spec(Sandbox, Spec) || #{spec := Spec} <- [Order]],
+                quorate_sandbox:change(Sandbox, Options);
             error ->
                 it_starts_with_them
         end,

@@ -87,6 +87,7 @@ fence(#state{lease = Lease, fence = Fence, fenced_until = Before} = State) ->
             State;
         Now ->
             ok = quorate_fence:lease(Fence, Told, left(Until)),
+            ok = quorate_keepers:lease(Until),
             ok = publish_end(quorate_lease:until(Lease), left(Until), Lease),
             State#state{fenced_until = Now}
     end.

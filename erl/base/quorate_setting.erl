@@ -33,6 +33,10 @@ kind(Key) when Key =:= data_dir; Key =:= daemon_path; Key =:= dir; Key =:= cooki
 kind(Key) when Key =:= members; Key =:= join -> {list, named_address};
 kind(Key) when Key =:= capacity; Key =:= max_load -> {map, fun(_) -> integer end};
 kind(Key) when Key =:= tls; Key =:= ownership_journal -> {map, fun kind/1};
+kind(isolation) -> {map, fun kind/1};
+kind(keeper) -> path;
+kind(cgroup) -> {list, path};
+kind(bubblewrap) -> {word, [auto, required, off]};
 kind(member) -> member;
 kind(listen) -> address;
 kind(cluster_size) -> integer;

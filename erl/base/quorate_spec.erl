@@ -49,6 +49,9 @@ parse(#{start := Start} = Map) ->
 parse({_, Start, Restart, Shutdown, Type, _}) ->
     check(#{start => Start, type => Type, restart => Restart,
             shutdown => Shutdown});
+%% The members wrap the specification of an isolated sandbox, for workers of earlier releases.
+parse({quorate_isolated, start_link, [Spec]}) ->
+    parse(Spec);
 parse({Module, Function, Args}) ->
     parse(#{start => {Module, Function, Args}});
 parse(Other) ->

@@ -36,6 +36,7 @@
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
 %%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
 %%                start sandboxes
+%%   isolation    #{keeper, bubblewrap, cgroup}: how this node isolates sandboxes
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
 %%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
@@ -51,7 +52,7 @@
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
          cookie_file,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
-         bootstrap_wait, vote, stop_timeout, postgres_url, state_store]).
+         bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
@@ -75,7 +76,7 @@
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
-                    journal := quorate_journal:config(),
+                    isolation => quorate_keepers:settings(), journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
                                   memory => non_neg_integer(),
                                   sandboxes => non_neg_integer()},
@@ -102,7 +103,8 @@ check(Settings, Node, Defaults) ->
         Member = member(maps:get(member, Known, embedded), Known, Node, Defaults),
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
         Waiting = lists:foldl(fun maps:merge/2, Member,
-                              [bootstrap_wait(Known), stop_timeout(Known), cookie_file(Known)]),
+                              [bootstrap_wait(Known), stop_timeout(Known), cookie_file(Known),
+                               isolation(Known)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
                       lookups => lookups(maps:get(lookups, Known, memory)),
@@ -440,6 +442,22 @@ max_load(#{} = MaxLoad) ->
     end;
 max_load(Other) ->
     invalid("max_load is a map, not ~0tp", [Other]).
+
+isolation(#{isolation := Given}) ->
+    #{isolation => maps:map(fun isolation/2, known(Given, [keeper, bubblewrap, cgroup]))};
+isolation(#{}) ->
+    #{}.
+
+isolation(bubblewrap, Use) when Use =:= auto; Use =:= required; Use =:= off -> Use;
+isolation(bubblewrap, Other) -> invalid("bubblewrap is auto, required or off, not ~0tp", [Other]);
+isolation(cgroup, Dirs) when length(Dirs) =< 4 -> [isolation(directory, Dir) || Dir <- Dirs];
+isolation(Key, Path) ->
+    case Key =/= cgroup andalso (is_list(Path) orelse is_binary(Path))
+        andalso filename:pathtype(Path) of
+        absolute -> Path;
+        _ -> invalid("in isolation, keeper is an absolute path and cgroup has up to four; not ~0tp",
+                     [Path])
+    end.
 
 lookups(Where) when Where =:= memory; Where =:= cluster -> Where;
 lookups(Other) -> invalid("lookups is memory or cluster, not ~0tp", [Other]).

@@ -186,6 +186,8 @@ defmodule Quorate do
       `:checkpoint`.
     * `:restarts` - `[max: 3, period: 5000]`: how often a crashed child is restarted on its worker
       before it moves to another worker.
+    * `:isolation` - a policy, such as `[]` or `[network: ["api.example.com:443"]]`: the sandbox
+      runs [isolated](isolation.md), in a confined virtual machine of its own.
     * `:budget` - `[memory: mib, processes: n, messages: n, reductions: per_second, action: :report]`:
       [limits](budgets.md) that catch mistakes; the other actions are `:restart` and `:stop`. A
       budget is no security boundary.

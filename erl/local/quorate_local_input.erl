@@ -41,6 +41,8 @@ options(_, _) ->
     bad(options).
 
 -spec sandbox_options(create | change, term()) -> map().
+sandbox_options(_, #{isolation := _}) ->
+    bad({isolation, {mode, <<"local mode can't isolate; start this node with a name">>}});
 sandbox_options(create, Options) ->
     maps:remove(timeout, options(Options, [mode, durability, profile | ?CHANGEABLE]));
 sandbox_options(change, Options) ->

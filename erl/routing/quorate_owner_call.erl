@@ -98,6 +98,8 @@ send(Pid, Way, Request, Until) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
     receive
+        {[alias | Ref], {error, {unsafe_reply, _}} = Refused} -> % by quorate_isolated
+            Refused;
         {[alias | Ref], Reply} ->
             {ok, Reply};
         {'DOWN', Ref, process, _, noconnection} ->

@@ -25,17 +25,38 @@ ensure(Id, Spec, Options) ->
 %% @doc See {@link quorate:change_sandbox/2}.
 -spec change(quorate:any_id(), map()) -> ok | {error, quorate:reason()}.
 change(Id, Changes) ->
-    case check_changes(Changes) of
-        ok ->
-            quorate_client:repeatable(quorate, change_sandbox, [Id, Changes],
-                                      quorate_client:timeout(#{}));
-        {error, Reason} ->
-            {error, Reason}
+    case {check_changes(Changes), quorate_policy:in_options(Changes)} of
+        {ok, {ok, Complete}} -> ask_change(Id, Complete);
+        {ok, {error, Reason}} -> {error, {badarg, Reason}};
+        {Error, _} -> Error
     end.
 
 %% Internals
 
-request(Function, Id, Spec, Options) ->
+%% The first policy of a sandbox needs no right to manage.
+ask_change(Id, Changes) ->
+    Ms = quorate_client:timeout(#{}),
+    case {quorate_client:repeatable(quorate, change_sandbox, [Id, Changes], Ms), Changes} of
+        {{error, forbidden}, #{isolation := Policy}} ->
+            case quorate_client:repeatable(isolation_enforcer, enforce_sandbox_isolation,
+                                           [Id, Policy], Ms) of
+                ok -> ask_change(Id, maps:remove(isolation, Changes));
+                {error, already_isolated} -> {error, forbidden};
+                {error, Reason} -> {error, Reason}
+            end;
+        {Answer, _} ->
+            Answer
+    end.
+
+request(Function, Id, Spec, #{isolation := false} = Options) ->
+    request(Function, Id, Spec, maps:remove(isolation, Options));
+request(Function, Id, Spec, Given) ->
+    case quorate_policy:in_options(Given) of
+        {ok, Options} -> ask_creation(Function, Id, Spec, Options);
+        {error, Reason} -> {error, {badarg, Reason}}
+    end.
+
+ask_creation(Function, Id, Spec, Options) ->
     case unless_exists(Id, check(Function, Spec, Options)) of
         ok ->
             ok = quorate_node_table:creating(Id),
@@ -55,7 +76,9 @@ check(Function, Spec, Options) ->
         [] ->
             {ok, #{start := {Module, _, _} = Start}} = Parsed,
             %% Searching the code path is too slow for ensure_sandbox, which may precede each call.
-            _ = Function =:= create_sandbox andalso code:ensure_loaded(Module),
+            %% And loading runs `on_load', which code that is to be isolated must not do here.
+            _ = Function =:= create_sandbox andalso not is_map_key(isolation, Options)
+                andalso code:ensure_loaded(Module),
             ok = quorate_spec:warn_of_local_funs(Start),
             quorate_input:check_start(Start);
         [Reason | _] ->
@@ -78,6 +101,6 @@ check_changes(Changes) ->
         {{error, _}, _, _, _} -> {error, {badarg, checkpoint}};
         {_, {error, _}, _, _} -> {error, {badarg, restarts}};
         {_, _, {error, {bad_spec, _}}, _} -> {error, {badarg, sleep_after}};
-        {_, _, _, #{spec := Spec}} -> check(create_sandbox, Spec, #{});
+        {_, _, _, #{spec := Spec}} -> check(create_sandbox, Spec, maps:with([isolation], Changes));
         _ -> ok
     end.

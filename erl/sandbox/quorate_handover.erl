@@ -20,7 +20,7 @@
 %% mailbox is empty and its state doesn't change any more.
 -module(quorate_handover).
 
--export([settle/2, quiesce/2, await_current_work/2, await_exit/3]).
+-export([settle/2, quiesce/2, freeze/2, await_current_work/2, await_exit/3]).
 
 -export_type([options/0]).
 
@@ -75,10 +75,15 @@ settle(Child, #{id := Id, until := Until, purpose := Purpose, checkpoints := Che
 %% each other. After an error they keep running.
 -spec quiesce([pid()], Until :: integer()) -> ok | {error, term()}.
 quiesce(Children, Until) ->
-    case run(#handover{roots = Children, purpose = leave, since = now_ms(), until = Until}) of
+    case freeze(Children, Until) of
         {ok, _} -> ok;
         {error, Reason} -> {error, Reason}
     end.
+
+%% @doc As {@link quiesce/2}, for a caller that may resume the servers.
+-spec freeze([pid()], Until :: integer()) -> {ok, quorate_freeze:freeze()} | {error, term()}.
+freeze(Children, Until) ->
+    run(#handover{roots = Children, purpose = leave, since = now_ms(), until = Until}).
 
 %% @doc Waits until the servers of these children have handled the messages that they have now.
 %% They keep running.

@@ -189,8 +189,12 @@ handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     Checkpoints1 = quorate_checkpoints:take_over(Epoch, Checkpoints),
     ok = quorate_storage:take_over(Id, Epoch, State#state.options, State#state.pid),
     {noreply, note_unsaved(State1#state{epoch = Epoch, checkpoints = Checkpoints1})};
-handle_cast({change, Options}, State) ->
-    {noreply, changed(binary_to_term(Options), State)};
+handle_cast({change, Bytes}, #state{options = Before} = State) ->
+    Options = binary_to_term(Bytes),
+    case maps:find(isolation, Options) =:= maps:find(isolation, Before) of
+        true -> {noreply, changed(Options, State)};
+        false -> isolate(Options, State)
+    end;
 handle_cast({change_spec, Spec}, State) ->
     case quorate_spec:parse(binary_to_term(Spec)) of
         {ok, Child} -> {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}};
@@ -281,7 +285,11 @@ start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Chi
         error:badarg -> failed(unreadable, State)
     end.
 
-call_start(#{version := Version} = Context, #state{child = #{start := {M, F, Args}}} = State) ->
+call_start(#{version := Version} = Context, #state{child = Child, options = Options} = State) ->
+    {M, F, Args} = case Options of
+                       #{isolation := _} -> {quorate_isolated, start_link, [Child, Options]};
+                       #{} -> map_get(start, Child)
+                   end,
     Since = quorate_telemetry:now(),
     ok = watch_budget(starting, State),
     try apply(M, F, Args ++ [Context]) of
@@ -438,13 +446,39 @@ changed(Options, State) ->
         {{ok, Checkpoint}, {ok, Limit}} ->
             ok = quorate_storage:changed(State#state.id, State#state.epoch, Options,
                                          State#state.pid),
+            _ = [Pid ! {quorate_isolated, {options, Options}}
+                 || is_map_key(isolation, Options), Pid <- [State#state.pid], is_pid(Pid)],
             configure(Checkpoint, watch(State#state{options = Options, limit = Limit}));
         {Checkpoint, Limit} ->
             complain({options, [Reason || {error, Reason} <- [Checkpoint, Limit]]}, State)
     end.
 
-configure(Checkpoint, #state{checkpoints = Checkpoints} = State) ->
+configure(Given, #state{options = Options, checkpoints = Checkpoints} = State) ->
+    Checkpoint = case {Given, Options} of
+                     {#{}, #{isolation := _}} -> Given#{callback := {quorate_isolated, take}};
+                     _ -> Given
+                 end,
     note_unsaved(State#state{checkpoints = quorate_checkpoints:configure(Checkpoint, Checkpoints)}).
+
+%% Restarts the child under a new policy, which applies even if other options are invalid.
+isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Leader} = Before) ->
+    ok = quorate_node_table:delete_child(Id, Leader),
+    Running = without_saver(release(Before)),
+    Stopped = case settle(leave, until(?MOVE_MS), Running) of
+                  {ok, Freeze} ->
+                      ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
+                      ok = stop_child(Freeze, Running),
+                      Running;
+                  {error, Reason} ->
+                      ok = stop_child(Running),
+                      complain({not_settled, Reason}, Running)
+              end,
+    State = changed(Options, Stopped#state{pid = undefined,
+                                           options = (Before#state.options)#{isolation => Policy}}),
+    case Pid of
+        undefined -> {noreply, State}; % a restart is under way
+        _ -> restart(State)
+    end.
 
 %% The agent reports a sandbox that is handed over while this is set.
 note_unsaved(#state{id = Id, checkpoints = Checkpoints} = State) ->

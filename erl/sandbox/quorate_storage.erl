@@ -56,11 +56,16 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
     ok = quorate_node_table:put_role(Id, Epoch, Role),
     case {Role, Start} of
         {server, {chain, Store}} -> Context#{chain => Store};
+        {open, {chain, Store}} when is_map_key(isolation, Options) ->
+            Context#{timer_keys => maps:keys(quorate_chain_store:timers(Store))};
         _ -> Context
     end.
 
-%% @doc The child gets the timers, unless it is a supervisor.
+%% @doc The child gets the timers, unless it is a supervisor. The proxy of an isolated sandbox
+%% asks for them itself.
 -spec started(quorate:id(), map(), pid() | undefined) -> ok.
+started(_, #{isolation := _}, _) ->
+    ok;
 started(Id, #{timers := _}, Child) when is_pid(Child) ->
     case quorate_node_table:writer(Id) =:= error
         orelse quorate_process_kind:of_process(Child) =:= supervisor of

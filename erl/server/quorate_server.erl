@@ -48,6 +48,7 @@
                      store => members | postgres,
                      profile => atom(), placement => quorate:placement(),
                      allow_move => module(), restarts => map(), budget => quorate:budget(),
+                     isolation => quorate:policy(),
                      history => quorate:history_limits(), delete_after => pos_integer() | infinity}.
 %% `name': the first part of the sandbox ids, by default the module. `vsn': the version of the
 %% state, by default 1. `sleep_after': by default 300,000 ms. `max_queue': with more waiting
@@ -199,6 +200,7 @@ request_id() -> quorate_server_requests:new_id().
 outcome(timeout) -> unknown;
 outcome({ended, _}) -> unknown;
 outcome(expired) -> unknown;
+outcome({unsafe_reply, _}) -> unknown;
 outcome(reply_lost) -> took_effect;
 outcome(_) -> no_effect.
 

@@ -4,7 +4,7 @@
 %% worker that can load its state, and updates its module and options.
 -module(quorate_server_code).
 
--export([relocate/3, follow/4]).
+-export([relocate/3, follow/4, may_run/4]).
 
 -define(ASK_MS, 1000).
 
@@ -37,6 +37,16 @@ follow(Id, #{module := Before, options := Given} = Arguments, Module, Options) -
     _ = (Changes =/= #{} orelse Module =/= Before)
         andalso spawn(fun() -> change(Id, Changes, Spec) end),
     ok.
+
+%% @doc Code that asks for isolation must not run on the worker, also if its sandbox is older. This
+%% then has the sandbox isolated. An isolated virtual machine has another module of this name.
+-spec may_run(quorate:id(), quorate_server_options:arguments(), module(),
+              quorate_server_options:options()) -> boolean().
+may_run(Id, Arguments, Module, #{isolation := _} = Options) ->
+    ok = follow(Id, Arguments, Module, Options),
+    false;
+may_run(_, _, _, _) ->
+    true.
 
 %% Internals
 

@@ -22,7 +22,7 @@
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
                       history => false, budget => #{}}).
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
-                  history, timers, store, budget]).
+                  history, timers, store, budget, isolation]).
 -define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after]).
 
 %% @doc Returns the options of a module, with defaults.
@@ -40,6 +40,8 @@ check(Given) ->
         #{} = Map ->
             case [Key || {Key, Value} <- maps:to_list(Map), not is_valid(Key, Value)] of
                 [] -> {ok, maps:merge(?DEFAULTS, maps:filter(fun is_on/2, Map))};
+                [isolation | _] ->
+                    {error, {badarg, element(2, quorate_policy:parse(map_get(isolation, Map)))}};
                 [Key | _] -> {error, {badarg, wrong_option(Key)}}
             end;
         _ ->
@@ -106,6 +108,7 @@ with_timers(Module, {ok, Options}) ->
 with_timers(_, Error) ->
     Error.
 
+is_on(isolation, false) -> false;
 is_on(history, false) -> false;
 is_on(delete_after, infinity) -> false;
 is_on(_, _) -> true.
@@ -157,6 +160,8 @@ text(_) ->
 is_valid(name, Name) -> name(Name) =/= error;
 is_valid(vsn, Vsn) -> is_integer(Vsn) andalso Vsn >= 0;
 is_valid(history, Limits) -> quorate_history:is_option(Limits);
+is_valid(isolation, Policy) ->
+    Policy =:= false orelse element(1, quorate_policy:parse(Policy)) =:= ok;
 is_valid(budget, Budget) -> quorate_spec:check_budget(Budget) =:= ok;
 is_valid(timers, Value) -> Value =:= true;
 is_valid(delete_after, Ms) ->

@@ -328,12 +328,15 @@ load(Meta, #server{module = Module, arguments = #{key := Key}} = Server) ->
            end,
     case run(What, Meta, Load, Server) of
         {{ok, {ok, Loaded}}, Next} -> resume(Loaded, Meta, Next);
+        {{ok, {error, not_isolated}}, Next} -> {{retry, busy}, Next};
         {{ok, {error, Reason}}, Next} -> relocate(Reason, Next);
         {Error, Next} -> {Error, Next}
     end.
 
-load_with({Module, {ok, #{vsn := Vsn} = Options}}, Key, #server{data = #data{store = Store}}) ->
-    case quorate_server_store:load(Module, Key, Vsn, Store) of
+load_with({Module, {ok, #{vsn := Vsn} = Options}}, Key, #server{data = Data} = Server) ->
+    case quorate_server_code:may_run(Server#server.id, Server#server.arguments, Module, Options)
+        andalso quorate_server_store:load(Module, Key, Vsn, Data#data.store) of
+        false -> {error, not_isolated};
         {ok, State, Loaded} -> {ok, {Module, Options, State, Loaded}};
         {error, Reason} -> {error, Reason}
     end;

@@ -16,7 +16,7 @@ done < <(grep -E '^[a-z]' c_src/layers.txt)
 
 # Headers that are not ours and not the C library's: one prefix each.
 third_party='uv.h uv/ openssl/ lmdb.h ei.h eicode.h ei_connect.h cmocka.h
-    erl_nif.h erl_driver.h llhttp.h curl/ zstd.h'
+    erl_nif.h erl_driver.h llhttp.h curl/ zstd.h seccomp.h'
 
 # Whether the header $1 begins with one of the words that follow.
 begins_with_one_of() {

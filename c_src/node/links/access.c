@@ -7,6 +7,7 @@
 #include "etf/reader.h"
 #include "node/links/links.h"
 #include "node/shared/parts.h"
+#include "registry/options.h"
 #include "security/pattern.h"
 
 static enum security_role role_of_setting(enum settings_role role)
@@ -76,9 +77,17 @@ static bool runs_elsewhere(const struct link *link,
            !bytes_equal(api->run_on, link->inbox_peer.name);
 }
 
+/* Any other policy may be weaker. enforce_sandbox_isolation sets the first. */
+static bool sets_policy(const struct api_request *api)
+{
+    return api->type == API_CHANGE_SANDBOX &&
+           options_have(api->options, "isolation");
+}
+
 bool access_needs_manage(const struct link *link, const struct api_request *api)
 {
-    return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api);
+    return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api) ||
+           sets_policy(api);
 }
 
 bool access_allows_call(struct node *node, const struct link *link,
@@ -87,6 +96,10 @@ bool access_allows_call(struct node *node, const struct link *link,
     if (!role_may(link->role, api->function->right) &&
         !(api->function->right == RIGHT_MANAGE && access_may_manage(link))) {
         refuse(node, link, "call", api->function->function);
+        return false;
+    }
+    if (sets_policy(api) && !access_may_manage(link)) {
+        refuse(node, link, "change the isolation of", api->id);
         return false;
     }
     if (!is_own_name(link, api)) {

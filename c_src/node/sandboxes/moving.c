@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "etf/writer.h"
 #include "node/sandboxes/internal.h"
+#include "registry/isolation.h"
 #include "registry/options.h"
 
 static void fail_with_atom(struct node *node, struct request *request,
@@ -136,6 +137,22 @@ static void moving_pin(struct node *node, struct request *request)
     request_propose(node, request, &command, sandboxes_changed);
 }
 
+static void moving_changed(struct node *node, struct request *request,
+                           const struct command_result *result)
+{
+    bool isolates = request->api.type == API_ENFORCE_ISOLATION ||
+                    options_have(request->api.options, "isolation");
+
+    if (isolates && result->rv == ERR_EXISTS) {
+        fail_with_atom(node, request, "already_isolated");
+    } else if (isolates && result->rv == ERR_BADARG) { /* it is available */
+        results_put_badarg_atom(result_begin(node), "isolation");
+        request_finish(node, request);
+    } else {
+        sandboxes_changed(node, request, result);
+    }
+}
+
 static void moving_change(struct node *node, struct request *request)
 {
     struct buf options;
@@ -164,14 +181,16 @@ static void moving_change(struct node *node, struct request *request)
     buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
     if (options_without(request->api.options, "spec", &options) == 0) {
         command.sandbox.options = buf_bytes(&options);
-        request_propose(node, request, &command, sandboxes_changed);
+        request_propose(node, request, &command, moving_changed);
     } else {
         request_fail(node, request, ERR_NOMEM);
     }
     buf_close(&options);
 }
 
-static void schedule_checkpoints(struct node *node, struct request *request)
+/* Sets an option to the call's `meta`. */
+static void change_option(struct node *node, struct request *request,
+                          const char *key)
 {
     struct command command = {
         .type = COMMAND_CHANGE, .request = request->id, .id = request->api.id};
@@ -179,16 +198,26 @@ static void schedule_checkpoints(struct node *node, struct request *request)
 
     buf_init(&options, REGISTRY_OPTIONS_SIZE_MAX);
     etf_put_map(&options, 1);
-    etf_put_atom(&options, "checkpoint");
+    etf_put_atom(&options, key);
     etf_put_raw(&options, request->api.meta);
     if (buf_error(&options) == 0) {
         command.sandbox.options = buf_bytes(&options);
         command.sandbox.priority = request->api.priority;
-        request_propose(node, request, &command, sandboxes_changed);
+        request_propose(node, request, &command, moving_changed);
     } else {
         request_fail(node, request, buf_error(&options));
     }
     buf_close(&options);
+}
+
+static void schedule_checkpoints(struct node *node, struct request *request)
+{
+    change_option(node, request, "checkpoint");
+}
+
+static void enforce_isolation(struct node *node, struct request *request)
+{
+    change_option(node, request, ISOLATION_FIRST_KEY);
 }
 
 const struct handler moving_handlers[] = {
@@ -201,7 +230,12 @@ const struct handler moving_handlers[] = {
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_CHANGE,
      .lead = moving_change,
-     .applied = sandboxes_changed},
+     .applied = moving_changed},
+    {.type = API_ENFORCE_ISOLATION,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CHANGE,
+     .lead = enforce_isolation,
+     .applied = moving_changed},
     {.type = API_PIN,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_PIN,

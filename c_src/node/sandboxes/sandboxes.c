@@ -9,6 +9,7 @@
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/internal.h"
 #include "node/scheduling/scheduling.h"
+#include "registry/isolation.h"
 #include "registry/options.h"
 
 enum { CLAIM_ATTEMPTS_MAX = 4 };
@@ -142,6 +143,23 @@ struct command sandboxes_claim(const struct node *node,
     return command;
 }
 
+static int propose_wrapped(struct node *node, struct command command,
+                           struct claim *claim)
+{
+    struct buf wrapped;
+    int rv;
+
+    buf_init(&wrapped, REGISTRY_SPEC_SIZE_MAX);
+    if (options_have(command.sandbox.options, "isolation")) {
+        isolation_wrap(&wrapped, command.sandbox.spec);
+        command.sandbox.spec = buf_bytes(&wrapped);
+    }
+    rv = buf_error(&wrapped);
+    rv = rv == 0 ? consensus_propose(node, &command, claim_applied, claim) : rv;
+    buf_close(&wrapped);
+    return rv;
+}
+
 static int propose_claim(struct node *node, struct request *request,
                          struct worker *worker)
 {
@@ -164,7 +182,7 @@ static int propose_claim(struct node *node, struct request *request,
     command.request = request->id;
     request_phase(node, request, PHASE_COMMIT);
     scheduler_reserve(node, worker, api->resources);
-    rv = consensus_propose(node, &command, claim_applied, claim);
+    rv = propose_wrapped(node, command, claim);
     if (rv == 0) {
         scheduler_placed(node, api->id, 0, worker);
     } else {

@@ -11,6 +11,7 @@
 #include "node/scheduling/internal.h"
 #include "placement/explain.h"
 #include "placement/record.h"
+#include "registry/options.h"
 
 enum {
     SIZE_MAX_ALL = 4 * 1024 * 1024, /* bytes of all records */
@@ -227,14 +228,47 @@ static void put_row(struct buf *result, const struct node *node,
     etf_put_bool(result, row->condition == PLACEMENT_IS_SUSPECT);
 }
 
+/* Begins an answer that gets this many further pairs. Returns whether the
+ * sandbox has a policy. */
+static bool put_head(struct buf *result, const struct node *node,
+                     struct bytes id, uint32_t further)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, id);
+    struct bytes policy;
+    bool is_isolated =
+        sandbox != NULL && options_find(sandbox->options, "isolation", &policy);
+
+    results_put_ok_tuple(result, 2);
+    etf_put_map(result, 1U + is_isolated + further);
+    etf_put_atom(result, "id");
+    etf_put_binary(result, id);
+    if (is_isolated) {
+        etf_put_atom(result, "isolation");
+        etf_put_raw(result, policy);
+    }
+    return is_isolated;
+}
+
+/* The policy of a sandbox is known for longer than its placement. */
+static void explain_policy(struct node *node, struct request *request)
+{
+    struct buf *result = result_begin(node);
+
+    if (!put_head(result, node, request->api.id, 1)) {
+        request_fail(node, request, ERR_NOT_FOUND);
+        return;
+    }
+    etf_put_atom(result, "candidates");
+    etf_put_nil(result);
+    request_finish(node, request);
+}
+
 static void put_decision(struct buf *result, const struct node *node,
                          const struct decision *decision,
                          const struct placement_decision *opened)
 {
-    results_put_ok_tuple(result, 2);
-    etf_put_map(result, 6);
-    etf_put_atom(result, "id");
-    etf_put_binary(result, decision->id);
+    (void)put_head(result, node, decision->id, 5);
     etf_put_atom(result, "node");
     results_put_node(result,
                      opened->chosen == SIZE_MAX
@@ -289,6 +323,8 @@ static void explain(struct node *node, struct request *request)
         put_decision(result_begin(node), node, decision, &opened);
         placement_decision_close(&opened);
         request_finish(node, request);
+    } else if (decision == NULL) {
+        explain_policy(node, request);
     } else {
         request_fail(node, request, rv);
     }

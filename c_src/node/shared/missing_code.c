@@ -22,9 +22,12 @@ static bool read_undef(struct bytes reason, struct etf_reader *ret_stack)
 bool missing_code_is(struct bytes reason)
 {
     struct etf_reader atom = etf_reader_of(reason);
+    struct etf_reader pair = etf_reader_of(reason);
     struct etf_reader stack;
 
-    return etf_take_atom(&atom, "undef") || read_undef(reason, &stack);
+    return etf_take_atom(&atom, "undef") || read_undef(reason, &stack) ||
+           (etf_read_tuple_of(&pair, 2) == 0 &&
+            etf_take_atom(&pair, "cannot_isolate"));
 }
 
 struct bytes missing_code_reason(void)

@@ -32,7 +32,8 @@ struct missing_code_leases {
 };
 
 /* Returns whether a start failed for lack of code: `{error, undef, Stack}`,
- * `{undef, Stack}` from a process of OTP, or missing_code_reason(). */
+ * `{undef, Stack}` from a process of OTP, or missing_code_reason(). A worker
+ * that can't enforce a policy, `{cannot_isolate, Why}`, is treated alike. */
 bool missing_code_is(struct bytes reason);
 
 /* Returns `undef` alone, which replaces a reason that is too long for the

@@ -18,6 +18,7 @@ defmodule Quorate.Error do
   | `{:no_code, module}` | `:no_effect` | no worker has the module |
   | `:no_quorum`, `:no_member`, ... | `:no_effect` | see [Errors](errors.md) |
   | `:timeout`, `{:ended, why}` | `:unknown` | the call may have run; use `:request_id` |
+  | `{:unsafe_reply, why}` | `:unknown` | the reply of an [isolated](isolation.md) server was refused |
   | `:expired` | `:unknown` | this attempt didn't run, but an earlier one may have |
   | `:reply_lost` | `:took_effect` | this request id has run, and its reply is gone |
 
@@ -59,6 +60,7 @@ defmodule Quorate.Error do
   def bad_argument(:history),
     do: ":history is a boolean, or has :max_age (ms) and :max_size (bytes)"
 
+  def bad_argument({:isolation, {key, why}}), do: ":isolation, #{inspect(key)}: #{why}"
   def bad_argument(:no_history), do: "no earlier states are kept; add the option history: true"
   def bad_argument(:at), do: "expected a version, a DateTime, :previous or :latest"
   def bad_argument(:options), do: "options are a keyword list"
@@ -81,6 +83,10 @@ defmodule Quorate.Error do
     do: "the new state can't be saved; in save/1 #{explain(exception)}"
 
   defp explain({:not_saved, why}), do: "the new state can't be saved: #{inspect(why)}"
+
+  defp explain({:unsafe_reply, why}),
+    do: "the reply can't leave the isolated server: #{inspect(why)}"
+
   defp explain(:busy), do: "too many waiting messages or kept request ids; try again later"
   defp explain(:not_found), do: "the key has no saved state"
 

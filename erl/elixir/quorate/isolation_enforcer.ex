@@ -1,13 +1,57 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Quorate.IsolationEnforcer do
   @moduledoc """
-  Lists [violations](violations.md): what sandboxes were denied, and the budgets that they exceeded.
+  [Isolates](isolation.md) sandboxes, and lists [violations](violations.md): what sandboxes were
+  denied, and the budgets that they exceeded.
 
-  The same functions as `isolation_enforcer` on a member.
+  The functions of `isolation_enforcer` on a member, and those for the code on both sides of the
+  boundary.
   """
 
   @typedoc "See `t::quorate.violation/0`."
   @type violation :: :quorate.violation()
+
+  @typedoc "A map or a keyword list; see `t::quorate.policy/0`."
+  @type policy :: :quorate.policy()
+
+  @doc """
+  Isolates an existing sandbox by a restart with its state, and returns once it runs under the
+  policy, or sleeps. This can't be undone. Replacing a policy needs the right to manage.
+
+      iex> Quorate.IsolationEnforcer.enforce_sandbox_isolation("cart", read: ["/etc/../root"])
+      {:error, {:badarg, {:isolation, {:read, "/etc/../root contains .."}}}}
+  """
+  @spec enforce_sandbox_isolation(Quorate.id(), policy()) :: :ok | {:error, Quorate.reason()}
+  def enforce_sandbox_isolation(id, policy) do
+    with :ok <- Quorate.Options.check_id(id), do: :quorate.enforce_sandbox_isolation(id, policy)
+  end
+
+  @doc """
+  Returns the policy of a sandbox with all defaults under `:isolation`, and while it runs what
+  enforces the policy under `:enforcement`. The rest explains its placement.
+  """
+  @spec explain(Quorate.id()) :: {:ok, map()} | {:error, Quorate.reason()}
+  def explain(id), do: with(:ok <- Quorate.Options.check_id(id), do: :quorate.explain(id))
+
+  @doc """
+  Calls a function of the policy from inside an isolated sandbox; see `:quorate.call_function/3`.
+
+      iex> Quorate.IsolationEnforcer.call_function(:charge, 100)
+      {:error, {:badarg, :not_isolated}}
+  """
+  @spec call_function(atom(), term(), timeout()) :: {:ok, term()} | {:error, term()}
+  defdelegate call_function(name, argument, timeout \\ 5000), to: :quorate
+
+  @doc """
+  Decodes a state or a timer that an isolated sandbox has stored, unless it contains funs, pids or
+  unknown atoms.
+
+      iex> bytes = :erlang.term_to_binary(&System.halt/0)
+      iex> Quorate.IsolationEnforcer.decode({:"$quorate_isolated", bytes})
+      {:error, :function}
+  """
+  @spec decode(term()) :: {:ok, term()} | {:error, term()}
+  defdelegate decode(stored), to: :quorate, as: :decode_isolated
 
   @doc """
   Returns the violations of all sandboxes, the newest first.

@@ -51,6 +51,7 @@ defmodule Quorate.Server do
     * `:history`: `true`, or `[max_age: ms, max_size: bytes]`, keeps earlier states for `history/1`,
       `state_at/2` and `revert/2`
     * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
+    * `:isolation`: a policy; each server then runs [isolated](isolation.md).
     * `:budget`: [limits](budgets.md) that catch mistakes, such as `[memory: 64, action: :restart]`.
       They are no security boundary.
     * `:store`: `:members` or [`:postgres`](postgres.md), where the state is kept.

@@ -156,6 +156,8 @@ static const struct {
     {"isolation_enforcer", "violations", 1, API_SANDBOX_VIOLATIONS, API_LOCAL},
     {"quorate", "audit_log", 0, API_AUDIT_LOG, API_STATE},
     {"quorate", "audit_log", 1, API_AUDIT_LOG, API_STATE},
+    {"isolation_enforcer", "enforce_sandbox_isolation", 2,
+     API_ENFORCE_ISOLATION, API_LEADER},
     {"quorate", "history", 0, API_HISTORY, API_LOCAL},
     {"quorate", "history", 1, API_HISTORY, API_LOCAL},
     {"quorate", "capacity", 0, API_CAPACITY, API_LOCAL},

@@ -1,0 +1,147 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The frames that an isolated virtual machine sends to its worker. Pure.
+%%
+%% ```
+%%   <<Kind, Number:32, Size:32, Head:Size/binary, Tail/binary>>
+%% '''
+%%
+%% The number comes before the terms, so that a bad reply fails only its own call. The tail of a
+%% reply or an exit is a simpler term, for when the head is refused. The tail of a message is never
+%% decoded here. docs/internals/isolation.md lists the messages.
+-module(quorate_frame).
+
+-export([reply/3, exit/2, message/3, timers/1, decode/1, is_option/1]).
+
+-export_type([frame/0, message/0, timer/0]).
+
+-compile({no_auto_import, [exit/2]}).
+
+-type timer() :: {Key :: binary(), At :: pos_integer() | cancel, Message :: binary(),
+                  Failures :: non_neg_integer()}.
+-type message() :: booted | {proof, Read :: atom(), Socket :: atom()} | started | no_code
+                 | {suspended, boolean()} | state | {no_state, atom()} | active | receiver | sleep
+                 | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
+                 | {write, map(), [timer()], Received :: non_neg_integer() | none}
+                 | {timers, [timer()]}
+                 | {server_write, {Vsn :: non_neg_integer(), Size :: pos_integer()} | none,
+                    [timer()], DeleteAfter :: quorate_timers:timer() | none}
+                 | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
+                 | {function, Name :: binary(), Ms :: pos_integer()}.
+-type decoded() :: {ok, term()} | {error, quorate_untrusted:why()}.
+-type frame() :: {reply | exit, Number :: non_neg_integer(), decoded(), Simpler :: binary()}
+               | {message, Number :: non_neg_integer(), message(), Tail :: binary()}.
+
+-define(REPLY, 1).
+-define(EXIT, 2).
+-define(MESSAGE, 3).
+-define(IS_COUNT(N), (is_integer(N) andalso N >= 0 andalso N < 1 bsl 48)).
+-define(IS_NAME(Name), (is_binary(Name) andalso byte_size(Name) =< 255)).
+-define(TIME_MAX, 253402300799999).
+-define(TIMERS_MAX, 2000).
+-define(WAIT_MAX_MS, 3600000).
+
+-spec reply(non_neg_integer(), term(), Simpler :: term()) -> iodata().
+reply(Number, Reply, Simpler) -> frame(?REPLY, Number, Reply, simpler(Simpler)).
+
+-spec exit(term(), Simpler :: term()) -> iodata().
+exit(Reason, Simpler) -> frame(?EXIT, 0, Reason, simpler(Simpler)).
+
+-spec message(non_neg_integer(), message(), Tail :: iodata()) -> iodata().
+message(Number, Message, Tail) -> frame(?MESSAGE, Number, Message, Tail).
+
+%% @doc Encodes timers for a message. The worker checks the limits of what is stored.
+-spec timers(quorate_timers:changes()) -> {ok, [timer()]} | {error, {limit, timers}}.
+timers(Changes) ->
+    Timers = [case Change of
+                  cancel -> {quorate_untrusted:key(Key), cancel, <<>>, 0};
+                  {At, Message, Failures} ->
+                      {quorate_untrusted:key(Key), At, quorate_untrusted:encode(Message), Failures}
+              end || {Key, Change} <- maps:to_list(Changes)],
+    case length(Timers) =< ?TIMERS_MAX
+        andalso erlang:external_size(Timers) =< quorate_untrusted:size_max() div 2 of
+        true -> {ok, Timers};
+        false -> {error, {limit, timers}}
+    end.
+
+%% @doc Never raises. `error': no runtime of this release sends that.
+-spec decode(binary()) -> frame() | error.
+decode(<<?REPLY, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
+    {reply, Number, head(Head), Tail};
+decode(<<?EXIT, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
+    {exit, Number, head(Head), Tail};
+decode(<<?MESSAGE, Number:32, Size:32, Head:Size/binary, Tail/binary>>) ->
+    case [Message || {ok, Message} <- [head(Head)], is_message(Message, byte_size(Tail))] of
+        [Message] -> {message, Number, Message, Tail};
+        [] -> error
+    end;
+decode(_) ->
+    error.
+
+%% @doc Returns whether a write may have this option.
+-spec is_option({term(), term()}) -> boolean().
+is_option({timeout, Ms}) -> is_wait(Ms) andalso Ms > 0;
+is_option({seq, Seq}) -> is_integer(Seq) andalso Seq > 0 andalso Seq < 1 bsl 62;
+is_option({expect, undefined}) -> true;
+is_option({expect, {Epoch, Seq}}) -> is_integer(Epoch) andalso is_integer(Seq);
+is_option(_) -> false.
+
+%% Internals
+
+simpler(none) -> <<>>;
+simpler(Term) -> quorate_untrusted:encode(Term).
+
+frame(Kind, Number, Term, Tail) ->
+    Head = quorate_untrusted:encode(Term),
+    case byte_size(Head) =< quorate_untrusted:size_max() of
+        true -> [<<Kind, Number:32, (byte_size(Head)):32>>, Head, Tail];
+        false -> [<<Kind, Number:32, 0:32>>, Tail]
+    end.
+
+head(<<>>) -> {error, too_large};
+head(Bytes) -> quorate_untrusted:decode(Bytes).
+
+is_message(Word, _) when is_atom(Word) ->
+    lists:member(Word, [booted, started, no_code, state, active, receiver, sleep, recover,
+                        check_epoch]);
+is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
+is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
+is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
+is_message({denied, Name}, _) -> ?IS_NAME(Name);
+is_message({relocate, Vsn}, _) -> ?IS_COUNT(Vsn);
+is_message({write, #{} = Options, Timers, Received}, _) ->
+    lists:all(fun is_option/1, maps:to_list(Options)) andalso are_timers(Timers)
+        andalso (Received =:= none orelse ?IS_COUNT(Received));
+is_message({timers, Timers}, _) -> are_timers(Timers);
+is_message({server_write, State, Timers, DeleteAfter}, TailSize) ->
+    is_server_state(State, TailSize) andalso are_timers(Timers)
+        andalso not lists:keymember(cancel, 2, Timers) andalso is_delete_after(DeleteAfter);
+is_message({connect, Host, Port, Ms}, _) ->
+    ?IS_NAME(Host) andalso ?IS_COUNT(Port) andalso Port < 65536 andalso is_wait(Ms);
+is_message({function, Name, Ms}, TailSize) ->
+    ?IS_NAME(Name) andalso is_wait(Ms) andalso TailSize =< quorate_untrusted:size_max();
+is_message(_, _) -> false.
+
+is_wait(Ms) -> ?IS_COUNT(Ms) andalso Ms =< ?WAIT_MAX_MS.
+
+is_time(At) -> is_integer(At) andalso At > 0 andalso At =< ?TIME_MAX.
+
+is_server_state({Vsn, Size}, TailSize) ->
+    ?IS_COUNT(Vsn) andalso ?IS_COUNT(Size) andalso Size =< TailSize;
+is_server_state(State, _) ->
+    State =:= none.
+
+is_delete_after({At, Ms, Failures}) ->
+    is_time(At) andalso ?IS_COUNT(Ms) andalso ?IS_COUNT(Failures);
+is_delete_after(Timer) ->
+    Timer =:= none.
+
+are_timers(Timers) when length(Timers) =< ?TIMERS_MAX ->
+    lists:all(fun({Key, At, Message, Failures}) ->
+                      is_binary(Key) andalso (At =:= cancel orelse is_time(At))
+                          andalso is_binary(Message) andalso ?IS_COUNT(Failures);
+                 (_) ->
+                      false
+              end, Timers);
+are_timers(_) ->
+    false.

@@ -1,0 +1,148 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Terms from an isolated sandbox. A state is never decoded outside: it is stored as the pair
+%% of {@link mark/1}. Other terms are decoded only after a scan of their bytes, since
+%% `binary_to_term' with `safe' still accepts funs, pids and compressed terms.
+-module(quorate_untrusted).
+
+-export([mark/1, encode/1, key/1, trust/1, open/1, decode/1, size_max/0, text/2, learn_atoms/1]).
+
+-export_type([marked/0, why/0]).
+
+-type marked() :: {'$quorate_isolated', binary()}.
+-type why() :: too_large | compressed | malformed | function | pid | port | reference
+             | {unknown_atom, binary()}.
+
+-define(MARK, '$quorate_isolated').
+-define(SIZE_MAX, 1048576).
+%% Printing an integer takes quadratic time.
+-define(INTEGER_BYTES_MAX, 4096).
+
+-spec mark(binary()) -> marked().
+mark(Bytes) -> {?MARK, Bytes}.
+
+%% @doc Encodes a term inside.
+-spec encode(term()) -> binary().
+encode(Term) -> term_to_binary(Term, [{minor_version, 2}]).
+
+%% @doc As {@link encode/1}, with the same bytes for equal terms.
+-spec key(term()) -> binary().
+key(Term) -> term_to_binary(Term, [deterministic, {minor_version, 2}]).
+
+%% @doc Returns the term of a stored value. Only for the sandbox that has written it. What it wrote
+%% before it was isolated has no mark.
+-spec trust(term()) -> term().
+trust({?MARK, Bytes}) when is_binary(Bytes) -> binary_to_term(Bytes);
+trust(Term) -> Term.
+
+%% @doc See {@link quorate:decode_isolated/1}.
+-spec open(term()) -> {ok, term()} | {error, why()}.
+open({?MARK, Bytes}) when is_binary(Bytes) -> scan_and_decode(Bytes);
+open(Term) -> {ok, Term}.
+
+%% @doc Decodes a reply, or another term of at most 1 MiB.
+-spec decode(binary()) -> {ok, term()} | {error, why()}.
+decode(Bytes) when byte_size(Bytes) > ?SIZE_MAX -> {error, too_large};
+decode(Bytes) -> scan_and_decode(Bytes).
+
+-spec size_max() -> pos_integer().
+size_max() -> ?SIZE_MAX.
+
+%% @doc Returns at most `Max' bytes as valid UTF-8, with `?' for control characters except line
+%% ends.
+-spec text(binary(), pos_integer()) -> binary().
+text(Bytes, Max) -> printable(binary_part(Bytes, 0, min(Max, byte_size(Bytes))), <<>>).
+
+%% @doc Creates the atoms of the modules in the directories of these modules, once, if this node's
+%% code path has them. A node that loads code on demand doesn't know them otherwise, since these
+%% modules only run inside. Returns whether there was anything to learn.
+-spec learn_atoms([module()]) -> boolean().
+learn_atoms(Modules) ->
+    Dirs = [filename:dirname(File) || Module <- Modules, [_ | _] = File <- [code:which(Module)]],
+    New = [Dir || Dir <- Dirs, not persistent_term:get({?MODULE, Dir}, false)],
+    _ = [read_atoms(filename:join(Dir, File))
+         || Dir <- New, File <- filelib:wildcard("*.beam", Dir)],
+    _ = [persistent_term:put({?MODULE, Dir}, true) || Dir <- New],
+    New =/= [].
+
+%% Internals
+
+scan_and_decode(<<131, 80, _/binary>>) ->
+    {error, compressed};
+scan_and_decode(<<131, Raw/binary>> = Bytes) ->
+    case scan(Raw, 1, skip) of
+        ok ->
+            try
+                {ok, binary_to_term(Bytes, [safe])}
+            catch
+                error:_ ->
+                    case scan(Raw, 1, check) of
+                        ok -> {error, malformed};
+                        Why -> {error, Why}
+                    end
+            end;
+        Why ->
+            {error, Why}
+    end;
+scan_and_decode(_) ->
+    {error, malformed}.
+
+%% `Left' terms are still to come. Each needs a byte, so no count makes the decoder allocate much.
+scan(<<>>, 0, _) -> ok;
+scan(<<_, _/binary>>, 0, _) -> malformed;
+scan(<<97, _, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<98, _:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<70, _:8/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<106, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<104, Count, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1 + Count, Atoms);
+scan(<<105, Count:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1 + Count, Atoms);
+scan(<<108, Count:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left + Count, Atoms);
+scan(<<116, Count:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1 + 2 * Count, Atoms);
+scan(<<107, Size:16, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<109, Size:32, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<77, Size:32, Bits, _:Size/binary, Rest/binary>>, Left, Atoms)
+  when Size > 0, Bits >= 1, Bits =< 8 ->
+    scan(Rest, Left - 1, Atoms);
+scan(<<110, Size, _, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<111, Size:32, _/binary>>, _, _) when Size > ?INTEGER_BYTES_MAX -> too_large;
+scan(<<111, Size:32, _, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
+scan(<<119, Size, _:Size/binary, Rest/binary>>, Left, skip) -> scan(Rest, Left - 1, skip);
+scan(<<119, Size, Name:Size/binary, Rest/binary>>, Left, check) -> atom(Name, Rest, Left);
+scan(<<118, Size:16, _:Size/binary, Rest/binary>>, Left, skip) -> scan(Rest, Left - 1, skip);
+scan(<<118, Size:16, Name:Size/binary, Rest/binary>>, Left, check) -> atom(Name, Rest, Left);
+scan(<<Tag, _/binary>>, _, _) when Tag =:= 112; Tag =:= 113; Tag =:= 117 -> function;
+scan(<<Tag, _/binary>>, _, _) when Tag =:= 88; Tag =:= 103 -> pid;
+scan(<<Tag, _/binary>>, _, _) when Tag =:= 89; Tag =:= 102; Tag =:= 120 -> port;
+scan(<<Tag, _/binary>>, _, _) when Tag =:= 90; Tag =:= 101; Tag =:= 114 -> reference;
+scan(<<_/binary>>, _, _) -> malformed.
+
+atom(Name, Rest, Left) ->
+    try binary_to_existing_atom(Name) of
+        _ -> scan(Rest, Left - 1, check)
+    catch
+        error:_ -> {unknown_atom, text(Name, 255)}
+    end.
+
+printable(<<>>, Text) ->
+    Text;
+printable(<<Char/utf8, Rest/binary>>, Text)
+  when Char >= 32, Char < 127; Char >= 160; Char =:= $\n ->
+    printable(Rest, <<Text/binary, Char/utf8>>);
+printable(<<_, Rest/binary>>, Text) ->
+    printable(Rest, <<Text/binary, "?">>).
+
+%% Runs none of the module's code. Since OTP 28 literals are not compressed.
+read_atoms(File) ->
+    case beam_lib:chunks(File, [atoms, "LitT"], [allow_missing_chunks]) of
+        {ok, {_, [_, {_, <<0:32, _:32, Literals/binary>>}]}} -> read_literals(Literals);
+        {ok, {_, [_, {_, <<_:32, Packed/binary>>}]}} ->
+            <<_:32, Literals/binary>> = zlib:uncompress(Packed),
+            read_literals(Literals);
+        _ -> ok
+    end.
+
+read_literals(<<Size:32, Literal:Size/binary, Rest/binary>>) ->
+    _ = binary_to_term(Literal),
+    read_literals(Rest);
+read_literals(_) ->
+    ok.

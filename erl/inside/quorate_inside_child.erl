@@ -1,0 +1,216 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The parent of the user's child in an isolated virtual machine. It starts, suspends and stops
+%% the child for the worker, and reads its state. A restart gets a new machine.
+-module(quorate_inside_child).
+
+-export([init/1]).
+
+-record(parent, {child :: pid(),
+                 spec :: quorate_spec:child(),
+                 options :: map(),
+                 freeze = none :: quorate_freeze:freeze() | none,
+                 reductions = #{} :: #{pid() => non_neg_integer()}}). % at the last look
+
+-define(SUSPEND_MS, 3000).
+-define(READ_MS, 20000).
+%% The worker kills this machine at the shutdown time of the specification.
+-define(STOP_MS, 3600000).
+-define(LOOK_MAX_MS, 5000).
+%% As in quorate_idleness.
+-define(NOISE, 8).
+
+-spec init(map()) -> no_return().
+init(#{child := #{start := {Module, Function, Args}} = Spec, options := Options} = Order) ->
+    _ = process_flag(trap_exit, true),
+    try
+        ok = prepare(Order),
+        code:ensure_loaded(Module) =:= {module, Module} orelse finish_with(no_code),
+        Child = started(apply(Module, Function, Args ++ [context(Order)])),
+        true = link(Child),
+        ok = quorate_inside:started(Child),
+        loop(#parent{child = Child, spec = quorate_spec:adapt(Spec, Child), options = Options})
+    catch
+        exit:Reason -> finish(Reason);
+        Class:Reason:Stack -> finish({Class, Reason, Stack})
+    end.
+
+%% Internals: the start
+
+prepare(#{code := Code, child := Spec, context := #{id := Id}} = Order) ->
+    true = code:set_path([Dir || Path <- Code, Dir <- [unicode:characters_to_list(Path)],
+                                 filelib:is_dir(Dir)]),
+    %% Names are resolved by the worker.
+    _ = {inet_db:set_resolv_conf(""), inet_db:set_hosts_file(""), inet_db:set_lookup([file])},
+    _ = io:setopts([{encoding, unicode}]),
+    Applications = [App || is_elixir(Spec), App <- [elixir, logger]]
+        ++ map_get(applications, Order),
+    _ = [application:ensure_all_started(App) || App <- Applications],
+    true = group_leader(quorate_group_leader:start(), self()),
+    ok = logger:set_process_metadata(#{sandbox => Id}),
+    ok = quorate_server_table:new(),
+    %% The server then finds a row of an earlier process.
+    _ = [quorate_server_table:add(Id, true) || #{server := restarted} <- [Order]],
+    ok.
+
+is_elixir(#{start := {quorate_server, _, [#{module := Module}]}}) -> is_elixir(Module);
+is_elixir(#{start := {Module, _, _}}) -> is_elixir(Module);
+is_elixir(Module) -> lists:prefix("Elixir.", atom_to_list(Module)).
+
+context(#{server := _, context := #{state := {ok, {quorate_server, 1, Value}}} = Context}) ->
+    Context#{state := {ok, {quorate_server, 1,
+                            maps:map(fun(_, Part) -> quorate_untrusted:trust(Part) end, Value)}}};
+context(#{context := #{state := {ok, State}} = Context}) ->
+    Context#{state := {ok, quorate_untrusted:trust(State)}};
+context(#{context := Context}) ->
+    Context.
+
+started({ok, Pid}) when is_pid(Pid) -> Pid;
+started({ok, Pid, _}) when is_pid(Pid) -> Pid;
+started({error, Reason}) -> exit(Reason);
+started(ignore) -> exit(ignore);
+started(Other) -> exit({bad_return, Other}).
+
+%% Internals: running
+
+until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
+
+loop(#parent{child = Child, options = Options} = Parent) ->
+    receive
+        {quorate_inside, Order} -> loop(order(Order, Parent));
+        {'EXIT', Child, Reason} -> finish(own_end(Reason, Parent));
+        _ -> loop(Parent)
+    after case Options of
+              #{sleep_after := Ms} when is_integer(Ms) -> min(Ms div 4, ?LOOK_MAX_MS);
+              #{} -> infinity
+          end ->
+        loop(look(Parent))
+    end.
+
+order({suspend, Number}, #parent{freeze = Freeze} = Before) ->
+    Parent = case Freeze of none -> suspend(Before); _ -> Before end,
+    ok = quorate_inside:send(
+           quorate_frame:message(Number, {suspended, Parent#parent.freeze =/= none}, <<>>)),
+    Parent;
+order(resume, Parent) ->
+    resume(Parent);
+order({checkpoint, Number, Timers}, Before) ->
+    {Result, Parent} = read(look(Before)),
+    ok = quorate_inside:checkpointed(Number, Timers, Result),
+    Parent#parent{reductions = reductions(Parent)};
+order({options, Options}, Parent) ->
+    Parent#parent{options = Options};
+order(stop, #parent{options = #{checkpoint := #{}}} = Parent) ->
+    stop(Parent);
+order(stop, Parent) ->
+    stop(resume(Parent)).
+
+suspend(#parent{child = Child} = Parent) ->
+    case quorate_handover:freeze([Child], until(?SUSPEND_MS)) of
+        {ok, Freeze} -> Parent#parent{freeze = Freeze};
+        {error, _} -> Parent
+    end.
+
+resume(#parent{freeze = none} = Parent) ->
+    Parent;
+resume(#parent{freeze = Freeze} = Parent) ->
+    ok = quorate_freeze:thaw(Freeze),
+    Parent#parent{freeze = none}.
+
+%% The worker sees only what passes the channel, and would let a sandbox sleep that works.
+look(#parent{reductions = Before} = Parent) ->
+    Now = reductions(Parent),
+    IsIdle = fun({Pid, Count}) -> Count - maps:get(Pid, Before, -?NOISE - 1) =< ?NOISE end,
+    _ = lists:all(IsIdle, maps:to_list(Now)) orelse quorate_inside:tell(active),
+    Parent#parent{reductions = Now}.
+
+reductions(#parent{options = #{sleep_after := Ms}}) when is_integer(Ms) ->
+    Leader = group_leader(),
+    maps:from_list([{Pid, Count} || Pid <- processes(), Pid =/= self(),
+                                    [{_, Own}, {_, Count}] <- [process_info(Pid, [group_leader,
+                                                                                  reductions])],
+                                    Own =:= Leader]);
+reductions(_) ->
+    #{}.
+
+%% Internals: checkpoints
+
+%% The callback may call the servers. The worker passes no calls in while they are suspended.
+read(#parent{child = Child, options = #{checkpoint := #{callback := {M, F}}}} = Before) ->
+    Running = resume(Before),
+    Result = bounded(fun() -> M:F(Child) end),
+    {Result, case Before#parent.freeze of none -> Running; _ -> suspend(Running) end};
+read(#parent{child = Child, freeze = none} = Parent) ->
+    {bounded(fun() -> quorate_checkpoint:take(Child, ?READ_MS) end), Parent};
+read(#parent{child = Child} = Parent) ->
+    Until = until(?READ_MS),
+    Call = fun(Pid, Request, _) -> quorate_freeze:call(Pid, Request, Until) end,
+    {bounded(fun() ->
+                     quorate_checkpoint:read(case quorate_checkpoint:tree(Child, Call, Until) of
+                                                 Kind when is_atom(Kind) -> {server, Child};
+                                                 Tree -> Tree
+                                             end, Until)
+             end), Parent}.
+
+bounded(Read) ->
+    Parent = self(),
+    {Pid, Ref} = spawn_monitor(fun() -> Parent ! {self(), encode(Read)} end),
+    receive
+        {Pid, Result} -> receive {'DOWN', Ref, process, _, _} -> Result end;
+        {'DOWN', Ref, process, _, Reason} -> {error, failed, quorate_inside:text(Reason)}
+    after ?READ_MS ->
+        true = exit(Pid, kill),
+        {error, timeout, <<>>}
+    end.
+
+encode(Read) ->
+    #{state_max := Max} = quorate_inside:about(),
+    try quorate_untrusted:encode(Read()) of
+        Bytes when byte_size(Bytes) =< Max -> {ok, Bytes};
+        _ -> {error, too_large, <<"a state may have an eighth of the policy's memory">>}
+    catch
+        exit:{restarting, _} -> {error, restarting, <<>>};
+        exit:{timeout, _} -> {error, timeout, <<>>};
+        Class:Reason:Stack -> {error, failed, quorate_inside:text({Class, Reason, Stack})}
+    end.
+
+%% Internals: the end
+
+-spec stop(#parent{}) -> no_return().
+stop(#parent{child = Child, freeze = Freeze}) ->
+    Ref = erlang:monitor(process, Child),
+    true = exit(Child, shutdown),
+    ok = quorate_handover:await_exit(Child, case Freeze of none -> quorate_freeze:new();
+                                                           _ -> Freeze
+                                            end, until(?STOP_MS)),
+    receive {'DOWN', Ref, process, _, Reason} -> finish(Reason) end.
+
+%% The worker doesn't know that the child is a supervisor, which has given up.
+own_end(shutdown, #parent{spec = #{is_untyped := true, restart := unless_stopped}}) ->
+    reached_max_restart_intensity;
+own_end(Reason, _) ->
+    Reason.
+
+-spec finish(term()) -> no_return().
+finish(Reason) ->
+    %% The crash report has to be printed before the machine is killed.
+    _ = [try apply(Module, Function, Args) catch _:_ -> ok end
+         || {Module, Function, Args} <- [{'Elixir.Logger', flush, []},
+                                         {logger_std_h, filesync, [default]}],
+            erlang:module_loaded(Module)],
+    ok = quorate_inside:send(quorate_frame:exit(Reason, simpler(Reason))),
+    timer:sleep(infinity).
+
+-spec finish_with(no_code) -> no_return().
+finish_with(Message) ->
+    ok = quorate_inside:tell(Message),
+    timer:sleep(infinity).
+
+%% Keeps whether the reason is a normal end.
+simpler({shutdown, Why} = Reason) ->
+    case quorate_spec:restarts(transient, Reason) of
+        true -> quorate_inside:text(Reason);
+        false -> {shutdown, quorate_inside:text(Why)}
+    end;
+simpler(Reason) ->
+    quorate_inside:text(Reason).

@@ -1,0 +1,470 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The proxy: the child of an isolated sandbox on its worker. The user's child runs in a
+%% virtual machine of its own, and all that enters or leaves that machine passes this process
+%% (docs/internals/isolation.md).
+%%
+%% To a handover it is one server. Its mailbox is empty while the child inside is still working, so
+%% it acknowledges a suspension only after the steps below. In all modes it serves the machine,
+%% and only while `running' does it take the messages of callers.
+%%
+%% ```
+%%   starting -> running -> draining -> suspending -> suspended       any -> stopping
+%%                  ^       calls are   the servers       |
+%%                  |       answered    inside stop       |
+%%                  +------------------- resume ----------+
+%% '''
+-module(quorate_isolated).
+
+-export([start_link/3, take/1, describe/1]).
+-export([init/4]).
+-export([system_continue/3, system_terminate/4, system_get_state/1, system_replace_state/2,
+         system_code_change/4]).
+
+-type mode() :: starting | running | {draining, Until :: integer()} | {suspending, pos_integer()}
+              | suspended | stopping.
+-type task() :: {function | connection, Number :: non_neg_integer() | answered,
+                 reference() | none}.
+
+-record(proxy, {id :: quorate:id(),
+                epoch :: quorate:epoch(),
+                parent :: pid(),
+                keepers :: pid(),
+                start :: {module(), atom(), [term()]},
+                policy :: quorate_policy:policy(),
+                vm :: quorate_isolated_vm:vm(),
+                port :: port(),
+                channel :: gen_tcp:socket(),
+                store :: quorate_isolated_store:store(),
+                mode = starting :: mode(),
+                suspenders = [] :: [gen_server:from()],
+                suspensions = 0 :: non_neg_integer(),
+                calls = quorate_isolated_calls:new() :: quorate_isolated_calls:calls(),
+                tasks = #{} :: #{pid() => task()},
+                has_receiver = false :: boolean(), % of timers, inside
+                busy_until :: integer()}).         % see pace/2
+
+%% Less than the time of a move, which also has to save.
+-define(DRAIN_MS, 5000).
+-define(DRAIN_LOOK_MS, 20).
+-define(TAKE_MS, 30000).
+-define(EXIT_MS, 1000).
+-define(FUNCTIONS_MAX, 16).
+-define(CONNECTIONS_MAX, 64).
+%% Frames that nobody has asked for use the worker's CPU. Each counts as this many microseconds,
+%% and one more for these bytes; a machine may be this far ahead of the clock.
+-define(FRAME_US, 200).
+-define(BYTES_A_US, 32).
+-define(BURST_US, 2000000).
+-define(COLLECT_SIZE, 1048576).
+-define(TEXT_MAX, 900).
+
+%% @doc Returns once the child runs inside. `{error, {cannot_isolate, Why}}' gives the sandbox back.
+-spec start_link(quorate_spec:child(), Options :: map(), Context :: map()) ->
+          {ok, pid()} | {error, term()}.
+start_link(Child, #{isolation := Given} = Options, Context) ->
+    case quorate_policy:parse(Given) of
+        {ok, Policy} ->
+            proc_lib:start_link(?MODULE, init, [self(), Child, Options#{isolation := Policy},
+                                                Context]);
+        {error, Reason} ->
+            {error, {badarg, Reason}}
+    end.
+
+%% @doc The checkpoint callback on the worker. The user's callback runs inside.
+-spec take(pid()) -> quorate_untrusted:marked().
+take(Proxy) ->
+    case ask(Proxy, checkpoint, ?TAKE_MS) of
+        {ok, Marked} -> Marked;
+        {error, Reason} -> exit(Reason)
+    end.
+
+%% @doc Returns the policy of a sandbox that runs isolated on this node, with what enforces it.
+-spec describe(quorate:id()) -> {ok, map()} | error.
+describe(Id) ->
+    case [Pid || {ok, Pid, _} <- [quorate_node_table:child(Id)],
+                 {?MODULE, _, _} <- [proc_lib:translate_initial_call(Pid)]] of
+        [Proxy] -> try {ok, ask(Proxy, describe, ?TAKE_MS)} catch exit:_ -> error end;
+        [] -> error
+    end.
+
+-spec init(pid(), quorate_spec:child(), map(), map()) -> no_return().
+init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Context) ->
+    _ = process_flag(trap_exit, true),
+    #{id := Id, epoch := Epoch} = Context,
+    {Vm, Keepers} = try
+                        quorate_isolated_vm:boot(Policy)
+                    catch
+                        throw:{cannot_isolate, _} = Reason ->
+                            ok = proc_lib:init_ack({error, Reason}),
+                            exit(normal)
+                    end,
+    {Store, Server} = quorate_isolated_store:new(Child, Context),
+    Order = Server#{child => Child, context => maps:with([id, epoch, state, version], Context),
+                    options => inner_options(Options), code => quorate_isolated_vm:code(Vm),
+                    state_max => quorate_policy:state_max(Policy),
+                    applications => applications(Policy)},
+    ok = quorate_isolated_vm:send({start, Order}, Vm),
+    loop(#proxy{id = Id, epoch = Epoch, parent = Parent, keepers = Keepers, start = Start,
+                policy = Policy, vm = Vm, port = quorate_isolated_vm:port(Vm),
+                channel = quorate_isolated_vm:channel(Vm), store = Store, busy_until = now_us()}).
+
+-spec system_continue(pid(), [sys:dbg_opt()], #proxy{}) -> no_return().
+system_continue(_, _, Proxy) -> loop(Proxy).
+
+-spec system_terminate(term(), pid(), [sys:dbg_opt()], #proxy{}) -> no_return().
+system_terminate(_, _, _, Proxy) -> loop(stop(Proxy)).
+
+-spec system_get_state(#proxy{}) -> {ok, map()}.
+system_get_state(Proxy) -> {ok, description(Proxy)}.
+
+%% Handovers and checkpoints use this to run a function here.
+-spec system_replace_state(fun((term()) -> term()), #proxy{}) -> {ok, map(), #proxy{}}.
+system_replace_state(Fun, Proxy) ->
+    _ = Fun(description(Proxy)),
+    {ok, description(Proxy), Proxy}.
+
+-spec system_code_change(#proxy{}, module(), term(), term()) -> {ok, #proxy{}}.
+system_code_change(Proxy, _, _, _) -> {ok, Proxy}.
+
+%% Internals: the loop
+
+now_us() -> erlang:monotonic_time(microsecond).
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+ask(Proxy, Request, Timeout) ->
+    Alias = erlang:monitor(process, Proxy, [{alias, reply_demonitor}]),
+    Proxy ! {?MODULE, {Request, {self(), Alias}}},
+    receive
+        {Alias, Answer} -> Answer;
+        {'DOWN', Alias, process, _, _} -> exit({restarting, isolated})
+    after Timeout ->
+        true = erlang:demonitor(Alias, [flush]),
+        exit({timeout, {?MODULE, Request, []}})
+    end.
+
+tell({_, Alias}, Answer) ->
+    Alias ! {Alias, Answer},
+    ok.
+
+inner_options(Options) -> maps:with([checkpoint, sleep_after], Options).
+
+%% Code that connects expects those of these applications that the worker runs.
+applications(#{network := []}) -> [];
+applications(#{}) -> [App || {App, Name} <- [{ssl, ssl_sup}, {inets, inets_sup}],
+                             is_pid(whereis(Name))].
+
+description(#proxy{policy = Policy, vm = Vm}) ->
+    #{isolation => Policy, enforcement => quorate_isolated_vm:enforcement(Vm)}.
+
+send(Term, #proxy{vm = Vm} = Proxy) ->
+    ok = quorate_isolated_vm:send(Term, Vm),
+    Proxy.
+
+-spec loop(#proxy{}) -> no_return().
+loop(#proxy{mode = running} = Proxy) ->
+    receive Message -> loop(handle(Message, Proxy)) end;
+loop(#proxy{port = Port, channel = Channel, mode = Mode} = Proxy) ->
+    receive
+        Message when element(1, Message) =:= ?MODULE; element(1, Message) =:= Port;
+                     element(2, Message) =:= Channel; element(1, Message) =:= 'EXIT';
+                     element(1, Message) =:= system, Mode =/= starting, Mode =/= stopping ->
+            loop(drain(handle(Message, Proxy)))
+    after case Mode of {draining, _} -> ?DRAIN_LOOK_MS; _ -> infinity end ->
+        loop(drain(Proxy))
+    end.
+
+handle({tcp, Channel, Frame}, #proxy{channel = Channel} = Proxy) ->
+    _ = byte_size(Frame) < ?COLLECT_SIZE orelse erlang:garbage_collect(),
+    frame(quorate_frame:decode(Frame), Frame, Proxy);
+handle({'$gen_call', {Caller, _} = From, Request}, #proxy{calls = Before} = Proxy)
+  when is_pid(Caller) ->
+    {Number, Calls} = quorate_isolated_calls:add(From, Before),
+    send({call, Number, without_caller(Request)}, Proxy#proxy{calls = Calls});
+handle({'$gen_cast', Request}, Proxy) ->
+    send({message, {'$gen_cast', without_caller(Request)}}, Proxy);
+handle({tcp_passive, Channel}, #proxy{channel = Channel, vm = Vm} = Proxy) ->
+    ok = quorate_isolated_vm:resume_reading(Vm),
+    Proxy;
+handle({tcp_closed, Channel}, #proxy{channel = Channel} = Proxy) ->
+    finish(unknown, ?EXIT_MS, Proxy);
+handle({tcp_error, Channel, emsgsize}, #proxy{channel = Channel} = Proxy) ->
+    broken(<<"frame too large">>, Proxy);
+handle({tcp_error, Channel, _}, #proxy{channel = Channel} = Proxy) ->
+    finish(unknown, ?EXIT_MS, Proxy);
+handle({Port, Message}, #proxy{port = Port} = Proxy) ->
+    case quorate_isolated_vm:keeper_says(Message) of
+        {ended, _} = Ended -> exit(reason(unknown, [Ended], Proxy));
+        News -> check(note(News, Proxy), Proxy)
+    end;
+handle({'EXIT', Parent, _}, #proxy{parent = Parent} = Proxy) ->
+    stop(Proxy);
+handle({'EXIT', Keepers, _}, #proxy{keepers = Keepers} = Proxy) ->
+    finish({isolated_vm, killed}, 0, Proxy);
+handle({'EXIT', Pid, _}, Proxy) ->
+    end_task(Pid, answer_task(Pid, {error, failed}, Proxy));
+handle({?MODULE, Event}, Proxy) ->
+    event(Event, Proxy);
+handle({system, From, suspend}, Proxy) ->
+    suspend(From, Proxy);
+handle({system, From, resume}, Proxy) ->
+    ok = gen_server:reply(From, ok),
+    resume(Proxy);
+handle({system, From, Request}, #proxy{parent = Parent} = Proxy) ->
+    sys:handle_system_msg(Request, From, Parent, ?MODULE, [], Proxy);
+handle({quorate_timer, Key, Message}, #proxy{store = Store} = Proxy) ->
+    send({timer, Key, Message}, Proxy#proxy{store = quorate_isolated_store:deliver(Key, Store)});
+handle(Message, Proxy) ->
+    send({message, Message}, Proxy).
+
+%% The Logger metadata of a server's caller is not for the inside.
+without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
+    {Tag, Body, maps:with([module, id, timeout, create], Meta)};
+without_caller(Request) ->
+    Request.
+
+event({checkpoint, From}, #proxy{calls = Before} = Proxy) ->
+    Asker = {element(1, From), {checkpoint, From,
+                                quorate_isolated_store:delivered(Proxy#proxy.store)}},
+    {Number, Calls} = quorate_isolated_calls:add(Asker, Before),
+    send({checkpoint, Number}, Proxy#proxy{calls = Calls});
+event({describe, From}, Proxy) ->
+    ok = tell(From, description(Proxy)),
+    Proxy;
+event({options, Options}, Proxy) ->
+    send({options, inner_options(Options)}, receive_timers(Proxy));
+event({task, Pid, {answer, Answer}}, Proxy) ->
+    answer_task(Pid, Answer, Proxy);
+event({task, Pid, {denied, Object}}, Proxy) ->
+    answer_task(Pid, {error, eacces}, violation(network, Object, Proxy));
+event({task, Pid, {socket, Descriptor}}, #proxy{vm = Vm} = Proxy) ->
+    Passed = quorate_isolated_vm:pass_socket(Descriptor, Vm),
+    Pid ! passed,
+    answer_task(Pid, case Passed of ok -> socket; _ -> Passed end, Proxy);
+event({overdue, Pid}, #proxy{tasks = Tasks} = Proxy) ->
+    _ = is_map_key(Pid, Tasks) andalso exit(Pid, kill),
+    answer_task(Pid, {error, timeout}, Proxy);
+event(_, Proxy) ->
+    Proxy.
+
+%% Internals: frames
+
+frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) ->
+    case quorate_isolated_calls:take(Number, Before) of
+        {{_, {checkpoint, _, _}}, _} ->
+            broken(<<"unexpected frame">>, Proxy);
+        {From, Calls} ->
+            ok = gen_server:reply(From, case term(Decoded, Simpler, Frame, Proxy) of
+                                            {ok, Reply} -> Reply;
+                                            {error, Why} -> {error, {unsafe_reply, Why}}
+                                        end),
+            Proxy#proxy{calls = Calls};
+        error ->
+            pace(Frame, Proxy)
+    end;
+frame({exit, _, Decoded, Simpler}, Frame, Proxy) ->
+    finish(case term(Decoded, Simpler, Frame, Proxy) of
+               {ok, Reason} -> {child, quorate_reason:short(Reason)};
+               {error, Why} -> {isolated_vm, {unsafe_reason, Why}}
+           end, 0, Proxy);
+frame({message, Number, Message, Tail}, Frame, Proxy) ->
+    message(Message, Number, Tail, pace(Frame, Proxy));
+frame(error, _, Proxy) ->
+    broken(<<"malformed frame">>, Proxy).
+
+term({ok, Term}, _, _, _) ->
+    {ok, Term};
+term({error, Why}, Simpler, Frame, Proxy) ->
+    case is_tuple(Why) andalso quorate_untrusted:learn_atoms(modules(Proxy))
+        andalso quorate_frame:decode(Frame) of
+        {_, _, Decoded, _} -> term(Decoded, Simpler, Frame, Proxy);
+        _ when Simpler =:= <<>> -> {error, Why};
+        _ -> quorate_untrusted:decode(Simpler)
+    end.
+
+modules(#proxy{start = {quorate_server, _, [#{module := Module}]}}) ->
+    [Module, quorate_server, elixir];
+modules(#proxy{start = {Module, _, _}}) ->
+    [Module, elixir].
+
+%% Waits while the machine has sent more than its share.
+pace(Frame, #proxy{busy_until = Before} = Proxy) ->
+    Now = now_us(),
+    Until = max(Before, Now) + ?FRAME_US + byte_size(Frame) div ?BYTES_A_US,
+    _ = Until - Now > ?BURST_US andalso timer:sleep((Until - Now - ?BURST_US) div 1000 + 1),
+    Proxy#proxy{busy_until = Until}.
+
+message(started, _, _, #proxy{mode = starting} = Proxy) ->
+    ok = proc_lib:init_ack({ok, self()}),
+    true = erlang:garbage_collect(),
+    Proxy#proxy{mode = running};
+message(no_code, _, _, #proxy{mode = starting, start = {Module, Function, Args}} = Proxy) ->
+    finish({child, {error, undef, [{Module, Function, length(Args) + 1, []}]}}, 0, Proxy);
+message({suspended, IsSuspended}, Number, _, #proxy{mode = {suspending, Number}} = Proxy) ->
+    case IsSuspended of
+        true -> acknowledge(Proxy#proxy{mode = suspended});
+        false -> ask_suspension(Proxy)
+    end;
+message({suspended, _}, _, _, Proxy) ->
+    Proxy;
+message(state, Number, Bytes, Proxy) ->
+    checkpointed(Number, {ok, quorate_untrusted:mark(Bytes)}, Proxy);
+message({no_state, Why}, Number, Text, Proxy) ->
+    checkpointed(Number, {error, case Why of
+                                     restarting -> {restarting, isolated};
+                                     timeout -> {timeout, {?MODULE, checkpoint, []}};
+                                     _ -> {Why, quorate_untrusted:text(Text, ?TEXT_MAX)}
+                                 end}, Proxy);
+message(active, _, _, Proxy) ->
+    Proxy; % its reductions keep the sandbox awake
+message(receiver, _, _, Proxy) ->
+    receive_timers(Proxy#proxy{has_receiver = true});
+message({denied, Function}, _, _, Proxy) ->
+    violation(api, Function, Proxy);
+message({function, Name, Ms}, Number, Argument, Proxy) ->
+    #proxy{id = Id, epoch = Epoch, policy = #{functions := Functions}} = Proxy,
+    case [Function || {Key, Function} <- maps:to_list(Functions), atom_to_binary(Key) =:= Name] of
+        [Function] ->
+            add_task({function, Number, Ms}, fun() ->
+                quorate_isolated_tasks:function(Function, Argument, #{id => Id, epoch => Epoch},
+                                                modules(Proxy))
+            end, Proxy);
+        [] ->
+            send({answer, Number, {error, forbidden}}, violation(function, Name, Proxy))
+    end;
+message({connect, Host, Port, Ms}, Number, _, #proxy{policy = Policy} = Proxy) ->
+    case quorate_policy:destination(Host, Port, Policy) of
+        denied ->
+            Object = <<Host/binary, ":", (integer_to_binary(Port))/binary>>,
+            send({answer, Number, {error, eacces}}, violation(network, Object, Proxy));
+        Destination ->
+            add_task({connection, Number, infinity}, fun() ->
+                quorate_isolated_tasks:connection(Destination, Port, Ms, Policy)
+            end, Proxy)
+    end;
+message(Request, Number, Tail, #proxy{store = Before} = Proxy) ->
+    case quorate_isolated_store:carry_out(Request, Tail, Before) of
+        {Answer, Store} -> send({answer, Number, Answer}, Proxy#proxy{store = Store});
+        error -> broken(<<"unexpected frame">>, Proxy)
+    end.
+
+checkpointed(Number, Result, #proxy{calls = Before, store = Store} = Proxy) ->
+    case quorate_isolated_calls:take(Number, Before) of
+        {{_, {checkpoint, From, Timers}}, Calls} ->
+            ok = tell(From, Result),
+            Received = case Result of {ok, _} -> Timers; {error, _} -> none end,
+            Proxy#proxy{calls = Calls, store = quorate_isolated_store:received(Received, Store)};
+        _ ->
+            Proxy
+    end.
+
+receive_timers(#proxy{id = Id, has_receiver = HasReceiver} = Proxy) ->
+    _ = HasReceiver andalso quorate_chain_writer:tell(Id, {child, self()}),
+    Proxy.
+
+%% Internals: tasks
+
+add_task({Kind, Number, Ms}, Start, #proxy{tasks = Tasks} = Proxy) ->
+    case {Kind, length([Pid || {Pid, {Each, _, _}} <- maps:to_list(Tasks), Each =:= Kind])} of
+        {function, Count} when Count >= ?FUNCTIONS_MAX ->
+            send({answer, Number, {error, busy}}, Proxy);
+        {connection, Count} when Count >= ?CONNECTIONS_MAX ->
+            send({answer, Number, {error, emfile}}, Proxy);
+        _ ->
+            Pid = Start(),
+            Timer = case Ms of
+                        infinity -> none;
+                        _ -> erlang:send_after(Ms, self(), {?MODULE, {overdue, Pid}})
+                    end,
+            Proxy#proxy{tasks = Tasks#{Pid => {Kind, Number, Timer}}}
+    end.
+
+answer_task(Pid, Answer, #proxy{tasks = Tasks} = Proxy) ->
+    case Tasks of
+        #{Pid := {Kind, Number, Timer}} when Number =/= answered ->
+            _ = Timer =:= none orelse erlang:cancel_timer(Timer),
+            send({answer, Number, Answer},
+                 Proxy#proxy{tasks = Tasks#{Pid := {Kind, answered, none}}});
+        #{} ->
+            Proxy
+    end.
+
+end_task(Pid, #proxy{tasks = Tasks} = Proxy) -> Proxy#proxy{tasks = maps:remove(Pid, Tasks)}.
+
+%% Internals: suspending
+
+suspend(From, #proxy{mode = Mode, suspenders = Suspenders} = Before) ->
+    Proxy = Before#proxy{suspenders = [From | Suspenders]},
+    case Mode of
+        running -> drain(Proxy#proxy{mode = {draining, now_ms() + ?DRAIN_MS}});
+        suspended -> acknowledge(Proxy);
+        _ -> Proxy
+    end.
+
+drain(#proxy{mode = {draining, Until}, calls = Calls} = Proxy) ->
+    case now_ms() < Until andalso quorate_isolated_calls:are_awaited(Calls) of
+        true -> Proxy;
+        false -> ask_suspension(Proxy#proxy{calls = quorate_isolated_calls:excuse(Calls)})
+    end;
+drain(Proxy) ->
+    Proxy.
+
+ask_suspension(#proxy{suspensions = Count} = Proxy) ->
+    Number = Count + 1,
+    send({suspend, Number}, Proxy#proxy{mode = {suspending, Number}, suspensions = Number}).
+
+acknowledge(#proxy{suspenders = Suspenders} = Proxy) ->
+    lists:foreach(fun(From) -> ok = gen_server:reply(From, ok) end, Suspenders),
+    Proxy#proxy{suspenders = []}.
+
+resume(#proxy{mode = running} = Proxy) -> Proxy;
+resume(Proxy) -> send(resume, acknowledge(Proxy#proxy{mode = running})).
+
+%% Internals: violations and the end
+
+stop(Proxy) -> send(stop, Proxy#proxy{mode = stopping}).
+
+violation(Kind, Object, Proxy) -> check(note({violation, Kind, Object, 1}, Proxy), Proxy).
+
+check(ok, Proxy) -> Proxy;
+check({halt, Reason}, Proxy) -> finish(Reason, 0, Proxy).
+
+-spec broken(binary(), #proxy{}) -> no_return().
+broken(What, Proxy) ->
+    finish({isolated_vm, bad_frame}, 0, violation(channel, What, Proxy)).
+
+%% Reports news of the machine. Output that was dropped is a limit, and no denial.
+note({violation, Kind, Object, Count}, #proxy{id = Id, policy = #{on_violation := Action}}) ->
+    ok = quorate_violations:report(Id, Kind, Object, Count),
+    case Action =:= stop andalso Kind =/= output of
+        true -> {halt, {shutdown, {quorate_halt,
+                                   {violation, Kind, quorate_untrusted:text(Object, 255)}}}};
+        false -> ok
+    end;
+note({ended, out_of_memory}, #proxy{policy = #{memory := Mib}} = Proxy) ->
+    note({violation, memory, <<(integer_to_binary(Mib))/binary, " MiB">>, 1}, Proxy);
+note({Kind, Text}, #proxy{id = Id}) when Kind =:= output; Kind =:= failure ->
+    Indented = string:replace(string:trim(Text, trailing), "\n", "\n  ", all),
+    logger:notice("quorate: isolated sandbox ~ts prints:~n  ~ts", [Id, Indented]);
+note(_, _) ->
+    ok.
+
+%% A restart begins only after the machine's processes have gone.
+-spec finish(term(), Ms :: non_neg_integer(), #proxy{}) -> no_return().
+finish(Known, Ms, #proxy{vm = Vm, mode = Mode} = Proxy) ->
+    Reason = reason(Known, quorate_isolated_vm:close(Ms, Vm), Proxy),
+    case Mode of
+        starting -> ok = proc_lib:init_ack({error, Reason}), exit(normal);
+        _ -> exit(Reason)
+    end.
+
+reason(Known, News, #proxy{tasks = Tasks} = Proxy) ->
+    lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, maps:keys(Tasks)),
+    case {[Reason || Each <- News, {halt, Reason} <- [note(Each, Proxy)]], Known} of
+        {_, {shutdown, {quorate_halt, _}}} -> Known;
+        {[Halt | _], _} -> Halt;
+        {[], {child, Reason}} -> Reason;
+        {[], unknown} -> {isolated_vm, element(2, lists:last(News))};
+        {[], _} -> Known
+    end.

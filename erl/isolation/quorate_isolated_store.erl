@@ -1,0 +1,154 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Writes the states and timers of an isolated sandbox, in its proxy. All that the sandbox has
+%% chosen is stored as marked bytes (quorate_untrusted): a state, the key and the message of a
+%% timer, and the request ids of a server.
+%%
+%% The proxy is the receiver of the timers. A write removes the timers that are no longer in its
+%% receiver's mailbox (quorate_chain_timers). So during a write the proxy's mailbox has a message
+%% for each timer that the receiver inside has not taken yet.
+-module(quorate_isolated_store).
+
+-export([new/2, carry_out/3, deliver/2, delivered/1, received/2]).
+
+-export_type([store/0]).
+
+-record(store, {id :: quorate:id(),
+                epoch :: quorate:epoch(),
+                server = none :: {quorate_server_storage:storage(), module()} | none,
+                may_relocate = true :: boolean(),
+                %% The keys of timers that were set before the sandbox was isolated.
+                plain_keys = #{} :: #{binary() => term()},
+                count = 0 :: non_neg_integer(),                  % of delivered timers
+                unreceived = #{} :: #{term() => pos_integer()}}). % their numbers, by key
+
+-opaque store() :: #store{}.
+
+%% The proxy does nothing else during a write.
+-define(WRITE_MAX_MS, 120000).
+-define(DELETE_AFTER, '$delete_after').
+
+%% @doc Also returns what the inside has to know of a server.
+-spec new(quorate_spec:child(), map()) -> {store(), map()}.
+new(#{start := {quorate_server, start_link, [#{module := Module} = Arguments]}},
+    #{id := Id, epoch := Epoch, state := State} = Context) ->
+    Storage = follow(Id, Arguments, quorate_server_storage:new(Context)),
+    IsEmpty = case State of
+                  {ok, {quorate_server, _, #{} = Value}} -> not is_map_key(state, Value);
+                  _ -> State =:= undefined
+              end,
+    {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
+     #{server => quorate_server_table:add(Id, IsEmpty),
+       timers => quorate_server_storage:timers(Storage)}};
+new(_, #{id := Id, epoch := Epoch} = Context) ->
+    Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
+    {#store{id = Id, epoch = Epoch, plain_keys = maps:from_list(Keys)}, #{}}.
+
+%% @doc Returns the answer for the inside. Exits if the outcome of a server's write is unknown.
+-spec carry_out(quorate_frame:message(), Tail :: binary(), store()) -> {term(), store()} | error.
+carry_out({write, Given, Timers, Received}, Bytes, #store{server = none} = Before) ->
+    #store{id = Id, epoch = Epoch} = Store = received(Received, Before),
+    Options = maps:merge(maps:map(fun(timeout, Ms) -> min(Ms, ?WRITE_MAX_MS);
+                                     (_, Value) -> Value
+                                  end, Given),
+                         maps:from_list([{timers, changes(Timers, Store)} || Timers =/= []])),
+    Write = fun() -> quorate_writer:write(Id, Epoch, quorate_untrusted:mark(Bytes), Options) end,
+    {case Received of
+         none -> elsewhere(Write);
+         _ -> as_receiver(Write, Store)
+     end, Store};
+carry_out({timers, Timers}, _, #store{id = Id, epoch = Epoch} = Store) ->
+    {quorate_writer:change_timers(Id, Epoch, changes(Timers, Store)), Store};
+carry_out({write, _, _, _}, _, Store) ->
+    {{error, not_owner}, Store};
+carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
+          #store{id = Id, server = {Storage, Module}} = Store) ->
+    Value = server_value(State, Bytes),
+    Marked = [{mark(Key), {At, mark(Message), Failures}} || {Key, At, Message, Failures} <- Timers],
+    All = maps:from_list([{?DELETE_AFTER, DeleteAfter} || DeleteAfter =/= none] ++ Marked),
+    case quorate_server_storage:write(Value, erlang:external_size(Value), All, Storage) of
+        {ok, Written} ->
+            ok = quorate_server_table:put_empty(Id, State =:= none),
+            {ok, Store#store{server = {Written, Module}}};
+        {refused, Reason} -> {{refused, Reason}, Store};
+        {unknown, Reason} -> exit({not_saved, Reason})
+    end;
+carry_out({relocate, Vsn}, _, #store{id = Id, server = {_, Module}, may_relocate = May} = Store) ->
+    IsMoving = not May orelse quorate_server_code:relocate(Id, Module, Vsn),
+    {IsMoving, Store#store{may_relocate = not IsMoving}};
+carry_out(recover, _, #store{id = Id} = Store) ->
+    {quorate:recover_state(Id), Store};
+carry_out(check_epoch, _, #store{id = Id, epoch = Epoch} = Store) ->
+    {quorate:check_epoch(Id, Epoch), Store};
+carry_out(sleep, _, #store{id = Id} = Store) ->
+    {quorate:sleep(Id), Store};
+carry_out(_, _, _) ->
+    error.
+
+%% @doc Notes that a timer is passed inside.
+-spec deliver(Key :: term(), store()) -> store().
+deliver(Key, #store{count = Count, unreceived = Unreceived} = Store) ->
+    Store#store{count = Count + 1, unreceived = Unreceived#{Key => Count + 1}}.
+
+%% @doc Returns the number of timers that were passed inside.
+-spec delivered(store()) -> non_neg_integer().
+delivered(#store{count = Count}) -> Count.
+
+%% @doc Notes that the receiver inside has taken this many timers.
+-spec received(non_neg_integer() | none, store()) -> store().
+received(none, Store) ->
+    Store;
+received(Count, #store{unreceived = Unreceived} = Store) ->
+    Store#store{unreceived = maps:filter(fun(_, Number) -> Number > Count end, Unreceived)}.
+
+%% Internals
+
+%% A copy, so that a stored key doesn't keep its whole frame.
+mark(Bytes) -> quorate_untrusted:mark(binary:copy(Bytes)).
+
+%% The options come from the module on this node's code path, which callers load as well.
+follow(Id, #{module := Module} = Arguments, Storage) ->
+    try quorate_server_options:read(Module) of
+        {ok, Options} ->
+            ok = quorate_server_code:follow(Id, Arguments, Module, Options),
+            quorate_server_storage:configure(Options, Storage);
+        {error, _} ->
+            Storage
+    catch
+        _:_ -> Storage % the server reports it
+    end.
+
+server_value(State, Bytes) ->
+    {Saved, Requests} = case State of
+                            {Vsn, Size} ->
+                                {Front, Rest} = split_binary(Bytes, Size),
+                                {#{vsn => Vsn, state => quorate_untrusted:mark(Front)}, Rest};
+                            none ->
+                                {#{}, Bytes}
+                        end,
+    {quorate_server, 1, case Requests of
+                            <<>> -> Saved;
+                            _ -> Saved#{requests => quorate_untrusted:mark(Requests)}
+                        end}.
+
+changes(Timers, #store{plain_keys = Plain}) ->
+    maps:from_list([{maps:get(Key, Plain, mark(Key)),
+                     case At of cancel -> cancel; _ -> {At, mark(Message)} end}
+                    || {Key, At, Message, _} <- Timers]).
+
+as_receiver(Write, #store{unreceived = Unreceived}) ->
+    Tag = make_ref(),
+    Keys = maps:keys(Unreceived),
+    lists:foreach(fun(Key) -> self() ! {quorate_timer, Key, Tag} end, Keys),
+    Answer = Write(),
+    lists:foreach(fun(_) -> receive {quorate_timer, _, Tag} -> ok end end, Keys),
+    Answer.
+
+%% A write by another process than the receiver removes no timers.
+elsewhere(Write) ->
+    Proxy = self(),
+    {Pid, Ref} = spawn_monitor(fun() -> Proxy ! {self(), Write()} end),
+    receive
+        {Pid, Answer} -> true = erlang:demonitor(Ref, [flush]), Answer;
+        {'DOWN', Ref, process, Pid, _} -> {error, timeout}
+    end.

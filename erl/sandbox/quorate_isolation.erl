@@ -1,0 +1,68 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The calls about isolation. The members store a policy; the worker of a running sandbox
+%% knows whether it is in force.
+-module(quorate_isolation).
+
+-export([enforce/2, explain/1]).
+
+-define(ENFORCE_MS, 60000).
+-define(CALL_MS, 5000).
+-define(LOOK_MS, 20).
+
+%% @doc See {@link quorate:enforce_sandbox_isolation/2}.
+-spec enforce(quorate:any_id(), term()) -> ok | {error, quorate:reason()}.
+enforce(Id, Given) ->
+    case quorate_policy:parse(Given) of
+        {ok, Policy} ->
+            case store(Id, Policy) of
+                ok -> await(Id, Policy, erlang:monotonic_time(millisecond) + ?ENFORCE_MS);
+                {error, Reason} -> {error, Reason}
+            end;
+        {error, Reason} ->
+            {error, {badarg, Reason}}
+    end.
+
+%% @doc See {@link quorate:explain/1}.
+-spec explain(quorate:any_id()) -> quorate:result(map()).
+explain(Id) ->
+    case quorate_client:read(node_selector, explain, [Id]) of
+        {ok, #{isolation := _} = Answer} ->
+            case describe(quorate_client:sandbox(Id, #{})) of
+                {ok, Description} -> {ok, maps:merge(Answer, Description)};
+                error -> {ok, Answer}
+            end;
+        Answer ->
+            Answer
+    end.
+
+%% Internals
+
+%% Only the replacement of a policy needs the right to manage.
+store(Id, Policy) ->
+    case quorate_client:repeatable(isolation_enforcer, enforce_sandbox_isolation, [Id, Policy],
+                                   ?CALL_MS) of
+        {error, already_isolated} ->
+            quorate_client:repeatable(quorate, change_sandbox, [Id, #{isolation => Policy}],
+                                      ?CALL_MS);
+        {error, {undef, _}} -> {error, unsupported};
+        Answer -> Answer
+    end.
+
+await(Id, Policy, Until) ->
+    Found = quorate_client:sandbox(Id, #{}),
+    case {Found, describe(Found), erlang:monotonic_time(millisecond) < Until} of
+        {_, {ok, #{isolation := Policy}}, _} -> ok;
+        {{ok, #{status := sleeping}}, _, _} -> ok;
+        {{ok, #{status := {failed, Reason}}}, _, _} -> {error, {start_failed, Reason}};
+        {{error, not_found}, _, _} -> {error, not_found};
+        {_, _, true} -> receive after ?LOOK_MS -> await(Id, Policy, Until) end;
+        {_, _, false} -> {error, timeout}
+    end.
+
+describe({ok, #{id := Id, status := running, worker := Worker}}) ->
+    try erpc:call(Worker, quorate_isolated, describe, [Id], ?CALL_MS)
+    catch error:_ -> error
+    end;
+describe(_) ->
+    error.
