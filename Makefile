@@ -18,7 +18,8 @@ make            priv/quorate (member and command line), priv/quorate-keeper,
 make erl        the Erlang application and the Elixir wrapper
 make demo       a cluster on this machine, killed and healed before your eyes;
                 TLS=1: over TLS; EPMD=0: without the port mapper;
-                STAY=1: it keeps running, for its dashboard
+                STAY=1: it keeps running, for its dashboard;
+                STORE=postgres: states in PostgreSQL, which outlive all members
 make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
                 then, and whose writes are accepted
 make demo-restore  a cluster loses all of its disks, and is restored from a backup
@@ -487,7 +488,7 @@ test-rest: deps-check $(TESTED)
 check: deps-check all erl
 	$(Q)$(runner) $@ check
 demo: all erl
-	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' \
+	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' STORE='$(STORE)' \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run
 .PHONY: demo-freeze
 demo-freeze: all erl

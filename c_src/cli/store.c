@@ -58,8 +58,8 @@ const struct question store_accept_question = {
 /* --- Calls that are repeated until they are done -------------------------- */
 
 /* Sends the call that was begun, and finds the map of {ok, Map}. ERR_BUSY: it
- * was refused with `passing`, and may be repeated. */
-static int call(struct backup_job *job, const char *passing,
+ * was refused with `passing`, for less than PATIENCE_MS since `since_ms`. */
+static int call(struct backup_job *job, const char *passing, uint64_t since_ms,
                 struct bytes *ret_map)
 {
     struct session_answer answer;
@@ -69,7 +69,8 @@ static int call(struct backup_job *job, const char *passing,
     if (rv != 0) {
         return rv;
     }
-    if (bytes_is(answer.error, passing) && backup_job_ms(job) < PATIENCE_MS) {
+    if (bytes_is(answer.error, passing) &&
+        backup_job_ms(job) < since_ms + PATIENCE_MS) {
         return ERR_BUSY;
     }
     reader = etf_reader_of(answer.term);
@@ -116,7 +117,7 @@ static int migrate(struct backup_job *job)
 
         etf_put_atom(session_begin(job->session, "store_manager", "migrate", 1),
                      is_in ? "postgres" : "members");
-        rv = call(job, "not_connected", &map);
+        rv = call(job, "not_connected", progress_ms, &map);
         if (rv != 0) {
             rv = rv == ERR_BUSY ? session_pause(job->session, POLL_MS) : rv;
             continue;
@@ -249,7 +250,7 @@ static int adopt(struct backup_job *job)
         etf_put_map(args, 2);
         session_put_binary(args, "cluster", bytes_of_string(local->cluster));
         session_put_bool(args, "force", local->force != 0);
-        rv = call(job, "still_active", &map);
+        rv = call(job, "still_active", 0, &map);
         if (rv == 0 && fields_is_true(map, "done")) {
             put_adoption(job, map);
             return 0;

@@ -157,6 +157,52 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateStatesFailing",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuoratePostgresUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'quorate_postgres_up{job="quorate-bad",instance="a"}', values: '0x20'}
+      - {series: 'quorate_postgres_up{job="quorate-good",instance="a"}', values: '0x20'}
+      - {series: 'quorate_postgres_states{job="quorate-bad",instance="a"}', values: '5x20'}
+      - {series: 'quorate_postgres_states{job="quorate-good",instance="a"}', values: '0x20'}
+      - {series: 'quorate_postgres_suspect{job="quorate-bad",instance="a"}', values: '0x20'}
+      - {series: 'quorate_postgres_suspect{job="quorate-good",instance="a"}', values: '0x20'}
+      - {series: 'quorate_postgres_fenced{job="quorate-bad",instance="a"}', values: '0x20'}
+      - {series: 'quorate_postgres_fenced{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuoratePostgresUnavailable",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuoratePostgresUnavailable",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuoratePostgresRefuses
+    interval: 1m
+    input_series:
+      - {series: 'quorate_postgres_refusing{job="quorate-bad",instance="a"}', values: '1x20'}
+      - {series: 'quorate_postgres_refusing{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuoratePostgresRefuses",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuoratePostgresRefuses",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuoratePostgresSuspect
+    interval: 1m
+    input_series:
+      - {series: 'quorate_postgres_suspect{job="quorate-bad",instance="a"}', values: '1x20'}
+      - {series: 'quorate_postgres_suspect{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuoratePostgresSuspect",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuoratePostgresSuspect",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
+  - name: QuoratePostgresFenced
+    interval: 1m
+    input_series:
+      - {series: 'quorate_postgres_fenced{job="quorate-bad",instance="a"}', values: '1x20'}
+      - {series: 'quorate_postgres_fenced{job="quorate-good",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="QuoratePostgresFenced",alertstate="firing"}'
+        eval_time: 2m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuoratePostgresFenced",alertstate="firing",severity="critical",instance="a",job="quorate-bad"}', value: 1}
   - name: QuorateDiskFilling
     interval: 1m
     input_series:

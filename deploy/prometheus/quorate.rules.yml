@@ -108,6 +108,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write the states of sandboxes as usual."
           runbook: docs/operations/runbook.md#quoratestatesfailing
+      - alert: QuoratePostgresUnavailable
+        expr: quorate_postgres_up == 0 and quorate_postgres_states > 0 and quorate_postgres_suspect == 0 and quorate_postgres_fenced == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use PostgreSQL."
+          runbook: docs/operations/runbook.md#quoratepostgresunavailable
+      - alert: QuoratePostgresRefuses
+        expr: quorate_postgres_refusing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "PostgreSQL refuses requests of {{ $labels.instance }}."
+          runbook: docs/operations/runbook.md#quoratepostgresrefuses
+      - alert: QuoratePostgresSuspect
+        expr: quorate_postgres_suspect == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "PostgreSQL may have lost states. Saves and starts wait for a decision."
+          runbook: docs/operations/runbook.md#quoratepostgressuspect
+      - alert: QuoratePostgresFenced
+        expr: quorate_postgres_fenced == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Another cluster has adopted the states of {{ $labels.instance }}."
+          runbook: docs/operations/runbook.md#quoratepostgresfenced
       - alert: QuorateStatesUnreadable
         expr: quorate_states_unreadable_blocks > 0
         labels: {severity: critical}

@@ -324,6 +324,9 @@ flush({ok, Store}, Ms) ->
             Written;
         {{error, timeout}, Sent} when Ms < ?CARRY_MAX_MS ->
             flush({ok, Sent}, 2 * Ms);
+        {{error, store_unavailable}, Sent} ->
+            ok = timer:sleep(?PAUSE_MS),
+            flush({ok, Sent}, Ms);
         {{error, Reason}, _} ->
             throw(Reason)
     end;
@@ -351,11 +354,15 @@ lengthen(Call, Ms) ->
         Answer -> Answer
     end.
 
-%% Repeats a call after errors that may pass; throws all others.
+%% Repeats a call after errors that may pass; throws all others. An outage of the database has no
+%% limit, since it must not count as a crash.
 again(Call, Until) ->
     case Call() of
+        {error, store_unavailable} ->
+            ok = timer:sleep(?PAUSE_MS),
+            again(Call, max(Until, until(?RESTORE_MS)));
         {error, Reason} when Reason =:= no_quorum; Reason =:= no_member; Reason =:= timeout;
-                             Reason =:= busy; Reason =:= no_space; Reason =:= store_unavailable ->
+                             Reason =:= busy; Reason =:= no_space ->
             case erlang:monotonic_time(millisecond) + ?PAUSE_MS < Until of
                 true ->
                     ok = timer:sleep(?PAUSE_MS),

@@ -6,7 +6,7 @@
 -import(demo_words, [say/2, fail/2]).
 
 -export([init/1, handle_call/3]).
--export([start/2, finish/1, shop/1]).
+-export([start/2, finish/1, shop/1, items/1]).
 
 -define(CART, {?MODULE, <<"alice">>}).
 -define(ID, <<"demo_cart/alice">>).
@@ -35,13 +35,15 @@ shop(Item) ->
 
 add(Item) -> {ok, ok} = quorate_server:call(?CART, {add, Item}, ?OPTIONS).
 
+items(Node) -> erpc:call(Node, quorate_server, call, [?CART, items, ?OPTIONS]).
+
 finish({Pid, Ref}) ->
     Pid ! stop,
     Added = receive
                 {'DOWN', Ref, process, Pid, {added, Count}} -> Count;
                 {'DOWN', Ref, process, Pid, Why} -> fail("a call to the cart failed: ~p", [Why])
             end,
-    {ok, Items} = erpc:call(node(Pid), quorate_server, call, [?CART, items, ?OPTIONS]),
+    {ok, Items} = items(node(Pid)),
     {ok, #{worker := Owner}} = erpc:call(node(Pid), quorate, sandbox, [?ID]),
     Items =:= lists:seq(Added, 1, -1) orelse fail("~b were added; the cart has ~w", [Added, Items]),
     say("   ok: the server runs on ~s; no call failed, and it has each of ~b items exactly once",

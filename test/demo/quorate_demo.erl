@@ -16,7 +16,7 @@ main([Program, Ebin, Work, Cookie | How]) ->
     State = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
     test_cluster:main(Work, fun demo_words:say/2, fun() -> story(how(State, How)) end).
 
-%% `tls', `noepmd' and `stay': see test/demo/run.
+%% `tls', `noepmd', `postgres' and `stay': see test/demo/run.
 how(State, []) ->
     State;
 how(#{work := Work} = State, ["tls" | How]) ->
@@ -25,6 +25,11 @@ how(#{work := Work} = State, ["tls" | How]) ->
 how(State, ["noepmd" | How]) ->
     say("~nNobody uses epmd; nodes find one another by quorate_epmd.", []),
     how(State, How);
+how(#{work := Work} = State, ["postgres" | How]) ->
+    Server = test_postgres:new(os:getenv("QUORATE_TOP"), filename:join(Work, "postgres")),
+    _ = [true = os:putenv(Name, Value) || {Name, Value} <- test_postgres:env(Server)],
+    say("~nAll states are kept in a PostgreSQL server on port ~b.", [maps:get(port, Server)]),
+    how(State#{postgres => Server}, How);
 how(State, ["stay" | How]) ->
     how(State#{stays => true}, How).
 
@@ -83,9 +88,56 @@ story(Given) ->
     say("   took ~.1f s", [(now_ms() - Started) / 1000]),
     case State of
         #{stays := true} -> stay(State, Leader, Others);
+        #{postgres := _} -> lose_all(State, Others ++ tl(Workers), Log3, Owned2);
         #{} -> say("~n`make demo STAY=1` keeps the cluster running, for its dashboard.", [])
     end,
     0.
+
+%% Only the database is left.
+lose_all(#{work := Work, postgres := Server} = State, Nodes, Log0, Before) ->
+    say("~n== 6. kill -9 of all nodes, and rm -r of all members' directories", []),
+    #{cluster := Cluster, on_members := 0} = ask(Nodes, store_manager, status, []),
+    {ok, Items} = demo_cart:items(element(1, lists:last(Nodes))),
+    ok = test_cluster:signal_all("KILL", [OsPid || {_, OsPid} <- Nodes]),
+    await("all nodes to exit", fun() ->
+        not lists:any(fun({Node, OsPid}) ->
+            test_cluster:is_running(OsPid) orelse lists:member(Node, nodes(connected))
+        end, Nodes)
+    end),
+    _ = [ok = file:del_dir_r(filename:join(Work, Name)) || Name <- ["q1", "q2", "q3"]],
+    Members = start_members(State#{member_arguments => ["--await-restore", "true"]}),
+    say("   a new, empty cluster runs; quorate store adopt --cluster ~s", [Cluster]),
+    adopt(State, Members, Cluster),
+    [{Worker, _} | _] = start_workers(State, Members),
+    Owned = await_running(Members, ?SANDBOXES, []),
+    Log = await_counting(Log0, 1),
+    show_table(Owned),
+    claim("every sandbox is back, and has lost no acknowledged count",
+          maps:get(faults, Log) =:= []),
+    claim("all epochs are above those of the old cluster",
+          lists:min([E || #{epoch := E} <- Owned]) > lists:max([E || #{epoch := E} <- Before])),
+    claim("the cart has all its items", demo_cart:items(Worker) =:= {ok, Items}),
+    test_postgres:kill(Server).
+
+adopt(#{program := Program, work := Work, voters := [{Name, Port} | _]} = State,
+      [{Node, _} | _] = Members, Cluster) ->
+    await("the members to reach the database", fun() ->
+        [ready] =:= lists:usort([maps:get(postgres, ask([M], store_manager, status, []))
+                                 || M <- Members])
+    end),
+    Command = open_port({spawn_executable, Program}, [
+        {args, ["store", "adopt", "--cluster", Cluster, "--cookie-file",
+                filename:join(Work, "cookie"), "-t", lists:concat([Node, "=127.0.0.1:", Port])
+                | test_cluster:member_files(State, Name)]},
+        {line, 200}, exit_status, stderr_to_stdout
+    ]),
+    show_output(Command).
+
+show_output(Command) ->
+    receive
+        {Command, {data, {_, Line}}} -> say("      ~s", [Line]), show_output(Command);
+        {Command, {exit_status, Status}} -> claim("nothing was left behind", Status =:= 0)
+    end.
 
 -spec stay(map(), node(), [{node(), pos_integer()}]) -> no_return().
 stay(#{program := Program, work := Work} = State, Killed, [{Node, OsPid} | _]) ->

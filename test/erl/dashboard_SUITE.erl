@@ -33,6 +33,7 @@ all() ->
     [every_view_is_a_click_away, the_keyboard_is_enough, sandboxes_are_found,
      earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
      timers_are_shown, text_stays_text, violations_are_shown, the_configuration_is_shown,
+     the_store_is_shown,
      a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
@@ -194,6 +195,20 @@ the_configuration_is_shown(Config) ->
     #{<<"keys">> := [Row]} = api(Config, "config"),
     ?assertNot(is_map_key(<<"value">>, Row)),
     ?assertMatch({0, _, _}, shell(Config, hd(texts(B, ".command code")))).
+
+%% These members have no database, so the page gets their answer with another status.
+the_store_is_shown(Config) ->
+    ?assertMatch(#{<<"postgres">> := <<"not_configured">>}, api(Config, "store")),
+    B = open(Config, "operations"),
+    ?assertNot(lists:member(<<"PostgreSQL">>, texts(B, "h2"))),
+    _ = ct_browser:run(B, "void (window.realFetch = fetch, window.fetch = async (...given) => {"
+                          "  const answer = await realFetch.apply(window, given);"
+                          "  return given[0] !== 'api/store' ? answer : Response.json("
+                          "    {...await answer.json(), postgres: 'suspect', why: '<b>lost'})})",
+                       []),
+    true = await(B, "texts('h2').includes('PostgreSQL') && texts('.text').includes('<b>lost')"),
+    screenshot(B, "store"),
+    _ = ct_browser:run(B, "void (window.fetch = realFetch)", []).
 
 timers_are_shown(Config) ->
     Options = #{history => true, timers => true, checkpoint => #{}, timeout => 60000},

@@ -5,6 +5,7 @@
 #                                    `secret-4711`; the superuser `admin` needs none
 #   postgres.sh as DIR PROGRAM ARG...  runs a program of PostgreSQL, or pgbouncer, on DIR
 #   postgres.sh serve DIR PROGRAM ARG...  the same, until standard input is closed
+#   postgres.sh client DIR PROGRAM ARG...  runs a program that doesn't touch DIR
 set -euo pipefail
 top=$(cd "$(dirname "$0")/../.." && pwd)
 bin=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
@@ -51,6 +52,7 @@ create)
     cp -r --preserve=mode "$template" "$dir"
     ;;
 as) as "$dir" "$@" ;;
+client) exec "$@" ;;
 serve)
     exec 9<&0
     (as "$dir" "$@") >>"$dir.log" 2>&1 </dev/null 9<&- &

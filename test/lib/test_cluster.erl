@@ -5,7 +5,7 @@
 -module(test_cluster).
 
 -export([start_members/2, start_member/4, start_erl/4, start_elixir/4, start_program/4]).
--export([host/1, place/2]).
+-export([host/1, place/2, member_files/2]).
 -export([main/2, main/3, kill/1, signal/2, signal_all/2, is_running/1, await/3, free_ports/1]).
 -export([resident_kib/1, cpu_ms/1]).
 
@@ -87,6 +87,8 @@ node_of(Context, Name) ->
 name_flag(#{pki := _}) -> "sname";
 name_flag(_) -> "name".
 
+%% The TLS options of a member.
+-spec member_files(context(), string()) -> [string()].
 member_files(#{pki := Pki} = Context, Name) ->
     Dir = filename:join(Pki, atom_to_list(node_of(Context, Name))),
     lists:append([

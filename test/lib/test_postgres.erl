@@ -126,7 +126,7 @@ env(Servers, Host) ->
 %% Runs a statement as the superuser: its rows as lines, with `|' between the columns.
 -spec sql(server(), iodata()) -> {ok | error, binary()}.
 sql(#{dir := Dir} = Server, Sql) ->
-    case run(Server, ["as", Dir, "psql", "-XAtq", "-d", "quorate", "-c",
+    case run(Server, ["client", Dir, "psql", "-XAtq", "-d", "quorate", "-c",
                       binary_to_list(iolist_to_binary(Sql)) | as_admin(Server)]) of
         {0, Rows} -> {ok, string:trim(Rows)};
         {_, Why} -> {error, Why}

@@ -190,6 +190,9 @@ static const struct path paths[] = {
     {"config",
      .source = {"config_sync", "list", "revision keys key label size hidden"}},
     {"config-history", .page = page_config_history},
+    {"store", .source = {"store_manager", "status",
+                         "postgres why default in_postgres on_members timeline "
+                         "synchronous"}},
     {"metrics", .page = page_metrics},
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},

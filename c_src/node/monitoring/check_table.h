@@ -49,14 +49,14 @@
           "The database refuses all reads and writes of this cluster.",        \
           "Stop all members and workers of this cluster, and delete their "    \
           "data directories.")                                                 \
-    CHECK(postgres_unavailable, BOTH, CRITICAL, 2000,                          \
+    CHECK(postgres_unavailable, MEMBER, CRITICAL, 2000,                        \
           "This member can't use PostgreSQL.",                                 \
           "Sandboxes keep running. Saves and starts return "                   \
           "`store_unavailable`, and work again once the database is back.",    \
           "`quorate store status` on this member shows the cause. Check the "  \
           "server, the network and the URL.")                                  \
     CHECK(                                                                     \
-        postgres_refuses, BOTH, CRITICAL, 0,                                   \
+        postgres_refuses, MEMBER, CRITICAL, 0,                                 \
         "PostgreSQL answers this member, but has refused a write or a read.",  \
         "Such calls return `no_space` or `store_unavailable`.",                \
         "Free disk space on the server, or grant the missing privilege.")      \

@@ -48,8 +48,7 @@ void adopt_forget(struct node *node)
     buf_init(&adoption->lost.ids, size_max);
 }
 
-/* Members pass these terms on to other nodes. */
-static bool is_term(struct node *node, struct bytes raw)
+bool adopt_is_term(struct node *node, struct bytes raw)
 {
     const struct etf_limits limits = etf_limits_default(raw.size);
     size_t size = 0;
@@ -62,16 +61,16 @@ static bool is_sound(struct node *node, const struct pg_listed *listed,
                      const struct backup_record *record)
 {
     if (record->kind == BACKUP_COPY) {
-        return is_term(node, record->copy.about) &&
+        return adopt_is_term(node, record->copy.about) &&
                (record->copy.outcome.size == 0 ||
-                is_term(node, record->copy.outcome));
+                adopt_is_term(node, record->copy.outcome));
     }
     return bytes_equal(record->id, listed->id) &&
            record->sandbox.status != BACKUP_IMPORTING &&
-           is_term(node, record->sandbox.spec) &&
-           is_term(node, record->sandbox.options) &&
+           adopt_is_term(node, record->sandbox.spec) &&
+           adopt_is_term(node, record->sandbox.options) &&
            (record->sandbox.reason.size == 0 ||
-            is_term(node, record->sandbox.reason));
+            adopt_is_term(node, record->sandbox.reason));
 }
 
 static void adopted(struct node *node, void *arg,
@@ -86,6 +85,29 @@ static void adopted(struct node *node, void *arg,
     } else if (result->rv != 0) {
         adoption->lost.count++;
     }
+}
+
+static void propose(struct node *node, const struct command *command)
+{
+    struct adoption *adoption = &node->postgres->adoption;
+
+    if (consensus_propose(node, command, adopted, NULL) == 0) {
+        adoption->pending++;
+    } else {
+        adoption->has_failed = true;
+    }
+}
+
+static void adopt_table(struct node *node, const struct pg_listed *listed)
+{
+    struct command command;
+
+    if (!tables_import(node, listed, &command)) {
+        add_id(&node->postgres->adoption.lost, tables_name(listed->id));
+        return;
+    }
+    (void)consensus_settle(node); /* it may fill an entry of the log */
+    propose(node, &command);
 }
 
 /* A state that may be outdated must not run before a person has looked. */
@@ -114,9 +136,8 @@ static void adopt_row(struct node *node, const struct pg_listed *listed)
     buf_init(&encoded, BACKUP_RECORD_SIZE_MAX);
     backup_record_encode(&encoded, &record);
     command.backup.record = buf_bytes(&encoded);
-    if (buf_error(&encoded) == 0 &&
-        consensus_propose(node, &command, adopted, NULL) == 0) {
-        adoption->pending++;
+    if (buf_error(&encoded) == 0) {
+        propose(node, &command);
     } else {
         adoption->has_failed = true;
     }
@@ -136,7 +157,11 @@ void adopt_listed(struct node *node, const struct pg_job *job)
     adoption->is_listed = job->answer.size == 0;
     while (!adoption->has_failed &&
            listing_next(&adoption->listing, &answer, &listed)) {
-        adopt_row(node, &listed);
+        if (tables_name(listed.id).size > 0) {
+            adopt_table(node, &listed);
+        } else {
+            adopt_row(node, &listed);
+        }
     }
 }
 

@@ -54,6 +54,14 @@ static bool needs_database(struct node *node, const struct api_request *api,
     if (sandbox != NULL && !postgres_stores(sandbox) && sandbox->next == NULL) {
         return false;
     }
+    /* The database may have been given up after a migration. */
+    if (postgres_count(node) == 0 && watch_is_down(node) &&
+        !entries_are_marked(node, api->id)) {
+        return false;
+    }
+    if (node->postgres->store == NULL) {
+        return true;
+    }
     if (discards_copies(api->type)) {
         return entries->count > 0 || !has_marks;
     }

@@ -7,8 +7,6 @@
 #include "etf/writer.h"
 #include "node/postgres/internal.h"
 
-enum { CONNECTED_MS = 5000 };
-
 void calls_put_number(struct buf *result, const char *key, uint64_t number)
 {
     etf_put_atom(result, key);
@@ -87,49 +85,6 @@ static void put_status(struct node *node, const struct api_request *api,
 
 /* --- Migration ------------------------------------------------------------ */
 
-int calls_receive_connected(struct node *node, struct link *link,
-                            struct bytes message, struct blob *shared)
-{
-    struct connected *all = node->postgres->connected;
-    struct connected *place = all;
-
-    (void)message;
-    (void)shared;
-    for (size_t i = 0; i < MEMBERS_MAX && place->id != link->member->id; i++) {
-        if (all[i].id == link->member->id ||
-            all[i].until_ms < place->until_ms) {
-            place = &all[i];
-        }
-    }
-    *place = (struct connected){.id = link->member->id,
-                                .until_ms = node->now_ms + CONNECTED_MS};
-    return 0;
-}
-
-static bool is_connected(const struct node *node, uint64_t id)
-{
-    for (size_t i = 0; i < MEMBERS_MAX; i++) {
-        if (node->postgres->connected[i].id == id) {
-            return node->postgres->connected[i].until_ms > node->now_ms;
-        }
-    }
-    return false;
-}
-
-/* The workers of such a member could save nothing after the migration. */
-static const struct member *find_unconnected(const struct node *node)
-{
-    for (uint32_t i = 0; i < node->members.count; i++) {
-        const struct member *member = members_at(&node->members, i);
-
-        if (member != node->self && member->is_up &&
-            !is_connected(node, member->id)) {
-            return member;
-        }
-    }
-    return NULL;
-}
-
 static void answer_progress(struct node *node, struct request *request)
 {
     struct buf *result = result_begin(node);
@@ -159,7 +114,8 @@ static void migrate(struct node *node, struct request *request)
 {
     struct etf_reader reader = etf_reader_of(request->api.meta);
     bool is_in = etf_take_atom(&reader, "postgres");
-    const struct member *member = is_in ? find_unconnected(node) : NULL;
+    /* The workers of such a member could save nothing afterwards. */
+    const struct member *member = is_in ? others_find_unconnected(node) : NULL;
     const struct command command =
         watch_step(node, is_in ? DATABASE_TO_POSTGRES : DATABASE_TO_MEMBERS);
 
@@ -170,8 +126,8 @@ static void migrate(struct node *node, struct request *request)
     } else if (!postgres_is_available(node)) {
         results_put_error_code(result_begin(node),
                                watch_is_down(node) ? ERR_STORE : ERR_BUSY);
-    } else if (node->machine.database.target ==
-               (is_in ? STORE_POSTGRES : STORE_MEMBERS)) {
+    } else if (member == NULL && node->machine.database.target ==
+                                     (is_in ? STORE_POSTGRES : STORE_MEMBERS)) {
         answer_progress(node, request);
         return;
     } else if (member != NULL) {
@@ -207,11 +163,16 @@ static void accepted(struct node *node, struct request *request,
 static void accept_server(struct node *node, struct request *request)
 {
     const struct command command = watch_step(node, DATABASE_BIND);
+    const struct database_server *was = &node->machine.database.server;
+    const struct watch *watch = &node->postgres->watch;
+    bool is_former = watch->has_look &&
+                     watch->look.server.system == was->system &&
+                     watch->look.server.timeline < was->timeline;
 
-    if (!node->machine.database.is_suspect) {
+    if (!node->machine.database.is_suspect && !is_former) {
         results_put_error(result_begin(node), "not_suspect");
         request_finish(node, request);
-    } else if (!node->postgres->watch.has_look) {
+    } else if (!watch->has_look) {
         request_fail(node, request, ERR_STORE);
     } else {
         request_propose(node, request, &command, accepted);

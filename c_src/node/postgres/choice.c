@@ -60,6 +60,11 @@ bool postgres_is_chosen(const struct node *node, const struct api_request *api)
            choice_is_wanted(node, api->options);
 }
 
+bool postgres_is_lacking(const struct node *node, struct bytes options)
+{
+    return node->postgres->store == NULL && store_in(options) == STORE_POSTGRES;
+}
+
 bool postgres_holds_creation(struct node *node, struct request *request)
 {
     if (!choice_is_wanted(node, request->api.options) ||

@@ -53,6 +53,11 @@ enum entry_kind entries_describe(const struct node *node, struct pg_job *job)
     job->birth = 0;
     job->home = home.number;
     job->is_in_doubt = false;
+    if (tables_name(job->id).size > 0) {
+        tables_encode(node, job->id, &job->entry);
+        job->birth = job->entry.size > 0 ? PG_TABLE_BIRTH : 0;
+        return job->entry.size > 0 ? ENTRY_LOGGED : ENTRY_NONE;
+    }
     if (!is_known && registry_id_is_reserved(job->id) &&
         node->machine.sources.sandbox_count > 0) {
         buf_put_u8(&job->entry, 0);
@@ -95,6 +100,7 @@ void entries_rescan(struct node *node)
     entries->is_scan_spoilt = entries->scan.is_asking;
     entries->scan.size = 0;
     entries->scan_ms = 0;
+    memset(entries->table_revisions, 0, sizeof(entries->table_revisions));
 }
 
 bool entries_mark(struct node *node, struct bytes key)
@@ -217,6 +223,9 @@ void entries_send(struct node *node)
 {
     struct entries *entries = &node->postgres->entries;
 
+    if (node->postgres->is_leading) {
+        tables_mark_changed(node);
+    }
     if (entries->sent == entries->count || entries->is_paused ||
         !may_write(node)) {
         return;
@@ -289,7 +298,7 @@ static bool differs(const struct node *node, const struct pg_listed *listed)
     enum entry_kind kind;
     bool is_same;
 
-    buf_init(&job.entry, BACKUP_RECORD_SIZE_MAX);
+    buf_init(&job.entry, PG_ENTRY_SIZE_MAX);
     kind = entries_describe(node, &job);
     is_same = bytes_equal(buf_bytes(&job.entry), listed->entry) &&
               job.is_in_doubt == listed->is_in_doubt;

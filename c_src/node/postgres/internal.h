@@ -14,16 +14,17 @@ struct watch {
     enum postgres_status status;
     char why[PG_WHY_SIZE_MAX];
     bool is_probing;
-    uint32_t wait_ticks;   /* until the next probe */
-    uint32_t bad_ticks;    /* since the database has last done any work */
-    bool has_look;         /* the last probe has succeeded: */
-    struct pg_probe look;  /* its result */
-    uint64_t generation;   /* of the log, for the next two */
-    uint64_t beat;         /* the greatest one seen */
-    bool was_synchronous;  /* at the previous probe */
-    enum pg_action action; /* of the next probe */
-    uint64_t noted_ms;     /* when the log got a beat */
-    uint64_t horizon;      /* the next one, at ... */
+    uint32_t wait_ticks;    /* until the next probe */
+    uint32_t bad_ticks;     /* since the database has last done any work */
+    bool has_look;          /* the last probe has succeeded: */
+    struct pg_probe look;   /* its result */
+    uint64_t generation;    /* of the log, for the next two */
+    uint64_t beat;          /* the greatest one seen */
+    bool was_synchronous;   /* at the previous probe */
+    enum pg_action action;  /* of the next probe */
+    uint32_t unbound_count; /* probes since the leader wants to bind it */
+    uint64_t noted_ms;      /* when the log got a beat */
+    uint64_t horizon;       /* the next one, at ... */
     uint64_t horizon_ms;
     uint64_t refused_ms; /* the last write that the server refused, and why */
     char refusal[PG_WHY_SIZE_MAX];
@@ -35,6 +36,8 @@ struct listing {
     uint8_t size;
     uint8_t after[REGISTRY_ID_SIZE_MAX];
 };
+
+enum { TABLE_CONFIG, TABLE_REVOCATIONS, TABLE_COUNT };
 
 struct entries {
     struct list marks; /* of struct mark, the oldest first */
@@ -48,6 +51,7 @@ struct entries {
     bool has_scanned;    /* since this member leads: all rows, */
     bool has_copies;     /* or those of conflict copies */
     bool is_scan_spoilt; /* a mark got lost during this scan */
+    uint64_t table_revisions[TABLE_COUNT]; /* that were marked */
 };
 
 enum { ADOPTION_IDS_MAX = 1000 };
@@ -78,7 +82,7 @@ struct migration {
 /* A member that has said that it reaches the database. */
 struct connected {
     uint64_t id;
-    uint64_t until_ms;
+    uint64_t heard_ms;
 };
 
 struct postgres {
@@ -95,6 +99,7 @@ struct postgres {
     struct adoption adoption;
     struct migration migration;
     struct connected connected[MEMBERS_MAX];
+    uint32_t alone_ticks; /* as a leader that alone lacks the database */
 };
 
 static inline uint64_t postgres_epoch(const struct node *node)
@@ -119,6 +124,8 @@ bool watch_is_down(const struct node *node);
 bool watch_is_in_doubt(const struct node *node);
 /* Returns this cluster's row at the last look, or NULL. */
 const struct pg_cluster *watch_own_row(const struct node *node);
+/* Returns whether the row doesn't name the target of this cluster's merge. */
+bool watch_lacks_merge(const struct node *node);
 /* Returns a step for the present generation, with the server last seen. */
 struct command watch_step(const struct node *node, enum database_action action);
 
@@ -151,6 +158,16 @@ void listing_ask(struct node *node, struct listing *listing);
 bool listing_next(struct listing *listing, struct cursor *answer,
                   struct pg_listed *ret_listed);
 
+/* tables.c */
+/* Returns the name of the table under a key, or nothing. */
+struct bytes tables_name(struct bytes key);
+void tables_encode(const struct node *node, struct bytes key,
+                   struct buf *entry);
+/* False: the entry is damaged. */
+bool tables_import(struct node *node, const struct pg_listed *listed,
+                   struct command *ret_command);
+void tables_mark_changed(struct node *node);
+
 /* answers.c */
 bool answers_defer(struct node *node, struct request *request);
 void answers_release(struct node *node);
@@ -167,11 +184,18 @@ extern const struct handler adopt_handlers[];
 void adopt_continue(struct node *node);
 void adopt_listed(struct node *node, const struct pg_job *job);
 void adopt_forget(struct node *node);
+/* Checks a term from the database, which members pass on to other nodes. */
+bool adopt_is_term(struct node *node, struct bytes raw);
+
+/* others.c */
+int others_receive(struct node *node, struct link *link, struct bytes message,
+                   struct blob *shared) MUST_USE;
+/* Returns a running member that doesn't reach the database, or NULL. */
+const struct member *others_find_unconnected(const struct node *node);
+void others_tick(struct node *node);
 
 /* calls.c */
 extern const struct handler store_handlers[];
-int calls_receive_connected(struct node *node, struct link *link,
-                            struct bytes message, struct blob *shared) MUST_USE;
 void calls_put_number(struct buf *result, const char *key, uint64_t number);
 
 extern const struct metric postgres_metrics[];

@@ -13,6 +13,9 @@ static const struct pg_figures *figures(const struct node *node)
 
 METRIC_READ(states, postgres_count(node))
 METRIC_READ(is_up, postgres_is_available(node))
+METRIC_READ(is_suspect, node->machine.database.is_suspect)
+METRIC_READ(is_fenced, postgres_status(node) == POSTGRES_FENCED)
+METRIC_READ(is_refusing, postgres_refusal(node) != NULL)
 METRIC_READ(is_synchronous, node->machine.database.server.is_synchronous)
 METRIC_READ(written, figures(node)->written)
 METRIC_READ(read, figures(node)->read)
@@ -26,6 +29,15 @@ const struct metric postgres_metrics[] = {
      "States that are stored in PostgreSQL.", .read = read_states},
     {"quorate_postgres_up", METRIC_GAUGE, METRIC_COUNT,
      "1 if this member can use PostgreSQL.", .read = read_is_up},
+    {"quorate_postgres_suspect", METRIC_GAUGE, METRIC_COUNT,
+     "1 if PostgreSQL may have lost commits, until `quorate store accept`.",
+     .read = read_is_suspect},
+    {"quorate_postgres_fenced", METRIC_GAUGE, METRIC_COUNT,
+     "1 if another cluster has adopted the states in PostgreSQL.",
+     .read = read_is_fenced},
+    {"quorate_postgres_refusing", METRIC_GAUGE, METRIC_COUNT,
+     "1 if PostgreSQL has refused a read or a write in the last 10 seconds.",
+     .read = read_is_refusing},
     {"quorate_postgres_synchronous", METRIC_GAUGE, METRIC_COUNT,
      "1 if commits wait for a standby, so that a failover needs no person.",
      .read = read_is_synchronous},

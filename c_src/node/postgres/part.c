@@ -124,6 +124,7 @@ static void tick(struct node *node)
         entries_tick(node);
         adopt_continue(node);
     }
+    others_tick(node);
     choice_tick(node);
     answers_release(node);
 }
@@ -175,7 +176,7 @@ static void close_postgres(struct node *node)
 }
 
 static const struct member_message messages[] = {
-    {.kind = "postgres", .is_binary = true, .receive = calls_receive_connected},
+    {.kind = "postgres", .is_binary = true, .receive = others_receive},
     {.kind = NULL},
 };
 

@@ -68,6 +68,9 @@ uint64_t postgres_count(const struct node *node);
 /* Returns whether the new state of this call goes into the database. */
 bool postgres_is_chosen(const struct node *node, const struct api_request *api);
 
+/* Returns whether options ask for a database, and this member has none. */
+bool postgres_is_lacking(const struct node *node, struct bytes options);
+
 /* Returns true if a call can't create its sandbox now. It has then failed, or
  * is started again once the database is ready. */
 bool postgres_holds_creation(struct node *node, struct request *request);

@@ -86,6 +86,12 @@ void postgres_submit(struct node *node, const struct state_send *send)
          map_get(&postgres->requests, ticket_of(&request)) != NULL)) {
         return;
     }
+    /* A merge seals each state first. Its target later deletes the rows, but
+     * only if the database names it. */
+    if (!is_down && request.kind == STATE_KIND_PROMISE && !request.is_move &&
+        watch_lacks_merge(node)) {
+        return;
+    }
     request.blob = send->value.size > 0 ? send->blob : NULL;
     job = pg_job_new(PG_REQUEST, request.id, &request);
     if (job == NULL) {

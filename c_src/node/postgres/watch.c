@@ -13,6 +13,7 @@
 
 enum {
     RETRY_TICKS = 4,
+    UNBOUND_PROBES_MAX = 20,
     DOWN_TICKS = 2 * TICKS_A_SECOND, /* calls outwait a shorter outage */
     NOTE_MS = 60000,                 /* between two beats in the log */
     HORIZON_MS = 60000,              /* how long tombstones stay at least */
@@ -76,6 +77,14 @@ const struct pg_cluster *watch_own_row(const struct node *node)
                : NULL;
 }
 
+bool watch_lacks_merge(const struct node *node)
+{
+    const struct pg_cluster *row = watch_own_row(node);
+
+    return node->machine.outgoing.phase != MERGE_NONE && row != NULL &&
+           row->merges_into != node->machine.outgoing.cluster;
+}
+
 struct command watch_step(const struct node *node, enum database_action action)
 {
     const struct database_server *server = &node->postgres->watch.look.server;
@@ -116,7 +125,8 @@ void watch_note(struct node *node, const struct pg_job *job)
 
     if (job->rv == 0 && watch->status == POSTGRES_READY) {
         watch->bad_ticks = 0;
-    } else if (job->rv == ERR_NO_SPACE || job->rv == ERR_STORE) {
+    } else if ((job->rv == ERR_NO_SPACE || job->rv == ERR_STORE) &&
+               watch->status == POSTGRES_READY) {
         bool is_new = postgres_refusal(node) == NULL;
 
         watch->refused_ms = node->now_ms;
@@ -151,6 +161,9 @@ static void set_status(struct node *node, enum postgres_status status,
     if (status == POSTGRES_READY || status == POSTGRES_STARTING) {
         watch->bad_ticks = 0;
     }
+    if (status != POSTGRES_READY) {
+        watch->refused_ms = 0;
+    }
     (void)snprintf(watch->why, sizeof(watch->why), "%s", why);
 }
 
@@ -158,7 +171,14 @@ static void bind(struct node *node)
 {
     struct command command = watch_step(node, DATABASE_BIND);
 
-    if (postgres_leads(node) && node->machine.version >= COMMAND_VERSION_4) {
+    /* A new cluster raises its version within moments. */
+    if (postgres_leads(node) && node->machine.version < COMMAND_VERSION_4) {
+        if (++node->postgres->watch.unbound_count > UNBOUND_PROBES_MAX) {
+            set_status(node, POSTGRES_UNAVAILABLE,
+                       "the cluster has a version below 4; finish the upgrade");
+            return;
+        }
+    } else if (postgres_leads(node)) {
         command.database.key = rng_next(&node->rng) | 1;
         command.database.owner = rng_next(&node->rng) | 1;
         consensus_submit(node, &command);
@@ -408,9 +428,7 @@ void watch_tick(struct node *node)
         watch->bad_ticks += watch->bad_ticks < UINT32_MAX;
     }
     if (watch->generation != database->generation ||
-        (watch->status == POSTGRES_READY && watch->has_look &&
-         node->machine.outgoing.phase != MERGE_NONE && postgres_leads(node) &&
-         watch->look.clusters[0].merges_into == 0)) {
+        (watch->status == POSTGRES_READY && watch_lacks_merge(node))) {
         watch->wait_ticks = 0;
     }
     if (watch->wait_ticks > 0) {

@@ -6,6 +6,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "etf/writer.h"
+#include "node/postgres/postgres.h"
 #include "node/sandboxes/internal.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
@@ -170,6 +171,11 @@ static void moving_change(struct node *node, struct request *request)
         !options_have(sandbox->options, "checkpoint") &&
         !options_have(request->api.options, "checkpoint")) {
         results_put_badarg_atom(result_begin(node), "no_checkpoint");
+        request_finish(node, request);
+        return;
+    }
+    if (postgres_is_lacking(node, request->api.options)) {
+        results_put_badarg_atom(result_begin(node), "no_postgres");
         request_finish(node, request);
         return;
     }

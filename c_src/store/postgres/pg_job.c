@@ -2,7 +2,6 @@
 #include "store/postgres/pg_job.h"
 
 #include "base/mem.h"
-#include "command/backup_record.h"
 #include "store/state/state_db_record.h"
 
 struct pg_job *pg_job_new(enum pg_job_type type, struct bytes id,
@@ -20,7 +19,7 @@ struct pg_job *pg_job_new(enum pg_job_type type, struct bytes id,
     list_init(&job->link);
     job->type = type;
     job->id = bytes_copy_to(&room, id);
-    buf_init(&job->entry, BACKUP_RECORD_SIZE_MAX);
+    buf_init(&job->entry, PG_ENTRY_SIZE_MAX);
     buf_init(&job->answer, STATE_MESSAGE_SIZE_MAX);
     if (request != NULL) {
         job->request = *request;

@@ -10,7 +10,12 @@
 #include "registry/database.h"
 #include "state/message.h"
 
-enum { PG_WHY_SIZE_MAX = 240, PG_CLUSTERS_MAX = 64 };
+enum {
+    PG_WHY_SIZE_MAX = 240,
+    PG_CLUSTERS_MAX = 64,
+    PG_ENTRY_SIZE_MAX = 1024 * 1024,
+    PG_TABLE_BIRTH = 1, /* of a row that has a table of the cluster */
+};
 
 /* What a member expects of the database. Each statement checks it first. */
 struct pg_binding {

@@ -2,46 +2,10 @@
  * Final backups and restores in the log. The machine goes through a snapshot
  * after every command. */
 #include "command/backup_record.h"
-#include "command/command_restore.h"
-#include "command/command_snapshot.h"
-#include "machine.h"
 #include "registry/troubles.h"
+#include "stepping.h"
 
 enum { RUN = 11, OLD_CLUSTER = 0x42, FLOOR = 1000000 };
-
-static void through_a_snapshot(struct fixture *f)
-{
-    struct command_machine restored;
-    struct command_restore restore;
-    struct command_snapshot snapshot = {0};
-
-    assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
-    assert_ok(command_snapshot_make(&snapshot, 1 << 20));
-    command_restore_begin(&restore, &restored, 5);
-    assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restore));
-    command_restore_close(&restore);
-    command_snapshot_close(&snapshot);
-    command_machine_close(&f->machine);
-    command_machine_move(&f->machine, &restored, NULL, NULL);
-}
-
-/* The fixture's apply() expects epochs that equal the indexes. */
-static int step(struct fixture *f, struct command command)
-{
-    assert_ok(command_validate(&command));
-    assert_ok(command_apply(&f->machine, ++f->index, &command, &f->result));
-    registry_check(&f->machine.registry);
-    through_a_snapshot(f);
-    return f->result.rv;
-}
-
-static int set_up(void **state)
-{
-    (void)set_up_machine(state);
-    return step(*state, (struct command){.type = COMMAND_RAISE,
-                                         .cluster.version = COMMAND_VERSION_4});
-}
 
 static int begin(struct fixture *f, uint64_t run, const char *name)
 {

@@ -23,6 +23,16 @@ function lastJob(backups, job, {health}, title, ...hint) {
   ]));
 }
 
+function database(store, cluster) {
+  const tone = {ready: 'ok', starting: 'idle'}[store.postgres] || 'critical';
+  return (store.postgres !== 'not_configured' || store.in_postgres > 0) &&
+    card('PostgreSQL', pill(tone, words(store.postgres)), facts([
+      ['States', `${count(store.in_postgres)} in PostgreSQL, ${count(store.on_members)} on the members`],
+      ['New sandboxes', words(store.default)],
+      ['Commits', `${store.synchronous ? 'Synchronous standby' : 'No synchronous standby'}, timeline ${store.timeline}`],
+    ]), store.why && h('p.muted.text', store.why), command(commandLine(cluster, 'store status')));
+}
+
 function delivery(receiver) {
   if (receiver.failing) return [pill('warning', 'Failing'), ' ', h('span.muted.text', receiver.error)];
   if (!receiver.active) return pill('idle', 'Another member sends');
@@ -64,13 +74,14 @@ function alertList(alerts, {health}) {
 export default {
   path: 'operations',
   title: 'Operations',
-  load: (get) => Promise.all([get('backups'), get('alerts')]),
-  render: ([backups, alerts], cluster) => [
+  load: (get) => Promise.all([get('backups'), get('alerts'), get('store')]),
+  render: ([backups, alerts, store], cluster) => [
     heading('Operations', 'Whether there is a backup that can be restored, and whether alerts reach somebody.'),
     h('.pair',
       lastJob(backups, 'backup', cluster, 'Backups', h('code', 'quorate backup create'), ' takes a backup.'),
       lastJob(backups, 'drill', cluster, 'Restore drills', h('code', 'quorate backup drill'), ' tries a restore.')),
     backups.restore && h('p.muted', 'This cluster was restored from ', h('span.id', backups.restore.name), '.'),
+    database(store, cluster),
     card('Alert receivers', muted('of this member'), receivers(alerts.receivers, cluster)),
     alertList(alerts.alerts, cluster),
   ],

@@ -1,0 +1,640 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% States in a real PostgreSQL server, with three members and two workers. The cases build on each
+%% other: failovers replace the server, and the adoption ends the cluster.
+%%
+%% STATES sets the number of states that migrate, and OUTAGE_S the length of the outage.
+-module(postgres_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_notebook, [write/2, read/1]).
+-import(quorate_ct, [on/2, await/2]).
+
+-define(PASSWORD, "secret-4711").
+-define(SLOW, #{timeout => 60000}).
+-define(PAGE, "postgres.md").
+-define(RECOVERY_PAGE, "postgres-recovery.md").
+
+suite() ->
+    [{timetrap, {seconds, 120 + number("OUTAGE_S", 0) + number("STATES", 0) div 20}}].
+
+all() ->
+    [any_bytes, history_is_stored_as_patches, changes_precede_their_answers, migration,
+     an_outage, through_pgbouncer, wrong_urls, unsafe_servers, a_full_disk, a_frozen_member,
+     a_synchronous_failover, an_asynchronous_failover, embedded_members_merge, adoption].
+
+init_per_suite(Given) ->
+    #{postgres := Server} = Context = quorate_ct:with_postgres(quorate_ct:start(postgres)),
+    Voters = lists:zip(["q1", "q2", "q3"], quorate_ct:free_ports(3)),
+    Members = [begin
+                   File = url_file(Context, Name, test_postgres:url(Server)),
+                   Args = ["--postgres-url-file", File | ct_cluster:long_leases()],
+                   quorate_ct:start_member(Context, quorate_ct:member(Context, Name, Voters, Args))
+               end || {Name, _} <- Voters],
+    persistent_term:put(?MODULE, Server),
+    Config = ct_cluster:with(Context, Members, Given),
+    [_, B, C] = Members,
+    Workers = [quorate_ct:worker(Context, Name, Order, #{})
+               || {Name, Order} <- [{"a", [B, C]}, {"b", [C, B]}]],
+    _ = [quorate_ct:await_worker(?config(client, Config), B, W) || W <- Workers],
+    await_status(Config, ready),
+    [{workers, Workers} | Config].
+
+end_per_suite(Config) ->
+    ok = test_postgres:kill(server()),
+    ct_cluster:stop(Config).
+
+%% The store
+
+any_bytes(Config) ->
+    Ids = [<<"'); DROP TABLE quorate.states; --">>, <<0, 255, $\\, $$, $1>>, <<0:2040>>],
+    States = [<<0, 0, 39>>, rand:bytes(65536), rand:bytes(200000)],
+    [begin
+         #{epoch := Epoch} = create(Config, Id, #{}),
+         ?assertMatch({ok, #{replicas := 1, version := {Epoch, 1}}},
+                      save(Config, Id, Epoch, State)),
+         [?assert({ok, State, {Epoch, 1}} =:= ask(Config, M, state_replicator, F, [Id]))
+          || M <- ?config(members, Config), F <- [recover_state, get_state]],
+         ?assertEqual({ok, [postgres]}, ask(Config, state_replicator, replicas, [Id])),
+         #{epoch := Next} = move(Config, Id),
+         ?assert(State =:= on(worker(Config), fun() -> read(Id) end)),
+         ?assertEqual({error, {stale_epoch, Next}}, save(Config, Id, Epoch, late))
+     end || {Id, State} <- lists:zip(Ids, States)],
+    %% A value that has changed in the database is not served.
+    sql(["UPDATE quorate.states SET value = set_byte(value, 9, 255 - get_byte(value, 9)) WHERE ",
+         where(lists:last(Ids))]),
+    ?assertEqual({error, corrupt}, ask(Config, state_replicator, recover_state, [lists:last(Ids)])),
+    stop(Config, Ids).
+
+history_is_stored_as_patches(Config) ->
+    Id = <<"patched">>,
+    Text = fun(N) -> history_SUITE:text(65536, N) end,
+    _ = create(Config, Id, #{history => true, timers => true, checkpoint => manual}),
+    [First | _] = on(worker(Config), fun() -> [write(Id, Text(N)) || N <- [1, 2, 3]] end),
+    ?assertEqual(<<"2|t">>, sql(["SELECT count(*), max(length(patch)) < 4096 "
+                                 "FROM quorate.patches WHERE ", where(Id)])),
+    on(worker(Config), fun() ->
+        ct_notebook:sleep(Id),
+        ?assert(Text(3) =:= read(Id)),
+        {ok, _} = quorate:revert_state(Id, First, ?SLOW),
+        ?assert(Text(1) =:= read(Id)),
+        {ok, _} = ct_notebook:write(Id, [], ?SLOW#{timers => #{soon => {{in, 300}, x}}}),
+        ok = quorate:sleep(Id),
+        ct_notebook:await(Id, [{soon, x}])
+    end),
+    #{work := Work} = ?config(context, Config),
+    Repository = filename:join(Work, "backups"),
+    _ = json(Config, ["backup", "create", Repository]),
+    ?assertMatch(#{<<"existed">> := true}, json(Config, ["sandbox", "erase", "patched"])),
+    ?assertEqual(<<"0">>, sql("SELECT (SELECT count(*) FROM quorate.patches) "
+                              "+ sum(length(value) + length(entry)) FROM quorate.states")),
+    _ = json(Config, ["backup", "restore", Repository, "--sandbox", "patched"]),
+    ?assertEqual([{soon, x}], on(worker(Config), fun() -> read(Id) end)),
+    ?assertEqual({ok, [postgres]}, ask(Config, state_replicator, replicas, [Id])),
+    stop(Config, [Id]).
+
+%% The database takes its time, so that an early answer would show.
+changes_precede_their_answers(Config) ->
+    Id = <<"changed">>,
+    _ = create(Config, Id, #{}),
+    sql("CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS "
+        "'BEGIN PERFORM pg_sleep(0.5); RETURN NEW; END'; "
+        "CREATE TRIGGER hold BEFORE UPDATE ON quorate.states FOR EACH ROW EXECUTE FUNCTION hold()"),
+    Has = fun(Condition) ->
+        sql(["SELECT ", Condition, " FROM quorate.states WHERE ", where(Id)]) =:= <<"t">>
+    end,
+    ok = ask(Config, quorate, change_sandbox, [Id, #{placement => #{group => <<"new-group">>}}]),
+    ?assert(Has("position('new-group' IN entry) > 0")),
+    ok = ask(Config, quorate, stop_sandbox, [Id]),
+    ?assert(Has("birth = 0")),
+    sql("DROP FUNCTION hold CASCADE").
+
+%% Migration
+
+migration(Config) ->
+    Count = number("STATES", 100),
+    [A | _] = ?config(members, Config),
+    ok = ct_backup:fill(?config(client, Config), A, {1, Count}, fun(N) -> {state, N} end),
+    _ = [create(Config, Id, #{store => Store})
+         || {Id, Store} <- [{<<"in">>, postgres}, {<<"out">>, members}]],
+    Keys = lists:seq(1, 8),
+    Load = start_load(Config, Keys),
+    All = Count + length(Keys) + 2,
+    ?assertMatch(#{in_postgres := In, on_members := 1} when In =:= All - 1, status(Config)),
+    %% The next leader continues it.
+    {ok, #{done := false}} = ask(Config, store_manager, migrate, [members]),
+    {_, [Next | _]} = quorate_ct:leader(?config(client, Config), ?config(members, Config)),
+    transfer(Config, Next),
+    {OutMs, _} = quorate_ct:take_time(fun() -> block(Config, ?PAGE, "migrate-back") end),
+    ?assertMatch(#{in_postgres := 1, default := members}, status(Config)),
+    ?assertEqual(<<"1">>, sql("SELECT count(*) FROM quorate.states WHERE birth <> 0")),
+    {InMs, _} = quorate_ct:take_time(fun() -> block(Config, ?PAGE, "migrate") end),
+    ?assertMatch(#{on_members := 1, default := postgres}, status(Config)),
+    ?assertEqual(<<"0">>, sql("SELECT count(*) FROM quorate.states WHERE in_doubt")),
+    Calls = stop_load(Config, Load),
+    ct:pal("~b states: ~b ms to the members, ~b ms back; ~b calls", [All, OutMs, InMs, Calls]),
+    Ids = [ct_backup:id(N) || N <- lists:seq(1, Count)],
+    ?assertEqual([{state, N} || N <- lists:seq(1, Count)],
+                 in_lanes(Config, fun(Id) -> element(2, quorate:recover_state(Id)) end, Ids)),
+    ok = ask(Config, quorate, change_sandbox, [<<"out">>, #{store => postgres}]),
+    await(moved_by_option, fun() -> maps:get(on_members, status(Config)) =:= 0 end),
+    ?assertMatch({match, _}, re:run(block(Config, ?PAGE, "status"), "postgres +ready")),
+    stop(Config, [<<"in">>, <<"out">> | Ids]).
+
+%% Outages
+
+an_outage(Config) ->
+    #{epoch := Epoch, pid := Pid} = create(Config, <<"running">>, #{}),
+    _ = [create(Config, Id, #{checkpoint => manual}) || Id <- [<<"asleep">>, <<"doomed">>]],
+    W = worker(Config),
+    Servers = on(W, fun() ->
+        _ = write(<<"asleep">>, dream),
+        ct_notebook:sleep(<<"asleep">>),
+        [begin
+             {ok, _} = ct_server:call(Key, {add, First}),
+             {Key, ct_server:pid(Key)}
+         end || {Key, First} <- [{31, small}, {32, rand:bytes(32768)}]]
+    end),
+    ok = test_postgres:kill(server()),
+    Until = erlang:monotonic_time(millisecond) + 1000 * number("OUTAGE_S", 0),
+    Calls = [async(fun() -> quorate_ct:call(W, ct_server, call,
+                                            [Key, {add, during}, #{timeout => 600000}], infinity)
+                   end) || {Key, _} <- Servers],
+    {Ms, Saved} = quorate_ct:take_time(fun() -> save(Config, <<"running">>, Epoch, lost) end),
+    ?assertEqual({error, store_unavailable}, Saved),
+    ?assertWithin(5000, Ms),
+    await_findings(Config, [postgres_unavailable]),
+    [?assertEqual({F, {error, store_unavailable}}, {F, ask(Config, quorate, F, A)})
+     || {F, A} <- [{create_sandbox, [<<"new">>, ct_notebook:spec(true)]},
+                   {wake, [<<"asleep">>, #{timeout => 500}]}, {stop_sandbox, [<<"doomed">>]}]],
+    ?assertEqual({error, not_found}, ask(Config, quorate, sandbox, [<<"new">>])),
+    #{epoch := Own} = create(Config, <<"local">>, #{store => members}),
+    {ok, _} = save(Config, <<"local">>, Own, kept),
+    timer:sleep(max(0, Until - erlang:monotonic_time(millisecond))),
+    _ = test_postgres:start(server()),
+    ?assertEqual([{ok, 2}, {ok, 2}], [result(Call) || Call <- Calls]),
+    await_status(Config, ready),
+    ?assertEqual(Servers, on(W, fun() -> [{Key, ct_server:pid(Key)} || {Key, _} <- Servers] end)),
+    ?assertMatch({ok, #{epoch := Epoch, pid := Pid}},
+                 ask(Config, quorate, sandbox, [<<"running">>])),
+    ?assertMatch({ok, _}, save(Config, <<"running">>, Epoch, saved)),
+    ?assertEqual(dream, on(W, fun() -> read(<<"asleep">>) end)),
+    ?assertEqual({error, not_found}, ask(Config, quorate, stop_sandbox, [<<"doomed">>])),
+    ?assertEqual(<<"0">>, sql(["SELECT birth FROM quorate.states WHERE ", where(<<"doomed">>)])),
+    await_findings(Config, []),
+    stop(Config, [<<"running">>, <<"asleep">>, <<"local">>]).
+
+through_pgbouncer(Config) ->
+    Pooler = test_postgres:pooler(server(), dir(Config, "pgbouncer")),
+    reconnect(Config, ?config(members, Config), test_postgres:url(Pooler)),
+    await(pooled, fun() ->
+        {ok, Log} = file:read_file(dir(Config, "pgbouncer.log")),
+        length(binary:matches(Log, <<"login attempt: db=quorate user=quorate">>)) >= 3
+    end),
+    await_status(Config, ready),
+    Load = start_load(Config, lists:seq(11, 18)),
+    _ = create(Config, <<"pooled">>, #{history => true, checkpoint => manual}),
+    on(worker(Config), fun() -> [write(<<"pooled">>, rand:bytes(100000)) || _ <- [1, 2]] end),
+    _ = move(Config, <<"pooled">>),
+    stop(Config, [<<"pooled">>]),
+    _ = stop_load(Config, Load),
+    reconnect(Config, ?config(members, Config), test_postgres:url(server())),
+    ok = test_postgres:stop(Pooler),
+    await_status(Config, ready).
+
+%% Bad input
+
+wrong_urls(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [A | _] = ?config(members, Config),
+    Url = test_postgres:url(server()),
+    sql("CREATE DATABASE foreign_one"),
+    [begin
+         reconnect(Config, [A], string:replace(Url, From, To, trailing)),
+         await_why(Config, A, Why)
+     end || {From, To, Why} <- [{?PASSWORD, "secret-0815", "password authentication failed"},
+                                {"/quorate", "/missing", "database 'missing' does not exist"},
+                                {"/quorate", "/foreign_one", "permission denied for database"}]],
+    %% It doesn't stay the leader.
+    transfer(Config, A),
+    await(started, fun() ->
+        element(1, ask(Config, quorate, create_sandbox, [<<"led">>, ct_notebook:spec(true)]))
+            =:= ok orelse element(1, ask(Config, quorate, sandbox, [<<"led">>])) =:= ok
+    end),
+    stop(Config, [<<"led">>]),
+    await(refused, fun() ->
+        ask(Config, store_manager, migrate, [postgres])
+            =:= {error, {not_connected, maps:get(node, A)}}
+    end),
+    reconnect(Config, [A], ["\xef\xbb\xbf", string:replace(Url, "postgres:", "ecto:"), " \r\n"]),
+    await_status(Config, ready),
+    [begin
+         Args = ["settings", "--name", "x@127.0.0.1", "--data-dir", Work,
+                 "--cookie-file", filename:join(Work, "cookie")],
+         {Status, Out, Error} = quorate_ct:run(Context#{env := []}, quorate, Args,
+                                               #{env => [{"QUORATE_STATE_STORE", "postgres"},
+                                                         {"QUORATE_POSTGRES_URL", Given}]}),
+         ?assertMatch({Code, {match, _}, nomatch},
+                      {Status, re:run(Error, Says), re:run([Out, Error], "secret|4711")})
+     end || {Given, Code, Says} <- [{Url, 0, "^$"}, {" ", 78, "there is no URL"},
+                                    {"postgres://u:secret@4711@db/x", 78, "%40"},
+                                    {"postgres://u:secret/4711@db/x", 78, "%2F"},
+                                    {"postgres://u:secret%4711%zz@db/x", 78, "the form is"},
+                                    {"\"" ++ Url ++ "\"", 78, "without quotes"}]],
+    ?assertEqual(nomatch, re:run([quorate_ct:log_of(Context, M) || M <- ?config(members, Config)],
+                                 "secret-")).
+
+unsafe_servers(Config) ->
+    #{epoch := Epoch} = create(Config, <<"safe">>, #{}),
+    {ok, _} = save(Config, <<"safe">>, Epoch, before),
+    [_, B, _] = ?config(members, Config),
+    Set = fun(Name, Value) -> fun() -> ok = test_postgres:set(server(), Name, Value) end end,
+    Sql = fun(Statement) -> fun() -> sql(Statement) end end,
+    [begin
+         _ = Break(),
+         await_why(Config, B, Why),
+         ?assertEqual({error, store_unavailable}, save(Config, <<"safe">>, Epoch, Why)),
+         _ = Mend(),
+         await_status(Config, ready),
+         ?assertMatch({ok, before, _}, ask(Config, state_replicator, recover_state, [<<"safe">>]))
+     end || {Break, Mend, Why} <-
+                [{Set("fsync", "off"), Set("fsync", "on"), "fsync = off"},
+                 {Set("default_transaction_read_only", "on"),
+                  Set("default_transaction_read_only", "off"), "read-only"},
+                 {Sql("UPDATE quorate.version SET version = 2"),
+                  Sql("UPDATE quorate.version SET version = 1"), "schema has version 2"}]],
+    %% A server that doesn't wait for its disk does so for these writes.
+    ok = test_postgres:set(server(), "synchronous_commit", "off"),
+    sql("CREATE FUNCTION durable() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ASSERT "
+        "current_setting(''synchronous_commit'') = ''on''; RETURN NEW; END'; CREATE TRIGGER "
+        "durable BEFORE UPDATE ON quorate.states FOR EACH ROW EXECUTE FUNCTION durable()"),
+    ?assertMatch({ok, _}, save(Config, <<"safe">>, Epoch, durable)),
+    sql("DROP FUNCTION durable CASCADE"),
+    ok = test_postgres:set(server(), "synchronous_commit", "on"),
+    stop(Config, [<<"safe">>]).
+
+%% The patches get a tablespace of 1 MiB.
+a_full_disk(Config) ->
+    Dir = dir(Config, "small"),
+    ok = file:make_dir(Dir),
+    case test_net:shell([["mount -t tmpfs -o size=1m,mode=700 tmpfs ", Dir,
+                          " && chown --reference=", maps:get(dir, server()), " ", Dir]]) of
+        ok -> a_full_disk(Config, Dir);
+        {error, Why} -> {skip, "no file system can be mounted here: " ++ Why}
+    end.
+
+a_full_disk(Config, Dir) ->
+    Id = <<"growing">>,
+    Base = rand:bytes(4 * 1024 * 1024),
+    Grown = <<Base/binary, (rand:bytes(1536 * 1024))/binary>>,
+    sql(["CREATE TABLESPACE small LOCATION '", Dir, "'"]),
+    sql("ALTER TABLE quorate.patches SET TABLESPACE small"),
+    _ = create(Config, Id, #{patches => true, checkpoint => manual}),
+    on(worker(Config), fun() ->
+        _ = write(Id, Base),
+        ?assertEqual({error, no_space}, ct_notebook:write(Id, Grown, ?SLOW)),
+        ?assert(Base =:= element(2, quorate:recover_state(Id)))
+    end),
+    await(reported, fun() -> lists:member(postgres_refuses, findings(Config)) end),
+    sql("ALTER TABLE quorate.patches SET TABLESPACE pg_default"),
+    sql("DROP TABLESPACE small"),
+    ok = test_net:shell([["umount -l ", Dir]]),
+    on(worker(Config), fun() ->
+        _ = write(Id, Grown),
+        ?assert(Grown =:= element(2, quorate:recover_state(Id)))
+    end),
+    stop(Config, [Id]).
+
+%% Failures of members and servers
+
+a_frozen_member(Config) ->
+    Id = <<"locked">>,
+    Context = ?config(context, Config),
+    [A, B, _] = ?config(members, Config),
+    Proxy = ct_sync_proxy:start(server()),
+    transfer(Config, B),
+    _ = create(Config, Id, #{}),
+    {UsualMs, #{epoch := Epoch}} = quorate_ct:take_time(fun() -> move(Config, Id) end),
+    reconnect(Config, [A], test_postgres:url(Proxy)),
+    Save = fun(State) -> ask(Config, A, state_replicator, replicate_state, [Id, Epoch, State]) end,
+    {ok, _} = quorate_ct:retry(saved, [store_unavailable, timeout], fun() -> Save(kept) end),
+    ok = ct_sync_proxy:hold(Proxy, <<"never committed">>),
+    Stuck = async(fun() -> Save(<<"never committed">>) end),
+    await(locked, fun() ->
+        sql("SELECT count(*) FROM pg_stat_activity WHERE backend_xid IS NOT NULL "
+            "AND wait_event = 'ClientRead'") =/= <<"0">>
+    end),
+    ok = quorate_ct:signal(quorate_ct:os_pid(Context, "q1"), "STOP"),
+    {Ms, _} = quorate_ct:take_time(fun() -> move(Config, Id) end),
+    ct:pal("a takeover: ~b ms; with the row locked by a frozen member: ~b ms", [UsualMs, Ms]),
+    ?assertWithin(1000 + UsualMs, Ms),
+    ?assertEqual(kept, on(worker(Config), fun() -> read(Id) end)),
+    reconnect(Config, [A], test_postgres:url(server())),
+    ok = ct_sync_proxy:stop(Proxy),
+    ok = quorate_ct:signal(quorate_ct:os_pid(Context, "q1"), "CONT"),
+    ?assertNotMatch({ok, _}, result(Stuck)),
+    await_status(Config, ready),
+    stop(Config, [Id]).
+
+a_synchronous_failover(Config) ->
+    Primary = server(),
+    Standby = test_postgres:standby(Primary, dir(Config, "second")),
+    ok = test_postgres:set(Primary, "synchronous_standby_names", "*"),
+    reconnect(Config, ?config(members, Config), test_postgres:url([Standby, Primary])),
+    await(synchronous, fun() -> maps:get(synchronous, status(Config)) end),
+    Load = start_load(Config, lists:seq(41, 56)),
+    ok = test_postgres:stop(Standby),
+    await_why(Config, hd(?config(members, Config)), "wait for a synchronous standby"),
+    _ = test_postgres:start(Standby),
+    await_status(Config, ready),
+    ok = test_postgres:kill(Primary),
+    {Ms, _} = quorate_ct:take_time(fun() ->
+        ok = test_postgres:promote(Standby),
+        persistent_term:put(?MODULE, Standby),
+        await(continued, fun() ->
+            maps:with([postgres, timeline], status(Config)) =:= #{postgres => ready, timeline => 2}
+        end)
+    end),
+    ct:pal("ready ~b ms after the promotion began; ~b calls", [Ms, stop_load(Config, Load)]),
+    await_status(Config, ready).
+
+an_asynchronous_failover(Config) ->
+    Primary = server(),
+    #{epoch := Epoch, pid := Pid} = create(Config, <<"running">>, #{}),
+    {ok, _} = save(Config, <<"running">>, Epoch, replicated),
+    Standby = test_postgres:standby(Primary, dir(Config, "third")),
+    ok = test_postgres:stop(Standby),
+    {ok, _} = save(Config, <<"running">>, Epoch, lost),
+    ok = test_postgres:kill(Primary),
+    ok = test_postgres:promote(test_postgres:start(Standby)),
+    persistent_term:put(?MODULE, Standby),
+    reconnect(Config, ?config(members, Config), test_postgres:url(Standby)),
+    await_status(Config, suspect),
+    await(reported, fun() -> lists:member(postgres_suspect, findings(Config)) end),
+    ?assertEqual({error, store_unavailable}, save(Config, <<"running">>, Epoch, early)),
+    ?assertEqual({error, store_unavailable},
+                 ask(Config, quorate, create_sandbox, [<<"new">>, ct_notebook:spec(true)])),
+    _ = block(Config, ?RECOVERY_PAGE, "accept"),
+    await_status(Config, ready),
+    ?assertMatch({ok, replicated, _}, ask(Config, state_replicator, recover_state,
+                                          [<<"running">>])),
+    ?assertMatch({ok, _}, save(Config, <<"running">>, Epoch, later)),
+    ?assertMatch({ok, #{pid := Pid}}, ask(Config, quorate, sandbox, [<<"running">>])),
+    _ = refused(Config, ["store", "accept"], {78, "nothing to accept"}),
+    %% A restored disk has the same timeline.
+    await(beats, fun() -> sql("SELECT max(beat) > 3 FROM quorate.clusters") =:= <<"t">> end),
+    sql("UPDATE quorate.clusters SET beat = 0"),
+    await_status(Config, suspect),
+    _ = block(Config, ?RECOVERY_PAGE, "accept"),
+    await_status(Config, ready),
+    stop(Config, [<<"running">>]).
+
+%% Two further clusters in the database, with a sandbox of the same id as this cluster.
+embedded_members_merge(Config) ->
+    Context = (?config(context, Config))#{env := without_postgres(Config)},
+    Settings = [{postgres_url, list_to_binary(test_postgres:url(server()))},
+                {state_store, postgres}],
+    Nodes = [ct_nodes:start(Context, Name, Settings) || Name <- ["left", "right"]],
+    [{Id, _} | _] = Kept = [ct_nodes:create(Node, Name) || #{name := Name} = Node <- Nodes],
+    #{epoch := Epoch} = create(Config, Id, #{}),
+    {ok, _} = save(Config, Id, Epoch, own),
+    Keys = fun() -> sql("SELECT count(DISTINCT key) FROM quorate.states") end,
+    ?assertEqual(<<"3">>, Keys()),
+    ok = ct_nodes:connect(Nodes),
+    true = ct_nodes:await_one(Nodes),
+    _ = [ok = ct_nodes:kept(Node, Box) || Node <- Nodes, Box <- Kept],
+    await(rows_of_the_source_are_deleted, fun() -> Keys() =:= <<"2">> end),
+    ?assertEqual(<<"2">>, sql("SELECT count(*) FROM quorate.states WHERE birth <> 0 AND "
+                              "id IN ('\"left\"', '\"right\"') AND NOT in_doubt AND key <> "
+                              ++ key(Config))),
+    ?assertMatch({ok, own, _}, ask(Config, state_replicator, recover_state, [Id])),
+    _ = [ok = quorate_ct:kill_node(Context, Node) || Node <- Nodes],
+    stop(Config, [Id]).
+
+%% The old cluster is only frozen, and comes back.
+adoption(Config) ->
+    Context = ?config(context, Config),
+    Old = ?config(members, Config),
+    stop(Config, [Id || #{id := Id} <- ask(Config, quorate, sandboxes, [])]),
+    Ids = [<<"running">>, <<"asleep">>, <<"reverted">>, <<"deleted">>, <<"leaving">>, <<"torn">>],
+    [#{epoch := Epoch} | _] =
+        [create(Config, Id, #{checkpoint => manual, history => Id =:= <<"reverted">>})
+         || Id <- Ids],
+    _ = create(Config, <<"local">>, #{store => members}),
+    on(worker(Config), fun() ->
+        [_, _, Version | _] = [write(Id, {Id, 1}) || Id <- Ids],
+        _ = write(<<"reverted">>, mistake),
+        {ok, _} = quorate:revert_state(<<"reverted">>, Version, ?SLOW),
+        ct_notebook:sleep(<<"asleep">>)
+    end),
+    _ = json(Config, ["config", "set", "limit=7"]),
+    ok = ask(Config, security, revoke, [[<<"0A1B">>]]),
+    await(tables_are_stored, fun() ->
+        sql("SELECT count(*) FROM quorate.states WHERE birth = 1") =:= <<"2">>
+    end),
+    await(counted, fun() ->
+        sql(["SELECT elsewhere FROM quorate.clusters WHERE key = ", key(Config)]) =:= <<"1">>
+    end),
+    #{cluster := Cluster} = status(Config),
+    Voters = [{"n1", hd(quorate_ct:free_ports(1))}],
+    Args = ["--postgres-url-file", url_file(Context, "n1", test_postgres:url(server())),
+            "--await-restore", "true"],
+    New = quorate_ct:start_member(Context, quorate_ct:member(Context, "n1", Voters, Args)),
+    Next = lists:keystore(members, 1, Config, {members, [New]}),
+    await_status(Next, ready),
+    ?assertEqual({error, still_active}, ask(Next, store_manager, adopt, [#{cluster => Cluster}])),
+    ok = ask(Config, quorate, change_sandbox, [<<"running">>, #{priority => 9}]),
+    ok = ask(Config, quorate, stop_sandbox, [<<"deleted">>]),
+    Pids = [quorate_ct:os_pid(Context, Name) || Name <- ["q1", "q2", "q3"]],
+    _ = [ok = quorate_ct:signal(Pid, "STOP") || Pid <- Pids],
+    sql(["UPDATE quorate.states SET in_doubt = true WHERE ", where(<<"leaving">>)]),
+    sql(["UPDATE quorate.states SET entry = 'torn' WHERE ", where(<<"torn">>)]),
+    _ = refused(Next, ["store", "adopt"], {78, Cluster}),
+    _ = refused(Next, ["store", "adopt", "--cluster", "0123456789abcdef"],
+                {78, "no other cluster"}),
+    {1, Report, _} = quorate_ct:run(
+                       Context, "/bin/sh", ["-c",
+                                            maps:get("adopt", ct_backup:blocks(?RECOVERY_PAGE))],
+                       #{env => [{"OLD_CLUSTER", binary_to_list(Cluster)},
+                                 {"QUORATE_OUTPUT", "json"},
+                                 {"PATH", filename:dirname(quorate_ct:program())} | target(Next)]}),
+    ?assertMatch(#{<<"sandboxes">> := 4, <<"in_doubt">> := [<<"leaving">>],
+                   <<"unreadable">> := [<<"torn">>], <<"lost_on_members">> := 1},
+                 ct_json:decode(Report)),
+    ?assertMatch({ok, #{status := sleeping}}, ask(Next, quorate, sandbox, [<<"asleep">>])),
+    ?assertMatch({ok, #{status := {failed, state_in_doubt}}},
+                 ask(Next, quorate, sandbox, [<<"leaving">>])),
+    ?assertMatch([_], ask(Next, security, revoked, [])),
+    _ = [ok = quorate_ct:signal(Pid, "CONT") || Pid <- Pids],
+    %% The new cluster has not sealed this state yet.
+    ?assertEqual({error, store_unavailable},
+                 ask(Config, hd(Old), state_replicator, replicate_state,
+                     [<<"running">>, Epoch, late, #{timeout => 9000}])),
+    await_status(Config, fenced),
+    W = quorate_ct:worker(Context, "new", [New], #{}),
+    on(W, fun() ->
+        ?assertEqual(7, quorate_config_sync:value(<<"limit">>, none)),
+        ok = quorate:retry_sandbox(<<"leaving">>),
+        [?assertEqual({Id, 1}, read(Id)) || Id <- Ids -- [<<"deleted">>, <<"torn">>]],
+        {Later, _} = write(<<"running">>, adopted),
+        ?assert(Later > Epoch + (1 bsl 40)),
+        ?assertMatch({ok, _, Options} when map_get(priority, Options) =:= 9,
+                     begin
+                         {ok, State, Raw} = quorate_call:repeatable(
+                                              state_replicator, stored_value,
+                                              [<<"running">>, 0, #{}], 30000),
+                         {ok, State, binary_to_term(Raw)}
+                     end),
+        ?assertEqual({error, not_found}, quorate:sandbox(<<"deleted">>))
+    end),
+    ?assertEqual(<<"torn">>, sql(["SELECT encode(entry, 'escape') FROM quorate.states WHERE ",
+                                  where(<<"torn">>)])).
+
+%% The database
+
+server() -> persistent_term:get(?MODULE).
+
+sql(Statement) ->
+    {ok, Rows} = test_postgres:sql(server(), Statement),
+    Rows.
+
+where(Id) -> ["id = '\\x", binary:encode_hex(Id), "'"].
+
+key(Config) -> "x'" ++ binary_to_list(maps:get(key, status(Config))) ++ "'::bigint".
+
+dir(Config, Name) -> filename:join(maps:get(work, ?config(context, Config)), Name).
+
+url_file(#{work := Work}, Name, Url) ->
+    File = filename:join(Work, Name ++ ".url"),
+    ok = file:write_file(File ++ ".new", Url),
+    ok = file:change_mode(File ++ ".new", 8#600),
+    ok = file:rename(File ++ ".new", File),
+    File.
+
+%% Members read their file for each new connection.
+reconnect(Config, Members, Url) ->
+    _ = [url_file(?config(context, Config), filename:basename(Dir), Url)
+         || #{dir := Dir} <- Members],
+    _ = sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'quorate'"),
+    ok.
+
+without_postgres(Config) ->
+    #{env := Env, postgres := Server} = ?config(context, Config),
+    Env -- test_postgres:env(Server).
+
+%% The cluster
+
+number(Variable, Default) -> list_to_integer(os:getenv(Variable, integer_to_list(Default))).
+
+worker(Config) -> hd(?config(workers, Config)).
+
+%% The first member is the one that gets frozen and misconfigured.
+ask(Config, M, F, A) -> ask(Config, lists:last(?config(members, Config)), M, F, A).
+
+ask(Config, #{node := Node}, M, F, A) ->
+    quorate_ct:retry({M, F}, [no_quorum], fun() ->
+        quorate_ct:call(?config(client, Config), rpc, call, [Node, M, F, A, 70000], 80000)
+    end).
+
+transfer(Config, #{node := Node} = Member) ->
+    {ok, _} = ct_cluster:transfer_leadership(?config(client, Config), Member, Node).
+
+status(Config) -> ask(Config, store_manager, status, []).
+
+await_status(Config, Status) ->
+    [await({Node, Status}, fun() ->
+         case ask(Config, M, store_manager, status, []) of
+             #{postgres := Status} -> true;
+             _ -> false
+         end
+     end) || #{node := Node} = M <- ?config(members, Config)].
+
+await_why(Config, Member, Text) ->
+    await(Text, fun() ->
+        #{postgres := Status, why := Why} = ask(Config, Member, store_manager, status, []),
+        Status =:= unavailable andalso string:find(Why, Text) =/= nomatch
+    end).
+
+findings(Config) ->
+    Names = ct_backup:findings(?config(client, Config), lists:last(?config(members, Config))),
+    [Name || Name <- Names, lists:prefix("postgres_", atom_to_list(Name))
+                                orelse Name =:= sandbox_crash_loop].
+
+await_findings(Config, Names) ->
+    await({findings, Names}, fun() -> lists:usort(findings(Config)) =:= Names end).
+
+target(Config) -> ct_backup:target(?config(context, Config), lists:last(?config(members, Config))).
+
+json(Config, Args) -> ct_backup:json(?config(context, Config), target(Config), Args).
+
+refused(Config, Args, How) ->
+    ct_backup:refused(?config(context, Config), target(Config), Args, How).
+
+block(Config, Page, Name) -> ct_backup:block(?config(context, Config), target(Config), Page, Name).
+
+%% Sandboxes
+
+%% `history => false' would make it chained, too.
+create(Config, Id, Given) ->
+    Options = maps:filter(fun(_, Value) -> Value =/= false end, Given),
+    {ok, Sandbox} = ask(Config, quorate, create_sandbox,
+                        [Id, ct_notebook:spec(true), maps:merge(?SLOW, Options)]),
+    Sandbox.
+
+save(Config, Id, Epoch, State) ->
+    ask(Config, state_replicator, replicate_state, [Id, Epoch, State, ?SLOW]).
+
+move(Config, Id) ->
+    {ok, #{worker := Owner}} = ask(Config, quorate, sandbox, [Id]),
+    [Other] = [Node || #{node := Node} <- ?config(workers, Config), Node =/= Owner],
+    {ok, Sandbox} = ask(Config, quorate, move_sandbox, [Id, Other, ?SLOW]),
+    Sandbox.
+
+stop(Config, Ids) ->
+    Stop = fun(Id) ->
+        quorate_ct:retry(stopped, [timeout, no_quorum, store_unavailable],
+                         fun() -> quorate:stop_sandbox(Id) end)
+    end,
+    [] = [R || R <- in_lanes(Config, Stop, Ids), R =/= ok, R =/= {error, not_found}],
+    ok.
+
+in_lanes(_, _, []) ->
+    [];
+in_lanes(Config, Fun, Items) ->
+    {Some, Rest} = lists:split(min(128, length(Items)), Items),
+    on(worker(Config), fun() -> [result(R) || R <- [async(fun() -> Fun(I) end) || I <- Some]] end)
+        ++ in_lanes(Config, Fun, Rest).
+
+async(Fun) -> element(2, spawn_monitor(fun() -> exit({result, Fun()}) end)).
+
+result(Ref) -> receive {'DOWN', Ref, _, _, Exit} -> {result, Result} = Exit, Result end.
+
+%% Load: a caller for each server adds 1, 2, 3, ... No call may fail, and each has no request id,
+%% so a write that was lost or repeated shows in its answer, or in the stored state at the end.
+start_load(Config, Keys) ->
+    on(worker(Config), fun() ->
+        _ = [{ok, 1} = ct_server:call(Key, {add, 1}) || Key <- Keys],
+        [{Key, spawn(fun() -> add(Key, 2, ok) end)} || Key <- Keys]
+    end).
+
+add(Key, N, ok) ->
+    Outcome = case ct_server:call(Key, {add, N}, #{timeout => 50000}) of
+                  {ok, N} -> ok;
+                  Other -> {failed, Key, N, Other}
+              end,
+    receive {stop, From} -> From ! {self(), Outcome, N} after 20 -> add(Key, N + 1, Outcome) end;
+add(_, N, Failure) ->
+    receive {stop, From} -> From ! {self(), Failure, N} end.
+
+stop_load(Config, Load) ->
+    on(worker(Config), fun() ->
+        _ = [Pid ! {stop, self()} || {_, Pid} <- Load],
+        lists:sum([receive
+                       {Pid, Outcome, N} ->
+                           ?assertEqual(ok, Outcome),
+                           ?assertEqual(lists:seq(N, 1, -1), ct_server:saved(Key)),
+                           N
+                   end || {Key, Pid} <- Load])
+    end).

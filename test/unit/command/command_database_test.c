@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The database in the log: its binding, adoption, and a recovery. */
+#include "command/backup_record.h"
+#include "stepping.h"
+
+enum { KEY = 3, OWNER = 5, FORMER = 7, BIRTH = 500, FLOOR = 1000000 };
+
+static int act(struct fixture *f, enum database_action action,
+               uint64_t generation)
+{
+    return step(f, (struct command){.type = COMMAND_DATABASE,
+                                    .epoch = generation,
+                                    .database = {.action = (uint8_t)action,
+                                                 .key = KEY + generation,
+                                                 .owner = OWNER,
+                                                 .timeline = 2,
+                                                 .is_synchronous = 1,
+                                                 .number = 9}});
+}
+
+static int begin(struct fixture *f)
+{
+    return step(
+        f, (struct command){
+               .type = COMMAND_ADOPT_BEGIN,
+               .epoch = FLOOR,
+               .database = {.key = KEY, .owner = OWNER, .number = FORMER}});
+}
+
+static int adopt(struct fixture *f, struct backup_record record)
+{
+    struct command command = {.type = COMMAND_ADOPT,
+                              .replica_count = 1,
+                              .replicas = {DATABASE_REPLICA},
+                              .backup.run = OWNER};
+    struct buf encoded;
+    int rv;
+
+    buf_init(&encoded, BACKUP_RECORD_SIZE_MAX);
+    backup_record_encode(&encoded, &record);
+    command.backup.record = buf_bytes(&encoded);
+    rv = step(f, command);
+    buf_close(&encoded);
+    return rv;
+}
+
+static struct backup_record sandbox_record(uint64_t birth)
+{
+    return (struct backup_record){.kind = BACKUP_SANDBOX,
+                                  .id = text("a"),
+                                  .birth = birth,
+                                  .sandbox.status = BACKUP_SLEEPING};
+}
+
+static void late_steps_change_nothing(void **state)
+{
+    struct fixture *f = *state;
+    const struct database *database = &f->machine.database;
+    uint64_t first;
+
+    assert_int_equal(act(f, DATABASE_SUSPECT, 0), ERR_NOT_FOUND);
+    assert_ok(act(f, DATABASE_BIND, 0));
+    first = database->generation;
+    assert_int_equal(act(f, DATABASE_BIND, 0), ERR_STALE_EPOCH);
+    assert_false(database->server.is_synchronous);
+    assert_ok(act(f, DATABASE_NOTE, first));
+    assert_ok(act(f, DATABASE_TO_POSTGRES, first));
+    assert_ok(act(f, DATABASE_SUSPECT, first));
+    assert_true(database->is_suspect && database->server.is_synchronous);
+    assert_int_equal(database->beat, 9);
+
+    assert_ok(act(f, DATABASE_BIND, first));
+    assert_int_equal(act(f, DATABASE_SUSPECT, first), ERR_STALE_EPOCH);
+    assert_false(database->is_suspect || database->server.is_synchronous);
+    assert_int_equal(database->beat, 0);
+    assert_int_equal(database->key, KEY);
+    assert_int_equal(database->target, STORE_POSTGRES);
+}
+
+static void adoption_keeps_births_and_raises_epochs(void **state)
+{
+    const struct backup_record copy = {
+        .kind = BACKUP_COPY, .id = text("a"), .birth = BIRTH + 1};
+    struct fixture *f = *state;
+    const struct sandbox *sandbox;
+
+    assert_int_equal(adopt(f, sandbox_record(BIRTH)), ERR_IN_USE);
+    assert_ok(begin(f));
+    assert_false(command_may_place(&f->machine));
+    assert_int_equal(adopt(f, sandbox_record(2 * FLOOR)), ERR_BADARG);
+    for (int i = 0; i < 2; i++) {
+        assert_ok(adopt(f, sandbox_record(BIRTH)));
+        assert_ok(adopt(f, copy));
+    }
+    assert_int_equal(begin(f), ERR_EXISTS);
+    assert_ok(act(f, DATABASE_ADOPTED, f->machine.database.generation));
+    assert_true(command_may_place(&f->machine));
+    assert_int_equal(f->machine.database.former_owner, FORMER);
+    assert_int_equal(f->machine.registry.copy_count, 1);
+    sandbox = registry_sandbox(&f->machine.registry, text("a"));
+    assert_int_equal(sandbox->birth, BIRTH);
+    assert_int_equal(sandbox->status, SANDBOX_SLEEPING);
+    assert_true(sandbox->epoch > FLOOR && sandbox->home > FLOOR);
+}
+
+static void a_recovery_keeps_the_states_and_fences(void **state)
+{
+    struct fixture *f = *state;
+    const struct sandbox *sandbox;
+    uint64_t generation;
+
+    assert_ok(begin(f));
+    assert_ok(adopt(f, sandbox_record(BIRTH)));
+    generation = f->machine.database.generation;
+    assert_ok(act(f, DATABASE_ADOPTED, generation));
+    assert_ok(
+        step(f, (struct command){.type = COMMAND_RECOVER,
+                                 .replica_count = 1,
+                                 .replicas = {1},
+                                 .recovery = {.member = 1, .jump = FLOOR}}));
+    sandbox = registry_sandbox(&f->machine.registry, text("a"));
+    assert_int_equal(sandbox->status, SANDBOX_SLEEPING);
+    assert_true(database_is_among(sandbox->replicas, sandbox->replica_count));
+    assert_true(f->machine.database.generation > generation + FLOOR);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(late_steps_change_nothing, set_up,
+                                        tear_down_machine),
+        cmocka_unit_test_setup_teardown(adoption_keeps_births_and_raises_epochs,
+                                        set_up, tear_down_machine),
+        cmocka_unit_test_setup_teardown(a_recovery_keeps_the_states_and_fences,
+                                        set_up, tear_down_machine),
+    };
+
+    return cmocka_run_group_tests_name("command_database", tests, NULL, NULL);
+}

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Our declarations of libpq against its own header, and the connection
+ * string. */
+#include "lib/test.h"
+#include "store/postgres/libpq.h"
+#include "store/postgres/pg_url.h"
+
+#include <postgresql/libpq-fe.h>
+#include <stdlib.h>
+
+#define ASSERT_TYPE(ours, theirs)                                    \
+    assert_true(__builtin_types_compatible_p(__typeof__(libpq.ours), \
+                                             __typeof__(&(theirs))))
+
+static void declarations_match_the_header(void **state)
+{
+    (void)state;
+    assert_int_equal(LIBPQ_CONNECTION_OK, CONNECTION_OK);
+    assert_int_equal(LIBPQ_COMMAND_OK, PGRES_COMMAND_OK);
+    assert_int_equal(LIBPQ_TUPLES_OK, PGRES_TUPLES_OK);
+    assert_int_equal(LIBPQ_DIAG_SEVERITY, PG_DIAG_SEVERITY_NONLOCALIZED);
+    assert_int_equal(LIBPQ_DIAG_SQLSTATE, PG_DIAG_SQLSTATE);
+    assert_int_equal(LIBPQ_DIAG_MESSAGE, PG_DIAG_MESSAGE_PRIMARY);
+    assert_int_equal(sizeof(ConnStatusType), sizeof(int));
+    assert_int_equal(sizeof(ExecStatusType), sizeof(int));
+    ASSERT_TYPE(connect, PQconnectdbParams);
+    ASSERT_TYPE(finish, PQfinish);
+    ASSERT_TYPE(error_message, PQerrorMessage);
+    ASSERT_TYPE(socket, PQsocket);
+    ASSERT_TYPE(set_nonblocking, PQsetnonblocking);
+    ASSERT_TYPE(set_notice_receiver, PQsetNoticeReceiver);
+    ASSERT_TYPE(send, PQsendQueryParams);
+    ASSERT_TYPE(flush, PQflush);
+    ASSERT_TYPE(consume_input, PQconsumeInput);
+    ASSERT_TYPE(is_busy, PQisBusy);
+    ASSERT_TYPE(get_result, PQgetResult);
+    ASSERT_TYPE(error_field, PQresultErrorField);
+    ASSERT_TYPE(rows, PQntuples);
+    ASSERT_TYPE(columns, PQnfields);
+    ASSERT_TYPE(value, PQgetvalue);
+    ASSERT_TYPE(size, PQgetlength);
+    ASSERT_TYPE(clear, PQclear);
+}
+
+static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
+{
+    static const struct {
+        const char *given;
+        const char *url; /* NULL: refused */
+    } cases[] = {
+        {" Postgres://u:hush@h/d \r\n", "postgresql://u:hush@h/d"},
+        {"ecto://u:hu%40sh@h:1,i:2/d?ssl=true",
+         "postgresql://u:hu%40sh@h:1,i:2/d?ssl=true"},
+        {"host=h password=hu@sh", "host=h password=hu@sh"},
+        {"postgres://u:a@hush@h/d", NULL},
+        {"postgres://u:a/hush@h/d", NULL},
+        {"postgres://u:%zzhush@h/d", NULL},
+        {"postgres://u:hush@h/d?pool_size=3", NULL},
+        {"postgres://u:hush@h/d\npostgres://other", NULL},
+        {"mysql://u:hush@h/d", NULL},
+        {"hush", NULL},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        struct buf error;
+        struct buf url;
+        int rv;
+
+        assert_int_equal(setenv(PG_URL_VARIABLE, cases[i].given, 1), 0);
+        buf_init(&error, 1024);
+        rv = pg_url_read("", &url, &error);
+        buf_put_u8(&error, 0);
+        if (cases[i].url != NULL) {
+            assert_ok(rv);
+            assert_string_equal((const char *)url.data, cases[i].url);
+        } else {
+            assert_int_equal(rv, ERR_BADARG);
+            assert_non_null(strstr((char *)error.data, PG_URL_VARIABLE));
+            assert_null(strstr((char *)error.data, "hush"));
+        }
+        buf_wipe(&url);
+        buf_close(&error);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(declarations_match_the_header),
+        cmocka_unit_test(urls_are_cleaned_or_refused_without_quoting_them),
+    };
+
+    return cmocka_run_group_tests_name("libpq", tests, NULL, NULL);
+}
