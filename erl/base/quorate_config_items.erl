@@ -39,10 +39,12 @@ patch(Patch, Items) ->
 -spec values(items(), labels()) -> values().
 values(Items, Labels) ->
     Own = [<<Name/binary, "=", Value/binary>> || {Name, Value} <- maps:to_list(Labels)],
-    Fitting = [{Label =:= <<>>, Label, Key, Value}
-               || {{Key, Label}, {Value, _, _}} <- maps:to_list(Items),
-                  Label =:= <<>> orelse lists:member(Label, Own)],
-    maps:from_list([{Key, Value} || {_, _, Key, Value} <- lists:reverse(lists:sort(Fitting))]).
+    All = maps:to_list(Items),
+    General = [{Key, Value} || {{Key, <<>>}, {Value, _, _}} <- All],
+    Fitting = [{Label, Key, Value} || {{Key, Label}, {Value, _, _}} <- All,
+                                      lists:member(Label, Own)],
+    maps:from_list(General ++ [{Key, Value}
+                               || {_, Key, Value} <- lists:reverse(lists:sort(Fitting))]).
 
 %% @doc Returns whether one of these keys has a hidden value.
 -spec has_hidden(values(), items()) -> boolean().
@@ -51,6 +53,8 @@ has_hidden(Values, Items) ->
               maps:to_list(Items)).
 
 -spec with_prefix(binary(), values()) -> values().
+with_prefix(<<>>, Values) ->
+    Values;
 with_prefix(Prefix, Values) ->
     maps:filter(fun(Key, _) -> binary:longest_common_prefix([Key, Prefix]) =:= byte_size(Prefix)
                 end, Values).

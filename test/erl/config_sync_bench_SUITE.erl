@@ -36,7 +36,7 @@ changes_and_reads(Config) ->
     Fill(100, 50),
     report("100 keys", On(fun() -> changes(500) end)),
     Fill(4095, 96),
-    report("4,096 keys, 510 KiB", On(fun() -> changes(100) end)),
+    report("4,096 keys, 510 KiB", On(fun() -> changes(10) end)),
     {Us, ok} = On(fun() -> timer:tc(fun() -> read(?READS) end) end),
     ct:pal("bench: a read takes ~b ns", [Us * 1000 div ?READS]).
 

@@ -43,7 +43,8 @@ static void fail(struct node *node, struct request *request, int err)
                                 "configuration");
         request_finish(node, request);
     } else {
-        request_fail(node, request, err);
+        request_fail(node, request,
+                     err == ERR_STALE_REQUEST ? ERR_TIMEOUT : err);
     }
 }
 

@@ -87,6 +87,13 @@ static void done(struct node *node, void *user)
     discard(inquiry);
 }
 
+/* Any other error would tell the caller that nothing has changed. */
+static void fail(struct node *node, struct request *request, bool is_changed,
+                 int err)
+{
+    request_fail(node, request, is_changed ? ERR_TIMEOUT : err);
+}
+
 void config_inquire(struct node *node, struct request *request,
                     struct config_inquiry inquiry, const struct buf *question,
                     uint64_t wait_ms)
@@ -98,7 +105,7 @@ void config_inquire(struct node *node, struct request *request,
 
     if (kept == NULL) {
         buf_close(&inquiry.items);
-        request_fail(node, request, ERR_NOMEM);
+        fail(node, request, inquiry.is_changed, ERR_NOMEM);
         return;
     }
     *kept = inquiry;
@@ -115,7 +122,7 @@ void config_inquire(struct node *node, struct request *request,
     }
     if (rv != 0) {
         discard(kept);
-        request_fail(node, request, rv);
+        fail(node, request, inquiry.is_changed, rv);
     }
 }
 
