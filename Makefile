@@ -139,7 +139,7 @@ ifeq ($(MODE),dependency)
 WARNINGS := -w
 COLD_FOLDERS := alerts backup capacity outbound cli pki verify recovery json config http metrics \
     security cluster store/snapshot node/monitoring node/merging node/membership \
-    node/backups node/configuration \
+    node/backups node/configuration node/releases \
     node/dashboard node/tracing node/partitions node/scheduling node/workers
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
 $(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \

@@ -85,10 +85,11 @@
 -type version() :: {epoch(), Seq :: non_neg_integer()}.
 -type context() :: #{id := id(), epoch := epoch(),
                      state := undefined | {ok, term()},
-                     version := version() | undefined}.
+                     version := version() | undefined, schema => non_neg_integer()}.
 %% The last argument of a sandbox's start function. `version' is the version of the state, or
 %% `undefined' without a state. A new owner gets the state as version `{Epoch, 0}' of its own
-%% epoch, whichever epoch wrote it.
+%% epoch, whichever epoch wrote it. `schema' is that of the release that wrote it, for a sandbox
+%% with the option `app' ({@link quorate_deployment}).
 -type time_limit() :: pos_integer() | infinity.
 %% Milliseconds, at most one hour. `infinity' means one hour.
 -type opts(Map) :: Map | #{traceparent := term(), atom() => term()} | [{atom(), term()}].
@@ -146,7 +147,8 @@
 -type state_version() :: #{version := version(), time := non_neg_integer(),
                            size := non_neg_integer(), timers := non_neg_integer(),
                            after_gap := boolean(), next_timer => pos_integer(),
-                           reverted_to => version(), exact => boolean()}.
+                           reverted_to => version(), exact => boolean(),
+                           schema => non_neg_integer(), deployment => pos_integer()}.
 %% `time' is Unix time in ms; `size' is 0 for a deleted state. `after_gap': the versions just
 %% before this one were dropped.
 -type at() :: version() | state_version() | {time, UnixMs :: non_neg_integer()} | previous | latest.
@@ -167,7 +169,8 @@
                      checkpoint => checkpoint(), budget => budget(), isolation => policy() | false,
                      restarts => #{max => non_neg_integer(), period => pos_integer()},
                      sleep_after => pos_integer() | infinity, placement => placement(),
-                     history => history_limits(), timers => true, patches => true}.
+                     history => history_limits(), timers => true, patches => true,
+                     app => atom()}.
 %% See {@link create_sandbox/3}.
 -type changes() :: #{resources => resources(), rf => 1..7, priority => 0..9,
                      store => members | postgres,
@@ -176,7 +179,7 @@
                      isolation => policy(),
                      sleep_after => pos_integer() | infinity, placement => placement(),
                      history => history_limits(), timers => true, patches => true,
-                     spec => spec()}.
+                     app => atom(), spec => spec()}.
 %% The options that {@link change_sandbox/2} accepts.
 -type plan() :: #{plan := pos_integer(),
                   moves := [#{id := id(), epoch := epoch(), from := node(), to := node(),
@@ -215,7 +218,7 @@
                 | {badarg, term()} | forbidden
                 | not_a_voter | not_up | not_taken_over
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
-                | {left, [id()]}
+                | {left, [id()]} | wrong_release | newer_schema
                 | already_member | last_member | limit | unreachable | stalled | too_slow
                 | {refused, other_cluster | lost_disk | outdated | unknown_member}
                 | {holds_states, pos_integer()} | {would_lose_majority, [node()]} | not_connected
@@ -277,6 +280,7 @@ create_sandbox(Id, Spec) -> create_sandbox(Id, Spec, #{}).
 %% boundary; see {@link policy()}.</li>
 %% <li>`budget': limits that catch mistakes, and are no security boundary; see {@link
 %% budget()}.</li>
+%% <li>`app': the application whose deployments it follows; see {@link quorate_deployment}.</li>
 %% <li>`resources', `placement': see {@link resources()} and {@link placement()}.</li>
 %% <li>`profile': how the first worker is chosen; `spread' (default), `balanced', `pack' or
 %% `random'.</li>

@@ -286,6 +286,30 @@
         A(BACKUP), 0)                                                          \
     ONE(BACKUP_END_RESTORE, 4, BACKUPS, "end_restore", 1, LEADER, MANAGE,      \
         A(BACKUP), 0)                                                          \
+    ONE(BACKUP_RELEASES, 4, BACKUPS, "releases", 0, READ, READ, A(0), 0)       \
+    ONE(BACKUP_IMPORT_RELEASES, 4, BACKUPS, "import_releases", 1, LEADER,      \
+        MANAGE, A(BACKUP), 0)                                                  \
+    BOTH(DEPLOY_LIST, 1, DEPLOYMENT, "list", 0, READ, READ, A(0),              \
+         READ_OPTIONS, A(OPTIONS))                                             \
+    /* The ID of the next ones is an application, or a deployment's number. */ \
+    BOTH(DEPLOY_PLAN, 4, DEPLOYMENT, "plan", 1, LEADER, READ, A(ID), 0,        \
+         A(ID, DEPLOY))                                                        \
+    BOTH(DEPLOY_STATUS, 4, DEPLOYMENT, "status", 1, LEADER, READ, A(ID), 0,    \
+         A(ID, DEPLOY))                                                        \
+    BOTH(DEPLOY_START, 4, DEPLOYMENT, "start", 1, LEADER, MANAGE, A(ID), 0,    \
+         A(ID, DEPLOY))                                                        \
+    BOTH(DEPLOY_PROMOTE, 4, DEPLOYMENT, "promote", 1, LEADER, MANAGE, A(ID),   \
+         0, A(ID, DEPLOY))                                                     \
+    BOTH(DEPLOY_PAUSE, 4, DEPLOYMENT, "pause", 1, LEADER, MANAGE, A(ID), 0,    \
+         A(ID, DEPLOY))                                                        \
+    BOTH(DEPLOY_ROLLBACK, 4, DEPLOYMENT, "rollback", 1, LEADER, MANAGE, A(ID), \
+         0, A(ID, DEPLOY))                                                     \
+    BOTH(DEPLOY_FINISH, 4, DEPLOYMENT, "finish", 1, LEADER, MANAGE, A(ID), 0,  \
+         A(ID, DEPLOY))                                                        \
+    BOTH(DEPLOY_DISCARD, 4, DEPLOYMENT, "discard", 1, LEADER, MANAGE, A(ID),   \
+         0, A(ID, DEPLOY))                                                     \
+    BOTH(DEPLOY_FORGET, 4, DEPLOYMENT, "forget", 1, LEADER, MANAGE, A(ID), 0,  \
+         A(ID, DEPLOY))                                                        \
     ONE(STORE_STATUS, 1, STORE, "status", 0, LOCAL, READ, A(0), 0)             \
     ONE(STORE_MIGRATE, 4, STORE, "migrate", 1, LEADER, MANAGE, A(META), 0)     \
     ONE(STORE_ACCEPT, 4, STORE, "accept", 0, LEADER, MANAGE, A(0), 0)          \

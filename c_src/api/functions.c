@@ -27,6 +27,7 @@
 #define ISOLATION    NAME("isolation_enforcer")
 #define BACKUPS      NAME("backup_manager")
 #define CONFIGS      NAME("config_sync")
+#define DEPLOYMENT   NAME("deployment")
 
 #define CREATE_OPTIONS                                                      \
     (API_OPTION_TIMEOUT | API_OPTION_RESOURCES | API_OPTION_RF |            \
@@ -81,6 +82,7 @@
 #define CONFIG         API_ARG_CONFIG
 #define CONFIG_OPTIONS API_ARG_CONFIG_OPTIONS
 #define POLICY         API_ARG_POLICY
+#define DEPLOY         API_ARG_DEPLOY
 
 #define A(...)      \
     {               \

@@ -54,6 +54,7 @@ enum api_argument {
     API_ARG_PLAN,    /* of moves, as load_rebalancer:plan() returns it */
     API_ARG_BACKUP,  /* the map of api/backup.h */
     API_ARG_SERIALS, /* of certificates: api/serials.h */
+    API_ARG_DEPLOY,  /* the map of api/deployment.h */
     API_ARG_CONFIG,  /* any argument of config_sync but its options */
     API_ARG_CONFIG_OPTIONS,
     API_ARG_PERIOD, /* ms */
@@ -94,7 +95,7 @@ enum api_argument {
 #define API_OPTION_SLEEP_AFTER (UINT64_C(1) << 19)
 #define API_OPTION_SPEC        (UINT64_C(1) << 22)
 #define API_OPTION_PLACEMENT   (UINT64_C(1) << 21)
-#define API_OPTION_CHAIN       (UINT64_C(1) << 40) /* history timers patches */
+#define API_OPTION_CHAIN       (UINT64_C(1) << 40) /* app history timers... */
 #define API_OPTION_STORE       (UINT64_C(1) << 50)
 #define API_OPTION_PREFIX      (UINT64_C(1) << 30)
 

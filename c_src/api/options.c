@@ -9,6 +9,7 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "placement/demands.h"
+#include "registry/release_limits.h"
 
 static void need_version(struct api_request *request, uint32_t version)
 {
@@ -316,6 +317,20 @@ static int read_store(struct bytes raw, struct api_request *request)
     return is_atom(raw, "members") || is_atom(raw, "postgres") ? 0 : ERR_BADARG;
 }
 
+/* Reads the name of an application, an atom. */
+static int read_app(struct bytes raw, struct api_request *request)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct bytes name;
+
+    need_version(request, API_CHAIN_SINCE);
+    return etf_read_atom(&reader, &name) == 0 && name.size > 0 &&
+                   name.size <= RELEASE_APP_SIZE_MAX &&
+                   !bytes_is(name, "nil") && !bytes_is(name, "undefined")
+               ? 0
+               : ERR_BADARG;
+}
+
 static int read_spec(struct bytes raw, struct api_request *request)
 {
     request->spec = raw;
@@ -356,6 +371,7 @@ static const struct option {
     {"timers", API_OPTION_CHAIN, read_chain_switch},
     {"patches", API_OPTION_CHAIN, read_chain_switch},
     {"store", API_OPTION_STORE, read_store},
+    {"app", API_OPTION_CHAIN, read_app},
     {"how", API_OPTION_HOW, read_how},
     {"placement", API_OPTION_PLACEMENT, NULL},
 };

@@ -5,6 +5,7 @@
 #include "api/arguments.h"
 #include "api/backup.h"
 #include "api/config.h"
+#include "api/deployment.h"
 #include "api/merge.h"
 #include "api/serials.h"
 #include "api/stored.h"
@@ -234,11 +235,20 @@ static int take_of_source(struct bytes raw, enum api_argument argument,
 static int take_of_module(struct bytes raw, enum api_argument argument,
                           struct api_request *request, struct buf *reason)
 {
+    if (argument == API_ARG_PART) {
+        return take_atom(raw, "part", &request->part, reason);
+    }
+    if (argument == API_ARG_LEVEL) {
+        return take_atom(raw, "level", &request->level, reason);
+    }
     if (argument == API_ARG_BACKUP) {
         return backup_take_arguments(raw, request, reason);
     }
     if (argument == API_ARG_SERIALS) {
         return serials_take(raw, request, reason);
+    }
+    if (argument == API_ARG_DEPLOY) {
+        return deployment_take_options(raw, request, reason);
     }
     if (argument == API_ARG_CONFIG_OPTIONS) {
         return config_take_options(raw, request, reason);
@@ -319,14 +329,13 @@ static int take_argument(struct bytes raw, enum api_argument argument,
     case API_ARG_ABOUT:
         return take_about(raw, request, reason);
     case API_ARG_PART:
-        return take_atom(raw, "part", &request->part, reason);
     case API_ARG_LEVEL:
-        return take_atom(raw, "level", &request->level, reason);
     case API_ARG_PLAN:
     case API_ARG_SERIALS:
     case API_ARG_BACKUP:
     case API_ARG_CONFIG:
     case API_ARG_CONFIG_OPTIONS:
+    case API_ARG_DEPLOY:
         return take_of_module(raw, argument, request, reason);
     case API_ARG_PERIOD:
         return take_period(raw, request, reason);

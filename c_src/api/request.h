@@ -139,7 +139,7 @@ struct api_request {
     struct api_config config;
     struct api_backup backup;
 
-    struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw */
+    struct bytes plan;  /* EXECUTE_PLAN, ABORT_PLAN: raw; DEPLOY_...: options */
     uint32_t period_ms; /* PAUSE_MOVES, at least 1 */
 
     uint32_t required;   /* TOKEN, EXECUTE: members, 0 if not given */

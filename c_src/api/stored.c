@@ -88,7 +88,8 @@ void stored_put_record(struct buf *buf, const struct chain_record *record,
     bool has_timers = record->timer_count > 0;
     bool is_revert = record->reverted_to.epoch != 0;
 
-    etf_put_map(buf, 5U + has_timers + is_revert + further);
+    etf_put_map(buf, 5U + has_timers + is_revert + record->has_schema +
+                         (record->deployment != 0) + further);
     etf_put_atom(buf, "version");
     stored_put_version(buf, record->version);
     etf_put_atom(buf, "time");
@@ -106,6 +107,14 @@ void stored_put_record(struct buf *buf, const struct chain_record *record,
     if (is_revert) {
         etf_put_atom(buf, "reverted_to");
         stored_put_version(buf, record->reverted_to);
+    }
+    if (record->has_schema) {
+        etf_put_atom(buf, "schema");
+        etf_put_u64(buf, record->schema);
+    }
+    if (record->deployment != 0) {
+        etf_put_atom(buf, "deployment");
+        etf_put_u64(buf, record->deployment);
     }
 }
 

@@ -16,6 +16,7 @@ enum manifest_type {
     MANIFEST_LABELS = 4,      /* two blocks: a worker's name, and a raw map */
     MANIFEST_REVOCATIONS = 5, /* entries of security/revocations.h */
     MANIFEST_CONFIG = 6,      /* the table of registry/config_items.h */
+    MANIFEST_RELEASES = 7,    /* command/releases_record.h */
     MANIFEST_TYPES_END
 };
 

@@ -270,6 +270,47 @@ int cluster_restore_config(struct member_session *session,
                : rv;
 }
 
+/* After the states, so that it knows every deployment that wrote one of them.
+ */
+static int save_releases(struct member_session *session, struct buf *manifest)
+{
+    struct session_answer answer;
+    struct etf_reader reader;
+    struct bytes table;
+    int rv;
+
+    (void)session_begin(session, "backup_manager", "releases", 0);
+    rv = session_call(session, &answer);
+    if (rv != 0) {
+        return rv;
+    }
+    reader = etf_reader_of(answer.term);
+    if (etf_read_tuple_of(&reader, 2) != 0 || !etf_take_atom(&reader, "ok") ||
+        etf_read_binary(&reader, &table) != 0) {
+        return session_unexpected(session, &answer);
+    }
+    if (table.size > 0) {
+        manifest_put_item(manifest, MANIFEST_RELEASES, table);
+    }
+    return 0;
+}
+
+int cluster_restore_releases(struct member_session *session,
+                             const struct manifest *manifest, uint64_t run)
+{
+    struct bytes table;
+    size_t position = 0;
+    struct buf *call;
+
+    if (!manifest_next(manifest, MANIFEST_RELEASES, &position, &table)) {
+        return 0;
+    }
+    call = session_begin_backup(session, "import_releases", 1, 2);
+    session_put_number(call, "run", run);
+    session_put_binary(call, "bytes", table);
+    return session_call_ok(session);
+}
+
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view, struct buf *manifest)
 {
@@ -300,6 +341,7 @@ int cluster_save(struct member_session *session,
     rv = buf_error(&item);
     buf_close(&item);
     rv = rv != 0 ? rv : save_config(session, manifest);
+    rv = rv != 0 ? rv : save_releases(session, manifest);
     return rv != 0 ? rv : save_revocations(session, manifest);
 }
 

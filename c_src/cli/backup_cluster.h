@@ -49,13 +49,18 @@ struct cluster_text {
 struct cluster_text cluster_text(uint64_t id);
 
 /* Appends the members, the labels of the workers, the revoked certificates and
- * the cluster's configuration to a manifest. */
+ * the cluster's configuration and releases to a manifest. */
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view,
                  struct buf *manifest) MUST_USE;
 
 int cluster_restore_revocations(struct member_session *session,
                                 const struct manifest *manifest) MUST_USE;
+
+/* Replaces the releases and deployments, during the restore `run`. */
+int cluster_restore_releases(struct member_session *session,
+                             const struct manifest *manifest,
+                             uint64_t run) MUST_USE;
 
 /* Gives the workers their labels, and counts those that the cluster doesn't
  * know. */

@@ -435,6 +435,9 @@ int import_cluster(struct import *import, struct member_session *session,
                                           &import->labels_skipped);
     rv = rv != 0 ? rv
                  : cluster_restore_config(session, &import->reader.manifest);
+    rv = rv != 0 ? rv
+                 : cluster_restore_releases(session, &import->reader.manifest,
+                                            import->run);
     return rv != 0 ? rv : end_restore(import, session);
 }
 

@@ -51,7 +51,7 @@ static bool is_error(struct bytes result)
            etf_take_atom(&reader, "error");
 }
 
-static enum cli_exit tell_error(const struct options *options,
+enum cli_exit client_tell_error(const struct options *options,
                                 struct bytes result)
 {
     enum cli_exit code;
@@ -68,7 +68,7 @@ static enum cli_exit tell_error(const struct options *options,
     return code;
 }
 
-static enum cli_exit print(const struct options *options, struct bytes result)
+enum cli_exit client_print(const struct options *options, struct bytes result)
 {
     struct buf text;
     int rv;
@@ -119,9 +119,9 @@ int client_run(const struct options *options)
     if (code != CLI_EXIT_OK && reply.cut_after == 0) {
         client_tell_failure(options, code, buf_bytes(&reply.why));
     } else if (is_error(buf_bytes(&reply.result))) {
-        code = tell_error(options, buf_bytes(&reply.result));
+        code = client_tell_error(options, buf_bytes(&reply.result));
     } else {
-        code = print(options, buf_bytes(&reply.result));
+        code = client_print(options, buf_bytes(&reply.result));
         code = code != CLI_EXIT_OK ? code : look_closer(options, &reply);
     }
     ask_reply_close(&reply);

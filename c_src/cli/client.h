@@ -9,6 +9,13 @@
 void client_tell_failure(const struct options *options, enum cli_exit code,
                          struct bytes why);
 
+/* Prints the answer {error, Reason} with advice, and returns the exit code. */
+enum cli_exit client_tell_error(const struct options *options,
+                                struct bytes result);
+
+/* Prints an answer as the command's question says. */
+enum cli_exit client_print(const struct options *options, struct bytes result);
+
 /* Returns whether the member refused the link because of the cookie. */
 bool client_is_about_cookie(struct bytes why);
 

@@ -17,9 +17,11 @@
 #ifndef QUORATE_CLI_COMMAND_TABLE_H
 #define QUORATE_CLI_COMMAND_TABLE_H
 
-#define ASKS  TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
+#define ASKS    TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
 /* Commands that open a backup repository, but ask no member. */
-#define OPENS TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
+#define OPENS   TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
+/* What to deploy, and to which sandboxes. */
+#define DEPLOYS TAKES(TO) TAKES(CANARY) TAKES(BLUE_GREEN)
 
 /* cppcheck's preprocessor expands the arguments too early. */
 /* cppcheck-suppress preprocessorErrorDirective */
@@ -126,6 +128,45 @@
     ASK(STATE_REVERT, "state revert", client_run, state_revert_question,       \
         "ID VERSION|TIME|AGE", 2, ASKS, "restart with an earlier state",       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
+    ASK(DEPLOY_PLAN, "deploy plan", deploy_run, deploy_plan_question, "APP",   \
+        1, ASKS DEPLOYS TAKES(LIMIT), "show what a deployment would do",       \
+        "quorate deploy plan shop --canary 5% -t q1@10.0.0.1")                 \
+    ASK(DEPLOY_START, "deploy start", deploy_run, deploy_start_question,       \
+        "APP", 1,                                                              \
+        ASKS DEPLOYS TAKES(MAX_PARALLEL) TAKES(MIN_HEALTHY_TIME)               \
+            TAKES(HEALTHY_DEADLINE) TAKES(PROGRESS_DEADLINE) TAKES(TOLERANCE)  \
+                TAKES(AUTO_PROMOTE) TAKES(NO_AUTO_REVERT) TAKES(DROP_WRITES)   \
+                    TAKES(WAIT),                                               \
+        "move sandboxes to a new release",                                     \
+        "quorate deploy start shop --auto-promote -t q1@10.0.0.1")             \
+    ASK(DEPLOY_STATUS, "deploy status", deploy_run, deploy_status_question,    \
+        "APP|NUMBER", 1, ASKS TAKES(WAIT),                                     \
+        "show a deployment, or wait for it",                                   \
+        "quorate deploy status shop --wait --timeout 15m -t q1@10.0.0.1")      \
+    ASK(DEPLOY_PROMOTE, "deploy promote", deploy_run, deploy_promote_question, \
+        "APP|NUMBER", 1, ASKS TAKES(CANARY) TAKES(WAIT),                       \
+        "raise the share; end a pause",                                        \
+        "quorate deploy promote shop --canary 25% -t q1@10.0.0.1")             \
+    ASK(DEPLOY_PAUSE, "deploy pause", deploy_run, deploy_pause_question,       \
+        "APP|NUMBER", 1, ASKS, "stop moving sandboxes",                        \
+        "quorate deploy pause shop -t q1@10.0.0.1")                            \
+    ASK(DEPLOY_ROLLBACK, "deploy rollback", deploy_run,                        \
+        deploy_rollback_question, "APP|NUMBER", 1,                             \
+        ASKS TAKES(REVERT_STATE) TAKES(FORCE) TAKES(WAIT),                     \
+        "go back to the old release",                                          \
+        "quorate deploy rollback shop -t q1@10.0.0.1")                         \
+    ASK(DEPLOY_FINISH, "deploy finish", deploy_run, deploy_finish_question,    \
+        "APP|NUMBER", 1, ASKS, "make the new release current",                 \
+        "quorate deploy finish shop -t q1@10.0.0.1")                           \
+    ASK(DEPLOY_DISCARD, "deploy discard", deploy_run, deploy_discard_question, \
+        "APP|NUMBER", 1, ASKS, "delete the states a rollback dropped",         \
+        "quorate deploy discard shop -t q1@10.0.0.1")                          \
+    ASK(DEPLOY_FORGET, "deploy forget", deploy_run, deploy_forget_question,    \
+        "APP", 1, ASKS, "let any worker run an application",                   \
+        "quorate deploy forget shop -t q1@10.0.0.1")                           \
+    ASK(DEPLOY_LIST, "deploy list", deploy_run, deploy_list_question, NULL, 0, \
+        ASKS, "list releases and deployments",                                 \
+        "quorate deploy list -t q1@10.0.0.1")                                  \
     ASK(EXPLAIN, "explain", client_run, explain_question, "ID", 1, ASKS,       \
         "explain the placement of a sandbox",                                  \
         "quorate explain user-42 -t q1@10.0.0.1")                              \
@@ -325,6 +366,7 @@
     GROUP("state", "earlier versions of the state of a sandbox")      \
     GROUP("worker", "cordon, drain and label a worker")               \
     GROUP("config", "the configuration that all nodes share")         \
+    GROUP("deploy", "canary and blue-green releases")                 \
     GROUP("backup", "backups, restores and drills")                   \
     GROUP("store", "states in PostgreSQL")                            \
     GROUP("security", "check the cluster, and revoke certificates")   \
@@ -380,7 +422,8 @@
            "`backup create`: use a repository of another cluster. "            \
            "`backup restore`: accept a partial backup. "                       \
            "`store adopt`: the old cluster still reaches the database. "       \
-           "`backup resume`: the repository is lost")                          \
+           "`backup resume`: the repository is lost. "                         \
+           "`deploy rollback`: no worker has the old release")                 \
     OPTION(FILE, file, 0, PATH, "PATH", NULL, 0,                               \
            "the new cookie file; or the file of values",                       \
            "`cookie new`: write the cookie to a new file, whose directory is " \
@@ -394,7 +437,8 @@
     OPTION(LIMIT, limit, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,              \
            "the most rows to show (default 100)",                              \
            "`log inspect`, `config history`: the most rows to show, 1 to "     \
-           "100000; `audit`: up to 10000; default 100")                        \
+           "100000; `audit`: up to 10000; default 100. `deploy plan`: the "    \
+           "most ids to show; default 10")                                     \
     OPTION(POSITION, position, 0, TEXT, "TERM:INDEX", NULL, 0,                 \
            "the most advanced position of all survivors",                      \
            "`recover apply`: the most advanced position of all survivors, as " \
@@ -465,6 +509,56 @@
            "keep the values out of lists",                                     \
            "`config set`: keep the values out of lists, diffs and logs; they " \
            "are not encrypted")                                                \
+    OPTION(TO, to, 0, TEXT, "RELEASE", NULL, 0,                                \
+           "its version or digest, if there are several",                      \
+           "`deploy plan`, `start`: the version or digest of the new "         \
+           "release, if workers have several")                                 \
+    OPTION(CANARY, canary, 0, TEXT, "PERCENT", NULL, 0,                        \
+           "the share of the sandboxes, such as 5%",                           \
+           "`deploy plan`, `start`: the share of the sandboxes, default "      \
+           "5%; `deploy promote`: default 100%")                               \
+    OPTION(BLUE_GREEN, blue_green, 0, FLAG, NULL, NULL, 0,                     \
+           "all sandboxes at once",                                            \
+           "`deploy plan`, `start`: the same as `--canary 100%`")              \
+    OPTION(MAX_PARALLEL, max_parallel, 0, NUMBER, "N", NULL,                   \
+           RELEASE_PARALLEL_MAX, "moves at a time (default 128)",              \
+           "`deploy start`: moves at a time; default 128")                     \
+    OPTION(MIN_HEALTHY_TIME, min_healthy_time, 0, TEXT, "TIME", NULL, 0,       \
+           "how long to observe (default 10s)",                                \
+           "`deploy start`: how long the sandboxes must be healthy; "          \
+           "default `10s`")                                                    \
+    OPTION(HEALTHY_DEADLINE, healthy_deadline, 0, TEXT, "TIME", NULL, 0,       \
+           "how long a start may take (default 5m)",                           \
+           "`deploy start`: how long sandboxes may wait to run; default "      \
+           "`5m`")                                                             \
+    OPTION(PROGRESS_DEADLINE, progress_deadline, 0, TEXT, "TIME", NULL, 0,     \
+           "time without progress (default 10m)",                              \
+           "`deploy start`: the deployment fails after this time without "     \
+           "progress; default `10m`")                                          \
+    OPTION(TOLERANCE, tolerance, 0, TEXT, "PERCENT", NULL, 0,                  \
+           "of the canary that may fail (default 1%)",                         \
+           "`deploy start`: the share of the canary that may fail, beyond "    \
+           "the rate of the other sandboxes; default 1%")                      \
+    OPTION(AUTO_PROMOTE, auto_promote, 0, FLAG, NULL, NULL, 0,                 \
+           "promote and finish it when it is healthy",                         \
+           "`deploy start`: promote and finish the deployment when it is "     \
+           "healthy")                                                          \
+    OPTION(NO_AUTO_REVERT, no_auto_revert, 0, FLAG, NULL, NULL, 0,             \
+           "pause an unhealthy deployment instead",                            \
+           "`deploy start`: pause an unhealthy deployment, instead of "        \
+           "rolling it back")                                                  \
+    OPTION(DROP_WRITES, drop_writes, 0, FLAG, NULL, NULL, 0,                   \
+           "an automatic rollback may drop writes",                            \
+           "`deploy start`: confirm that an automatic rollback may drop "      \
+           "the writes of a new schema")                                       \
+    OPTION(REVERT_STATE, revert_state, 0, FLAG, NULL, NULL, 0,                 \
+           "drop its writes, also with equal schemas",                         \
+           "`deploy rollback`: drop the writes of the new release, also "      \
+           "with equal schemas")                                               \
+    OPTION(WAIT, wait, 0, FLAG, NULL, NULL, 0,                                 \
+           "wait for the result, for --timeout",                               \
+           "`deploy`: wait for the result; the [exit "                         \
+           "code](../guides/releases.md#in-a-pipeline) tells it")              \
     OPTION(TARGET, target, 't', TARGET, "NAME@HOST[=ADDR:PORT]",               \
            "QUORATE_TARGET", 0, "the member to ask",                           \
            "the member to ask, NAME@HOST (epmd on HOST knows its port) or "    \

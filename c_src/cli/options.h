@@ -24,6 +24,8 @@ enum cli_exit {
     CLI_EXIT_LATE = 3,         /* verify: an end came after its lease's */
     CLI_EXIT_WARNING = 1,      /* health: something is not well */
     CLI_EXIT_CRITICAL = 2,     /* health: and badly so */
+    CLI_EXIT_ROLLED_BACK = 1,  /* deploy --wait */
+    CLI_EXIT_PAUSED = 2,       /* deploy --wait */
     CLI_EXIT_USAGE = 64,       /* the command line is wrong */
     CLI_EXIT_DATAERR = 65,     /* what a file holds is damaged or foreign */
     CLI_EXIT_UNAVAILABLE = 69, /* no member answers */

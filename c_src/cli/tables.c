@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "cli/commands.h"
 #include "pki/pki.h"
+#include "registry/release_limits.h"
 
 #include <stdint.h>
 #include <stdio.h>

@@ -84,7 +84,7 @@ struct worker *apply_leased_worker(struct apply *apply);
 void apply_try_again(struct apply *apply, struct sandbox *sandbox);
 
 /* Checks whether a worker accepts a sandbox. 0; ERR_CLOSED: it leaves;
- * ERR_NO_CAPACITY. */
+ * ERR_REFUSED: it lacks the release; ERR_NO_CAPACITY. */
 int apply_worker_takes(const struct registry *registry,
                        const struct worker *worker,
                        const struct sandbox *sandbox) MUST_USE;
@@ -171,6 +171,19 @@ int apply_import_copy(struct apply *apply,
                       const struct backup_record *record) MUST_USE;
 int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
                            const struct backup_record *record) MUST_USE;
+
+/* command_releases.c */
+/* Returns whether a sandbox that has exited normally is kept for a rollback;
+ * and keeps it. ERR_NOMEM. */
+bool apply_keeps_ended(const struct apply *apply,
+                       const struct sandbox *sandbox);
+int apply_keep_ended(struct apply *apply, struct sandbox *sandbox) MUST_USE;
+/* Checks the option `app` among a sandbox's next options. ERR_BADARG: it would
+ * change; ERR_REFUSED: the owner lacks the current release. */
+int apply_check_app(const struct apply *apply, const struct sandbox *sandbox,
+                    struct bytes options) MUST_USE;
+/* The target of a merge would not learn of deployments. */
+bool apply_releases_allow_merge(const struct apply *apply);
 
 /* command_apply.c: reports events to the caller. */
 void apply_emit_worker(struct apply *apply, enum command_event_type type,

@@ -89,6 +89,7 @@ struct command {
         struct command_config config;
         struct command_backup backup;
         struct command_database database;
+        struct command_deployment deployment;
     };
 };
 

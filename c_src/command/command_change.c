@@ -97,7 +97,8 @@ static int change(struct apply *apply, struct sandbox *sandbox,
          !has_room_for(registry, relocation->target, sandbox, &need, merged))) {
         return ERR_NO_CAPACITY;
     }
-    rv = exclude_plain_writes(apply, sandbox, merged);
+    rv = apply_check_app(apply, sandbox, merged);
+    rv = rv == 0 ? exclude_plain_writes(apply, sandbox, merged) : rv;
     if (rv != 0) {
         return rv;
     }

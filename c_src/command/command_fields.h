@@ -163,4 +163,29 @@ struct field {
         U64(database.number, 0, UINT64_MAX),                                  \
         U64(database.ancestor, 0, UINT64_MAX)
 
+#define OFFERED BYTES(deployment.releases, 1, RELEASE_OFFER_SIZE_MAX)
+#define OFFER_RUN                                            \
+    BYTES(deployment.incarnation, REGISTRY_INCARNATION_SIZE, \
+          REGISTRY_INCARNATION_SIZE)
+#define DEPLOY_SHARE                             \
+    U32(deployment.share, 1, RELEASE_SHARE_ALL), \
+        U64(deployment.time_ms, 0, INT64_MAX)
+#define DEPLOY_RULES                                                        \
+    U32(deployment.rules.max_parallel, 1, RELEASE_PARALLEL_MAX),            \
+        U32(deployment.rules.min_healthy_ms, 0, RELEASE_TIME_MS_MAX),       \
+        U32(deployment.rules.healthy_deadline_ms, 1, RELEASE_TIME_MS_MAX),  \
+        U32(deployment.rules.progress_deadline_ms, 1, RELEASE_TIME_MS_MAX), \
+        U32(deployment.rules.tolerance, 0, RELEASE_SHARE_ALL),              \
+        U8(deployment.rules.auto_revert, 0, 1),                             \
+        U8(deployment.rules.auto_promote, 0, 1),                            \
+        U8(deployment.rules.may_drop_writes, 0, 1)
+#define DEPLOY_ACTION                               \
+    U8(deployment.step, STEP_PROMOTE, STEP_FORGET), \
+        U8(deployment.is_automatic, 0, 1),          \
+        U64(deployment.writes, 0, UINT64_MAX),      \
+        BYTES(deployment.text, 0, RELEASE_REASON_SIZE_MAX)
+#define DEPLOY_TABLE                    \
+    U64(deployment.run, 1, UINT64_MAX), \
+        BYTES(deployment.table, 1, RELEASE_TABLE_SIZE_MAX)
+
 #endif

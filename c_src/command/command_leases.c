@@ -206,6 +206,7 @@ static int begin_run(struct apply *apply, struct worker *worker)
 
     troubles_attached(apply, worker, process_of(command));
     rv = registry_put_process(worker, process_of(command));
+    rv = rv == 0 ? registry_put_releases(worker, bytes_of(NULL, 0)) : rv;
     if (rv != 0) {
         return rv;
     }

@@ -456,6 +456,9 @@ int apply_suspend(struct apply *apply)
         apply->machine->outgoing.agreed != apply->command->merge.cluster) {
         return ERR_FORBIDDEN;
     }
+    if (!apply_releases_allow_merge(apply)) {
+        return ERR_IN_USE;
+    }
     enter(apply, MERGE_STOPPING);
     return 0;
 }

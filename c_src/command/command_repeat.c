@@ -132,7 +132,8 @@ static bool is_tried_again(const struct command *command, int rv)
         return rv == ERR_STALE_VERSION;
     }
     return command->type == COMMAND_CLAIM &&
-           (rv == ERR_CLOSED || rv == ERR_BUSY || rv == ERR_NO_CAPACITY);
+           (rv == ERR_CLOSED || rv == ERR_BUSY || rv == ERR_NO_CAPACITY ||
+            rv == ERR_REFUSED);
 }
 
 void apply_remember(const struct apply *apply)

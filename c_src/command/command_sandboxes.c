@@ -23,6 +23,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/custom.h"
 #include "registry/options.h"
+#include "registry/releases.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
 
@@ -77,6 +78,9 @@ int apply_worker_takes(const struct registry *registry,
         !worker_process_reads_chains(worker->process)) {
         return ERR_UNSUPPORTED;
     }
+    if (!releases_allow(registry, worker, sandbox)) {
+        return ERR_REFUSED;
+    }
     has_room =
         apply_amount_fits(worker->committed.cpu + worker->awaited.cpu,
                           need->cpu, worker->capacity.cpu) &&
@@ -105,7 +109,7 @@ int apply_claim(struct apply *apply)
     struct worker *worker;
     int rv;
 
-    if (sandbox != NULL) {
+    if (sandbox != NULL && !releases_has_ended(sandbox)) {
         apply->result->sandbox = sandbox;
         return ERR_EXISTS;
     }
@@ -122,6 +126,12 @@ int apply_claim(struct apply *apply)
     rv = apply_worker_takes(registry, worker, &values);
     if (rv != 0) {
         return rv;
+    }
+    if (sandbox != NULL) {
+        remove_sandbox(apply, sandbox);
+        if (!apply_may_grant(apply)) {
+            return ERR_BUSY;
+        }
     }
     rv = registry_add_sandbox(registry, &values, worker, &sandbox);
     if (rv != 0) {
@@ -351,6 +361,11 @@ int apply_stopped(struct apply *apply)
         registry_must_yield(&apply->machine->registry, sandbox)) {
         apply_lose_owner(apply, sandbox); /* for whatever reason */
         return 0;
+    }
+    if (sandbox->status != SANDBOX_STOPPING &&
+        reason_is_normal(apply->command->report.reason) &&
+        apply_keeps_ended(apply, sandbox)) {
+        return apply_keep_ended(apply, sandbox);
     }
     if (sandbox->status == SANDBOX_STOPPING ||
         reason_is_normal(apply->command->report.reason)) {

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "registry/registry.h"
+#include "registry/release_limits.h"
 
 #include <stdint.h>
 
@@ -164,6 +165,21 @@ struct command_database {
     uint32_t timeline;
     uint8_t is_synchronous;
     uint8_t action; /* enum database_action */
+};
+
+/* OFFER DEPLOY DEPLOY_STEP DEPLOY_IMPORT */
+struct command_deployment {
+    struct bytes incarnation; /* OFFER: of the worker's run */
+    struct bytes releases;    /* an offer (registry/releases.h) */
+    struct bytes text;        /* the reason of a step; or the app to forget */
+    struct bytes table;       /* releases_record.h */
+    struct deployment_rules rules;
+    uint64_t time_ms; /* Unix time */
+    uint64_t writes;
+    uint64_t run; /* see struct backups */
+    uint32_t share;
+    uint8_t step; /* enum deployment_step */
+    uint8_t is_automatic;
 };
 
 #endif

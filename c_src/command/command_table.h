@@ -160,6 +160,18 @@
     /* Certificates that no node accepts any more. */                          \
     ROW(REVOKE, 64, 4, revoke, (REVOCATIONS), NOTHING, ENDS)                   \
     /* Changes the cluster's configuration. */                                 \
-    ROW(CONFIGURE, 65, 4, configure, (CONFIG), NOTHING, CHANGES)
+    ROW(CONFIGURE, 65, 4, configure, (CONFIG), NOTHING, CHANGES)               \
+    /* The releases of applications that a worker has. */                      \
+    ROW(OFFER, 66, 4, offer, (WORKER, OFFER_RUN, OFFERED), NOTHING, ENDS)      \
+    /* Opens a deployment of a release. */                                     \
+    ROW(DEPLOY, 67, 4, deploy, (OFFERED, DEPLOY_SHARE, DEPLOY_RULES), NOTHING, \
+        CHANGES)                                                               \
+    /* Promotes, pauses, rolls back or finishes the deployment EPOCH. */       \
+    ROW(DEPLOY_STEP, 68, 4, deploy_step, (EPOCH, DEPLOY_SHARE, DEPLOY_ACTION), \
+        NOTHING, CHANGES)                                                      \
+    /* A sandbox without an owner follows the end of its deployment. */        \
+    ROW(DEPLOY_SETTLE, 69, 4, deploy_settle, (ID, EPOCH), NOTHING, CHANGES)    \
+    /* The releases and deployments of a backup. */                            \
+    ROW(DEPLOY_IMPORT, 70, 4, deploy_import, (DEPLOY_TABLE), NOTHING, CHANGES)
 
 #endif

@@ -4,7 +4,9 @@
 #include "command/apply.h"
 #include "command/backups_extra.h"
 #include "command/database_extra.h"
+#include "command/releases_record.h"
 #include "registry/alarms.h"
+#include "registry/tables.h"
 #include "registry/troubles.h"
 
 /* --- The cluster ---------------------------------------------------------- */
@@ -24,6 +26,32 @@ static int take_first_epoch(struct command_machine *machine,
     (void)item;
     machine->first_epoch = take_u64(fields);
     return machine->first_epoch == 0 ? ERR_MALFORMED : 0;
+}
+
+static struct bytes take_rest(struct fields *fields)
+{
+    struct bytes rest = bytes_of(NULL, 0);
+
+    fields->rv =
+        cursor_take(&fields->cursor, cursor_left(&fields->cursor), &rest);
+    return rest;
+}
+
+static void put_releases(const struct command_machine *machine,
+                         struct buf *bytes, const void *item)
+{
+    (void)item;
+    releases_encode(bytes, machine->registry.releases);
+}
+
+static int take_releases(struct command_machine *machine, struct fields *fields,
+                         void *item)
+{
+    (void)item;
+    return machine->registry.releases != NULL
+               ? ERR_MALFORMED
+               : releases_decode(take_rest(fields),
+                                 &machine->registry.releases);
 }
 
 static void put_revocations(const struct command_machine *machine,
@@ -49,6 +77,7 @@ static int take_revocations(struct command_machine *machine,
 const struct extra machine_extras[] = {
     {10, put_first_epoch, take_first_epoch},
     {20, backups_extra_put, backups_extra_take},
+    {60, put_releases, take_releases},
     {70, put_revocations, take_revocations},
     {80, database_extra_put, database_extra_take},
     {0},
@@ -77,8 +106,26 @@ static int take_extension(struct command_machine *machine, struct fields *value,
     return ms > 0 && ms <= REGISTRY_EXTENSION_MS_MAX ? 0 : ERR_MALFORMED;
 }
 
+static void put_offer(const struct command_machine *machine, struct buf *bytes,
+                      const void *item)
+{
+    (void)machine;
+    buf_put_bytes(bytes, ((const struct worker *)item)->releases);
+}
+
+static int take_offer(struct command_machine *machine, struct fields *value,
+                      void *item)
+{
+    struct bytes offer = take_rest(value);
+
+    (void)machine;
+    return release_offer_is_valid(offer) ? registry_put_releases(item, offer)
+                                         : ERR_MALFORMED;
+}
+
 const struct extra worker_extras[] = {
     {1, put_extension, take_extension},
+    {60, put_offer, take_offer},
     {0},
 };
 
@@ -175,10 +222,32 @@ static int take_alarm(struct command_machine *machine, struct fields *value,
                : registry_set_alarm(&machine->registry, sandbox, at_ms);
 }
 
+static void put_deployment(const struct command_machine *machine,
+                           struct buf *bytes, const void *item)
+{
+    const struct sandbox *sandbox = item;
+
+    (void)machine;
+    if (sandbox->deployment != 0) {
+        buf_put_u64(bytes, sandbox->deployment);
+    }
+}
+
+static int take_deployment(struct command_machine *machine,
+                           struct fields *value, void *item)
+{
+    struct sandbox *sandbox = item;
+
+    (void)machine;
+    sandbox->deployment = take_u64(value);
+    return sandbox->deployment != 0 && sandbox->has_app ? 0 : ERR_MALFORMED;
+}
+
 const struct extra sandbox_extras[] = {
     {30, put_start, take_start},
     {31, put_trouble, take_trouble},
     {40, put_alarm, take_alarm},
+    {60, put_deployment, take_deployment},
     {0},
 };
 

@@ -22,6 +22,7 @@
 #include "node/monitoring/monitoring.h"
 #include "node/partitions/partitions.h"
 #include "node/postgres/postgres.h"
+#include "node/releases/releases.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
 #include "node/security/security.h"
@@ -82,6 +83,7 @@ static const struct part *const parts[] = {
     &tracing_part,
     &violations_part,
     &configuration_part,
+    &releases_part,
     &lifecycle_part,
     NULL,
 };
@@ -203,6 +205,7 @@ void member_turn(struct node *node)
     housekeeping(node);
     states_turn(node);
     controller_turn(node);
+    releases_turn(node);
     workers_turn(node);
     catch_up(node);
     consensus_flush(node);

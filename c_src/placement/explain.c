@@ -29,6 +29,7 @@ static const char *const verdict_names[PLACEMENT_VERDICTS] = {
     [PLACEMENT_UNAVAILABLE] = "unavailable",
     [PLACEMENT_BUSY] = "busy",
     [PLACEMENT_REFUSED] = "refused",
+    [PLACEMENT_RELEASE] = "release",
 };
 
 const char *placement_verdict_name(enum placement_verdict verdict)

@@ -54,6 +54,7 @@ enum placement_verdict {
     PLACEMENT_BUSY,    /* fits, but its measured load leaves no room: only if no
                           other one fits. With `spread` the score says so. */
     PLACEMENT_REFUSED, /* has just refused to start a sandbox */
+    PLACEMENT_RELEASE, /* lacks the release that the sandbox needs */
     PLACEMENT_VERDICTS /* count */
 };
 

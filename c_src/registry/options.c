@@ -65,7 +65,7 @@ bool options_are_chained(struct bytes options)
     for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
         rv = etf_read_atom(&reader, &key);
         if (rv == 0 && (bytes_is(key, "history") || bytes_is(key, "timers") ||
-                        bytes_is(key, "patches"))) {
+                        bytes_is(key, "patches") || bytes_is(key, "app"))) {
             return true;
         }
         rv = rv == 0 ? etf_skip(&reader) : rv;
@@ -90,6 +90,8 @@ void options_note_chain(struct sandbox *sandbox)
     sandbox->is_chained = options_are_chained(sandbox->options);
     sandbox->has_timers =
         sandbox->is_chained && options_have(sandbox->options, "timers");
+    sandbox->has_app =
+        sandbox->is_chained && options_have(sandbox->options, "app");
 }
 
 /* Counts the pairs of `present` whose keys `changes` doesn't have, and appends

@@ -18,8 +18,8 @@ bool options_find(struct bytes options, const char *key,
  * memory. */
 bool options_are_demanding(struct bytes options);
 
-/* Returns whether a sandbox is chained: it has `history`, `timers` or
- * `patches`, with any value. Then its stored value may be a chain
+/* Returns whether a sandbox is chained: it has `history`, `timers`,
+ * `patches` or `app`, with any value. Then its stored value may be a chain
  * (state/chain.h), which only its owner's node may write. No change removes a
  * key, so it stays chained. */
 bool options_are_chained(struct bytes options);
@@ -27,7 +27,7 @@ bool options_are_chained(struct bytes options);
 /* Returns whether earlier states are kept. */
 bool options_have_history(struct bytes options);
 
-/* Sets `is_chained` and `has_timers` by the sandbox's options. */
+/* Sets `is_chained`, `has_timers` and `has_app` by the sandbox's options. */
 void options_note_chain(struct sandbox *sandbox);
 
 /* Appends a map with all pairs of `changes`, and those of `present` whose keys

@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "registry/groups.h"
+#include "registry/releases.h"
 
 void registry_worker_changed(struct registry *registry, struct worker *worker)
 {
@@ -39,6 +40,7 @@ void owners_add(struct registry *registry, const struct sandbox *sandbox)
 
     add(&owner->committed, &sandbox->need);
     owner->sandbox_count++;
+    releases_count_owner(registry, sandbox, true);
     groups_arrive(registry, sandbox, owner);
     registry_worker_changed(registry, owner);
 }
@@ -50,6 +52,7 @@ void owners_subtract(struct registry *registry, const struct sandbox *sandbox)
     ensure(owner->sandbox_count > 0);
     subtract(&owner->committed, &sandbox->need);
     owner->sandbox_count--;
+    releases_count_owner(registry, sandbox, false);
     groups_depart(registry, sandbox, owner);
     registry_worker_changed(registry, owner);
 }

@@ -3,6 +3,7 @@
 #include "registry/registry.h"
 
 #include "base/ensure.h"
+#include "base/mem.h"
 #include "etf/reader.h"
 #include "registry/alarms.h"
 #include "registry/conflict_copies.h"
@@ -50,6 +51,8 @@ void registry_close(struct registry *registry)
     }
     troubles_close(registry);
     alarms_close(registry);
+    mem_free(registry->releases);
+    registry->releases = NULL;
     position = 0;
     while ((value = map_next(&registry->names, &position)) != NULL) {
         registry_free_name(value);

@@ -82,6 +82,7 @@ struct worker {
     uint64_t standing_since;       /* the entry that set it */
     uint64_t drain_until;          /* DRAINING: Unix time, seconds */
     struct bytes labels;           /* raw map; owned; or empty */
+    struct bytes releases; /* that this run offers (releases.h); owned */
     struct resources capacity;
     uint32_t sandboxes_max;     /* slots */
     struct resources committed; /* sum over its sandboxes */
@@ -131,6 +132,7 @@ struct sandbox {
     uint64_t birth;           /* index of the first claim */
     uint64_t epoch;           /* index of the current claim */
     uint64_t home;            /* number of these replicas: homes.h */
+    uint64_t deployment;      /* of its last grant (releases.h); 0: none */
     struct next_home *next;   /* owned; NULL: its state doesn't move */
     struct worker *worker;    /* owner, NULL if none */
     struct list worker_link;  /* in worker->sandboxes, or registry unplaced */
@@ -159,6 +161,7 @@ struct sandbox {
     bool is_chained : 1;   /* options.h; from `options` */
     bool has_timers : 1;   /* idem */
     bool has_alarm : 1;    /* alarms.h */
+    bool has_app : 1;      /* releases.h; from `options` */
     void *user_data;       /* the caller's own record; not used here */
 };
 
@@ -210,8 +213,9 @@ struct registry {
     struct map troubles;  /* of struct trouble, by id */
     struct list troubled; /* the same records */
     uint32_t quarantined_count;
-    struct map alarms;       /* of struct alarm, by id */
-    struct heap alarm_queue; /* the same records */
+    struct map alarms;         /* of struct alarm, by id */
+    struct heap alarm_queue;   /* the same records */
+    struct releases *releases; /* releases.h; owned; NULL: none was offered */
     struct registry_iterator walk;
 };
 

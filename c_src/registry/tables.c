@@ -12,6 +12,7 @@
 #include "registry/iterator.h"
 #include "registry/options.h"
 #include "registry/owners.h"
+#include "registry/releases.h"
 #include "registry/relocations.h"
 #include "registry/troubles.h"
 
@@ -92,6 +93,11 @@ int registry_put_labels(struct worker *worker, struct bytes labels)
     return replace_bytes(&worker->labels, labels);
 }
 
+int registry_put_releases(struct worker *worker, struct bytes offer)
+{
+    return replace_bytes(&worker->releases, offer);
+}
+
 void registry_take_worker(struct registry *registry, struct worker *worker)
 {
     ensure(list_is_empty(&worker->sandboxes));
@@ -104,6 +110,7 @@ void registry_free_worker(struct worker *worker)
     if (worker != NULL) {
         drop_bytes(&worker->process);
         drop_bytes(&worker->labels);
+        drop_bytes(&worker->releases);
         list_remove(&worker->changed_link);
         mem_free(worker);
     }
@@ -122,6 +129,7 @@ static void join_owner(struct registry *registry, struct sandbox *sandbox,
                        struct worker *owner)
 {
     ensure(sandbox->worker == NULL);
+    releases_note_grant(registry, sandbox);
     sandbox->worker = owner;
     join_ring(registry, &owner->sandboxes, sandbox);
     owners_add(registry, sandbox);

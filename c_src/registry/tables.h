@@ -27,6 +27,9 @@ int registry_put_process(struct worker *worker, struct bytes process) MUST_USE;
 /* Sets the labels of a worker to a copy. ERR_NOMEM. */
 int registry_put_labels(struct worker *worker, struct bytes labels) MUST_USE;
 
+/* Sets the releases that a worker offers to a copy. ERR_NOMEM. */
+int registry_put_releases(struct worker *worker, struct bytes offer) MUST_USE;
+
 /* Removes a worker from the table. It must own no sandbox and no name. */
 void registry_take_worker(struct registry *registry, struct worker *worker);
 void registry_free_worker(struct worker *worker); /* NULL is allowed */

@@ -8,6 +8,7 @@ enum {
     FLAG_GAP = 1,
     EXTRA_TIMERS = 1,
     EXTRA_REVERT = 2,
+    EXTRA_RELEASE = 3,
     EXTRA_REQUIRED = 128, /* readers must know the tags from here on */
 };
 
@@ -38,6 +39,10 @@ static int read_extra(uint8_t tag, struct cursor value,
                   cursor_u64(&value, &record->timer_ms) == 0;
     } else if (tag == EXTRA_REVERT) {
         is_read = read_version(&value, &record->reverted_to);
+    } else if (tag == EXTRA_RELEASE) {
+        is_read = cursor_u64(&value, &record->deployment) == 0 &&
+                  cursor_u32(&value, &record->schema) == 0;
+        record->has_schema = true;
     } else if (tag >= EXTRA_REQUIRED) {
         return ERR_UNSUPPORTED;
     }

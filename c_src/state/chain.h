@@ -38,7 +38,10 @@ struct chain_record {
     uint32_t timer_count;
     uint64_t timer_ms;                /* Unix time of the earliest timer */
     struct state_version reverted_to; /* epoch 0: it is no revert */
-    struct bytes extras;              /* borrowed, like the body */
+    bool has_schema;     /* a worker with a release has written it */
+    uint32_t schema;     /* of that release */
+    uint64_t deployment; /* under which it was written; 0: none */
+    struct bytes extras; /* borrowed, like the body */
     struct bytes body;
 };
 

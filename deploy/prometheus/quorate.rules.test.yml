@@ -321,6 +321,30 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateNameInUse",alertstate="firing",severity="warning",job="quorate-bad"}', value: 1}
+  - name: QuorateReleaseMissing
+    interval: 1m
+    input_series:
+      - {series: 'quorate_release_workers{job="quorate-bad",instance="a",app="shop",release="current"}', values: '0x20'}
+      - {series: 'quorate_deployment_share_ratio{job="quorate-bad",instance="a",app="shop"}', values: '0x20'}
+      - {series: 'quorate_release_workers{job="quorate-good",instance="a",app="shop",release="current"}', values: '0x20'}
+      - {series: 'quorate_deployment_share_ratio{job="quorate-good",instance="a",app="shop"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateReleaseMissing",alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="QuorateReleaseMissing",alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateReleaseMissing",alertstate="firing",severity="critical",app="shop",job="quorate-bad"}', value: 1}
+  - name: QuorateDeploymentRolledBack
+    interval: 1m
+    input_series:
+      - {series: 'quorate_deployments_rolled_back_total{job="quorate-bad",instance="a"}', values: '1x17 2x20'}
+      - {series: 'quorate_deployments_rolled_back_total{job="quorate-good",instance="a"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateDeploymentRolledBack",alertstate="firing"}', eval_time: 16m}
+      - expr: 'ALERTS{alertname="QuorateDeploymentRolledBack",alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateDeploymentRolledBack",alertstate="firing",severity="warning",job="quorate-bad"}', value: 1}
   - name: QuorateRestarts
     interval: 1m
     input_series:

@@ -279,3 +279,20 @@ groups:
         annotations:
           summary: "{{ $value }} workers of {{ $labels.job }} have not applied the cluster's configuration."
           runbook: docs/operations/runbook.md#quorateconfignotapplied
+      - alert: QuorateReleaseMissing
+        expr: >-
+          max by (job, app) (quorate_release_workers{release="current"}) == 0
+          and max by (job, app) (quorate_deployment_share_ratio) < 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No worker of {{ $labels.job }} has the current release of {{ $labels.app }}."
+          runbook: docs/operations/runbook.md#quoratereleasemissing
+      - alert: QuorateDeploymentRolledBack
+        expr: >-
+          max by (job) (quorate_deployments_rolled_back_total)
+          - max by (job) (quorate_deployments_rolled_back_total offset 15m) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A deployment of {{ $labels.job }} was rolled back."
+          runbook: docs/operations/runbook.md#quoratedeploymentrolledback

@@ -104,7 +104,9 @@ carry_out(#{id := Id, epoch := Epoch} = Order, State) ->
         false -> State;
         nothing -> State;
         {report, Report} -> quorate_agent_reports:report(Report, State);
-        {take_over, Box} -> take_over(Epoch, Box, State);
+        {take_over, Box} ->
+            ok = quorate_deployments:regrant(Id, maps:get(deployment, Order, none)),
+            take_over(Epoch, Box, State);
         {surrender, #{epoch := Before}} ->
             Mode = quorate_sandbox_table:mode_of(Order),
             quorate_agent_stops:surrender(Id, Before, {Epoch, Mode}, State);
@@ -149,8 +151,12 @@ prior(#{prior := 0, id := Id, spec := Spec, options := Options}, Table) ->
         true -> 0;
         false -> none
     end;
-prior(Order, _) ->
-    maps:get(prior, Order, none).
+%% A sandbox that was cut off during a rollback has a state in memory that was dropped.
+prior(#{id := Id} = Order, _) ->
+    case quorate_deployments:is_reverted(Id, maps:get(deployment, Order, none)) of
+        true -> none;
+        false -> maps:get(prior, Order, none)
+    end.
 
 %% Ends the old sandbox first. If some of its processes linger, the order is dropped; the
 %% member repeats it.
@@ -180,8 +186,8 @@ start(#{id := Id, epoch := Epoch} = Order, Leader, State) ->
     _ = erlang:monitor(process, Sandbox),
     ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
     ok = quorate_fence:sandbox(State#state.fence, Leader, Sandbox),
-    ok = quorate_sandbox:start(Sandbox,
-                               maps:with([spec, options, state, restore, traceparent], Order)),
+    Keys = [spec, options, state, restore, deployment, traceparent],
+    ok = quorate_sandbox:start(Sandbox, maps:with(Keys, Order)),
     Sandbox.
 
 %% Starts a group leader and tells the fence of it.

@@ -1,12 +1,12 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc The bytes of a chain: the stored value of a sandbox with `history', `timers' or `patches'.
-%% docs/internals/history-format.md describes them, and state/chain.c is the members' reader.
+%% @doc The bytes of a chain: the stored value of a sandbox with `history', `timers', `patches' or
+%% `app'. docs/internals/history-format.md describes them, and state/chain.c is the members' reader.
 -module(quorate_chain).
 -compile({no_auto_import, [size/1]}).
 
 -export([magic/0, is_chained/1, encode/1, size/1, decode/1, describe/1]).
--export([extras/2]).
+-export([extras/2, release_extra/2]).
 
 -export_type([head/0, body/0, entry/0]).
 
@@ -23,6 +23,7 @@
 -define(HEAD_SIZE, 40).
 -define(TIMERS, 1).
 -define(REVERT, 2).
+-define(RELEASE, 3).
 %% Readers must know the tags of extras from here on.
 -define(REQUIRED, 128).
 
@@ -34,7 +35,7 @@ magic() -> <<?MAGIC, ?FORMAT>>.
 -spec is_chained(map()) -> boolean().
 is_chained(Options) ->
     is_map_key(history, Options) orelse is_map_key(timers, Options)
-        orelse is_map_key(patches, Options).
+        orelse is_map_key(patches, Options) orelse is_map_key(app, Options).
 
 -spec encode(entry()) -> [binary()].
 encode({#{version := {Epoch, Seq}, time := Time, state_size := StateSize,
@@ -62,6 +63,11 @@ extras(Timers, none) ->
     <<?TIMERS, 12, (map_size(Timers)):32, (quorate_timers:earliest(Timers)):64>>;
 extras(Timers, {Epoch, Seq}) ->
     <<(extras(Timers, none))/binary, ?REVERT, 16, Epoch:64, Seq:64>>.
+
+%% @doc Returns the extra that names the deployment (0: none) and the schema of a record.
+-spec release_extra(non_neg_integer(), non_neg_integer() | none) -> binary().
+release_extra(_, none) -> <<>>;
+release_extra(Deployment, Schema) -> <<?RELEASE, 12, Deployment:64, Schema:32>>.
 
 %% @doc Returns what {@link quorate:state_history/1} says of a record.
 -spec describe(head()) -> quorate:state_version().
@@ -95,5 +101,9 @@ read_extra(?TIMERS, <<Count:32, Next:64, _/binary>>, About) ->
     About#{timers => Count, next_timer => Next};
 read_extra(?REVERT, <<Epoch:64, Seq:64, _/binary>>, About) ->
     About#{reverted_to => {Epoch, Seq}};
+read_extra(?RELEASE, <<0:64, Schema:32, _/binary>>, About) ->
+    About#{schema => Schema};
+read_extra(?RELEASE, <<Deployment:64, Schema:32, _/binary>>, About) ->
+    About#{schema => Schema, deployment => Deployment};
 read_extra(_, _, About) ->
     About.

@@ -13,19 +13,21 @@
 -compile({no_auto_import, [size/1]}).
 
 -export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
--export([size/1, bytes_from/2, heads/1, content/2, content_max/0]).
+-export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2]).
 
--export_type([history/0, limits/0, stored/0, content/0]).
+-export_type([history/0, limits/0, stored/0, content/0, pinned/0]).
 
 -type limits() :: #{max_age := pos_integer() | infinity, max_size => pos_integer()} | none.
 %% As in a start order: the version byte of a term, and the stored value.
 -type stored() :: {quorate:version(), binary()} | none.
 %% Both are external terms, or empty.
 -type content() :: {State :: binary(), Timers :: binary()}.
+-type pinned() :: {quorate_chain:head(), content()}.
 
 -record(history, {limits :: limits(),
                   newest = none :: {quorate_chain:head(), binary()} | none,
                   older = [] :: [quorate_chain:entry()], % see quorate_thinning
+                  pinned = [] :: [pinned()],             % kept whatever the limits
                   parts = [] :: [binary()],              % of the stored value, the last first
                   size = 0 :: non_neg_integer(),         % of those
                   compacted = {0, 0} :: {Size :: non_neg_integer(), At :: integer()},
@@ -90,6 +92,15 @@ configure(Limits, #history{limits = Limits} = History) -> History;
 configure(none, History) -> History#history{limits = none, older = [], is_due = true};
 configure(Limits, History) -> History#history{limits = Limits, is_due = true}.
 
+%% @doc Sets the versions that every compaction keeps, the newest first. The caller makes sure
+%% that they fit beside the newest version.
+-spec pin([pinned()], history()) -> history().
+pin(Pinned, History) -> History#history{pinned = Pinned, is_due = true}.
+
+%% @doc Returns a version without a state.
+-spec empty(quorate:version(), Now :: integer()) -> pinned().
+empty(Version, Now) -> {head(Version, Now, {<<>>, <<>>}, <<>>), {<<>>, <<>>}}.
+
 -spec newest(history()) -> {quorate:version(), content()} | none.
 newest(#history{newest = {#{version := Version} = Head, Content}}) ->
     {Version, split(Head, Content)};
@@ -99,11 +110,8 @@ newest(#history{newest = none}) ->
 %% @doc Appends a version. Its time is never before that of the previous version.
 -spec add({quorate:version(), Now :: integer()}, content(), Extras :: binary(), history()) ->
           history().
-add({Version, Now}, {State, Timers} = Parts, Extras, #history{newest = Newest} = History) ->
-    Content = case Timers of
-                  <<>> -> State;
-                  _ -> <<State/binary, Timers/binary>>
-              end,
+add({Version, Now}, Parts, Extras, #history{newest = Newest} = History) ->
+    Content = join(Parts),
     Time = case Newest of
                {#{time := Before}, _} -> max(Now, Before);
                none -> Now
@@ -129,16 +137,22 @@ is_to_compact(Now, #history{newest = {_, Content}, compacted = {Size, At}} = His
 -spec compact(Now :: integer(), history()) -> history().
 compact(Now, #history{limits = Limits, newest = {Head, Content}, older = Older} = History) ->
     Whole = {Head, {whole, Content}},
+    Pinned = [{Each#{after_gap := true}, {whole, join(Bytes)}}
+              || {Each, Bytes} <- History#history.pinned],
     [{Thinned, _} | Kept] = Versions =
         case Limits of
             none ->
                 [{Head#{after_gap := true}, {whole, Content}}];
             #{} ->
                 Defaults = #{max_size => default_size(byte_size(Content), Older),
-                             room => ?CHAIN_MAX - 4 - quorate_chain:size(Whole)},
+                             room => ?CHAIN_MAX - 4 - lists:sum([quorate_chain:size(Record)
+                                                                 || Record <- [Whole | Pinned]]),
+                             keep => versions(Pinned)},
                 quorate_thinning:thin([Whole | Older], Now, maps:merge(Defaults, Limits))
         end,
-    Parts = [Part || Record <- Versions, Part <- lists:reverse(quorate_chain:encode(Record))]
+    %% Thinning drops pinned versions only from the end, so these are the oldest.
+    Cut = [Record || Record <- Pinned, versions([Record]) -- versions(Versions) =/= []],
+    Parts = [Part || Record <- Versions ++ Cut, Part <- lists:reverse(quorate_chain:encode(Record))]
         ++ [quorate_chain:magic()],
     Size = iolist_size(Parts),
     History#history{newest = {Thinned, Content}, older = Kept, parts = Parts, size = Size,
@@ -172,6 +186,11 @@ content(Place, #history{newest = Newest, older = Older}) ->
 head(Version, Time, {State, Timers}, Extras) ->
     #{version => Version, time => Time, state_size => byte_size(State),
       timers_size => byte_size(Timers), after_gap => false, extras => Extras}.
+
+join({State, <<>>}) -> State;
+join({State, Timers}) -> <<State/binary, Timers/binary>>.
+
+versions(Records) -> [Version || {#{version := Version}, _} <- Records].
 
 split(#{state_size := Size}, Content) -> split_binary(Content, Size).
 

@@ -11,9 +11,10 @@
 
 -export_type([limits/0]).
 
-%% `room' is a hard limit; `max_size' doesn't apply to the version before the newest.
+%% `room' is a hard limit; `max_size' doesn't apply to the version before the newest. A version
+%% in `keep' is dropped only together with all older versions.
 -type limits() :: #{max_age := pos_integer() | infinity, max_size := non_neg_integer(),
-                    room := integer()}.
+                    room := integer(), keep => [quorate:version()]}.
 -type versions() :: [quorate_chain:entry(), ...].
 
 %% The newest version, and 64 earlier ones.
@@ -22,10 +23,11 @@
 -define(COUNT_MIN, 3).
 
 -spec thin(versions(), Now :: integer(), limits()) -> versions().
-thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room}) ->
-    Recent = reduce(expire(Versions, Now, MaxAge), Now, ?COUNT_MAX),
+thin(Versions, Now, #{max_age := MaxAge, max_size := MaxSize, room := Room} = Limits) ->
+    Keep = maps:get(keep, Limits, []),
+    Recent = reduce(expire(Versions, Now, MaxAge), Now, ?COUNT_MAX, Keep),
     Previous = lists:sum([quorate_chain:size(Record) || Record <- lists:sublist(Recent, 2, 1)]),
-    fit(Recent, Now, min(Room, max(MaxSize, Previous))).
+    fit(Recent, Now, min(Room, max(MaxSize, Previous)), Keep).
 
 %% Internals
 
@@ -40,14 +42,14 @@ expire([], _, _) ->
 
 %% Patches of different places add up, so that dropping versions in between saves nothing. Then
 %% the oldest versions go.
-fit([Newest | Older] = Versions, Now, Max) ->
+fit([Newest | Older] = Versions, Now, Max, Keep) ->
     case size_of(Older) of
         Size when Size =< Max; Older =:= [] ->
             Versions;
         Size ->
-            [_ | Fewer] = Thinner = reduce(Versions, Now, 3 * length(Versions) div 4),
+            [_ | Fewer] = Thinner = reduce(Versions, Now, 3 * length(Versions) div 4, Keep),
             case 8 * size_of(Fewer) =< 7 * Size of
-                true -> fit(Thinner, Now, Max);
+                true -> fit(Thinner, Now, Max, Keep);
                 false -> newest_within(Max, Newest, Older)
             end
     end.
@@ -65,11 +67,12 @@ size_of(Records) -> lists:sum([quorate_chain:size(Record) || Record <- Records])
 after_gap({Head, Body}) -> {Head#{after_gap := true}, Body}.
 
 %% Drops versions until at most `Count' are left.
-reduce(Versions, _, Count) when length(Versions) =< Count; length(Versions) =< ?COUNT_MIN ->
+reduce(Versions, _, Count, _) when length(Versions) =< Count; length(Versions) =< ?COUNT_MIN ->
     Versions;
-reduce([Newest | Older], Now, Count) ->
+reduce([Newest | Older], Now, Count, Keep) ->
     Marks = choose(ages(Older, Now, 0), max(Count, ?COUNT_MIN) - 1, 1 / 64),
-    merge(Newest, lists:zip(Marks, Older), []).
+    merge(Newest, [{case lists:member(Version, Keep) of true -> keep; false -> Mark end, Record}
+                   || {Mark, {#{version := Version}, _} = Record} <- lists:zip(Marks, Older)], []).
 
 %% Versions of one millisecond count as a millisecond apart.
 ages([{#{time := Time}, _} | Older], Now, Before) ->

@@ -16,6 +16,7 @@
 
 -export([open/4, load/4, read/3, configure/2, encode/1]).
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
+-export([origin/1, check/2, has_pins/1]).
 -export([put/2, adopt/2, supersede/1, flush/2]).
 
 -export_type([store/0, change/0]).
@@ -29,6 +30,7 @@
                 epoch :: quorate:epoch(),
                 counters :: quorate_node_table:counters(),
                 history :: quorate_history:history(),
+                release :: quorate_chain_release:release() | none,
                 has_timers :: boolean(),
                 timers :: quorate_timers:timers(),
                 version :: quorate:version() | undefined, % of the value, if it is acknowledged
@@ -46,20 +48,26 @@
 -define(TRANSIT_BYTES_PER_MS, 4096).
 
 %% @doc Begins with the value of a start order. Raises `badarg' if that can't be read, or if the
-%% sandbox has another epoch by now.
+%% sandbox has another epoch by now. After a rollback of its state the store is dirty.
 -spec open(quorate:id(), quorate:epoch(), Options :: map(), quorate_history:stored()) -> store().
 open(Id, Epoch, Options, Stored) ->
     Counters = case quorate_node_table:counters(Id, Epoch) of
                    {ok, Found} -> Found;
                    error -> error(badarg)
                end,
-    History = quorate_history:open(Stored, quorate_history:limits(Options), unix_ms()),
+    ok = quorate_deployments:join(Id, Options),
+    Release = quorate_chain_release:new(Id),
+    History = case Release of
+                  none -> quorate_history:open(Stored, quorate_history:limits(Options), unix_ms());
+                  _ -> quorate_chain_release:open(Stored, unix_ms())
+              end,
     Store = #store{id = Id, epoch = Epoch, counters = Counters, history = History,
+                   release = Release,
                    has_timers = is_map_key(timers, Options), timers = timers_of(History),
                    version = case Stored of {Version, _} -> Version; none -> undefined end},
     _ = [quorate_node_table:raise(Counters, begun, Seq) || {{E, Seq}, _} <- [Stored], E =:= Epoch],
     ok = publish(Store),
-    Store.
+    configure(Options, pin(revert(Store))).
 
 %% @doc Begins with the value of the replicas, after it has given the sandbox those of the `Wanted'
 %% options that it lacks. The members answer once no plain write can be acknowledged any more.
@@ -89,6 +97,9 @@ read(Id, Copy, Timeout) ->
 
 %% @doc Follows a change of the sandbox's options.
 -spec configure(Options :: map(), store()) -> store().
+configure(#{app := _} = Options, #store{id = Id, release = none} = Store) ->
+    ok = quorate_deployments:join(Id, Options),
+    configure(maps:remove(app, Options), Store#store{release = quorate_chain_release:new(Id)});
 configure(Options, #store{history = History, has_timers = HasTimers} = Store) ->
     Store#store{history = quorate_history:configure(quorate_history:limits(Options), History),
                 has_timers = HasTimers orelse is_map_key(timers, Options)}.
@@ -136,6 +147,19 @@ is_dirty(#store{status = Status}) -> Status =/= acknowledged.
 written(#store{version = Version, replicas = Replicas}) ->
     #{version => Version, replicas => Replicas, durability => majority_disk}.
 
+%% @doc Returns the schema and the deployment of the newest state, as far as they are known.
+-spec origin(store()) -> map().
+origin(#store{release = none}) -> #{};
+origin(#store{history = History}) -> quorate_chain_release:origin(History).
+
+%% @doc Checks whether the code of this node may get a state of this origin.
+-spec check(map(), store()) -> ok | {newer_schema, integer(), integer()}.
+check(Origin, #store{release = Release}) -> quorate_chain_release:check(Origin, Release).
+
+%% @doc Returns whether a state is kept for a rollback, or because a rollback has dropped it.
+-spec has_pins(store()) -> boolean().
+has_pins(#store{release = Release}) -> quorate_chain_release:has_pins(Release).
+
 %% @doc Adds a version, for the next {@link flush/2}. After an error nothing has changed.
 -spec put(change(), store()) -> {ok, store()} | {error, quorate:reason()}.
 put(#{seq := Seq} = Change, #store{epoch = Epoch, version = {Epoch, Last}} = Store)
@@ -154,7 +178,14 @@ put(Change, #store{timers = Before} = Store) ->
     Max = quorate_history:content_max(),
     case case Timers of Before -> {ok, OldTimers}; _ -> quorate_timers:encode(Timers) end of
         {ok, Bytes} when byte_size(State) + byte_size(Bytes) =< Max ->
-            {ok, add({State, Bytes}, Change, Store#store{timers = Timers})};
+            #store{history = History, release = Release} = Store,
+            case quorate_chain_release:fit(byte_size(State) + byte_size(Bytes), History, Release) of
+                {ok, Pinned, Next} ->
+                    {ok, add({State, Bytes}, Change,
+                             Store#store{timers = Timers, history = Pinned, release = Next})};
+                error ->
+                    {error, {badarg, state}}
+            end;
         {ok, _} ->
             {error, {badarg, state}};
         {error, Limit} ->
@@ -164,7 +195,7 @@ put(Change, #store{timers = Before} = Store) ->
 %% @doc Takes over a chain from another cluster with its history, if there is none here yet.
 -spec adopt(quorate_history:history(), store()) -> {ok, store()} | exists.
 adopt(Other, #store{version = undefined} = Store) ->
-    {ok, renumber(Store#store{history = Other, timers = timers_of(Other)})};
+    {ok, renumber(pin(Store#store{history = Other, timers = timers_of(Other)}))};
 adopt(_, _) ->
     exists.
 
@@ -233,9 +264,28 @@ publish(#store{counters = Counters, status = acknowledged, timers = Timers}) ->
 publish(#store{counters = Counters}) ->
     quorate_node_table:put_alarm(Counters, unknown).
 
-add(Content, Change, #store{history = History, timers = Timers} = Before) ->
-    #store{version = Version} = Store = next_version(Change, Before),
+revert(#store{release = none} = Store) ->
+    Store;
+revert(#store{history = History, release = Release} = Store) ->
+    case quorate_chain_release:base(History, Release) of
+        {{_, Timers} = Content, Extras} ->
+            add(Content, #{}, Extras, Store#store{timers = quorate_timers:decode(Timers)});
+        none ->
+            Store
+    end.
+
+pin(#store{release = none} = Store) ->
+    Store;
+pin(#store{epoch = Epoch, history = History, release = Release} = Store) ->
+    {Pinned, Next} = quorate_chain_release:pin(Epoch, History, Release),
+    Store#store{history = Pinned, release = Next}.
+
+add(Content, Change, #store{timers = Timers, release = Release} = Store) ->
     Extras = quorate_chain:extras(Timers, maps:get(reverted_to, Change, none)),
+    add(Content, Change, iolist_to_binary([Extras, quorate_chain_release:extras(Release)]), Store).
+
+add(Content, Change, Extras, #store{history = History} = Before) ->
+    #store{version = Version} = Store = next_version(Change, Before),
     Store#store{history = quorate_history:add({Version, unix_ms()}, Content, Extras, History)}.
 
 next_version(Change, #store{epoch = Epoch, counters = Counters} = Store) ->
@@ -289,6 +339,7 @@ sent({ok, Crc, Replicas, Behind}, Base, _, #store{version = {_, Seq}} = Before) 
     Done = Store#store{status = acknowledged, bases = [{Seq, Size, Crc} | Bases], behind = Behind,
                        replicas = Replicas},
     ok = quorate_node_table:raise(Done#store.counters, acknowledged, Seq),
+    ok = quorate_deployments:count_write(quorate_chain_release:deployment(Done#store.release)),
     {publish(Done), Done};
 sent({error, {behind, Behind}}, {Tried, _, _}, Until, Store) ->
     send(case base_of(Behind, Store) of

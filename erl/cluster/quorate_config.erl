@@ -37,6 +37,7 @@
 %%   max_load     #{cpu, memory}: percent in use from which on this node refuses to
 %%                start sandboxes
 %%   isolation    #{keeper, bubblewrap, cgroup}: how this node isolates sandboxes
+%%   releases     #{App => #{schema, check}}, or [App]: applications that take part in deployments
 %%   lookups      memory: names are looked up on this node where that is possible;
 %%                cluster: always by a linearizable read
 %%   ownership_journal  #{dir, size} of this node's ownership journal, or off;
@@ -52,7 +53,7 @@
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
          cookie_file,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
-         bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store]).
+         bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store, releases]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
@@ -76,6 +77,7 @@
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
+                    releases => quorate_release:settings(),
                     isolation => quorate_keepers:settings(), journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
                                   memory => non_neg_integer(),
@@ -104,7 +106,7 @@ check(Settings, Node, Defaults) ->
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known), cookie_file(Known),
-                               isolation(Known)]),
+                               isolation(Known), releases(Known)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
                       lookups => lookups(maps:get(lookups, Known, memory)),
@@ -127,6 +129,14 @@ arguments(#{name := Name, data_dir := DataDir, listen := Listen, members := Memb
     ++ tls_arguments(Tls).
 
 %% Internals
+
+releases(#{releases := Given}) ->
+    case quorate_release:settings(Given) of
+        {ok, Releases} -> #{releases => Releases};
+        {error, Text} -> throw({invalid, Text})
+    end;
+releases(_) ->
+    #{}.
 
 named_arguments(Flag, Members) ->
     lists:append([[Flag, atom_to_list(Name) ++ "=" ++ address_text(Address)]

@@ -5,7 +5,7 @@
 %% worker runs the real ones (quorate_isolated_store).
 -module(quorate_inside_server).
 
--export([new/1, timers/1, configure/2, write/4]).
+-export([new/1, timers/1, has_pins/1, configure/2, write/4]).
 -export([relocate/3, follow/4, may_run/4]).
 -export([call/3, cast/3, delete/2]).
 
@@ -21,6 +21,9 @@ timers(inside) ->
     maps:from_list([{quorate_untrusted:trust(Key), {At, quorate_untrusted:trust(Message), Failures}}
                     || {Key, {At, Message, Failures}}
                            <- maps:to_list(map_get(timers, quorate_inside:about()))]).
+
+-spec has_pins(inside) -> boolean().
+has_pins(inside) -> map_get(has_pins, quorate_inside:about()).
 
 -spec configure(map(), inside) -> inside.
 configure(_, inside) -> inside.

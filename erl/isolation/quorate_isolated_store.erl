@@ -39,7 +39,8 @@ new(#{start := {quorate_server, start_link, [#{module := Module} = Arguments]}},
               end,
     {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
      #{server => quorate_server_table:add(Id, IsEmpty),
-       timers => quorate_server_storage:timers(Storage)}};
+       timers => quorate_server_storage:timers(Storage),
+       has_pins => quorate_server_storage:has_pins(Storage)}};
 new(_, #{id := Id, epoch := Epoch} = Context) ->
     Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
     {#store{id = Id, epoch = Epoch, plain_keys = maps:from_list(Keys)}, #{}}.

@@ -57,7 +57,7 @@ handle_call(retire, _, #state{sandboxes = Sandboxes, names = Names} = State) ->
     end;
 handle_call(_, _, #state{is_retired = true} = State) ->
     {reply, {error, no_member}, State};
-handle_call({backup_manager, _, _}, _, State) ->
+handle_call({Module, _, _}, _, State) when Module =:= backup_manager; Module =:= deployment ->
     {reply, {error, unsupported}, State};
 handle_call({config_sync, Function, Args}, From, #state{config = Config} = State) ->
     Server = self(),

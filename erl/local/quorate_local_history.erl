@@ -75,6 +75,7 @@ newest(Stored) -> quorate_history:newest(quorate_history:open(Stored, none, 0)).
 %% The history begins with the first write after the option was set.
 open(Stored, Options) ->
     case {quorate_history:limits(Options), Stored} of
+        {none, _} when is_map_key(app, Options) -> open(Stored, Options#{history => true});
         {none, _} -> throw({error, {badarg, no_history}});
         {Limits, {_, <<131, 16#C8, _/binary>>}} -> quorate_history:open(Stored, Limits, 0);
         {Limits, _} -> quorate_history:open(none, Limits, 0)

@@ -7,7 +7,7 @@
 -export([id/1, name/1, options/2, sandbox_options/2, bytes/3]).
 
 -define(CHANGEABLE, [resources, rf, priority, conflict, allow_move, checkpoint, restarts,
-                     sleep_after, placement, history, timers, patches, store, budget]).
+                     sleep_after, placement, history, timers, patches, store, budget, app]).
 
 -spec id(term()) -> quorate:id().
 id(Id) when is_binary(Id), byte_size(Id) >= 1, byte_size(Id) =< 255 -> Id;
@@ -76,6 +76,7 @@ is_valid(budget, Budget) ->
         ok -> true;
         {error, What} -> bad(What)
     end;
+is_valid(app, App) -> is_atom(App) andalso App =/= nil andalso App =/= undefined;
 is_valid(history, History) -> quorate_history:is_option(History);
 is_valid(_, _) -> true.
 

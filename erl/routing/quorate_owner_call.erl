@@ -97,6 +97,7 @@ send(Pid, Way, _, _) when Pid =:= self() ->
 send(Pid, Way, Request, Until) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
+    Ms = left(Until),
     receive
         {[alias | Ref], {error, {unsafe_reply, _}} = Refused} -> % by quorate_isolated
             Refused;
@@ -109,11 +110,12 @@ send(Pid, Way, Request, Until) ->
                 true -> undelivered;
                 false -> {error, {ended, quorate_reason:short(Reason)}}
             end
-    after left(Until) ->
+    after Ms ->
         true = erlang:demonitor(Ref, [flush]),
         receive
             {[alias | Ref], Reply} -> {ok, Reply}
         after 0 ->
+            ok = quorate_deployments:timed_out(Pid, Ms),
             {error, timeout}
         end
     end.

@@ -4,18 +4,19 @@
 %% a sandbox from another cluster. A part of quorate_conflict.
 -module(quorate_chain_copy).
 
--export([open/2, to_keep/2, take/3]).
+-export([open/3, to_keep/2, take/3]).
 
 %% @doc Returns the state in a copy, and its chain unless it is a plain state. Throws `unreadable'.
--spec open({quorate:version(), binary()}, Options :: map()) ->
+-spec open(quorate:id(), {quorate:version(), binary()}, Options :: map()) ->
           {undefined | {ok, term()}, quorate_history:history() | none}.
-open({_, <<131, Value/binary>> = Bytes} = Stored, Options) ->
+open(Id, {_, <<131, Value/binary>> = Bytes} = Stored, Options) ->
     try
         case quorate_chain:decode(Value) of
             plain ->
                 {state(Bytes), none};
             _ ->
-                History = quorate_history:open(Stored, quorate_history:limits(Options), 0),
+                History = history(quorate_chain_release:new(Id), Stored,
+                                  quorate_history:limits(Options)),
                 {_, {State, _}} = quorate_history:newest(History),
                 {state(State), History}
         end
@@ -53,6 +54,19 @@ take(History, _, Store) ->
     end.
 
 %% Internals
+
+history(none, Stored, Limits) ->
+    quorate_history:open(Stored, Limits, 0);
+%% A backup may have the writes of a deployment that was reverted later.
+history(Release, Stored, Limits) ->
+    History = quorate_chain_release:open(Stored, 0),
+    {{Epoch, Seq}, _} = quorate_history:newest(History),
+    quorate_history:configure(
+      Limits, case quorate_chain_release:base(History, Release) of
+                  {Base, Extras} ->
+                      quorate_history:add({{Epoch, Seq + 1}, 0}, Base, Extras, History);
+                  none -> History
+              end).
 
 state(<<>>) ->
     undefined;

@@ -29,7 +29,7 @@
 -type decision() :: registered | duplicate | callback.
 -type duplicate() :: #{id := quorate:id(), epoch := quorate:epoch(),
                        owner_epoch := quorate:epoch(), policy := policy(),
-                       state := undefined | {ok, term()}, why => term()}.
+                       state := undefined | {ok, term()}, why => term(), origin => map()}.
 %% A start from a conflict copy. `recovered' is the acknowledged state, which the sandbox
 %% would start with otherwise.
 -type beginning() :: #{id := quorate:id(), epoch := quorate:epoch(), options := map(),
@@ -93,11 +93,15 @@ surrender(Duplicate, GroupLeader) ->
           {ok, quorate_storage:start()} | {error, term()}.
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
-        {Given, Chain} = read_copy(Beginning),
+        {Given, Read} = read_copy(Beginning),
         Record = record(Id, Copy, until(?RESTORE_MS)),
         Owner = #{epoch => owner_epoch(Record, Version), state => Registered},
         Other = #{epoch => maps:get(epoch, Record), state => Given},
-        {Kept, Outcome} = choose(Beginning, Owner, Other),
+        {{Kept, Outcome}, Chain} =
+            case check_origin(Beginning, Record, Read) of
+                ok -> {choose(Beginning, Owner, Other), Read};
+                Why -> {{registered, #{kept => registered, why => text(Why)}}, none}
+            end,
         _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner),
         Begun = write(Kept, {Chain, Record, Given}, Beginning),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
@@ -118,7 +122,7 @@ keep(#{id := Id, epoch := Epoch, owner_epoch := Owner, policy := Policy} = Dupli
     Decision = decide(Policy, Epoch, Owner),
     About = maps:merge(#{worker => node(), policy => Policy, owner_epoch => Owner,
                          decision => Decision},
-                       maps:with([why], Duplicate)),
+                       maps:merge(maps:get(origin, Duplicate, #{}), maps:with([why], Duplicate))),
     try carry(keep_copy, [Id, Epoch, stored(Duplicate), About], Until) of
         {ok, Copy} ->
             logger:warning("quorate: sandbox ~ts ran here under epoch ~b, and is owned under ~b; "
@@ -169,7 +173,7 @@ given(State) -> {ok, State}.
 read_copy(#{id := Id, copy := Copy, chain := _, options := Options}) ->
     case carry(fun(Ms) -> quorate_chain_store:read(Id, Copy, Ms) end, until(?RESTORE_MS)) of
         {ok, none, _} -> throw(not_found);
-        {ok, Stored, _} -> quorate_chain_copy:open(Stored, Options)
+        {ok, Stored, _} -> quorate_chain_copy:open(Id, Stored, Options)
     end;
 read_copy(#{id := Id, copy := Copy}) ->
     {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
@@ -181,6 +185,25 @@ record(Id, Copy, Until) ->
         [Record] -> Record;
         [] -> throw(not_found)
     end.
+
+%% Old code must not get the state of a newer release. A sandbox that came with a merge has no
+%% other state, so it waits for that release.
+check_origin(#{id := Id, chain := Store, how := How}, #{about := About} = Record, Chain) ->
+    Origin = case Chain of
+                 none when is_map(About) -> About;
+                 none -> #{};
+                 _ -> quorate_chain_release:origin(Chain)
+             end,
+    Reverted = [reverted || not is_revert(Record), #{deployment := Number} <- [Origin],
+                            #{reverted := Numbers} <- [quorate_deployments:granted(Id)],
+                            lists:member(Number, Numbers)],
+    case {quorate_chain_store:check(Origin, Store), About} of
+        {ok, _} -> hd(Reverted ++ [ok]);
+        {Why, #{guest := _}} when How =:= take -> throw(Why);
+        {Why, _} -> Why
+    end;
+check_origin(_, _, _) ->
+    ok.
 
 owner_epoch(#{about := #{owner_epoch := Owner}}, _) when is_integer(Owner) -> Owner;
 owner_epoch(_, {Epoch, _}) -> Epoch;

@@ -31,7 +31,7 @@
 -type order() :: #{spec := binary(), options := binary(),
                    state := none | {quorate:version(), binary()},
                    restore => none | {pos_integer(), take | resolve},
-                   traceparent => binary()}.
+                   deployment => quorate_deployments:order(), traceparent => binary()}.
 
 -type ending() :: {failed | stopped, Reason :: term()}.
 
@@ -41,6 +41,8 @@
 -define(RECOVER_RETRY_MS, 500).
 %% Time for the child to finish its work and for its final checkpoint, before a move or a sleep.
 -define(MOVE_MS, 10000).
+%% The same before a rollback that drops the state.
+-define(ROLLBACK_MS, 2000).
 %% Limits the shutdown time of a specification, because a caller waits for the stop.
 -define(SHUTDOWN_MAX_MS, 30000).
 %% The period for the limit on restarts by a budget, which are seconds apart at least.
@@ -180,7 +182,8 @@ handle_cast({start, Order}, State) ->
         {Spec, Options, Recovered, Restore} ->
             start(Spec, Options, {Restore, Recovered}, State)
     catch
-        error:badarg -> {stop, {shutdown, {failed, unreadable}}, State}
+        error:badarg -> {stop, {shutdown, {failed, unreadable}}, State};
+        throw:{failed, _} = End -> {stop, {shutdown, End}, State}
     end;
 handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     ok = quorate_telemetry:taken_over(Id, Epoch, Before),
@@ -204,6 +207,8 @@ handle_cast({halt, Why}, State) ->
     failed({quorate_halt, Why}, State);
 handle_cast({stop, restore}, State) ->
     stop_gracefully(leave, until(?MOVE_MS), restore, State);
+handle_cast({stop, rollback}, State) ->
+    stop_gracefully(leave, until(?ROLLBACK_MS), rollback, State);
 handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->
     give_up(OwnerEpoch, OwnerMode, State);
 handle_cast({stop, Reason}, #state{id = Id, leader = Leader} = State) ->
@@ -252,6 +257,7 @@ handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State
 
 read(#{spec := Spec, options := Bytes, state := Stored} = Order, #state{id = Id, epoch = Epoch}) ->
     Options = binary_to_term(Bytes),
+    ok = quorate_deployments:grant(Id, Options, maps:get(deployment, Order, none)),
     {binary_to_term(Spec), Options, quorate_storage:open(Id, Epoch, Options, Stored),
      maps:get(restore, Order, none)}.
 
@@ -356,7 +362,9 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     #state{id = Id, epoch = Epoch} = State,
     Now = erlang:monotonic_time(millisecond),
     Recent = [At || At <- State#state.restarts, Now - At < Period],
-    case {quorate_spec:restarts(during_stop(Restart), Reason), length(Recent) < Max} of
+    Restarts = quorate_spec:restarts(during_stop(Restart), Reason),
+    ok = quorate_deployments:count(Id, case Restarts of true -> crashes; false -> exits end),
+    case {Restarts, length(Recent) < Max} of
         {false, _} ->
             ok = log_deletion(Reason, State),
             finish({stopped, final(Restart, Reason)}, State);
@@ -521,7 +529,7 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
             stop_settled(Freeze, End, State1);
         {error, Reason} ->
             State2 = complain({not_settled, Reason}, State1),
-            ok = stop_child(State2),
+            _ = End =:= rollback orelse stop_child(State2), % a hung release is killed
             finish({stopped, End}, State2)
     end.
 
@@ -583,6 +591,7 @@ give_up(OwnerEpoch, OwnerMode, #state{id = Id, epoch = Epoch, agent = Agent} = S
     {group_leader, Leader} = process_info(Agent, group_leader),
     ok = quorate_conflict:surrender(
            maps:merge(#{id => Id, epoch => Epoch, owner_epoch => OwnerEpoch,
+                        origin => quorate_deployments:origin(Id),
                         policy => policy(OwnerMode, State)}, Given), Leader),
     Finished.
 

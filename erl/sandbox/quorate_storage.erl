@@ -14,11 +14,15 @@
 -type value() :: {undefined | {ok, term()}, undefined | quorate:version()}.
 -type start() :: value() | {chain, quorate_chain_store:store()}.
 
-%% @doc Reads the state in a start order. Raises `badarg' if this node can't.
+%% Enough for the largest state on a slow link.
+-define(REVERT_MS, 70000).
+
+%% @doc Reads the state in a start order. Raises `badarg' if this node can't, and throws
+%% `{failed, Reason}' if the child must not get it.
 -spec open(quorate:id(), quorate:epoch(), map(), quorate_history:stored()) -> start().
 open(Id, Epoch, Options, Stored) ->
     case {Epoch > 0 andalso quorate_chain:is_chained(Options), Stored} of
-        {true, _} -> {chain, quorate_chain_store:open(Id, Epoch, Options, Stored)};
+        {true, _} -> {chain, admit(quorate_chain_store:open(Id, Epoch, Options, Stored))};
         {false, none} -> {undefined, undefined};
         {false, {Version, Value}} -> {{ok, binary_to_term(Value)}, Version}
     end.
@@ -49,7 +53,10 @@ value(Value) -> Value.
 -spec hand_out({quorate:id(), quorate:epoch()}, map(), quorate_spec:child(), start()) -> map().
 hand_out({Id, Epoch}, Options, Child, Start) ->
     {State, Version} = value(Start),
-    Context = #{id => Id, epoch => Epoch, state => State, version => Version},
+    Schema = [Pair || {chain, Store} <- [Start],
+                      {schema, _} = Pair <- maps:to_list(quorate_chain_store:origin(Store))],
+    Context = (maps:from_list(Schema))#{id => Id, epoch => Epoch, state => State,
+                                        version => Version},
     Role = role(Epoch, Child),
     _ = [quorate_chain_writer:start(Id, Epoch, {Store, Options})
          || Role =:= open, {chain, Store} <- [Start]],
@@ -80,6 +87,7 @@ started(_, _, _) ->
 changed(Id, Epoch, Options, Child) ->
     case quorate_chain:is_chained(Options) of
         true ->
+            ok = quorate_deployments:join(Id, Options),
             ok = quorate_chain_writer:start(Id, Epoch, unloaded),
             ok = quorate_chain_writer:tell(Id, {options, Options}),
             started(Id, Options, Child);
@@ -107,6 +115,18 @@ close(Id, Epoch) ->
     quorate_chain_writer:stop(Id).
 
 %% Internals
+
+%% A state that goes back after a rollback is written before the child sees it.
+admit(Opened) ->
+    case quorate_chain_store:flush(?REVERT_MS, Opened) of
+        {ok, Store} ->
+            case quorate_chain_store:check(quorate_chain_store:origin(Store), Store) of
+                ok -> Store;
+                Reason -> throw({failed, Reason})
+            end;
+        {{error, Reason}, _} ->
+            throw({failed, {rollback, Reason}})
+    end.
 
 role(_, #{start := {quorate_server, start_link, _}}) -> server;
 role(0, _) -> closed;

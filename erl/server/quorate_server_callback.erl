@@ -37,6 +37,8 @@ run(What, Context, Fun) ->
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
             ok = log(What, Exception),
+            _ = [quorate_deployments:count(Id, failed_calls)
+                 || {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
             {error, Exception}
     after
         leave(Own)

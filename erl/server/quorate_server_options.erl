@@ -22,7 +22,7 @@
 -define(CHANGEABLE, #{resources => #{}, rf => 3, priority => 5, placement => #{},
                       history => false, budget => #{}}).
 -define(SANDBOX, [sleep_after, restarts, resources, rf, priority, placement, profile, allow_move,
-                  history, timers, store, budget, isolation]).
+                  history, timers, store, budget, isolation, app]).
 -define(OWN, [name, vsn, max_queue, keep_request_ids, max_request_ids, delete_after]).
 
 %% @doc Returns the options of a module, with defaults.
@@ -163,6 +163,7 @@ is_valid(history, Limits) -> quorate_history:is_option(Limits);
 is_valid(isolation, Policy) ->
     Policy =:= false orelse element(1, quorate_policy:parse(Policy)) =:= ok;
 is_valid(budget, Budget) -> quorate_spec:check_budget(Budget) =:= ok;
+is_valid(app, App) -> is_atom(App) andalso App =/= nil andalso App =/= undefined;
 is_valid(timers, Value) -> Value =:= true;
 is_valid(delete_after, Ms) ->
     Ms =:= infinity orelse (is_integer(Ms) andalso Ms > 0 andalso Ms < 1 bsl 42);

@@ -367,6 +367,7 @@ read_options(#server{module = Module} = Server) ->
     end.
 
 relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
+    ok = quorate_deployments:count(Id, failed_calls),
     Now = now_ms(),
     {_, IsMoving} = Relocation =
         case {Reason, Last} of
@@ -391,6 +392,7 @@ settle(Before) ->
         {ok, Server} ->
             run_effects(arm(Server));
         {{error, _}, Server} ->
+            ok = quorate_deployments:count(Server#server.id, failed_checkpoints),
             run_effects(quorate_server_timers:pause(Server))
     end.
 
@@ -455,9 +457,10 @@ remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDelet
 
 %% The exit reason deletes the sandbox. Unlike `stop_sandbox' it can't hit a later owner. The row
 %% in quorate_server_table stays, since the cluster lists the sandbox for a moment longer.
-remove_if(IsDue, #server{data = #data{requests = Requests}} = Server) ->
+remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Server) ->
     case IsDue andalso is_removable(Server) andalso not is_working(Server)
-        andalso quorate_server_requests:is_empty(Requests) of
+        andalso quorate_server_requests:is_empty(Requests)
+        andalso not quorate_server_store:has_pins(Store) of
         true -> exit(?REMOVED);
         false -> Server
     end.

@@ -7,7 +7,7 @@
 %% (quorate_chain_store).
 -module(quorate_server_storage).
 
--export([new/1, timers/1, configure/2, write/4]).
+-export([new/1, timers/1, has_pins/1, configure/2, write/4]).
 
 -export_type([storage/0]).
 
@@ -36,6 +36,10 @@ new(#{id := Id, epoch := Epoch} = Context) ->
 -spec timers(storage()) -> quorate_timers:timers().
 timers(#storage{chain = none}) -> #{};
 timers(#storage{chain = Chain}) -> quorate_chain_store:timers(Chain).
+
+-spec has_pins(storage()) -> boolean().
+has_pins(#storage{chain = none}) -> false;
+has_pins(#storage{chain = Chain}) -> quorate_chain_store:has_pins(Chain).
 
 %% @doc The limits of the history in the code apply at once, before the sandbox has them.
 -spec configure(quorate_server_options:options(), storage()) -> storage().

@@ -12,7 +12,7 @@
 -module(quorate_server_store).
 
 -export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/4, clear/1, write/4]).
--export([configure/2, timers/1, change_timers/2]).
+-export([configure/2, timers/1, change_timers/2, has_pins/1]).
 
 -export_type([store/0]).
 
@@ -66,6 +66,10 @@ saved(_) -> error.
 
 -spec is_empty(store()) -> boolean().
 is_empty(#store{value = Value}) -> is_map(Value) andalso not is_map_key(state, Value).
+
+%% @doc Returns whether a state is kept for a rollback, or because a rollback has dropped it.
+-spec has_pins(store()) -> boolean().
+has_pins(#store{storage = Storage}) -> quorate_server_storage:has_pins(Storage).
 
 -spec requests(store()) -> quorate_server_requests:requests().
 requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(Stored);

@@ -7,6 +7,7 @@ defmodule QuorateTest do
   doctest Quorate, import: false
   doctest Quorate.ConfigSync
   doctest Quorate.ConsistencyManager
+  doctest Quorate.Deployment
   doctest Quorate.History
   doctest Quorate.NodeSelector
   doctest Quorate.HealthChecker

@@ -193,6 +193,11 @@ static const struct path paths[] = {
     {"store", .source = {"store_manager", "status",
                          "postgres why default in_postgres on_members timeline "
                          "synchronous"}},
+    {"deployments",
+     .source = {"deployment", "list",
+                "apps app current offered vsn digest schema workers "
+                "deployments deployment from to canary rollback status reason "
+                "started_ms changed_ms moved dropped sandboxes writes kept"}},
     {"metrics", .page = page_metrics},
     {"sandboxes", .page = dashboard_sandboxes},
     {"sandbox", .page = dashboard_sandbox},

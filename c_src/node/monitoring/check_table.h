@@ -25,6 +25,12 @@
           "automatically once there is a majority.",                           \
           "Start the missing members on their own data directories. If they "  \
           "are permanently lost, run `quorate recover plan`.")                 \
+    CHECK(release_missing, CLUSTER, CRITICAL, 10000,                           \
+          "No worker has the release that sandboxes of this application "      \
+          "need.",                                                             \
+          "These sandboxes wait; other releases don't get them.",              \
+          "Start workers with that release, or deploy the release that "       \
+          "the workers have; `quorate deploy list` shows both.")               \
     CHECK(restore_incomplete, CLUSTER, CRITICAL, 0,                            \
           "The restore of a backup has not finished, or `await_restore` "      \
           "waits for it.",                                                     \
@@ -343,6 +349,28 @@
           "release gets no values.",                                           \
           "Run `quorate config status`. Upgrade the worker, or find out what " \
           "its callback waits for.")                                           \
+    CHECK(deployment_failed, CLUSTER, WARNING, 0,                              \
+          "The new release of this application was unhealthy.",                \
+          "The deployment was rolled back, or else paused. A rollback is "     \
+          "reported for an hour.",                                             \
+          "`quorate deploy status` shows the cause. Roll a paused "            \
+          "deployment back, or promote it.")                                   \
+    CHECK(rollback_stuck, CLUSTER, WARNING, 30000,                             \
+          "Sandboxes still run a release that was rolled back.",               \
+          "They move when a worker with the old release has capacity. If "     \
+          "the schemas differ, their writes are dropped then.",                \
+          "Start workers with the old release, or stop those with the new"     \
+          " release.")                                                         \
+    CHECK(release_incomplete, CLUSTER, WARNING, 0,                             \
+          "This worker can't load all modules of an application.",             \
+          "The worker gets no sandboxes of that application.",                 \
+          "Its log names the modules. Build the release again, and "           \
+          "restart the worker.")                                               \
+    CHECK(dropped_states_kept, CLUSTER, WARNING, 0,                            \
+          "A rollback has dropped acknowledged writes.",                       \
+          "Each sandbox keeps its newest dropped state beside its state.",     \
+          "Take what you need with `quorate state history` and `quorate "      \
+          "state show`, then run `quorate deploy discard`.")                   \
     CHECK(storage_full_soon, MEMBER, WARNING, 0,                               \
           "At the present trend, the disk or the state store of this member "  \
           "is full "                                                           \

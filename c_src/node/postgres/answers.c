@@ -95,6 +95,21 @@ static bool defer(struct node *node, struct request *request)
     return true;
 }
 
+/* An adoption must not bring back the writes that a rollback has dropped. */
+static bool defer_deployment(struct node *node, struct request *request)
+{
+    if (request->is_settled || is_error(buf_bytes(&node->result.term), 0) ||
+        !postgres_leads(node) || postgres_count(node) == 0) {
+        return false;
+    }
+    tables_mark_changed(node);
+    if (watch_is_down(node)) {
+        results_put_error_code(result_begin(node), ERR_STORE);
+        return false;
+    }
+    return defer(node, request);
+}
+
 bool answers_defer(struct node *node, struct request *request)
 {
     const struct api_request *api = &request->api;
@@ -103,6 +118,9 @@ bool answers_defer(struct node *node, struct request *request)
 
     if (api->id.size == 0) {
         return false;
+    }
+    if (api->type >= API_DEPLOY_START && api->type <= API_DEPLOY_FORGET) {
+        return defer_deployment(node, request);
     }
     if (is_error(answer, ERR_TIMEOUT)) {
         const struct sandbox *sandbox =

@@ -2,6 +2,7 @@
  * Tables of the whole cluster that an adoption brings back. Each is the entry
  * of a row without a state, under an id that is reserved for conflict copies,
  * and that has another size than their keys. An empty table has no row. */
+#include "command/releases_record.h"
 #include "node/postgres/internal.h"
 
 #define KEY(name)                                 \
@@ -73,11 +74,35 @@ static bool import_revocations(struct node *node, struct bytes entry,
            entry.size % REVOCATION_SIZE == 0;
 }
 
+static uint64_t releases_revision(const struct command_machine *machine)
+{
+    const struct releases *releases = machine->registry.releases;
+
+    return releases == NULL ? 0 : releases->revision;
+}
+
+static void put_releases(const struct command_machine *machine,
+                         struct buf *entry)
+{
+    releases_encode(entry, machine->registry.releases);
+}
+
+static bool import_releases(struct node *node, struct bytes entry,
+                            struct command *ret_command)
+{
+    *ret_command = (struct command){
+        .type = COMMAND_DEPLOY_IMPORT,
+        .deployment = {.run = node->machine.backups.run, .table = entry}};
+    return command_validate(ret_command) == 0;
+}
+
 static const struct table tables[TABLE_COUNT] = {
     [TABLE_CONFIG] = {KEY("configuration"), config_revision, put_config,
                       import_config},
     [TABLE_REVOCATIONS] = {KEY("revocations"), revocations_revision,
                            put_revocations, import_revocations},
+    [TABLE_RELEASES] = {KEY("deployments"), releases_revision, put_releases,
+                        import_releases},
 };
 
 static const struct table *find(struct bytes key)

@@ -52,6 +52,9 @@ void moving_applied(struct node *node, struct request *request,
     case ERR_IN_USE:
         fail_with_atom(node, request, "moving");
         return;
+    case ERR_REFUSED:
+        fail_with_atom(node, request, "wrong_release");
+        return;
     case ERR_CLOSED:
         fail_with_atom(node, request, "worker_not_ready");
         return;

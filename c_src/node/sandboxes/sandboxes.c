@@ -11,6 +11,7 @@
 #include "node/scheduling/scheduling.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
+#include "registry/releases.h"
 
 enum { CLAIM_ATTEMPTS_MAX = 4 };
 
@@ -102,7 +103,7 @@ static void claim_applied(struct node *node, void *arg,
     if (result == NULL) {
         request_again(node, request);
     } else if (result->rv == ERR_CLOSED || result->rv == ERR_BUSY ||
-               result->rv == ERR_NO_CAPACITY) {
+               result->rv == ERR_NO_CAPACITY || result->rv == ERR_REFUSED) {
         claim_again(node, request);
     } else {
         sandboxes_claimed(node, request, result);
@@ -197,7 +198,8 @@ static void claim_again(struct node *node, struct request *request)
     struct placement_request wanted = {.cpu = request->api.resources.cpu,
                                        .memory = request->api.resources.memory,
                                        .profile = request->api.profile};
-    const struct scheduler_sandbox sandbox = {.spec = request->api.spec,
+    const struct scheduler_sandbox sandbox = {.id = request->api.id,
+                                              .spec = request->api.spec,
                                               .options = request->api.options,
                                               .origin = request->origin};
     struct placement_view view;
@@ -269,7 +271,7 @@ static void sandboxes_create_at_read(struct node *node, struct request *request)
     if (refuses_creation(node, request)) {
         return;
     }
-    if (sandbox == NULL) {
+    if (sandbox == NULL || releases_has_ended(sandbox)) {
         claim_again(node, request);
     } else {
         answer_existing(node, request, sandbox);
@@ -302,13 +304,16 @@ static void sandboxes_stop(struct node *node, struct request *request)
 void sandboxes_changed(struct node *node, struct request *request,
                        const struct command_result *result)
 {
-    if (result->rv != 0) {
+    if (result->rv == ERR_REFUSED) {
+        results_put_error(result_begin(node), "wrong_release");
+    } else if (result->rv != 0) {
         request_fail(node, request,
                      result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
                                                      : result->rv);
         return;
+    } else {
+        results_put_ok(result_begin(node));
     }
-    results_put_ok(result_begin(node));
     request_finish(node, request);
 }
 

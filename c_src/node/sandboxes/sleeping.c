@@ -116,7 +116,8 @@ static int find_room(struct node *node, const struct request *request,
     const struct placement_request wanted = {.cpu = sandbox->need.cpu,
                                              .memory = sandbox->need.memory,
                                              .profile = PLACEMENT_SPREAD};
-    const struct scheduler_sandbox sleeper = {.spec = sandbox->spec,
+    const struct scheduler_sandbox sleeper = {.id = sandbox->id,
+                                              .spec = sandbox->spec,
                                               .options = sandbox->options,
                                               .origin = request->origin};
     struct placement_view view;

@@ -7,6 +7,7 @@
 #include "node/scheduling/internal.h"
 #include "registry/groups.h"
 #include "registry/options.h"
+#include "registry/releases.h"
 
 /* For each preferred label that a worker has. It outweighs half of the load. */
 enum { PREFERRED_POINTS = 50 * PLACEMENT_POINT };
@@ -141,6 +142,29 @@ static void avoid(const struct node *node, struct selection *selection,
     add_rule(selection, early, PLACEMENT_FORBIDDEN, PLACEMENT_NOT_READY);
     add_rule(selection, full, PLACEMENT_FORBIDDEN, PLACEMENT_REFUSED);
     add_rule(selection, avoided, PLACEMENT_FORBIDDEN, PLACEMENT_EXCLUDED);
+}
+
+static void require_release(const struct node *node,
+                            struct selection *selection,
+                            const struct selector_choice *choice)
+{
+    const struct worker_table *table = &node->scheduling->table;
+    struct bytes app = releases_app_of(choice->options);
+    const struct release_id *needed = releases_needed(
+        &node->machine.registry, app,
+        choice->sandbox != NULL ? choice->sandbox->id : choice->id);
+    uint64_t *set;
+
+    if (needed == NULL) {
+        return;
+    }
+    set = empty_set(selection, table, SET_RELEASE);
+    for (size_t i = 0; i < table->figures.count; i++) {
+        if (worker_has_release(table->workers[i], app, needed)) {
+            put_bit(set, i);
+        }
+    }
+    add_rule(selection, set, PLACEMENT_REQUIRED, PLACEMENT_RELEASE);
 }
 
 /* --- Groups --------------------------------------------------------------- */
@@ -327,6 +351,9 @@ int selection_begin(struct node *node, const struct placement_request *request,
     selection->chosen = SIZE_MAX;
     if (rv != 0) {
         return rv;
+    }
+    if (node->machine.registry.releases != NULL) {
+        require_release(node, selection, choice);
     }
     avoid(node, selection, choice);
     selection->needs = choice->resources.size > 0

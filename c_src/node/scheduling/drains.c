@@ -88,6 +88,30 @@ static bool move_away(struct node *node, const struct worker *worker,
     return false;
 }
 
+int scheduler_move(struct node *node, struct sandbox *sandbox)
+{
+    const struct placement_request wanted = {.cpu = sandbox->need.cpu,
+                                             .memory = sandbox->need.memory,
+                                             .profile = PLACEMENT_SPREAD};
+    const struct selector_choice choice = {.excluded_lease =
+                                               sandbox->worker->lease,
+                                           .options = sandbox->options,
+                                           .sandbox = sandbox};
+    struct placement_view view;
+    int rv = selector_choose(node, &wanted, &choice, &view);
+
+    return rv != 0 ? rv
+                   : scheduler_propose(node, sandbox, view.workers[view.chosen],
+                                       COMMAND_RELOCATE);
+}
+
+bool scheduler_is_moving(const struct node *node, const struct sandbox *sandbox)
+{
+    return sandbox->is_moving ||
+           (sandbox->user_data != NULL &&
+            scheduler_is_proposed(node, sandbox->user_data));
+}
+
 static void drain(struct node *node, const struct worker *worker)
 {
     uint32_t under_way = scheduler_leaving(node, worker);

@@ -15,6 +15,7 @@
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "registry/options.h"
+#include "registry/releases.h"
 
 enum {
     CALM_MS = 5000,                      /* since the last change of a worker */
@@ -261,7 +262,8 @@ static bool is_calm(const struct node *node)
            plans_paused_s(node) == 0 &&
            list_is_empty(&node->scheduling->plans) &&
            (node->scheduling->rebalancer.is_asked || !is_partitioned(node)) &&
-           !drains_are_under_way(node);
+           !drains_are_under_way(node) &&
+           !releases_have_active(&node->machine.registry);
 }
 
 static void end_plan(struct node *node)

@@ -44,6 +44,7 @@ struct placement_view {
 
 /* A sandbox that doesn't exist yet. */
 struct scheduler_sandbox {
+    struct bytes id;        /* empty: unknown */
     struct bytes spec;      /* empty: unknown */
     struct bytes options;   /* a raw map; or empty */
     struct bytes resources; /* a raw map; empty: those of the options */
@@ -71,6 +72,14 @@ void scheduler_reserve(struct node *node, struct worker *worker,
                        struct resources need);
 void scheduler_unreserve(struct node *node, struct bytes name,
                          struct resources need);
+
+/* Proposes to move a sandbox to the best other worker. ERR_NO_CAPACITY,
+ * ERR_NOT_LEADER, ERR_NOMEM. */
+int scheduler_move(struct node *node, struct sandbox *sandbox) MUST_USE;
+
+/* Returns whether a sandbox moves, or is proposed to. */
+bool scheduler_is_moving(const struct node *node,
+                         const struct sandbox *sandbox);
 
 /* Returns whether a worker is drained, and none of its sandboxes is leaving. */
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker);

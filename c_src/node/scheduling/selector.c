@@ -136,6 +136,7 @@ int scheduler_select(struct node *node, const struct placement_request *request,
 {
     struct selector_choice choice = {.module =
                                          missing_code_module(sandbox->spec),
+                                     .id = sandbox->id,
                                      .options = sandbox->options,
                                      .resources = sandbox->resources,
                                      .origin = sandbox->origin};

@@ -130,6 +130,7 @@ enum selection_set {
     SET_STARTING,
     SET_FULL,
     SET_AVOIDED,
+    SET_RELEASE,
     SET_NEAR,
     SET_APART,
     SET_CLOSE, /* the first of CLOSENESS_STEPS */

@@ -41,6 +41,7 @@ struct merging;
 struct monitoring;
 struct partitions;
 struct postgres;
+struct releases_part;
 struct sandboxes;
 struct scheduling;
 struct security_part;
@@ -116,6 +117,7 @@ struct node {
     struct monitoring *monitoring;
     struct partitions *partitions;
     struct postgres *postgres;
+    struct releases_part *releases;
     struct sandboxes *sandboxes;
     struct scheduling *scheduling;
     struct security_part *security;

@@ -8,6 +8,7 @@
 #include "etf/keys.h"
 #include "etf/reader.h"
 #include "node/states/internal.h"
+#include "registry/releases.h"
 
 enum {
     WORK_IN_LOOP_MAX = 64 * 1024, /* bytes */
@@ -144,6 +145,18 @@ static bool is_full(const struct states *states)
     return size > STATE_OPERATION_BYTES_MAX;
 }
 
+/* As an owner does at its start, which may be much later than the rollback. */
+static void skip_reverted(struct fold *fold)
+{
+    for (uint32_t i = fold->chain.count; i > 0; i--) {
+        if (!releases_is_reverted(&fold->node->machine.registry,
+                                  fold->chain.records[i - 1].deployment)) {
+            fold->index = i - 1;
+            return;
+        }
+    }
+}
+
 static int prepare(struct fold *fold, const struct api_request *api,
                    const struct state_completion *read)
 {
@@ -163,6 +176,9 @@ static int prepare(struct fold *fold, const struct api_request *api,
     rv = rv == 0 ? chain_find(&fold->chain, folded->stored, folded->at,
                               &fold->index, &folded->is_exact)
                  : rv;
+    if (rv == 0 && folded->at.by == CHAIN_LATEST) {
+        skip_reverted(fold);
+    }
     if (rv == 0) {
         folded->record = fold->chain.records[fold->index];
     }

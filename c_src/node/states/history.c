@@ -26,7 +26,8 @@ void states_read_history(struct node *node, struct request *request)
 
     if (api->meta.size > 0 && stored_read_at(api->meta, &at) != 0) {
         fail_badarg(node, request, "at");
-    } else if (sandbox != NULL && !options_have_history(sandbox->options) &&
+    } else if (sandbox != NULL && !sandbox->has_app &&
+               !options_have_history(sandbox->options) &&
                (at.by != CHAIN_LATEST || api->type != API_STATE_AT)) {
         fail_badarg(node, request, "no_history");
     } else {

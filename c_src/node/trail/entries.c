@@ -51,10 +51,10 @@ static void put_value(struct buf *text, struct bytes raw)
 static bool is_shown(uint8_t argument)
 {
     static const uint8_t shown[] = {
-        API_ARG_ID,     API_ARG_NODE, API_ARG_NODES,   API_ARG_WORKER,
-        API_ARG_LABELS, API_ARG_PART, API_ARG_LEVEL,   API_ARG_PERIOD,
-        API_ARG_EPOCH,  API_ARG_COPY, API_ARG_CLUSTER, API_ARG_COUNT,
-        API_ARG_SERIALS};
+        API_ARG_ID,      API_ARG_NODE,  API_ARG_NODES,   API_ARG_WORKER,
+        API_ARG_LABELS,  API_ARG_PART,  API_ARG_LEVEL,   API_ARG_PERIOD,
+        API_ARG_EPOCH,   API_ARG_COPY,  API_ARG_CLUSTER, API_ARG_COUNT,
+        API_ARG_SERIALS, API_ARG_DEPLOY};
 
     return memchr(shown, argument, sizeof(shown)) != NULL;
 }

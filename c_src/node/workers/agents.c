@@ -40,6 +40,7 @@ static void agent_free(struct agent *agent)
     mem_free((void *)(uintptr_t)agent->pid.data);
     mem_free((void *)(uintptr_t)agent->running.data);
     mem_free((void *)(uintptr_t)agent->process.data);
+    mem_free((void *)(uintptr_t)agent->releases.data);
     mem_free((void *)(uintptr_t)agent->heaviest.data);
     mem_free(agent);
 }

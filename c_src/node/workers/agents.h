@@ -69,6 +69,8 @@ struct agent {
     bool answers_surveys;
     bool reads_chains;
     struct agent_config config;
+    struct bytes releases;  /* its offer (registry/releases.h); owned */
+    uint64_t releases_told; /* the revision that it was sent */
     struct checkpoint_problem failing;    /* as of its last keep-alive */
     struct checkpoint_problem incomplete; /* children are omitted */
     uint64_t calls; /* by id and to servers, that its node has made */

@@ -285,6 +285,7 @@ static void submit(struct node *node, const struct agent *agent, uint64_t over)
         .agent.serves = served(agent)};
 
     submit_with_process(node, agent, &command);
+    release_news_offer(node, agent);
 }
 
 void attach_describe(struct node *node, const struct agent *agent)
@@ -306,6 +307,7 @@ void attach_follow(struct node *node, const struct agent *agent,
         !worker_process_reads_chains(worker->process)) {
         attach_describe(node, agent);
     }
+    release_news_offer(node, agent);
 }
 
 void attach_describe_all(struct node *node)
@@ -315,6 +317,7 @@ void attach_describe_all(struct node *node)
 
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
         attach_describe(node, agent);
+        release_news_offer(node, agent);
     }
 }
 
@@ -360,6 +363,7 @@ static void attach(struct node *node, struct link *link,
     }
     if (agent == NULL || replace_bytes(&agent->pid, message->pid) != 0 ||
         replace_bytes(&agent->running, message->running) != 0 ||
+        replace_bytes(&agent->releases, message->releases) != 0 ||
         keep_process(agent, link, message) != 0) {
         refuse(node, link, message->pid, "busy");
         return;
@@ -379,6 +383,7 @@ static void attach(struct node *node, struct link *link,
     agent->config.is_supported = message->takes_config;
     agent->answers_surveys = message->answers_surveys;
     agent->reads_chains = message->reads_chains;
+    agent->releases_told = 0;
     agent->serves = message->serves;
     watch_process(node, agent, &message->process);
     submit(node, agent, over);

@@ -3,6 +3,7 @@
 
 #include "base/err.h"
 #include "etf/reader.h"
+#include "registry/releases.h"
 
 static uint32_t capped(uint64_t value)
 {
@@ -116,6 +117,12 @@ static int read_value(struct etf_reader *reader, struct bytes key,
     }
     if (bytes_is(key, "chains")) {
         return etf_read_bool(reader, &message->reads_chains);
+    }
+    if (bytes_is(key, "releases")) {
+        rv = etf_read_binary(reader, &message->releases);
+        return rv == 0 && !release_offer_is_valid(message->releases)
+                   ? ERR_BADARG
+                   : rv;
     }
     if (bytes_is(key, "serves")) {
         rv = etf_read_atom(reader, &atom);

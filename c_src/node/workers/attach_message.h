@@ -26,6 +26,7 @@ struct attach_message {
     enum worker_serves serves;
     struct bytes running;     /* raw list */
     struct bytes provisional; /* raw list of ids; or empty */
+    struct bytes releases;    /* registry/releases.h; or empty */
     struct worker_process process;
 };
 

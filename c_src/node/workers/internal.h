@@ -113,6 +113,14 @@ void agent_send(struct node *node, const struct agent *agent, const char *kind);
 void agent_order(struct node *node, const struct agent *agent,
                  const char *kind);
 
+/* release_news.c */
+/* Proposes the agent's releases, unless the log has them. */
+void release_news_offer(struct node *node, const struct agent *agent);
+/* Appends the pair `deployment` of a start order; there must be releases. */
+void release_news_put(const struct node *node, struct buf *body,
+                      const struct sandbox *sandbox);
+void release_news_tick(struct node *node);
+
 /* agents.c */
 void agents_init(struct node *node);
 void agents_close(struct node *node);

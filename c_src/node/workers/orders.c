@@ -10,6 +10,7 @@
 #include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
+#include "registry/releases.h"
 #include "registry/relocations.h"
 
 enum {
@@ -98,11 +99,15 @@ static void send_start(struct node *node, const struct agent *agent,
 {
     const struct audit_run run = agent_run(agent);
     bool has_bulk = is_bulk(node, sandbox);
+    bool has_app = sandbox->has_app && node->machine.registry.releases != NULL;
     struct trace_context context;
     bool is_traced = ownership_start_context(node, sandbox, &context);
     struct buf *body = result_begin(node);
 
-    etf_put_map(body, 8U + has_bulk + is_traced);
+    etf_put_map(body, 8U + has_bulk + is_traced + has_app);
+    if (has_app) {
+        release_news_put(node, body, sandbox);
+    }
     if (is_traced) {
         const struct trace_text traceparent = traceparent_text(&context);
 
@@ -221,9 +226,16 @@ void orders_recovered(struct node *node, const struct sandbox *sandbox,
     }
 }
 
-bool orders_has_to_yield(const struct node *node, const struct sandbox *sandbox)
+/* Returns whether the owner has to end a sandbox, whatever that costs. */
+static bool is_forced(const struct node *node, const struct sandbox *sandbox)
 {
     return registry_must_yield(&node->machine.registry, sandbox) ||
+           releases_evict(&node->machine.registry, sandbox);
+}
+
+bool orders_has_to_yield(const struct node *node, const struct sandbox *sandbox)
+{
+    return is_forced(node, sandbox) ||
            (sandbox->is_moving && sandbox->status == SANDBOX_RUNNING);
 }
 
@@ -236,9 +248,13 @@ void orders_yield(struct node *node, struct sandbox *sandbox)
     struct sandbox_note *note = sandbox_note(sandbox);
 
     if (agent != NULL && note != NULL && orders_has_to_yield(node, sandbox)) {
+        bool forces = is_forced(node, sandbox);
+        bool reverts = forces && releases_is_reverted(&node->machine.registry,
+                                                      sandbox->deployment);
+
         await_effect(node, note);
-        send_stop(node, agent, sandbox, "restore",
-                  !registry_must_yield(&node->machine.registry, sandbox));
+        send_stop(node, agent, sandbox, reverts ? "rollback" : "restore",
+                  !forces);
     }
 }
 
@@ -250,7 +266,7 @@ void orders_start(struct node *node, struct sandbox *sandbox)
     if (agent == NULL || note == NULL) {
         return;
     }
-    if (registry_must_yield(&node->machine.registry, sandbox)) {
+    if (is_forced(node, sandbox)) {
         orders_yield(node, sandbox);
         return;
     }

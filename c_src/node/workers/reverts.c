@@ -15,6 +15,7 @@
 #include "etf/writer.h"
 #include "node/workers/internal.h"
 #include "registry/conflict_copies.h"
+#include "registry/releases.h"
 
 enum { ABOUT_SIZE_MAX = 64 };
 
@@ -92,6 +93,24 @@ static void kept(struct node *node, struct request *request,
                                             .blob = revert->single});
 }
 
+/* Returns whether the release that the sandbox needs can't read a state. */
+static bool is_too_new(const struct node *node, struct bytes id,
+                       const struct chain_record *record)
+{
+    const struct registry *registry = &node->machine.registry;
+    const struct sandbox *sandbox = registry_sandbox(registry, id);
+    const struct deployment *origin =
+        releases_deployment(registry, record->deployment);
+    const struct release_id *needed =
+        sandbox == NULL
+            ? NULL
+            : releases_needed(registry, releases_app_of(sandbox->options), id);
+
+    return needed != NULL && (record->schema > needed->schema ||
+                              (origin != NULL && origin->changes_schema &&
+                               release_is(needed, &origin->from)));
+}
+
 static void keep(struct node *node, struct request *request,
                  const struct states_folded *folded)
 {
@@ -110,6 +129,11 @@ static void keep(struct node *node, struct request *request,
         etf_put_tuple(result, 2);
         etf_put_atom(result, "thinned");
         stored_put_version(result, folded->record.version);
+        request_finish(node, request);
+        return;
+    }
+    if (is_too_new(node, request->api.id, &folded->record)) {
+        results_put_error(result_begin(node), "newer_schema");
         request_finish(node, request);
         return;
     }

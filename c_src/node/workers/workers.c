@@ -47,6 +47,7 @@ static void tick(struct node *node)
     loads_tick(node);
     orders_tick(node);
     readoption_tick(node);
+    release_news_tick(node);
     surveys_tick(node);
     if (consensus_is_leader(node) && consensus_is_caught_up(node)) {
         conflicts_tick(node);

@@ -9,6 +9,7 @@
  *   name_news.c     names that nodes must not remember any more
  *   config_news.c   sends the cluster's configuration
  *   orders.c        start and stop orders
+ *   release_news.c  releases of agents, and what they know of deployments
  *   seals.c         the states for start orders
  *   reconcile.c     compares an agent's sandboxes with the log
  *   readoption.c    available sandboxes that outlived a lease

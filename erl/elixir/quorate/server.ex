@@ -50,6 +50,7 @@ defmodule Quorate.Server do
     * `:max_request_ids`: with this many kept ids, calls with a new id get `:busy` (10,000)
     * `:history`: `true`, or `[max_age: ms, max_size: bytes]`, keeps earlier states for `history/1`,
       `state_at/2` and `revert/2`
+    * `:app`: the application whose deployments the servers follow; see `Quorate.Deployment`
     * `:delete_after`: deletes the state after this many milliseconds without a call or a cast
     * `:isolation`: a policy; each server then runs [isolated](isolation.md).
     * `:budget`: [limits](budgets.md) that catch mistakes, such as `[memory: 64, action: :restart]`.

@@ -195,6 +195,29 @@ static const struct {
     {"backup_manager", "import_state", 2, API_BACKUP_IMPORT_STATE, API_LEADER},
     {"backup_manager", "import_bytes", 1, API_BACKUP_IMPORT_BYTES, API_LEADER},
     {"backup_manager", "end_restore", 1, API_BACKUP_END_RESTORE, API_LEADER},
+    {"backup_manager", "releases", 0, API_BACKUP_RELEASES, API_READ},
+    {"backup_manager", "import_releases", 1, API_BACKUP_IMPORT_RELEASES,
+     API_LEADER},
+    {"deployment", "list", 0, API_DEPLOY_LIST, API_READ},
+    {"deployment", "list", 1, API_DEPLOY_LIST, API_READ},
+    {"deployment", "plan", 1, API_DEPLOY_PLAN, API_LEADER},
+    {"deployment", "plan", 2, API_DEPLOY_PLAN, API_LEADER},
+    {"deployment", "status", 1, API_DEPLOY_STATUS, API_LEADER},
+    {"deployment", "status", 2, API_DEPLOY_STATUS, API_LEADER},
+    {"deployment", "start", 1, API_DEPLOY_START, API_LEADER},
+    {"deployment", "start", 2, API_DEPLOY_START, API_LEADER},
+    {"deployment", "promote", 1, API_DEPLOY_PROMOTE, API_LEADER},
+    {"deployment", "promote", 2, API_DEPLOY_PROMOTE, API_LEADER},
+    {"deployment", "pause", 1, API_DEPLOY_PAUSE, API_LEADER},
+    {"deployment", "pause", 2, API_DEPLOY_PAUSE, API_LEADER},
+    {"deployment", "rollback", 1, API_DEPLOY_ROLLBACK, API_LEADER},
+    {"deployment", "rollback", 2, API_DEPLOY_ROLLBACK, API_LEADER},
+    {"deployment", "finish", 1, API_DEPLOY_FINISH, API_LEADER},
+    {"deployment", "finish", 2, API_DEPLOY_FINISH, API_LEADER},
+    {"deployment", "discard", 1, API_DEPLOY_DISCARD, API_LEADER},
+    {"deployment", "discard", 2, API_DEPLOY_DISCARD, API_LEADER},
+    {"deployment", "forget", 1, API_DEPLOY_FORGET, API_LEADER},
+    {"deployment", "forget", 2, API_DEPLOY_FORGET, API_LEADER},
     {"store_manager", "status", 0, API_STORE_STATUS, API_LOCAL},
     {"store_manager", "migrate", 1, API_STORE_MIGRATE, API_LEADER},
     {"store_manager", "accept", 0, API_STORE_ACCEPT, API_LEADER},
@@ -322,10 +345,15 @@ static void clients_only_read_and_run_sandboxes(void **state)
             bytes_of_string(documented[i].module),
             bytes_of_string(documented[i].function), documented[i].arity);
         bool is_denied = bytes_is(function->module, "backup_manager") &&
-                         function->type != API_BACKUP_STATUS;
+                         function->type != API_BACKUP_STATUS &&
+                         function->type != API_BACKUP_RELEASES;
 
         is_denied = is_denied || (function->type >= API_CONFIG_SET &&
                                   function->type <= API_CONFIG_RESTORE);
+        is_denied = is_denied || (bytes_is(function->module, "deployment") &&
+                                  function->type != API_DEPLOY_LIST &&
+                                  function->type != API_DEPLOY_PLAN &&
+                                  function->type != API_DEPLOY_STATUS);
         for (size_t j = 0; j < sizeof(denied) / sizeof(denied[0]); j++) {
             is_denied = is_denied || bytes_is(function->function, denied[j]);
         }

@@ -52,6 +52,22 @@ static struct command_merge full_merge(void)
                                   .about = text("the about")};
 }
 
+static struct command_deployment full_deployment(void)
+{
+    return (struct command_deployment){
+        .incarnation = text("0123456789abcdef"),
+        .releases = text("the offer"),
+        .text = text("the reason"),
+        .table = text("the table"),
+        .rules = {7, 1000, 2000, 3000, 50, 1, 1, 1},
+        .time_ms = CLOCK,
+        .writes = 4000,
+        .run = INSTANCE,
+        .share = 500,
+        .step = STEP_FINISH,
+        .is_automatic = 1};
+}
+
 static bool is_one_of(enum command_type type, const char *names)
 {
     char word[32];
@@ -144,6 +160,8 @@ static struct command full_command(enum command_type t)
                                            .time_ms = CLOCK,
                                            .items = text("the items"),
                                            .action = CONFIG_RESTORE};
+    } else if (is_one_of(t, " offer deploy deploy_step deploy_import ")) {
+        c.deployment = full_deployment();
     } else if (is_one_of(t, " recover ")) {
         c.recovery = (struct command_recovery){
             .member = MEMBER, .cluster = INSTANCE, .jump = EPOCH};

@@ -676,6 +676,11 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_ADOPT_BEGIN:
     case COMMAND_ADOPT:
     case COMMAND_CONFIGURE: /* command_configure_test.c has its model */
+    case COMMAND_OFFER:
+    case COMMAND_DEPLOY:
+    case COMMAND_DEPLOY_STEP:
+    case COMMAND_DEPLOY_SETTLE:
+    case COMMAND_DEPLOY_IMPORT:
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }

@@ -9,6 +9,7 @@
 import {poller, session, storage} from './api.js';
 import capacity from './capacity.js';
 import config from './config.js';
+import deployments from './deployments.js';
 import {h, patch} from './dom.js';
 import events from './events.js';
 import findings from './findings.js';
@@ -23,7 +24,7 @@ import {empty, icon, link, mark, more, muted, nodeName} from './widgets.js';
 import workers from './workers.js';
 
 const VIEWS = [overview, findings, network, workers, sandboxes, sandbox, violations, events, capacity, operations,
-  config];
+  config, deployments];
 const TABS = VIEWS.filter((view) => !view.parent);
 const PROBE_MS = 330; // A member takes 2 s to detect a partition, and the page shows it within 3.
 

@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * One pass over all sandboxes serves all deployments. It takes several turns,
+ * so it may miss a sandbox, or count it twice, if the table changes. Nothing
+ * that is safe depends on these counts, and the next pass corrects them. */
+#include "node/releases/internal.h"
+#include "registry/options.h"
+
+enum {
+    LOOKED_MAX = 10000, /* per turn */
+    SETTLED_MAX = 256,  /* the same */
+    REST_MS = 200,
+    REST_FACTOR = 4, /* times as long as the pass took */
+    CLEAN_PASSES = 2,
+};
+
+bool census_is_of(const struct deployment *deployment,
+                  const struct sandbox *sandbox)
+{
+    return sandbox->has_app && sandbox->status != SANDBOX_STOPPING &&
+           bytes_is(releases_app_of(sandbox->options), deployment->app) &&
+           !releases_has_ended(sandbox);
+}
+
+static void count_chosen(const struct census_subject *subject,
+                         const struct sandbox *sandbox, struct census *census)
+{
+    bool is_deployed = subject->deployment->number != 0 &&
+                       sandbox->deployment == subject->deployment->number;
+    uint64_t slow_order = sandbox->worker != NULL ? subject->placed_order
+                                                  : subject->unplaced_order;
+
+    census->chosen++;
+    if (sandbox->status == SANDBOX_SLEEPING) {
+        census->sleeping++;
+    } else if (sandbox->worker != NULL && !is_deployed) {
+        census->left++;
+        census->old++;
+        census->unsaved += !options_have(sandbox->options, "checkpoint");
+    } else if (sandbox->status == SANDBOX_RUNNING) {
+        census->running++;
+    } else if (sandbox->status == SANDBOX_FAILED) {
+        census->waiting += is_deployed;
+    } else {
+        census->waiting +=
+            sandbox->failures > 0 || sandbox->ring_order <= slow_order;
+    }
+}
+
+static void count(const struct census_subject *subject,
+                  const struct sandbox *sandbox, struct census *census)
+{
+    if (!census_is_of(subject->deployment, sandbox)) {
+        return;
+    }
+    census->total++;
+    if (releases_choose(subject->deployment->share, sandbox->id)) {
+        count_chosen(subject, sandbox, census);
+    } else if (!registry_status_is_idle(sandbox->status)) {
+        census->old++;
+        census->old_waiting += sandbox->failures > 0;
+    }
+}
+
+struct census census_take(const struct node *node,
+                          const struct deployment *deployment)
+{
+    const struct census_subject subject = {deployment, UINT64_MAX, UINT64_MAX};
+    struct census census = {.total = 0};
+    const struct sandbox *sandbox;
+    size_t position = 0;
+
+    while ((sandbox = map_next(&node->machine.registry.sandboxes, &position)) !=
+           NULL) {
+        count(&subject, sandbox, &census);
+    }
+    return census;
+}
+
+/* --- The pass ------------------------------------------------------------- */
+
+static void begin_pass(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct releases_part *part = node->releases;
+
+    part->pass.began_ms = node->now_ms;
+    part->pass.order_before = part->pass.order;
+    part->pass.order = registry->ring_order_last;
+    part->pass.clean_count++;
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        if (part->rollouts[i] != NULL) {
+            part->rollouts[i]->counting = (struct census){.total = 0};
+            part->rollouts[i]->stage.is_counting = true;
+        }
+    }
+}
+
+static void end_pass(struct node *node)
+{
+    struct releases_part *part = node->releases;
+
+    part->pass.position = 0;
+    part->pass.due_ms = node->now_ms + REST_MS +
+                        REST_FACTOR * (node->now_ms - part->pass.began_ms);
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        struct rollout *rollout = part->rollouts[i];
+
+        if (rollout != NULL && rollout->stage.is_counting) {
+            rollout->census = rollout->counting;
+            rollout_counted(node, rollout);
+        }
+    }
+}
+
+static void count_for_all(const struct node *node,
+                          const struct sandbox *sandbox)
+{
+    const struct releases_part *part = node->releases;
+
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        struct rollout *rollout = part->rollouts[i];
+
+        if (rollout != NULL) {
+            const struct census_subject subject = {
+                releases_deployment(&node->machine.registry, rollout->number),
+                rollout->stage.placed_order == 0 ? UINT64_MAX
+                                                 : rollout->stage.placed_order,
+                part->pass.order_before};
+
+            count(&subject, sandbox, &rollout->counting);
+        }
+    }
+}
+
+static bool settle(struct node *node, const struct sandbox *sandbox)
+{
+    const struct command command = {.type = COMMAND_DEPLOY_SETTLE,
+                                    .id = sandbox->id,
+                                    .epoch = sandbox->epoch};
+
+    if (releases_to_settle(&node->machine.registry, sandbox) == NULL) {
+        return false;
+    }
+    node->releases->pass.clean_count = 0;
+    consensus_submit(node, &command);
+    return true;
+}
+
+void census_turn(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct releases_part *part = node->releases;
+    uint32_t settled = 0;
+
+    if (part->pass.revision != registry->releases->revision) {
+        part->pass.revision = registry->releases->revision;
+        part->pass.clean_count = 0;
+        part->pass.due_ms = 0;
+    } else if (releases_have_active(registry)) {
+        part->pass.clean_count = 0;
+    }
+    if (part->pass.position == 0) {
+        if (part->pass.clean_count >= CLEAN_PASSES ||
+            node->now_ms < part->pass.due_ms) {
+            return;
+        }
+        begin_pass(node);
+    }
+    for (int i = 0; i < LOOKED_MAX && settled < SETTLED_MAX; i++) {
+        const struct sandbox *sandbox =
+            map_next(&registry->sandboxes, &part->pass.position);
+
+        if (sandbox == NULL) {
+            end_pass(node);
+            return;
+        }
+        if (sandbox->has_app) {
+            count_for_all(node, sandbox);
+            settled += settle(node, sandbox);
+        }
+    }
+}

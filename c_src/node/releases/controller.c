@@ -1,0 +1,374 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The leader's loop for deployments: it judges each open deployment by the last
+ * census and the last survey, and proposes the next step.
+ *
+ * A new leader begins `min_healthy_time` again, and never promotes without
+ * evidence: sandboxes that sleep prove nothing. */
+#include "base/mem.h"
+#include "node/releases/internal.h"
+#include "node/releases/verdict.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum {
+    TURN_MS = 5,
+    STEP_AGAIN_MS = 1000,
+    BAD_CHECKS_MAX = 3, /* surveys in a row */
+    GRACE_MS = 30000,   /* of a new leader, before `progress_deadline` */
+};
+
+struct reason {
+    char text[RELEASE_REASON_SIZE_MAX + 1];
+};
+
+/* --- Rollouts ------------------------------------------------------------- */
+
+struct rollout *rollout_of(const struct node *node, uint64_t number)
+{
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        struct rollout *rollout = node->releases->rollouts[i];
+
+        if (rollout != NULL && rollout->number == number) {
+            return rollout;
+        }
+    }
+    return NULL;
+}
+
+void rollouts_reset(struct node *node)
+{
+    struct releases_part *part = node->releases;
+
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        mem_free(part->rollouts[i]);
+        part->rollouts[i] = NULL;
+    }
+    memset(&part->pass, 0, sizeof(part->pass));
+}
+
+/* The log has the beginning of a stage, so changes of the leader don't postpone
+ * `progress_deadline` forever. */
+static void begin_stage(const struct node *node, struct rollout *rollout,
+                        const struct deployment *deployment)
+{
+    uint64_t wall_ms = sys_wall_ms();
+    uint64_t limit_ms = deployment->rules.progress_deadline_ms;
+    uint64_t used_ms =
+        wall_ms > deployment->changed_ms ? wall_ms - deployment->changed_ms : 0;
+    uint64_t most_ms = limit_ms > GRACE_MS ? limit_ms - GRACE_MS : 0;
+
+    used_ms = used_ms < most_ms ? used_ms : most_ms;
+    rollout->stage = (struct stage){
+        .changed_ms = deployment->changed_ms,
+        .share = deployment->share,
+        .is_paused = deployment->is_paused,
+        .least = UINT64_MAX,
+        .progress_ms = node->now_ms > used_ms ? node->now_ms - used_ms : 0};
+    rollout->moves.position = 0;
+    rollout->moves.due_ms = 0;
+    rollout->moves.takes_pinned = false;
+    if (deployment_is_rolled_back(deployment)) {
+        rollout->moves.count = 0;
+    }
+}
+
+static void add_rollout(struct node *node, const struct deployment *deployment)
+{
+    struct rollout **rollouts = node->releases->rollouts;
+    size_t i = 0;
+
+    while (i < RELEASE_APPS_MAX && rollouts[i] != NULL) {
+        i++;
+    }
+    if (i < RELEASE_APPS_MAX &&
+        (rollouts[i] = mem_alloc(sizeof(*rollouts[i]))) != NULL) {
+        rollouts[i]->number = deployment->number;
+        begin_stage(node, rollouts[i], deployment);
+    }
+}
+
+/* Afterwards each rollout has an active deployment. */
+static void follow_log(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct rollout **rollouts = node->releases->rollouts;
+
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        const struct deployment *deployment =
+            rollouts[i] == NULL
+                ? NULL
+                : releases_deployment(registry, rollouts[i]->number);
+
+        if (deployment == NULL || !deployment_is_active(deployment)) {
+            mem_free(rollouts[i]);
+            rollouts[i] = NULL;
+        } else if (rollouts[i]->stage.changed_ms != deployment->changed_ms ||
+                   rollouts[i]->stage.share != deployment->share ||
+                   rollouts[i]->stage.is_paused != deployment->is_paused) {
+            begin_stage(node, rollouts[i], deployment);
+        }
+    }
+    for (uint32_t i = 0; i < registry->releases->deployment_count; i++) {
+        const struct deployment *deployment =
+            &registry->releases->deployments[i];
+
+        if (deployment_is_active(deployment) &&
+            rollout_of(node, deployment->number) == NULL) {
+            add_rollout(node, deployment);
+        }
+    }
+}
+
+/* The loss of a worker is no failure of the release, but its sandboxes have to
+ * be healthy for the whole time again. */
+void rollouts_event(struct node *node, const struct command_event *event)
+{
+    for (size_t i = 0; event->type == EVENT_LEASE_ENDED && i < RELEASE_APPS_MAX;
+         i++) {
+        struct rollout *rollout = node->releases->rollouts[i];
+        const struct deployment *deployment =
+            rollout == NULL
+                ? NULL
+                : releases_deployment(&node->machine.registry, rollout->number);
+        struct worker was = *event->worker;
+
+        was.lease = event->lease;
+        if (deployment != NULL && was.sandbox_count > 0 &&
+            worker_has_release(&was, bytes_of_string(deployment->app),
+                               &deployment->to)) {
+            rollout->stage.good_ms = 0;
+            rollout->stage.is_healthy = false;
+        }
+    }
+}
+
+void rollout_counted(struct node *node, struct rollout *rollout)
+{
+    const struct census *census = &rollout->census;
+    struct stage *stage = &rollout->stage;
+    uint64_t open = census->left + census->waiting;
+
+    if (stage->has_census && open < stage->least) {
+        stage->progress_ms = node->now_ms;
+    }
+    stage->has_census = true;
+    stage->least = open < stage->least ? open : stage->least;
+    if (census->left == 0 && stage->placed_order == 0) {
+        stage->placed_order = node->machine.registry.ring_order_last;
+    }
+    if (census->old > rollout->old_most) {
+        rollout->old_most = census->old;
+    }
+}
+
+/* If the check fails on the old workers as well, the release isn't the cause.
+ */
+static bool check_is_worse(const struct evidence *evidence)
+{
+    uint64_t new_failed = evidence->failed_checks[SIDE_NEW];
+    uint64_t old_failed = evidence->failed_checks[SIDE_OLD];
+
+    return new_failed > 0 &&
+           (old_failed == 0 || new_failed * evidence->workers[SIDE_OLD] >
+                                   old_failed * evidence->workers[SIDE_NEW]);
+}
+
+void rollout_surveyed(struct rollout *rollout, const struct evidence *evidence)
+{
+    rollout->evidence = *evidence;
+    rollout->evidence_ms = rollout->survey_ms;
+    rollout->stage.bad_checks =
+        check_is_worse(evidence) ? rollout->stage.bad_checks + 1 : 0;
+}
+
+/* --- Judging -------------------------------------------------------------- */
+
+static bool find_failures(const struct rollout *rollout,
+                          const struct deployment *deployment,
+                          struct reason *reason)
+{
+    /* Sandboxes leave the old release during the time that is counted. */
+    uint64_t old = (rollout->old_most + rollout->census.old) / 2;
+
+    for (int kind = 0; kind < FAILURE_KINDS; kind++) {
+        const uint64_t *failed = rollout->evidence.failed[kind];
+        const struct sample canary = {failed[SIDE_NEW], deployment->sandboxes};
+        const struct sample others = {failed[SIDE_OLD], old};
+
+        /* Exits may be the normal end of some work. */
+        if ((kind != FAILURE_EXITS || deployment->share < RELEASE_SHARE_ALL) &&
+            verdict_is_worse(canary, others, deployment->rules.tolerance)) {
+            (void)snprintf(reason->text, sizeof(reason->text),
+                           "%s: %u of %u sandboxes on the new release, %u of "
+                           "%u on the old release",
+                           failure_name((enum failure_kind)kind),
+                           (unsigned)size_min(canary.failed, canary.size),
+                           (unsigned)canary.size, (unsigned)others.failed,
+                           (unsigned)others.size);
+            return true;
+        }
+    }
+    if (rollout->stage.bad_checks >= BAD_CHECKS_MAX) {
+        (void)snprintf(reason->text, sizeof(reason->text),
+                       "the check fails: %s", rollout->evidence.check);
+        return true;
+    }
+    return false;
+}
+
+static bool too_many_wait(const struct census *census)
+{
+    const struct sample others = {census->old_waiting, census->old};
+
+    return census->waiting >
+           verdict_allowed(census->running + census->waiting, others, 0);
+}
+
+static void follow_health(const struct node *node, struct rollout *rollout,
+                          const struct deployment *deployment)
+{
+    const struct evidence *evidence = &rollout->evidence;
+    const struct census *census = &rollout->census;
+    struct stage *stage = &rollout->stage;
+    bool is_waiting = census->left == 0 && too_many_wait(census);
+    bool has_arrived = census->left == 0 && !is_waiting;
+
+    if (!is_waiting || stage->waiting_ms == 0) {
+        stage->waiting_ms = is_waiting ? node->now_ms : 0;
+    }
+    if (!has_arrived || census->running == 0 || evidence->silent > 0 ||
+        evidence->failed_checks[SIDE_NEW] > 0) {
+        stage->good_ms = 0;
+    } else if (stage->good_ms == 0) {
+        stage->good_ms = node->now_ms;
+    }
+    stage->is_healthy = stage->good_ms != 0 &&
+                        rollout->evidence_ms >
+                            stage->good_ms + deployment->rules.min_healthy_ms;
+    /* Time that passes as it should is progress. */
+    if (stage->is_healthy || (has_arrived && census->running == 0 &&
+                              census->chosen == census->sleeping)) {
+        stage->progress_ms = node->now_ms;
+    }
+}
+
+static bool find_delay(const struct node *node, const struct rollout *rollout,
+                       const struct deployment *deployment,
+                       struct reason *reason)
+{
+    const struct deployment_rules *rules = &deployment->rules;
+    const struct stage *stage = &rollout->stage;
+    uint64_t limit_ms = rules->progress_deadline_ms;
+
+    if (stage->waiting_ms != 0 &&
+        node->now_ms - stage->waiting_ms >= rules->healthy_deadline_ms) {
+        (void)snprintf(reason->text, sizeof(reason->text),
+                       "healthy_deadline: %" PRIu64 " sandboxes don't run",
+                       rollout->census.waiting);
+        return true;
+    }
+    /* An observation that has begun in time may end. */
+    if (node->now_ms - stage->progress_ms >= limit_ms &&
+        (stage->good_ms == 0 ||
+         stage->good_ms > stage->progress_ms + limit_ms)) {
+        (void)snprintf(reason->text, sizeof(reason->text),
+                       "progress_deadline: %u sandboxes are on the old "
+                       "release, and %u don't run",
+                       (unsigned)rollout->census.left,
+                       (unsigned)rollout->census.waiting);
+        return true;
+    }
+    return false;
+}
+
+static void propose(struct node *node, struct rollout *rollout,
+                    enum deployment_step step, const char *reason)
+{
+    const struct command command = {
+        .type = COMMAND_DEPLOY_STEP,
+        .epoch = rollout->number,
+        .deployment = {.step = (uint8_t)step,
+                       .is_automatic = true,
+                       .share = RELEASE_SHARE_ALL,
+                       .time_ms = sys_wall_ms(),
+                       .writes = rollout->evidence.writes,
+                       .text = bytes_of_string(reason)}};
+
+    if (node->now_ms >= rollout->step_due_ms) {
+        rollout->step_due_ms = node->now_ms + STEP_AGAIN_MS;
+        consensus_submit(node, &command);
+    }
+}
+
+/* Without an old worker the sandboxes would stay on the new release, and all
+ * that they write from then on would be dropped. */
+static void fail(struct node *node, struct rollout *rollout,
+                 const struct deployment *deployment, const char *reason)
+{
+    if (deployment->rules.auto_revert != 0 &&
+        releases_count_workers(&node->machine.registry,
+                               bytes_of_string(deployment->app),
+                               &deployment->from) > 0) {
+        propose(node, rollout, STEP_ROLL_BACK, reason);
+    } else if (!deployment->has_failed) {
+        propose(node, rollout, STEP_PAUSE, reason);
+    }
+}
+
+static void judge(struct node *node, struct rollout *rollout,
+                  const struct deployment *deployment)
+{
+    struct reason reason;
+
+    follow_health(node, rollout, deployment);
+    if (deployment->has_failed) {
+        fail(node, rollout, deployment, deployment->reason);
+    } else if (find_failures(rollout, deployment, &reason) ||
+               (!deployment->is_paused &&
+                find_delay(node, rollout, deployment, &reason))) {
+        rollout->stage.is_healthy = false;
+        fail(node, rollout, deployment, reason.text);
+    } else if (rollout->stage.is_healthy && !deployment->is_paused &&
+               deployment->rules.auto_promote != 0) {
+        propose(node, rollout,
+                deployment->share < RELEASE_SHARE_ALL ? STEP_PROMOTE
+                                                      : STEP_FINISH,
+                "");
+    }
+}
+
+void releases_turn(struct node *node)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct releases_part *part = node->releases;
+
+    if (registry->releases == NULL || registry->releases->number_last == 0 ||
+        node->now_ms < part->due_ms || !consensus_is_leader(node) ||
+        !consensus_is_caught_up(node) || node->machine.ending != NULL) {
+        return;
+    }
+    part->due_ms = node->now_ms + TURN_MS;
+    if (!command_may_place(&node->machine) || node->machine.held_epoch != 0) {
+        rollouts_reset(node); /* nothing runs, and no deadline counts */
+        return;
+    }
+    follow_log(node);
+    census_turn(node);
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        struct rollout *rollout = part->rollouts[i];
+        const struct deployment *deployment =
+            rollout == NULL ? NULL
+                            : releases_deployment(registry, rollout->number);
+
+        if (deployment != NULL && deployment->phase == DEPLOYMENT_OPEN) {
+            evidence_turn(node, rollout);
+            if (rollout->stage.has_census) {
+                judge(node, rollout, deployment);
+            }
+        }
+        if (deployment != NULL) {
+            moves_turn(node, rollout, deployment);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Asks all workers how many sandboxes of an application have failed since its
+ * deployment began, and lets them run the user's check. The workers keep the
+ * counts (quorate_deployments), so a new leader gets them, too. */
+#include "base/err.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "node/releases/internal.h"
+#include "node/workers/surveys.h"
+#include "registry/options.h"
+
+enum {
+    PERIOD_MS = 500,
+    SURVEY_MS = 4000, /* a check may take 3 s */
+    QUESTION_SIZE_MAX = 256,
+};
+
+const char *failure_name(enum failure_kind kind)
+{
+    static const char *const names[] = {[FAILURE_STARTS] = "failed_starts",
+                                        [FAILURE_CRASHES] = "crashes",
+                                        [FAILURE_CALLS] = "failed_calls",
+                                        [FAILURE_CHECKPOINTS] =
+                                            "failed_checkpoints",
+                                        [FAILURE_EXITS] = "exits"};
+
+    return names[kind];
+}
+
+static uint64_t number_of(struct bytes answer, const char *key, uint64_t max)
+{
+    struct etf_reader reader;
+    struct bytes raw;
+    uint64_t number;
+
+    if (!options_find(answer, key, &raw)) {
+        return 0;
+    }
+    reader = etf_reader_of(raw);
+    if (etf_read_u64(&reader, &number) != 0) {
+        return 0;
+    }
+    return number < max ? number : max;
+}
+
+/* The text goes into the log and into findings. */
+static void take_check(struct bytes raw, struct evidence *evidence)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct bytes text = bytes_of(NULL, 0);
+    size_t size = etf_read_binary(&reader, &text) == 0
+                      ? size_min(text.size, sizeof(evidence->check) - 1)
+                      : 0;
+
+    for (size_t i = 0; i < size; i++) {
+        bool is_plain = text.data[i] >= ' ' && text.data[i] <= '~';
+
+        evidence->check[i] = (char)(is_plain ? text.data[i] : '?');
+    }
+    evidence->check[size] = '\0';
+}
+
+static void answered(struct node *node, void *user, struct bytes name,
+                     struct bytes answer)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct poll *poll = user;
+    struct evidence *evidence = &poll->evidence;
+    const struct deployment *deployment =
+        releases_deployment(registry, poll->number);
+    const struct worker *worker = registry_worker(registry, name);
+    struct release release;
+    struct bytes check;
+    enum side side;
+
+    if (deployment == NULL || worker == NULL ||
+        !worker_release(worker, bytes_of_string(deployment->app), &release)) {
+        return;
+    }
+    side = release_is(&release.id, &deployment->to) ? SIDE_NEW : SIDE_OLD;
+    if (answer.size == 0) {
+        evidence->silent += side == SIDE_NEW;
+        return;
+    }
+    evidence->workers[side]++;
+    evidence->writes += number_of(answer, "writes", UINT64_C(1) << 48);
+    for (int kind = 0; kind < FAILURE_KINDS; kind++) {
+        evidence->failed[kind][side] +=
+            number_of(answer, failure_name((enum failure_kind)kind),
+                      REGISTRY_SANDBOXES_MAX);
+    }
+    if (options_find(answer, "failed_check", &check)) {
+        evidence->failed_checks[side]++;
+        if (side == SIDE_NEW) {
+            take_check(check, evidence);
+        }
+    }
+}
+
+static void done(struct node *node, void *user)
+{
+    struct poll *poll = user;
+    struct rollout *rollout = rollout_of(node, poll->number);
+
+    poll->number = 0;
+    if (rollout != NULL && rollout->survey_ms != 0) {
+        rollout_surveyed(rollout, &poll->evidence);
+    }
+}
+
+/* Returns a free poll; NULL: this deployment has one, or none is free. */
+static struct poll *find_poll(const struct node *node, uint64_t number)
+{
+    struct poll *found = NULL;
+
+    for (size_t i = 0; i < RELEASE_APPS_MAX; i++) {
+        struct poll *poll = &node->releases->polls[i];
+
+        if (poll->number == number) {
+            return NULL;
+        }
+        found = poll->number == 0 ? poll : found;
+    }
+    return found;
+}
+
+void evidence_turn(struct node *node, struct rollout *rollout)
+{
+    const struct deployment *deployment =
+        releases_deployment(&node->machine.registry, rollout->number);
+    struct poll *poll = find_poll(node, rollout->number);
+    struct survey_config config = {.deadline_ms = node->now_ms + SURVEY_MS,
+                                   .answered = answered,
+                                   .done = done,
+                                   .user = poll};
+    struct buf question;
+
+    if (poll == NULL || node->now_ms < rollout->survey_ms + PERIOD_MS) {
+        return;
+    }
+    rollout->survey_ms = node->now_ms;
+    *poll = (struct poll){.number = rollout->number};
+    buf_init(&question, QUESTION_SIZE_MAX);
+    etf_put_tuple(&question, 3);
+    etf_put_atom(&question, "deployment");
+    etf_put_string_binary(&question, deployment->app);
+    etf_put_u64(&question, deployment->number);
+    config.question = buf_bytes(&question);
+    if (buf_error(&question) != 0 || surveys_start(node, &config) != 0) {
+        poll->number = 0;
+    }
+    buf_close(&question);
+}
