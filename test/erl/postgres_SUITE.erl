@@ -438,11 +438,12 @@ adoption(Config) ->
         sql(["SELECT elsewhere FROM quorate.clusters WHERE key = ", key(Config)]) =:= <<"1">>
     end),
     #{cluster := Cluster} = status(Config),
-    Voters = [{"n1", hd(quorate_ct:free_ports(1))}],
+    Voters = lists:zip(["n1", "n2", "n3"], quorate_ct:free_ports(3)),
     Args = ["--postgres-url-file", url_file(Context, "n1", test_postgres:url(server())),
-            "--await-restore", "true"],
-    New = quorate_ct:start_member(Context, quorate_ct:member(Context, "n1", Voters, Args)),
-    Next = lists:keystore(members, 1, Config, {members, [New]}),
+            "--await-restore", "true" | ct_cluster:long_leases()],
+    New = [quorate_ct:start_member(Context, quorate_ct:member(Context, Name, Voters, Args))
+           || {Name, _} <- Voters],
+    Next = lists:keystore(members, 1, Config, {members, New}),
     await_status(Next, ready),
     ?assertEqual({error, still_active}, ask(Next, store_manager, adopt, [#{cluster => Cluster}])),
     ok = ask(Config, quorate, change_sandbox, [<<"running">>, #{priority => 9}]),
@@ -473,7 +474,7 @@ adoption(Config) ->
                  ask(Config, hd(Old), state_replicator, replicate_state,
                      [<<"running">>, Epoch, late, #{timeout => 9000}])),
     await_status(Config, fenced),
-    W = quorate_ct:worker(Context, "new", [New], #{}),
+    W = quorate_ct:worker(Context, "new", New, #{}),
     on(W, fun() ->
         ?assertEqual(7, quorate_config_sync:value(<<"limit">>, none)),
         ok = quorate:retry_sandbox(<<"leaving">>),
@@ -490,7 +491,27 @@ adoption(Config) ->
         ?assertEqual({error, not_found}, quorate:sandbox(<<"deleted">>))
     end),
     ?assertEqual(<<"torn">>, sql(["SELECT encode(entry, 'escape') FROM quorate.states WHERE ",
-                                  where(<<"torn">>)])).
+                                  where(<<"torn">>)])),
+    recover(Next).
+
+%% `quorate recover' keeps the states in the database.
+recover(Config) ->
+    Context = ?config(context, Config),
+    [_, _, #{dir := Dir} = Member] = Members = ?config(members, Config),
+    #{cluster := Cluster} = status(Config),
+    Generation = fun() ->
+        binary_to_integer(sql(["SELECT generation FROM quorate.clusters WHERE key = ",
+                               key(Config)]))
+    end,
+    Before = Generation(),
+    _ = [ok = quorate_ct:kill_member(Context, One) || One <- Members],
+    {0, _, _} = quorate_ct:run(Context, quorate,
+                               ["recover", "apply", Dir, "--cluster", binary_to_list(Cluster)],
+                               #{}),
+    _ = quorate_ct:start_member(Context, Member),
+    await_status([{members, [Member]} | Config], ready),
+    ?assert(Generation() > Before),
+    ?assertMatch({ok, adopted, _}, ask(Config, state_replicator, recover_state, [<<"running">>])).
 
 %% The database
 
