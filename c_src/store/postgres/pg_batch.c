@@ -184,8 +184,10 @@ static void add_rows(struct pg_lane *lane, size_t count,
     struct buf *flags = pg_add_numbers(parameters, count);
     struct buf *records = pg_add_byte_strings(parameters, count);
     struct buf *entries = pg_add_byte_strings(parameters, count);
-    struct buf *contents = pg_add_byte_strings(parameters, count);
+    struct buf *starts = pg_add_numbers(parameters, count + 1);
+    struct buf *contents = pg_add_bytes(parameters, bytes_of(NULL, 0));
 
+    pg_put_number(starts, 0);
     for (struct pg_slot *slot = NULL; (slot = next_open(lane, slot)) != NULL;) {
         const struct pg_change *change = &slot->change;
         const struct pg_job *job = slot->job;
@@ -201,7 +203,8 @@ static void add_rows(struct pg_lane *lane, size_t count,
         buf_put_block(records, bytes_of(record, size));
         buf_put_block(entries, change->sets_entry ? buf_bytes(&job->entry)
                                                   : bytes_of(NULL, 0));
-        buf_put_block(contents, change->content);
+        buf_put_bytes(contents, change->content);
+        pg_put_number(starts, contents->size);
     }
 }
 
@@ -253,7 +256,7 @@ static int write_rows(struct pg_lane *lane)
     add_rows(lane, count, &parameters);
     rv = pg_run_locking(
         &lane->link,
-        "SELECT quorate.write($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)",
+        "SELECT quorate.write($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
         &parameters, binding->key, &result);
     pg_parameters_close(&parameters);
     if (rv == 0) {

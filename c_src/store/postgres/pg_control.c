@@ -146,7 +146,7 @@ static int list(struct pg_link *link, struct pg_job *job)
 
     pg_parameters_init(&parameters);
     pg_add_binding(&parameters, &job->binding);
-    pg_add_bytes(&parameters, job->id);
+    (void)pg_add_bytes(&parameters, job->id);
     pg_add_number(&parameters, LIST_ROWS_MAX);
     rv = pg_run(link, "SELECT * FROM quorate.list($1, $2, $3)", &parameters,
                 PG_BATCH_SIZE_MAX, &result);

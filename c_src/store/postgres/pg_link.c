@@ -58,9 +58,12 @@ void pg_add_number(struct pg_parameters *parameters, uint64_t number)
     buf_put_u64(add(parameters), number);
 }
 
-void pg_add_bytes(struct pg_parameters *parameters, struct bytes bytes)
+struct buf *pg_add_bytes(struct pg_parameters *parameters, struct bytes bytes)
 {
-    buf_put_bytes(add(parameters), bytes);
+    struct buf *string = add(parameters);
+
+    buf_put_bytes(string, bytes);
+    return string;
 }
 
 struct buf *pg_add_numbers(struct pg_parameters *parameters, size_t count)

@@ -34,7 +34,7 @@ void pg_parameters_close(struct pg_parameters *parameters);
 
 /* Each adds a parameter. The elements of an array follow by pg_put_...(). */
 void pg_add_number(struct pg_parameters *parameters, uint64_t number);
-void pg_add_bytes(struct pg_parameters *parameters, struct bytes bytes);
+struct buf *pg_add_bytes(struct pg_parameters *parameters, struct bytes bytes);
 struct buf *pg_add_numbers(struct pg_parameters *parameters, size_t count);
 struct buf *pg_add_byte_strings(struct pg_parameters *parameters, size_t count);
 void pg_add_binding(struct pg_parameters *parameters,

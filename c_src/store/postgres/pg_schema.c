@@ -25,6 +25,11 @@ enum { SQL_SIZE_MAX = 64 * 1024, MIGRATION_SIZE = 30 * 1024 * 1024 };
     " toast.autovacuum_vacuum_scale_factor = 0.02," \
     " toast.autovacuum_vacuum_cost_delay = 0, toast_tuple_target = 8160"
 
+/* The value or the patch of a row in quorate.write(). */
+#define CONTENT(i)                              \
+    "substr(contents, starts[" #i "]::int + 1," \
+    " (starts[" #i " + 1] - starts[" #i "])::int)"
+
 static const char *const version_1[] = {
     "CREATE TABLE quorate.version (version bigint NOT NULL);"
     "INSERT INTO quorate.version VALUES (1);"
@@ -72,6 +77,9 @@ static const char *const version_1[] = {
     " END IF;"
     " IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply')"
     " THEN PERFORM set_config('synchronous_commit', 'on', true); END IF;"
+    /* A commit that the standby lacks is reported by a warning. */
+    " IF current_setting('client_min_messages') = 'error'"
+    " THEN PERFORM set_config('client_min_messages', 'warning', true); END IF;"
     " system_id := (pg_control_system()).system_identifier;"
     " timeline := ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
     "  ::bit(32)::bigint;"
@@ -116,38 +124,49 @@ static const char *const version_1[] = {
     "END $f$;",
 
     /* Writes the rows that still have the expected revision; 0: none. Returns
-     * a digit for each. The ids are sorted, against deadlocks. */
+     * a digit for each. The ids are sorted, against deadlocks. All updates are
+     * one statement; the join by ctid leaves the planner no other order. The
+     * contents are one string, since the server copies an array more often. */
     "CREATE FUNCTION quorate.write(b bigint[], fresh bigint, ids bytea[],"
-    " revisions bigint[], births bigint[], loggeds bigint[], all_flags "
-    "bigint[],"
-    " records bytea[], entries bytea[], contents bytea[])"
-    " RETURNS text" FUNCTION "DECLARE r record; k bigint := b[2];"
-    " h bigint := quorate.enter(b, true); done text := '';"
+    " revisions bigint[], births bigint[], loggeds bigint[], flags bigint[],"
+    " records bytea[], entries bytea[], starts bigint[], contents bytea)"
+    " RETURNS text SET plan_cache_mode = force_generic_plan" FUNCTION
+    "DECLARE k bigint := b[2]; h bigint := quorate.enter(b, true);"
+    " done int[] := array_fill(0, ARRAY[cardinality(ids)]); n int;"
     "BEGIN"
-    " FOR r IN SELECT * FROM unnest(ids, revisions, births, loggeds, all_flags,"
-    "  records, entries, contents)"
-    "  u (id, revision, birth, logged, flags, record, entry, content) LOOP"
-    "  IF r.revision = 0 THEN"
-    "   INSERT INTO quorate.states SELECT k, fresh, r.birth, r.logged,"
-    "    r.flags & 1 > 0, r.id, r.record, r.entry, r.content"
-    "    WHERE r.logged >= h ON CONFLICT DO NOTHING;"
-    "  ELSE"
-    "   UPDATE quorate.states s SET revision = fresh, birth = r.birth,"
-    "    logged = r.logged, in_doubt = r.flags & 1 > 0, record = r.record,"
-    "    entry = CASE WHEN r.flags & 2 > 0 THEN r.entry ELSE s.entry END,"
-    "    value = CASE WHEN r.flags & 4 > 0 THEN r.content ELSE s.value END"
-    "    WHERE s.key = k AND s.id = r.id AND s.revision = r.revision;"
-    "  END IF;"
-    "  done := done || FOUND::int;"
-    "  CONTINUE WHEN NOT FOUND;"
-    "  IF r.flags & 8 > 0 THEN"
-    "   DELETE FROM quorate.patches p WHERE p.key = k AND p.id = r.id;"
-    "  ELSIF r.flags >> 4 > 0 THEN"
-    "   INSERT INTO quorate.patches VALUES (k, r.flags >> 4, r.id, r.content);"
-    "  END IF;"
-    " END LOOP;"
-    " RETURN done;"
-    "END $f$;",
+    " FOR n IN UPDATE quorate.states s SET revision = fresh, birth = births[i],"
+    "   logged = loggeds[i], in_doubt = flags[i] & 1 > 0, record = records[i],"
+    "   entry = CASE WHEN flags[i] & 2 > 0 THEN entries[i] ELSE s.entry END,"
+    "   value = CASE WHEN flags[i] & 4 > 0 THEN " CONTENT(
+        i) " ELSE s.value END"
+           "  FROM generate_series(1, cardinality(ids)) i,"
+           "   LATERAL (SELECT o.ctid AS place FROM quorate.states o"
+           "    WHERE o.key = k AND o.id = ids[i] OFFSET 0) f"
+           "  WHERE s.ctid = f.place AND s.revision = revisions[i] RETURNING i "
+           "LOOP"
+           "  done[n] := 1;"
+           " END LOOP;"
+           " FOR n IN 1 .. cardinality(ids) LOOP"
+           "  IF revisions[n] = 0 AND loggeds[n] >= h THEN"
+           "   INSERT INTO quorate.states VALUES (k, fresh, births[n], "
+           "loggeds[n],"
+           "    flags[n] & 1 > 0, ids[n], records[n], entries[n], " CONTENT(
+               n) ")"
+                  "    ON CONFLICT DO NOTHING;"
+                  "   done[n] := FOUND::int;"
+                  "  END IF;"
+                  "  CONTINUE WHEN flags[n] < 8 OR done[n] = 0;"
+                  "  IF flags[n] & 8 > 0 THEN"
+                  "   DELETE FROM quorate.patches p WHERE p.key = k AND p.id = "
+                  "ids[n];"
+                  "  ELSE"
+                  "   INSERT INTO quorate.patches"
+                  "    VALUES (k, flags[n] >> 4, ids[n], " CONTENT(
+                      n) ");"
+                         "  END IF;"
+                         " END LOOP;"
+                         " RETURN array_to_string(done, '');"
+                         "END $f$;",
 
     "CREATE FUNCTION quorate.list(b bigint[], after bytea, most bigint)"
     " RETURNS TABLE (o_id bytea, o_entry bytea, o_record bytea,"

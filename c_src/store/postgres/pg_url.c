@@ -49,6 +49,27 @@ static bool has_stray_at(struct bytes rest)
     return false;
 }
 
+/* In `USER:PASSWORD` without `@HOST`, as a shell leaves it at a `#` or a `$`,
+ * libpq takes the password for a port, and names it in its error message. */
+static bool lacks_host(struct bytes rest)
+{
+    bool is_port = false;
+
+    if (memchr(rest.data, '@', rest.size) != NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < rest.size && strchr("/?[", rest.data[i]) == NULL;
+         i++) {
+        uint8_t byte = rest.data[i];
+
+        if (is_port && byte != ',' && (byte < '0' || byte > '9')) {
+            return true;
+        }
+        is_port = byte == ':' || (is_port && byte != ',');
+    }
+    return false;
+}
+
 /* Returns what is wrong, or NULL. */
 static const char *put_url(struct bytes text, struct buf *url)
 {
@@ -66,6 +87,9 @@ static const char *put_url(struct bytes text, struct buf *url)
     }
     if (is_url && has_stray_at(text)) {
         return "write `@` as %40 and `/` as %2F in the user and the password";
+    }
+    if (is_url && lacks_host(text)) {
+        return "its port is no number, or `@HOST` is missing";
     }
     buf_printf(url, "%s", is_url ? "postgresql://" : "");
     buf_put_bytes(url, text);

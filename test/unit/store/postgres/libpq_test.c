@@ -54,6 +54,8 @@ static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
         {"host=h password=hu@sh", "host=h password=hu@sh"},
         {"postgres://u:a@hush@h/d", NULL},
         {"postgres://u:a/hush@h/d", NULL},
+        {"postgres://u:hush", NULL},
+        {"postgres://h:1,[::1]:2/d", "postgresql://h:1,[::1]:2/d"},
         {"postgres://u:%zzhush@h/d", NULL},
         {"postgres://u:hush@h/d?pool_size=3", NULL},
         {"postgres://u:hush@h/d\npostgres://other", NULL},
