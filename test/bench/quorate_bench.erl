@@ -7,6 +7,7 @@
 
 -export([main/1]).
 -export([measure/4, measure_all/3, row/3, ratios/2, spread/2, median/1, rounds/0, plural/1]).
+-export([ms/0]).
 
 main([Program, Ebin, Work, Cookie]) ->
     State = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
@@ -34,6 +35,11 @@ only("mass", State) ->
     bench_takeover:measure(State);
 only("crowd", State) ->
     bench_crowd:measure(State);
+only("postgres", State) ->
+    progress("starting PostgreSQL, three members and three nodes"),
+    bench_postgres:measure(State);
+only("memory", State) ->
+    memory(State);
 only(_, State) ->
     run(State).
 
