@@ -25,6 +25,7 @@ make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
 make demo-restore  a cluster loses all of its disks, and is restored from a backup
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
                 compatibility; ONLY=, SUITE= and CASE= select some of them
+make test STORE=postgres  the suites about states, with states in PostgreSQL
 make test-all   also packages, upgrades, other OTP releases, load and chaos
 make unit       the unit tests alone
 make packages-test  projects that depend on Quorate, its package and its service,
@@ -41,6 +42,7 @@ make unit-mutations  the same for unit tests, for the state store and reads
 make fuzz       every fuzz target for SECS seconds (T=name: one of them)
 make chaos      SECS seconds of everything that goes wrong with five hosts,
                 from SEED; takes root; SHORT=1: some seconds
+make chaos STORE=postgres  with states in PostgreSQL, and faults of the database
 make chaos DEPLOY=1  deployments in the orderings of real platforms, with faults
 make chaos FORM=1  nodes that are started and connected at random, RUNS times
                 (100); SEED=n alone: that one again
@@ -435,7 +437,7 @@ BENCH_PROGRAMS := $(patsubst test/bench/%.c,$B/bench/%,\
 $(BENCH_PROGRAMS): $B/bench/%: $B/test/bench/%.o $(SHELL_OBJECTS) \
     $B/libquorate_core.a $B/link
 	@mkdir -p $(@D)
-	$(call link)
+	$(call link,,$(if $(filter upsert_bench,$*),-lpq))
 
 # --- A node for tests ----------------------------------------------------------
 
@@ -478,6 +480,13 @@ analyzer: $(CORE_OBJECTS)
 runner = $(outside) QUORATE_EBIN='$(CURDIR)/$(EBIN)' DEPS=no test/runner/run
 TESTED := deps-test all erl $B/peer/quorate_peer $(TURNS_PROGRAMS) \
     $(CHAOS_PROGRAMS)
+ifeq ($(STORE),postgres)
+test test-all chaos: export QUORATE_TEST_STORE := postgres
+ifeq ($(ONLY)$(SUITE),)
+test test-all: export SUITE := $(addsuffix _SUITE,state ownership history \
+    history_cluster server conflict sleeping backup)
+endif
+endif
 test: $(TESTED)
 	$(Q)$(runner) $@ test
 test-all: $(TESTED)

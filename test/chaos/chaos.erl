@@ -35,6 +35,7 @@ main([Top, Work, Secs, Seed]) ->
                                                [Class, Reason, Stack]),
                            1
                    after
+                       ok = chaos_database:stop(),
                        test_net:tear_down(Built)
                    end;
                {error, Why} ->
@@ -64,6 +65,7 @@ story(Net, Top, Work, Secs, Seed) ->
     chaos_log:say("all mended, ~b members were replaced for good; looking at what has been",
                   [Replaced]),
     ok = await_settled(Context, "the end"),
+    ok = chaos_database:check(fun() -> call(Context, store_status, []) end),
     ok = check(Context, Times),
     _ = is_short() orelse replaced(Top, Work, Seed),
     conclude(Seed).
@@ -103,8 +105,9 @@ start(Net, Top, Work) ->
     Cookie = [$a - 1 + rand:uniform(26) || _ <- lists:seq(1, 20)],
     ok = file:write_file(filename:join(Work, "cookie"), Cookie),
     ok = file:change_mode(filename:join(Work, "cookie"), 8#600),
+    ok = chaos_database:start(Top, Work, Net),
     Context = #{top => Top, work => Work, disks => Disks, cookie => Cookie, net => Net,
-                program => program(Top), voters => ?VOTERS, postgres => postgres(Top, Work, Net),
+                program => program(Top), voters => ?VOTERS,
                 sink => filename:join(Work, "sink"), record => filename:join(Work, "record")},
     Clocks = os:getenv("CLOCKS") =:= "1",
     Host = #{net => Net, clocks => Clocks, work => Work,
@@ -117,19 +120,8 @@ start(Net, Top, Work) ->
     _ = HasDelay orelse chaos_log:say("no /dev/net/tun here: no delays", []),
     ok = sink(Context),
     lists:foreach(fun(H) -> ok = chaos_host:start(Host, H) end, chaos_plan:hosts()),
-    Whole#{plan => #{full => maps:keys(Disks), delay => HasDelay, clocks => Clocks}}.
-
-%% On the router, so each host reaches it unless its own link is down.
-postgres(Top, Work, Net) ->
-    case test_postgres:is_chosen() of
-        true -> test_postgres:new(Top, filename:join(Work, "postgres"),
-                                  #{prefix => ["ip", "netns", "exec", test_net:hub(Net)],
-                                    listen => "0.0.0.0"});
-        false -> none
-    end.
-
-store_env(_, #{postgres := none}) -> [];
-store_env(Host, #{postgres := Server}) -> test_postgres:env(Server, test_net:router(Host)).
+    Whole#{plan => #{full => maps:keys(Disks), delay => HasDelay, clocks => Clocks,
+                     database => test_postgres:is_chosen()}}.
 
 disk(Work, Host) -> filename:join(Work, "disk" ++ integer_to_list(Host)).
 
@@ -161,7 +153,7 @@ command(member, Host, #{program := Program, work := Work} = Context) ->
       "--epmd=false", "--listen", chaos_api:address(Host), "--snapshot-log-size", "4MiB",
       "--ownership-journal-dir", Journal, "--ownership-journal-size", "1GiB",
       "--voters", integer_to_list(?VOTERS) | patience() ++ joins(Host, Generation)],
-     [{"CHAOS_DISK", Dir} | store_env(Host, Context)]};
+     [{"CHAOS_DISK", Dir} | chaos_database:env(Host)]};
 command(worker, Host, #{work := Work, sink := Sink} = Context) ->
     Others = [chaos_api:member(H) || H <- chaos_plan:hosts(), H =/= Host],
     {[os:find_executable("erl"), "-noshell", "-noinput", "-name",

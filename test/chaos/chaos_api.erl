@@ -6,6 +6,7 @@
 -export([members/0, member/1, workers/0, worker/1, address/1, nodes_text/0]).
 -export([generation/1, put_generation/2, generations_max/0]).
 -export([statuses/0, leader/0, ask/3, on_workers/3, on_workers/4, picture/0, sandboxes/0]).
+-export([store_status/0]).
 
 -define(ASK_MS, 1500).
 -define(WORKER_PORT, 4370).
@@ -73,6 +74,11 @@ leader() ->
         [{Leader, _} | _] -> Leader;
         [] -> undefined
     end.
+
+%% What the leader knows about the database.
+-spec store_status() -> map() | {badrpc, term()}.
+store_status() ->
+    rpc:call(leader(), store_manager, status, [], ?ASK_MS).
 
 %% One after another until one answers.
 -spec ask(module(), atom(), [term()]) -> term().

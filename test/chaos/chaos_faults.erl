@@ -94,6 +94,7 @@ kind({freeze, _, _, _}) -> {freeze, both};
 kind({loss, all, _, _}) -> {loss, all};
 kind({loss, _, _, _}) -> {loss, host};
 kind({moves, _, _, Then, _}) -> {moves, Then};
+kind({database, Kind, _, _}) -> {database, Kind};
 kind(Fault) -> element(1, Fault).
 
 carry_out({kill, Service, Host, Ms}, _) ->
@@ -156,6 +157,9 @@ carry_out({moves, From, To, Then, Ms}, Context) ->
             freeze_source -> carry_out({freeze, [worker], From, Ms}, Context)
         end,
     receive {'DOWN', Ref, process, Pid, End} -> chaos_log:event("plan ended with ~0p", [End]) end;
+carry_out({database, Kind, Host, Ms}, Context) ->
+    chaos_database:fault(Kind, Host, fun() -> hold(Ms) end,
+                         fun() -> call(Context, store_status, []) end);
 carry_out({transfer, Host}, Context) ->
     call(Context, ask, [quorum_manager, transfer_leadership,
                         [chaos_api:member(Host), #{timeout => 3000}]]).

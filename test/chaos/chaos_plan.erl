@@ -32,6 +32,7 @@
                | {transfer, host()}
                | {drain, host(), ms()}
                | {moves, host(), host(), Then :: kill_leader | kill_target | freeze_source, ms()}
+               | {database, chaos_database:kind(), host(), ms()}
                | {replace, host()}. % see chaos_replace: not of a plan
 -type plan() :: #{round := pos_integer(), style := atom(), faults := [{ms(), fault()}],
                   ms := ms()}.
@@ -46,14 +47,15 @@ hosts() -> [1, 2, 3, 4, 5].
 styles() -> lists:uniq(?STYLES).
 
 %% Options: those with a disk of their own that can be filled; whether there are delays,
-%% and clocks that are wrong; a style in place of the one that is drawn.
+%% clocks that are wrong, and a database; a style in place of the one that is drawn.
 -spec round(integer(), pos_integer(), map()) -> plan().
 round(Seed, Number, Options) ->
     Rand = rand:seed_s(exsss, erlang:phash2({Seed, Number}, 1 bsl 32)),
     {Drawn, Rand1} = pick(?STYLES, Rand),
     Style = maps:get(style, Options, Drawn),
     {Seconds, Rand2} = between(20, 40, Rand1),
-    Faults = faults(Style, 500, Seconds * 1000, Options, Rand2, []),
+    Faults = lists:keymerge(1, faults(Style, 500, Seconds * 1000, Options, Rand2, []),
+                            database_faults(Seconds * 1000, Options, rand:jump(Rand2))),
     #{round => Number, style => Style, faults => Faults, ms => Seconds * 1000}.
 
 faults(_, At, End, _, _, Faults) when At >= End ->
@@ -68,6 +70,24 @@ faults(Style, At, End, Options, Rand, Faults) ->
                _ -> At + Pause
            end,
     faults(Style, Next, End, Options, Rand3, [{At, Fault} | Faults]).
+
+%% Beside the faults of any style, one at a time. Each round begins with a failover, since that
+%% needs a cluster that has recovered from the previous failover.
+database_faults(End, #{database := true}, Rand) -> database_faults(failover, 700, End, Rand);
+database_faults(_, #{}, _) -> [].
+
+database_faults(_, At, End, _) when At >= End ->
+    [];
+database_faults(Kind, At, End, Rand) ->
+    {[Host, Ms, Pause, Next], Rand1} =
+        lists:mapfoldl(fun draw/2, Rand,
+                       [host, long, {2000, 5000}, {of_list, chaos_database:kinds()}]),
+    {Holds, Lasts} = case Kind of
+                         failover -> {min(Ms, 1000), 4000}; % with making the next standby
+                         sessions -> {1, 0};
+                         _ -> {Ms, Ms}
+                     end,
+    [{At, {database, Kind, Host, Holds}} | database_faults(Next, At + Lasts + Pause, End, Rand1)].
 
 kinds(nets) -> nets();
 kinds(freezes) -> [freeze, freeze, freeze_both, freeze_leader, stutter, transfer, clock];

@@ -182,7 +182,7 @@ a_partial_backup(Config) ->
 
 single_replica(Asked, Others, N) ->
     Id = <<"single-", (integer_to_binary(N))/binary>>,
-    {ok, _} = create(Id, ct_counter:spec(), #{rf => 1}),
+    {ok, _} = create(Id, ct_counter:spec(), #{rf => 1, store => members}),
     add(Id),
     case quorate(replicas, [Id]) of
         {ok, [Asked]} -> remove(Id), single_replica(Asked, Others, N + 1);

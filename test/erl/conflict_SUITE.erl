@@ -312,11 +312,14 @@ ended(Worker, Pid) ->
         not quorate_ct:call(Worker, erlang, is_process_alive, [Pid])
     end).
 
+%% A copy is listed before its state is written.
 await_copies(Config, Id, Count) ->
+    IsKept = fun(#{status := Status, copy := Copy}) ->
+        Status =:= kept andalso element(1, ask(Config, conflict_resolver, copy, [Id, Copy])) =:= ok
+    end,
     true = quorate_ct:await({copies, Id}, fun() ->
         Rows = ask(Config, conflict_resolver, copies, [Id]),
-        is_list(Rows) andalso length(Rows) =:= Count
-            andalso lists:all(fun(#{status := Status}) -> Status =:= kept end, Rows)
+        is_list(Rows) andalso length(Rows) =:= Count andalso lists:all(IsKept, Rows)
     end, 30000),
     ask(Config, conflict_resolver, copies, [Id]).
 

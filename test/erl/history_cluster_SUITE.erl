@@ -19,6 +19,10 @@ all() ->
     [from_another_node, commands, a_replica_misses_appends, more_replicas, the_largest_state,
      from_a_backup, a_restore_is_undone, a_merge, all_members_restart, timers_survive_kills].
 
+not_in_postgres() ->
+    #{a_replica_misses_appends => "it is about the repair of a member's replica",
+      more_replicas => "it copies a state to more members"}.
+
 init_per_suite(Given) ->
     Config = ct_cluster:start(quorate_ct:start(history_cluster), Given),
     true = ct_backup:await_version(?config(client, Config), ?config(members, Config)),

@@ -758,9 +758,13 @@ majority_lost(Config) ->
     ct:pal("no_quorum after ~w ms", [Times]),
     %% One of them may meet a machine that is busy.
     ?assertWithin(?NO_QUORUM_MS, lists:nth(3, lists:sort(Times))),
-    ?assertMatch({error, Why} when Why =:= no_quorum; Why =:= timeout,
-                 quorate_ct:ask(Client, A, {state_replicator, replicate_state},
-                                [<<"waits">>, Epoch, 5, #{timeout => 3000}])),
+    Written = quorate_ct:ask(Client, A, {state_replicator, replicate_state},
+                             [<<"waits">>, Epoch, 5, #{timeout => 3000}]),
+    %% The database takes the writes of an epoch until the next owner's seal.
+    Kept = case {test_postgres:is_chosen(), Written} of
+               {true, {ok, _}} -> 5;
+               {false, {error, Why}} when Why =:= no_quorum; Why =:= timeout -> 1
+           end,
     %% What it knows it still tells, as what it is.
     ?assertMatch({ok, #{id := <<"waits">>}},
                  quorate_ct:ask(Client, A, {quorate, sandbox},
@@ -772,7 +776,7 @@ majority_lost(Config) ->
     _ = quorate_ct:await_leader(Client, Members),
     {NewEpoch, New} = await_epoch_after(Client, A, <<"waits">>, Epoch),
     ?assert(NewEpoch > Epoch),
-    ?assert(on_child(W, New, get) >= 1),
+    ?assert(on_child(W, New, get) >= Kept),
     ?assertMatch({ok, _}, create(W, <<"works again">>)).
 
 %% Everything at once

@@ -16,6 +16,9 @@ all() ->
     [no_call_fails_in_moves_and_sleep, a_newer_state_finds_newer_code, a_renamed_module,
      a_deadlock_across_nodes, once_across_a_failover, no_reply_without_a_majority].
 
+not_in_postgres() ->
+    #{no_reply_without_a_majority => "the write needs the database, and no majority of members"}.
+
 init_per_suite(Config) ->
     Started = ct_cluster:start(quorate_ct:start(server), Config),
     Attached = ct_cluster:workers(["a", "b", "c"], ?CAPACITY, [], Started),

@@ -20,6 +20,9 @@ all() ->
      one_member_of_three_is_missing, one_damaged_replica_of_two, all_members_killed,
      kill_nine_fifty].
 
+not_in_postgres() ->
+    #{one_damaged_replica_of_two => "it damages a member's file of states"}.
+
 init_per_suite(Config) ->
     ct_cluster:start(quorate_ct:start(state), Config).
 
@@ -53,7 +56,8 @@ saved_and_recovered(Config) ->
     ?assertEqual({error, not_found}, ask(Config, recover_state, [Id])),
     State = #{list => [1, 2.5, <<"three">>, {four, self()}], ref => make_ref(), big => 1 bsl 200,
               bits => <<5:3>>, atom => 'with space', fn => fun erlang:node/0},
-    {ok, #{version := {Epoch, 1}, replicas := 3, durability := majority_disk}} =
+    Copies = length(replicas_of_all(Config)),
+    {ok, #{version := {Epoch, 1}, replicas := Copies, durability := majority_disk}} =
         ask(Config, replicate_state, [Id, Epoch, State, #{seq => 1}]),
     %% The member that acknowledged it has it at once.
     ?assertEqual({ok, State, {Epoch, 1}}, ask(Config, get_state, [Id])),
@@ -228,7 +232,7 @@ many_writers_at_once(Config) ->
 replicas_are_named(Config) ->
     {Id, _} = sandbox(Config, ?FUNCTION_NAME),
     {ok, Nodes} = ask(Config, replicas, [Id]),
-    ?assertEqual(lists:sort([N || #{node := N} <- ?config(members, Config)]), lists:sort(Nodes)),
+    ?assertEqual(replicas_of_all(Config), lists:sort(Nodes)),
     {One, Epoch} = sandbox(Config, replicas_one, ct_counter:spec(), #{rf => 1}),
     {ok, [_]} = ask(Config, replicas, [One]),
     {ok, #{replicas := 1}} = ask(Config, replicate_state, [One, Epoch, single]),
@@ -449,6 +453,13 @@ is_ready(Config, Member) ->
     end.
 
 %% Internals
+
+%% The replicas of a state with the default options.
+replicas_of_all(Config) ->
+    case test_postgres:is_chosen() of
+        true -> [postgres];
+        false -> lists:sort([N || #{node := N} <- ?config(members, Config)])
+    end.
 
 sandbox(Config, Name) ->
     sandbox(Config, Name, ct_counter:spec(), #{}).

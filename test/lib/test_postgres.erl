@@ -6,7 +6,7 @@
 -module(test_postgres).
 
 -export([is_chosen/0, new/2, new/3, standby/2, pooler/2, start/1, stop/1, kill/1, promote/1]).
--export([url/1, url/2, env/1, env/2, sql/2, set/3, os_pid/1]).
+-export([standby/3, url/1, url/2, env/1, env/2, sql/2, set/3, os_pid/1]).
 
 -export_type([server/0]).
 
@@ -37,11 +37,15 @@ new(Top, Dir, Options) ->
 %% A streaming standby. It is synchronous after set(Primary, "synchronous_standby_names", "*").
 -spec standby(server(), file:filename()) -> server().
 standby(Primary, Dir) ->
+    standby(Primary, Dir, free_port()).
+
+-spec standby(server(), file:filename(), inet:port_number()) -> server().
+standby(Primary, Dir, Port) ->
     ok = file:make_dir(Dir),
     ok = file:change_mode(Dir, 8#700),
     {0, _} = run(Primary, ["as", Dir, "pg_basebackup", "-D", Dir, "-R", "-N", "-c", "fast"
                            | as_admin(Primary)]),
-    Standby = start(Primary#{dir := Dir, port := free_port()}),
+    Standby = start(Primary#{dir := Dir, port := Port}),
     ok = await(fun() ->
         sql(Primary, "SELECT state FROM pg_stat_replication") =:= {ok, <<"streaming">>}
     end),

@@ -82,10 +82,11 @@ with_cases(Job) ->
 
 %% The second run of a case, which is named `suite:group:case' or `suite:case'.
 -spec rerun(job(), string()) -> job().
-rerun(Job, Name) ->
+rerun(#{part := Part} = Job, Name) ->
     [_, Outermost | _] = Path = string:lexemes(Name, ":"),
     command(Job#{name := Name ++ " again", rerun => Name, room := alone, needs := [],
-                 part := [list(only, [Outermost]), list(cases, [lists:last(Path)])]}).
+                 part := [list(only, [Outermost]), list(cases, [lists:last(Path)])
+                          | [Store || "store=" ++ _ = Store <- Part]]}).
 
 %% From the entries of test/jobs.config
 
@@ -113,12 +114,15 @@ suite(Source, #{suite := Suite} = Job) ->
     {ok, Text} = file:read_file(Source),
     Releases = [R || R <- ?RELEASES, string:find(Text, ["{group, ", R, "}"]) =/= nomatch],
     Long = [atom_to_list(Name) || Name <- maps:get(long, Job, [])],
+    Postgres = [atom_to_list(Name) || Name <- maps:get(postgres, Job, [])],
     Without = [list(without, Releases ++ Long) || Releases ++ Long =/= []],
     Parts = maps:get(parts, Job, 1),
     [Job#{name => Suite, part => Without} || Parts =:= 1]
         ++ [Job#{name => Suite ++ ":" ++ Part, part => ["part=" ++ Part | Without]}
             || Parts > 1, I <- lists:seq(1, Parts), Part <- [lists:concat([I, "/", Parts])]]
         ++ [Job#{name => Suite ++ ":long", tier => long, part => [list(only, Long)]} || Long =/= []]
+        ++ [Job#{name => Suite ++ ":postgres", kind => "postgres", tier => long,
+                 part => [list(only, Postgres), "store=postgres"]} || Postgres =/= []]
         ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => long, needs => [R],
                          part => [list(only, [R])]}) || R <- Releases].
 

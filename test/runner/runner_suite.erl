@@ -15,12 +15,13 @@
 -define(CROWDING, 3).
 
 %% Arguments: the suite, then any of `only=A,B' and `without=A,B' (names of groups, or of
-%% cases in all/0), `cases=A,B' (in any group), and `part=I/N'.
+%% cases in all/0), `cases=A,B' (in any group), `part=I/N', and `store=postgres'.
 -spec main([string()]) -> no_return().
 main([Suite | Words]) ->
     Choice = maps:from_list([{Key, string:lexemes(Value, ",/")}
                              || Word <- Words, [Key, Value] <- [string:split(Word, "=")]]),
     persistent_term:put(?MODULE, Choice),
+    _ = [os:putenv("QUORATE_TEST_STORE", Store) || Store <- maps:get("store", Choice, [])],
     Module = list_to_atom(Suite),
     Exported = [atom_to_list(Name) || {Name, 1} <- Module:module_info(exports)],
     _ = [begin io:format("~s has no case ~s~n", [Suite, Case]), halt(64) end
@@ -90,7 +91,17 @@ has(Cases, Entry, _) ->
 pre_init_per_testcase(Suite, Case, Config, State) ->
     _ = rand:seed(exsss, erlang:phash2({os:getenv("SEED"), Suite, Case})),
     ok = test_time:watch(),
-    {Config, State}.
+    case not_for_store(Suite, os:getenv("QUORATE_TEST_STORE")) of
+        #{Case := Why} -> {{skip, "not with states in PostgreSQL: " ++ Why}, State};
+        #{} -> {Config, State}
+    end.
+
+%% A suite lists the cases that are about states on the members' disks, each with the reason.
+not_for_store(Suite, Store) ->
+    case Store =:= "postgres" andalso erlang:function_exported(Suite, not_in_postgres, 0) of
+        true -> Suite:not_in_postgres();
+        false -> #{}
+    end.
 
 -spec post_end_per_testcase(module(), atom(), term(), term(), []) -> {term(), []}.
 post_end_per_testcase(_, _, Config, Return, State) ->
