@@ -23,6 +23,7 @@ make demo       a cluster on this machine, killed and healed before your eyes;
 make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
                 then, and whose writes are accepted
 make demo-restore  a cluster loses all of its disks, and is restored from a backup
+make demo-release  a canary, its automatic rollback with the states, and blue-green
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
                 compatibility; ONLY=, SUITE= and CASE= select some of them
 make test STORE=postgres  the suites about states, with states in PostgreSQL
@@ -469,7 +470,7 @@ $B/chaos/delay: $B/test/chaos/delay.o $B/link
 # --- Everything that must pass -----------------------------------------------
 
 # They use the same folders: asked for together, they run one after another.
-ifneq ($(word 2,$(filter test test-all test-rest check demo demo-freeze demo-restore bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
+ifneq ($(word 2,$(filter test test-all test-rest check demo demo-freeze demo-restore demo-release bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
 .NOTPARALLEL:
 endif
 
@@ -505,7 +506,10 @@ demo-freeze: all erl
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/freeze
 .PHONY: demo-restore
 demo-restore: all erl
-	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/restore
+	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/story quorate_restore
+.PHONY: demo-release
+demo-release: all erl
+	$(Q)QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/story quorate_deploy
 soak: all erl deps-test
 	$(Q)$(if $(filter command line environment,$(origin SECS)),SECS='$(SECS)') \
 	    $(if $(MESSAGES),MESSAGES='$(MESSAGES)') \

@@ -46,7 +46,7 @@ handle_call(items, _, Items) -> {reply, lists:reverse(Items), Items};
 handle_call(crash, _, _) -> exit(self(), kill), receive after infinity -> ok end.
 
 -spec is_server(binary()) -> boolean().
-is_server(Id) -> string:prefix(Id, "chaos-server/") =/= nomatch.
+is_server(Id) -> string:prefix(Id, "chaos-server") =/= nomatch.
 
 %% Runs on a worker until it gets `quiet'.
 -spec client(string()) -> ok.

@@ -28,6 +28,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
     true = os:putenv("CHAOS_CALLS", Calls),
     ok = logger:add_handler(chaos, ?MODULE, #{level => info, config => #{}}),
     ok = application:set_env([{quorate, Settings ++ journal(Journal)}]),
+    ok = chaos_release:install(Host),
     {ok, _} = application:ensure_all_started(quorate),
     chaos_gaps = ets:new(chaos_gaps, [named_table, public, ordered_set]),
     _ = spawn_link(fun() -> _ = process_flag(priority, high), pulse(now_ms()) end),
@@ -35,7 +36,8 @@ main([Host, Calls, Sink, Journal | Members]) ->
     ok = chaos_ledger:start_callers(),
     true = register(?MODULE, self()),
     Config = spawn_link(chaos_config, client, [Host]),
-    rest([Config, spawn_link(chaos_server, client, [Host]) | Clients]).
+    Releases = spawn_link(chaos_release, client, []),
+    rest([Config, Releases, spawn_link(chaos_server, client, [Host]) | Clients]).
 
 rest(Clients) ->
     receive

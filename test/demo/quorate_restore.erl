@@ -12,7 +12,7 @@
 -define(WAIT_MS, 60000).
 -define(OPTIONS, #{request_id => true, timeout => ?WAIT_MS}).
 
-main([Program, Ebin, Work, Cookie]) ->
+main([Program, Ebin, Work, Cookie, _]) ->
     Context = #{program => Program, ebin => Ebin, work => Work, cookie => Cookie},
     ok = file:set_cwd(Work),
     test_cluster:main(Work, fun demo_words:say/2, fun() -> story(Context) end).
@@ -88,16 +88,4 @@ on_carts(Count, Request) ->
 backup(Cluster, Command, Args) ->
     quorate(Cluster, ["backup", Command, "backups", "--key-file", "backup.key" | Args]).
 
-%% Shows a command and its output.
-quorate(#{program := Program, members := [Member | _]}, Args) ->
-    say("   $ quorate ~s", [lists:join(" ", Args)]),
-    Env = [{"QUORATE_TARGET", atom_to_list(Member)}, {"QUORATE_COOKIE_FILE", "cookie"}],
-    relay(open_port({spawn_executable, Program},
-                    [{args, Args}, {env, Env}, {line, 4096}, exit_status, stderr_to_stdout])).
-
-relay(Port) ->
-    receive
-        {Port, {data, {_, Line}}} -> say("   ~s", [Line]), relay(Port);
-        {Port, {exit_status, 0}} -> ok;
-        {Port, {exit_status, Status}} -> fail("the command failed with exit code ~b", [Status])
-    end.
+quorate(Cluster, Args) -> demo_words:quorate(Cluster, Args, 0).

@@ -34,7 +34,7 @@ all() ->
      earlier_owners_are_shown, capacity_is_shown, backups_and_alerts_are_shown,
      timers_are_shown, text_stays_text, violations_are_shown, the_configuration_is_shown,
      the_store_is_shown,
-     a_finding_has_its_command, no_secret_is_served,
+     releases_are_shown, a_finding_has_its_command, no_secret_is_served,
      the_reference_names_every_field, other_origins_read_nothing, a_hidden_page_is_silent,
      themes_and_phones, partitions_are_shown, a_minority_still_shows, the_token_is_asked_for,
      a_hundred_thousand_are_searched]
@@ -185,6 +185,11 @@ backups_and_alerts_are_shown(Config) ->
     ?assertMatch([<<"Webhook 1">> | _], texts(B, ".rows tbody td")),
     {_, Json, _} = shell(Config, hd(texts(B, ".command code"))),
     ?assertMatch({match, _}, re:run(Json, "\"ok\":false")).
+
+releases_are_shown(Config) ->
+    B = open(Config, "releases"),
+    await_view(B, "Releases"),
+    true = await(B, "texts('.empty strong').join() === 'No applications'").
 
 the_configuration_is_shown(Config) ->
     {ok, _} = quorate_ct:call(hd(?config(workers, Config)), quorate_config_sync, set,
