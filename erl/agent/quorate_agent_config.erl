@@ -15,8 +15,10 @@ received(#{incarnation := Run, from := Cluster, position := {_, _}, items := Ite
     IsOurs = Cluster =:= 0 orelse quorate_lease:member(Lease) =:= undefined
         orelse quorate_lease:cluster(Lease) =:= Cluster,
     case IsOurs andalso quorate_lease:incarnation(Lease) of
-        Run -> store((maps:with([position, items, labels], Body))#{source => {Run, Cluster}});
-        _ -> ok
+        Run ->
+            store((maps:with([position, base, items, labels], Body))#{source => {Run, Cluster}});
+        _ ->
+            ok
     end;
 received(_, _) ->
     ok.
@@ -24,14 +26,14 @@ received(_, _) ->
 %% @doc A member of an earlier release sends no configuration, and its cluster has none.
 -spec attached() -> ok.
 attached() ->
-    case quorate_config_table:is_missing() of
-        true -> store(#{source => none, position => {0, 0}, items => <<>>, labels => #{}});
-        false -> ok
+    case quorate_config_table:revision() of
+        undefined -> store(#{source => none, position => {0, 0}, items => <<>>, labels => #{}});
+        _ -> ok
     end.
 
 %% Internals
 
-store(Copy) ->
-    ok = quorate_config_table:put(Copy),
+store(Update) ->
+    ok = quorate_config_table:put(Update),
     ok = quorate_config_watchers:changed(),
     quorate_config_server:changed().

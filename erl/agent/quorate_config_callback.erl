@@ -17,8 +17,7 @@
 
 %% @doc Calls these functions of the module one after the other, until one fails. The caller gets
 %% a `DOWN' message within the time, whose reason is for {@link outcome/1}.
--spec start(module(), [validate | apply], quorate_config_items:values(), pos_integer()) ->
-          reference().
+-spec start(module(), [validate | apply], JoinedValues :: binary(), pos_integer()) -> reference().
 start(Module, Functions, Values, Timeout) ->
     %% This process enforces the time limit, also if the caller has gone.
     {_, Ref} = spawn_monitor(fun() ->
@@ -57,7 +56,7 @@ run(Module, Functions, Values) ->
     try
         {module, Module} = code:ensure_loaded(Module),
         call([Function || Function <- Functions, erlang:function_exported(Module, Function, 1)],
-             Module, maps:map(fun(_, Value) -> quorate_config_items:term(Value) end, Values))
+             Module, quorate_config_items:term(Values))
     catch
         _:Reason -> {error, {crashed, Reason}}
     end.

@@ -13,24 +13,24 @@
 -export_type([reply/0, question/0]).
 
 -type revision() :: non_neg_integer().
+-type run() :: {reference(), revision()}.
 -type options() :: #{prefix := binary(), timeout := pos_integer()}.
 -type question() :: {config_validate, Base :: revision(), Ms :: integer(), Patch :: binary()}
                   | {config_applied, revision(), Ms :: integer(), Retries :: boolean()}.
 -type reply() :: {applied | refused | applying, revision(), [{module(), Reason :: term()}]}.
 
--record(callback, {options :: options(),
+-record(callback, {timeout :: pos_integer(),
+                   view :: quorate_config_table:view(),
                    given :: quorate_config_items:values() | undefined, % at its last call
-                   run :: {reference(), revision()} | undefined,
+                   run :: run() | undefined,
                    done = -1 :: integer(),       % the last revision that it has finished
                    outcome = ok :: quorate_config_callback:outcome(),
                    is_quiet = false :: boolean(), % it has hidden values
                    callers = [] :: [gen_server:from()]}). % of register
 
--record(state, {seen = none :: quorate_config_table:copy() | none,
-                revision :: revision() | undefined,
-                items = #{} :: quorate_config_items:items(),
-                values = #{} :: quorate_config_items:values(),
+-record(state, {revision :: revision() | undefined,
                 callbacks = #{} :: #{module() => #callback{}},
+                unregistered = #{} :: #{module() => run()}, % whose last call still runs
                 %% Callers by their timers.
                 waiting = #{} :: #{reference() => {received | applied, revision(),
                                                    gen_server:from()}}}).
@@ -54,9 +54,14 @@ unregister(Module) -> call({unregister, Module}, {error, not_started}).
 -spec answer(question()) -> reply() | no_answer.
 answer({config_validate, Base, Ms, Patch}) ->
     _ = call({await, received, Base, Ms div 4}, no_answer),
-    case quorate_config_table:copy() of
-        none -> no_answer;
-        Copy -> validate(quorate_config_items:decode(Patch), max(1, Ms), Copy)
+    case call({affected, Patch}, no_answer) of
+        no_answer ->
+            no_answer;
+        {Revision, Affected} ->
+            Runs = [{Module, quorate_config_callback:start(Module, [validate], Values,
+                                                           min(max(1, Ms), Timeout))}
+                    || {Module, Timeout, Values} <- Affected],
+            reply(Revision, [{Module, quorate_config_callback:await(Ref)} || {Module, Ref} <- Runs])
     end;
 answer({config_applied, Revision, Ms, Retries}) ->
     _ = Retries andalso call(retry, no_answer),
@@ -64,21 +69,34 @@ answer({config_applied, Revision, Ms, Retries}) ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    Callbacks = maps:map(fun(_, Options) -> #callback{options = Options} end, registered()),
-    {ok, advance(read_copy(#state{callbacks = Callbacks}))}.
+    Callbacks = maps:map(fun(_, Options) -> callback(Options) end, registered()),
+    {ok, advance(#state{callbacks = Callbacks})}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, term(), #state{}} | {noreply, #state{}}.
-handle_call({register, Module, Options}, From, #state{callbacks = Callbacks} = State) ->
+handle_call({register, Module, Options}, From,
+            #state{callbacks = Callbacks, unregistered = Unregistered} = State) ->
     ok = persistent_term:put(?MODULE, (registered())#{Module => Options}),
+    #callback{timeout = Timeout, view = View} = New = callback(Options),
+    %% Two calls of one module must not overlap: the older values could be applied last.
     #callback{callers = Callers} = Before =
-        maps:get(Module, Callbacks, #callback{options = Options}),
-    Callback = Before#callback{options = Options, given = undefined, callers = [From | Callers]},
-    {noreply, advance(read_copy(State#state{callbacks = Callbacks#{Module => Callback}}))};
-handle_call({unregister, Module}, _, #state{callbacks = Callbacks} = State) ->
+        maps:get(Module, Callbacks, New#callback{run = maps:get(Module, Unregistered, undefined),
+                                                 is_quiet = true}),
+    Callback = Before#callback{timeout = Timeout, view = View, given = undefined,
+                               callers = [From | Callers]},
+    {noreply, advance(State#state{callbacks = Callbacks#{Module => Callback},
+                                  unregistered = maps:remove(Module, Unregistered)})};
+handle_call({unregister, Module}, _,
+            #state{callbacks = Callbacks, unregistered = Unregistered} = State) ->
     ok = persistent_term:put(?MODULE, maps:remove(Module, registered())),
     _ = [release(Callback) || #{Module := Callback} <- [Callbacks]],
-    {reply, ok, advance(State#state{callbacks = maps:remove(Module, Callbacks)})};
+    Running = maps:from_list([{Module, Run}
+                              || #{Module := #callback{run = {_, _} = Run}} <- [Callbacks]]),
+    {reply, ok, advance(State#state{callbacks = maps:remove(Module, Callbacks),
+                                    unregistered = maps:merge(Unregistered, Running)})};
+handle_call({affected, Patch}, _, State) ->
+    Next = advance(State),
+    {reply, affected(Patch, Next), Next};
 handle_call(retry, _, #state{callbacks = Callbacks} = State) ->
     Again = fun(_, #callback{outcome = {error, _}, run = undefined} = Callback) ->
                     Callback#callback{given = undefined, done = -1};
@@ -88,24 +106,27 @@ handle_call(retry, _, #state{callbacks = Callbacks} = State) ->
     {reply, ok, advance(State#state{callbacks = maps:map(Again, Callbacks)})};
 handle_call({await, What, Revision, Ms}, From, #state{waiting = Waiting} = State) ->
     Timer = erlang:start_timer(Ms, self(), await),
-    {noreply, advance(read_copy(State#state{waiting = Waiting#{Timer => {What, Revision, From}}}))}.
+    {noreply, advance(State#state{waiting = Waiting#{Timer => {What, Revision, From}}})}.
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
 handle_cast(_, State) ->
-    {noreply, advance(read_copy(State))}.
+    {noreply, advance(State)}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info({timeout, Timer, await}, #state{waiting = Waiting} = State) ->
     _ = [gen_server:reply(From, {applying, max(0, done(State)), []})
          || #{Timer := {_, _, From}} <- [Waiting]],
     {noreply, State#state{waiting = maps:remove(Timer, Waiting)}};
-handle_info({'DOWN', Ref, process, _, Exit}, #state{callbacks = Callbacks} = State) ->
+handle_info({'DOWN', Ref, process, _, Exit},
+            #state{callbacks = Callbacks, unregistered = Unregistered} = State) ->
     Finish = fun(Module, #callback{run = {Run, Revision}} = Callback) when Run =:= Ref ->
                      finished(Module, quorate_config_callback:outcome(Exit), Revision, Callback);
                 (_, Callback) ->
                      Callback
              end,
-    {noreply, advance(State#state{callbacks = maps:map(Finish, Callbacks)})};
+    Running = maps:filter(fun(_, {Run, _}) -> Run =/= Ref end, Unregistered),
+    {noreply, advance(State#state{callbacks = maps:map(Finish, Callbacks),
+                                  unregistered = Running})};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -119,16 +140,19 @@ call(Request, Otherwise) ->
 %% Registrations outlive this process, and the change from local mode to a member.
 registered() -> persistent_term:get(?MODULE, #{}).
 
-%% Only modules whose values would change are asked.
-validate(Patch, Ms, #{position := {Revision, _}, items := Bytes, labels := Labels}) ->
-    Items = quorate_config_items:decode(Bytes),
-    Old = quorate_config_items:values(Items, Labels),
-    New = quorate_config_items:values(quorate_config_items:patch(Patch, Items), Labels),
-    Runs = [{Module, quorate_config_callback:start(Module, [validate], Values, min(Ms, Timeout))}
-            || {Module, #{prefix := Prefix, timeout := Timeout}} <- maps:to_list(registered()),
-               Values <- [quorate_config_items:with_prefix(Prefix, New)],
-               Values =/= quorate_config_items:with_prefix(Prefix, Old)],
-    reply(Revision, [{Module, quorate_config_callback:await(Ref)} || {Module, Ref} <- Runs]).
+callback(#{prefix := Prefix, timeout := Timeout}) ->
+    #callback{timeout = Timeout, view = quorate_config_table:view(Prefix)}.
+
+%% The modules whose values a patch would change, with those values.
+affected(_, #state{revision = undefined}) ->
+    no_answer;
+affected(Patch, #state{revision = Revision, callbacks = Callbacks}) ->
+    Changes = quorate_config_table:effect(Patch),
+    {Revision, [{Module, Timeout, quorate_config_items:joined(New)}
+                || {Module, #callback{timeout = Timeout, view = #{values := Old} = View}}
+                       <- maps:to_list(Callbacks),
+                   #{values := New} <- [quorate_config_table:changed(Changes, View)],
+                   New =/= Old]}.
 
 reply(Revision, Outcomes) ->
     case lists:sort([{Module, Reason} || {Module, {error, Reason}} <- Outcomes]) of
@@ -136,19 +160,13 @@ reply(Revision, Outcomes) ->
         Reasons -> {refused, Revision, Reasons}
     end.
 
-read_copy(#state{seen = Seen} = State) ->
-    case quorate_config_table:copy() of
-        Seen ->
-            State;
-        #{position := {Revision, _}, items := Bytes, labels := Labels} = Copy ->
-            Items = quorate_config_items:decode(Bytes),
-            State#state{seen = Copy, revision = Revision, items = Items,
-                        values = quorate_config_items:values(Items, Labels)}
-    end.
-
 advance(#state{callbacks = Before, waiting = Waiting} = State) ->
-    Callbacks = maps:map(fun(Module, Callback) -> advance(Module, Callback, State) end, Before),
-    Next = State#state{callbacks = Callbacks},
+    Revision = quorate_config_table:revision(), % first, so that no view is older
+    Follow = fun(Module, #callback{view = View} = Callback) ->
+                     advance(Module, Callback#callback{view = quorate_config_table:follow(View)})
+             end,
+    Callbacks = maps:map(Follow, Before),
+    Next = State#state{revision = Revision, callbacks = Callbacks},
     {_, Done, Reasons} = Reply =
         reply(max(0, done(Next)),
               [{Module, Outcome} || {Module, #callback{outcome = Outcome}}
@@ -158,20 +176,17 @@ advance(#state{callbacks = Before, waiting = Waiting} = State) ->
     Next#state{waiting = maps:filter(fun(Timer, Waiter) -> waits(Timer, Waiter, Reply, Next) end,
                                      Waiting)}.
 
-advance(_, Callback, #state{revision = undefined}) ->
+advance(_, #callback{view = #{revision := undefined}} = Callback) ->
     release(Callback);
-advance(Module, #callback{run = undefined, options = Options, given = Given} = Callback,
-        #state{revision = Revision, items = Items, values = All}) ->
-    #{prefix := Prefix, timeout := Timeout} = Options,
-    case quorate_config_items:with_prefix(Prefix, All) of
-        Given ->
-            release(Callback#callback{done = Revision});
-        Values ->
-            Ref = quorate_config_callback:start(Module, [validate, apply], Values, Timeout),
-            Callback#callback{run = {Ref, Revision}, given = Values,
-                              is_quiet = quorate_config_items:has_hidden(Values, Items)}
-    end;
-advance(_, Callback, _) ->
+advance(_, #callback{run = undefined, given = Values,
+                     view = #{revision := Revision, values := Values}} = Callback) ->
+    release(Callback#callback{done = Revision});
+advance(Module, #callback{run = undefined, timeout = Timeout, view = View} = Callback) ->
+    #{revision := Revision, values := Values, hidden := Hidden} = View,
+    Ref = quorate_config_callback:start(Module, [validate, apply],
+                                        quorate_config_items:joined(Values), Timeout),
+    Callback#callback{run = {Ref, Revision}, given = Values, is_quiet = map_size(Hidden) > 0};
+advance(_, Callback) ->
     Callback.
 
 finished(Module, Outcome, Revision, #callback{given = Given} = Callback) ->

@@ -11,8 +11,7 @@
 %% {{Pid, Key}, KeyAsGiven}
 -define(TABLE, ?MODULE).
 
--record(state, {seen = none :: quorate_config_table:copy() | none,
-                copy = none :: {non_neg_integer(), quorate_config_items:values()} | none,
+-record(state, {view = quorate_config_table:view(<<>>) :: quorate_config_table:view(),
                 monitors = #{} :: #{pid() => reference()}}).
 
 -spec new() -> ok.
@@ -42,9 +41,9 @@ init([]) ->
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, ok, #state{}}.
 handle_call({watch, Key, Given}, {Pid, _}, Before) ->
     %% The agent's cast may still be on its way, and the caller may have read the new copy already.
-    #state{copy = Copy} = State = follow(Before),
+    #state{view = #{revision := Revision} = View} = State = follow(Before),
     true = ets:insert(?TABLE, {{Pid, Key}, Given}),
-    _ = Copy =:= none orelse tell(Pid, Key, Given, Copy),
+    _ = Revision =:= undefined orelse tell(Pid, Key, Given, View),
     {reply, ok, add_monitor(Pid, State)};
 handle_call({unwatch, Key}, {Pid, _}, State) ->
     true = ets:delete(?TABLE, {Pid, Key}),
@@ -73,24 +72,22 @@ add_monitor(Pid, #state{monitors = Monitors} = State) when is_map_key(Pid, Monit
 add_monitor(Pid, #state{monitors = Monitors} = State) ->
     State#state{monitors = Monitors#{Pid => erlang:monitor(process, Pid)}}.
 
-follow(#state{seen = Seen, copy = Before} = State) ->
-    case quorate_config_table:copy() of
-        Seen ->
+follow(#state{view = #{serial := Seen} = Before} = State) ->
+    case quorate_config_table:follow(Before) of
+        #{serial := Seen} ->
             State;
-        #{position := {Revision, _}, items := Items, labels := Labels} = Copy ->
-            Now = {Revision,
-                   quorate_config_items:values(quorate_config_items:decode(Items), Labels)},
+        Now ->
             ok = ets:foldl(fun({{Pid, Key}, Given}, ok) ->
                                    _ = is_same(Key, Before, Now) orelse tell(Pid, Key, Given, Now),
                                    ok
                            end, ok, ?TABLE),
-            State#state{seen = Copy, copy = Now}
+            State#state{view = Now}
     end.
 
-is_same(_, none, _) -> false;
-is_same(Key, {_, Old}, {_, New}) -> maps:find(Key, Old) =:= maps:find(Key, New).
+is_same(_, #{revision := undefined}, _) -> false;
+is_same(Key, #{values := Old}, #{values := New}) -> maps:find(Key, Old) =:= maps:find(Key, New).
 
-tell(Pid, Key, Given, {Revision, Values}) ->
+tell(Pid, Key, Given, #{revision := Revision, values := Values}) ->
     Pid ! {quorate_config, Given, result(maps:find(Key, Values)), Revision}.
 
 result(error) ->

@@ -5,8 +5,7 @@
 %% atoms may be unknown on this node.
 -module(quorate_config_items).
 
--export([decode/1, encode/1, patch/2, values/2, has_hidden/2, with_prefix/2, term/1, bytes/1]).
--export([key/1, label/1]).
+-export([decode/1, encode/1, patch/2, term/1, bytes/1, joined/1, key/1, label/1]).
 
 -export_type([items/0, item/0, values/0, labels/0]).
 
@@ -18,10 +17,14 @@
 
 -define(TEXT_SIZE_MAX, 255).
 -define(VERSION, 131).
+-define(BINARY_EXT, 109).
+-define(MAP_EXT, 116).
 
+%% @doc Copies the parts, so that one value doesn't keep a whole message in memory.
 -spec decode(binary()) -> items().
 decode(Bytes) ->
-    maps:from_list([{{Key, Label}, {Value, Hidden =:= 1, Revision}}
+    maps:from_list([{{binary:copy(Key), binary:copy(Label)},
+                     {binary:copy(Value), Hidden =:= 1, Revision}}
                     || <<K:32, Key:K/binary, L:32, Label:L/binary, Revision:64, Hidden,
                          V:32, Value:V/binary>> <= Bytes]).
 
@@ -35,30 +38,6 @@ encode(Items) ->
 patch(Patch, Items) ->
     maps:filter(fun(_, {Value, _, _}) -> Value =/= <<>> end, maps:merge(Items, Patch)).
 
-%% @doc Chooses the values for a worker. The first label that fits wins over the general value.
--spec values(items(), labels()) -> values().
-values(Items, Labels) ->
-    Own = [<<Name/binary, "=", Value/binary>> || {Name, Value} <- maps:to_list(Labels)],
-    All = maps:to_list(Items),
-    General = [{Key, Value} || {{Key, <<>>}, {Value, _, _}} <- All],
-    Fitting = [{Label, Key, Value} || {{Key, Label}, {Value, _, _}} <- All,
-                                      lists:member(Label, Own)],
-    maps:from_list(General ++ [{Key, Value}
-                               || {_, Key, Value} <- lists:reverse(lists:sort(Fitting))]).
-
-%% @doc Returns whether one of these keys has a hidden value.
--spec has_hidden(values(), items()) -> boolean().
-has_hidden(Values, Items) ->
-    lists:any(fun({{Key, _}, {_, IsHidden, _}}) -> IsHidden andalso is_map_key(Key, Values) end,
-              maps:to_list(Items)).
-
--spec with_prefix(binary(), values()) -> values().
-with_prefix(<<>>, Values) ->
-    Values;
-with_prefix(Prefix, Values) ->
-    maps:filter(fun(Key, _) -> binary:longest_common_prefix([Key, Prefix]) =:= byte_size(Prefix)
-                end, Values).
-
 %% @doc Decodes a value. Fails if this release of OTP can't.
 -spec term(binary()) -> term().
 term(Value) -> binary_to_term(<<?VERSION, Value/binary>>).
@@ -67,6 +46,13 @@ term(Value) -> binary_to_term(<<?VERSION, Value/binary>>).
 bytes(Term) ->
     <<?VERSION, Value/binary>> = term_to_binary(Term, [{minor_version, 2}]),
     Value.
+
+%% @doc Joins values to one encoded map, which processes share, and decode in one step.
+-spec joined(values()) -> binary().
+joined(Values) ->
+    maps:fold(fun(Key, Value, Map) ->
+                      <<Map/binary, ?BINARY_EXT, (byte_size(Key)):32, Key/binary, Value/binary>>
+              end, <<?MAP_EXT, (map_size(Values)):32>>, Values).
 
 %% @doc Converts a key, which is printable ASCII without blanks and `='.
 -spec key(term()) -> {ok, binary()} | error.

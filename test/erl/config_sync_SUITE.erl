@@ -13,20 +13,21 @@ suite() ->
     [{timetrap, {minutes, 3}}].
 
 all() ->
-    [{group, cluster}, {group, local}, {group, lifetimes}].
+    [{group, cluster}, {group, faults}, {group, local}, {group, lifetimes}].
 
 groups() ->
-    Both = [keys_and_revisions, history_diff_and_revert, bad_input_changes_nothing,
-            the_largest_configuration, hidden_values, one_refusal_changes_nothing,
-            failed_callbacks_are_reported, a_callback_that_hangs_blocks_nobody,
-            two_operators_at_once, watchers_get_values_in_order],
-    [{cluster, [], Both ++ [plain_rpc, labels, settings_of_members, findings, the_command_line,
-                            a_worker_that_was_away, a_lost_leader, without_a_majority]},
-     {local, [], Both ++ [a_restart_keeps_it]},
+    Both = [keys_and_revisions, history_diff_and_revert, bad_input_changes_nothing, hidden_values,
+            one_refusal_changes_nothing, failed_callbacks_are_reported, two_operators_at_once,
+            watchers_get_values_in_order],
+    Slow = [the_largest_configuration, a_callback_that_hangs_blocks_nobody],
+    [{cluster, [], Both ++ [plain_rpc, labels, settings_of_members]},
+     {faults, [], Slow ++ [findings, the_command_line, a_missed_change_is_sent_again,
+                           a_worker_that_was_away, a_lost_leader, without_a_majority]},
+     {local, [], Both ++ Slow ++ [calls_of_a_module_never_overlap, a_restart_keeps_it]},
      {lifetimes, [], [a_merge_keeps_both_configurations, a_backup_has_it,
                       replace_after_ms_takes_effect]}].
 
-init_per_group(cluster, Config) ->
+init_per_group(Group, Config) when Group =:= cluster; Group =:= faults ->
     Cluster = ct_cluster:start(quorate_ct:start(config_sync), ct_cluster:long_leases(), Config),
     with_callbacks(ct_cluster:workers(["w1", "w2"], ?CAPACITY, [], Cluster));
 init_per_group(local, Config) ->
@@ -258,6 +259,23 @@ watched_until(Last) ->
 
 %% In local mode
 
+calls_of_a_module_never_overlap(Config) ->
+    [#{node := Node} = Worker] = workers(Config),
+    ok = on(Worker, register, [?CALLBACK, #{prefix => "cb.", timeout => 60000}]),
+    Seen = quorate_ct:on(Worker, fun() ->
+        Set = fun(Values) -> {ok, _} = quorate_config_sync:set(Values, #{wait => 0}) end,
+        Set(#{'cb.mode' => {apply, Node, {wait_for, self()}}}),
+        Waiting = receive {waiting, Pid} -> Pid end,
+        ok = quorate_config_sync:unregister(?CALLBACK),
+        Set(#{'cb.mode' => none}),
+        Call = erpc:send_request(Node, quorate_config_sync, register,
+                                 [?CALLBACK, #{prefix => "cb."}]),
+        Early = erpc:wait_response(Call, 300),
+        Waiting ! continue,
+        Early =:= no_response andalso erpc:receive_response(Call)
+    end),
+    ?assertEqual({ok, #{<<"cb.mode">> => none}}, {Seen, applied(Worker)}).
+
 a_restart_keeps_it(Config) ->
     [Node] = workers(Config),
     Revision = set(Config, #{'cb.n' => 7}),
@@ -375,6 +393,14 @@ the_command_line(Config) ->
     Watched(<<"50\n60\n(not set)\n">>),
     {0, _, _} = cli(Config, ["revert", Revision]),
     ?assertEqual([], sync(Config, diff, [First, current])).
+
+a_missed_change_is_sent_again(Config) ->
+    Last = lists:last(workers(Config)),
+    set(Config, #{a => 1, b => 1}),
+    ok = quorate_ct:call(Last, quorate_config_table, put,
+                         [#{source => none, position => {1, 0}, items => <<>>, labels => #{}}]),
+    Revision = set(Config, #{b => 2}),
+    ?assertEqual([{ok, 1, Revision}, {ok, 2, Revision}], [on(Last, get, [Key]) || Key <- [a, b]]).
 
 %% The worker is frozen during the change, and has the start order waiting when it continues.
 a_worker_that_was_away(Config) ->

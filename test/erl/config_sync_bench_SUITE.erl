@@ -34,9 +34,12 @@ changes_and_reads(Config) ->
         {ok, _} = On(fun() -> quorate_config_sync:set(Values) end)
     end,
     Fill(100, 50),
-    report("100 keys", On(fun() -> changes(500) end)),
+    report("100 keys", On(fun() -> changes(200) end)),
     Fill(4095, 96),
-    report("4,096 keys, 510 KiB", On(fun() -> changes(10) end)),
+    report("4,096 keys, 510 KiB", On(fun() -> changes(100) end)),
+    [ok = quorate_ct:call(W, quorate_config_sync, register, [ct_config_callback, #{prefix => n}])
+     || W <- Workers],
+    report("4,096 keys, 510 KiB, callbacks for one key", On(fun() -> changes(100) end)),
     {Us, ok} = On(fun() -> timer:tc(fun() -> read(?READS) end) end),
     ct:pal("bench: a read takes ~b ns", [Us * 1000 div ?READS]).
 

@@ -34,6 +34,7 @@ act(Step, {Step, Node, How}) when Node =:= node() ->
         refuse -> {error, not_here};
         crash -> error(lists:seq(1, 1000));
         hang -> timer:sleep(infinity);
+        {wait_for, Pid} -> Pid ! {waiting, self()}, receive continue -> ok end;
         loop -> loop();
         nonsense -> nonsense
     end;

@@ -27,15 +27,18 @@ an_old_worker_is_silent(Config) ->
         quorate_ct:attach(quorate_ct:node(Context, "old", #{ebin => previous("ebin")}), [Member],
                           ?CAPACITY),
     [quorate_ct:await_worker(New, Member, Worker) || Worker <- [New, Old]],
+    Lacking = fun() ->
+        #{findings := All} =
+            quorate_ct:ask(New, Member, {health_checker, perform_health_check}, []),
+        [About || #{name := config_not_applied, about := About} <- All]
+    end,
+    set(New, #{rebalance => none}), % only the members need it
+    ?assertEqual([], Lacking()),
     ?assertMatch(#{applied := [NewNode], refused := [], silent := [OldNode]}, set(New, #{a => 1})),
     ?assertMatch({ok, 1, _}, quorate_ct:ask(Old, Member, {config_sync, get}, [a])),
     ?assertEqual({error, {sync_failed, [OldNode]}},
                  sync(New, sync_configuration_across_cluster, [#{wait => 20000}])),
-    quorate_ct:await(finding, fun() ->
-        #{findings := All} =
-            quorate_ct:ask(New, Member, {health_checker, perform_health_check}, []),
-        [OldNode] =:= [About || #{name := config_not_applied, about := About} <- All]
-    end).
+    quorate_ct:await(finding, fun() -> Lacking() =:= [OldNode] end).
 
 an_old_member_has_no_configuration(Config) ->
     Context = ?config(context, Config),

@@ -1,20 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Sends the cluster's configuration to the attached agents: the whole table,
- * and the worker's labels, by which it chooses its values.
+ * Sends the cluster's configuration to the attached agents, with the worker's
+ * labels, by which it chooses its values.
  *
- *   agent <-- config: before `attached`, after each change, on a new link --
- *         --- keepalive: config => {Applied, RefusingModules} ------------->
+ *   agent <-- config, the whole table: before `attached`, on a new link --
+ *         <-- config, a patch: after each change -------------------------
+ *         --- keepalive: config => {Applied, RefusingModules} ----------->
+ *         --- keepalive: config => incomplete, if a patch didn't fit ---->
  *
  * A link keeps the order of messages. So a sandbox never starts with older
  * values than the log had at its grant. */
 #include "cluster/descriptor.h"
+#include "config/cluster_settings.h"
 #include "etf/writer.h"
 #include "node/membership/membership.h"
 #include "node/workers/internal.h"
 
 enum { OVERDUE_MS = 15000 }; /* longer than a callback may take by default */
 
-void config_news_send(struct node *node, struct agent *agent)
+/* `base`: the revision that the items are a patch for; NULL: they are all. */
+static void send_items(struct node *node, struct agent *agent,
+                       const uint64_t *base, struct bytes items)
 {
     const struct config_store *store = &node->machine.config;
     const struct worker *worker =
@@ -28,7 +33,11 @@ void config_news_send(struct node *node, struct agent *agent)
         agent->config.applied != store->revision) {
         agent->config.behind_ms = node->now_ms;
     }
-    body = agent_body(node, agent, 5);
+    body = agent_body(node, agent, 5U + (base != NULL));
+    if (base != NULL) {
+        etf_put_atom(body, "base");
+        etf_put_u64(body, *base);
+    }
     etf_put_atom(body, "from");
     etf_put_u64(body, membership_descriptor(node)->cluster);
     etf_put_atom(body, "position");
@@ -43,22 +52,56 @@ void config_news_send(struct node *node, struct agent *agent)
         etf_put_map(body, 0);
     }
     etf_put_atom(body, "items");
-    etf_put_binary(body, buf_bytes(&store->table));
+    etf_put_binary(body, items);
     agent_send(node, agent, "config");
+}
+
+void config_news_send(struct node *node, struct agent *agent)
+{
+    send_items(node, agent, NULL, buf_bytes(&node->machine.config.table));
+}
+
+/* False unless the last change was made to the revision `base`. */
+static bool put_last_change(const struct config_store *store, uint64_t base,
+                            struct buf *patch)
+{
+    const struct config_change *last;
+    struct config_join join;
+    struct config_pair pair;
+
+    if (store->change_count == 0) {
+        return false;
+    }
+    last = &store->changes[store->change_count - 1];
+    join = config_join_of(buf_bytes(&store->table), buf_bytes(&last->undo));
+    while (cursor_left(&join.right) > 0 && config_join_next(&join, &pair)) {
+        if (pair.has_right) {
+            config_item_put(patch, &pair.left);
+        }
+    }
+    return last->previous == base && buf_error(patch) == 0;
 }
 
 void config_news_follow(struct node *node)
 {
+    const struct config_store *store = &node->machine.config;
+    const uint64_t base = node->workers->config_revision;
     struct agent *agent;
     size_t position = 0;
+    struct buf patch;
+    bool has_patch;
 
-    if (node->workers->config_revision == node->machine.config.revision) {
+    if (base == store->revision) {
         return;
     }
-    node->workers->config_revision = node->machine.config.revision;
+    node->workers->config_revision = store->revision;
+    buf_init(&patch, store->table.size); /* or else the table is shorter */
+    has_patch = put_last_change(store, base, &patch);
     while ((agent = agents_next(node, &position)) != NULL) {
-        config_news_send(node, agent);
+        send_items(node, agent, has_patch ? &base : NULL,
+                   buf_bytes(has_patch ? &patch : &store->table));
     }
+    buf_close(&patch);
     result_end(node);
 }
 
@@ -69,12 +112,13 @@ void config_news_event(struct node *node, const struct command_event *event)
                               : NULL;
 
     config_news_follow(node);
-    if (agent != NULL) {
-        config_news_send(node, agent);
+    if (agent != NULL) { /* its labels may have changed */
+        send_items(node, agent, &node->machine.config.revision,
+                   bytes_of(NULL, 0));
     }
 }
 
-int config_news_read(const struct node *node, struct agent *agent,
+int config_news_read(struct node *node, struct agent *agent,
                      struct etf_reader *reader)
 {
     struct agent_config *config = &agent->config;
@@ -83,6 +127,10 @@ int config_news_read(const struct node *node, struct agent *agent,
     uint64_t applied;
     size_t size;
 
+    if (etf_take_atom(reader, "incomplete")) {
+        config_news_send(node, agent);
+        return 0;
+    }
     if (etf_read_tuple_of(&fields, 2) != 0 ||
         etf_read_u64(&fields, &applied) != 0 ||
         etf_read_binary(&fields, &modules) != 0) {
@@ -109,10 +157,24 @@ bool agent_refuses_config(const struct agent *agent)
     return agent->lease != 0 && agent->config.refusing[0] != '\0';
 }
 
+/* The members' settings are of no use to a worker. */
+static bool has_keys_for_workers(const struct config_store *store)
+{
+    struct cursor cursor = cursor_of(buf_bytes(&store->table));
+    struct config_item item;
+
+    while (config_item_next(&cursor, &item)) {
+        if (!cluster_setting_exists(item.key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool agent_lacks_config(const struct node *node, const struct agent *agent)
 {
     if (!agent->config.is_supported) {
-        return agent->lease != 0 && node->machine.config.table.size > 0;
+        return agent->lease != 0 && has_keys_for_workers(&node->machine.config);
     }
     return agent->lease != 0 && agent->config.behind_ms != 0 &&
            node->now_ms - agent->config.behind_ms >= OVERDUE_MS;

@@ -70,7 +70,7 @@ void config_news_send(struct node *node, struct agent *agent);
 void config_news_follow(struct node *node);
 void config_news_event(struct node *node, const struct command_event *event);
 /* Reads the value of `config` in a keep-alive. */
-int config_news_read(const struct node *node, struct agent *agent,
+int config_news_read(struct node *node, struct agent *agent,
                      struct etf_reader *reader) MUST_USE;
 
 /* --- agents.c ------------------------------------------------------------- */
