@@ -83,6 +83,10 @@ struct worker *apply_leased_worker(struct apply *apply);
  * soon as a worker has room. */
 void apply_try_again(struct apply *apply, struct sandbox *sandbox);
 
+/* Returns whether a reason is {quorate_halt, Why}, since version 4: a budget or
+ * a policy has stopped the sandbox until somebody retries it. */
+bool apply_is_halt(const struct apply *apply, struct bytes reason);
+
 /* Checks whether a worker accepts a sandbox. 0; ERR_CLOSED: it leaves;
  * ERR_REFUSED: it lacks the release; ERR_NO_CAPACITY. */
 int apply_worker_takes(const struct registry *registry,

@@ -205,6 +205,10 @@ static int settle(struct apply *apply, const struct merge_sandbox *received)
         /* It ends, or restarts anyway with a state that nobody else has. */
         return 0;
     }
+    if (sandbox->status == SANDBOX_FAILED &&
+        apply_is_halt(apply, sandbox->reason)) {
+        return 0; /* only a person starts it, and can restore the copy */
+    }
     apply_try_again(apply, sandbox);
     registry_restore_from(registry, sandbox, copy, COPY_RESOLVE);
     if (sandbox->worker != NULL) {

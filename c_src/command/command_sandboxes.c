@@ -252,11 +252,9 @@ static void note_first_start(const struct apply *apply, struct sandbox *sandbox)
                           sandbox->epoch == sandbox->birth;
 }
 
-/* Returns whether the worker reports {quorate_halt, Why}, since version 4: a
- * budget or a policy has stopped the sandbox until somebody retries it. */
-static bool is_halted(const struct apply *apply)
+bool apply_is_halt(const struct apply *apply, struct bytes reason)
 {
-    struct etf_reader reader = etf_reader_of(apply->command->report.reason);
+    struct etf_reader reader = etf_reader_of(reason);
 
     return apply_has_version(apply, COMMAND_VERSION_4) &&
            etf_read_tuple_of(&reader, 2) == 0 &&
@@ -280,8 +278,9 @@ static int start_failed(struct apply *apply, struct sandbox *sandbox)
         return rv;
     }
     note_first_start(apply, sandbox);
-    if (is_halted(apply) || (sandbox->failures >= COMMAND_START_FAILURES_MAX &&
-                             !has_run(apply, sandbox))) {
+    if (apply_is_halt(apply, sandbox->reason) ||
+        (sandbox->failures >= COMMAND_START_FAILURES_MAX &&
+         !has_run(apply, sandbox))) {
         apply_forget_restore(apply, sandbox);
         registry_fail_sandbox(registry, sandbox);
     } else {
@@ -304,7 +303,9 @@ int apply_failed(struct apply *apply)
         remove_sandbox(apply, sandbox);
         return 0;
     }
-    if (sandbox->is_moving) {
+    /* A halt ends a move. A restore starts even a halted sandbox. */
+    if (sandbox->is_moving &&
+        !apply_is_halt(apply, apply->command->report.reason)) {
         apply_pass_on(apply, sandbox);
         return 0;
     }

@@ -168,9 +168,10 @@ with_alarm(handed_over, {shutdown, sleep} = Reason, #{id := Id}) ->
 with_alarm(_, Reason, _) ->
     Reason.
 
-%% A sandbox that fails while this node leaves is handed over, to be started elsewhere.
+%% A sandbox that fails while this node leaves is handed over, unless it was halted.
 ending({stopped, handed_over}, _, _) -> {handed_over, shutdown};
 ending({stopped, asleep}, _, _) -> {handed_over, {shutdown, sleep}};
+ending({failed, {quorate_halt, _}} = End, _, _) -> End;
 ending({failed, _}, #{child := Child}, #state{leave_until = Until})
   when is_pid(Child), Until =/= undefined ->
     {handed_over, crashed};

@@ -420,6 +420,8 @@ reported(_, _, #box{status = stopping} = Box, All) ->
     remove(Box, All);
 reported(_, _, #box{status = dozing, revert = Revert} = Box, All) when Revert =/= none ->
     start(Box#box{pid = undefined}, All);
+reported(failed, {quorate_halt, _} = Reason, Box, All) ->
+    failed(Reason, Box, All);
 reported(stopped, Reason, Box, All)
   when Reason =:= normal; Reason =:= shutdown; element(1, Reason) =:= shutdown ->
     remove(Box, All);

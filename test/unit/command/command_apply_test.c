@@ -74,7 +74,7 @@ static void machine_does_what_the_model_does(void **state)
     }
     rng_init(&rng, 20240229);
     command_machine_init(&machine, 1, watch_grants, &grants);
-    for (int i = 0; i < COMMAND_COUNT; i++) {
+    for (int i = 0; i < COMMAND_COUNT * 9 / 8; i++) {
         struct command command =
             random_command(&rng, &machine.registry, i / 500 % 4 == 3);
 
@@ -85,6 +85,13 @@ static void machine_does_what_the_model_does(void **state)
         if (i == COMMAND_COUNT * 7 / 8) {
             command.type = COMMAND_RAISE;
             command.cluster.version = COMMAND_VERSION_3;
+        }
+        if (i == COMMAND_COUNT) {
+            command.type = COMMAND_RAISE;
+            command.cluster.version = COMMAND_VERSION_4;
+        }
+        if (command.type == COMMAND_FAILED && i % 4 == 0) {
+            command.report.reason = text(MODEL_HALT);
         }
         index = next_index(&rng, index);
         assert_ok(command_apply(&machine, index, &command, &result));
@@ -97,7 +104,7 @@ static void machine_does_what_the_model_does(void **state)
     for (int type = COMMAND_ATTACH; type <= COMMAND_UNREGISTER; type++) {
         assert_true(done_counts[type] > COMMAND_COUNT / 500);
     }
-    assert_int_equal(done_counts[COMMAND_RAISE], 2);
+    assert_int_equal(done_counts[COMMAND_RAISE], 3);
     assert_true(done_counts[COMMAND_MOVED] > COMMAND_COUNT / 2000);
     for (int type = COMMAND_ATTACH_PROCESS; type <= COMMAND_GIVE_UP; type++) {
         assert_true(done_counts[type] > COMMAND_COUNT / 2000);

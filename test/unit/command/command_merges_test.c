@@ -137,6 +137,22 @@ static void of_two_with_one_id_the_host_s_goes_on(void **state)
     assert_true(registry_must_yield(&f->machine.registry, sandbox_of(f, "x")));
 }
 
+static void a_halted_sandbox_of_the_target_stays_halted(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch;
+
+    assert_ok(apply(f, (struct command){.type = COMMAND_RAISE,
+                                        .cluster.version = COMMAND_VERSION_4}));
+    epoch = given_running(f, "x", "a", given_worker(f, "a"));
+    assert_ok(apply(f, failed_of("x", epoch, "h\2w\14quorate_haltw\1x")));
+    assert_ok(apply(f, of(COMMAND_RECEIVE, 1)));
+    assert_ok(apply(f, bring_of("x", 3)));
+    assert_ok(apply(f, admit_of(1, 3)));
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_FAILED);
+    assert_int_equal(f->machine.registry.copy_count, 1);
+}
+
 static void a_copy_that_lasts_gives_way_to_nobody(void **state)
 {
     struct fixture *f = *state;
@@ -489,6 +505,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(its_sandboxes_are_taken_over),
         TEST(of_two_with_one_id_the_host_s_goes_on),
+        TEST(a_halted_sandbox_of_the_target_stays_halted),
         TEST(a_copy_that_lasts_gives_way_to_nobody),
         TEST(each_attempt_has_one_answer),
         TEST(clusters_merged_earlier_belong_to_the_target),

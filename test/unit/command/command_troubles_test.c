@@ -315,6 +315,20 @@ static void a_halted_sandbox_waits_for_a_retry(void **state)
     assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_UNPLACED);
 }
 
+static void a_halt_ends_a_move(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_4, true);
+    assert_ok(apply(f, relocate_of("x", sandbox_of(f, "x")->epoch, "b",
+                                   worker_of(f, "b")->lease)));
+    assert_ok(apply(f, failed_of("x", sandbox_of(f, "x")->epoch, HALT)));
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_FAILED);
+    assert_bytes(sandbox_of(f, "x")->reason, HALT, sizeof(HALT) - 1);
+    assert_false(sandbox_of(f, "x")->is_moving);
+    assert_int_equal(worker_of(f, "b")->awaited_count, 0);
+}
+
 static void version_3_halts_nothing(void **state)
 {
     struct fixture *f = *state;
@@ -338,6 +352,7 @@ int main(void)
         TEST(the_only_node_may_halt),
         TEST(version_3_counts_nothing),
         TEST(a_halted_sandbox_waits_for_a_retry),
+        TEST(a_halt_ends_a_move),
         TEST(version_3_halts_nothing),
         TEST(crashes_count_until_it_has_run_for_a_while),
         TEST(an_unrelated_loss_after_the_culprit_convicts_nobody),

@@ -11,6 +11,8 @@
 
 #include <stdbool.h>
 
+#define MODEL_HALT "h\2w\14quorate_haltw\1x"
+
 struct model_worker {
     bool is_known;
     enum worker_serves serves;
@@ -55,8 +57,9 @@ struct model_name {
 struct model {
     uint64_t index;
     bool is_burnt; /* a grant of this entry has ended */
-    bool is_2;     /* version 2, or 3 */
+    bool is_2;     /* version 2, or a later one */
     bool is_3;
+    bool is_4;
     uint64_t raised_index;
     struct model_worker workers[RANDOM_WORKERS];
     struct model_sandbox sandboxes[RANDOM_IDS];
@@ -298,7 +301,24 @@ static inline bool model_holds(const struct model *m, int w,
             sum.memory <= m->workers[w].capacity.memory);
 }
 
-/* Only the room that it needs counts here. */
+static inline int model_retry(struct model_sandbox *s)
+{
+    if (!s->exists) {
+        return ERR_NOT_FOUND;
+    }
+    if (s->status == SANDBOX_SLEEPING) {
+        s->status = SANDBOX_UNPLACED;
+    } else if (s->status == SANDBOX_FAILED ||
+               (s->status == SANDBOX_UNPLACED && s->failures > 0)) {
+        s->status = SANDBOX_UNPLACED;
+        s->failures = 0;
+        s->reason.size = 0;
+    }
+    return 0;
+}
+
+/* Of the options only the room that it needs counts here. Since version 4 a
+ * specification is a retry. */
 static inline int model_change(const struct model *m, const struct command *c,
                                struct model_sandbox *s)
 {
@@ -319,7 +339,9 @@ static inline int model_change(const struct model *m, const struct command *c,
         s->need = before;
         return ERR_NO_CAPACITY;
     }
-    return 0;
+    return m->is_4 && c->sandbox.spec.size > 0 && s->status != SANDBOX_SLEEPING
+               ? model_retry(s)
+               : 0;
 }
 
 static inline int model_cordon(struct model *m, const struct command *c, int w)
@@ -348,6 +370,8 @@ static inline int model_report(struct model *m, const struct command *c,
 {
     bool is_normal = c->type == COMMAND_STOPPED && c->report.reason.size > 0 &&
                      c->report.reason.data[2] != 'k';
+    bool is_halt = m->is_4 && c->type == COMMAND_FAILED &&
+                   bytes_is(c->report.reason, MODEL_HALT);
 
     if (!s->exists) {
         return ERR_NOT_FOUND;
@@ -376,7 +400,7 @@ static inline int model_report(struct model *m, const struct command *c,
         s->status = SANDBOX_SLEEPING;
         return 0;
     }
-    if (s->is_moving) {
+    if (s->is_moving && !is_halt) {
         return model_pass_on(m, s);
     }
     s->never_ran |=
@@ -392,6 +416,7 @@ static inline int model_report(struct model *m, const struct command *c,
           (s->has_run || (s->birth <= m->raised_index && !s->never_ran)))) {
         s->status = SANDBOX_FAILED;
     }
+    s->status = is_halt ? SANDBOX_FAILED : s->status;
     return 0;
 }
 
@@ -468,22 +493,6 @@ static inline int model_lease(struct model *m, const struct command *c, int w)
     return 0;
 }
 
-static inline int model_retry(struct model_sandbox *s)
-{
-    if (!s->exists) {
-        return ERR_NOT_FOUND;
-    }
-    if (s->status == SANDBOX_SLEEPING) {
-        s->status = SANDBOX_UNPLACED;
-    } else if (s->status == SANDBOX_FAILED ||
-               (s->status == SANDBOX_UNPLACED && s->failures > 0)) {
-        s->status = SANDBOX_UNPLACED;
-        s->failures = 0;
-        s->reason.size = 0;
-    }
-    return 0;
-}
-
 static inline int model_sleep(const struct command *c, struct model_sandbox *s)
 {
     if (!s->exists || s->status == SANDBOX_STOPPING) {
@@ -540,12 +549,13 @@ static inline int model_serve(struct model *m, const struct command *c, int w)
 
 static inline int model_raise(struct model *m, const struct command *c)
 {
-    if (c->cluster.version == COMMAND_VERSION_3 ? m->is_3 : m->is_2) {
+    if (c->cluster.version <= 1U + m->is_2 + m->is_3 + m->is_4) {
         return ERR_STALE_VERSION;
     }
     m->raised_index = m->is_2 ? m->raised_index : m->index;
     m->is_2 = true;
-    m->is_3 = c->cluster.version == COMMAND_VERSION_3;
+    m->is_3 = c->cluster.version >= COMMAND_VERSION_3;
+    m->is_4 = c->cluster.version >= COMMAND_VERSION_4;
     return 0;
 }
 
