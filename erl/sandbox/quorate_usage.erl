@@ -9,10 +9,13 @@
 %% Reading the memory of a process wakes it and takes one of its reductions, so the memory is only
 %% read again after the process has run. A process in native code doesn't answer. So a helper asks,
 %% and a process that blocks the helper keeps its values of the last pass.
+%%
+%% Listing the binaries of a table walks all its rows, and never ends behind a faster writer. So
+%% each table has its own helper with a deadline, and a pass only waits briefly for small tables.
 -module(quorate_usage).
 
 -export([new/0, measure/2, collect_garbage/2]).
--export([examine/4]).
+-export([examine/4, list_binaries/2]).
 
 -export_type([usage/0]).
 
@@ -31,6 +34,14 @@
 -define(NOISE, 2).
 %% After this many processes, those of a lower priority get a turn.
 -define(AT_ONCE, 2000).
+%% A pass waits for the binaries of tables of up to so many rows, for so long in all.
+-define(SMALL_ROWS, 2000).
+-define(TABLES_MS, 100).
+%% A listing is ended if it is slower than this, after ?STUCK_MS.
+-define(ROWS_PER_MS, 20).
+%% The pause after a listing is this many times as long as the listing.
+-define(PAUSES, 9).
+-define(NOTHING, {0, []}).
 
 -record(process, {pid :: pid(),
                   leader :: pid(),
@@ -39,8 +50,20 @@
                   memory :: memory(),
                   read_at :: non_neg_integer() | never}). % its reductions before that
 
+%% A listing counts in one pass. Until the next listing the smaller of the last two counts, so that
+%% two passes in a row never find the same peak.
+-record(table, {helper = none :: none | {pid(), Deadline :: integer()},
+                began :: integer(),
+                due :: integer(),
+                rows = 0 :: non_neg_integer(), % when the last listing began
+                next = ?NOTHING :: memory(),
+                last = ?NOTHING :: memory(),
+                smaller = ?NOTHING :: memory()}).
+
 -record(usage, {last :: ets:table(), % of #process{}
                 this :: ets:table(),
+                listings :: ets:table(), % of {Helper, memory(), When}
+                tables = #{} :: #{ets:table() => #table{}},
                 leaders = #{} :: #{pid() => term()}, % of the last pass
                 began = 0 :: integer()}).
 
@@ -49,14 +72,14 @@
 -spec new() -> usage().
 new() ->
     [Last, This] = [ets:new(?MODULE, [public, {keypos, #process.pid}]) || _ <- [1, 2]],
-    #usage{last = Last, this = This}.
+    #usage{last = Last, this = This, listings = ets:new(?MODULE, [public])}.
 
 %% @doc Examines all processes of this node, and returns the sums by group leader.
 -spec measure(targets(), usage()) -> {#{pid() => sum()}, usage()}.
 measure(Targets, #usage{last = Last, this = This} = Usage) ->
-    Began = erlang:monotonic_time(millisecond),
+    Began = now_ms(),
     ok = ask([Pid || map_size(Targets) > 0, Pid <- processes()], Targets, Usage),
-    Tables = tables(Targets, This),
+    {Tables, Known} = tables(Targets, Usage),
     Groups = maps:groups_from_list(fun(#process{leader = Leader}) -> Leader end,
                                    ets:tab2list(This)),
     Sums = maps:map(fun(Leader, Rows) ->
@@ -67,7 +90,7 @@ measure(Targets, #usage{last = Last, this = This} = Usage) ->
                               reductions => rate(Leader, Rows, Began, Usage)}
                     end, Groups),
     true = ets:delete_all_objects(Last),
-    {Sums, #usage{last = This, this = Last, leaders = Targets, began = Began}}.
+    {Sums, Usage#usage{last = This, this = Last, tables = Known, leaders = Targets, began = Began}}.
 
 %% @doc Has these processes collect their garbage before the next pass reads their memory.
 -spec collect_garbage([pid()], usage()) -> ok.
@@ -86,7 +109,19 @@ examine(Pids, Position, Targets, Usage) ->
                               andalso receive after 1 -> true end
                   end, Pids).
 
+%% @private
+-spec list_binaries(ets:table(), ets:table()) -> boolean().
+list_binaries(Table, Listings) ->
+    try
+        Memory = memory(0, ets:info(Table, binary)),
+        ets:insert(Listings, {self(), Memory, now_ms()})
+    catch
+        error:_ -> false % It was deleted just now.
+    end.
+
 %% Internals: processes
+
+now_ms() -> erlang:monotonic_time(millisecond).
 
 ask([], _, _) ->
     ok;
@@ -123,7 +158,7 @@ examine_one(Pid, Targets, #usage{last = Last, this = This}) ->
           when is_map_key(Leader, Targets), Pid =/= Leader, Module =/= quorate_idleness ->
             {WantsMemory, Own} = map_get(Leader, Targets),
             Row = #process{pid = Pid, leader = Leader, reductions = Reductions, messages = Messages,
-                           memory = {0, []}, read_at = never},
+                           memory = ?NOTHING, read_at = never},
             lists:member(Pid, Own)
                 orelse ets:insert(This, case WantsMemory of
                                             true -> with_memory(Row, ets:lookup(Last, Pid));
@@ -171,21 +206,78 @@ rate(_, _, _, _) ->
 
 %% Internals: tables
 
-tables(Targets, This) ->
-    Found = [{Leader, Memory}
-             || lists:keymember(true, 1, maps:values(Targets)), Table <- ets:all(),
-                #process{leader = Leader} <- ets:lookup(This, ets:info(Table, owner)),
-                #{Leader := {true, _}} <- [Targets], Memory <- table_memory(Table)],
-    maps:groups_from_list(fun({Leader, _}) -> Leader end, fun({_, Memory}) -> Memory end, Found).
+%% Returns the memory of the tables by group leader, and what is known of each table.
+tables(Targets, #usage{this = This, tables = Before, listings = Listings}) ->
+    Until = now_ms() + ?TABLES_MS,
+    Found = [{Leader, Id, Words * erlang:system_info(wordsize),
+              refresh(Id, Rows, maps:get(Id, Before, none), Until, Listings)}
+             || lists:keymember(true, 1, maps:values(Targets)), Name <- ets:all(),
+                #process{leader = Leader} <- ets:lookup(This, ets:info(Name, owner)),
+                #{Leader := {true, _}} <- [Targets], Id <- [ets:info(Name, id)], Id =/= undefined,
+                Words <- [ets:info(Id, memory)], is_integer(Words),
+                Rows <- [ets:info(Id, size)], is_integer(Rows)],
+    Known = maps:from_list([{Id, Table#table{next = Table#table.smaller}}
+                            || {_, Id, _, Table} <- Found]),
+    _ = [end_helper(Pid, Listings) || {Id, #table{helper = {Pid, _}}} <- maps:to_list(Before),
+                                      not is_map_key(Id, Known)],
+    {maps:groups_from_list(fun({Leader, _, _, _}) -> Leader end,
+                           fun({_, _, Bytes, #table{next = {Small, Large}}}) ->
+                                   {Bytes + Small, Large}
+                           end, Found),
+     Known}.
 
-%% Listing the binaries of a large table must not keep other processes waiting.
-table_memory(Table) ->
-    {priority, Priority} = process_info(self(), priority),
-    _ = ets:info(Table, size) > ?AT_ONCE andalso process_flag(priority, normal),
-    try
-        [memory(ets:info(Table, memory) * erlang:system_info(wordsize), ets:info(Table, binary))]
-    catch
-        error:_ -> [] % It was deleted just now.
-    after
-        process_flag(priority, Priority)
+refresh(Id, Rows, none, Until, Listings) ->
+    Now = now_ms(),
+    refresh(Id, Rows, #table{began = Now, due = Now}, Until, Listings);
+%% A table that has lost most of its rows may have lost all its binaries.
+refresh(Id, Rows, #table{rows = Before, helper = Helper}, Until, Listings)
+  when Rows < Before div 2 ->
+    _ = [end_helper(Pid, Listings) || {Pid, _} <- [Helper]],
+    refresh(Id, Rows, none, Until, Listings);
+refresh(Id, Rows, Before, Until, Listings) ->
+    Now = now_ms(),
+    case collect(Before, Listings) of
+        #table{helper = none, due = Due} = Table when Due =< Now ->
+            try spawn_opt(?MODULE, list_binaries, [Id, Listings], [link, monitor]) of
+                {Pid, Ref} ->
+                    Patience = case Rows =< ?SMALL_ROWS of
+                                   true -> max(0, Until - Now);
+                                   false -> 0
+                               end,
+                    receive {'DOWN', Ref, process, _, _} -> true
+                    after Patience -> erlang:demonitor(Ref, [flush])
+                    end,
+                    Deadline = Now + ?STUCK_MS + Rows div ?ROWS_PER_MS,
+                    collect(Table#table{helper = {Pid, Deadline}, began = Now, rows = Rows},
+                            Listings)
+            catch
+                error:system_limit -> Table
+            end;
+        Table ->
+            Table
     end.
+
+collect(#table{helper = none} = Table, _) ->
+    Table;
+collect(#table{helper = {Pid, Deadline}, last = Last} = Table, Listings) ->
+    Now = now_ms(),
+    case ets:take(Listings, Pid) of
+        [{_, Memory, When}] ->
+            {_, Smaller} = lists:min([{bytes([Each]), Each} || Each <- [Memory, Last]]),
+            pause(When, Table#table{next = Memory, last = Memory, smaller = Smaller});
+        [] when Now < Deadline ->
+            Table;
+        [] ->
+            true = end_helper(Pid, Listings),
+            pause(Now, Table)
+    end.
+
+pause(Ended, #table{began = Began} = Table) ->
+    Table#table{helper = none, due = Ended + ?PAUSES * (Ended - Began)}.
+
+%% is_process_alive/1 waits until the helper has got the signal, so no listing is left behind.
+end_helper(Pid, Listings) ->
+    true = unlink(Pid),
+    true = exit(Pid, kill),
+    _ = is_process_alive(Pid),
+    ets:delete(Listings, Pid).

@@ -36,6 +36,19 @@ defmodule Quorate.ServerTest do
     def handle_call(:get, _from, profile), do: {:reply, profile, profile}
   end
 
+  defmodule Forker do
+    @moduledoc false
+    use Quorate.Server, budget: [processes: 5, action: :stop]
+
+    def init(_key), do: {:ok, 0}
+    def handle_call(:forks, _from, forks), do: {:reply, forks, forks}
+
+    def handle_call(:fork, _from, forks) do
+      tasks = for _ <- 1..10, do: elem(Task.start(Process, :sleep, [:infinity]), 1)
+      {:reply, tasks, forks + 1}
+    end
+  end
+
   defp run(key, fun), do: Profile.call!(key, {:run, fn _, state -> {:reply, fun.(), state} end})
 
   test "outlives a crash and sleep" do
@@ -45,6 +58,23 @@ defmodule Quorate.ServerTest do
     sleep!(Cart, 1)
     assert saved(Cart, 1) == [:pears, :apples]
     assert Cart.items(1) == [:pears, :apples]
+  end
+
+  @tag :capture_log
+  test "its budget stops a server and its tasks, and a retry finds its state" do
+    id = Quorate.Server.id({Forker, 1})
+    assert Forker.call!(1, :forks) == 0
+    tasks = Forker.call!(1, :fork)
+    eventually(fn -> match?({:ok, %{status: {:failed, _}}}, Quorate.sandbox(id)) end)
+
+    assert {:ok, %{status: {:failed, {:quorate_halt, {:budget_exceeded, %{limit: 5}}}}}} =
+             Quorate.sandbox(id)
+
+    refute Enum.any?(tasks, &Process.alive?/1)
+    violations = fn -> Quorate.IsolationEnforcer.violations(id) end
+    eventually(fn -> match?([%{kind: :budget_processes}], violations.()) end)
+    assert Quorate.retry_sandbox(id) == :ok
+    assert Forker.call!(1, :forks) == 1
   end
 
   test "each test has its own keys, which it shares with its processes" do

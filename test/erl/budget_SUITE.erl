@@ -20,12 +20,12 @@ all() ->
 
 groups() ->
     Both = [stop_keeps_the_state, restarts_end_in_a_stop, a_server_restarts_with_its_state,
-            bad_budgets, objects_become_text, a_flood_is_counted],
+            bad_budgets, objects_become_text, a_flood_is_counted, a_budget_has_one_row],
     [{cluster, [], [{in_cluster, [parallel],
                      [all_memory_counts, sharing_and_garbage_are_no_breach, the_other_limits,
                       a_start_that_never_ends, a_temporary_child_keeps_its_state,
                       a_budget_is_changed_and_removed, a_budget_lets_a_sandbox_sleep,
-                      a_child_halts_itself | Both]},
+                      a_child_halts_itself, a_pass_walks_no_table | Both]},
                     every_member_and_the_command_line, reports_wait_for_a_member]},
      {local, [], [{in_local, [parallel], Both}]}].
 
@@ -80,6 +80,7 @@ all_memory_counts(Config) ->
                          end,
              table => fun() -> Table(300, fun() -> lists:seq(1, 1000) end) end,
              in_table => fun() -> Table(5, fun() -> bytes(?MIB) end) end,
+             in_large_table => fun() -> Table(2500, fun() -> bytes(2000) end) end,
              unlinked => fun() -> [spawn(fun() -> hold(bytes(?MIB)) end) || _ <- [1, 2, 3, 4]] end},
     there(Config, fun() ->
         maps:foreach(fun(Id, Way) -> create(Id, #{memory => 3}), keep(Id, Way) end, Ways),
@@ -101,6 +102,29 @@ sharing_and_garbage_are_no_breach(Config) ->
         await_passes(clock_of_shares),
         [?assertEqual({running, []}, {status(Id), quorate:violations(Id)})
          || Id <- [shares, litters]]
+    end).
+
+%% A walk would never end behind a faster writer. It takes at least a reduction for each row.
+a_pass_walks_no_table(Config) ->
+    there(Config, fun() ->
+        Rows = 100000,
+        Test = self(),
+        Leader = spawn_link(fun() -> receive stop -> ok end end),
+        Owner = spawn_link(fun() ->
+                                   true = group_leader(Leader, self()),
+                                   T = ets:new(log, [ordered_set]),
+                                   [true = ets:insert(T, {N}) || N <- lists:seq(1, Rows)],
+                                   garbage_collect(),
+                                   Test ! {filled, ets:info(T, memory)},
+                                   receive stop -> ok end
+                           end),
+        Words = receive {filled, Memory} -> Memory end,
+        {reductions, Before} = process_info(self(), reductions),
+        {Sums, _} = quorate_usage:measure(#{Leader => {true, []}}, quorate_usage:new()),
+        {reductions, After} = process_info(self(), reductions),
+        ?assertMatch(#{Leader := #{memory := Bytes}} when Bytes > 4 * Words, Sums),
+        ?assert(After - Before < Rows),
+        [Pid ! stop || Pid <- [Owner, Leader]]
     end).
 
 the_other_limits(Config) ->
@@ -253,6 +277,15 @@ objects_become_text(Config) ->
                      lists:sort([{Text, N} || #{object := Text, count := N, worker := Worker}
                                                   <- quorate:violations(text), Worker =:= node()])),
         ?assertEqual({error, {badarg, id}}, quorate:violations(<<>>))
+    end).
+
+a_budget_has_one_row(Config) ->
+    there(Config, fun() ->
+        [begin
+             ok = quorate_violations:report(<<"grows">>, budget_memory, Text, 1),
+             ok = flush()
+         end || Text <- [<<"9 MiB, limit 8">>, <<"12 MiB, limit 8">>]],
+        ?assertMatch([#{object := <<"12 MiB, limit 8">>, count := 2}], quorate:violations(grows))
     end).
 
 a_flood_is_counted(Config) ->

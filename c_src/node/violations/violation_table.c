@@ -52,6 +52,14 @@ static struct violation_row *oldest_row(const struct violation_table *table)
     return row_at(violator_at(table->violators.next)->rows.next);
 }
 
+bool violation_is_of_budget(const struct violation *violation)
+{
+    const struct bytes prefix = bytes_of_string("budget_");
+
+    return violation->kind.size >= prefix.size &&
+           memcmp(violation->kind.data, prefix.data, prefix.size) == 0;
+}
+
 static struct violation_row *find_row(const struct violation_table *table,
                                       const struct violation *wanted)
 {
@@ -64,8 +72,9 @@ static struct violation_row *find_row(const struct violation_table *table,
         const struct violation *known = &row_at(item)->violation;
 
         if (known->has_object == wanted->has_object &&
-            bytes_equal(known->object, wanted->object) &&
-            bytes_equal(known->kind, wanted->kind)) {
+            bytes_equal(known->kind, wanted->kind) &&
+            (bytes_equal(known->object, wanted->object) ||
+             violation_is_of_budget(wanted))) {
             return row_at(item);
         }
     }
@@ -161,6 +170,8 @@ static void update(struct violation_table *table, struct violation_row *row,
         return;
     }
     known->last_ms = violation->last_ms;
+    known->object =
+        copy_into(row->object, sizeof(row->object), violation->object);
     known->worker =
         copy_into(row->worker, sizeof(row->worker), violation->worker);
     list_remove(&row->link);

@@ -46,6 +46,10 @@ struct violation_table {
     size_t count;          /* rows */
 };
 
+/* The object of such a violation is a measured value, so its sandbox and kind
+ * have one row, with the last object. */
+bool violation_is_of_budget(const struct violation *violation);
+
 void violation_table_init(struct violation_table *table, uint64_t seed);
 void violation_table_close(struct violation_table *table);
 

@@ -13,8 +13,6 @@
 
 #include <stdlib.h>
 
-#define BUDGET_PREFIX "budget_"
-
 enum {
     KINDS_MAX = 48, /* values of the metric's label, besides `other` */
     ROWS_SIZE_MAX = VIOLATION_ROWS_MAX * 1024,
@@ -324,11 +322,9 @@ struct over_budget {
 static void note_over_budget(void *arg, const struct violation *row)
 {
     struct over_budget *over = (struct over_budget *)arg;
-    const size_t size = sizeof(BUDGET_PREFIX) - 1;
     const struct sandbox *sandbox;
 
-    if (row->last_ms < over->since_ms || row->kind.size < size ||
-        memcmp(row->kind.data, BUDGET_PREFIX, size) != 0) {
+    if (row->last_ms < over->since_ms || !violation_is_of_budget(row)) {
         return;
     }
     sandbox = registry_sandbox(over->registry, row->sandbox);

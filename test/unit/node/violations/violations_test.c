@@ -150,6 +150,15 @@ static void every_member_has_them_also_after_its_restart(void **state)
     remote_tell(worker, "quorate", "violations", "[{\"a\", file, \"/x\", 3}]");
     await(f, lists(f, caller, "count=>5,"));
 
+    /* The measured values of a budget replace each other. */
+    remote_tell(worker, "quorate", "violations",
+                "[{\"a\", budget_memory, \"9 MiB\", 1}]");
+    await(f, lists(f, caller, "object=>\"9 MiB\",count=>1,"));
+    remote_tell(worker, "quorate", "violations",
+                "[{\"a\", budget_memory, \"12 MiB\", 1}]");
+    await(f, lists(f, caller, "object=>\"12 MiB\",count=>2,"));
+    assert_false(lists(f, caller, "9 MiB"));
+
     fixture_disconnect(f, caller);
     fixture_stop(f, 2);
     fixture_start(f, 2);
