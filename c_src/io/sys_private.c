@@ -16,14 +16,31 @@ enum { OF_OTHERS = 077 }; /* all permissions of the group and of others */
  * whole. */
 static bool is_ours(const char *name)
 {
-    static const char *const ends[] = {".wal",       ".snap",      ".snap.new",
-                                       ".snap.part", ".ownership", ".jsonl"};
-    static const char *const names[] = {
-        "lock",          "identity",       "identity.new",  "recovery",
-        "recovery.new",  "joining",        "joining.new",   "host",
-        "host.new",      "hold_version",   "log",           "state.mdb",
-        "state.mdb.new", "state.mdb-lock", "state.journal", "capacity",
-        "capacity.new"};
+    static const char *const ends[] = {".wal", ".snap", ".snap.new",
+                                       ".snap.part", ".ownership"};
+    static const char *const names[] = {"lock",
+                                        "identity",
+                                        "identity.new",
+                                        "recovery",
+                                        "recovery.new",
+                                        "joining",
+                                        "joining.new",
+                                        "host",
+                                        "host.new",
+                                        "hold_version",
+                                        "log",
+                                        "state.mdb",
+                                        "state.mdb.new",
+                                        "state.mdb-lock",
+                                        "state.journal",
+                                        "capacity",
+                                        "capacity.new",
+                                        "revoked",
+                                        "revoked.new",
+                                        "audit.jsonl",
+                                        "audit.1.jsonl",
+                                        "refused.jsonl",
+                                        "refused.1.jsonl"};
     size_t size = strlen(name);
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {

@@ -168,6 +168,11 @@ canary_then_all(Config) ->
         ?assertEqual({error, not_complete}, quorate_deployment:finish(plain)),
         ?assertEqual({error, share_shrinks}, quorate_deployment:promote(plain, #{canary => 29})),
         ?assertMatch({ok, #{status := paused}}, quorate_deployment:pause(Number)),
+        await(audited, fun() ->
+            [] =/= [Text || Records <- [quorate:audit_log(#{})], is_list(Records),
+                            #{function := <<"deployment:pause">>, arguments := Text} <- Records,
+                            string:find(Text, " -> app=plain to={vsn=2 digest=") =/= nomatch]
+        end),
         ?assertMatch({ok, #{canary := 100}}, quorate_deployment:promote(plain)),
         ?assertEqual(healthy, result(plain)),
         ?assertMatch({ok, #{status := finished, moved := 30}}, quorate_deployment:finish(plain)),

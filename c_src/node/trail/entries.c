@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Turns calls into records. A backup or a merge makes a call for each sandbox,
- * which would displace everything else. So beyond a rate, the calls of one peer
- * to one function are only counted by their results. */
+ * which would displace everything else. So beyond a rate, such calls and
+ * refused calls of one peer to one function are only counted by their results.
+ * No other call is ever left out, so a flood can't hide one. */
 #include "base/mem.h"
 #include "etf/reader.h"
 #include "io/tls.h"
 #include "node/links/access.h"
 #include "node/links/links.h"
 #include "node/trail/internal.h"
-#include "registry/options.h"
 
-#include "json/json.h"
 #include <stdio.h>
 #include <time.h>
 
@@ -23,6 +22,7 @@ enum {
 
 struct trail_entry {
     enum trail_series series;
+    const struct api_function *function;
     struct buf caller;       /* fields PEER to FUNCTION */
     struct buf arguments;    /* not escaped yet */
     char call[CALL_ID_SIZE]; /* "": it is only counted */
@@ -31,73 +31,6 @@ struct trail_entry {
 };
 
 /* --- Texts ---------------------------------------------------------------- */
-
-static void put_value(struct buf *text, struct bytes raw)
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    struct etf_reader string = reader;
-    struct etf_list list;
-
-    if (etf_list_begin(&string, &list) == 0 && list.is_string) {
-        buf_put_bytes(text, list.string);
-    } else if (json_put_plain(text, &reader) != 0 &&
-               json_put_term(text, raw) != 0) {
-        buf_printf(text, "?");
-    }
-}
-
-/* Returns whether an argument only names what a call is about. All others may
- * have secrets or data of users, and so may those that are added later. */
-static bool is_shown(uint8_t argument)
-{
-    static const uint8_t shown[] = {
-        API_ARG_ID,      API_ARG_NODE,  API_ARG_NODES,   API_ARG_WORKER,
-        API_ARG_LABELS,  API_ARG_PART,  API_ARG_LEVEL,   API_ARG_PERIOD,
-        API_ARG_EPOCH,   API_ARG_COPY,  API_ARG_CLUSTER, API_ARG_COUNT,
-        API_ARG_SERIALS, API_ARG_DEPLOY};
-
-    return memchr(shown, argument, sizeof(shown)) != NULL;
-}
-
-static void put_argument(struct buf *text, uint8_t argument, struct bytes raw)
-{
-    struct etf_reader reader = etf_reader_of(raw);
-    struct bytes module;
-    struct bytes function;
-    struct bytes target;
-
-    if (is_shown(argument)) {
-        put_value(text, raw);
-    } else if (argument == API_ARG_MFA && etf_read_tuple_of(&reader, 3) == 0 &&
-               etf_read_atom(&reader, &module) == 0 &&
-               etf_read_atom(&reader, &function) == 0) {
-        buf_printf(text, "%.*s:%.*s", (int)module.size, module.data,
-                   (int)function.size, function.data);
-    } else if (argument == API_ARG_OPTIONS &&
-               (options_find(raw, "node", &target) ||
-                options_find(raw, "address", &target))) {
-        put_value(text, target);
-    } else {
-        buf_printf(text, "_");
-    }
-}
-
-static void put_arguments(struct buf *text, const struct trail_call *call)
-{
-    struct etf_reader reader = etf_reader_of(call->args);
-    struct etf_list list;
-    bool has_more = call->args.size > 0 && etf_list_begin(&reader, &list) == 0;
-
-    for (uint32_t i = 0; has_more && i < call->function->arity; i++) {
-        struct bytes raw;
-
-        if (etf_list_next(&list, &has_more) == 0 && has_more &&
-            etf_read_raw(&list.element, &raw) == 0) {
-            buf_printf(text, "%s", i == 0 ? "" : ", ");
-            put_argument(text, call->function->arguments[i], raw);
-        }
-    }
-}
 
 static void put_text(struct buf *line, enum trail_field field, const char *text)
 {
@@ -166,7 +99,8 @@ static void record(struct node *node, const struct trail_entry *entry,
 static void record_tally(struct node *node, struct trail_tally *tally)
 {
     const struct trail_entry entry = {.series = tally->series,
-                                      .caller = tally->caller};
+                                      .caller = tally->caller,
+                                      .arguments = tally->arguments};
 
     for (int i = 0; i < TRAIL_RESULTS_MAX; i++) {
         if (tally->results[i].count > 0) {
@@ -184,7 +118,9 @@ static struct trail_tally *find_tally(const struct node *node,
         struct trail_tally *tally = &node->trail->tallies[i];
 
         if (tally->series == entry->series &&
-            bytes_equal(buf_bytes(&tally->caller), buf_bytes(&entry->caller))) {
+            bytes_equal(buf_bytes(&tally->caller), buf_bytes(&entry->caller)) &&
+            bytes_equal(buf_bytes(&tally->arguments),
+                        buf_bytes(&entry->arguments))) {
             return tally;
         }
     }
@@ -204,10 +140,13 @@ static struct trail_tally *new_tally(struct node *node,
     }
     record_tally(node, oldest);
     buf_close(&oldest->caller);
+    buf_close(&oldest->arguments);
     *oldest =
         (struct trail_tally){.series = entry->series, .began_ms = node->now_ms};
     buf_init(&oldest->caller, TRAIL_LINE_SIZE_MAX);
     buf_put_bytes(&oldest->caller, buf_bytes(&entry->caller));
+    buf_init(&oldest->arguments, TEXT_SIZE_MAX);
+    buf_put_bytes(&oldest->arguments, buf_bytes(&entry->arguments));
     return oldest;
 }
 
@@ -226,6 +165,45 @@ static bool take_turn(struct node *node, const struct trail_entry *entry)
     }
     tally->recorded++;
     return true;
+}
+
+/* Returns whether a backup or a merge calls a function for each sandbox. */
+static bool is_bulk(enum api_type type)
+{
+    static const enum api_type bulk[] = {
+        API_BACKUP_SANDBOXES,    API_BACKUP_COPIES, API_BACKUP_EXPORT,
+        API_BACKUP_STORED,       API_BACKUP_IMPORT, API_BACKUP_IMPORT_STATE,
+        API_BACKUP_IMPORT_BYTES, API_MERGE_BRING,   API_MERGE_TAKE,
+        API_MERGE_TAKE_CHANGED,  API_MERGE_PEEK,    API_MERGE_TAKE_COPY};
+
+    for (size_t i = 0; i < sizeof(bulk) / sizeof(bulk[0]); i++) {
+        if (bulk[i] == type) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns whether programs repeat a call with the same arguments. */
+static bool is_repeated(enum api_type type)
+{
+    return type == API_STORE_MIGRATE || type == API_STORE_ADOPT ||
+           type == API_EXECUTE;
+}
+
+/* Returns whether a call is only counted. Gives the entry its arguments, unless
+ * its tally has none. */
+static bool is_counted(struct node *node, struct trail_entry *entry,
+                       const struct trail_call *call)
+{
+    enum api_type type = call->function->type;
+    bool is_flood = !call->is_accepted || is_bulk(type);
+
+    if (is_flood && !take_turn(node, entry)) {
+        return true;
+    }
+    trail_put_arguments(&entry->arguments, call);
+    return !is_flood && is_repeated(type) && !take_turn(node, entry);
 }
 
 static bool count_result(struct trail_tally *tally, const char *result)
@@ -283,6 +261,7 @@ struct trail_entry *trail_begin(struct node *node,
 
     if (entry != NULL) {
         entry->series = series;
+        entry->function = call->function;
         entry->began_ms = node->now_ms;
         buf_init(&entry->caller, TRAIL_LINE_SIZE_MAX);
         buf_init(&entry->arguments, TEXT_SIZE_MAX);
@@ -295,12 +274,11 @@ struct trail_entry *trail_begin(struct node *node,
         }
         return NULL;
     }
-    if (!take_turn(node, entry)) {
+    if (is_counted(node, entry, call)) {
         return entry;
     }
     (void)snprintf(entry->call, sizeof(entry->call), "%016llx",
                    (unsigned long long)rng_next(&node->rng));
-    put_arguments(&entry->arguments, call);
     if (call->is_accepted) {
         record(node, entry, "started", 1);
         entry->awaited = queue->written + queue->lines.size;
@@ -334,6 +312,8 @@ void trail_answered(struct node *node, struct trail_entry *entry,
         }
         (void)snprintf(result, sizeof(result), "error: %.*s", (int)name.size,
                        name.data);
+    } else if (entry != NULL) {
+        trail_put_outcome(&entry->arguments, entry->function, answer);
     }
     trail_end(node, entry, result);
 }

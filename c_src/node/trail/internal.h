@@ -55,6 +55,15 @@ bool trail_parse(struct bytes line, struct trail_record *ret_record) MUST_USE;
 /* Appends the map of quorate:audit_log(). */
 void trail_put_term(struct buf *term, const struct trail_record *record);
 
+/* --- arguments.c ---------------------------------------------------------- */
+
+/* Appends what a call is about, without data of users or secrets. */
+void trail_put_arguments(struct buf *text, const struct trail_call *call);
+
+/* Appends what a raw answer adds to that: a new revision, or a release. */
+void trail_put_outcome(struct buf *text, const struct api_function *function,
+                       struct bytes answer);
+
 /* --- files.c and reading.c: these block ----------------------------------- */
 
 struct trail_files {
@@ -81,7 +90,8 @@ int trail_read_files(const struct trail_files *files, uint32_t limit,
 
 /* The recent calls of one peer to one function. */
 struct trail_tally {
-    struct buf caller; /* fields PEER to FUNCTION; empty: unused */
+    struct buf caller;    /* fields PEER to FUNCTION; empty: unused */
+    struct buf arguments; /* that these calls have; empty: any */
     enum trail_series series;
     uint64_t began_ms;
     uint32_t recorded; /* calls since then that have records of their own */

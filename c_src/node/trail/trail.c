@@ -333,6 +333,7 @@ static void close_trail(struct node *node)
     }
     for (size_t i = 0; i < TRAIL_TALLIES_MAX; i++) {
         buf_close(&trail->tallies[i].caller);
+        buf_close(&trail->tallies[i].arguments);
     }
 }
 

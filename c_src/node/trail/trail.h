@@ -2,11 +2,12 @@
  * The audit log of management calls (docs/operations/audit-log.md). The
  * ownership journal is another thing: node/audit/.
  *
- *   entries.c  what is recorded of a call, and the counting of repeated calls
- *   trail.c    the queues, the copies for other members, and the part
- *   files.c    writes and rotates the files, in another thread
- *   reading.c  reads the newest records back, in that thread
- *   record.c   the format of a line */
+ *   entries.c    the records of a call, and the counting of repeated calls
+ *   arguments.c  what a record shows of the arguments
+ *   trail.c      the queues, the copies for other members, and the part
+ *   files.c      writes and rotates the files, in another thread
+ *   reading.c    reads the newest records back, in that thread
+ *   record.c     the format of a line */
 #ifndef QUORATE_NODE_TRAIL_TRAIL_H
 #define QUORATE_NODE_TRAIL_TRAIL_H
 
@@ -35,7 +36,7 @@ bool trail_may_proceed(const struct node *node, const struct trail_entry *entry,
                        uint64_t patience_ms);
 
 /* Record the end, and free the entry, which may be NULL. Of the raw term
- * `answer` only `ok` or the name of its error is kept. */
+ * `answer` the result keeps only `ok` or the name of its error. */
 void trail_answered(struct node *node, struct trail_entry *entry,
                     struct bytes answer);
 void trail_end(struct node *node, struct trail_entry *entry,

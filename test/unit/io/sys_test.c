@@ -135,6 +135,29 @@ static void a_rewritten_file_leaves_nothing_behind(void **state)
     assert_int_not_equal(access(temporary, F_OK), 0);
 }
 
+static void only_the_files_of_a_member_become_private(void **state)
+{
+    static const struct {
+        const char *name;
+        mode_t mode;
+    } files[] = {
+        {"audit.1.jsonl", 0600}, {"revoked", 0600}, {"mine.jsonl", 0644}};
+    struct fixture *fixture = (struct fixture *)*state;
+    char path[PATH_SIZE + 64];
+    struct stat status;
+
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        (void)snprintf(path, sizeof(path), "%s/%s", fixture->dir,
+                       files[i].name);
+        assert_ok(sys_write_file(path, bytes_of_string("x")));
+        assert_int_equal(chmod(path, 0644), 0);
+        sys_make_private(fixture->dir);
+        assert_int_equal(stat(path, &status), 0);
+        assert_int_equal(status.st_mode & 0777, files[i].mode);
+        assert_int_equal(unlink(path), 0);
+    }
+}
+
 static void what_is_not_there_is_not_found(void **state)
 {
     struct fixture *fixture = (struct fixture *)*state;
@@ -541,6 +564,7 @@ int main(void)
         TEST(a_rewritten_file_leaves_nothing_behind),
         TEST(new_file_never_replaces_one),
         TEST(directories_are_made_with_their_parents),
+        TEST(only_the_files_of_a_member_become_private),
         TEST(what_is_not_there_is_not_found),
         TEST(a_cookie_is_what_erlang_takes_for_it),
         TEST(a_cookie_that_erlang_refuses_is_refused_by_its_cause),

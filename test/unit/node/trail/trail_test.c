@@ -87,7 +87,8 @@ static void calls_are_recorded_with_their_results(void **state)
     assert_has(log, "cordon\",arguments=>undefined,result=>\"error: badarg\"");
     assert_has(log, "import_bytes");
     assert_has(log, "drain\",arguments=>\"x@h\",result=>\"error: forbidden\"");
-    assert_has(log, "arguments=>\"m:f, x@h\",result=>\"error: forbidden\"");
+    assert_has(log,
+               "arguments=>\"m:f, node=x@h\",result=>\"error: forbidden\"");
     assert_null(strstr(log, "version"));
     /* Only the reading call has no result yet. */
     assert_string_equal(strstr(log, "started"), "started\",count=>1}]");
@@ -95,6 +96,41 @@ static void calls_are_recorded_with_their_results(void **state)
     assert_null(strstr(file_of(f, 0, TRAIL_REFUSED), "secret"));
     assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "web1"), 0);
     assert_int_equal(count_of(file_of(f, 0, TRAIL_REFUSED), "web1"), 3);
+}
+
+static void records_name_what_changes_but_no_value(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *admin = given_admin(f);
+    struct remote *web = fixture_connect(f, 1, "web1@127.0.0.1", 0);
+    const char *log;
+
+    (void)ask(f, admin, "config_sync", "set",
+              "[#{a => \"secret\", \"b.c\" => [secret]}, #{delete => [d]}]");
+    (void)ask(f, admin, "config_sync", "set", "[[{e, secret}]]");
+    (void)ask(f, admin, "config_sync", "set", "[\"secret\"]");
+    (void)ask(f, admin, "config_sync", "merge", "[\"secret\"]");
+    (void)ask(f, admin, "config_sync", "delete", "[[a, \"b.c\"]]");
+    (void)ask(f, admin, "config_sync", "revert", "[4711]");
+    (void)ask(f, admin, "store_manager", "migrate", "[postgres]");
+    (void)ask(f, admin, "backup_manager", "import_state",
+              "[#{run => 7}, #{name => secret}]");
+    (void)ask(f, admin, "quorate", "change_sandbox", "[x, #{priority => 1}]");
+    (void)ask(f, admin, "quorate", "change_sandbox",
+              "[y, #{isolation => #{read => [\"/etc\"], "
+              "functions => #{pay => {m, f, [secret]}}}}]");
+    (void)ask(f, web, "quorate", "change_sandbox", "[z, #{isolation => #{}}]");
+    log = ask(f, admin, "quorate", "audit_log", "[]");
+    assert_has(log, "\"a b.c, delete=d -> revision=");
+    assert_has(log, "set\",arguments=>\"e -> revision=");
+    assert_has(log, "delete\",arguments=>\"a b.c -> revision=");
+    assert_has(log, "\"4711\",result=>\"error: unknown_revision\"");
+    assert_has(log, "migrate\",arguments=>\"postgres\"");
+    assert_has(log, "import_state\",arguments=>\"run=7, _\"");
+    assert_has(log, "\"y, isolation={read=['/etc'] functions=pay}\"");
+    assert_has(log, "\"z, isolation={}\",result=>\"error: forbidden\"");
+    assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "change_sandbox"), 2);
+    assert_null(strstr(file_of(f, 0, TRAIL_CALLS), "secret"));
 }
 
 /* So a function that is added later needs nothing else. */
@@ -107,9 +143,11 @@ static void every_row_with_the_right_is_recorded(void **state)
         int arity;
         enum security_right right;
     } rows[] = {API_TABLE(ROW, ROW, ROW)};
-    static const char *const modules[] = {"quorate", "quorum_manager",
-                                          "load_rebalancer", "backup_manager",
-                                          "cluster_merger"};
+    static const char *const modules[] = {
+        "quorate",        "quorum_manager", "load_rebalancer",
+        "backup_manager", "cluster_merger", "security",
+        "config_sync",    "store_manager",  "partition_detector",
+        "deployment"};
     static const char *const args[] = {"[]",      "[a]",       "[a,a]",
                                        "[a,a,a]", "[a,a,a,a]", "[a,a,a,a,a]"};
     struct fixture *f = *state;
@@ -119,6 +157,8 @@ static void every_row_with_the_right_is_recorded(void **state)
     (void)given_admin(f);
     web = fixture_connect(f, 1, "web1@127.0.0.1", 0);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const uint64_t before = calls;
+
         for (size_t k = 0; k < sizeof(modules) / sizeof(modules[0]); k++) {
             const struct api_function *function = api_lookup(
                 bytes_of_string(modules[k]), bytes_of_string(rows[i].function),
@@ -131,6 +171,8 @@ static void every_row_with_the_right_is_recorded(void **state)
                 calls++;
             }
         }
+        /* Otherwise its module is missing above. */
+        assert_true(rows[i].right != RIGHT_MANAGE || calls > before);
     }
     assert_true(calls > 40);
     await(f, count_of(file_of(f, 0, TRAIL_REFUSED), "error: ") == calls);
@@ -160,19 +202,43 @@ static void a_call_waits_for_its_record(void **state)
     assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "\"ok\""), 2);
 }
 
-static void repeated_calls_are_counted(void **state)
+static void flood(struct fixture *f, struct remote *remote, const char *module,
+                  const char *function, const char *args)
+{
+    uint32_t last = 0;
+
+    for (int i = 0; i < 150; i++) {
+        last = remote_ask(remote, module, function, "%s", args);
+    }
+    (void)fixture_await_answer(f, remote, last);
+}
+
+static void bulk_repeated_and_refused_calls_are_counted(void **state)
 {
     struct fixture *f = *state;
     struct remote *admin = given_admin(f);
-    uint32_t last = 0;
 
-    for (int i = 0; i < 1000; i++) {
-        last =
-            remote_ask(admin, "quorate", "set_log_level", "[links, default]");
-    }
-    (void)fixture_await_answer(f, admin, last);
-    await(f, count_of(file_of(f, 0, TRAIL_CALLS), "\"ok\"") == 1000);
-    assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "\"started\""), 100);
+    flood(f, admin, "cluster_merger", "peek", "[x]");
+    flood(f, admin, "store_manager", "migrate", "[members]");
+    flood(f, admin, "quorate", "cordon", "[{}]");
+    await(f, count_of(file_of(f, 0, TRAIL_CALLS), "\"call\":\"\"") == 3 * 50);
+    assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "\"started\""), 200);
+    assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "\"members\""), 250);
+}
+
+static void a_flood_hides_no_call(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *admin = given_admin(f);
+
+    flood(f, admin, "quorate", "cordon", "[{}]");
+    flood(f, admin, "quorate", "cordon", "['x@h']");
+    flood(f, admin, "store_manager", "migrate", "[members]");
+    (void)ask(f, admin, "quorate", "cordon", "['y@h']");
+    (void)ask(f, admin, "store_manager", "migrate", "[postgres]");
+    await(f, count_of(file_of(f, 0, TRAIL_CALLS), "\"postgres\"") == 2);
+    await(f, count_of(file_of(f, 0, TRAIL_CALLS), "\"y@h\"") == 2);
+    assert_int_equal(count_of(file_of(f, 0, TRAIL_CALLS), "\"x@h\""), 2 * 150);
 }
 
 static void a_broken_disk_stops_no_call_and_hides_no_loss(void **state)
@@ -316,7 +382,9 @@ int main(void)
         TEST(calls_are_recorded_with_their_results),
         TEST(every_row_with_the_right_is_recorded),
         TEST(a_call_waits_for_its_record),
-        TEST(repeated_calls_are_counted),
+        TEST(records_name_what_changes_but_no_value),
+        TEST(bulk_repeated_and_refused_calls_are_counted),
+        TEST(a_flood_hides_no_call),
         TEST(a_broken_disk_stops_no_call_and_hides_no_loss),
         cmocka_unit_test_setup_teardown(other_members_get_copies, fixture_three,
                                         fixture_close),
