@@ -12,13 +12,22 @@
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
 #include "registry/iterator.h"
+#include "registry/release_limits.h"
 #include "registry/relocations.h"
 
+/* More than the numbers in a worker's record or a sandbox's extras take. */
+enum { NUMBERS_SIZE_MAX = 1024 };
+
+_Static_assert(NUMBERS_SIZE_MAX + REGISTRY_NODE_SIZE_MAX +
+                       REGISTRY_PROCESS_SIZE_MAX + REGISTRY_LABELS_SIZE_MAX +
+                       RELEASE_OFFER_SIZE_MAX <=
+                   SNAPSHOT_RECORD_SIZE_MAX,
+               "every worker fits into a record");
 _Static_assert(1 + 5 * 4 + REGISTRY_ID_SIZE_MAX + REGISTRY_SPEC_SIZE_MAX +
                        REGISTRY_OPTIONS_SIZE_MAX + REGISTRY_PID_SIZE_MAX +
                        REGISTRY_REASON_SIZE_MAX + 4 + 3 * 8 + 2 * 4 + 5 +
                        REGISTRY_REPLICAS_MAX * 8 + 1 + 1 + 2 * 8 + 1 +
-                       REGISTRY_REPLICAS_MAX * 8 + 1 + 4 <=
+                       REGISTRY_REPLICAS_MAX * 8 + 1 + 4 + NUMBERS_SIZE_MAX <=
                    SNAPSHOT_RECORD_SIZE_MAX,
                "every sandbox fits into a record");
 _Static_assert(1 + 3 * 4 + REGISTRY_NAME_SIZE_MAX + REGISTRY_PID_SIZE_MAX +

@@ -5,9 +5,12 @@
 #include "command/backups_extra.h"
 #include "command/database_extra.h"
 #include "command/releases_record.h"
+#include "command/snapshot_record.h"
 #include "registry/alarms.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
+
+enum { HEAD_SIZE = 1 + 4 }; /* bytes of a tag and a length */
 
 /* --- The cluster ---------------------------------------------------------- */
 
@@ -74,14 +77,24 @@ static int take_revocations(struct command_machine *machine,
                            : revocations_add(&machine->revocations, entries, 0);
 }
 
-const struct extra machine_extras[] = {
-    {10, put_first_epoch, take_first_epoch},
-    {20, backups_extra_put, backups_extra_take},
-    {60, put_releases, take_releases},
-    {70, put_revocations, take_revocations},
-    {80, database_extra_put, database_extra_take},
-    {0},
-};
+/* The last column is the largest size of the value, in bytes. The encodings of
+ * the two structures add at most the lengths of three names. */
+#define MACHINE_EXTRAS(ROW)                                              \
+    ROW(10, put_first_epoch, take_first_epoch, 8)                        \
+    ROW(20, backups_extra_put, backups_extra_take,                       \
+        sizeof(struct backups) + 12)                                     \
+    ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)         \
+    ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX) \
+    ROW(80, database_extra_put, database_extra_take, sizeof(struct database))
+
+#define AS_EXTRA(tag, put, take, size_max) {tag, put, take},
+const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};
+
+#define AS_ROOM(tag, put, take, size_max) \
+    uint8_t room_##tag[HEAD_SIZE + (size_max)];
+_Static_assert(1 + sizeof(struct {MACHINE_EXTRAS(AS_ROOM)}) <=
+                   SNAPSHOT_RECORD_SIZE_MAX,
+               "all extras of the cluster fit into their one record");
 
 /* --- Workers -------------------------------------------------------------- */
 
@@ -252,8 +265,6 @@ const struct extra sandbox_extras[] = {
 };
 
 /* --- Encoding ------------------------------------------------------------- */
-
-enum { HEAD_SIZE = 1 + 4 };
 
 void extras_put(const struct command_machine *machine, struct buf *bytes,
                 const struct extra *table, const void *item)
