@@ -79,6 +79,7 @@ set_cookies(Cookie, Alternate) ->
 %% distribution automatically, unless that has a `verify_fun' already; call it from there then.
 -spec verify_certificate(tuple(), term(), State) -> {valid | unknown, State} | {fail, term()}.
 verify_certificate(Certificate, Event, State) ->
+    ok = quorate_dist_tls:note_own_guard(),
     quorate_revocations:verify(Certificate, Event, State).
 
 %% Internals

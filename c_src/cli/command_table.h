@@ -295,7 +295,7 @@
         security_identity_question, "NAME@HOST", 1, ASKS,                      \
         "show what a node has proved",                                         \
         "quorate security identity app1@10.0.0.1 -t q1@10.0.0.1")              \
-    ASK(SECURITY_REVOKE, "security revoke", client_run,                        \
+    ASK(SECURITY_REVOKE, "security revoke", security_revoke,                   \
         security_revoke_question, "SERIAL|FILE...", OPTIONS_WORDS_MAX,         \
         TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
         "revoke certificates; cut their links",                                \

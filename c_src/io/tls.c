@@ -206,9 +206,10 @@ static int ignore_dates(int is_ok, X509_STORE_CTX *check)
            reason == X509_V_ERR_CERT_NOT_YET_VALID;
 }
 
-/* Verifies our own certificate with our own authorities, without the dates.
- * Returns X509_V_OK or the reason. */
-static int verify_chain(SSL_CTX *context, struct tls_identity *ret_identity)
+/* Verifies our own certificate with our own authorities, without the dates, for
+ * a purpose of OpenSSL. Returns X509_V_OK or the reason. */
+static int verify_chain(SSL_CTX *context, const char *purpose,
+                        struct tls_identity *ret_identity)
 {
     X509 *certificate = SSL_CTX_get0_certificate(context);
     X509_STORE_CTX *check = X509_STORE_CTX_new();
@@ -219,7 +220,7 @@ static int verify_chain(SSL_CTX *context, struct tls_identity *ret_identity)
     if (check != NULL &&
         X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context), certificate,
                             sent) == 1 &&
-        X509_STORE_CTX_set_default(check, "ssl_server") == 1) {
+        X509_STORE_CTX_set_default(check, purpose) == 1) {
         /* With dates it prefers a valid authority to an expired namesake. */
         X509_STORE_CTX_set_verify_cb(check, ignore_dates);
         reason = X509_verify_cert(check) == 1 ? X509_V_OK
@@ -238,9 +239,16 @@ static bool allows_member(const struct tls_identity *identity)
     return identity->role[0] == '\0' || strcmp(identity->role, "member") == 0;
 }
 
+static bool may_dial(SSL_CTX *context)
+{
+    struct tls_identity identity;
+
+    return verify_chain(context, "ssl_client", &identity) == X509_V_OK;
+}
+
 /* Refuses a certificate that is worse than the certificate in use. */
-static int check_renewal(const struct tls *tls, const struct tls_identity *next,
-                         struct buf *error)
+static int check_renewal(const struct tls *tls, SSL_CTX *context,
+                         const struct tls_identity *next, struct buf *error)
 {
     const struct tls_config *config = &tls->config;
 
@@ -260,6 +268,11 @@ static int check_renewal(const struct tls *tls, const struct tls_identity *next,
                    "the certificate %s has the role %s; issue it with `--role "
                    "member`",
                    config->cert_file, next->role);
+    } else if (may_dial(tls->context) && !may_dial(context)) {
+        buf_printf(error,
+                   "the certificate %s lacks the key usage clientAuth, so "
+                   "peers would refuse this member's connections",
+                   config->cert_file);
     } else {
         return 0;
     }
@@ -271,7 +284,7 @@ static int check_as_peer(const struct tls *tls, SSL_CTX *context,
                          struct tls_identity *ret_identity, struct buf *error)
 {
     const struct tls_config *config = &tls->config;
-    int reason = verify_chain(context, ret_identity);
+    int reason = verify_chain(context, "ssl_server", ret_identity);
 
     if (config->member == NULL) {
         return 0;
@@ -293,7 +306,9 @@ static int check_as_peer(const struct tls *tls, SSL_CTX *context,
                    config->cert_file, config->member, config->member);
         return ERR_BADARG;
     }
-    return tls->context == NULL ? 0 : check_renewal(tls, ret_identity, error);
+    return tls->context == NULL
+               ? 0
+               : check_renewal(tls, context, ret_identity, error);
 }
 
 static int list_authorities(const SSL_CTX *context, struct buf *list,

@@ -10,9 +10,12 @@
 
 -type der() :: binary().
 -type credentials() :: #{chain := [der(), ...], key := {atom(), der()}, authorities := [der()],
-                         signer := der(), fits_name := boolean()}.
+                         signer := der(), fits_name := boolean(), may_work := boolean(),
+                         usages := [server | client]}.
 
 -define(ALTERNATIVE_NAMES, {2, 5, 29, 17}).
+-define(EXTENDED_USAGE, {2, 5, 29, 37}).
+-define(USAGES, [{server, {1, 3, 6, 1, 5, 5, 7, 3, 1}}, {client, {1, 3, 6, 1, 5, 5, 7, 3, 2}}]).
 -define(KEY_TYPES, ['PrivateKeyInfo', 'ECPrivateKey', 'RSAPrivateKey']).
 
 %% @doc Returns the serial number, as members compare it.
@@ -82,7 +85,8 @@ verify([Own | _] = Chain, [Key | _], Authorities, Node) ->
         [Signer | _] ->
             case is_key_of(Key, Own) of
                 true -> {ok, #{chain => Chain, key => Key, authorities => Authorities,
-                               signer => Signer, fits_name => fits_name(Own, Node)}};
+                               signer => Signer, fits_name => fits_name(Own, Node),
+                               may_work => may_work(Own), usages => usages(Own)}};
                 false -> {error, "the key does not belong to the certificate"}
             end
     end.
@@ -107,10 +111,23 @@ is_key_of({Type, Der}, Certificate) ->
 fits_name(Certificate, Node) ->
     Name = atom_to_list(Node),
     [_, Host] = string:split(Name, "@"),
-    Extensions = [Extension || is_list(element(11, signed_part(Certificate))),
-                               Extension <- element(11, signed_part(Certificate))],
-    Names = [Address || {'Extension', ?ALTERNATIVE_NAMES, _, [_ | _] = All} <- Extensions,
-                        {rfc822Name, Address} <- All],
+    Names = [Address || {rfc822Name, Address} <- extension(?ALTERNATIVE_NAMES, Certificate)],
     Hosts = [{dns_id, Host} | [{ip, Ip} || {ok, Ip} <- [inet:parse_strict_address(Host)]]],
     (Names =:= [] orelse lists:member(Name, Names))
         andalso public_key:pkix_verify_hostname(Certificate, Hosts).
+
+%% As tls_names_role() of the members: the lowest role counts, and no role sets no limit.
+may_work(Certificate) ->
+    Names = extension(?ALTERNATIVE_NAMES, Certificate),
+    [] =:= [Role || {uniformResourceIdentifier, "urn:quorate:role:" ++ Role} <- Names,
+                    Role =/= "worker", Role =/= "member"].
+
+usages(Certificate) ->
+    Allowed = extension(?EXTENDED_USAGE, Certificate),
+    [Usage || {Usage, Id} <- ?USAGES, Allowed =:= [] orelse lists:member(Id, Allowed)].
+
+%% Returns the elements of an extension that is a list.
+extension(Id, Certificate) ->
+    Extensions = element(11, signed_part(Certificate)),
+    [Element || is_list(Extensions), {'Extension', Found, _, [_ | _] = All} <- Extensions,
+                Found =:= Id, Element <- All].

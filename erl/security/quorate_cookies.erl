@@ -7,7 +7,7 @@
 %% {@link choose/2}.
 -module(quorate_cookies).
 
--export([get/0, set/2, pin/2, ids/1, id/1, choose/2, is_weak/1, parse/1, read/1]).
+-export([get/0, set/2, pin/2, proved/2, ids/1, id/1, choose/2, is_weak/1, parse/1, read/1]).
 
 -export_type([cookies/0, ids/0]).
 
@@ -19,6 +19,9 @@
 -define(ALTERNATE, {?MODULE, alternate}).
 %% The nodes that have got their own cookie here. The kernel can't forget such a cookie.
 -define(PINNED, {?MODULE, pinned}).
+%% The cookie ids of the links that were open at a change, by controller. They outlast the
+%% application, as the links do.
+-define(PROVED, {?MODULE, proved}).
 %% As in c_src/security/cookies.c.
 -define(STRONG_SIZE_MIN, 24).
 -define(STRONG_DIFFERENT_MIN, 10).
@@ -37,6 +40,9 @@ set({Cookie, Alternate} = Cookies, Peers) ->
 %% @doc Sets the cookie of each peer. A cookie that the application has set for a node stays.
 -spec pin(cookies(), #{node() => ids()}) -> ok.
 pin({Cookie, _} = Cookies, Peers) ->
+    Links = erlang:system_info(dist_ctrl),
+    ok = persistent_term:put(?PROVED, maps:from_list([{Controller, proved(Node, Controller)}
+                                                      || {Node, Controller} <- Links])),
     Pinned = persistent_term:get(?PINNED, #{}),
     Default = erlang:get_cookie(),
     New = maps:filter(fun(Node, Ids) ->
@@ -49,6 +55,11 @@ pin({Cookie, _} = Cookies, Peers) ->
                  end, All),
     _ = map_size(New) > 0 andalso persistent_term:put(?PINNED, All),
     ok.
+
+%% @doc Returns the id of the cookie with which an open link was made.
+-spec proved(node(), Controller :: pid() | port()) -> pos_integer().
+proved(Node, Controller) ->
+    maps:get(Controller, persistent_term:get(?PROVED, #{}), id(erlang:get_cookie(Node))).
 
 %% @doc Returns the cookie for a peer with these ids. The peer gets the same result.
 -spec choose(cookies(), ids()) -> atom().

@@ -18,13 +18,17 @@
 -define(PAUSE_MAX_MS, 30000).
 %% As DISCONNECT_DELAY_MS of the members: the answers must pass the stale links first.
 -define(DISCONNECT_MS, 1000).
+%% A worker reaches a member long before a revocation that it has from another worker lapses.
+-define(UNCONFIRMED_MS, 600000).
 
 -record(link,
         {controller :: pid() | port(),
          cookie :: pos_integer(), % its id
-         serial :: non_neg_integer() | undefined,
+         is_early :: boolean(),   % older than this process, so its authorities are unknown
+         serial :: non_neg_integer() | unreadable | undefined,
          expiry = infinity :: non_neg_integer() | infinity,
-         signers = [] :: [binary()]}). % one of these authorities has vouched for the peer
+         %% The authorities that must be trusted for the peer's certificate to count.
+         needs = {all, []} :: {any | all, [binary()]}}).
 
 -record(state,
         {cookie_file :: file:filename_all() | none,
@@ -83,7 +87,7 @@ init(CookieFile) ->
                    tls = quorate_dist_tls:new()},
     _ = (CookieFile =/= none orelse quorate_dist_tls:is_on())
         andalso erlang:send_after(?POLL_MS, self(), poll),
-    Linked = lists:foldl(fun link_up/2, State, nodes(connected)),
+    Linked = lists:foldl(fun(Node, Acc) -> link_up(Node, true, Acc) end, State, nodes(connected)),
     {ok, start_exchange(has_alternate(), Linked#state{tried = {ok, quorate_cookies:get()}})}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
@@ -108,6 +112,9 @@ handle_call(_, _, State) ->
 handle_cast({told, #{revoked := Entries} = Body}, #state{rotates = Rotates} = State) ->
     ok = revoke(Entries, State),
     {noreply, State#state{rotates = maps:get(rotates, Body, Rotates) =:= true}};
+handle_cast({passed_on, Entries}, State) ->
+    _ = quorate_revocations:add_unconfirmed(Entries, ?UNCONFIRMED_MS) andalso enforce(State),
+    {noreply, State};
 handle_cast(attached, #state{rotates = Rotates} = State) ->
     {noreply, start_exchange(Rotates orelse has_alternate(), State)};
 handle_cast(_, State) ->
@@ -116,10 +123,14 @@ handle_cast(_, State) ->
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info(poll, #state{tls = Tls} = State) ->
     _ = erlang:send_after(?POLL_MS, self(), poll),
-    _ = quorate_revocations:entries() =/= <<>> andalso quorate_dist_tls:guard(),
+    _ = quorate_revocations:is_empty() orelse quorate_dist_tls:guard(),
     {noreply, poll_cookies(State#state{tls = quorate_dist_tls:poll(Tls)})};
+%% From a member that this worker is not attached to.
+handle_info({quorate, 1, security, #{revoked := Entries}}, State) ->
+    ok = revoke(Entries, State),
+    {noreply, State};
 handle_info({nodeup, Node, _}, State) ->
-    {noreply, link_up(Node, State)};
+    {noreply, link_up(Node, false, State)};
 handle_info({nodedown, Node, _}, #state{links = Links} = State) ->
     {noreply, State#state{links = maps:remove(Node, Links)}};
 handle_info({inspected, Node, #link{controller = Controller} = Link},
@@ -154,19 +165,16 @@ exchange(News) ->
 %% @doc Adds the peer's certificate to a link. The TLS connection may be slow to answer.
 -spec inspect(pid(), {node(), #link{}}, [binary()]) -> ok.
 inspect(Server, {Node, #link{controller = Controller} = Link}, Authorities) ->
-    case quorate_dist_tls:peer_certificate(Controller) of
-        {ok, Certificate} ->
-            Signers = case quorate_certificate:signers([Certificate], Authorities) of
-                          [] -> Authorities; % by an intermediate certificate
-                          Direct -> Direct
-                      end,
-            Server ! {inspected, Node, Link#link{serial = quorate_certificate:serial(Certificate),
-                                                 expiry = quorate_certificate:expiry(Certificate),
-                                                 signers = Signers}},
-            ok;
-        none ->
-            ok
-    end.
+    Inspected = case quorate_dist_tls:peer_certificate(Controller) of
+                    {ok, Certificate} ->
+                        Link#link{serial = quorate_certificate:serial(Certificate),
+                                  expiry = quorate_certificate:expiry(Certificate),
+                                  needs = needs(Certificate, Authorities, Link)};
+                    none ->
+                        Link#link{serial = unreadable}
+                end,
+    Server ! {inspected, Node, Inspected},
+    ok.
 
 %% Internals: cookies
 
@@ -255,48 +263,62 @@ release(#state{waiting = Waiting} = State) ->
 
 %% Internals: links
 
-link_up(Node, #state{links = Links, tls = Tls} = State) ->
+link_up(Node, IsEarly, #state{links = Links, tls = Tls} = State) ->
     case lists:keyfind(Node, 1, erlang:system_info(dist_ctrl)) of
         {Node, Controller} ->
-            Link = #link{controller = Controller,
-                         cookie = quorate_cookies:id(erlang:get_cookie(Node))},
-            ok = start_inspection(Node, Link, Tls),
+            Link = #link{controller = Controller, is_early = IsEarly,
+                         cookie = quorate_cookies:proved(Node, Controller)},
+            _ = quorate_dist_tls:is_on() andalso start_inspection(Node, Link, Tls),
             ok = pass_on(quorate_revocations:entries(), [Node || lists:member(Node, nodes())]),
             State#state{links = Links#{Node => Link}};
         false ->
             State
     end.
 
-start_inspection(Node, #link{controller = Controller} = Link, Tls) when is_pid(Controller) ->
+start_inspection(Node, Link, Tls) ->
     Arguments = [self(), {Node, Link}, quorate_dist_tls:authorities(Tls)],
     try spawn(?MODULE, inspect, Arguments) of
         _ -> ok
     catch
         error:system_limit -> apply(?MODULE, inspect, Arguments)
-    end;
-start_inspection(_, _, _) ->
-    ok.
+    end.
 
-revoke(Entries, #state{links = Links}) ->
+%% OTP doesn't keep the peer's chain. So behind an intermediate certificate may be any authority
+%% that was trusted at the handshake.
+needs(_, [], _) ->
+    {all, []};
+needs(Certificate, Authorities, #link{is_early = IsEarly}) ->
+    case quorate_certificate:signers([Certificate], Authorities) of
+        [] when not IsEarly -> {all, Authorities};
+        Signers -> {any, Signers}
+    end.
+
+is_trusted({all, Authorities}, Trusted) -> Authorities -- Trusted =:= [];
+is_trusted({any, Authorities}, Trusted) -> Authorities -- Trusted =/= Authorities.
+
+revoke(Entries, State) ->
     case quorate_revocations:add(Entries) of
         true ->
-            ok = quorate_dist_tls:guard(),
-            ok = cut_revoked(Links),
+            ok = enforce(State),
             pass_on(quorate_revocations:entries(), nodes());
         false ->
             ok
     end.
 
+enforce(#state{links = Links}) ->
+    ok = quorate_dist_tls:guard(),
+    cut_revoked(Links).
+
 pass_on(<<>>, _) ->
     ok;
 pass_on(Entries, Nodes) ->
-    _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {told, #{revoked => Entries}}},
+    _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {passed_on, Entries}},
                      [noconnect, nosuspend]) || Node <- Nodes],
     ok.
 
 cut_revoked(Links) ->
     cut(maps:filter(fun(_, #link{serial = Serial}) ->
-                            Serial =/= undefined andalso quorate_revocations:is_revoked(Serial)
+                            is_integer(Serial) andalso quorate_revocations:is_revoked(Serial)
                     end, Links), "its certificate is revoked").
 
 %% disconnect_node/1 could hit a newer link of that name, and waits for a peer that doesn't read.
@@ -310,8 +332,8 @@ stale_links(#state{links = Links, tls = Tls}) ->
     Ids = quorate_cookies:ids(quorate_cookies:get()),
     Trusted = quorate_dist_tls:authorities(Tls),
     Now = os:system_time(second),
-    maps:filter(fun(Node, #link{cookie = Id, expiry = Expiry, signers = Signers}) ->
-                        Expiry < Now orelse (Signers =/= [] andalso Signers -- Trusted =:= Signers)
+    maps:filter(fun(Node, #link{cookie = Id, expiry = Expiry, needs = Needs}) ->
+                        Expiry < Now orelse not is_trusted(Needs, Trusted)
                             orelse not lists:member(Id, [quorate_cookies:id(erlang:get_cookie(Node))
                                                          | Ids])
                 end, Links).
@@ -325,7 +347,9 @@ facts(#state{tls = Tls, links = Links, cookie_error = CookieError} = State) ->
     Facts = quorate_dist_tls:facts(Tls),
     Errors = [Text || Text <- [maps:get(reload_error, Facts, undefined), CookieError],
                       Text =/= undefined],
-    Facts#{cookie => id_text(Cookie), alternate_cookie => id_text(Alternate),
+    IsBlind = lists:keymember(unreadable, #link.serial, maps:values(Links)),
+    Facts#{revokes_late => IsBlind orelse maps:get(revokes_late, Facts, false),
+           cookie => id_text(Cookie), alternate_cookie => id_text(Alternate),
            rotates => Alternate =/= [],
            weak_cookie => lists:any(fun quorate_cookies:is_weak/1, [Own, Cookie, Alternate]),
            plain_links => case quorate_dist_tls:is_on() of true -> 0; false -> map_size(Links) end,

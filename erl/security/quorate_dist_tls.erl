@@ -1,26 +1,31 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The TLS distribution of this node. OTP has no public functions for it, so all that relies
-%% on its internals is here; credentials_SUITE runs it on each supported release.
+%% on its internals is here; worker_tls_SUITE runs it on each supported release.
 %%
 %% OTP reads the options of `-ssl_dist_optfile' from a table, for each new connection. It would
 %% reload each of the files alone and unverified, every two minutes. So the verified contents
 %% replace the paths in that table, all at once.
 -module(quorate_dist_tls).
 
--export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, peer_certificate/1]).
+-export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, note_own_guard/0]).
+-export([peer_certificate/1]).
 
 -export_type([files/0]).
 
 -define(TABLE, ssl_dist_opts).
 -define(ROLES, [server, client]).
 -define(PATHS, {?MODULE, paths}).
+-define(OWN_GUARD, {?MODULE, own_guard}).
 -define(CALL_MS, 5000).
 %% Refused files are tried again: a certificate may not have been valid yet.
 -define(RETRY_MS, 60000).
+%% Without the table, OTP has loaded changed files after this time.
+-define(OTP_RELOAD_MS, 125000).
 
 -record(files,
         {seen :: term(),  % the contents at the last poll
+         load_at = erlang:monotonic_time(millisecond) :: integer(), % when they count, if they stay
          tried :: term(), % the contents that were last loaded, or refused
          retry_at = infinity :: integer() | infinity,
          loaded = #{} :: #{server | client => quorate_certificate:credentials()},
@@ -35,19 +40,22 @@ is_on() ->
 -spec new() -> files().
 new() ->
     case is_on() of
-        true -> load(read(), #files{});
+        true -> ok = forbid_resumption(), load(read(), #files{});
         false -> #files{}
     end.
 
 %% @doc Loads changed files once they have stayed the same for a poll, so that a certificate and
-%% its key fit.
+%% its key fit. Files that only OTP can load count when it must have done so.
 -spec poll(files()) -> files().
-poll(#files{seen = Seen, tried = Tried, retry_at = RetryAt} = Files) ->
-    IsDue = erlang:monotonic_time(millisecond) >= RetryAt,
+poll(#files{seen = Seen, tried = Tried, load_at = LoadAt, retry_at = RetryAt} = Files) ->
+    ok = forbid_resumption(),
+    Now = erlang:monotonic_time(millisecond),
     case read() of
-        Tried when not IsDue -> Files#files{seen = Tried};
-        Seen -> load(Seen, Files);
-        Contents -> Files#files{seen = Contents}
+        Tried when Now < RetryAt -> Files#files{seen = Tried, load_at = Now};
+        Seen when Now >= LoadAt -> load(Seen, Files);
+        Seen -> Files;
+        {undefined, _} = Contents -> Files#files{seen = Contents, load_at = Now + ?OTP_RELOAD_MS};
+        Contents -> Files#files{seen = Contents, load_at = Now}
     end.
 
 %% @doc Returns the facts about TLS for c_src/node/security/facts.c.
@@ -77,13 +85,18 @@ facts(#files{loaded = Loaded, error = Error} = Files) ->
 authorities(#files{loaded = Loaded}) ->
     lists:usort([Authority || #{authorities := All} <- maps:values(Loaded), Authority <- All]).
 
-%% @doc Makes handshakes refuse revoked certificates. A resumed session would not be verified.
+%% @doc Makes handshakes refuse revoked certificates.
 -spec guard() -> ok.
 guard() ->
     Verify = {verify_fun, {fun quorate_revocations:verify/3, []}},
-    install([{Role, [Verify | without_resumption(Options)]}
+    install([{Role, [Verify | Options]}
              || Role <- ?ROLES, can_guard(Role), Options <- [options(Role)],
                 not lists:keymember(verify_fun, 1, Options)]).
+
+%% @doc Notes that a `verify_fun' of the user checks for revocations.
+-spec note_own_guard() -> ok.
+note_own_guard() ->
+    persistent_term:put(?OWN_GUARD, true). % nothing, if it is there
 
 %% @doc Returns the certificate of the peer behind a distribution controller. May block.
 -spec peer_certificate(pid() | port()) -> {ok, binary()} | none.
@@ -155,7 +168,14 @@ is_ours(undefined) ->
     true;
 is_ours({Verify, _}) ->
     {module, Module} = erlang:fun_info(Verify, module),
-    Module =:= quorate_revocations orelse Module =:= quorate_security.
+    Module =:= quorate_revocations orelse Module =:= quorate_security
+        orelse persistent_term:get(?OWN_GUARD, false).
+
+%% A resumed session is not verified, so it would outlast a revocation, and its authority.
+forbid_resumption() ->
+    install([{Role, Changed} || ets:whereis(?TABLE) =/= undefined, Role <- ?ROLES,
+                                Options <- [options(Role)],
+                                Changed <- [without_resumption(Options)], Changed =/= Options]).
 
 without_resumption(Options) ->
     case proplists:get_value(versions, Options) of
@@ -194,7 +214,8 @@ paths(Role) ->
     end.
 
 load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
-    Results = [{Role, check(quorate_certificate:load(Pems, node()), maps:get(Role, Before, #{}))}
+    Results = [{Role, check(Role, quorate_certificate:load(Pems, node()),
+                            maps:get(Role, Before, #{}))}
                || {Role, Pems} <- ByRole],
     Files1 = Files#files{seen = Contents, tried = Contents, retry_at = infinity},
     case [Why || {_, {error, Why}} <- Results] of
@@ -215,19 +236,27 @@ refuse(Why, Files) ->
         true ->
             Files;
         false ->
-            logger:error("quorate: the TLS files of this node can't be used: ~ts; the earlier "
-                         "files stay in use until the node restarts", [Why]),
+            Effect = case ets:whereis(?TABLE) of
+                         undefined -> "OTP loads them nevertheless, so new links may fail";
+                         _ -> "the earlier files stay in use until the node restarts"
+                     end,
+            logger:error("quorate: the TLS files of this node can't be used: ~ts; ~ts",
+                         [Why, Effect]),
             Files#files{error = Why}
     end.
 
-check({ok, #{fits_name := false}}, #{fits_name := true}) ->
+check(_, {ok, #{fits_name := false}}, #{fits_name := true}) ->
     {error, "the certificate is not for " ++ atom_to_list(node())};
-check({ok, #{chain := [Certificate | _]}} = Result, _) ->
-    case quorate_revocations:is_revoked(quorate_certificate:serial(Certificate)) of
-        true -> {error, "the certificate is revoked"};
-        false -> Result
+check(_, {ok, #{may_work := false}}, #{may_work := true}) ->
+    {error, "the certificate has the role client; issue it with `--role worker`"};
+check(Role, {ok, #{chain := [Certificate | _], usages := Usages}} = Result, Before) ->
+    case {quorate_revocations:is_revoked(quorate_certificate:serial(Certificate)),
+          lists:member(Role, maps:get(usages, Before, []) -- Usages)} of
+        {true, _} -> {error, "the certificate is revoked"};
+        {_, true} -> {error, lists:concat(["the certificate lacks the key usage ", Role, "Auth"])};
+        _ -> Result
     end;
-check(Error, _) ->
+check(_, Error, _) ->
     Error.
 
 with_credentials(#{chain := Chain, key := Key, authorities := Authorities}, Options) ->

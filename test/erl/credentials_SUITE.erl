@@ -17,10 +17,7 @@ suite() ->
 
 all() ->
     [embedded_members_rotate_and_revoke, members_change_to_tls_one_at_a_time,
-     revocations_survive_a_merge_a_restore_and_a_recovery, {group, otp27}, {group, otp29}].
-
-groups() ->
-    [{Release, [], [workers_reload_and_revoke]} || Release <- [otp27, otp29]].
+     revocations_survive_a_merge_a_restore_and_a_recovery].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(credentials)} | Config].
@@ -28,14 +25,11 @@ init_per_suite(Config) ->
 end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
-init_per_group(Release, Config) ->
-    quorate_ct:in_release(Release, Config).
-
-end_per_group(_, _) ->
-    ok.
-
 end_per_testcase(_, Config) ->
-    quorate_ct:end_all(?config(context, Config)).
+    #{work := Work} = Context = ?config(context, Config),
+    ok = quorate_ct:end_all(Context),
+    [ok = file:rename(Log, filename:join(Work, filename:basename(Log)))
+     || Log <- filelib:wildcard(Work ++ "/standalone/*.log")].
 
 %% Embedded members
 
@@ -165,7 +159,11 @@ revoke(Context, [A, #{node := NameB} = B, #{node := NameC} = C]) ->
     ?assertEqual(pang, call(B, net_adm, ping, [NameC])),
 
     %% A member. One more would cost the majority.
-    ok = Revoke([MemberC]),
+    true = await(revoked, fun() ->
+        {Status, _, Note} = cli(Context, A, ["security", "revoke",
+                                             binary_to_list(maps:get(MemberC, Serials))]),
+        Status =:= 0 andalso ct:pal("~ts", [Note]) =:= ok
+    end),
     true = await(member_is_cut, fun() ->
         call(A, quorate_security, verify_node_identity, [MemberC]) =:= {error, not_connected}
     end),
@@ -204,23 +202,28 @@ revoke(Context, [A, #{node := NameB} = B, #{node := NameC} = C]) ->
 %% Standalone members
 
 members_change_to_tls_one_at_a_time(Config) ->
-    #{work := Work} = Plain = (?config(context, Config))#{host => "localhost"},
+    #{work := Work} = Plain = with_own_cookie_file(?config(context, Config)),
     Tls = Plain#{pki => ct_tls:authority(Plain, "standalone-pki")},
-    [#{node := Name, port := Port} | _] = First = quorate_ct:members(Plain, ["q1", "q2", "q3"]),
+    [#{node := Name, port := Port} | _] = First =
+        quorate_ct:members(Plain, ["q1", "q2", "q3"], ct_cluster:long_leases()),
+    Settings = [{member, {existing, [Node || #{node := Node} <- First]}},
+                {cookie_file, filename:join(Work, "cookie")}],
     Ask = fun(Words) ->
         Target = lists:concat([Name, "=127.0.0.1:", Port]),
         {Status, Text, _} =
             quorate_ct:run(Plain, quorate,
                            Words ++ ["-t", Target, "--cookie-file", filename:join(Work, "cookie"),
-                                     "--tls-optional=true", "-o", "json"
-                                     | ct_tls:member_args(Tls, Name)]),
-        {Status, Text =/= <<>> andalso ct_json:decode(Text)}
+                                     "--tls-optional=true" | ct_tls:member_args(Tls, Name)]
+                           ++ [Word || hd(Words) =/= "wait", Word <- ["-o", "json"]]),
+        {Status, hd(Words) =/= "wait" andalso Text =/= <<>> andalso ct_json:decode(Text)}
     end,
     Await = fun(Modes) ->
         true = await({linked, Modes}, fun() ->
             case {Ask(["security", "credentials"]), Ask(["status"])} of
                 {{0, #{<<"credentials">> := Rows}}, {0, #{<<"members_up">> := 3}}} ->
-                    lists:sort([binary_to_atom(Mode) || #{<<"tls">> := Mode} <- Rows]) =:= Modes;
+                    Modes =:= lists:sort([binary_to_atom(Mode)
+                                          || #{<<"kind">> := <<"member">>,
+                                               <<"tls">> := Mode} <- Rows]);
                 _ ->
                     false
             end
@@ -229,29 +232,69 @@ members_change_to_tls_one_at_a_time(Config) ->
     Restart = fun(#{args := Args} = Member, More, Modes) ->
         _ = quorate_ct:stop_member(Plain, Member, "TERM"),
         _ = quorate_ct:start_member(Tls, Member#{args := Args ++ More}),
-        Await(Modes)
+        true = Await(Modes),
+        await(replicas, fun() -> element(1, Ask(["wait", "--for", "replicas"])) =:= 0 end)
     end,
     Found = fun() ->
-        {2, #{<<"findings">> := Findings}} = Ask(["security", "check"]),
+        {_, #{<<"findings">> := Findings}} = Ask(["security", "check"]),
         [binary_to_atom(Weakness) || #{<<"name">> := Weakness} <- Findings] -- [unchecked]
     end,
     true = Await([off, off, off]),
     ?assertEqual([no_tls, weak_cookie], Found()),
+    Place = #{place => #{host => "localhost", longnames => false}},
+    Before = ct_nodes:run_application(ct_nodes:boot(Plain, "plain", Place), Settings),
+    {Id, _} = ct_nodes:create(Before, counter),
+    ok = ct_credentials:start_calls(Before, [Id]),
     _ = [Restart(Member, ["--tls-optional=true"], Modes)
          || {Member, Modes} <- lists:zip(First, [[off, off, optional], [off, optional, optional],
                                                  [optional, optional, optional]])],
-    ?assertEqual([plain_allowed, weak_cookie], Found()),
+    {PlainCalls, []} = ct_credentials:end_calls(Before),
+    After = ct_nodes:run_application(ct_nodes:boot(Tls, "secure"), Settings),
+    ok = call(Before, application, stop, [quorate]),
+    ok = quorate_ct:kill_node(Plain, Before),
+    true = await(moved, fun() ->
+        call(After, quorate, call, [Id, get]) =:= {ok, 2 + PlainCalls}
+    end),
+    ok = ct_credentials:start_calls(After, [Id]),
+    true = await(optional, fun() -> Found() =:= [plain_allowed, weak_cookie] end),
     _ = [Restart(Member, [], Modes)
          || {Member, Modes} <- lists:zip(First, [[optional, optional, required],
                                                  [optional, required, required],
                                                  [required, required, required]])],
     ?assertEqual([weak_cookie], Found()),
 
+    %% They read their cookie files at a signal. All nodes here have the same files.
+    _ = step(Plain, "Cookie, once", []),
+    [Old, New] = [cookie_id(filename:join(Work, File)) || File <- ["cookie", "new.cookie"]],
+    [begin
+         _ = step(Plain, Title, [{"DIR", Work}]),
+         _ = [quorate_ct:signal(quorate_ct:os_pid(Plain, Member), "HUP")
+              || Member <- ["q1", "q2", "q3"]],
+         true = await(Title, fun() ->
+             {_, Answer} = Ask(["security", "credentials"]),
+             4 =:= length([ok || #{<<"credentials">> := Rows} <- [Answer],
+                                 #{<<"cookie">> := Own, <<"alternate_cookie">> := Other} <- Rows,
+                                 [Own | [Other || is_binary(Other)]] =:= Ids])
+                 orelse timer:sleep(200) =/= ok
+         end)
+     end || {Title, Ids} <- [{"Cookie, step 1", [Old, New]}, {"Cookie, step 2", [New, Old]},
+                             {"Cookie, step 3", [New]}]],
+    {TlsCalls, []} = ct_credentials:end_calls(After),
+    ct:pal("~b calls without TLS, ~b with TLS", [PlainCalls, TlsCalls]),
+    ?assertEqual({ok, 2 + PlainCalls + TlsCalls}, call(After, quorate, call, [Id, get, 30000])),
+
     %% A standalone member needs no signal for a renewed certificate.
     {0, _, _} = quorate_ct:run(Plain, quorate, ["pki", "issue", "--dir", maps:get(pki, Tls),
                                                 "--role", "member", "--days", "1", "--force",
                                                 atom_to_list(Name)]),
     true = await(renewed, fun() -> lists:member(certificate_expires, Found()) end).
+
+with_own_cookie_file(#{work := Work} = Context) ->
+    Own = filename:join(Work, "standalone"),
+    ok = file:make_dir(Own),
+    {ok, _} = file:copy(filename:join(Work, "cookie"), filename:join(Own, "cookie")),
+    ok = file:change_mode(filename:join(Own, "cookie"), 8#600),
+    Context#{work := Own, host => "localhost"}.
 
 %% Each cluster here has only the revocations that the step before has passed on.
 revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
@@ -298,7 +341,9 @@ revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
     [#{node := Name, dir := Dir} = Survivor | _] = Members =
         quorate_ct:members(Context, ["r1", "r2", "r3"]),
     true = await(has_version_4, fun() ->
-        element(1, quorate_ct:run(Context, quorate, ["security", "revoke", "01" | At(Name)])) =:= 0
+        {Status, _, Note} =
+            quorate_ct:run(Context, quorate, ["security", "revoke", "01" | At(Name)]),
+        Status =:= 0 andalso binary:match(Note, <<"no member or worker">>) =/= nomatch
     end),
     _ = Run(["backup", "restore", Repository, "--cluster", binary_to_list(Cluster) | At(Name)]),
     true = Has(Name),
@@ -310,38 +355,6 @@ revocations_survive_a_merge_a_restore_and_a_recovery(Config) ->
     _ = file:delete(filename:join(Dir, "revoked")),
     _ = quorate_ct:start_member(Context, Survivor),
     true = Has(Name).
-
-%% Other releases of OTP
-
-%% quorate_dist_tls relies on internals of `ssl'. These releases don't load what ours compiles.
-workers_reload_and_revoke(Config) ->
-    #{root := Root} = Options = ?config(options, Config),
-    Plain = (?config(context, Config))#{host => "localhost"},
-    Context = Plain#{pki => ct_tls:authority(Plain, filename:basename(Root) ++ "-pki")},
-    [A, #{node := NameB} = B] = Nodes = [quorate_ct:node(Context, N, Options) || N <- ["v", "w"]],
-    [ok = compile_there(Node, Module)
-     || Node <- Nodes, Module <- [quorate_credentials, quorate_dist_tls, quorate_certificate,
-                                  quorate_revocations, quorate_cookies]],
-    pong = call(A, net_adm, ping, [NameB]),
-    [{ok, _} = call(Node, gen_server, start, [{local, quorate_credentials}, quorate_credentials,
-                                              none, []]) || Node <- Nodes],
-    ?assertEqual(pong, relink(A, B)),
-    {ok, Pem} = file:read_file(filename:join(dir(Context, NameB), "cert.pem")),
-    [{'Certificate', Der, _}] = public_key:pem_decode(Pem),
-    Entry = <<(quorate_certificate:serial(Der)):160, -1:64>>,
-    ok = call(A, quorate_credentials, told, [#{revoked => Entry}]),
-    true = await(cut, fun() -> call(A, erlang, nodes, []) =:= [] end),
-    ?assertEqual([pang, pang], [relink(A, B), relink(B, A)]),
-    {0, _, _} = quorate_ct:run(Context, quorate, ["pki", "issue", "--force", "--dir",
-                                                  maps:get(pki, Context), atom_to_list(NameB)]),
-    ok = ct_tls:see(Context, Options, dir(Context, NameB)),
-    true = await(renewed, fun() -> call(B, net_adm, ping, [maps:get(node, A)]) =:= pong end).
-
-compile_there(Node, Module) ->
-    {ok, {_, [{abstract_code, {_, Forms}}]}} = beam_lib:chunks(code:which(Module), [abstract_code]),
-    {ok, Module, Binary} = call(Node, compile, forms, [Forms, [no_copt, no_ssa_opt]]),
-    {module, Module} = call(Node, code, load_binary, [Module, "", Binary]),
-    ok.
 
 %% Internals
 

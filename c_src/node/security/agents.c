@@ -14,6 +14,9 @@
 
 enum { IDS_SIZE_MAX = 128, ARGUMENT_SIZE_MAX = 1024 }; /* bytes */
 
+/* In link->security_told: the worker was attached to another member. */
+#define TOLD_UNATTACHED (UINT64_C(1) << 31)
+
 /* Returns a number that changes with the message; 0: there is none. */
 static uint64_t news_of(const struct node *node)
 {
@@ -23,7 +26,8 @@ static uint64_t news_of(const struct node *node)
            cookies_have_alternate(secrets_cookies(node));
 }
 
-static void tell(struct node *node, const struct agent *agent, uint64_t news)
+/* Writes the message to node->result, and returns whether that has worked. */
+static bool put_news(struct node *node)
 {
     struct buf *body = result_begin(node);
 
@@ -32,9 +36,38 @@ static void tell(struct node *node, const struct agent *agent, uint64_t news)
     etf_put_binary(body, revocations_bytes(trust_revoked(node)));
     etf_put_atom(body, "rotates");
     etf_put_bool(body, cookies_have_alternate(secrets_cookies(node)));
-    if (buf_error(body) == 0) {
+    return buf_error(body) == 0;
+}
+
+static void tell(struct node *node, const struct agent *agent, uint64_t news)
+{
+    if (put_news(node)) {
         links_send_pid(node, agent->link, agent->pid, "security");
         agent->link->security_told = news;
+    }
+}
+
+/* Their own member may be the revoked node. */
+static void tell_other_workers(struct node *node, uint64_t news)
+{
+    struct link *link = NULL;
+
+    while ((link = links_next(node, link)) != NULL) {
+        struct buf *out;
+        size_t begin;
+
+        if ((link->security_told & ~TOLD_UNATTACHED) == news ||
+            registry_worker(&node->machine.registry, link->inbox_peer.name) ==
+                NULL ||
+            !put_news(node)) {
+            continue;
+        }
+        out = peer_out(link->peer);
+        begin = outbox_begin(links_inbox(node), "quorate_credentials",
+                             "security", out);
+        buf_put_bytes(out, buf_bytes(&node->result.term));
+        outbox_end(out, begin);
+        link->security_told = news | TOLD_UNATTACHED;
     }
 }
 
@@ -52,6 +85,9 @@ void security_tell_agents(struct node *node)
         if (agent->link != NULL && agent->link->security_told != news) {
             tell(node, agent, news);
         }
+    }
+    if (trust_revoked(node)->count > 0) {
+        tell_other_workers(node, news);
     }
 }
 

@@ -46,7 +46,8 @@ static bool skips_names(const struct examined *it)
 
 static bool has_other_cookie(const struct examined *it)
 {
-    return it->row.term.size > 0 && facts_cookie_differs(it->node, &it->row);
+    return facts_text(it->row.term, "tls").size > 0 &&
+           facts_cookie_differs(it->node, &it->row);
 }
 
 static bool is_revoked(const struct examined *it)
@@ -101,9 +102,9 @@ static bool has_stale_links(const struct examined *it)
     return facts_number(it->row.term, "stale_links") > 0;
 }
 
-static bool is_silent(const struct examined *it)
+static bool is_unchecked(const struct examined *it)
 {
-    return facts_text(it->row.term, "tls").size == 0;
+    return !lacks_tls(it) && facts_text(it->row.term, "serial").size == 0;
 }
 
 /* --- The table ------------------------------------------------------------ */
@@ -164,7 +165,8 @@ static const struct weakness {
      "Any node with a certificate may use any name.",
      "Restart one member at a time with `verify_name = strict`."},
     {"revocation_late", SEVERITY_WARNING, NULL, "revokes_late",
-     "The Erlang node can't refuse a revoked certificate in the handshake.",
+     "The Erlang node can't refuse a revoked certificate in the handshake, or "
+     "can't read the certificate of an open link.",
      "Start it with `-ssl_dist_optfile`. If it has its own `verify_fun`, call "
      "`quorate_security:verify_certificate/3` there."},
     {"workers_manage", SEVERITY_WARNING, NULL, "workers_manage",
@@ -183,10 +185,11 @@ static const struct weakness {
      "or a worker.",
      "Unless clients or a rotation need that authority, install a ca.pem "
      "without it; `quorate pki show ca.pem` lists the authorities."},
-    {"unchecked", SEVERITY_WARNING, is_silent, NULL,
-     "The node did not answer, or runs an earlier release. A worker of an "
-     "earlier release ignores revocations.",
-     "Start or upgrade it; see `quorate health`."},
+    {"unchecked", SEVERITY_WARNING, is_unchecked, NULL,
+     "The node did not answer, runs an earlier release, or has TLS files that "
+     "only OTP can read. A worker of an earlier release ignores revocations.",
+     "Start or upgrade it; see `quorate health`. Give an Erlang node "
+     "`certfile`, `cacertfile` and an unencrypted key."},
     {"stale_links", SEVERITY_INFO, has_stale_links, NULL,
      "Links are open whose cookie or certificate would now be refused. That is "
      "normal after a rotation.",

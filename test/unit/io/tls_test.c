@@ -6,6 +6,7 @@
 #include "unit/io/tls_fixture.h"
 
 #include <openssl/rsa.h>
+#include <openssl/x509v3.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -161,6 +162,42 @@ static void a_member_is_verified_as_by_its_peers(void **state)
     }
 }
 
+static void keep_only_server_usage(const struct fixture *fixture)
+{
+    FILE *file = fopen(fixture->config.cert_file, "r+e");
+    FILE *key_file = fopen(
+        certificates_path(&fixture->certificates, "ours", "", "ca-key.pem"),
+        "re");
+    X509 *certificate = PEM_read_X509(file, NULL, NULL, NULL);
+    EVP_PKEY *key = PEM_read_PrivateKey(key_file, NULL, NULL, NULL);
+    X509_EXTENSION *usage =
+        X509V3_EXT_conf_nid(NULL, NULL, NID_ext_key_usage, "serverAuth");
+
+    X509_EXTENSION_free(X509_delete_ext(
+        certificate, X509_get_ext_by_NID(certificate, NID_ext_key_usage, -1)));
+    assert_int_equal(X509_add_ext(certificate, usage, -1), 1);
+    assert_true(X509_sign(certificate, key, EVP_sha256()) > 0);
+    rewind(file);
+    assert_int_equal(PEM_write_X509(file, certificate), 1);
+    assert_int_equal(ftruncate(fileno(file), ftell(file)), 0);
+    (void)fclose(file);
+    (void)fclose(key_file);
+    X509_EXTENSION_free(usage);
+    X509_free(certificate);
+    EVP_PKEY_free(key);
+}
+
+static void a_renewal_must_still_allow_connecting(void **state)
+{
+    struct fixture *fixture = *state;
+
+    fixture->tls->config.member = "a@127.0.0.1";
+    keep_only_server_usage(fixture);
+    assert_err(tls_reload(fixture->tls, &fixture->error), ERR_BADARG);
+    buf_put_u8(&fixture->error, 0);
+    assert_non_null(strstr((const char *)fixture->error.data, "clientAuth"));
+}
+
 /* The authority is valid for 20 days. */
 static void the_earliest_expiry_of_the_chain_counts(void **state)
 {
@@ -183,6 +220,7 @@ int main(void)
         TEST(the_end_of_its_certificate_is_known),
         TEST(a_certificate_that_is_over_changes_nothing),
         TEST(a_member_is_verified_as_by_its_peers),
+        TEST(a_renewal_must_still_allow_connecting),
         TEST(the_earliest_expiry_of_the_chain_counts),
     };
 #undef TEST

@@ -76,7 +76,8 @@ static void on_frame(void *arg, struct peer *peer, struct bytes frame)
     assert_ok(control_decode(frame, peer_flags(peer), &control, &cause));
     if (control.op == CONTROL_SEND ||
         (control.op == CONTROL_REG_SEND &&
-         bytes_is(control.name, "quorate_member"))) {
+         (bytes_is(control.name, "quorate_member") ||
+          bytes_is(control.name, "quorate_credentials")))) {
         hear(remote, control.payload);
         return;
     }

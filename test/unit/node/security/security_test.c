@@ -67,6 +67,28 @@ static void a_worker_gets_the_list_before_its_lease(void **state)
     await(f, remote_heard(worker, "security") != NULL);
 }
 
+/* Its own member may be the revoked node. */
+static void a_worker_gets_the_list_from_other_members(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller;
+    struct remote *other;
+
+    fixture_keep_leases(f);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    caller = connect_caller(f);
+    (void)fixture_worker(f, 1, "worker@127.0.0.1", "[]");
+    other = fixture_connect(f, 2, "worker@127.0.0.1", 1);
+    await(f,
+          strcmp(ask(f, caller, "security", "revoke", "[\"01\"]"), "ok") == 0);
+    await(f, remote_heard(other, "security") != NULL);
+    await(f, is_revoked(f->node, "1"));
+    assert_has(ask(f, caller, "security", "revoked", "[]"), "01");
+    assert_null(remote_heard(caller, "security"));
+}
+
 static void a_frozen_member_does_not_delay_a_revocation(void **state)
 {
     struct fixture *f = *state;
@@ -129,6 +151,7 @@ int main(void)
              fixture_alone),
         TEST(wrong_arguments_revoke_nothing, fixture_alone),
         TEST(a_worker_gets_the_list_before_its_lease, fixture_alone),
+        TEST(a_worker_gets_the_list_from_other_members, fixture_three),
         TEST(a_frozen_member_does_not_delay_a_revocation, fixture_three),
         TEST(a_link_of_a_retired_cookie_stays_until_it_is_cut, fixture_alone),
     };
