@@ -216,7 +216,7 @@
                 | no_capacity | {no_capacity, map()} | busy | too_many_sandboxes | no_space
                 | store_unavailable
                 | {badarg, term()} | forbidden
-                | not_a_voter | not_up | not_taken_over
+                | not_a_voter | not_up | not_taken_over | not_isolated
                 | unknown_worker | worker_not_ready | moving | not_moved | pinned | sleeping
                 | {left, [id()]} | wrong_release | newer_schema
                 | already_member | last_member | limit | unreachable | stalled | too_slow
@@ -308,7 +308,7 @@ ensure_sandbox(Id, Spec) -> ensure_sandbox(Id, Spec, #{}).
 
 %% @doc Creates a sandbox unless it exists, and returns it once it runs. An existing sandbox keeps
 %% its specification and options. Options and errors are those of {@link create_sandbox/3}, except
-%% `already_exists'.
+%% `already_exists'. With `isolation' a sandbox that exists without it gives `not_isolated'.
 -spec ensure_sandbox(any_id(), spec(), opts(options())) -> result(sandbox()).
 ensure_sandbox(Id, Spec, Options) ->
     with_options(Options, fun(Map) -> quorate_creation:ensure(id(Id), Spec, Map) end).

@@ -180,7 +180,7 @@ void confine_run(const struct plan *plan)
     must(chdir("/") == 0, "chdir");
     /* With 1, unlike 0, the kernel also pipes no core dump to a program. */
     must(limit(RLIMIT_AS, plan->memory_mib << 20) && limit(RLIMIT_CORE, 1) &&
-             limit(RLIMIT_NOFILE, OPEN_FILES_MAX) && limit(RLIMIT_MEMLOCK, 0),
+             limit(RLIMIT_MEMLOCK, 0),
          "resource limits");
     must(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0, "no_new_privs");
     must(drop_capabilities(), "drop capabilities");
@@ -191,6 +191,9 @@ void confine_run(const struct plan *plan)
     listener = filter_enter(plan->bubblewrap != NULL);
     must(listener >= 0, "seccomp with a listener");
     must(pass_listener(listener) && close(listener) == 0, "pass the listener");
+    /* Not earlier: this limit is also compared with the descriptors that all
+     * processes of the user have in flight, which other sandboxes can raise. */
+    must(limit(RLIMIT_NOFILE, OPEN_FILES_MAX), "limit of descriptors");
     execve(plan->command[0], plan->command, plan->environment);
     must(false, "exec of the runtime");
     _exit(EXIT_SETUP);

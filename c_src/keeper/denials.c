@@ -54,7 +54,7 @@ static const struct call {
     {"fork", PROCESS, NO_PATH}, {"vfork", PROCESS, NO_PATH},
     {"setsid", SESSION, NO_PATH},
     {"socketpair", BOOT, NO_PATH}, {"memfd_create", BOOT, NO_PATH},
-    {"ftruncate", BOOT, NO_PATH},
+    {"ftruncate", BOOT, NO_PATH}, {"prlimit64", BOOT, NO_PATH},
     {"socket", SOCKET, NO_PATH},
     {"connect", NETWORK, NO_PATH}, {"bind", NETWORK, NO_PATH},
     {"listen", NETWORK, NO_PATH}, {"sendto", NETWORK, NO_PATH},

@@ -11,6 +11,7 @@
 #include <seccomp.h>
 #include <stddef.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -43,7 +44,7 @@ static const char *const always[] = {
     "fstat", "access", "faccessat", "faccessat2", "readlink", "readlinkat",
     "getcwd",
     /* memory */
-    "brk", "mmap", "munmap", "mremap", "mprotect", "madvise", "membarrier",
+    "brk", "munmap", "mremap", "mprotect", "madvise", "membarrier",
     /* waiting */
     "poll", "ppoll", "select", "pselect6", "epoll_create", "epoll_create1",
     "epoll_ctl", "epoll_wait", "epoll_pwait", "timerfd_create",
@@ -71,6 +72,9 @@ static const struct conditional {
     /* An address or MSG_FASTOPEN would connect a TCP socket again. */
     {"sendto", 2, {IS_NULL(4), BITS_ARE(3, MSG_FASTOPEN, 0)}},
     {"sendmsg", 1, {BITS_ARE(2, MSG_FASTOPEN, 0)}},
+    /* Shared anonymous pages outlive their address space, and its limit. */
+    {"mmap", 1, {BITS_ARE(3, MAP_SHARED, 0)}},
+    {"mmap", 1, {BITS_ARE(3, MAP_ANONYMOUS, 0)}},
     {"prlimit64", 2, {INT_IS(0, 0), IS_NULL(2)}},
     /* F_SETOWN would send signals, and locks would block other processes. */
     {"fcntl", 1, {INT_IS(1, F_GETFD)}},

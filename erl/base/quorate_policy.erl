@@ -259,7 +259,13 @@ matches(_, _) -> false.
 is_named(Address, Port, Policy) ->
     Bits = bits(Address),
     [] =/= [Prefix || {net, Prefix, Size} <- hosts(Port, Policy), Size =:= bit_size(Bits),
-                      <<Front:(bit_size(Prefix))/bits, _/bits>> <- [Bits], Front =:= Prefix].
+                      <<Front:(bit_size(Prefix))/bits, _/bits>> <- [Bits], Front =:= Prefix,
+                      is_public(Bits) orelse is_private(Prefix, Size - bit_size(Prefix))].
+
+%% "0.0.0.0/0" means the internet, and not the worker's own networks.
+is_private(Prefix, Rest) ->
+    bit_size(Prefix) >= 7 andalso not is_public(<<Prefix/bits, 0:Rest>>)
+        andalso not is_public(<<Prefix/bits, -1:Rest>>).
 
 bits({A, B, C, D}) -> <<A, B, C, D>>;
 bits({0, 0, 0, 0, 0, 16#ffff, High, Low}) -> <<High:16, Low:16>>;

@@ -6,6 +6,7 @@
 -module(quorate_untrusted).
 
 -export([mark/1, encode/1, key/1, trust/1, open/1, decode/1, size_max/0, text/2, learn_atoms/1]).
+-export([exit_reason/1, server_reply/1]).
 
 -export_type([marked/0, why/0]).
 
@@ -65,7 +66,45 @@ learn_atoms(Modules) ->
     _ = [persistent_term:put({?MODULE, Dir}, true) || Dir <- New],
     New =/= [].
 
+%% @doc Returns a reason that is safe to format, and that members don't take for a worker's fault.
+%% Formatting runs the module of an exception struct, and the function in a stack's `error_info'.
+%% Both are maps, so a reason with a map becomes text.
+-spec exit_reason(term()) -> term().
+exit_reason({shutdown, {quorate_halt, Why}}) -> {shutdown, {quorate_halt, printed(Why)}};
+exit_reason({shutdown, Why}) -> {shutdown, without_maps(Why)};
+exit_reason(Reason) when Reason =:= undef; element(1, Reason) =:= undef;
+                         element(2, Reason) =:= undef; element(1, Reason) =:= cannot_isolate ->
+    printed(Reason);
+exit_reason(Reason) -> without_maps(Reason).
+
+%% @doc As {@link exit_reason/1}, for the errors of a server, which the caller formats.
+-spec server_reply(term()) -> term().
+server_reply({error, {exception, Class, Reason, Stack}} = Reply)
+  when Class =:= error; Class =:= exit; Class =:= throw ->
+    case has_map(Reply) of
+        true -> {error, {exception, Class, printed({Reason, Stack}), []}};
+        false -> Reply
+    end;
+server_reply({error, {not_saved, Reason}}) -> {error, {not_saved, without_maps(Reason)}};
+server_reply({error, Reason}) -> {error, without_maps(Reason)};
+server_reply(Reply) -> Reply.
+
 %% Internals
+
+without_maps(Term) ->
+    case has_map(Term) of
+        true -> printed(Term);
+        false -> Term
+    end.
+
+has_map([Head | Tail]) -> has_map(Head) orelse has_map(Tail);
+has_map(Tuple) when is_tuple(Tuple) -> has_map(tuple_to_list(Tuple));
+has_map(Term) -> is_map(Term).
+
+printed(Term) ->
+    Text = io_lib:format("~0tP", [Term, 40], [{chars_limit, 800}]),
+    <<_/binary>> = Bytes = unicode:characters_to_binary(Text),
+    text(Bytes, 900).
 
 scan_and_decode(<<131, 80, _/binary>>) ->
     {error, compressed};

@@ -2,7 +2,7 @@
 %% @private
 %% @doc The proxy: the child of an isolated sandbox on its worker. The user's child runs in a
 %% virtual machine of its own, and all that enters or leaves that machine passes this process
-%% (docs/internals/isolation.md).
+%% (docs/internals/keeper.md).
 %%
 %% To a handover it is one server. Its mailbox is empty while the child inside is still working, so
 %% it acknowledges a suspension only after the steps below. In all modes it serves the machine,
@@ -54,6 +54,7 @@
 %% Frames that nobody has asked for use the worker's CPU. Each counts as this many microseconds,
 %% and one more for these bytes; a machine may be this far ahead of the clock.
 -define(FRAME_US, 200).
+-define(COSTLY_US, 20000).
 -define(BYTES_A_US, 32).
 -define(BURST_US, 2000000).
 -define(COLLECT_SIZE, 1048576).
@@ -256,22 +257,25 @@ frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) 
             broken(<<"unexpected frame">>, Proxy);
         {From, Calls} ->
             ok = gen_server:reply(From, case term(Decoded, Simpler, Frame, Proxy) of
-                                            {ok, Reply} -> Reply;
+                                            {ok, Reply} -> reply(Reply, Proxy);
                                             {error, Why} -> {error, {unsafe_reply, Why}}
                                         end),
             Proxy#proxy{calls = Calls};
         error ->
-            pace(Frame, Proxy)
+            pace(Frame, ?FRAME_US, Proxy)
     end;
 frame({exit, _, Decoded, Simpler}, Frame, Proxy) ->
     finish(case term(Decoded, Simpler, Frame, Proxy) of
-               {ok, Reason} -> {child, quorate_reason:short(Reason)};
+               {ok, Reason} -> {child, quorate_reason:short(quorate_untrusted:exit_reason(Reason))};
                {error, Why} -> {isolated_vm, {unsafe_reason, Why}}
            end, 0, Proxy);
 frame({message, Number, Message, Tail}, Frame, Proxy) ->
-    message(Message, Number, Tail, pace(Frame, Proxy));
+    message(Message, Number, Tail, pace(Frame, cost_us(Message), Proxy));
 frame(error, _, Proxy) ->
     broken(<<"malformed frame">>, Proxy).
+
+reply(Reply, #proxy{start = {quorate_server, _, _}}) -> quorate_untrusted:server_reply(Reply);
+reply(Reply, _) -> Reply.
 
 term({ok, Term}, _, _, _) ->
     {ok, Term};
@@ -288,10 +292,16 @@ modules(#proxy{start = {quorate_server, _, [#{module := Module}]}}) ->
 modules(#proxy{start = {Module, _, _}}) ->
     [Module, elixir].
 
+%% A connection uses ports of the host, and the others ask the cluster for much.
+cost_us({connect, _, _, _}) -> ?COSTLY_US;
+cost_us({relocate, _}) -> ?COSTLY_US;
+cost_us(recover) -> ?COSTLY_US;
+cost_us(_) -> ?FRAME_US.
+
 %% Waits while the machine has sent more than its share.
-pace(Frame, #proxy{busy_until = Before} = Proxy) ->
+pace(Frame, Us, #proxy{busy_until = Before} = Proxy) ->
     Now = now_us(),
-    Until = max(Before, Now) + ?FRAME_US + byte_size(Frame) div ?BYTES_A_US,
+    Until = max(Before, Now) + Us + byte_size(Frame) div ?BYTES_A_US,
     _ = Until - Now > ?BURST_US andalso timer:sleep((Until - Now - ?BURST_US) div 1000 + 1),
     Proxy#proxy{busy_until = Until}.
 

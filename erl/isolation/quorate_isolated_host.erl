@@ -122,13 +122,19 @@ runtime(Code) ->
                         ["/etc/ld.so.cache", "/etc/localtime", "/dev/null", "/dev/urandom"]
                         ++ [Dir || App <- [crypto, asn1], [_ | _] = Dir <- [code:priv_dir(App)]])),
     #{run => Run, read => Read, list => Lib, code => Code, loose => Loose,
-      mounts => [<<"/usr">>, <<"/lib">>, <<"/lib64">>, <<"/etc/localtime">>, Lib | Run]
-          ++ [mount_of(Path) || Path <- Read, not is_within(Path, <<"/dev">>)],
+      mounts => [<<"/usr">>, <<"/bin">>, <<"/lib">>, <<"/lib64">>, <<"/etc/localtime">>, Lib]
+          ++ Run ++ [mount_of(Path) || Path <- Read, not is_within(Path, <<"/dev">>)],
       environment => [<<"ROOTDIR=", Root/binary>>, <<"BINDIR=", Bin/binary>>, <<"EMU=beam">>,
                       <<"PROGNAME=erl">>, <<"HOME=/nonexistent">>, <<"MALLOC_ARENA_MAX=1">>,
                       <<"ERL_CRASH_DUMP_SECONDS=0">>, <<"OPENSSL_CONF=/dev/null">>],
       command => [<<Bin/binary, "/erlexec">>, <<"-boot">>, filename:rootname(Boot), <<"-pa">>, Own]
-          ++ lists:append(Variables) ++ string:lexemes(<<?FLAGS>>, " ")}.
+          ++ lists:append(Variables) ++ string:lexemes(<<?FLAGS>>, " ") ++ jit_flags()}.
+
+%% From OTP 26 on the JIT maps its 64 MiB twice, which would count twice against `memory'.
+jit_flags() ->
+    [Flag || erlang:system_info(emu_flavor) =:= jit,
+             list_to_integer(erlang:system_info(otp_release)) >= 26,
+             Flag <- [<<"+JMsingle">>, <<"true">>]].
 
 bin_dir() ->
     case init:get_argument(bindir) of

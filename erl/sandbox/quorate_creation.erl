@@ -17,7 +17,11 @@ ensure(Id, Spec, Options) ->
     Asked = erlang:monotonic_time(millisecond),
     case request(ensure_sandbox, Id, Spec, Options) of
         {ok, Sandbox} ->
-            quorate_locator:await(Id, Sandbox, Asked + quorate_client:timeout(Options));
+            Until = Asked + quorate_client:timeout(Options),
+            case check_isolated(Id, Spec, Options) of
+                ok -> quorate_locator:await(Id, Sandbox, Until);
+                {error, Reason} -> {error, Reason}
+            end;
         {error, Reason} ->
             {error, Reason}
     end.
@@ -32,6 +36,20 @@ change(Id, Changes) ->
     end.
 
 %% Internals
+
+%% An existing sandbox keeps its options. A server has itself isolated before its code runs.
+check_isolated(_, #{start := {quorate_server, _, _}}, _) ->
+    ok;
+check_isolated(_, {quorate_server, _, _}, _) ->
+    ok;
+check_isolated(Id, _, #{isolation := _}) ->
+    case quorate_client:read(node_selector, explain, [Id]) of
+        {ok, #{isolation := _}} -> ok;
+        {error, Reason} when Reason =:= timeout; Reason =:= no_quorum -> {error, Reason};
+        _ -> {error, not_isolated}
+    end;
+check_isolated(_, _, _) ->
+    ok.
 
 %% The first policy of a sandbox needs no right to manage.
 ask_change(Id, Changes) ->

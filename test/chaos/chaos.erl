@@ -229,7 +229,8 @@ call(#{client := Client}, Function, Args) ->
 create_base(#{sink := Sink} = Context) ->
     lists:foreach(fun(N) ->
         Id = list_to_binary("base-" ++ integer_to_list(N)),
-        case call(Context, ask, [quorate, create_sandbox, [Id, chaos_worker:spec(Sink), #{}]]) of
+        case call(Context, ask, [quorate, create_sandbox,
+                                 [Id | chaos_isolated:sandbox(N, Sink)]]) of
             {ok, _} -> ok;
             {error, {already_exists, _}} -> ok
         end
@@ -342,7 +343,7 @@ writes(Id, Ids, SinceUs) ->
 recovers(Id, Ids, Context) ->
     Saved = lists:max([0 | [Count || #{saved := Epochs} <- [maps:get(Id, Ids, #{saved => []})],
                                      {_, Count} <- Epochs]]),
-    case call(Context, ask, [state_replicator, recover_state, [Id]]) of
+    case test_isolation:decoded(call(Context, ask, [state_replicator, recover_state, [Id]])) of
         {ok, Count, _} when Count >= Saved -> ok;
         {error, not_found} when Saved =:= 0 -> ok;
         Other -> chaos_log:violation("~s: ~b was acknowledged, now there is ~0p",

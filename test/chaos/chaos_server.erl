@@ -21,7 +21,7 @@
 %% Long enough for a server to fall asleep.
 -define(TIMER_MS, 2000).
 
-options() -> #{name => "chaos-server", sleep_after => 500}.
+options() -> (chaos_isolated:server_options())#{name => "chaos-server", sleep_after => 500}.
 
 init(_) -> {ok, []}.
 

@@ -12,7 +12,7 @@
 -module(chaos_worker).
 
 -export([main/1, start_link/2, spec/1, start_free/1, free_spec/0, is_free/1, log/2, local/0,
-         quiet/0]).
+         quiet/0, note_owner/1]).
 
 -define(CALL_EVERY_MS, 60).
 -define(OWN_MAX, 3).
@@ -27,6 +27,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
                 {capacity, #{cpu => 8000, memory => 8192, sandboxes => 1000}}],
     true = os:putenv("CHAOS_CALLS", Calls),
     ok = logger:add_handler(chaos, ?MODULE, #{level => info, config => #{}}),
+    _ = chaos_isolated:start_forwarder(Sink),
     ok = application:set_env([{quorate, Settings ++ journal(Journal)}]),
     ok = chaos_release:install(Host),
     {ok, _} = application:ensure_all_started(quorate),
@@ -65,9 +66,12 @@ spec(Sink) ->
     #{id => chaos, start => {?MODULE, start_link, [Options]}, restart => permanent}.
 
 -spec start_link(map(), map()) -> {ok, pid()} | {error, term()}.
-start_link(Options, #{id := Id, epoch := Epoch} = Context) ->
-    ok = line("owner ~s ~b", [Id, Epoch]),
+start_link(Options, Context) ->
+    ok = note_owner(Context),
     test_sink_sandbox:start_link(Options, Context).
+
+-spec note_owner(map()) -> ok.
+note_owner(#{id := Id, epoch := Epoch}) -> line("owner ~s ~b", [Id, Epoch]).
 
 %% One of mode `available'. It may run twice, so it writes nothing to the sink; it saves a
 %% count, or tries to.
@@ -201,7 +205,8 @@ crash() ->
 is_child(Pid) ->
     case erlang:process_info(Pid, dictionary) of
         {dictionary, Dictionary} ->
-            proplists:get_value('$initial_call', Dictionary) =:= {test_sink_sandbox, init, 1};
+            lists:member(proplists:get_value('$initial_call', Dictionary),
+                         [{test_sink_sandbox, init, 1}, {quorate_isolated, init, 4}]);
         undefined ->
             false
     end.

@@ -41,8 +41,8 @@ lost_here(M, {states, Id, Epoch, Acknowledged, Tried}) ->
         Other -> [{state, Id, Epoch, Acknowledged, Tried, Other}]
     end;
 lost_here(M, {counts, Id, Acknowledged}) ->
-    case read(M, state_replicator, recover_state, Id) of
-        {ok, Count, _} when Count >= Acknowledged -> [];
+    case test_isolation:decoded(read(M, state_replicator, recover_state, Id)) of
+        {ok, Count, _} when is_integer(Count), Count >= Acknowledged -> [];
         Other -> [{count, Id, Acknowledged, Other}]
     end;
 lost_here(M, {names, Names}) ->

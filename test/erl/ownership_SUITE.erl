@@ -30,7 +30,15 @@ all() ->
      member_of_a_worker_frozen, leader_killed, leader_frozen, planned_stop_hands_over,
      via_names, name_conflict, name_of_a_process_that_ended, name_of_a_dead_worker,
      register_by_hand, majority_lost, counts_never_go_back,
-     list_of_before_the_start_fails_nothing].
+     list_of_before_the_start_fails_nothing, {group, isolated}].
+
+%% The same cases with isolated sandboxes; ISOLATED=1 adds those that start many.
+groups() ->
+    Many = [sandbox_lookups, stop_forgets, restarts_on_its_node, child_that_gives_up,
+            member_of_a_worker_killed, member_of_a_worker_frozen, leader_killed, leader_frozen,
+            majority_lost, counts_never_go_back],
+    [{isolated, [], [killed_worker_keeps_the_count, frozen_worker, planned_stop_hands_over
+                     | [Case || os:getenv("ISOLATED") =:= "1", Case <- Many]]}].
 
 init_per_suite(Config) ->
     %% A frozen worker is to be seen waking up.
@@ -39,8 +47,17 @@ init_per_suite(Config) ->
 end_per_suite(Config) ->
     ct_cluster:stop(Config).
 
+init_per_group(isolated, Config) ->
+    [{options, #{isolation => #{priority => normal}, timeout => ?WAIT_MS}} | Config].
+
+end_per_group(_, _) ->
+    ok.
+
 init_per_testcase(Case, Config) ->
-    ct_cluster:workers(ct_cluster:names(Case, 3), ?CAPACITY, [], Config).
+    Options = proplists:get_value(options, Config, #{}),
+    _ = put(options, Options),
+    Names = [Name ++ [$i || Options =/= #{}] || Name <- ct_cluster:names(Case, 3)],
+    ct_cluster:workers(Names, ?CAPACITY, [], Config).
 
 end_per_testcase(_, Config) ->
     ct_cluster:clear(Config).
@@ -415,7 +432,7 @@ killed_worker_keeps_the_count(Config) ->
     %% The epoch of before is stale for ever.
     ?assertEqual({error, {stale_epoch, NewEpoch}},
                  quorate_ct:call(Other, quorate, replicate_state, [<<"count">>, Epoch, 99])),
-    ?assertMatch({ok, 20, {_, _}}, quorate_ct:call(Other, quorate, recover_state, [<<"count">>])).
+    ?assertMatch({ok, 20, {_, _}}, recover(Other, <<"count">>)).
 
 %% Nobody saw it die: its lease runs out. When it wakes in the middle of its
 %% writes, it is not the owner.
@@ -452,7 +469,7 @@ frozen_worker(Config) ->
     ?assertEqual(Inherited + 10, on_child(Other, New, get)),
     Count = Inherited + 10,
     ?assertMatch({ok, Count, {NewEpoch, 10}},
-                 quorate_ct:call(Other, quorate, recover_state, [<<"frozen">>])),
+                 recover(Other, <<"frozen">>)),
     %% It comes back as a new worker, without what it had.
     _ = quorate_ct:await_worker(Client, M, Owner).
 
@@ -852,7 +869,11 @@ create(W, Id) ->
     create(W, Id, #{}).
 
 create(W, Id, Options) ->
-    quorate_ct:call(W, quorate, create_sandbox, [Id, ct_counter:spec(), Options]).
+    quorate_ct:call(W, quorate, create_sandbox,
+                    [Id, ct_counter:spec(), maps:merge(get(options), Options)]).
+
+recover(W, Id) ->
+    test_isolation:decoded(quorate_ct:call(W, quorate, recover_state, [Id])).
 
 sandbox(Client, M, Id) ->
     quorate_ct:ask(Client, M, {quorate, sandbox}, [Id]).

@@ -248,7 +248,7 @@ node(Context, Name) ->
 
 %% `root': of another system, for chroot; `cookie'; `name' => false: a node that
 %% is not distributed; `place': other host and kind of name; `env', `args';
-%% `ebin': of another version of the application.
+%% `ebin': of another version of the application; `prefix': a command that runs `erl'.
 -spec node(context(), string(), map()) -> peer().
 node(#{keeper := Keeper, work := Work, env := Env, cookie := Own} = Context, Name, Options) ->
     Cookie = maps:get(cookie, Options, Own),
@@ -275,7 +275,7 @@ program_of(Options) ->
                   #{root := Root} -> [os:find_executable("chroot"), Root, "/usr/bin/erl"];
                   #{netns := Ns} ->
                       [os:find_executable("ip"), "netns", "exec", Ns, os:find_executable("erl")];
-                  _ -> [os:find_executable("erl")]
+                  _ -> maps:get(prefix, Options, []) ++ [os:find_executable("erl")]
               end,
     #{exec => {"/bin/sh", ["-c", "exec \"$0\" \"$@\" 2>>\"$CT_LOG\"" | Program]}}.
 

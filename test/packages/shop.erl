@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @doc The application of a project that depends on Quorate: it creates a
 %% sandbox, says where that runs, and stops its node unless SHOP_STAYS is set.
+%% With SHOP_ISOLATES it creates an isolated sandbox too.
 -module(shop).
 -behaviour(application).
 
@@ -36,6 +37,10 @@ handle_cast(_, Context) ->
 
 sell() ->
     ok = io:format("~ts~n", [result(quorate:create_sandbox(cart, {?MODULE, start_link, []}))]),
+    Isolated = #{isolation => #{priority => normal}, timeout => 60000},
+    _ = os:getenv("SHOP_ISOLATES") =/= false andalso
+        io:format("~ts~n", [result(quorate:create_sandbox(safe, {?MODULE, start_link, []},
+                                                          Isolated))]),
     ok = case os:getenv("SHOP_STAYS") of
              false -> init:stop();
              _ -> ok

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+defmodule Quorate.IsolationTest do
+  use ExUnit.Case
+  import Quorate.Eventually
+  alias Quorate.IsolationEnforcer
+
+  # An isolated virtual machine loads modules from files.
+  @source ~S'''
+  defmodule Tenant.Item do
+    defstruct [:name, count: 1]
+  end
+
+  defmodule Tenant.Cart do
+    use Quorate.Server,
+      history: true,
+      isolation: [priority: :normal, functions: [price: {Tenant.Prices, :get, [10]}]]
+
+    require Logger
+
+    def init(_key), do: {:ok, []}
+
+    def handle_call({:add, name}, _from, items) do
+      {:ok, price} = Quorate.IsolationEnforcer.call_function(:price, name, 60_000)
+      Logger.debug("added")
+      {:reply, price, [%Tenant.Item{name: name} | items], [{:timer, :check, {:in, 10}, name}]}
+    end
+
+    def handle_call(:items, _from, items), do: {:reply, items, items}
+    def handle_call({:eval, code}, _from, items),
+      do: {:reply, elem(Code.eval_string(code), 0), items}
+
+    def handle_timer(:check, name, items), do: {:noreply, items ++ [{:checked, name}]}
+  end
+
+  defmodule Tenant.Prices do
+    def get(factor, name, %{id: "Tenant.Cart/" <> _}), do: factor * byte_size(name)
+  end
+  '''
+
+  setup_all do
+    dir = Path.join(System.tmp_dir!(), "quorate-tenant-#{System.pid()}/ebin")
+    File.mkdir_p!(dir)
+
+    for {module, beam} <- Code.compile_string(@source),
+        do: File.write!(Path.join(dir, "#{module}.beam"), beam)
+
+    true = Code.append_path(dir)
+
+    on_exit(fn ->
+      Code.delete_path(dir)
+      File.rm_rf!(Path.dirname(dir))
+    end)
+  end
+
+  test "a server with timers, a history and a function runs isolated" do
+    server = {Tenant.Cart, "alice"}
+    id = Quorate.Server.id(server)
+    call = &Quorate.Server.call(server, &1, 60_000)
+
+    assert eventually(fn -> call.({:add, "pear"}) == {:ok, 40} end)
+    assert eventually(fn -> match?({:ok, [_, {:checked, "pear"}]}, call.(:items)) end)
+    assert {:ok, stored, _} = Quorate.Server.state_at(server, :latest)
+    assert {:ok, [%{__struct__: Tenant.Item, count: 1}, _]} = IsolationEnforcer.decode(stored)
+
+    assert call.({:eval, "{node(), Enum.sum(1..4), Task.await(Task.async(fn -> :done end))}"}) ==
+             {:ok, {:nonode@nohost, 10, :done}}
+
+    assert {:error, {:exception, :error, _, _}} = call.({:eval, "raise \"no\""})
+
+    assert_raise Quorate.Error, ~r/can't leave the isolated server: :pid/, fn ->
+      Quorate.Server.call!(server, {:eval, "self()"}, 60_000)
+    end
+
+    assert call.({:eval, "Quorate.stop_sandbox(\"other\")"}) == {:ok, {:error, :forbidden}}
+    assert call.({:eval, ":gen_udp.open(0)"}) == {:ok, {:error, :eacces}}
+    eventually(fn -> Enum.any?(IsolationEnforcer.violations(id), &(&1.kind == :socket)) end)
+
+    assert IsolationEnforcer.violations(id) |> Enum.map(&{&1.kind, &1.object}) |> Enum.sort() ==
+             [api: "quorate:stop_sandbox", socket: "udp"]
+
+    assert {:ok, %{isolation: %{memory: 256}, enforcement: _}} = IsolationEnforcer.explain(id)
+    assert Quorate.stop_sandbox(id) == :ok
+  end
+
+  test "a wrong policy of a server is a compile error" do
+    assert_raise ArgumentError, ~r/:isolation, :netwrok: unknown key/, fn ->
+      Code.compile_string("""
+      defmodule Tenant.Wrong do
+        use Quorate.Server, isolation: [netwrok: []]
+        def init(_), do: {:ok, 0}
+        def handle_call(_, _, state), do: {:reply, :ok, state}
+      end
+      """)
+    end
+  end
+end

@@ -1,0 +1,203 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Measures what isolation costs, for docs/operations/threat-model.md. It prints lines that begin
+%% with `bench:'.
+-module(isolation_bench_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(ct_inmate, [create/2, run/2, os_pid/1]).
+
+-define(STARTS, 11).
+-define(CALLS, 500).
+-define(WINDOW_MS, 250).
+
+suite() ->
+    [{timetrap, {minutes, 5}}].
+
+all() ->
+    [starts, memory_and_calls, ends, neighbours].
+
+init_per_suite(Config) ->
+    Context = quorate_ct:start(isolation_bench),
+    ct_cluster:with(Context, quorate_ct:members(Context, ["q1"], ct_cluster:long_leases()), Config).
+
+end_per_suite(Config) ->
+    ct_cluster:stop(Config).
+
+end_per_testcase(Case, Config) ->
+    confinement_SUITE:end_per_testcase(Case, Config).
+
+new_node(Config, Name, Prefix) ->
+    quorate_ct:node(?config(context, Config), Name, #{prefix => Prefix}).
+
+worker(Config, Name, Prefix) ->
+    confinement_SUITE:attach(Config, new_node(Config, Name, Prefix), []).
+
+on(Node, Fun) -> confinement_SUITE:on(Node, Fun).
+
+report(What, Values) ->
+    Sorted = lists:sort([float(Value) || Value <- Values]),
+    ct:pal("bench: ~s: median ~.3f, from ~.3f to ~.3f, of ~b",
+           [What, median(Sorted), hd(Sorted), lists:last(Sorted), length(Sorted)]).
+
+median(Values) -> lists:nth((length(Values) + 1) div 2, lists:sort(Values)).
+
+policy() -> element(2, quorate_policy:parse(#{priority => normal})).
+
+%% Processes of the operating system
+
+tree(OsPid) -> [OsPid | lists:flatmap(fun tree/1, confinement_SUITE:children(OsPid))].
+
+port_tree(Port) -> tree(element(2, erlang:port_info(Port, os_pid))).
+
+cpu_ms(OsPids) ->
+    lists:sum([binary_to_integer(hd(string:lexemes(Text, " ")))
+               || OsPid <- OsPids,
+                  File <- filelib:wildcard(lists:concat(["/proc/", OsPid, "/task/*/schedstat"])),
+                  {ok, Text} <- [file:read_file(File)]]) / 1.0e6.
+
+megabytes(Field, OsPids) ->
+    lists:sum([binary_to_integer(KiB)
+               || OsPid <- OsPids,
+                  {ok, Text} <- [file:read_file(lists:concat(["/proc/", OsPid, "/smaps_rollup"]))],
+                  {match, [KiB]} <- [re:run(Text, ["^", Field, ": +(\\d+)"],
+                                            [multiline, {capture, [1], binary}])]]) * 1024 / 1.0e6.
+
+now_ms() -> erlang:monotonic_time(microsecond) / 1000.
+
+gone_at(OsPids) ->
+    case lists:filter(fun quorate_ct:is_os_process/1, OsPids) of
+        [] -> now_ms();
+        Left -> timer:sleep(1), gone_at(Left)
+    end.
+
+%% Starts: the CPU time of the new processes and of the worker, until the runtime has answered
+
+starts(Config) ->
+    [begin
+         Name = atom_to_list(Mode),
+         Pairs = on(new_node(Config, Name, []), fun() ->
+             {ok, _} = quorate_keepers:start_link(#{bubblewrap => Mode}),
+             Plan = quorate_isolated_host:plan(policy(), #{bubblewrap => Mode}),
+             [{start_cost(fun isolated/0), start_cost(fun() -> unconfined(Plan) end)}
+              || _ <- lists:seq(1, ?STARTS)]
+         end),
+         report("CPU ms to start, bubblewrap " ++ Name, [Ms || {Ms, _} <- Pairs]),
+         report("over an unconfined start", [Ms / Plain || {Ms, Plain} <- Pairs])
+     end || Mode <- [off, auto]].
+
+start_cost(Start) ->
+    Own = [list_to_integer(os:getpid())],
+    Before = cpu_ms(Own),
+    Port = Start(),
+    Worker = cpu_ms(Own) - Before,
+    OsPids = port_tree(Port),
+    Ms = Worker + cpu_ms(OsPids),
+    true = port_close(Port),
+    {links, Links} = process_info(self(), links),
+    [gen_tcp:close(Link) || Link <- Links, is_port(Link)],
+    _ = gone_at(OsPids),
+    Ms.
+
+isolated() -> quorate_isolated_vm:port(element(1, quorate_isolated_vm:boot(policy()))).
+
+%% The same command, with a TCP connection for its channel.
+unconfined(#{command := Command, environment := Environment}) ->
+    {Listener, Number} = confinement_SUITE:listen(),
+    Script = lists:concat(["exec 3<>/dev/tcp/127.0.0.1/", Number, "; exec \"$@\""]),
+    Pairs = [list_to_tuple(string:split(binary_to_list(Pair), "=")) || Pair <- Environment],
+    Unset = [{Name, false} || {Name, _} <- os:env(), not lists:keymember(Name, 1, Pairs)],
+    Port = open_port({spawn_executable, "/bin/bash"},
+                     [{args, ["-c", Script, "bash" | Command]}, {env, Pairs ++ Unset}]),
+    {ok, Channel} = gen_tcp:accept(Listener, 60000),
+    {ok, _} = gen_tcp:recv(Channel, 0, 60000),
+    Port.
+
+%% Idle memory, and calls
+
+memory_and_calls(Config) ->
+    #{node := Other} = Peer = new_node(Config, "other", []),
+    {ok, _} = quorate_ct:call(Peer, gen_server, start, [{local, far}, ct_inmate, {server, []}, []]),
+    {Memory, Rounds} = on(worker(Config, "calls", []), fun() ->
+        Ids = [a, b, c, d, e],
+        [{ok, _} = create(Id, #{}) || Id <- Ids],
+        Proxies = [quorate:whereis_name({quorate_sandbox, Id, 60000}) || Id <- Ids],
+        Trees = [tree(OsPid) || Proxy <- Proxies, Port <- element(2, process_info(Proxy, links)),
+                                is_port(Port), {os_pid, OsPid} <- [erlang:port_info(Port, os_pid)],
+                                is_integer(OsPid)],
+        Far = erpc:call(Other, erlang, whereis, [far]),
+        {[{megabytes("Pss", Tree), megabytes("Rss", Tree)} || Tree <- Trees],
+         [{call_us(hd(Proxies)), call_us(Far)} || _ <- lists:seq(1, 11)]}
+    end),
+    report("MB of an idle sandbox, proportional (PSS)", [Pss || {Pss, _} <- Memory]),
+    report("MB of an idle sandbox, with shared pages (RSS)", [Rss || {_, Rss} <- Memory]),
+    report("us for a call", [Us || {Us, _} <- Rounds]),
+    report("over a call between two nodes", [Us / Plain || {Us, Plain} <- Rounds]).
+
+call_us(Pid) ->
+    median([element(1, timer:tc(gen_server, call, [Pid, get, 60000], nanosecond)) / 1000
+            || _ <- lists:seq(1, ?CALLS)]).
+
+%% Ends
+
+ends(Config) ->
+    Times = [end_times(new_node(Config, "ends" ++ integer_to_list(N), [])) || N <- lists:seq(1, 7)],
+    report("ms from the end of the lease", [Ms || {Ms, _} <- Times]),
+    report("ms from the kill of the worker", [Ms || {_, Ms} <- Times]).
+
+end_times(#{os_pid := Worker} = Node) ->
+    {Lease, OsPids} = on(Node, fun() ->
+        {ok, Keepers} = quorate_keepers:start_link(#{}),
+        [First, Second] = [isolated(), isolated()],
+        true = unlink(Keepers),
+        true = erlang:port_connect(Second, whereis(init)),
+        true = unlink(Second),
+        {links, Links} = process_info(self(), links),
+        [ok = gen_tcp:controlling_process(Link, whereis(init)) || Link <- Links -- [First],
+                                                                  is_port(Link)],
+        Tree = port_tree(First),
+        Earliest = now_ms() + 90, % the clock of leases is read in steps of 10 ms
+        ok = quorate_keepers:command(First, $D, quorate_os:clock() + 100),
+        {gone_at(Tree) - Earliest, port_tree(Second)}
+    end),
+    Shell = open_port({spawn_executable, "/bin/sh"},
+                      [{args, ["-c", "echo; read pid; kill -KILL $pid"]}]),
+    receive {Shell, {data, _}} -> ok end,
+    true = lists:all(fun quorate_ct:is_os_process/1, OsPids),
+    Killed = now_ms(),
+    true = port_command(Shell, [integer_to_list(Worker), $\n]),
+    {Lease, gone_at(OsPids) - Killed}.
+
+%% Neighbours: a busy sandbox on the one CPU that it shares with a sandbox of the default policy
+
+neighbours(Config) ->
+    Results = on(worker(Config, "shared", ["taskset", "-c", "0"]), fun() ->
+        {ok, _} = create(neighbour, none),
+        {ok, _} = create(hog, #{priority => low}),
+        [{Name, [window_pair(Use) || _ <- lists:seq(1, 11)]}
+         || {Name, Use} <- [{"CPU", fun() -> ok end},
+                            {"memory", fun() -> binary:copy(<<0:8192>>, 60000),
+                                                garbage_collect()
+                                       end}]]
+    end),
+    [begin
+         report("rate beside a sandbox that uses all " ++ Name, [Rate || {Rate, _} <- Pairs]),
+         report("its share of the CPU time of both", [Share || {_, Share} <- Pairs])
+     end || {Name, Pairs} <- Results].
+
+window_pair(Use) ->
+    Count = fun() -> run(neighbour, fun() -> count(now_ms() + ?WINDOW_MS, 0) end) end,
+    Alone = Count(),
+    ok = run(hog, fun() -> register(hog, spawn(fun Loop() -> Use(), Loop() end)), ok end),
+    OsPids = [list_to_integer(os:getpid()), os_pid(hog)],
+    Before = [cpu_ms([OsPid]) || OsPid <- OsPids],
+    Beside = Count(),
+    [Own, Other] = [cpu_ms([OsPid]) - Ms || {OsPid, Ms} <- lists:zip(OsPids, Before)],
+    true = run(hog, fun() -> exit(whereis(hog), kill) end),
+    {Beside / Alone, Own / (Own + Other)}.
+
+count(Until, Count) ->
+    case now_ms() < Until of
+        true -> count(Until, Count + 1);
+        false -> Count
+    end.
