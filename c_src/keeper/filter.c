@@ -86,6 +86,8 @@ static const struct conditional {
     {"ioctl", 1, {INT_IS(1, FIONBIO)}},
     {"ioctl", 1, {INT_IS(1, FIONREAD)}},
     {"ioctl", 1, {INT_IS(1, TCGETS)}},
+    /* TCGETS2, for isatty() of glibc 2.42; no header of libc defines it. */
+    {"ioctl", 1, {INT_IS(1, 0x802c542aU)}},
     {"ioctl", 1, {INT_IS(1, TIOCGWINSZ)}},
     {"prctl", 1, {INT_IS(0, PR_SET_NAME)}},
     {"prctl", 1, {INT_IS(0, PR_GET_NAME)}},

@@ -194,7 +194,8 @@ static void read_setup(struct keeper *keeper)
 static void read_output(struct keeper *keeper)
 {
     static char bytes[65536];
-    static const char no_memory[] = ": Cannot ";
+    /* The runtime writes its last words in pieces. This is one of them. */
+    static const char no_memory[] = " bytes of memory (of type ";
     ssize_t got = read(keeper->descriptors[OUTPUT], bytes, sizeof(bytes));
     size_t size = got > 0 ? (size_t)got : 0;
     size_t room = sizeof(keeper->output) - keeper->output_size;
@@ -203,8 +204,7 @@ static void read_output(struct keeper *keeper)
     if (got == 0) {
         stop_watching(keeper, OUTPUT);
     }
-    if (memmem(bytes, size, no_memory, strlen(no_memory)) != NULL &&
-        memmem(bytes, size, " bytes of memory", 16) != NULL) {
+    if (memmem(bytes, size, no_memory, strlen(no_memory)) != NULL) {
         keeper->is_out_of_memory = true;
     }
     memcpy(keeper->output + keeper->output_size, bytes, kept);

@@ -18,9 +18,12 @@ static int refuse(scmp_filter_ctx filter, const char *what)
         return seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS),
                                 CALL_LANDLOCK_CREATE_RULESET, 0);
     }
-    return seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0) ||
-           seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(unshare), 0) ||
-           seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(clone), 1, new_user);
+    return seccomp_rule_add(filter, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3),
+                            0) ||
+           seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(unshare),
+                            0) ||
+           seccomp_rule_add(filter, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(clone), 1,
+                            new_user);
 }
 
 int main(int argc, char **argv)
