@@ -56,6 +56,7 @@ struct keeper {
     bool has_work;          /* for the next tick */
     bool must_lower;        /* the priority of the session */
     bool is_out_of_memory;  /* so the runtime has said */
+    size_t matched;         /* bytes of that message */
     const char *end_reason; /* NULL: it keeps running */
 };
 
@@ -190,12 +191,26 @@ static void read_setup(struct keeper *keeper)
     keeper->descriptors[LISTENER] = listener;
 }
 
+/* The runtime writes this message byte by byte, so any read may split it. */
+static void find_no_memory(struct keeper *keeper, const char *bytes,
+                           size_t size)
+{
+    static const char words[] = "bytes of memory (of type"; /* one 'b' */
+
+    for (size_t i = 0; i < size && !keeper->is_out_of_memory; i++) {
+        if (bytes[i] == words[keeper->matched]) {
+            keeper->matched++;
+        } else {
+            keeper->matched = bytes[i] == words[0] ? 1 : 0;
+        }
+        keeper->is_out_of_memory = words[keeper->matched] == '\0';
+    }
+}
+
 /* Keeps the beginning of what comes within a tick, and counts the rest. */
 static void read_output(struct keeper *keeper)
 {
     static char bytes[65536];
-    /* The runtime writes its last words in pieces. This is one of them. */
-    static const char no_memory[] = " bytes of memory (of type ";
     ssize_t got = read(keeper->descriptors[OUTPUT], bytes, sizeof(bytes));
     size_t size = got > 0 ? (size_t)got : 0;
     size_t room = sizeof(keeper->output) - keeper->output_size;
@@ -204,9 +219,7 @@ static void read_output(struct keeper *keeper)
     if (got == 0) {
         stop_watching(keeper, OUTPUT);
     }
-    if (memmem(bytes, size, no_memory, strlen(no_memory)) != NULL) {
-        keeper->is_out_of_memory = true;
-    }
+    find_no_memory(keeper, bytes, size);
     memcpy(keeper->output + keeper->output_size, bytes, kept);
     keeper->output_size += kept;
     if (kept < size) {
