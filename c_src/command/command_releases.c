@@ -409,6 +409,28 @@ bool apply_releases_allow_merge(const struct apply *apply)
 }
 
 /* No sandbox has an owner during a restore, so no count is lost. */
+/* In the order of the leases, which is the same on all members. */
+static void add_offered_apps(struct registry *registry)
+{
+    for (uint64_t last = 0;;) {
+        const struct worker *next = NULL;
+        const struct worker *worker;
+        size_t position = 0;
+
+        while ((worker = map_next(&registry->workers, &position)) != NULL) {
+            if (worker->lease > last &&
+                (next == NULL || worker->lease < next->lease)) {
+                next = worker;
+            }
+        }
+        if (next == NULL) {
+            return;
+        }
+        add_apps(registry, next->releases);
+        last = next->lease;
+    }
+}
+
 int apply_deploy_import(struct apply *apply)
 {
     const struct command_deployment *import = &apply->command->deployment;
@@ -435,5 +457,6 @@ int apply_deploy_import(struct apply *apply)
         registry->releases == NULL ? 1 : registry->releases->revision + 1;
     mem_free(registry->releases);
     registry->releases = releases;
+    add_offered_apps(registry);
     return 0;
 }

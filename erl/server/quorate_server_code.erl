@@ -31,7 +31,8 @@ relocate(Id, Module, Vsn) ->
 %% the next start tries again.
 -spec follow(quorate:id(), quorate_server_options:arguments(), module(),
              quorate_server_options:options()) -> ok.
-follow(Id, #{module := Before, options := Given} = Arguments, Module, Options) ->
+follow(Id, #{module := Before, options := Given} = Arguments, Module, InCode) ->
+    Options = without_new_demands(quorate_deployments:granted(Id), Given, InCode),
     Changes = quorate_server_options:changes(Given, Options),
     {Spec, _} = quorate_server_options:sandbox(Arguments#{module := Module}, Options),
     _ = (Changes =/= #{} orelse Module =/= Before)
@@ -49,6 +50,16 @@ may_run(_, _, _, _) ->
     true.
 
 %% Internals
+
+%% Until a deployment is finished, the server must still fit on the workers of the old release.
+without_new_demands(#{deployment := Number}, Given, Options) when Number > 0 ->
+    Demands = [placement, resources],
+    case quorate_deployments:is_needed({base, Number}) of
+        true -> maps:merge(maps:without(Demands, Options), maps:with(Demands, Given));
+        false -> Options
+    end;
+without_new_demands(_, _, Options) ->
+    Options.
 
 %% Clusters of earlier releases can't replace a specification.
 change(Id, Changes, Spec) ->

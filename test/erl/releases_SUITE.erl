@@ -282,6 +282,13 @@ bad_releases_are_rolled_back(Config) ->
         await(paused, fun() -> result(bad) =:= paused end),
         ?assertMatch(<<"crashes: ", _/binary>>, reason(bad)),
         ?assertEqual([{"2", 2}], states(Chosen)),
+        %% A promotion accepts these failures.
+        await(counted, fun() ->
+            {ok, #{failures := #{crashes := #{new := Count}}}} = quorate_deployment:status(bad),
+            Count =:= length(Chosen)
+        end),
+        {ok, _} = quorate_deployment:promote(bad, #{canary => 40}),
+        ?assertEqual(healthy, result(bad)),
         roll_back(bad, #{}),
         ?assertEqual([{"1", 1}], states(Ids)),
         ?assertEqual(Epochs, epochs(Ids -- Chosen))

@@ -14,8 +14,9 @@
 enum {
     TURN_MS = 5,
     STEP_AGAIN_MS = 1000,
-    BAD_CHECKS_MAX = 3, /* surveys in a row */
-    GRACE_MS = 30000,   /* of a new leader, before `progress_deadline` */
+    BAD_CHECKS_MAX = 3,   /* surveys in a row */
+    GRACE_MS = 30000,     /* of a new leader, before `progress_deadline` */
+    PROBATION_MS = 60000, /* at 100 %, beyond the times of the rules */
 };
 
 struct reason {
@@ -59,10 +60,17 @@ static void begin_stage(const struct node *node, struct rollout *rollout,
     uint64_t most_ms = limit_ms > GRACE_MS ? limit_ms - GRACE_MS : 0;
 
     used_ms = used_ms < most_ms ? used_ms : most_ms;
+    /* An operator has accepted the failures so far. */
+    if (rollout->stage.has_failed && !deployment->has_failed) {
+        memcpy(rollout->accepted, rollout->evidence.failed,
+               sizeof(rollout->accepted));
+        rollout->is_overruled = true;
+    }
     rollout->stage = (struct stage){
         .changed_ms = deployment->changed_ms,
         .share = deployment->share,
         .is_paused = deployment->is_paused,
+        .has_failed = deployment->has_failed,
         .least = UINT64_MAX,
         .progress_ms = node->now_ms > used_ms ? node->now_ms - used_ms : 0};
     rollout->moves.position = 0;
@@ -193,7 +201,10 @@ static bool find_failures(const struct rollout *rollout,
 
     for (int kind = 0; kind < FAILURE_KINDS; kind++) {
         const uint64_t *failed = rollout->evidence.failed[kind];
-        const struct sample canary = {failed[SIDE_NEW], deployment->sandboxes};
+        uint64_t accepted = rollout->accepted[kind][SIDE_NEW];
+        const struct sample canary = {
+            failed[SIDE_NEW] > accepted ? failed[SIDE_NEW] - accepted : 0,
+            deployment->sandboxes};
         const struct sample others = {failed[SIDE_OLD], old};
 
         /* Exits may be the normal end of some work. */
@@ -217,12 +228,15 @@ static bool find_failures(const struct rollout *rollout,
     return false;
 }
 
-static bool too_many_wait(const struct census *census)
+static bool too_many_wait(const struct census *census, uint32_t tolerance)
 {
     const struct sample others = {census->old_waiting, census->old};
+    /* One failed sandbox among sleeping ones is not all of them. */
+    const struct sample canary = {census->waiting, census->running +
+                                                       census->waiting +
+                                                       (census->sleeping > 0)};
 
-    return census->waiting >
-           verdict_allowed(census->running + census->waiting, others, 0);
+    return verdict_is_worse(canary, others, tolerance);
 }
 
 static void follow_health(const struct node *node, struct rollout *rollout,
@@ -231,7 +245,8 @@ static void follow_health(const struct node *node, struct rollout *rollout,
     const struct evidence *evidence = &rollout->evidence;
     const struct census *census = &rollout->census;
     struct stage *stage = &rollout->stage;
-    bool is_waiting = census->left == 0 && too_many_wait(census);
+    bool is_waiting =
+        census->left == 0 && too_many_wait(census, deployment->rules.tolerance);
     bool has_arrived = census->left == 0 && !is_waiting;
 
     if (!is_waiting || stage->waiting_ms == 0) {
@@ -247,8 +262,9 @@ static void follow_health(const struct node *node, struct rollout *rollout,
                         rollout->evidence_ms >
                             stage->good_ms + deployment->rules.min_healthy_ms;
     /* Time that passes as it should is progress. */
-    if (stage->is_healthy || (has_arrived && census->running == 0 &&
-                              census->chosen == census->sleeping)) {
+    if (stage->is_healthy ||
+        (has_arrived && census->running == 0 &&
+         (census->chosen == census->sleeping || census->sleeping > 0))) {
         stage->progress_ms = node->now_ms;
     }
 }
@@ -301,17 +317,31 @@ static void propose(struct node *node, struct rollout *rollout,
     }
 }
 
+/* At 100 % nothing is left to compare with, and ordinary failures add up. They
+ * must not drop the writes of a deployment that has long been healthy. */
+static bool is_past_probation(const struct rollout *rollout,
+                              const struct deployment *deployment)
+{
+    const struct deployment_rules *rules = &deployment->rules;
+
+    return deployment->share == RELEASE_SHARE_ALL &&
+           rollout->census.left == 0 &&
+           sys_wall_ms() > deployment->changed_ms + rules->min_healthy_ms +
+                               rules->healthy_deadline_ms + PROBATION_MS;
+}
+
 /* Without an old worker the sandboxes would stay on the new release, and all
  * that they write from then on would be dropped. */
 static void fail(struct node *node, struct rollout *rollout,
                  const struct deployment *deployment, const char *reason)
 {
-    if (deployment->rules.auto_revert != 0 &&
+    if (deployment->rules.auto_revert != 0 && !rollout->is_overruled &&
+        !is_past_probation(rollout, deployment) &&
         releases_count_workers(&node->machine.registry,
                                bytes_of_string(deployment->app),
                                &deployment->from) > 0) {
         propose(node, rollout, STEP_ROLL_BACK, reason);
-    } else if (!deployment->has_failed) {
+    } else {
         propose(node, rollout, STEP_PAUSE, reason);
     }
 }
@@ -323,10 +353,11 @@ static void judge(struct node *node, struct rollout *rollout,
 
     follow_health(node, rollout, deployment);
     if (deployment->has_failed) {
-        fail(node, rollout, deployment, deployment->reason);
-    } else if (find_failures(rollout, deployment, &reason) ||
-               (!deployment->is_paused &&
-                find_delay(node, rollout, deployment, &reason))) {
+        return; /* it is paused, and an operator decides */
+    }
+    if (find_failures(rollout, deployment, &reason) ||
+        (!deployment->is_paused &&
+         find_delay(node, rollout, deployment, &reason))) {
         rollout->stage.is_healthy = false;
         fail(node, rollout, deployment, reason.text);
     } else if (rollout->stage.is_healthy && !deployment->is_paused &&

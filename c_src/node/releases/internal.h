@@ -104,6 +104,7 @@ struct stage {
     uint64_t changed_ms; /* this and the next two identify it */
     uint32_t share;
     bool is_paused;
+    bool has_failed;
     bool has_census;
     bool is_counting; /* the pass under way has begun in this stage */
     bool is_healthy;
@@ -124,6 +125,9 @@ struct rollout {
     uint64_t old_most; /* of all censuses */
     struct evidence evidence;
     uint64_t evidence_ms; /* when that survey began; 0: there is none */
+    /* The failures with which an operator has promoted it after a verdict. */
+    uint64_t accepted[FAILURE_KINDS][SIDES];
+    bool is_overruled;
     uint64_t survey_ms;   /* when the last survey began */
     uint64_t step_due_ms; /* no proposal before */
     struct moves moves;
