@@ -85,6 +85,7 @@ prometheus_finds_no_fault(Config) ->
 shipped_files_name_what_is_there(Config) ->
     {200, Page} = get(hd(?config(ports, Config)), "/metrics"),
     There = ["quorate_certificate_expiry_timestamp_seconds", % with TLS alone
+             "quorate_release_workers", "quorate_deployment_share_ratio", % with releases
              "quorate_capacity_failover_unplaced", % after the first analysis with a worker
              "quorate_capacity_full_in_seconds" % after six hours
              | names(Page, "^# TYPE (quorate_[a-z_]+)")],
