@@ -153,7 +153,8 @@ handle_info(_, State) ->
     {noreply, State}.
 
 %% @doc Keeps keys and cookies out of logs.
--spec format_status(map()) -> map().
+-spec format_status(Status) -> Status
+    when Status :: #{state => term(), message => term(), reason => term(), log => [term()]}.
 format_status(Status) ->
     maps:map(fun(reason, Reason) -> Reason; (log, _) -> []; (_, _) -> hidden end, Status).
 
