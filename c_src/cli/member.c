@@ -225,6 +225,9 @@ static const struct advice {
     {"ambiguous_cluster", NULL, CLI_EXIT_CONFIG,
      "several clusters in the database have this id; give the key that "
      "`quorate store adopt` without --cluster shows"},
+    {"was_merged", NULL, CLI_EXIT_CONFIG,
+     "that cluster has merged into another one, where its sandboxes may run; "
+     "adopt that one, or give --force"},
     {"still_active", NULL, CLI_EXIT_CONFIG,
      "that cluster is running and uses the database; stop it, or give --force "
      "to fence it off"},

@@ -52,6 +52,12 @@ bool apply_backups_allow(const struct apply *apply, bool only_ends)
         return !backups_has_ancestor(backups, command->merge.cluster) &&
                (backups->phase == BACKUPS_RUNNING || type == COMMAND_ADMIT);
     }
+    /* The adoption may still come to the row, or come to it again. */
+    if (apply->machine->database.is_adopting &&
+        (type == COMMAND_STOP || type == COMMAND_DISCARD ||
+         type == COMMAND_DISCARD_ALL)) {
+        return false;
+    }
     if (backups->phase == BACKUPS_STOPPED) {
         return only_ends || keeps_lease(apply) || type == COMMAND_MOVE ||
                type == COMMAND_MOVED || type == COMMAND_BACKUP_STOP;

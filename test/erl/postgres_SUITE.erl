@@ -122,16 +122,16 @@ migration(Config) ->
     Keys = lists:seq(1, 8),
     Load = start_load(Config, Keys),
     All = Count + length(Keys) + 2,
-    ?assertMatch(#{in_postgres := In, on_members := 1} when In =:= All - 1, status(Config)),
+    await_counts(Config, #{in_postgres => All - 1, on_members => 1}),
     %% The next leader continues it.
     {ok, #{done := false}} = ask(Config, store_manager, migrate, [members]),
     {_, [Next | _]} = quorate_ct:leader(?config(client, Config), ?config(members, Config)),
     transfer(Config, Next),
     {OutMs, _} = quorate_ct:take_time(fun() -> block(Config, ?PAGE, "migrate-back") end),
-    ?assertMatch(#{in_postgres := 1, default := members}, status(Config)),
+    await_counts(Config, #{in_postgres => 1, default => members}),
     ?assertEqual(<<"1">>, sql("SELECT count(*) FROM quorate.states WHERE birth <> 0")),
     {InMs, _} = quorate_ct:take_time(fun() -> block(Config, ?PAGE, "migrate") end),
-    ?assertMatch(#{on_members := 1, default := postgres}, status(Config)),
+    await_counts(Config, #{on_members => 1, default => postgres}),
     ?assertEqual(<<"0">>, sql("SELECT count(*) FROM quorate.states WHERE in_doubt")),
     Calls = stop_load(Config, Load),
     ct:pal("~b states: ~b ms to the members, ~b ms back; ~b calls", [All, OutMs, InMs, Calls]),
@@ -170,6 +170,10 @@ an_outage(Config) ->
      || {F, A} <- [{create_sandbox, [<<"new">>, ct_notebook:spec(true)]},
                    {wake, [<<"asleep">>, #{timeout => 500}]}, {stop_sandbox, [<<"doomed">>]}]],
     ?assertEqual({error, not_found}, ask(Config, quorate, sandbox, [<<"new">>])),
+    {ok, #{worker := Owner}} = ask(Config, quorate, sandbox, [<<"running">>]),
+    [Other] = [Node || #{node := Node} <- ?config(workers, Config), Node =/= Owner],
+    ?assertEqual({error, store_unavailable},
+                 ask(Config, quorate, move_sandbox, [<<"running">>, Other])),
     #{epoch := Own} = create(Config, <<"local">>, #{store => members}),
     {ok, _} = save(Config, <<"local">>, Own, kept),
     timer:sleep(max(0, Until - erlang:monotonic_time(millisecond))),
@@ -349,6 +353,9 @@ a_synchronous_failover(Config) ->
     await_why(Config, hd(?config(members, Config)), "wait for a synchronous standby"),
     _ = test_postgres:start(Standby),
     await_status(Config, ready),
+    %% The servers would write a lost state again. These states are written once, just in time.
+    Last = [{Id, maps:get(epoch, create(Config, Id, #{}))} || N <- "abcd", Id <- [<<"last-", N>>]],
+    _ = [{ok, _} = save(Config, Id, Epoch, Id) || {Id, Epoch} <- Last],
     ok = test_postgres:kill(Primary),
     {Ms, _} = quorate_ct:take_time(fun() ->
         ok = test_postgres:promote(Standby),
@@ -358,7 +365,10 @@ a_synchronous_failover(Config) ->
         end)
     end),
     ct:pal("ready ~b ms after the promotion began; ~b calls", [Ms, stop_load(Config, Load)]),
-    await_status(Config, ready).
+    await_status(Config, ready),
+    _ = [?assertMatch({ok, Id, _}, ask(Config, state_replicator, recover_state, [Id]))
+         || {Id, _} <- Last],
+    stop(Config, [Id || {Id, _} <- Last]).
 
 an_asynchronous_failover(Config) ->
     Primary = server(),
@@ -571,6 +581,9 @@ await_status(Config, Status) ->
              _ -> false
          end
      end) || #{node := Node} = M <- ?config(members, Config)].
+
+await_counts(Config, Wanted) ->
+    await(Wanted, fun() -> maps:with(maps:keys(Wanted), status(Config)) =:= Wanted end).
 
 await_why(Config, Member, Text) ->
     await(Text, fun() ->

@@ -73,6 +73,13 @@ static bool is_sound(struct node *node, const struct pg_listed *listed,
             adopt_is_term(node, record->sandbox.reason));
 }
 
+bool adopt_read(struct node *node, const struct pg_listed *listed,
+                struct backup_record *ret_record)
+{
+    return backup_record_decode(listed->entry, ret_record) == 0 &&
+           is_sound(node, listed, ret_record);
+}
+
 static void adopted(struct node *node, void *arg,
                     const struct command_result *result)
 {
@@ -122,8 +129,7 @@ static void adopt_row(struct node *node, const struct pg_listed *listed)
     struct backup_record record;
     struct buf encoded;
 
-    if (backup_record_decode(listed->entry, &record) != 0 ||
-        !is_sound(node, listed, &record)) {
+    if (!adopt_read(node, listed, &record)) {
         add_id(&adoption->lost, listed->id);
         return;
     }
@@ -221,7 +227,7 @@ static void put_ids(struct buf *result, const char *key,
 static void answer_progress(struct node *node, struct request *request)
 {
     static const char *const not_stored[] = {"names", "worker_labels",
-                                             "cordons"};
+                                             "cordons", "default_store"};
     const struct adoption *adoption = &node->postgres->adoption;
     const struct pg_cluster *row = watch_own_row(node);
     struct buf *result = result_begin(node);
@@ -352,6 +358,9 @@ static void adopt(struct node *node, struct request *request)
     refusal = registry->sandboxes.count + registry->copy_count > 0
                   ? "not_empty"
                   : find_row(node, name, &row);
+    if (refusal == NULL && row->merges_into != 0 && !is_forced) {
+        refusal = "was_merged";
+    }
     if (refusal == NULL && row->silent_ms < ACTIVE_MS && !is_forced) {
         refusal = "still_active";
     }

@@ -116,11 +116,11 @@ bool answers_defer(struct node *node, struct request *request)
     struct bytes answer = buf_bytes(&node->result.term);
     bool has_failed = false;
 
-    if (api->id.size == 0) {
-        return false;
-    }
     if (api->type >= API_DEPLOY_START && api->type <= API_DEPLOY_FORGET) {
         return defer_deployment(node, request);
+    }
+    if (api->id.size == 0) {
+        return false;
     }
     if (is_error(answer, ERR_TIMEOUT)) {
         const struct sandbox *sandbox =

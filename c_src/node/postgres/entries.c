@@ -150,10 +150,12 @@ static bool is_in_database(const uint64_t *replicas, size_t count,
            (next != NULL && database_is_among(next->replicas, next->count));
 }
 
-/* A seal brings the entry of a sandbox that starts. */
+/* A seal brings the entry of a sandbox that starts. One that came with a merge
+ * may wait long for that. */
 static bool changes_entry(const struct command_event *event)
 {
     return event->type == EVENT_CHANGED || event->type == EVENT_REMOVED ||
+           (event->type == EVENT_UNPLACED && event->sandbox->is_restoring) ||
            event->sandbox->status == SANDBOX_SLEEPING ||
            event->sandbox->status == SANDBOX_FAILED;
 }
@@ -291,7 +293,7 @@ bool listing_next(struct listing *listing, struct cursor *answer,
 }
 
 /* A row that an adoption could not read is left for a person. */
-static bool differs(const struct node *node, const struct pg_listed *listed)
+static bool differs(struct node *node, const struct pg_listed *listed)
 {
     struct pg_job job = {.id = listed->id};
     struct backup_record record;
@@ -303,6 +305,10 @@ static bool differs(const struct node *node, const struct pg_listed *listed)
     is_same = bytes_equal(buf_bytes(&job.entry), listed->entry) &&
               job.is_in_doubt == listed->is_in_doubt;
     buf_close(&job.entry);
+    if (kind == ENTRY_NONE && node->machine.database.former_owner != 0 &&
+        tables_name(listed->id).size == 0) {
+        return adopt_read(node, listed, &record);
+    }
     if (kind == ENTRY_NONE) {
         return registry_id_is_reserved(listed->id) ||
                backup_record_decode(listed->entry, &record) == 0;

@@ -3,6 +3,7 @@
 #ifndef QUORATE_NODE_POSTGRES_INTERNAL_H
 #define QUORATE_NODE_POSTGRES_INTERNAL_H
 
+#include "command/backup_record.h"
 #include "node/postgres/postgres.h"
 #include "store/postgres/pg_store.h"
 
@@ -23,6 +24,7 @@ struct watch {
     bool was_synchronous;   /* at the previous probe */
     enum pg_action action;  /* of the next probe */
     uint32_t unbound_count; /* probes since the leader wants to bind it */
+    uint64_t reconnect_ms;  /* the next one, while the server is of no use */
     uint64_t noted_ms;      /* when the log got a beat */
     uint64_t horizon;       /* the next one, at ... */
     uint64_t horizon_ms;
@@ -184,6 +186,9 @@ extern const struct handler adopt_handlers[];
 void adopt_continue(struct node *node);
 void adopt_listed(struct node *node, const struct pg_job *job);
 void adopt_forget(struct node *node);
+/* False: the entry is damaged or incomplete. */
+bool adopt_read(struct node *node, const struct pg_listed *listed,
+                struct backup_record *ret_record);
 /* Checks a term from the database, which members pass on to other nodes. */
 bool adopt_is_term(struct node *node, struct bytes raw);
 

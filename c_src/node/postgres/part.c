@@ -118,8 +118,14 @@ static void notice_leadership(struct node *node)
 
 static void tick(struct node *node)
 {
+    bool is_spare =
+        node->is_ready &&
+        membership_roles(consensus_membership(node), node->self->id) == 0;
+
+    node->has_database = postgres_is_available(node);
     notice_leadership(node);
-    if (node->postgres->store != NULL) {
+    /* A spare member has no workers, and must not use up a connection. */
+    if (node->postgres->store != NULL && !is_spare) {
         watch_tick(node);
         entries_tick(node);
         adopt_continue(node);

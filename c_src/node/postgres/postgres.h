@@ -68,6 +68,10 @@ uint64_t postgres_count(const struct node *node);
 /* Returns whether the new state of this call goes into the database. */
 bool postgres_is_chosen(const struct node *node, const struct api_request *api);
 
+/* Returns whether its state is in a database that is known to be down. */
+bool postgres_refuses_start(const struct node *node,
+                            const struct sandbox *sandbox);
+
 /* Returns whether options ask for a database, and this member has none. */
 bool postgres_is_lacking(const struct node *node, struct bytes options);
 

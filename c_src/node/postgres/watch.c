@@ -13,6 +13,7 @@
 
 enum {
     RETRY_TICKS = 4,
+    RECONNECT_MS = 1000,
     UNBOUND_PROBES_MAX = 20,
     DOWN_TICKS = 2 * TICKS_A_SECOND, /* calls outwait a shorter outage */
     NOTE_MS = 60000,                 /* between two beats in the log */
@@ -41,6 +42,12 @@ bool postgres_is_available(const struct node *node)
     return postgres_status(node) == POSTGRES_READY &&
            node->postgres->watch.generation ==
                node->machine.database.generation;
+}
+
+bool postgres_refuses_start(const struct node *node,
+                            const struct sandbox *sandbox)
+{
+    return postgres_stores(sandbox) && watch_is_down(node);
 }
 
 bool watch_is_in_doubt(const struct node *node)
@@ -374,7 +381,10 @@ static void plan_beat(struct node *node, struct pg_probe *probe)
     const struct pg_cluster *ended = find_ended(node);
     struct pg_cluster *subject = &probe->subject;
 
-    if (ended != NULL && watch->look.action == PG_ACTION_BEAT) {
+    /* The sandboxes of a merge get their own rows first. */
+    if (ended != NULL && watch->look.action == PG_ACTION_BEAT &&
+        node->postgres->entries.has_scanned &&
+        node->postgres->entries.count == 0) {
         probe->action = PG_ACTION_DROP;
         *subject = *ended;
         return;
@@ -408,6 +418,12 @@ static void probe(struct node *node)
     if (postgres_leads(node) && !node->machine.database.is_suspect &&
         watch->generation == node->machine.database.generation) {
         job->probe->action = watch->action;
+    }
+    if ((watch->status == POSTGRES_SUSPECT ||
+         watch->status == POSTGRES_UNAVAILABLE) &&
+        node->now_ms >= watch->reconnect_ms) {
+        job->probe->reconnects = true;
+        watch->reconnect_ms = node->now_ms + RECONNECT_MS;
     }
     job->probe->former_owner = node->machine.database.former_owner;
     job->probe->subject.cluster = node->postgres->cluster;

@@ -91,6 +91,8 @@ static void begin(struct node *node, struct request *request)
     } else if (sandbox->worker == NULL ||
                (sandbox->worker == target && !sandbox->is_moving)) {
         moving_answer(node, request, sandbox);
+    } else if (postgres_refuses_start(node, sandbox)) {
+        request_fail(node, request, ERR_STORE);
     } else {
         command.worker = target->name;
         command.lease = target->lease;

@@ -79,7 +79,8 @@ static bool move_away(struct node *node, const struct worker *worker,
     if (note == NULL) {
         return false;
     }
-    if (selector_choose_move(node, sandbox, worker->lease, &view) == 0 &&
+    if (!scheduler_lacks_store(node, sandbox) &&
+        selector_choose_move(node, sandbox, worker->lease, &view) == 0 &&
         scheduler_propose(node, sandbox, view.workers[view.chosen],
                           COMMAND_RELOCATE) == 0) {
         return true;

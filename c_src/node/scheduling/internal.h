@@ -254,4 +254,12 @@ uint32_t restart_limit_budget(struct node *node) MUST_USE;
 
 extern const struct metric scheduling_metrics[];
 
+/* Returns whether a sandbox that stops now would wait for the database. */
+static inline bool scheduler_lacks_store(const struct node *node,
+                                         const struct sandbox *sandbox)
+{
+    return !node->has_database &&
+           database_is_among(sandbox->replicas, sandbox->replica_count);
+}
+
 #endif

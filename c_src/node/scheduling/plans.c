@@ -152,6 +152,7 @@ static enum outcome begin(struct node *node, struct sandbox *sandbox,
         return LEFT;
     }
     if (plans_paused_s(node) > 0 || node->scheduling->is_placing ||
+        scheduler_lacks_store(node, sandbox) ||
         !may_begin(node, sandbox->worker, target)) {
         return WAITING;
     }

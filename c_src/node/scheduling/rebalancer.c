@@ -180,7 +180,8 @@ static void offer(const struct node *node, struct planner *planner,
         .memory = sandbox->need.memory,
         .moved_ms = note == NULL ? 0 : note->balanced_ms,
         .is_pinned = sandbox->is_pinned,
-        .is_forbidden = !is_asked && !may_move(node, sandbox),
+        .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
+                        scheduler_lacks_store(node, sandbox),
         .is_moving = sandbox->is_moving || sandbox->status != SANDBOX_RUNNING ||
                      (note != NULL && scheduler_is_proposed(node, note))};
 

@@ -69,7 +69,8 @@ struct node {
     struct rng rng;
     uint64_t now_ms; /* time of this turn */
     uint64_t started_ms;
-    bool is_ready;   /* caught up with the log since the start */
+    bool has_database; /* PostgreSQL was available at the last tick */
+    bool is_ready;     /* caught up with the log since the start */
     bool is_leaving; /* shutting down: gives back leases and leadership first */
     bool is_stopping; /* the loop ends */
     bool begins_anew; /* member_run() then opens it again */

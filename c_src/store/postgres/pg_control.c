@@ -127,6 +127,9 @@ static int look(struct pg_link *link, const struct pg_job *job)
 /* The look shows why a binding was refused. A full disk still serves reads. */
 static int act_and_look(struct pg_link *link, struct pg_job *job)
 {
+    if (job->probe->reconnects) {
+        pg_disconnect(link);
+    }
     if (job->probe->action != PG_ACTION_NONE) {
         int rv = act(link, job);
 

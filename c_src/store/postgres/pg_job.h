@@ -52,6 +52,7 @@ struct pg_probe {
     struct pg_cluster subject; /* BEAT: its numbers; DROP: which one */
     uint64_t former_owner;     /* CLAIM */
     uint64_t horizon;          /* BEAT: see pg_row.h; 0: unchanged */
+    bool reconnects;           /* the URL may lead to another server by now */
     /* Results. */
     bool has_acted;
     struct database_server server;

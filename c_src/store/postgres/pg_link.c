@@ -329,7 +329,8 @@ int pg_run(struct pg_link *link, const char *sql,
         libpq.clear(result);
     }
     /* After a failover, the next connection may reach another server. */
-    if (rv == ERR_CLOSED || strcmp(link->code, PG_UNSAFE_SERVER) == 0) {
+    if (rv == ERR_CLOSED || strcmp(link->code, PG_UNSAFE_SERVER) == 0 ||
+        strcmp(link->code, PG_OUTDATED_BINDING) == 0) {
         pg_disconnect(link);
     }
     return rv;
