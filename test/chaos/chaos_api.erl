@@ -75,10 +75,11 @@ leader() ->
         [] -> undefined
     end.
 
-%% What the leader knows about the database.
--spec store_status() -> map() | {badrpc, term()}.
+%% What each member that answers knows about the database.
+-spec store_status() -> [map()].
 store_status() ->
-    rpc:call(leader(), store_manager, status, [], ?ASK_MS).
+    Ask = fun(M) -> rpc:call(M, store_manager, status, [], ?ASK_MS) end,
+    [Status || {_, #{} = Status} <- each(members(), Ask)].
 
 %% One after another until one answers.
 -spec ask(module(), atom(), [term()]) -> term().

@@ -9,8 +9,8 @@
 -export_type([kind/0]).
 
 -type kind() :: failover | crash | restart | standby | sessions | silence | cut.
-%% Returns the leader's store_manager:status().
--type status() :: fun(() -> term()).
+%% Returns store_manager:status() of the members.
+-type status() :: fun(() -> [map()]).
 
 %% The members have to raise synchronous_commit, or a crash and a failover lose states.
 -define(SETTINGS, ["synchronous_standby_names=walreceiver", "synchronous_commit=off",
@@ -65,11 +65,10 @@ fault(Kind, Host, Hold, Status) ->
     end.
 
 carry_out(failover, Host, Hold, Status) ->
-    Timeline = the(timeline),
-    case Status() of
-        #{timeline := Timeline, synchronous := true} ->
+    case lists:member(the(timeline), [T || #{timeline := T, synchronous := true} <- Status()]) of
+        true ->
             fail_over(Hold);
-        _ ->
+        false ->
             %% Unless the log says that commits are synchronous, a person has to accept it.
             chaos_log:count({left_out, failover}),
             carry_out(crash, Host, Hold, Status)
@@ -128,11 +127,11 @@ check(Status) ->
 
 check(Timeline, Status, Tries) ->
     case Status() of
-        #{postgres := ready, timeline := Timeline, on_members := 0, in_postgres := Count}
-          when Count > 0 ->
+        [#{postgres := ready, timeline := Timeline, synchronous := true, on_members := 0,
+           in_postgres := Count} | _] when Count > 0 ->
             chaos_log:say("database: ~b states, ~b failovers", [Count, Timeline - 1]);
         Last when Tries =:= 0 ->
-            chaos_log:violation("the database has timeline ~b, and the leader says ~0p",
+            chaos_log:violation("the database has timeline ~b, and the members say ~0p",
                                 [Timeline, Last]);
         _ ->
             receive after ?PAUSE_MS -> check(Timeline, Status, Tries - 1) end
