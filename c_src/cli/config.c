@@ -117,12 +117,14 @@ static int read_pairs(struct config_call *call)
 
 static void note_local_setting(struct bytes key)
 {
-    if (settings_find(key) != NULL && !cluster_setting_exists(key) &&
+    const struct setting *setting = settings_find(key);
+
+    if (setting != NULL && !cluster_setting_exists(key) &&
         !cluster_setting_is_lease_time(key)) {
         (void)fprintf(stderr,
                       "quorate: note: the key %.*s doesn't change the members' "
                       "setting %s\n",
-                      (int)key.size, key.data, settings_find(key)->name);
+                      (int)key.size, key.data, setting->name);
     }
 }
 

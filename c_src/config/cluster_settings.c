@@ -87,6 +87,7 @@ void cluster_setting_put(struct buf *term, struct bytes key, uint32_t value)
 {
     const struct setting *setting = settings_find(key);
 
+    ensure(setting != NULL);
     if (setting->type == SETTING_WORD) {
         etf_put_atom(term, setting->words[value]);
     } else {

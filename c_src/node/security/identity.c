@@ -51,17 +51,17 @@ static void put_certificate(const struct node *node, const struct link *link,
 /* Returns a bit for each enum proof. */
 static unsigned proofs_of(const struct node *node, const struct link *link)
 {
+    const struct tls_identity *certificate = peer_certificate(link->peer);
     unsigned proofs =
         trust_cookie(node, link) == TRUST_RETIRED ? 0 : 1U << PROOF_COOKIE;
 
-    if (trust_certificate(node, link) != TRUST_VALID) {
+    if (certificate == NULL || trust_certificate(node, link) != TRUST_VALID) {
         return proofs;
     }
     proofs |= 1U << PROOF_CERTIFICATE;
     if (node->settings->verify_name == SETTINGS_VERIFY_STRICT) {
         proofs |= 1U << PROOF_HOST;
-        proofs |=
-            peer_certificate(link->peer)->names_node ? 1U << PROOF_NAME : 0;
+        proofs |= certificate->names_node ? 1U << PROOF_NAME : 0;
     }
     return proofs;
 }
