@@ -6,14 +6,16 @@
 
 -export([new/0, add/2, take/2, are_awaited/1, excuse/1]).
 
--export_type([calls/0]).
+-export_type([calls/0, asker/0]).
 
 -record(calls, {next = 1 :: pos_integer(),
-                pending = #{} :: #{pos_integer() => gen_server:from()},
-                excused = #{} :: #{pos_integer() => gen_server:from()}, % delay no suspension
+                pending = #{} :: #{pos_integer() => asker()},
+                excused = #{} :: #{pos_integer() => asker()}, % delay no suspension
                 sweep_at :: pos_integer()}).
 
 -opaque calls() :: #calls{}.
+%% The tag is that of a call, or what the proxy has to know of a checkpoint.
+-type asker() :: {pid(), Tag :: term()}.
 
 -define(SWEEP_MIN, 1024).
 -define(KEPT_MAX, 50000).
@@ -21,7 +23,7 @@
 -spec new() -> calls().
 new() -> #calls{sweep_at = ?SWEEP_MIN}.
 
--spec add(gen_server:from(), calls()) -> {pos_integer(), calls()}.
+-spec add(asker(), calls()) -> {pos_integer(), calls()}.
 add(From, #calls{next = Number, pending = Pending, sweep_at = At} = Calls)
   when map_size(Pending) < At ->
     {Number, Calls#calls{next = Number rem 16#ffffffff + 1, pending = Pending#{Number => From}}};
@@ -31,7 +33,7 @@ add(From, #calls{next = Next, pending = Pending, excused = Excused} = Calls) ->
     add(From, Calls#calls{pending = Kept, excused = maps:intersect(Kept, Excused),
                           sweep_at = max(?SWEEP_MIN, 2 * map_size(Kept))}).
 
--spec take(non_neg_integer(), calls()) -> {gen_server:from(), calls()} | error.
+-spec take(non_neg_integer(), calls()) -> {asker(), calls()} | error.
 take(Number, #calls{pending = Pending} = Calls) ->
     case maps:take(Number, Pending) of
         {From, Rest} -> {From, Calls#calls{pending = Rest}};

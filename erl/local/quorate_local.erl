@@ -237,8 +237,7 @@ change_sandbox(move_sandbox, [Id, Worker | _], From, All) when Worker =:= node()
 change_sandbox(retry_sandbox, [Id], _, All) -> quorate_local_sandboxes:retry(Id, All);
 change_sandbox(change_sandbox, [Id, Options], _, All) ->
     quorate_local_sandboxes:change(Id, Options, All);
-change_sandbox(enforce_sandbox_isolation, [Id, Policy], _, All) ->
-    quorate_local_sandboxes:change(Id, #{isolation => Policy}, All);
+change_sandbox(enforce_sandbox_isolation, [_, _], _, All) -> {{error, unsupported}, All};
 change_sandbox(pin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, true, All);
 change_sandbox(unpin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, false, All);
 change_sandbox(replicate_state, [Id, Epoch, Value | Options], _, All) ->

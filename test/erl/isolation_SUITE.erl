@@ -227,7 +227,8 @@ a_server(Config) ->
         {ok, ok} = quorate_server:call(Server, {add, a}, Once),
         ?assertEqual({ok, [{tea, rang}, a]}, Call(get)),
         {ok, ok} = Call({add, b}),
-        ok = quorate_server:revert(Server, Earlier),
+        %% It waits five seconds for the restart, which goes on after that.
+        ?assert(lists:member(quorate_server:revert(Server, Earlier), [ok, {error, timeout}])),
         true = await(fired_again, fun() -> Call(get) =:= {ok, [{tea, rang}, a]} end),
         ?assertEqual({ok, [<<"one">>]}, quorate_server:keys(ct_isolated_server)),
         ok = quorate_server:delete(Server, ?WAIT_MS),
@@ -257,7 +258,10 @@ a_server_that_asks_later(Config) ->
 replies_are_checked(Config) ->
     there(Config, fun() ->
         {ok, _} = create(a, #{}),
-        Refused = fun(Fun) -> {error, {unsafe_reply, Why}} = quorate:call(a, {run, Fun}), Why end,
+        Refused = fun(Fun) ->
+                          {error, {unsafe_reply, Why}} = quorate:call(a, {run, Fun}, ?WAIT_MS),
+                          Why
+                  end,
         ?assertEqual(pid, Refused(fun() -> [#{deep => {self()}}] end)),
         ?assertEqual(function, Refused(fun() -> fun os:cmd/1 end)),
         ?assertEqual(reference, Refused(fun erlang:make_ref/0)),

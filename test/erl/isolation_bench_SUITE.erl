@@ -93,25 +93,27 @@ start_cost(Start) ->
     Worker = cpu_ms(Own) - Before,
     OsPids = port_tree(Port),
     Ms = Worker + cpu_ms(OsPids),
-    true = port_close(Port),
-    {links, Links} = process_info(self(), links),
-    [gen_tcp:close(Link) || Link <- Links, is_port(Link)],
+    ok = quorate_ct:signal(hd(OsPids), "KILL"),
     _ = gone_at(OsPids),
     Ms.
 
 isolated() -> quorate_isolated_vm:port(element(1, quorate_isolated_vm:boot(policy()))).
 
-%% The same command, with a TCP connection for its channel.
-unconfined(#{command := Command, environment := Environment}) ->
-    {Listener, Number} = confinement_SUITE:listen(),
-    Script = lists:concat(["exec 3<>/dev/tcp/127.0.0.1/", Number, "; exec \"$@\""]),
+%% The same command, but it only opens a socket and prints a line.
+unconfined(#{command := Own, environment := Environment}) ->
+    {Front, [_, _ | Back]} = lists:splitwith(fun(Word) -> Word =/= <<"quorate_inside">> end, Own),
+    Command = Front ++ [?MODULE_STRING, "answer" | Back]
+        ++ ["-pa", filename:dirname(code:which(?MODULE))],
     Pairs = [list_to_tuple(string:split(binary_to_list(Pair), "=")) || Pair <- Environment],
     Unset = [{Name, false} || {Name, _} <- os:env(), not lists:keymember(Name, 1, Pairs)],
-    Port = open_port({spawn_executable, "/bin/bash"},
-                     [{args, ["-c", Script, "bash" | Command]}, {env, Pairs ++ Unset}]),
-    {ok, Channel} = gen_tcp:accept(Listener, 60000),
-    {ok, _} = gen_tcp:recv(Channel, 0, 60000),
+    Port = open_port({spawn_executable, hd(Command)}, [{args, tl(Command)}, {env, Pairs ++ Unset},
+                                                       {line, 1000}, stderr_to_stdout]),
+    receive {Port, {data, Line}} -> {eol, "booted" ++ _} = Line end,
     Port.
+
+answer() ->
+    {ok, _} = gen_tcp:listen(0, [{ip, loopback}]),
+    erlang:display(booted).
 
 %% Idle memory, and calls
 
@@ -135,7 +137,7 @@ memory_and_calls(Config) ->
     report("over a call between two nodes", [Us / Plain || {Us, Plain} <- Rounds]).
 
 call_us(Pid) ->
-    median([element(1, timer:tc(gen_server, call, [Pid, get, 60000], nanosecond)) / 1000
+    median([element(1, timer:tc(gen_server, call, [Pid, get, 60000]))
             || _ <- lists:seq(1, ?CALLS)]).
 
 %% Ends
