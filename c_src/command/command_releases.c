@@ -162,7 +162,8 @@ int apply_deploy(struct apply *apply)
                                       .share = given->share,
                                       .changes_schema = change != SCHEMA_SAME,
                                       .started_ms = given->time_ms,
-                                      .changed_ms = given->time_ms};
+                                      .changed_ms = given->time_ms,
+                                      .widened_ms = given->time_ms};
     put_text(deployment->app, sizeof(deployment->app), name);
     app->next = to;
     releases->revision++;
@@ -178,6 +179,9 @@ static int promote(const struct command_deployment *step,
     if (step->share < deployment->share) {
         return ERR_BADARG;
     }
+    if (step->share > deployment->share) {
+        deployment->widened_ms = step->time_ms;
+    }
     deployment->share = step->share;
     deployment->is_paused = false;
     return 0;
@@ -189,6 +193,11 @@ static int roll_back(struct releases *releases,
 {
     bool reverts = deployment->changes_schema || step->step == STEP_REVERT;
 
+    /* After a verdict that has only paused it, an operator decides. */
+    if (step->is_automatic != 0 &&
+        (deployment->has_failed || deployment->overruled > 0)) {
+        return ERR_CLOSED;
+    }
     if (reverts && step->is_automatic != 0 &&
         deployment->rules.may_drop_writes == 0) {
         return ERR_REFUSED;
@@ -240,6 +249,8 @@ static int step_open(struct registry *registry,
         rv = roll_back(registry->releases, step, deployment);
     }
     if (rv == 0) {
+        deployment->overruled +=
+            deployment->has_failed && step->is_automatic == 0;
         deployment->has_failed = step->is_automatic != 0 && !goes_forward;
         deployment->changed_ms = step->time_ms;
         put_text(deployment->reason, sizeof(deployment->reason), step->text);
@@ -348,16 +359,37 @@ int apply_keep_ended(struct apply *apply, struct sandbox *sandbox)
     return rv;
 }
 
+/* A move without a target: the owner has to stop, and the sandbox then waits
+ * for a worker with the old release. */
+static int evict(struct apply *apply, struct sandbox *sandbox)
+{
+    int rv = sandbox->is_moving || sandbox->status == SANDBOX_STOPPING
+                 ? ERR_IN_USE
+                 : registry_relocate(&apply->machine->registry, sandbox, NULL);
+
+    if (rv == 0) {
+        apply_emit_sandbox(apply, EVENT_YIELDING, sandbox, sandbox->worker);
+    }
+    return rv;
+}
+
 /* After a rollback a sandbox starts without delay. One that sleeps wakes if its
  * state goes back, since its timers go back, too. */
 int apply_deploy_settle(struct apply *apply)
 {
     struct registry *registry = &apply->machine->registry;
     struct sandbox *sandbox = registry_sandbox(registry, apply->command->id);
-    const struct deployment *deployment =
-        sandbox == NULL ? NULL : releases_to_settle(registry, sandbox);
+    const struct deployment *deployment;
 
-    if (deployment == NULL || sandbox->epoch != apply->command->epoch) {
+    if (sandbox == NULL || sandbox->epoch != apply->command->epoch) {
+        return ERR_STALE_EPOCH;
+    }
+    if (sandbox->worker != NULL &&
+        releases_is_reverted(registry, sandbox->deployment)) {
+        return evict(apply, sandbox);
+    }
+    deployment = releases_to_settle(registry, sandbox);
+    if (deployment == NULL) {
         return ERR_STALE_EPOCH;
     }
     if (deployment->phase == DEPLOYMENT_FINISHED) {
@@ -408,7 +440,6 @@ bool apply_releases_allow_merge(const struct apply *apply)
     return true;
 }
 
-/* No sandbox has an owner during a restore, so no count is lost. */
 /* In the order of the leases, which is the same on all members. */
 static void add_offered_apps(struct registry *registry)
 {
@@ -431,6 +462,7 @@ static void add_offered_apps(struct registry *registry)
     }
 }
 
+/* No sandbox has an owner during a restore, so no count is lost. */
 int apply_deploy_import(struct apply *apply)
 {
     const struct command_deployment *import = &apply->command->deployment;

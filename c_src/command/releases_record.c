@@ -12,7 +12,7 @@ enum {
     ONE_OFFER_SIZE_MAX =
         4 + RELEASE_APP_SIZE_MAX + ID_SIZE_MAX + 4 + 8 * RELEASE_SERVERS_MAX,
     DEPLOYMENT_SIZE_MAX = 4 + RELEASE_APP_SIZE_MAX + 2 * ID_SIZE_MAX + 4 +
-                          RELEASE_REASON_SIZE_MAX + 5 * 8 + 6 * 4 + 8,
+                          RELEASE_REASON_SIZE_MAX + 6 * 8 + 7 * 4 + 8,
 };
 
 _Static_assert(4 * 8 + 2 + RELEASE_APPS_MAX * 2 * ONE_OFFER_SIZE_MAX +
@@ -68,6 +68,8 @@ static void put_deployment(struct buf *out, const struct deployment *deployment)
     buf_put_u64(out, deployment->changed_ms);
     buf_put_u64(out, deployment->sandboxes);
     buf_put_u64(out, deployment->writes);
+    buf_put_u64(out, deployment->widened_ms);
+    buf_put_u32(out, deployment->overruled);
 }
 
 void releases_encode(struct buf *out, const struct releases *releases)
@@ -153,6 +155,8 @@ static bool take_deployment(struct fields *fields,
     deployment->changed_ms = take_u64(fields);
     deployment->sandboxes = take_u64(fields);
     deployment->writes = take_u64(fields);
+    deployment->widened_ms = take_u64(fields);
+    deployment->overruled = take_u32(fields);
     return phase <= DEPLOYMENT_REVERTED &&
            deployment->share <= RELEASE_SHARE_ALL &&
            rules->tolerance <= RELEASE_SHARE_ALL && rules->max_parallel >= 1 &&

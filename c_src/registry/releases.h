@@ -49,6 +49,9 @@ struct deployment {
     struct deployment_rules rules;
     enum deployment_phase phase;
     uint32_t share; /* of RELEASE_SHARE_ALL; it never shrinks */
+    /* How often an operator has accepted its failures after a verdict. The
+     * workers then begin new counts, and only an operator rolls it back. */
+    uint32_t overruled;
     bool is_paused;
     bool changes_schema;
     bool has_failed;   /* the leader has paused it or rolled it back */
@@ -56,6 +59,7 @@ struct deployment {
     char reason[RELEASE_REASON_SIZE_MAX + 1]; /* of the last step */
     uint64_t started_ms;                      /* Unix time */
     uint64_t changed_ms;                      /* idem, of the last step */
+    uint64_t widened_ms;                      /* idem, of this share */
     uint64_t sandboxes;                       /* that it has started so far */
     uint64_t writes; /* that workers had reported at its rollback */
     uint32_t owners; /* sandboxes that run under it; not in snapshots */

@@ -28,8 +28,8 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
                 spawn(fun() -> Answer(quorate_credentials:answer(About, Argument)) end);
             {Kind, _, _, _} when Kind =:= config_validate; Kind =:= config_applied ->
                 spawn(fun() -> Answer(quorate_config_server:answer(Question)) end);
-            {deployment, App, Number} ->
-                spawn(fun() -> Answer(quorate_deployments:report(App, Number)) end);
+            {deployment, App, Number, Round} ->
+                spawn(fun() -> Answer(quorate_deployments:report(App, Number, Round)) end);
             report_spans ->
                 spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->

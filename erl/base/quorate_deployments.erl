@@ -9,7 +9,7 @@
 
 -export([new/0, put_view/1, is_needed/1]).
 -export([grant/3, join/2, regrant/2, forget/1, granted/1, origin/1, is_reverted/2]).
--export([count/2, count_write/1, timed_out/2, count_timeout/1, report/2]).
+-export([count/2, count_write/1, timed_out/2, count_timeout/1, report/3]).
 
 -export_type([view/0, order/0, grant/0, pin/0]).
 
@@ -116,10 +116,17 @@ is_reverted(_, none) ->
 %% Failures
 
 %% @doc Counts a sandbox once for each kind, so that one broken sandbox can't fail a release.
--spec count(quorate:id(), kind()) -> ok.
+%% That the old release lacks a new module must not excuse failures of the new release.
+-spec count(quorate:id(), kind() | no_code) -> ok.
+count(Id, no_code) ->
+    case origin(Id) of
+        #{deployment := _} -> count(Id, failed_calls);
+        #{} -> ok
+    end;
 count(Id, Kind) ->
-    _ = [ets:insert_new(?COUNTS, {{Number, Kind, Id}, 0}) andalso add({Number, Kind})
-         || #{app := App} <- [granted(Id)], {Of, Number} <- maps:get(open, view()), Of =:= App],
+    _ = [ets:insert_new(?COUNTS, {{Number, Round, Kind, Id}, 0}) andalso add({Number, Round, Kind})
+         || #{app := App} <- [granted(Id)], {Of, Number} <- maps:get(open, view()), Of =:= App,
+            Round <- [current_round(Number)]],
     ok.
 
 -spec count_write(Deployment :: non_neg_integer()) -> ok.
@@ -142,13 +149,16 @@ count_timeout(Pid) ->
             {ok, Id, _} <- [quorate_node_table:context(Leader)]],
     ok.
 
-%% @doc Answers the leader's survey, after it has run the user's check.
--spec report(binary(), pos_integer()) -> #{atom() => non_neg_integer() | binary()}.
-report(App, Number) ->
+%% @doc Answers the leader's survey, after it has run the user's check. Each time that an
+%% operator accepts the failures so far, a round with new counts begins.
+-spec report(binary(), pos_integer(), Round :: non_neg_integer()) ->
+          #{atom() => non_neg_integer() | binary()}.
+report(App, Number, Round) ->
+    _ = Round > current_round(Number) andalso ets:insert(?COUNTS, {{Number, round}, Round}),
     Check = [{failed_check, Why} || {error, Why} <- [quorate_release:check(App, Number)]],
-    Kinds = [writes, failed_starts, crashes, failed_calls, failed_checkpoints, exits],
-    maps:from_list(Check ++ [{Kind, Count} || Kind <- Kinds,
-                                              {_, Count} <- ets:lookup(?COUNTS, {Number, Kind})]).
+    Kinds = [failed_starts, crashes, failed_calls, failed_checkpoints, exits],
+    maps:from_list([{writes, counted({Number, writes})} | Check]
+                   ++ [{Kind, counted({Number, Round, Kind})} || Kind <- Kinds]).
 
 %% Internals
 
@@ -160,6 +170,10 @@ lookup(Key, Default) ->
         [{_, Value}] -> Value;
         _ -> Default
     end.
+
+current_round(Number) -> counted({Number, round}).
+
+counted(Key) -> lists:sum([Count || {_, Count} <- ets:lookup(?COUNTS, Key)]).
 
 add(Key) ->
     _ = ets:update_counter(?COUNTS, Key, 1, {Key, 0}),

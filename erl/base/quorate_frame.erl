@@ -22,6 +22,7 @@
 -type message() :: booted | {proof, Read :: atom(), Socket :: atom()} | started | no_code
                  | {suspended, boolean()} | state | {no_state, atom()} | active | receiver | sleep
                  | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
+                 | has_pins | {failed, failed_calls | failed_checkpoints | no_code}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]}
                  | {server_write, {Vsn :: non_neg_integer(), Size :: pos_integer()} | none,
@@ -103,7 +104,8 @@ head(Bytes) -> quorate_untrusted:decode(Bytes).
 
 is_message(Word, _) when is_atom(Word) ->
     lists:member(Word, [booted, started, no_code, state, active, receiver, sleep, recover,
-                        check_epoch]);
+                        check_epoch, has_pins]);
+is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);

@@ -4,7 +4,7 @@
 %% read once, at the start, since one virtual machine has one release.
 -module(quorate_release).
 
--export([settings/1, load/1, offer/0, schema/1, check/2]).
+-export([settings/1, load/1, offer/0, schema/1, lacks/2, check/2]).
 -export([call/2]).
 
 -export_type([settings/0]).
@@ -33,7 +33,7 @@ settings(Given) ->
 -spec load(settings()) -> ok.
 load(Apps) ->
     Offer = << <<(describe(App, Options))/binary>> || {App, Options} <- maps:to_list(Apps)>>,
-    ByName = maps:from_list([{atom_to_binary(App), Options}
+    ByName = maps:from_list([{atom_to_binary(App), with_modules(App, Options)}
                              || {App, Options} <- maps:to_list(Apps)]),
     persistent_term:put(?MODULE, {Offer, ByName}).
 
@@ -48,6 +48,14 @@ offer() ->
 %% @doc Returns `none' if this node has no release of the application.
 -spec schema(binary()) -> non_neg_integer() | none.
 schema(App) -> maps:get(schema, options(App), none).
+
+%% @doc Returns whether this node has a release of the application, and the module is no part of it.
+-spec lacks(atom(), module()) -> boolean().
+lacks(App, Module) ->
+    case options(atom_to_binary(App)) of
+        #{modules := Modules} -> not is_map_key(Module, Modules);
+        #{} -> false
+    end.
 
 %% @doc Runs the user's check, which may crash, hang or fill the memory.
 -spec check(binary(), Deployment :: pos_integer()) -> ok | {error, binary()}.
@@ -152,6 +160,12 @@ describe(App, #{schema := Schema}) ->
 
 block(Bytes) -> [<<(byte_size(Bytes)):32>>, Bytes].
 
+with_modules(App, Options) ->
+    case application:get_key(App, modules) of
+        {ok, Modules} -> Options#{modules => maps:from_keys(Modules, [])};
+        undefined -> Options
+    end.
+
 modules(App) ->
     case application:get_key(App, modules) of
         {ok, Modules} ->
@@ -180,7 +194,18 @@ servers(Modules) ->
 is_server(Module) ->
     [] =/= [Name || {Key, Names} <- Module:module_info(attributes),
                     Key =:= behaviour orelse Key =:= behavior, Name <- Names,
-                    Name =:= quorate_server orelse Name =:= 'Elixir.Quorate.Server'].
+                    Name =:= quorate_server orelse Name =:= 'Elixir.Quorate.Server']
+        orelse has_app(Module).
+
+%% The behaviour is optional, and a stripped module has no attributes.
+has_app(Module) ->
+    try
+        erlang:function_exported(Module, handle_call, 3)
+            andalso erlang:function_exported(Module, options, 0)
+            andalso is_map_key(app, quorate_input:map(Module:options()))
+    catch
+        _:_ -> false
+    end.
 
 %% A renamed module keeps its states by the option `name'.
 server(Module) ->

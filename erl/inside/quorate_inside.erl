@@ -49,7 +49,7 @@ tell(Message) -> send(quorate_frame:message(0, Message, <<>>)).
 send(Frame) -> gen_server:cast(?MODULE, {send, Frame}).
 
 -spec about() -> #{id := quorate:id(), epoch := quorate:epoch(), state_max := pos_integer(),
-                   timers := quorate_timers:timers(), has_pins => boolean()}.
+                   timers := quorate_timers:timers()}.
 about() -> persistent_term:get(?MODULE).
 
 -spec receive_timers(pid()) -> ok.

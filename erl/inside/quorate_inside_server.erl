@@ -6,7 +6,7 @@
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, write/4]).
--export([relocate/3, follow/4, may_run/4]).
+-export([relocate/3, follow/4, may_run/4, count_failure/1]).
 -export([call/3, cast/3, delete/2]).
 
 -define(DELETE_AFTER, '$delete_after').
@@ -23,7 +23,7 @@ timers(inside) ->
                            <- maps:to_list(map_get(timers, quorate_inside:about()))]).
 
 -spec has_pins(inside) -> boolean().
-has_pins(inside) -> map_get(has_pins, quorate_inside:about()).
+has_pins(inside) -> quorate_inside:request(has_pins, <<>>).
 
 -spec configure(map(), inside) -> inside.
 configure(_, inside) -> inside.
@@ -61,6 +61,9 @@ follow(_, _, _, _) -> ok.
 
 -spec may_run(quorate:id(), map(), module(), map()) -> true.
 may_run(_, _, _, _) -> true.
+
+-spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
+count_failure(Kind) -> quorate_inside:tell({failed, Kind}).
 
 %% As quorate_server_client
 

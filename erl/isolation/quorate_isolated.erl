@@ -330,6 +330,9 @@ message(active, _, _, Proxy) ->
     Proxy; % its reductions keep the sandbox awake
 message(receiver, _, _, Proxy) ->
     receive_timers(Proxy#proxy{has_receiver = true});
+message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
+    ok = quorate_deployments:count(Id, Kind),
+    Proxy;
 message({denied, Function}, _, _, Proxy) ->
     violation(api, Function, Proxy);
 message({function, Name, Ms}, Number, Argument, Proxy) ->

@@ -39,8 +39,7 @@ new(#{start := {quorate_server, start_link, [#{module := Module} = Arguments]}},
               end,
     {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
      #{server => quorate_server_table:add(Id, IsEmpty),
-       timers => quorate_server_storage:timers(Storage),
-       has_pins => quorate_server_storage:has_pins(Storage)}};
+       timers => quorate_server_storage:timers(Storage)}};
 new(_, #{id := Id, epoch := Epoch} = Context) ->
     Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
     {#store{id = Id, epoch = Epoch, plain_keys = maps:from_list(Keys)}, #{}}.
@@ -77,6 +76,8 @@ carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
 carry_out({relocate, Vsn}, _, #store{id = Id, server = {_, Module}, may_relocate = May} = Store) ->
     IsMoving = not May orelse quorate_server_code:relocate(Id, Module, Vsn),
     {IsMoving, Store#store{may_relocate = not IsMoving}};
+carry_out(has_pins, _, #store{server = {Storage, _}} = Store) ->
+    {quorate_server_storage:has_pins(Storage), Store};
 carry_out(recover, _, #store{id = Id} = Store) ->
     {quorate:recover_state(Id), Store};
 carry_out(check_epoch, _, #store{id = Id, epoch = Epoch} = Store) ->
@@ -113,6 +114,8 @@ follow(Id, #{module := Module} = Arguments, Storage) ->
         {ok, Options} ->
             ok = quorate_server_code:follow(Id, Arguments, Module, Options),
             quorate_server_storage:configure(Options, Storage);
+        {error, {badarg, {module_not_in_app, _, _}} = Reason} ->
+            exit(Reason); % the inside knows no releases
         {error, _} ->
             Storage
     catch

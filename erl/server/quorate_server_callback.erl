@@ -37,8 +37,7 @@ run(What, Context, Fun) ->
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
             ok = log(What, Exception),
-            _ = [quorate_deployments:count(Id, failed_calls)
-                 || {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
+            ok = quorate_server_code:count_failure(failed_calls),
             {error, Exception}
     after
         leave(Own)

@@ -4,15 +4,16 @@
 %% worker that can load its state, and updates its module and options.
 -module(quorate_server_code).
 
--export([relocate/3, follow/4, may_run/4]).
+-export([relocate/3, follow/4, may_run/4, count_failure/1]).
 
 -define(ASK_MS, 1000).
 
 %% @doc Begins a move to a worker that has the module in this version or a later one. Returns
-%% whether there is such a worker.
+%% whether there is such a worker. A server of a release can only move to the same code.
 -spec relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 relocate(Id, Module, Vsn) ->
-    Nodes = case quorate:workers() of
+    Nodes = case is_map_key(schema, quorate_deployments:origin(Id)) orelse quorate:workers() of
+                true -> [];
                 {error, _} -> [];
                 Workers -> [Node || #{name := Node, up := true, serves := all,
                                       standing := open} <- Workers, Node =/= node()]
@@ -48,6 +49,13 @@ may_run(Id, Arguments, Module, #{isolation := _} = Options) ->
     false;
 may_run(_, _, _, _) ->
     true.
+
+%% @doc Counts the server of the calling process for the verdict on an open deployment.
+-spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
+count_failure(Kind) ->
+    _ = [quorate_deployments:count(Id, Kind)
+         || {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
+    ok.
 
 %% Internals
 

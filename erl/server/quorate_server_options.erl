@@ -29,7 +29,7 @@
 -spec read(module()) -> {ok, options()} | {error, {badarg, term()} | {no_code, module()}}.
 read(Module) ->
     case is_loaded(Module) andalso erlang:function_exported(Module, handle_call, 3) of
-        true -> with_timers(Module, check(given(Module)));
+        true -> with_timers(Module, in_app(Module, check(given(Module))));
         false -> {error, {no_code, Module}}
     end.
 
@@ -97,6 +97,16 @@ changes(Before, Options) ->
 
 is_loaded(Module) ->
     erlang:module_loaded(Module) orelse code:ensure_loaded(Module) =:= {module, Module}.
+
+%% A release has the code and the `vsn' of its application's modules only. A deployment would not
+%% see that any other server has raised its `vsn', and a rollback would give old code its states.
+in_app(Module, {ok, #{app := App}} = Checked) ->
+    case quorate_release:lacks(App, Module) of
+        true -> {error, {badarg, {module_not_in_app, Module, App}}};
+        false -> Checked
+    end;
+in_app(_, Checked) ->
+    Checked.
 
 %% The first timer would add this option, too, but with one more round trip.
 with_timers(Module, {ok, Options}) ->

@@ -367,7 +367,10 @@ read_options(#server{module = Module} = Server) ->
     end.
 
 relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
-    ok = quorate_deployments:count(Id, failed_calls),
+    ok = quorate_server_code:count_failure(case Reason of
+                                               {no_code, _} -> no_code;
+                                               _ -> failed_calls
+                                           end),
     Now = now_ms(),
     {_, IsMoving} = Relocation =
         case {Reason, Last} of
@@ -392,7 +395,7 @@ settle(Before) ->
         {ok, Server} ->
             run_effects(arm(Server));
         {{error, _}, Server} ->
-            ok = quorate_deployments:count(Server#server.id, failed_checkpoints),
+            ok = quorate_server_code:count_failure(failed_checkpoints),
             run_effects(quorate_server_timers:pause(Server))
     end.
 

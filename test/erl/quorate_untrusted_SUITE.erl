@@ -68,7 +68,7 @@ seeds() ->
     Unsafe = [self(), make_ref(), hd(erlang:ports()), fun erlang:halt/0, fun() -> ok end],
     [quorate_frame:message(7, Message, <<"tail">>)
      || Message <- [booted, {proof, eacces, eacces}, {suspended, true}, {no_state, failed},
-                    {denied, <<"name">>}, {relocate, 2}, {timers, [Timer]},
+                    {denied, <<"name">>}, {relocate, 2}, {failed, no_code}, {timers, [Timer]},
                     {write, #{seq => 1, expect => {1, 2}, timeout => 5}, [Timer], 3},
                     {server_write, {1, 2}, [Timer], {1, 2, 0}}, {connect, <<"host">>, 80, 5},
                     {function, <<"name">>, 5}]]

@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Deployments with three members, a worker with version 1 of several applications, and a worker
-%% with version 2 (test_release). Each case has its own application.
+%% with version 2 (test_release). A worker has at most 16 applications, so a few cases use that of
+%% an earlier case again.
 -module(releases_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -10,7 +11,7 @@
 -import(test_release, [call/2, each/2]).
 
 -define(CAPACITY, #{cpu => 4000, memory => 4096, sandboxes => 1000}).
--define(SAME, [plain, kept, carts, checked, shop, late]).
+-define(SAME, [plain, kept, carts, checked, shop, late, inmates]).
 -define(RAISED, [dropped, bad, hung, big, copied, killed, cut]).
 -define(WAIT_MS, 60000).
 
@@ -18,7 +19,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 
 all() ->
     [canary_then_all, equal_schemas_keep_writes, state_goes_back, bad_releases_are_rolled_back,
-     servers, the_option_is_added_later, bad_input, the_guide, the_check_decides,
+     servers, the_option_is_added_later, bad_input, the_guide, no_room_to_go_back,
+     modules_outside_the_release, an_isolated_server, the_check_decides,
      a_hung_release_is_rolled_back, large_states, copies_of_new_states, the_leader_is_killed].
 
 init_per_suite(Given) ->
@@ -45,6 +47,7 @@ end_per_testcase(_, Config) ->
     end.
 
 modules(carts) -> [ct_release_cart];
+modules(inmates) -> [ct_isolated_server];
 modules(_) -> [test_release].
 
 %% Returns once the log has the worker's releases.
@@ -130,6 +133,39 @@ await_finding(Name) ->
     end).
 
 fault(#{node := Node}, App, Fault) -> ok = erpc:call(Node, test_release, put_fault, [App, Fault]).
+
+%% Crashes each chosen sandbox once, and overrules the verdict.
+overrule(App, Canary, Chosen) ->
+    crash(App, Chosen),
+    {ok, _} = quorate_deployment:promote(App, #{canary => Canary}),
+    ?assertEqual(healthy, result(App)).
+
+crash(App, Ids) ->
+    _ = each(fun(Id) -> {error, {ended, _}} = quorate:call(Id, add, ?WAIT_MS) end, Ids),
+    await(paused, fun() ->
+        case quorate_deployment:status(App) of
+            {ok, #{status := paused, failures := #{crashes := #{new := Count}}}} ->
+                Count =:= length(Ids);
+            _ ->
+                false
+        end
+    end),
+    ?assertMatch(<<"crashes: ", _/binary>>, reason(App)),
+    _ = states(Ids),
+    ok.
+
+%% Loads a server module with these options on a node.
+define(Node, Module, Options) ->
+    Function = fun(Name, Arity, Result) ->
+        Arguments = lists:duplicate(Arity, {var, 1, '_'}),
+        {function, 1, Name, Arity, [{clause, 1, Arguments, [], [erl_parse:abstract(Result)]}]}
+    end,
+    {ok, Module, Beam} = compile:forms([{attribute, 1, module, Module},
+                                        {attribute, 1, export, [{options, 0}, {handle_call, 3}]},
+                                        Function(options, 0, Options),
+                                        Function(handle_call, 3, {reply, ok, []})]),
+    {module, Module} = erpc:call(Node, code, load_binary, [Module, "", Beam]),
+    ok.
 
 %% Adds to the counters until it is told to stop, and returns the number of rounds.
 load(Ids) ->
@@ -278,17 +314,10 @@ bad_releases_are_rolled_back(Config) ->
         %% Without the confirmation it is only paused.
         fault(New, bad, crashes),
         _ = healthy(bad, #{canary => 40, auto_revert => false}),
-        _ = each(fun(Id) -> {error, {ended, _}} = quorate:call(Id, add, ?WAIT_MS) end, Chosen),
-        await(paused, fun() -> result(bad) =:= paused end),
-        ?assertMatch(<<"crashes: ", _/binary>>, reason(bad)),
+        overrule(bad, 40, Chosen),
         ?assertEqual([{"2", 2}], states(Chosen)),
-        %% A promotion accepts these failures.
-        await(counted, fun() ->
-            {ok, #{failures := #{crashes := #{new := Count}}}} = quorate_deployment:status(bad),
-            Count =:= length(Chosen)
-        end),
-        {ok, _} = quorate_deployment:promote(bad, #{canary => 40}),
-        ?assertEqual(healthy, result(bad)),
+        %% The same sandboxes count again.
+        crash(bad, Chosen),
         roll_back(bad, #{}),
         ?assertEqual([{"1", 1}], states(Ids)),
         ?assertEqual(Epochs, epochs(Ids -- Chosen))
@@ -396,6 +425,60 @@ the_guide(Config) ->
     Has(Block("pipeline"), "status +finished"),
     ?assertEqual([{"2", 1}], on(Old, fun() -> states(Ids) end)).
 
+no_room_to_go_back(Config) ->
+    on(?config(old, Config), fun() ->
+        Ids = fill(killed, 3),
+        _ = healthy(killed, #{canary => 100, drop_writes => true}),
+        _ = [{"2", 2} = call(Id, add) || Id <- Ids],
+        ok = quorate:cordon(node()),
+        try
+            roll_back(killed, #{}),
+            [await_status(Id, unplaced) || Id <- Ids]
+        after
+            ok = quorate:uncordon(node())
+        end,
+        ?assertEqual([{"1", 1}], states(Ids))
+    end).
+
+modules_outside_the_release(Config) ->
+    #{node := New} = ?config(new, Config),
+    on(?config(old, Config), fun() ->
+        ok = define(node(), stray, #{app => kept, vsn => 2}),
+        ?assertEqual({error, {badarg, {module_not_in_app, stray, kept}}},
+                     quorate_server:call({stray, 1}, get, ?WAIT_MS)),
+        %% Only the new worker has this module, and the key is not chosen.
+        ok = define(New, wishlist, #{}),
+        Number = start(kept, #{canary => 0.01}),
+        {Spec, Options} = quorate_server_options:sandbox(
+                            #{module => wishlist, key => <<"1">>, scope => <<>>}, #{app => kept}),
+        Id = <<"wishlist/1">>,
+        {ok, _} = quorate:create_sandbox(Id, Spec, Options#{timeout => ?WAIT_MS}),
+        ?assertEqual({error, {no_code, wishlist}}, call(Id, {'$quorate_server', {call, get}, #{}})),
+        ?assertMatch(#{failed_calls := 0}, quorate_deployments:report(<<"kept">>, Number, 0)),
+        roll_back(kept, #{})
+    end).
+
+an_isolated_server(Config) ->
+    Options = #{app => inmates, isolation => #{priority => normal}},
+    [ok = quorate_ct:call(?config(Worker, Config), persistent_term, put,
+                          [ct_isolated_server, Options]) || Worker <- [old, new]],
+    quorate_ct:call(?config(old, Config), erlang, apply, [fun() ->
+        Server = {ct_isolated_server, 1},
+        Id = quorate_server:id(Server),
+        {ok, ok} = quorate_server:call(Server, {add, a}, ?WAIT_MS),
+        _ = healthy(inmates, #{canary => 100, auto_revert => false}),
+        {error, {exception, _, _, _}} = quorate_server:call(Server, fail, ?WAIT_MS),
+        await(paused, fun() -> result(inmates) =:= paused end),
+        ?assertMatch(<<"failed_calls: ", _/binary>>, reason(inmates)),
+        %% It is removed once no rollback can need its state.
+        ok = quorate_server:delete(Server, ?WAIT_MS),
+        ?assertEqual({error, not_found},
+                     quorate_server:call(Server, get, #{create => false, timeout => ?WAIT_MS})),
+        ?assertMatch({ok, #{status := running}}, quorate:sandbox(Id)),
+        {ok, _} = quorate_deployment:finish(inmates),
+        await_status(Id, not_found)
+    end, []], infinity).
+
 the_check_decides(Config) ->
     {Old, New} = {?config(old, Config), ?config(new, Config)},
     on(Old, fun() ->
@@ -482,6 +565,10 @@ copies_of_new_states(Config) ->
 the_leader_is_killed(Config) ->
     {Context, Old, New} = {?config(context, Config), ?config(old, Config), ?config(new, Config)},
     {Ids, Chosen} = on(Old, fun() ->
+        Overruled = fill(late, 3),
+        _ = healthy(late, #{canary => 100, auto_revert => false}),
+        fault(New, late, crashes),
+        overrule(late, 100, Overruled),
         Filled = fill(cut, 20),
         Canary = chosen(cut, 50),
         _ = healthy(cut, #{canary => 50, drop_writes => true}),
@@ -494,6 +581,7 @@ the_leader_is_killed(Config) ->
     ok = quorate_ct:kill_member(Context, Leader),
     on(Old, fun() ->
         await(rolled_back, fun() -> result(cut) =:= rolled_back end),
+        ?assertEqual(healthy, result(late)),
         ?assertEqual([{"1", 1}], states(Ids)),
         ?assertEqual(Epochs, epochs(Ids -- Chosen))
     end).

@@ -358,7 +358,7 @@
     CHECK(rollback_stuck, CLUSTER, WARNING, 30000,                             \
           "Sandboxes still run a release that was rolled back.",               \
           "They move when a worker with the old release has capacity. If "     \
-          "the schemas differ, their writes are dropped then.",                \
+          "their writes would be dropped, they are stopped until then.",       \
           "Start workers with the old release, or stop those with the new"     \
           " release.")                                                         \
     CHECK(release_incomplete, CLUSTER, WARNING, 0,                             \

@@ -61,16 +61,15 @@ static void begin_stage(const struct node *node, struct rollout *rollout,
 
     used_ms = used_ms < most_ms ? used_ms : most_ms;
     /* An operator has accepted the failures so far. */
-    if (rollout->stage.has_failed && !deployment->has_failed) {
-        memcpy(rollout->accepted, rollout->evidence.failed,
-               sizeof(rollout->accepted));
-        rollout->is_overruled = true;
+    if (rollout->overruled != deployment->overruled) {
+        rollout->overruled = deployment->overruled;
+        rollout->old_most = 0;
+        memset(rollout->evidence.failed, 0, sizeof(rollout->evidence.failed));
     }
     rollout->stage = (struct stage){
         .changed_ms = deployment->changed_ms,
         .share = deployment->share,
         .is_paused = deployment->is_paused,
-        .has_failed = deployment->has_failed,
         .least = UINT64_MAX,
         .progress_ms = node->now_ms > used_ms ? node->now_ms - used_ms : 0};
     rollout->moves.position = 0;
@@ -201,10 +200,7 @@ static bool find_failures(const struct rollout *rollout,
 
     for (int kind = 0; kind < FAILURE_KINDS; kind++) {
         const uint64_t *failed = rollout->evidence.failed[kind];
-        uint64_t accepted = rollout->accepted[kind][SIDE_NEW];
-        const struct sample canary = {
-            failed[SIDE_NEW] > accepted ? failed[SIDE_NEW] - accepted : 0,
-            deployment->sandboxes};
+        const struct sample canary = {failed[SIDE_NEW], deployment->sandboxes};
         const struct sample others = {failed[SIDE_OLD], old};
 
         /* Exits may be the normal end of some work. */
@@ -326,16 +322,15 @@ static bool is_past_probation(const struct rollout *rollout,
 
     return deployment->share == RELEASE_SHARE_ALL &&
            rollout->census.left == 0 &&
-           sys_wall_ms() > deployment->changed_ms + rules->min_healthy_ms +
+           sys_wall_ms() > deployment->widened_ms + rules->min_healthy_ms +
                                rules->healthy_deadline_ms + PROBATION_MS;
 }
 
-/* Without an old worker the sandboxes would stay on the new release, and all
- * that they write from then on would be dropped. */
+/* Without an old worker a rollback would leave the sandboxes nowhere to run. */
 static void fail(struct node *node, struct rollout *rollout,
                  const struct deployment *deployment, const char *reason)
 {
-    if (deployment->rules.auto_revert != 0 && !rollout->is_overruled &&
+    if (deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
         !is_past_probation(rollout, deployment) &&
         releases_count_workers(&node->machine.registry,
                                bytes_of_string(deployment->app),

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Asks all workers how many sandboxes of an application have failed since its
- * deployment began, and lets them run the user's check. The workers keep the
- * counts (quorate_deployments), so a new leader gets them, too. */
+ * deployment began, or since an operator last overruled a verdict, and lets
+ * them run the user's check. The workers keep the counts (quorate_deployments),
+ * so a new leader gets them, too. */
 #include "base/err.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
@@ -103,7 +104,8 @@ static void done(struct node *node, void *user)
     struct rollout *rollout = rollout_of(node, poll->number);
 
     poll->number = 0;
-    if (rollout != NULL && rollout->survey_ms != 0) {
+    if (rollout != NULL && rollout->survey_ms != 0 &&
+        rollout->overruled == poll->overruled) {
         rollout_surveyed(rollout, &poll->evidence);
     }
 }
@@ -139,12 +141,14 @@ void evidence_turn(struct node *node, struct rollout *rollout)
         return;
     }
     rollout->survey_ms = node->now_ms;
-    *poll = (struct poll){.number = rollout->number};
+    *poll = (struct poll){.number = rollout->number,
+                          .overruled = rollout->overruled};
     buf_init(&question, QUESTION_SIZE_MAX);
-    etf_put_tuple(&question, 3);
+    etf_put_tuple(&question, 4);
     etf_put_atom(&question, "deployment");
     etf_put_string_binary(&question, deployment->app);
     etf_put_u64(&question, deployment->number);
+    etf_put_u64(&question, poll->overruled);
     config.question = buf_bytes(&question);
     if (buf_error(&question) != 0 || surveys_start(node, &config) != 0) {
         poll->number = 0;

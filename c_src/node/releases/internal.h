@@ -67,6 +67,7 @@ struct evidence {
 /* A survey outlives its rollout, so it has only the number. */
 struct poll {
     uint64_t number; /* of the deployment; 0: none is under way */
+    uint32_t overruled;
     struct evidence evidence;
 };
 
@@ -104,7 +105,6 @@ struct stage {
     uint64_t changed_ms; /* this and the next two identify it */
     uint32_t share;
     bool is_paused;
-    bool has_failed;
     bool has_census;
     bool is_counting; /* the pass under way has begun in this stage */
     bool is_healthy;
@@ -119,15 +119,13 @@ struct stage {
 /* An active deployment. */
 struct rollout {
     uint64_t number;
+    uint32_t overruled; /* as in the deployment; the evidence is since then */
     struct stage stage;
     struct census census; /* the last complete one */
     struct census counting;
     uint64_t old_most; /* of all censuses */
     struct evidence evidence;
     uint64_t evidence_ms; /* when that survey began; 0: there is none */
-    /* The failures with which an operator has promoted it after a verdict. */
-    uint64_t accepted[FAILURE_KINDS][SIDES];
-    bool is_overruled;
     uint64_t survey_ms;   /* when the last survey began */
     uint64_t step_due_ms; /* no proposal before */
     struct moves moves;

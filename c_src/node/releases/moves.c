@@ -2,9 +2,13 @@
  * Moves the sandboxes of a deployment to the release that they need, as a drain
  * does: pinned ones last, and those that fit nowhere are retried. A move counts
  * for `max_parallel` until the sandbox runs again, so a release that can't
- * start takes down no more sandboxes than that. */
+ * start takes down no more sandboxes than that.
+ *
+ * A sandbox of a reverted deployment that fits nowhere is stopped: all writes
+ * that it acknowledged from now on would be dropped. */
 #include "node/releases/internal.h"
 #include "node/scheduling/scheduling.h"
+#include "registry/relocations.h"
 
 enum {
     LOOKED_MAX = 10000, /* per turn */
@@ -61,6 +65,10 @@ static bool has_to_move(const struct node *node, const struct moves *moves,
 static void move(struct node *node, struct moves *moves,
                  struct sandbox *sandbox)
 {
+    const struct registry *registry = &node->machine.registry;
+    const struct command stop = {.type = COMMAND_DEPLOY_SETTLE,
+                                 .id = sandbox->id,
+                                 .epoch = sandbox->epoch};
     struct move_slot *slot = &moves->slots[moves->count];
 
     if (scheduler_move(node, sandbox) == 0) {
@@ -69,6 +77,9 @@ static void move(struct node *node, struct moves *moves,
         memcpy(slot->id, sandbox->id.data, sandbox->id.size);
         moves->count++;
         moves->has_moved = true;
+    } else if (releases_is_reverted(registry, sandbox->deployment) &&
+               registry->relocation_count < REGISTRY_RELOCATIONS_MAX) {
+        consensus_submit(node, &stop);
     }
 }
 
@@ -88,9 +99,10 @@ void moves_turn(struct node *node, struct rollout *rollout,
     if (node->now_ms < moves->due_ms || deployment->is_paused ||
         (!goes_back && rollout->stage.has_census &&
          rollout->census.left == 0) ||
-        releases_count_workers(registry, bytes_of_string(deployment->app),
-                               goes_back ? &deployment->from
-                                         : &deployment->to) == 0) {
+        (deployment->phase != DEPLOYMENT_REVERTED &&
+         releases_count_workers(registry, bytes_of_string(deployment->app),
+                                goes_back ? &deployment->from
+                                          : &deployment->to) == 0)) {
         return;
     }
     for (int i = 0;

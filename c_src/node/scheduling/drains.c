@@ -99,7 +99,9 @@ int scheduler_move(struct node *node, struct sandbox *sandbox)
                                            .options = sandbox->options,
                                            .sandbox = sandbox};
     struct placement_view view;
-    int rv = selector_choose(node, &wanted, &choice, &view);
+    int rv = scheduler_lacks_store(node, sandbox)
+                 ? ERR_NO_CAPACITY
+                 : selector_choose(node, &wanted, &choice, &view);
 
     return rv != 0 ? rv
                    : scheduler_propose(node, sandbox, view.workers[view.chosen],

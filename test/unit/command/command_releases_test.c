@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Worker "old" has version 1 of the application `shop`, and "new" version 2. */
 #include "base/err.h"
+#include "base/mem.h"
 #include "command/command_restore.h"
 #include "command/command_snapshot.h"
 #include "command/releases_record.h"
@@ -245,6 +246,55 @@ static void the_leader_needs_permission(void **state)
     assert_err(apply(f, command), ERR_CLOSED);
 }
 
+static void an_operator_overrules_a_verdict(void **state)
+{
+    struct fixture *f = *state;
+    struct deployment_rules rules = {.auto_revert = 1, .may_drop_writes = 1};
+    struct command verdict;
+    struct command promotion;
+    struct releases *decoded;
+    struct buf table;
+
+    assert_ok(deploy_with(f, release_of(2, 2), 500, rules));
+    promotion = step_of(f->result.epoch, STEP_PROMOTE);
+    promotion.deployment.time_ms = 7;
+    assert_ok(apply(f, promotion));
+    verdict = step_of(promotion.epoch, STEP_PAUSE);
+    verdict.deployment.is_automatic = 1;
+    assert_ok(apply(f, verdict));
+    verdict.deployment.step = STEP_ROLL_BACK;
+    assert_err(apply(f, verdict), ERR_CLOSED);
+    promotion.deployment.time_ms = 8;
+    assert_ok(apply(f, promotion));
+    assert_ok(apply(f, promotion));
+    assert_err(apply(f, verdict), ERR_CLOSED);
+    buf_init(&table, RELEASE_TABLE_SIZE_MAX);
+    releases_encode(&table, f->machine.registry.releases);
+    assert_ok(releases_decode(buf_bytes(&table), &decoded));
+    assert_int_equal(decoded->deployments[0].overruled, 1);
+    assert_int_equal(decoded->deployments[0].widened_ms, 7);
+    mem_free(decoded);
+    buf_close(&table);
+    assert_ok(step(f, promotion.epoch, STEP_ROLL_BACK));
+}
+
+static void a_reverted_owner_stops_without_a_target(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t number = given_canary(f);
+
+    assert_err(settle(f, "s"), ERR_STALE_EPOCH);
+    assert_ok(step(f, number, STEP_ROLL_BACK));
+    assert_ok(settle(f, "s"));
+    assert_true(releases_evict(&f->machine.registry, sandbox_of(f, "s")));
+    assert_err(settle(f, "s"), ERR_IN_USE);
+    hand_over(f, "s");
+    assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
+    assert_err(place(f, "s", "new"), ERR_REFUSED);
+    assert_ok(place(f, "s", "old"));
+    assert_err(settle(f, "s"), ERR_STALE_EPOCH);
+}
+
 static void a_normal_exit_waits_for_the_result(void **state)
 {
     struct fixture *f = *state;
@@ -384,6 +434,8 @@ int main(void)
         TEST(an_agent_of_an_earlier_release_gets_nothing),
         TEST(steps_count_only_while_it_is_open),
         TEST(the_leader_needs_permission),
+        TEST(an_operator_overrules_a_verdict),
+        TEST(a_reverted_owner_stops_without_a_target),
         TEST(a_normal_exit_waits_for_the_result),
         TEST(a_source_of_a_merge_has_nothing_pending),
         TEST(only_what_nothing_needs_is_forgotten),
