@@ -95,7 +95,7 @@ operate(Noted) ->
                 ok = file:write_file(filename:join(work(), <<"current-", Vsn/binary>>), <<>>),
                 Rows = rows(Deployments),
                 _ = [ok = note(Row) || Row <- Rows -- Noted],
-                _ = Deployments =:= [] orelse step(hd(Deployments), binary_to_integer(Vsn)),
+                _ = Deployments =:= [] orelse step(Deployments, binary_to_integer(Vsn)),
                 operate(Rows);
             _ ->
                 operate(Noted)
@@ -110,11 +110,14 @@ ending(Status) when Status =:= rolling_back; Status =:= rolled_back -> rolled_ba
 ending(finished) -> finished;
 ending(_) -> open.
 
-%% Any of these may be refused, or come too late.
-step(#{deployment := Number, status := Status}, Current) ->
+%% Any of these may be refused, or come too late. The first attempts of a version are mostly rolled
+%% back, and later attempts are mostly finished.
+step([#{deployment := Number, status := Status, canary := Canary} | _] = Deployments, Current) ->
+    Attempts = length([N || {deployment, N, Vsn, _} <- rows(Deployments), Vsn > Current]),
     case {ending(Status), rand:uniform(10)} of
-        {open, Dice} when Dice =< 4 -> quorate_deployment:rollback(Number);
-        {open, Dice} when Dice =< 7 -> quorate_deployment:promote(Number);
+        {open, Dice} when Dice =:= 1; Dice =< 5, Attempts =< 2 ->
+            quorate_deployment:rollback(Number);
+        {open, Dice} when Dice =< 7, Canary < 100; Dice =:= 7 -> quorate_deployment:promote(Number);
         {open, 8} -> quorate_deployment:pause(Number);
         {open, _} -> quorate_deployment:finish(Number);
         {_, Dice} ->
@@ -143,7 +146,8 @@ first() ->
     end, ?WAIT_MS),
     Add().
 
-%% Rolls an open deployment back, and returns the deployments and the items of all servers.
+%% Rolls an open deployment back, and finishes version 2 if the operators have not. Returns the
+%% deployments and the items of all servers.
 -spec last() -> {[tuple()], [{integer(), term()}]}.
 last() ->
     true = test_cluster:await("the last rollback", fun() ->
@@ -153,9 +157,21 @@ last() ->
             {error, _} -> false
         end
     end, ?WAIT_MS),
+    true = test_cluster:await("a finished deployment", fun finish/0, ?WAIT_MS),
     Items = [{Key, quorate_server:call({?MODULE, Key}, items, ?WAIT_MS)} || Key <- ?KEYS],
     #{deployments := Deployments} = quorate_deployment:list(),
     {rows(Deployments), Items}.
+
+finish() ->
+    case quorate_deployment:list() of
+        #{apps := [#{current := #{vsn := <<"1">>}}]} ->
+            _ = deploy(2, #{canary => 100}),
+            _ = test_release:each(fun(Key) -> add(Key, ?CALL_MS) end, ?KEYS),
+            _ = quorate_deployment:finish(?APP),
+            false;
+        Known ->
+            is_map(Known)
+    end.
 
 %% In the controller
 
@@ -205,7 +221,7 @@ faults(Events, Final) ->
         ++ [{not_dropped, Key, Item} || {Key, Item} <- sets:to_list(Stored),
                                         is_dropped(Item, Ended)]
         ++ [{ended_twice, N} || {N, _, finished} <- Ended, {M, _, rolled_back} <- Ended, M =:= N]
-        ++ [{nothing_was_deployed} || Ended =:= []].
+        ++ [{nothing_was_finished} || not lists:keymember(finished, 3, Ended)].
 
 %% Each check must find a fault that is planted in the records of this run.
 prove(Events, [{Key, {ok, Items}} | Others] = Final) ->
@@ -221,4 +237,4 @@ prove(Events, [{Key, {ok, Items}} | Others] = Final) ->
           {not_dropped, [Ending(Late, rolled_back) | Events],
            [{Key, {ok, [{Vsn, Late, planted} | Items]}} | Others]},
           {ended_twice, [Ending(Number, finished), Ending(Number, rolled_back) | Events], Final},
-          {nothing_was_deployed, [], []}]).
+          {nothing_was_finished, [], []}]).
