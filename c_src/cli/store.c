@@ -44,11 +44,24 @@ const struct question store_status_question = {.module = "store_manager",
 static int render_accepted(struct buf *text, enum options_output output,
                            struct bytes answer)
 {
-    (void)answer;
-    buf_printf(text, output == OPTIONS_JSON
-                         ? "{\"schema\":\"quorate.store_accept/1\"}\n"
-                         : "The database is accepted as it is. Writes and "
-                           "starts continue.\n");
+    struct etf_reader reader = etf_reader_of(answer);
+    struct bytes map = answer;
+
+    if (etf_read_tuple_of(&reader, 2) == 0 &&
+        (!etf_take_atom(&reader, "ok") || etf_read_raw(&reader, &map) != 0)) {
+        return ERR_MALFORMED;
+    }
+    /* A string, since many readers of JSON round such a number. */
+    buf_printf(text,
+               output == OPTIONS_JSON
+                   ? "{\"schema\":\"quorate.store_accept/1\","
+                     "\"system_identifier\":\"%" PRIu64
+                     "\",\"timeline\":%" PRIu64 "}\n"
+                   : "The server with the system identifier %" PRIu64
+                     " and timeline %" PRIu64 " is accepted as it is. Writes "
+                     "and starts continue.\n",
+               fields_number(map, "system_identifier"),
+               fields_number(map, "timeline"));
     return buf_error(text);
 }
 
@@ -222,14 +235,16 @@ static bool has_elements(struct bytes map, const char *key)
 static void put_adoption(struct backup_job *job, struct bytes map)
 {
     static const char *const keys[] = {
-        "sandboxes",  "copies",           "epochs_above",    "in_doubt",
-        "unreadable", "lost_in_postgres", "lost_on_members", "not_recovered"};
+        "sandboxes",       "copies",         "epochs_above",
+        "in_doubt",        "unreadable",     "lost_in_postgres",
+        "lost_on_members", "server_changed", "not_recovered"};
 
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
         copy_key(job, map, keys[i]);
     }
     backup_put_number(job, "duration_ms", backup_job_ms(job));
     job->has_warning = has_elements(map, "in_doubt") ||
+                       fields_is_true(map, "server_changed") ||
                        fields_number(map, "lost_in_postgres") > 0 ||
                        fields_number(map, "lost_on_members") > 0;
 }

@@ -261,6 +261,15 @@ bool apply_is_halt(const struct apply *apply, struct bytes reason)
            etf_take_atom(&reader, "quorate_halt");
 }
 
+static bool has_lost_state(const struct sandbox *sandbox)
+{
+    struct etf_reader reader = etf_reader_of(sandbox->reason);
+
+    return sandbox->status == SANDBOX_STARTING &&
+           database_is_among(sandbox->replicas, sandbox->replica_count) &&
+           etf_take_atom(&reader, "state_lost");
+}
+
 /* Handles a failed start: the sandbox tries another worker, unless it has
  * failed too often. */
 static int start_failed(struct apply *apply, struct sandbox *sandbox)
@@ -278,7 +287,9 @@ static int start_failed(struct apply *apply, struct sandbox *sandbox)
         return rv;
     }
     note_first_start(apply, sandbox);
-    if (apply_is_halt(apply, sandbox->reason) ||
+    /* A retry then starts it like a new sandbox, without a state. */
+    sandbox->has_run &= !has_lost_state(sandbox);
+    if (apply_is_halt(apply, sandbox->reason) || has_lost_state(sandbox) ||
         (sandbox->failures >= COMMAND_START_FAILURES_MAX &&
          !has_run(apply, sandbox))) {
         apply_forget_restore(apply, sandbox);

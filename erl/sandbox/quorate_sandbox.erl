@@ -30,7 +30,7 @@
 %% The user's terms stay in external term format, since not every node can decode them all.
 -type order() :: #{spec := binary(), options := binary(),
                    state := none | {quorate:version(), binary()},
-                   restore => none | {pos_integer(), take | resolve},
+                   state_lost => true, restore => none | {pos_integer(), take | resolve},
                    deployment => quorate_deployments:order(), traceparent => binary()}.
 
 -type ending() :: {failed | stopped, Reason :: term()}.
@@ -177,6 +177,8 @@ handle_cast(Request, #state{held = {_, _}} = State)
 handle_cast({start, #{traceparent := Traceparent} = Order}, #state{id = Id} = State) ->
     quorate_trace:serve(quorate_trace_context:parse(Traceparent), start_function, Id,
                         fun() -> handle_cast({start, maps:remove(traceparent, Order)}, State) end);
+handle_cast({start, #{state_lost := true}}, State) ->
+    {stop, {shutdown, {failed, state_lost}}, State};
 handle_cast({start, Order}, State) ->
     try read(Order, State) of
         {Spec, Options, Recovered, Restore} ->

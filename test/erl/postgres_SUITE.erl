@@ -174,8 +174,12 @@ an_outage(Config) ->
     [Other] = [Node || #{node := Node} <- ?config(workers, Config), Node =/= Owner],
     ?assertEqual({error, store_unavailable},
                  ask(Config, quorate, move_sandbox, [<<"running">>, Other])),
+    %% A new leader has not compared the rows with its log.
+    {_, [Next | _]} = quorate_ct:leader(?config(client, Config), ?config(members, Config)),
+    transfer(Config, Next),
     #{epoch := Own} = create(Config, <<"local">>, #{store => members}),
     {ok, _} = save(Config, <<"local">>, Own, kept),
+    ?assertEqual(ok, ask(Config, quorate, stop_sandbox, [<<"local">>])),
     timer:sleep(max(0, Until - erlang:monotonic_time(millisecond))),
     _ = test_postgres:start(server()),
     ?assertEqual([{ok, 2}, {ok, 2}], [result(Call) || Call <- Calls]),
@@ -188,7 +192,7 @@ an_outage(Config) ->
     ?assertEqual({error, not_found}, ask(Config, quorate, stop_sandbox, [<<"doomed">>])),
     ?assertEqual(<<"0">>, sql(["SELECT birth FROM quorate.states WHERE ", where(<<"doomed">>)])),
     await_findings(Config, []),
-    stop(Config, [<<"running">>, <<"asleep">>, <<"local">>]).
+    stop(Config, [<<"running">>, <<"asleep">>]).
 
 through_pgbouncer(Config) ->
     Pooler = test_postgres:pooler(server(), dir(Config, "pgbouncer")),
@@ -377,6 +381,9 @@ an_asynchronous_failover(Config) ->
     Standby = test_postgres:standby(Primary, dir(Config, "third")),
     ok = test_postgres:stop(Standby),
     {ok, _} = save(Config, <<"running">>, Epoch, lost),
+    Missing = [<<"woken">>, <<"migrated">>],
+    _ = [create(Config, Id, #{checkpoint => manual}) || Id <- Missing],
+    on(worker(Config), fun() -> [{write(Id, lost), ct_notebook:sleep(Id)} || Id <- Missing] end),
     ok = test_postgres:kill(Primary),
     ok = test_postgres:promote(test_postgres:start(Standby)),
     persistent_term:put(?MODULE, Standby),
@@ -386,8 +393,21 @@ an_asynchronous_failover(Config) ->
     ?assertEqual({error, store_unavailable}, save(Config, <<"running">>, Epoch, early)),
     ?assertEqual({error, store_unavailable},
                  ask(Config, quorate, create_sandbox, [<<"new">>, ct_notebook:spec(true)])),
-    _ = block(Config, ?RECOVERY_PAGE, "accept"),
+    Server = sql("SELECT system_identifier || ' and timeline ' || "
+                 "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int "
+                 "FROM pg_control_system()"),
+    ?assertNotEqual(nomatch, string:find(block(Config, ?RECOVERY_PAGE, "accept"), Server)),
     await_status(Config, ready),
+    %% Neither a change nor a move hides that a row is missing.
+    ok = ask(Config, quorate, change_sandbox, [<<"woken">>, #{priority => 9}]),
+    ?assertMatch({error, _}, ask(Config, quorate, wake, [<<"woken">>, ?SLOW])),
+    ok = ask(Config, quorate, change_sandbox, [<<"migrated">>, #{store => members}]),
+    [begin
+         await_sandbox(Config, Id, {failed, state_lost}),
+         ok = ask(Config, quorate, retry_sandbox, [Id]),
+         await_sandbox(Config, Id, running)
+     end || Id <- Missing],
+    stop(Config, Missing),
     ?assertMatch({ok, replicated, _}, ask(Config, state_replicator, recover_state,
                                           [<<"running">>])),
     ?assertMatch({ok, _}, save(Config, <<"running">>, Epoch, later)),
@@ -428,7 +448,8 @@ adoption(Config) ->
     Context = ?config(context, Config),
     Old = ?config(members, Config),
     stop(Config, [Id || #{id := Id} <- ask(Config, quorate, sandboxes, [])]),
-    Ids = [<<"running">>, <<"asleep">>, <<"reverted">>, <<"deleted">>, <<"leaving">>, <<"torn">>],
+    Gone = [<<"deleted">>, <<"torn">>, <<"refused">>],
+    Ids = [<<"running">>, <<"asleep">>, <<"reverted">>, <<"leaving">> | Gone],
     [#{epoch := Epoch} | _] =
         [create(Config, Id, #{checkpoint => manual, history => Id =:= <<"reverted">>})
          || Id <- Ids],
@@ -447,7 +468,8 @@ adoption(Config) ->
     await(counted, fun() ->
         sql(["SELECT elsewhere FROM quorate.clusters WHERE key = ", key(Config)]) =:= <<"1">>
     end),
-    #{cluster := Cluster} = status(Config),
+    #{cluster := Cluster, timeline := Timeline} = status(Config),
+    Key = key(Config),
     Voters = lists:zip(["n1", "n2", "n3"], quorate_ct:free_ports(3)),
     Args = ["--postgres-url-file", url_file(Context, "n1", test_postgres:url(server())),
             "--await-restore", "true" | ct_cluster:long_leases()],
@@ -462,6 +484,20 @@ adoption(Config) ->
     _ = [ok = quorate_ct:signal(Pid, "STOP") || Pid <- Pids],
     sql(["UPDATE quorate.states SET in_doubt = true WHERE ", where(<<"leaving">>)]),
     sql(["UPDATE quorate.states SET entry = 'torn' WHERE ", where(<<"torn">>)]),
+    %% An entry that only the log refuses, a damaged table, and a failover.
+    sql(["UPDATE quorate.states SET entry = overlay(entry PLACING int8send(1::bigint << 60) "
+         "FROM position(int8send(birth) IN entry)) WHERE ", where(<<"refused">>)]),
+    sql(["INSERT INTO quorate.states SELECT key, revision, 1, logged, false, '\\x",
+         binary:encode_hex(<<0, "copy", 0, "deployments">>), "', record, entry, '' "
+         "FROM quorate.states WHERE ", where(<<"torn">>), " ON CONFLICT DO NOTHING"]),
+    sql(["UPDATE quorate.clusters SET timeline = 0 WHERE timeline = ", integer_to_list(Timeline),
+         " AND key = ", Key]),
+    Damaged = [where(<<"torn">>), " OR ", where(<<"refused">>), " OR entry = 'torn'"],
+    Rows = fun(Table) ->
+        sql(["SELECT id, entry, value FROM quorate.", Table, " WHERE entry <> '' AND (", Damaged,
+             ") ORDER BY id"])
+    end,
+    Before = Rows("states"),
     _ = refused(Next, ["store", "adopt"], {78, Cluster}),
     _ = refused(Next, ["store", "adopt", "--cluster", "0123456789abcdef"],
                 {78, "no other cluster"}),
@@ -472,8 +508,17 @@ adoption(Config) ->
                                  {"QUORATE_OUTPUT", "json"},
                                  {"PATH", filename:dirname(quorate_ct:program())} | target(Next)]}),
     ?assertMatch(#{<<"sandboxes">> := 4, <<"in_doubt">> := [<<"leaving">>],
-                   <<"unreadable">> := [<<"torn">>], <<"lost_on_members">> := 1},
+                   <<"unreadable">> := [<<"deployments">>, <<"refused">>, <<"torn">>],
+                   <<"lost_on_members">> := 1, <<"server_changed">> := true},
                  ct_json:decode(Report)),
+    await(scanned, fun() -> Rows("states") =:= <<>> end),
+    ?assertEqual(Before, Rows("unadopted")),
+    {_, [Follower | _]} = quorate_ct:leader(?config(client, Config), New),
+    transfer(Next, Follower),
+    {1, Again, _} = ct_backup:run(Context, target(Next), ["store", "adopt", "-o", "json",
+                                                          "--cluster", binary_to_list(Cluster)]),
+    ?assertEqual(maps:remove(<<"duration_ms">>, ct_json:decode(Report)),
+                 maps:remove(<<"duration_ms">>, ct_json:decode(Again))),
     ?assertMatch({ok, #{status := sleeping}}, ask(Next, quorate, sandbox, [<<"asleep">>])),
     ?assertMatch({ok, #{status := {failed, state_in_doubt}}},
                  ask(Next, quorate, sandbox, [<<"leaving">>])),
@@ -488,7 +533,7 @@ adoption(Config) ->
     on(W, fun() ->
         ?assertEqual(7, quorate_config_sync:value(<<"limit">>, none)),
         ok = quorate:retry_sandbox(<<"leaving">>),
-        [?assertEqual({Id, 1}, read(Id)) || Id <- Ids -- [<<"deleted">>, <<"torn">>]],
+        [?assertEqual({Id, 1}, read(Id)) || Id <- Ids -- Gone],
         {Later, _} = write(<<"running">>, adopted),
         ?assert(Later > Epoch + (1 bsl 40)),
         ?assertMatch({ok, _, Options} when map_get(priority, Options) =:= 9,
@@ -500,8 +545,6 @@ adoption(Config) ->
                      end),
         ?assertEqual({error, not_found}, quorate:sandbox(<<"deleted">>))
     end),
-    ?assertEqual(<<"torn">>, sql(["SELECT encode(entry, 'escape') FROM quorate.states WHERE ",
-                                  where(<<"torn">>)])),
     recover(Next).
 
 %% `quorate recover' keeps the states in the database.
@@ -581,6 +624,12 @@ await_status(Config, Status) ->
              _ -> false
          end
      end) || #{node := Node} = M <- ?config(members, Config)].
+
+await_sandbox(Config, Id, Status) ->
+    await({Id, Status}, fun() ->
+        {ok, #{status := Now}} = ask(Config, quorate, sandbox, [Id]),
+        Now =:= Status
+    end).
 
 await_counts(Config, Wanted) ->
     await(Wanted, fun() -> maps:with(maps:keys(Wanted), status(Config)) =:= Wanted end).

@@ -5,8 +5,10 @@
  *   ──> ADOPTED
  *
  * The log says that an adoption is under way, and whoever leads carries it
- * out. A new leader begins with the first row again. */
+ * out. A new leader begins with the first row again. A row that can't be
+ * adopted is set aside before the end, since a scan then deletes it. */
 #include "api/results.h"
+#include "base/ensure.h"
 #include "base/err.h"
 #include "command/backup_record.h"
 #include "etf/keys.h"
@@ -24,29 +26,13 @@ enum {
     ID_TEXT_SIZE = 16,
 };
 
+/* The term `state_in_doubt`. */
+static const char in_doubt[] = "w\016state_in_doubt";
+
 /* A silent cluster may still grant epochs, and may be recovered. */
 #define EPOCH_MARGIN (4 * COMMAND_EPOCH_JUMP)
 
 /* --- Rows ----------------------------------------------------------------- */
-
-static void add_id(struct id_list *list, struct bytes id)
-{
-    if (list->count++ < ADOPTION_IDS_MAX) {
-        buf_put_block(&list->ids, id);
-    }
-}
-
-void adopt_forget(struct node *node)
-{
-    struct adoption *adoption = &node->postgres->adoption;
-    const size_t size_max = (size_t)ADOPTION_IDS_MAX * 512;
-
-    buf_close(&adoption->in_doubt.ids);
-    buf_close(&adoption->lost.ids);
-    *adoption = (struct adoption){.owner = node->machine.database.owner};
-    buf_init(&adoption->in_doubt.ids, size_max);
-    buf_init(&adoption->lost.ids, size_max);
-}
 
 bool adopt_is_term(struct node *node, struct bytes raw)
 {
@@ -73,11 +59,18 @@ static bool is_sound(struct node *node, const struct pg_listed *listed,
             adopt_is_term(node, record->sandbox.reason));
 }
 
-bool adopt_read(struct node *node, const struct pg_listed *listed,
-                struct backup_record *ret_record)
+/* Takes a job of the type PG_SET_ASIDE, or NULL. */
+static void set_aside(struct node *node, struct pg_job *job)
 {
-    return backup_record_decode(listed->entry, ret_record) == 0 &&
-           is_sound(node, listed, ret_record);
+    struct adoption *adoption = &node->postgres->adoption;
+
+    if (job == NULL) {
+        adoption->has_failed = true;
+        return;
+    }
+    adoption->lost++;
+    adoption->pending++;
+    watch_submit(node, job);
 }
 
 static void adopted(struct node *node, void *arg,
@@ -85,22 +78,28 @@ static void adopted(struct node *node, void *arg,
 {
     struct adoption *adoption = &node->postgres->adoption;
 
-    (void)arg;
     adoption->pending--;
-    if (result == NULL || result->rv == ERR_BUSY || result->rv == ERR_IN_USE) {
+    if (result == NULL || result->rv == ERR_BUSY || result->rv == ERR_IN_USE ||
+        result->rv == ERR_TIMEOUT || result->rv == ERR_NOMEM) {
         adoption->has_failed = true;
     } else if (result->rv != 0) {
-        adoption->lost.count++;
+        set_aside(node, arg);
+        return;
     }
+    pg_job_free(arg);
 }
 
-static void propose(struct node *node, const struct command *command)
+static void propose(struct node *node, struct bytes id,
+                    const struct command *command)
 {
     struct adoption *adoption = &node->postgres->adoption;
+    struct pg_job *if_refused = pg_job_new(PG_SET_ASIDE, id, NULL);
 
-    if (consensus_propose(node, command, adopted, NULL) == 0) {
+    if (if_refused != NULL &&
+        consensus_propose(node, command, adopted, if_refused) == 0) {
         adoption->pending++;
     } else {
+        pg_job_free(if_refused);
         adoption->has_failed = true;
     }
 }
@@ -110,17 +109,16 @@ static void adopt_table(struct node *node, const struct pg_listed *listed)
     struct command command;
 
     if (!tables_import(node, listed, &command)) {
-        add_id(&node->postgres->adoption.lost, tables_name(listed->id));
+        set_aside(node, pg_job_new(PG_SET_ASIDE, listed->id, NULL));
         return;
     }
     (void)consensus_settle(node); /* it may fill an entry of the log */
-    propose(node, &command);
+    propose(node, listed->id, &command);
 }
 
 /* A state that may be outdated must not run before a person has looked. */
 static void adopt_row(struct node *node, const struct pg_listed *listed)
 {
-    static const char in_doubt[] = "w\016state_in_doubt";
     struct adoption *adoption = &node->postgres->adoption;
     struct command command = {.type = COMMAND_ADOPT,
                               .replica_count = 1,
@@ -129,28 +127,28 @@ static void adopt_row(struct node *node, const struct pg_listed *listed)
     struct backup_record record;
     struct buf encoded;
 
-    if (!adopt_read(node, listed, &record)) {
-        add_id(&adoption->lost, listed->id);
+    if (backup_record_decode(listed->entry, &record) != 0 ||
+        !is_sound(node, listed, &record)) {
+        set_aside(node, pg_job_new(PG_SET_ASIDE, listed->id, NULL));
         return;
     }
     if (record.kind == BACKUP_SANDBOX &&
         (listed->is_in_doubt || listed->is_damaged)) {
         record.sandbox.status = BACKUP_FAILED;
         record.sandbox.reason = bytes_of_string(in_doubt);
-        add_id(&adoption->in_doubt, listed->id);
     }
     buf_init(&encoded, BACKUP_RECORD_SIZE_MAX);
     backup_record_encode(&encoded, &record);
     command.backup.record = buf_bytes(&encoded);
     if (buf_error(&encoded) == 0) {
-        propose(node, &command);
+        propose(node, listed->id, &command);
     } else {
         adoption->has_failed = true;
     }
     buf_close(&encoded);
 }
 
-void adopt_listed(struct node *node, const struct pg_job *job)
+static void take_rows(struct node *node, const struct pg_job *job)
 {
     struct adoption *adoption = &node->postgres->adoption;
     struct cursor answer = cursor_of(buf_bytes(&job->answer));
@@ -171,6 +169,26 @@ void adopt_listed(struct node *node, const struct pg_job *job)
     }
 }
 
+void adopt_done(struct node *node, struct pg_job *job)
+{
+    struct postgres *postgres = node->postgres;
+
+    if (job->type == PG_LIST) {
+        take_rows(node, job);
+    } else if (job->type == PG_SET_ASIDE) {
+        postgres->adoption.pending--;
+        postgres->adoption.has_failed |= job->rv != 0;
+    } else {
+        postgres->report.is_asking = false;
+        if (job->rv == 0) {
+            pg_job_free(postgres->report.losses);
+            postgres->report.losses = job;
+            return;
+        }
+    }
+    pg_job_free(job);
+}
+
 static void ended(struct node *node, void *arg,
                   const struct command_result *result)
 {
@@ -179,26 +197,24 @@ static void ended(struct node *node, void *arg,
     if (result != NULL && result->rv == 0) {
         log_line(LOG_WARN, "postgres_adopted", "sandboxes=%zu lost=%" PRIu64,
                  node->machine.registry.sandboxes.count,
-                 node->postgres->adoption.lost.count);
+                 node->postgres->adoption.lost);
     }
 }
 
 void adopt_continue(struct node *node)
 {
     struct adoption *adoption = &node->postgres->adoption;
-    const struct pg_cluster *row = watch_own_row(node);
     struct command command;
 
     if (!node->machine.database.is_adopting || adoption->pending > 0 ||
         adoption->listing.is_asking || !postgres_leads(node) ||
-        !postgres_is_available(node) || row == NULL) {
+        !postgres_is_available(node)) {
         return;
     }
     if (adoption->has_failed ||
         adoption->owner != node->machine.database.owner) {
-        adopt_forget(node);
+        *adoption = (struct adoption){.owner = node->machine.database.owner};
     }
-    adoption->elsewhere = row->elsewhere;
     if (!adoption->is_listed) {
         listing_ask(node, &adoption->listing);
         return;
@@ -210,16 +226,67 @@ void adopt_continue(struct node *node)
 
 /* --- The call ------------------------------------------------------------- */
 
-static void put_ids(struct buf *result, const char *key,
-                    const struct id_list *list)
+/* Returns the losses of an adoption that has ended, or NULL; asks for them. */
+static const struct pg_job *find_losses(struct node *node)
 {
-    struct cursor cursor = cursor_of(buf_bytes(&list->ids));
+    const struct database *database = &node->machine.database;
+    struct report *report = &node->postgres->report;
+    struct pg_job *job;
+
+    if (database->is_adopting) {
+        return NULL;
+    }
+    if (report->losses != NULL &&
+        report->losses->binding.owner == database->owner) {
+        return report->losses;
+    }
+    if (!report->is_asking &&
+        (job = pg_job_new(PG_LOSSES, bytes_of(NULL, 0), NULL)) != NULL) {
+        report->is_asking = true;
+        watch_submit(node, job);
+    }
+    return NULL;
+}
+
+static void put_in_doubt(const struct node *node, struct buf *result)
+{
+    const struct map *sandboxes = &node->machine.registry.sandboxes;
+    const struct sandbox *sandbox;
+    size_t position = 0;
+    uint32_t count = 0;
+
+    etf_put_atom(result, "in_doubt");
+    while (count < PG_LOSSES_MAX &&
+           (sandbox = map_next(sandboxes, &position)) != NULL) {
+        if (sandbox->status == SANDBOX_FAILED &&
+            bytes_is(sandbox->reason, in_doubt)) {
+            etf_put_list(result, 1);
+            etf_put_binary(result, sandbox->id);
+            count++;
+        }
+    }
+    etf_put_nil(result);
+}
+
+static void put_losses(const struct pg_job *losses, struct buf *result)
+{
+    struct cursor cursor = cursor_of(buf_bytes(&losses->answer));
+    uint64_t count = 0;
+    uint64_t elsewhere = 0;
+    uint8_t has_changed = 0;
     struct bytes id;
 
-    etf_put_atom(result, key);
+    ensure(cursor_u64(&cursor, &count) == 0 &&
+           cursor_u64(&cursor, &elsewhere) == 0 &&
+           cursor_u8(&cursor, &has_changed) == 0);
+    calls_put_number(result, "lost_in_postgres", count);
+    calls_put_number(result, "lost_on_members", elsewhere);
+    etf_put_atom(result, "server_changed");
+    etf_put_bool(result, has_changed != 0);
+    etf_put_atom(result, "unreadable");
     while (cursor_block(&cursor, &id) == 0) {
         etf_put_list(result, 1);
-        etf_put_binary(result, id);
+        etf_put_binary(result, tables_name(id).size > 0 ? tables_name(id) : id);
     }
     etf_put_nil(result);
 }
@@ -228,12 +295,12 @@ static void answer_progress(struct node *node, struct request *request)
 {
     static const char *const not_stored[] = {"names", "worker_labels",
                                              "cordons", "default_store"};
-    const struct adoption *adoption = &node->postgres->adoption;
+    const struct pg_job *losses = find_losses(node);
     const struct pg_cluster *row = watch_own_row(node);
     struct buf *result = result_begin(node);
 
     results_put_ok_tuple(result, 2);
-    etf_put_map(result, 10);
+    etf_put_map(result, losses == NULL ? 6 : 11);
     etf_put_atom(result, "not_recovered");
     for (size_t i = 0; i < sizeof(not_stored) / sizeof(not_stored[0]); i++) {
         etf_put_list(result, 1);
@@ -242,15 +309,15 @@ static void answer_progress(struct node *node, struct request *request)
     etf_put_nil(result);
     calls_put_number(result, "expected", row == NULL ? 0 : row->states);
     etf_put_atom(result, "done");
-    etf_put_bool(result, !node->machine.database.is_adopting);
+    etf_put_bool(result, losses != NULL);
     calls_put_number(result, "sandboxes",
                      node->machine.registry.sandboxes.count);
     calls_put_number(result, "copies", node->machine.registry.copy_count);
     calls_put_number(result, "epochs_above", node->machine.backups.since - 1);
-    put_ids(result, "in_doubt", &adoption->in_doubt);
-    put_ids(result, "unreadable", &adoption->lost);
-    calls_put_number(result, "lost_in_postgres", adoption->lost.count);
-    calls_put_number(result, "lost_on_members", adoption->elsewhere);
+    if (losses != NULL) {
+        put_in_doubt(node, result);
+        put_losses(losses, result);
+    }
     request_finish(node, request);
 }
 

@@ -150,13 +150,21 @@ static void migrate(struct node *node, struct request *request)
 static void accepted(struct node *node, struct request *request,
                      const struct command_result *result)
 {
+    const struct database_server *server = &node->machine.database.server;
+    struct buf *answer;
+
     if (result->rv != 0) {
         request_fail(node, request, ERR_BUSY);
         return;
     }
-    log_line(LOG_WARN, "postgres_accepted", "timeline=%u",
-             (unsigned)node->machine.database.server.timeline);
-    results_put_ok(result_begin(node));
+    log_line(LOG_WARN, "postgres_accepted",
+             "system_identifier=%llu timeline=%u",
+             (unsigned long long)server->system, (unsigned)server->timeline);
+    answer = result_begin(node);
+    results_put_ok_tuple(answer, 2);
+    etf_put_map(answer, 2);
+    calls_put_number(answer, "system_identifier", server->system);
+    calls_put_number(answer, "timeline", server->timeline);
     request_finish(node, request);
 }
 

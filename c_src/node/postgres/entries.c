@@ -53,6 +53,7 @@ enum entry_kind entries_describe(const struct node *node, struct pg_job *job)
     job->birth = 0;
     job->home = home.number;
     job->is_in_doubt = false;
+    job->must_have_row = false;
     if (tables_name(job->id).size > 0) {
         tables_encode(node, job->id, &job->entry);
         job->birth = job->entry.size > 0 ? PG_TABLE_BIRTH : 0;
@@ -70,6 +71,12 @@ enum entry_kind entries_describe(const struct node *node, struct pg_job *job)
     job->is_in_doubt = !is_here || (home.next != NULL && !is_next);
     if (sandbox != NULL) {
         put_sandbox(registry, sandbox, job);
+        /* Its start has needed a row. A merge or a restore brings sandboxes
+         * that have run elsewhere, and only a new generation lacks commits. */
+        job->must_have_row = is_here && sandbox->has_run &&
+                             !sandbox->is_restoring &&
+                             !backup_is_importing(sandbox) &&
+                             home.birth < node->machine.database.generation;
     } else {
         const struct backup_record record =
             backup_record_of_copy(registry_copy(registry, home.birth));
@@ -292,11 +299,10 @@ bool listing_next(struct listing *listing, struct cursor *answer,
     return true;
 }
 
-/* A row that an adoption could not read is left for a person. */
+/* A row that an adoption could not bring back has been set aside by now. */
 static bool differs(struct node *node, const struct pg_listed *listed)
 {
     struct pg_job job = {.id = listed->id};
-    struct backup_record record;
     enum entry_kind kind;
     bool is_same;
 
@@ -305,15 +311,7 @@ static bool differs(struct node *node, const struct pg_listed *listed)
     is_same = bytes_equal(buf_bytes(&job.entry), listed->entry) &&
               job.is_in_doubt == listed->is_in_doubt;
     buf_close(&job.entry);
-    if (kind == ENTRY_NONE && node->machine.database.former_owner != 0 &&
-        tables_name(listed->id).size == 0) {
-        return adopt_read(node, listed, &record);
-    }
-    if (kind == ENTRY_NONE) {
-        return registry_id_is_reserved(listed->id) ||
-               backup_record_decode(listed->entry, &record) == 0;
-    }
-    return kind == ENTRY_LOGGED && !is_same;
+    return kind == ENTRY_NONE || (kind == ENTRY_LOGGED && !is_same);
 }
 
 static bool is_past_copies(const struct listing *scan)

@@ -56,23 +56,19 @@ struct entries {
     uint64_t table_revisions[TABLE_COUNT]; /* that were marked */
 };
 
-enum { ADOPTION_IDS_MAX = 1000 };
-
-/* Ids for the report: blocks, of which there may be fewer than `count`. */
-struct id_list {
-    uint64_t count;
-    struct buf ids;
-};
-
 struct adoption {
     uint64_t owner; /* of the adoption that all this is about */
     struct listing listing;
-    uint32_t pending; /* proposals */
+    uint32_t pending; /* proposals, and rows that are being set aside */
     bool has_failed;  /* one of them; the adoption begins again */
     bool is_listed;
-    uint64_t elsewhere;
-    struct id_list in_doubt;
-    struct id_list lost;
+    uint64_t lost; /* rows */
+};
+
+/* The database has the losses of an adoption, so any leader can report them. */
+struct report {
+    bool is_asking;
+    struct pg_job *losses; /* a PG_LOSSES that is done, or NULL */
 };
 
 struct migration {
@@ -99,6 +95,9 @@ struct postgres {
     struct watch watch;
     struct entries entries;
     struct adoption adoption;
+    struct report report;
+    uint8_t lost_size; /* postgres_has_lost() */
+    uint8_t lost_id[REGISTRY_ID_SIZE_MAX];
     struct migration migration;
     struct connected connected[MEMBERS_MAX];
     uint32_t alone_ticks; /* as a leader that alone lacks the database */
@@ -184,11 +183,7 @@ void choice_reconsider(struct node *node); /* states may have to move */
 /* adopt.c */
 extern const struct handler adopt_handlers[];
 void adopt_continue(struct node *node);
-void adopt_listed(struct node *node, const struct pg_job *job);
-void adopt_forget(struct node *node);
-/* False: the entry is damaged or incomplete. */
-bool adopt_read(struct node *node, const struct pg_listed *listed,
-                struct backup_record *ret_record);
+void adopt_done(struct node *node, struct pg_job *job); /* takes the job */
 /* Checks a term from the database, which members pass on to other nodes. */
 bool adopt_is_term(struct node *node, struct bytes raw);
 

@@ -67,7 +67,8 @@ static void take_job(struct node *node, struct pg_job *job)
     } else if (job->user == &node->postgres->entries.scan) {
         entries_listed(node, job);
     } else {
-        adopt_listed(node, job);
+        adopt_done(node, job);
+        return;
     }
     pg_job_free(job);
 }
@@ -162,7 +163,6 @@ static void open_postgres(struct node *node)
     list_init(&postgres->deferred);
     list_init(&postgres->entries.marks);
     postgres->watch.status = POSTGRES_STARTING;
-    adopt_forget(node);
 }
 
 static void close_postgres(struct node *node)
@@ -178,7 +178,8 @@ static void close_postgres(struct node *node)
     map_close(&postgres->requests);
     entries_close(node);
     answers_close(node);
-    adopt_forget(node);
+    pg_job_free(postgres->report.losses);
+    postgres->report.losses = NULL;
 }
 
 static const struct member_message messages[] = {

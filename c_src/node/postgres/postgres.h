@@ -36,6 +36,10 @@ void postgres_submit(struct node *node, const struct state_send *send);
  * database is not available. */
 bool postgres_take(struct node *node, struct buf *ret_message);
 
+/* Returns whether the answer that was just taken refuses a seal because the
+ * database has lost the state of this sandbox. */
+bool postgres_has_lost(const struct node *node, struct bytes id);
+
 static inline bool postgres_stores(const struct sandbox *sandbox)
 {
     return sandbox->replica_count == 1 &&

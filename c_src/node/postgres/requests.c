@@ -108,6 +108,19 @@ void postgres_submit(struct node *node, const struct state_send *send)
     start(node, job);
 }
 
+/* Only a start fails the sandbox, and a move or a merge waits for that. */
+static void refuse_lost(struct node *node, struct pg_job *job)
+{
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, job->id);
+    const struct command wake = {.type = COMMAND_WAKE, .id = job->id};
+
+    if (sandbox != NULL && sandbox->status == SANDBOX_SLEEPING) {
+        consensus_submit(node, &wake);
+    }
+    refuse(node, job, STATE_STATUS_IO);
+}
+
 void requests_done(struct node *node, struct pg_job *job)
 {
     struct postgres *postgres = node->postgres;
@@ -118,6 +131,8 @@ void requests_done(struct node *node, struct pg_job *job)
         list_append(&postgres->answers, &job->link);
     } else if (job->rv == ERR_NOT_FOUND && add_entry(node, job)) {
         start(node, job);
+    } else if (job->rv == ERR_REFUSED) {
+        refuse_lost(node, job);
     } else if (job->rv == ERR_NO_SPACE) {
         refuse(node, job, STATE_STATUS_NO_SPACE);
     } else if (job->rv == ERR_STORE || watch_is_down(node)) {
@@ -127,15 +142,26 @@ void requests_done(struct node *node, struct pg_job *job)
     }
 }
 
+bool postgres_has_lost(const struct node *node, struct bytes id)
+{
+    return bytes_equal(
+        id, bytes_of(node->postgres->lost_id, node->postgres->lost_size));
+}
+
 bool postgres_take(struct node *node, struct buf *ret_message)
 {
     struct list *first = list_take_first(&node->postgres->answers);
     struct pg_job *job;
 
+    node->postgres->lost_size = 0;
     if (first == NULL) {
         return false;
     }
     job = LIST_ENTRY(first, struct pg_job, link);
+    if (job->rv == ERR_REFUSED) {
+        node->postgres->lost_size = (uint8_t)job->id.size;
+        memcpy(node->postgres->lost_id, job->id.data, job->id.size);
+    }
     *ret_message = job->answer;
     buf_init(&job->answer, 0);
     pg_job_free(job);

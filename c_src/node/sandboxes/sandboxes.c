@@ -297,7 +297,13 @@ static void sandboxes_stop(struct node *node, struct request *request)
 {
     const struct command command = {
         .type = COMMAND_STOP, .request = request->id, .id = request->api.id};
+    const struct sandbox *sandbox =
+        registry_sandbox(&node->machine.registry, request->api.id);
 
+    /* Afterwards nothing shows that the database had no part in it. */
+    request->is_settled = !node->has_database && consensus_is_caught_up(node) &&
+                          sandbox != NULL && !postgres_stores(sandbox) &&
+                          sandbox->next == NULL;
     request_propose(node, request, &command, sandboxes_stopped);
 }
 

@@ -93,6 +93,9 @@ static bool is_bulk(const struct node *node, const struct sandbox *sandbox)
            list_is_empty(&note->waiters);
 }
 
+/* If the state is lost, the agent fails the start: only it knows that an
+ * earlier order has started nothing. An older agent fails for lack of a
+ * specification. */
 static void send_start(struct node *node, const struct agent *agent,
                        const struct sandbox *sandbox,
                        const struct state_completion *recovered)
@@ -100,11 +103,16 @@ static void send_start(struct node *node, const struct agent *agent,
     const struct audit_run run = agent_run(agent);
     bool has_bulk = is_bulk(node, sandbox);
     bool has_app = sandbox->has_app && node->machine.registry.releases != NULL;
+    bool is_lost = recovered != NULL && recovered->rv != 0;
     struct trace_context context;
     bool is_traced = ownership_start_context(node, sandbox, &context);
     struct buf *body = result_begin(node);
 
-    etf_put_map(body, 8U + has_bulk + is_traced + has_app);
+    etf_put_map(body, 8U + has_bulk + is_traced + has_app + is_lost);
+    if (is_lost) {
+        put_key(body, "state_lost");
+        etf_put_bool(body, true);
+    }
     if (has_app) {
         release_news_put(node, body, sandbox);
     }
@@ -123,7 +131,7 @@ static void send_start(struct node *node, const struct agent *agent,
     put_key(body, "epoch");
     etf_put_u64(body, sandbox->epoch);
     put_key(body, "spec");
-    agent_put_opaque(body, sandbox->spec);
+    agent_put_opaque(body, is_lost ? bytes_of(NULL, 0) : sandbox->spec);
     put_key(body, "options");
     agent_put_opaque(body, sandbox->options);
     put_key(body, "restore");

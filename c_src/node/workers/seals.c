@@ -141,7 +141,11 @@ static void sealed(struct node *node, struct states_task *states,
     if (sandbox != NULL) {
         note_outcome(node, sandbox, done->rv);
     }
-    if (done->rv == ERR_STORE) {
+    if (done->rv == ERR_STORE && sandbox != NULL &&
+        sandbox->epoch == seal->epoch && postgres_has_lost(node, seal->id)) {
+        orders_recovered(node, sandbox,
+                         &(struct state_completion){.rv = ERR_NOT_FOUND});
+    } else if (done->rv == ERR_STORE) {
         /* The outage has its own line in the log; the order is repeated. */
     } else if (sandbox != NULL && done->rv != 0) {
         const struct trace_text trace =

@@ -4,7 +4,11 @@
 #include "store/postgres/internal.h"
 #include "store/postgres/pg_schema.h"
 
-enum { LOCK_ATTEMPTS_MAX = 4, LIST_ROWS_MAX = 500 };
+enum {
+    LOCK_ATTEMPTS_MAX = 4,
+    LIST_ROWS_MAX = 500,
+    SET_ASIDE_SIZE = 64 * 1024 * 1024, /* for its time limit */
+};
 
 /* A commit that has waited for 3 s has no standby. More of them would use up
  * the server's connections. */
@@ -167,8 +171,57 @@ static int list(struct pg_link *link, struct pg_job *job)
     return buf_error(&job->answer);
 }
 
+static int set_aside(struct pg_link *link, const struct pg_job *job)
+{
+    struct pg_parameters parameters;
+    int rv;
+
+    pg_parameters_init(&parameters);
+    pg_add_binding(&parameters, &job->binding);
+    (void)pg_add_bytes(&parameters, job->id);
+    rv = pg_run(link, "SELECT quorate.set_aside($1, $2)", &parameters,
+                SET_ASIDE_SIZE, NULL);
+    pg_parameters_close(&parameters);
+    return rv;
+}
+
+static int read_losses(struct pg_link *link, struct pg_job *job)
+{
+    struct pg_parameters parameters;
+    struct pg_result *result;
+    uint64_t count;
+    int rv;
+
+    pg_parameters_init(&parameters);
+    pg_add_binding(&parameters, &job->binding);
+    pg_add_number(&parameters, PG_LOSSES_MAX);
+    rv = pg_run(link, "SELECT * FROM quorate.losses($1, $2)", &parameters, 0,
+                &result);
+    pg_parameters_close(&parameters);
+    if (rv != 0) {
+        return rv;
+    }
+    count = pg_number(result, 0, 0);
+    buf_put_u64(&job->answer, count);
+    buf_put_u64(&job->answer, pg_number(result, 0, 1));
+    buf_put_u8(&job->answer, pg_number(result, 0, 2) != 0);
+    for (int i = 0; count > 0 && i < libpq.rows(result); i++) {
+        buf_put_block(&job->answer, pg_bytes(result, i, 3));
+    }
+    libpq.clear(result);
+    return buf_error(&job->answer);
+}
+
 int pg_control_run(struct pg_link *link, struct pg_job *job)
 {
-    job->rv = job->type == PG_PROBE ? act_and_look(link, job) : list(link, job);
+    if (job->type == PG_PROBE) {
+        job->rv = act_and_look(link, job);
+    } else if (job->type == PG_LIST) {
+        job->rv = list(link, job);
+    } else if (job->type == PG_SET_ASIDE) {
+        job->rv = set_aside(link, job);
+    } else {
+        job->rv = read_losses(link, job);
+    }
     return job->rv;
 }

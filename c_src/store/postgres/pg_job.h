@@ -13,6 +13,7 @@
 enum {
     PG_WHY_SIZE_MAX = 240,
     PG_CLUSTERS_MAX = 64,
+    PG_LOSSES_MAX = 1000, /* ids in an answer */
     PG_ENTRY_SIZE_MAX = 1024 * 1024,
     PG_TABLE_BIRTH = 1, /* of a row that has a table of the cluster */
 };
@@ -62,10 +63,15 @@ struct pg_probe {
 };
 
 enum pg_job_type {
-    PG_REQUEST, /* a request to a replica; `answer` gets its answer */
-    PG_ENTRY,   /* stores `entry`, or deletes the state if that is empty */
-    PG_PROBE,   /* creates the schema, acts, and looks at the server */
-    PG_LIST,    /* `answer` gets the next entries after `id`: pg_job_next() */
+    PG_REQUEST,   /* a request to a replica; `answer` gets its answer */
+    PG_ENTRY,     /* stores `entry`, or deletes the state if that is empty */
+    PG_PROBE,     /* creates the schema, acts, and looks at the server */
+    PG_LIST,      /* `answer` gets the next entries after `id`: pg_job_next() */
+    PG_SET_ASIDE, /* keeps a copy of a row that can't be adopted */
+    /* `answer` gets the losses of the adoption: set_aside:64 elsewhere:64
+     * has_server_changed:8, and ids of the rows that were set aside, as blocks
+     */
+    PG_LOSSES,
 };
 
 struct pg_job {
@@ -81,7 +87,8 @@ struct pg_job {
     /* REQUEST of a move: afterwards the members may have a newer state.
      * ENTRY: they may have one now. */
     bool is_in_doubt;
-    uint64_t home; /* ENTRY: number of the replica set in force */
+    bool must_have_row; /* otherwise the database has lost the state */
+    uint64_t home;      /* ENTRY: number of the replica set in force */
 
     struct state_message request; /* its blob is held */
     size_t size;                  /* of the value to write or to read */
@@ -89,7 +96,7 @@ struct pg_job {
     void *user;
 
     /* 0; ERR_NOT_FOUND: the request needs an entry; ERR_STALE_EPOCH: `logged`
-     * is too old; or an error of pg_run(). */
+     * is too old; ERR_REFUSED: the state is lost; or an error of pg_run(). */
     int rv;
     struct buf answer;
 };

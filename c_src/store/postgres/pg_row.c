@@ -23,6 +23,11 @@ static void take_entry(const struct pg_job *job, struct pg_change *change)
     change->writes = true;
 }
 
+static bool is_lost(const struct pg_job *job, const struct pg_row *row)
+{
+    return job->must_have_row && row->birth != job->birth;
+}
+
 static void decide_entry(const struct pg_job *job, struct pg_change *change)
 {
     struct pg_row *next = &change->next;
@@ -30,6 +35,9 @@ static void decide_entry(const struct pg_job *job, struct pg_change *change)
     if (job->logged < next->logged) {
         /* The later entry may not have reached the standby yet. */
         change->writes = !next->is_damaged;
+        return;
+    }
+    if (is_lost(job, next)) {
         return;
     }
     take_entry(job, change);
@@ -73,6 +81,10 @@ static void decide_request(const struct pg_job *job, struct pg_change *change)
     struct pg_row *next = &change->next;
 
     if (job->entry.size > 0 && job->logged > next->logged) {
+        if (request->kind != STATE_KIND_WRITE && is_lost(job, next)) {
+            change->rv = ERR_REFUSED;
+            return;
+        }
         take_entry(job, change);
     }
     /* With one replica, nothing else can mend it. */

@@ -40,6 +40,9 @@ static const char *const version_1[] = {
     " epoch bigint NOT NULL, horizon bigint NOT NULL DEFAULT 0,"
     " states bigint NOT NULL DEFAULT 0, elsewhere bigint NOT NULL DEFAULT 0,"
     " merges_into bigint NOT NULL DEFAULT 0,"
+    " system_id bigint NOT NULL, timeline bigint NOT NULL,"
+    " lost_elsewhere bigint NOT NULL DEFAULT 0,"
+    " server_changed boolean NOT NULL DEFAULT false,"
     " seen timestamptz NOT NULL DEFAULT now());"
 
     "CREATE TABLE quorate.states ("
@@ -54,6 +57,13 @@ static const char *const version_1[] = {
     " key bigint NOT NULL, number bigint NOT NULL, id bytea NOT NULL,"
     " patch bytea NOT NULL, PRIMARY KEY (key, id, number)) WITH (" VACUUM ");"
     "ALTER TABLE quorate.patches ALTER patch SET STORAGE EXTERNAL;",
+
+    /* Copies of the rows that an adoption could not bring back. Only a person
+     * deletes them. */
+    "CREATE TABLE quorate.unadopted ("
+    " key bigint NOT NULL, owner bigint NOT NULL, id bytea NOT NULL,"
+    " record bytea NOT NULL, entry bytea NOT NULL, value bytea NOT NULL,"
+    " PRIMARY KEY (key, owner, id));",
 
     /* Refuses a server that could lose a commit, and describes it. */
     "CREATE FUNCTION quorate.server(known bigint, OUT system_id bigint,"
@@ -186,6 +196,29 @@ static const char *const version_1[] = {
     "  AND a.datname = current_database() AND a.wait_event_type = 'Client';"
     "END $f$;",
 
+    "CREATE FUNCTION quorate.set_aside(b bigint[], which bytea)"
+    " RETURNS void" FUNCTION "BEGIN"
+    " PERFORM quorate.enter(b, true);"
+    " INSERT INTO quorate.unadopted SELECT s.key, b[3], s.id, s.record,"
+    "  s.entry, s.value || coalesce((SELECT"
+    "   string_agg(p.patch, ''::bytea ORDER BY p.number)"
+    "   FROM quorate.patches p WHERE p.key = b[2] AND p.id = which), '')"
+    "  FROM quorate.states s WHERE s.key = b[2] AND s.id = which"
+    "  ON CONFLICT DO NOTHING;"
+    "END $f$;"
+
+    /* What the binding's adoption has lost; at least one row. */
+    "CREATE FUNCTION quorate.losses(b bigint[], most bigint)"
+    " RETURNS TABLE (o_count bigint, o_elsewhere bigint, o_changed boolean,"
+    " o_id bytea)" FUNCTION "BEGIN"
+    " PERFORM quorate.enter(b, false);"
+    " RETURN QUERY SELECT count(u.id) OVER (), c.lost_elsewhere,"
+    "  c.server_changed, u.id FROM quorate.clusters c"
+    "  LEFT JOIN quorate.unadopted u USING (key, owner)"
+    "  WHERE c.key = b[2] ORDER BY u.id LIMIT most;"
+    "END $f$;",
+
+    /* A new owner notes what the former one says about losses. */
     "CREATE FUNCTION quorate.claim(b bigint[], c bigint, former bigint,"
     " e bigint) RETURNS void" FUNCTION "DECLARE s record;"
     "BEGIN"
@@ -193,10 +226,15 @@ static const char *const version_1[] = {
     " IF s.system_id <> b[5] OR s.timeline <> b[6] THEN RETURN; END IF;"
     " PERFORM set_config('lock_timeout', '2s', true);"
     " PERFORM pg_advisory_xact_lock(b[2]);"
-    " INSERT INTO quorate.clusters AS o (key, cluster, owner, generation, "
-    "epoch)"
-    "  VALUES (b[2], c, b[3], b[4], e) ON CONFLICT (key) DO UPDATE"
+    " INSERT INTO quorate.clusters AS o (key, cluster, owner, generation,"
+    "   epoch, system_id, timeline)"
+    "  VALUES (b[2], c, b[3], b[4], e, b[5], b[6]) ON CONFLICT (key) DO UPDATE"
     "  SET cluster = c, owner = b[3], generation = b[4], beat = 1,"
+    "   system_id = b[5], timeline = b[6],"
+    "   lost_elsewhere = CASE WHEN o.owner = b[3] THEN o.lost_elsewhere"
+    "    ELSE o.elsewhere END,"
+    "   server_changed = CASE WHEN o.owner = b[3] THEN o.server_changed"
+    "    ELSE (o.system_id, o.timeline) <> (b[5], b[6]) END,"
     "   epoch = greatest(o.epoch, e), merges_into = 0, seen = now()"
     "  WHERE o.owner = former OR (o.owner = b[3] AND o.generation < b[4]);"
     "END $f$;"

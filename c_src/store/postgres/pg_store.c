@@ -28,7 +28,7 @@ static struct pg_lane *lane_of(struct pg_store *store, const struct pg_job *job)
 
 static bool is_control(const struct pg_job *job)
 {
-    return job->type == PG_PROBE || job->type == PG_LIST;
+    return job->type != PG_REQUEST && job->type != PG_ENTRY;
 }
 
 /* --- A lane's thread ------------------------------------------------------ */

@@ -182,6 +182,30 @@ static void damage_stays_until_a_whole_write(void **state)
     assert_false(row.is_damaged);
 }
 
+static void only_a_write_replaces_a_lost_row(void **state)
+{
+    const struct pg_row lost[] = {{.revision = 0},
+                                  {.revision = 1, .logged = 20}};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(lost) / sizeof(lost[0]); i++) {
+        struct pg_job jobs[] = {
+            entry(BIRTH, 30), with_entry(seal(BIRTH), BIRTH, 30),
+            move(STATE_KIND_PROMISE, 30, true),
+            with_entry(request(STATE_KIND_WRITE, BIRTH, 1), BIRTH, 30)};
+        struct pg_row row = lost[i];
+
+        for (size_t j = 0; j < sizeof(jobs) / sizeof(jobs[0]); j++) {
+            jobs[j].must_have_row = true;
+        }
+        assert_false(run(&row, jobs[0]).writes);
+        assert_int_equal(run(&row, jobs[1]).rv, ERR_REFUSED);
+        assert_int_equal(run(&row, jobs[2]).rv, ERR_REFUSED);
+        assert_true(run(&row, jobs[3]).sets_value);
+        assert_true(run(&row, jobs[1]).decision.has_version);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -192,6 +216,7 @@ int main(void)
         cmocka_unit_test(a_state_that_leaves_is_in_doubt),
         cmocka_unit_test(a_state_that_arrives_is_in_doubt),
         cmocka_unit_test(damage_stays_until_a_whole_write),
+        cmocka_unit_test(only_a_write_replaces_a_lost_row),
     };
 
     return cmocka_run_group_tests_name("pg_row", tests, NULL, NULL);
