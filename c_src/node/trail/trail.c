@@ -264,13 +264,16 @@ void trail_add(struct node *node, enum trail_series series,
     }
 }
 
-static int receive(struct node *node, enum trail_series series,
-                   struct bytes line)
+/* A member that is being added sends its records before all members know it.
+ * They are dropped without a warning. */
+static int receive(struct node *node, const struct link *link,
+                   enum trail_series series, struct bytes line)
 {
     struct trail_record record;
 
     /* A later release may send another format. */
-    if (line.size >= TRAIL_LINE_SIZE_MAX || !trail_parse(line, &record)) {
+    if (link->member == NULL || line.size >= TRAIL_LINE_SIZE_MAX ||
+        !trail_parse(line, &record)) {
         node->counters.unknown_messages++;
     } else {
         enqueue(node, series, line, record.count);
@@ -281,17 +284,15 @@ static int receive(struct node *node, enum trail_series series,
 static int receive_call(struct node *node, struct link *link, struct bytes line,
                         struct blob *shared)
 {
-    (void)link;
     (void)shared;
-    return receive(node, TRAIL_CALLS, line);
+    return receive(node, link, TRAIL_CALLS, line);
 }
 
 static int receive_refusal(struct node *node, struct link *link,
                            struct bytes line, struct blob *shared)
 {
-    (void)link;
     (void)shared;
-    return receive(node, TRAIL_REFUSED, line);
+    return receive(node, link, TRAIL_REFUSED, line);
 }
 
 /* --- The part ------------------------------------------------------------- */
@@ -352,8 +353,14 @@ static const struct metric metrics[] = {
 };
 
 static const struct member_message messages[] = {
-    {.kind = "audited", .is_binary = true, .receive = receive_call},
-    {.kind = "audited_refusal", .is_binary = true, .receive = receive_refusal},
+    {.kind = "audited",
+     .is_first = true,
+     .is_binary = true,
+     .receive = receive_call},
+    {.kind = "audited_refusal",
+     .is_first = true,
+     .is_binary = true,
+     .receive = receive_refusal},
     {.kind = NULL},
 };
 
