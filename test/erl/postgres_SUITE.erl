@@ -545,7 +545,48 @@ adoption(Config) ->
                      end),
         ?assertEqual({error, not_found}, quorate:sandbox(<<"deleted">>))
     end),
+    a_deployment_waits(Next),
     recover(Next).
+
+%% A sandbox that it moved during an outage could not start again.
+a_deployment_waits(Config) ->
+    [Old, _] = [release_worker(Config, Vsn) || Vsn <- [1, 2]],
+    on(Old, fun() ->
+        {ok, _} = test_release:create(plain, <<"deployed">>, #{store => postgres})
+    end),
+    Owner = fun() ->
+        {ok, Sandbox} = ask(Config, quorate, sandbox, [<<"deployed">>]),
+        maps:with([status, epoch, worker], Sandbox)
+    end,
+    Before = Owner(),
+    ok = test_postgres:kill(server()),
+    await_status(Config, unavailable),
+    await(down, fun() ->
+        ask(Config, store_manager, migrate, [postgres]) =:= {error, store_unavailable}
+    end),
+    on(Old, fun() ->
+        %% It takes effect all the same.
+        ?assertEqual({error, store_unavailable},
+                     quorate_deployment:start(plain, #{canary => 100})),
+        ?assertMatch({error, _}, quorate_deployment:await(plain, 1000))
+    end),
+    ?assertEqual(Before, Owner()),
+    _ = test_postgres:start(server()),
+    await(deployed, fun() -> maps:get(epoch, Owner()) > maps:get(epoch, Before) end).
+
+release_worker(Config, Vsn) ->
+    Text = integer_to_list(Vsn),
+    Node = quorate_ct:node(?config(context, Config), "release" ++ Text),
+    ok = quorate_ct:call(Node, test_release, install, [#{plain => #{vsn => Text}}]),
+    _ = quorate_ct:attach(Node, ?config(members, Config), #{}),
+    await(offered, fun() ->
+        case quorate_ct:call(Node, quorate_deployment, list, []) of
+            #{apps := [#{offered := Offered}]} -> length(Offered) =:= Vsn;
+            _ -> false
+        end
+    end),
+    _ = quorate_ct:await_worker(?config(client, Config), hd(?config(members, Config)), Node),
+    Node.
 
 %% `quorate recover' keeps the states in the database.
 recover(Config) ->
