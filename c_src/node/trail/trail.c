@@ -3,6 +3,7 @@
  * read. A line stays in its queue until it is on disk. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "node/consensus/consensus.h"
 #include "node/links/links.h"
 #include "node/shared/metric_read.h"
 #include "node/trail/internal.h"
@@ -253,7 +254,10 @@ void trail_add(struct node *node, enum trail_series series,
     enqueue(node, series, text, count);
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
-        if (link->member == NULL) {
+        /* The others would refuse a copy of a member that waits to be added.
+         * The links end before the log is closed. */
+        if (link->member == NULL ||
+            consensus_membership(node)->voter_count == 0) {
             continue;
         }
         if (peer_is_busy(link->peer)) {

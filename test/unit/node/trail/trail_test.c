@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The audit log: what it records, when it is on disk, and its limits. */
+#include "node/links/links.h"
 #include "node/trail/internal.h"
 #include "unit/node/fixture.h"
 
@@ -292,6 +293,28 @@ static void other_members_get_copies(void **state)
         count_of(file_of(f, 2, TRAIL_CALLS), "\"member\":\"q2@127.0.0.1\""), 2);
 }
 
+static void a_member_that_waits_sends_no_copies(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *admin = given_admin(f);
+    const struct link *link;
+    struct remote *other;
+    char join[64];
+
+    (void)snprintf(join, sizeof(join), "q1@127.0.0.1=127.0.0.1:%u",
+                   (unsigned)f->members[0].port);
+    fixture_set(f, 1, "join", join);
+    fixture_start(f, 1);
+    await(f, (link = links_find(f->members[1].node,
+                                bytes_of_string("q1@127.0.0.1"))) != NULL &&
+                 link->member != NULL);
+    other = fixture_connect(f, 1, "other@127.0.0.1", 1);
+    (void)ask(f, other, "quorate", "set_log_level", "[links, default]");
+    await(f, count_of(file_of(f, 1, TRAIL_CALLS), "set_log_level") == 2);
+    (void)ask(f, admin, "quorate", "version", "[]");
+    assert_int_equal(f->node->counters.forbidden, 0);
+}
+
 static void put_line(struct buf *lines, unsigned number, struct bytes arguments)
 {
     char text[16];
@@ -388,6 +411,7 @@ int main(void)
         TEST(a_broken_disk_stops_no_call_and_hides_no_loss),
         cmocka_unit_test_setup_teardown(other_members_get_copies, fixture_three,
                                         fixture_close),
+        TEST(a_member_that_waits_sends_no_copies),
         cmocka_unit_test(any_bytes_stay_in_their_field),
         TEST(files_rotate_and_a_torn_line_is_named),
     };
