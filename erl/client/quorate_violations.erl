@@ -180,7 +180,11 @@ say([local | _], Message) ->
     _ = [Pid ! Message || Pid <- [whereis(quorate_local)], is_pid(Pid)],
     ok;
 say([Member | _], Message) ->
-    erlang:send({quorate, Member}, Message, [noconnect]);
+    %% During an attempt to connect, a send returns `ok', and is lost if the attempt fails.
+    case lists:member(Member, nodes(connected)) of
+        true -> erlang:send({quorate, Member}, Message, [noconnect]);
+        false -> noconnect
+    end;
 say([], _) ->
     noconnect.
 
