@@ -98,7 +98,9 @@ sharing_and_garbage_are_no_breach(Config) ->
                              [spawn_link(fun() -> hold(Binary) end) || _ <- lists:seq(1, 20)]
                      end),
         create(litters, #{memory => 8, action => stop}),
+        ok = sys:suspend(quorate_budget, ?LONG_MS), % no pass while the binary is still in use
         keep(litters, fun() -> Binary = bytes(20 * ?MIB), garbage_collect(), byte_size(Binary) end),
+        ok = sys:resume(quorate_budget, ?LONG_MS),
         await_passes(clock_of_shares),
         [?assertEqual({running, []}, {status(Id), quorate:violations(Id)})
          || Id <- [shares, litters]]

@@ -296,8 +296,10 @@ plain_rpc(Config) ->
                              end),
     ?assertEqual({ok, 100, Revision}, rpc(Config, C, get, [max])),
     ?assertEqual(#{revision => Revision, value => 100}, rpc(Config, C, watch, [max])),
-    ?assertEqual({error, timeout},
-                 rpc(Config, C, watch, [max, #{'after' => Revision, timeout => 200}])).
+    %% The read alone may take that long.
+    ?assertEqual({error, timeout}, quorate_ct:retry(watched, [no_quorum], fun() ->
+        rpc(Config, C, watch, [max, #{'after' => Revision, timeout => 200}])
+    end)).
 
 labels(Config) ->
     [#{node := First} = W1, W2] = workers(Config),
@@ -458,7 +460,8 @@ a_lost_leader(Config) ->
 count(_, 61, _) ->
     ok;
 count(Member, N, Revision) ->
-    case rpc:call(Member, config_sync, set, [#{n => N}, #{expect => Revision, wait => 0}]) of
+    Options = #{expect => Revision, wait => 0, timeout => 30000},
+    case rpc:call(Member, config_sync, set, [#{n => N}, Options]) of
         {ok, #{revision := Next, changed := true}} -> count(Member, N + 1, Next);
         {error, no_quorum} -> timer:sleep(50), count(Member, N, Revision);
         Other -> {N, Other}

@@ -220,8 +220,9 @@ static void what_is_left_is_named(void **state)
     given_two(f, "s", &a, &b);
     assert_string_equal(ask(f, b, "quorate", "cordon", "['b@127.0.0.1']"),
                         "ok");
-    number =
-        remote_ask(b, "quorate", "drain", "['a@127.0.0.1', #{timeout => 400}]");
+    /* The audit record may take half of the time, and the log needs some. */
+    number = remote_ask(b, "quorate", "drain",
+                        "['a@127.0.0.1', #{timeout => 2000}]");
     await(f, scheduling_is_stuck(f->node, worker_of(f, "a@127.0.0.1")));
     assert_string_equal(fixture_await_answer(f, b, number),
                         "{error,{left,[\"s\"]}}");
