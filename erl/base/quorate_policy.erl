@@ -3,7 +3,7 @@
 %% @doc The option `isolation': checks a policy, and says which destinations it allows. Pure.
 -module(quorate_policy).
 
--export([parse/1, in_options/1, state_max/1, destination/3, allows_address/4]).
+-export([parse/1, in_options/1, is_within/2, state_max/1, destination/3, allows_address/4]).
 
 -export_type([policy/0, reason/0]).
 
@@ -51,6 +51,13 @@ in_options(#{isolation := Given} = Options) ->
 in_options(Options) ->
     {ok, Options}.
 
+%% @doc Whether the first policy certainly allows nothing that the second denies. Paths and
+%% destinations count only if both have the same entry.
+-spec is_within(policy(), policy()) -> boolean().
+is_within(Inner, Outer) ->
+    lists:all(fun({Key, Value}) -> is_within(Key, Value, map_get(Key, Outer)) end,
+              maps:to_list(Inner)).
+
 %% @doc Returns the bytes of the largest state. The worker holds several frames of that size.
 -spec state_max(policy()) -> pos_integer().
 state_max(#{memory := Memory}) -> min(Memory * ?MIB div 8, ?STATE_MAX).
@@ -86,6 +93,14 @@ allows_address(_, Address, Port, Policy) ->
     is_public(bits(Address)) orelse is_named(Address, Port, Policy).
 
 %% Internals: values
+
+is_within(_, Same, Same) -> true;
+is_within(Key, Inner, Outer) when Key =:= read; Key =:= code; Key =:= network ->
+    Inner -- Outer =:= [];
+is_within(functions, Inner, Outer) -> maps:with(maps:keys(Inner), Outer) =:= Inner;
+is_within(Key, Inner, Outer) when Key =:= memory; Key =:= cpu -> Inner < Outer;
+is_within(priority, Inner, _) -> Inner =:= low;
+is_within(on_violation, Inner, _) -> Inner =:= stop.
 
 -spec bad(term(), string(), [term()]) -> no_return().
 bad(Key, Format, Args) ->

@@ -16,7 +16,8 @@
                    restart := restart(),
                    shutdown := brutal_kill | timeout(),
                    type := worker | supervisor,
-                   is_untyped => true}.
+                   is_untyped => true,
+                   needs_isolation => true}.
 %% `unless_stopped' is the default of a process tree. Its supervisor exits with `shutdown'
 %% when it gives up. For a `transient' child that would be a normal end, which deletes the
 %% state. `is_untyped': the specification has neither `type' nor `restart'; see {@link adapt/2}.
@@ -51,7 +52,10 @@ parse({_, Start, Restart, Shutdown, Type, _}) ->
             shutdown => Shutdown});
 %% The members wrap the specification of an isolated sandbox, for workers of earlier releases.
 parse({quorate_isolated, start_link, [Spec]}) ->
-    parse(Spec);
+    case parse(Spec) of
+        {ok, Child} -> {ok, Child#{needs_isolation => true}};
+        {error, Reason} -> {error, Reason}
+    end;
 parse({Module, Function, Args}) ->
     parse(#{start => {Module, Function, Args}});
 parse(Other) ->

@@ -222,8 +222,11 @@ defmodule Quorate do
   """
   @spec create_sandbox(id(), spec(), options()) :: {:ok, sandbox()} | {:error, reason()}
   def create_sandbox(id, spec, options \\ %{}) do
+    options = Options.to_map(options)
+
     with :ok <- Options.check_id(id),
-         do: :quorate.create_sandbox(id, Options.child(spec), Options.to_map(options))
+         {:ok, child} <- Options.child(spec, options),
+         do: :quorate.create_sandbox(id, child, options)
   end
 
   @doc """
@@ -266,8 +269,11 @@ defmodule Quorate do
   """
   @spec ensure_sandbox(id(), spec(), options()) :: {:ok, sandbox()} | {:error, reason()}
   def ensure_sandbox(id, spec, options \\ %{}) do
+    options = Options.to_map(options)
+
     with :ok <- Options.check_id(id),
-         do: :quorate.ensure_sandbox(id, Options.child(spec), Options.to_map(options))
+         {:ok, child} <- Options.child(spec, options),
+         do: :quorate.ensure_sandbox(id, child, options)
   end
 
   @doc """
@@ -375,7 +381,8 @@ defmodule Quorate do
   @spec change_sandbox(id(), options()) :: :ok | {:error, reason()}
   def change_sandbox(id, options) do
     with :ok <- Options.check_id(id),
-         do: :quorate.change_sandbox(id, Options.changes(options))
+         {:ok, changes} <- Options.changes(id, options),
+         do: :quorate.change_sandbox(id, changes)
   end
 
   @doc """

@@ -63,11 +63,16 @@
 %% @doc Returns once the child runs inside. `{error, {cannot_isolate, Why}}' gives the sandbox back.
 -spec start_link(quorate_spec:child(), Options :: map(), Context :: map()) ->
           {ok, pid()} | {error, term()}.
-start_link(Child, #{isolation := Given} = Options, Context) ->
+start_link(Child, #{isolation := Given} = Options, #{id := Id} = Context) ->
     case quorate_policy:parse(Given) of
-        {ok, Policy} ->
-            proc_lib:start_link(?MODULE, init, [self(), Child, Options#{isolation := Policy},
-                                                Context]);
+        {ok, Stored} ->
+            case quorate_server_code:policy(Id, Child, Stored) of
+                {ok, Policy} ->
+                    proc_lib:start_link(?MODULE, init,
+                                        [self(), Child, Options#{isolation := Policy}, Context]);
+                {error, Reason} ->
+                    {error, Reason}
+            end;
         {error, Reason} ->
             {error, {badarg, Reason}}
     end.

@@ -17,11 +17,7 @@ ensure(Id, Spec, Options) ->
     Asked = erlang:monotonic_time(millisecond),
     case request(ensure_sandbox, Id, Spec, Options) of
         {ok, Sandbox} ->
-            Until = Asked + quorate_client:timeout(Options),
-            case check_isolated(Id, Spec, Options) of
-                ok -> quorate_locator:await(Id, Sandbox, Until);
-                {error, Reason} -> {error, Reason}
-            end;
+            quorate_locator:await(Id, Sandbox, Asked + quorate_client:timeout(Options));
         {error, Reason} ->
             {error, Reason}
     end.
@@ -29,27 +25,13 @@ ensure(Id, Spec, Options) ->
 %% @doc See {@link quorate:change_sandbox/2}.
 -spec change(quorate:any_id(), map()) -> ok | {error, quorate:reason()}.
 change(Id, Changes) ->
-    case {check_changes(Changes), quorate_policy:in_options(Changes)} of
+    case {check_changes(Id, Changes), quorate_policy:in_options(Changes)} of
         {ok, {ok, Complete}} -> ask_change(Id, Complete);
         {ok, {error, Reason}} -> {error, {badarg, Reason}};
         {Error, _} -> Error
     end.
 
 %% Internals
-
-%% An existing sandbox keeps its options. A server has itself isolated before its code runs.
-check_isolated(_, #{start := {quorate_server, _, _}}, _) ->
-    ok;
-check_isolated(_, {quorate_server, _, _}, _) ->
-    ok;
-check_isolated(Id, _, #{isolation := _}) ->
-    case quorate_client:read(node_selector, explain, [Id]) of
-        {ok, #{isolation := _}} -> ok;
-        {error, Reason} when Reason =:= timeout; Reason =:= no_quorum -> {error, Reason};
-        _ -> {error, not_isolated}
-    end;
-check_isolated(_, _, _) ->
-    ok.
 
 %% The first policy of a sandbox needs no right to manage.
 ask_change(Id, Changes) ->
@@ -113,12 +95,24 @@ unless_exists(_, Checked) ->
     Checked.
 
 %% Only the members know whether a sandbox that gets `sleep_after' has checkpoints already.
-check_changes(Changes) ->
+check_changes(Id, Changes) ->
     case {quorate_spec:checkpoint(Changes), quorate_spec:restarts(Changes),
           quorate_spec:sleep_after(Changes), Changes} of
         {{error, _}, _, _, _} -> {error, {badarg, checkpoint}};
         {_, {error, _}, _, _} -> {error, {badarg, restarts}};
         {_, _, {error, {bad_spec, _}}, _} -> {error, {badarg, sleep_after}};
-        {_, _, _, #{spec := Spec}} -> check(create_sandbox, Spec, maps:with([isolation], Changes));
+        {_, _, _, #{spec := Spec}} -> check(create_sandbox, Spec, isolation(Id, Spec, Changes));
         _ -> ok
+    end.
+
+%% Has the key `isolation' if the module of a new specification must not be loaded here.
+isolation(_, _, #{isolation := Policy}) ->
+    #{isolation => Policy};
+isolation(Id, Spec, _) ->
+    case [quorate_client:read(node_selector, explain, [Id])
+          || {ok, #{start := {Module, _, _}}} <- [quorate_spec:parse(Spec)],
+             not erlang:module_loaded(Module)] of
+        [{ok, Explained}] -> maps:with([isolation], Explained);
+        [{error, Reason}] when Reason =:= timeout; Reason =:= no_quorum -> #{isolation => unknown};
+        _ -> #{}
     end.

@@ -293,6 +293,9 @@ start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Chi
         error:badarg -> failed(unreadable, State)
     end.
 
+call_start(_, #state{child = #{needs_isolation := true}, options = Options} = State)
+  when not is_map_key(isolation, Options) ->
+    failed(not_isolated, State);
 call_start(#{version := Version} = Context, #state{child = Child, options = Options} = State) ->
     {M, F, Args} = case Options of
                        #{isolation := _} -> {quorate_isolated, start_link, [Child, Options]};

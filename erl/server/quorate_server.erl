@@ -31,7 +31,7 @@
 -compile({no_auto_import, [now/0]}).
 
 -export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
--export([history/1, state_at/2, revert/2, timers/1, now/0]).
+-export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([id/1, request_id/0, outcome/1]).
 -export([start_link/2]).
 
@@ -99,6 +99,8 @@
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
 
+-define(REVERT_MS, 60000).
+
 %% @equiv call(Server, Request, #{})
 -spec call(server(), term()) -> {ok, term()} | {error, reason()}.
 call(Server, Request) -> call(Server, Request, #{}).
@@ -156,16 +158,31 @@ state_at(Server, At) ->
             {error, Reason}
     end.
 
-%% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
+%% @equiv revert(Server, At, 60000)
 -spec revert(server(), quorate:at()) -> ok | {error, reason()}.
-revert(Server, At) ->
+revert(Server, At) -> revert(Server, At, #{}).
+
+%% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
+%% The timeout is for the restart. It is 60,000 ms by default, since an isolated server has to boot
+%% a virtual machine.
+-spec revert(server(), quorate:at(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+          ok | {error, reason()}.
+revert(Server, At, Timeout) when is_integer(Timeout); Timeout =:= infinity ->
+    revert(Server, At, #{timeout => Timeout});
+revert(Server, At, Given) ->
+    case quorate_input:options(Given) of
+        #{} = Options -> revert_to(Server, At, maps:merge(#{timeout => ?REVERT_MS}, Options));
+        _ -> {error, {badarg, options}}
+    end.
+
+revert_to(Server, At, Options) ->
     %% A server without a state would be removed with its history.
     case state_at(Server, At) of
         {ok, _, #{version := Found, exact := false}}
           when is_integer(element(1, At)); is_map_key(version, At) ->
             {error, {thinned, Found}};
         {ok, _, #{version := Version}} ->
-            case quorate:revert_state(id(Server), Version) of
+            case quorate:revert_state(id(Server), Version, Options) of
                 {ok, _} -> ok;
                 {error, Reason} -> {error, Reason}
             end;

@@ -224,6 +224,8 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
                 {ok, _} -> again(timeout, Call#call{pause_ms = 0});
                 %% Its predecessor is being removed.
                 {error, Reason} when Reason =:= busy; Reason =:= not_found -> again(busy, Call);
+                %% Earlier code has just created it. It has itself isolated before it loads.
+                {error, not_isolated} -> again(busy, Call);
                 {error, timeout} -> again(timeout, Call);
                 {error, Reason} -> failed(Reason, Call)
             end;

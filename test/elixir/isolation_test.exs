@@ -4,6 +4,10 @@ defmodule Quorate.IsolationTest do
   import Quorate.Eventually
   alias Quorate.IsolationEnforcer
 
+  defmodule Untrusted do
+    def child_spec(_), do: raise("it has run on the caller")
+  end
+
   # An isolated virtual machine loads modules from files.
   @source ~S'''
   defmodule Tenant.Item do
@@ -79,7 +83,23 @@ defmodule Quorate.IsolationTest do
              [api: "quorate:stop_sandbox", socket: "udp"]
 
     assert {:ok, %{isolation: %{memory: 256}, enforcement: _}} = IsolationEnforcer.explain(id)
+    assert_refused(Quorate.change_sandbox(id, spec: {Untrusted, 1}))
     assert Quorate.stop_sandbox(id) == :ok
+  end
+
+  test "child_spec/1 of code that is to be isolated doesn't run on the caller" do
+    start_supervised!({Quorate.Supervisor, name: Tenant.Scripts, isolation: []})
+
+    for spec <- [Untrusted, {Untrusted, 1}] do
+      assert_refused(Quorate.create_sandbox("script", spec, isolation: []))
+      assert_refused(Quorate.ensure_sandbox("script", spec, isolation: true))
+      assert_refused(Quorate.change_sandbox("script", spec: spec, isolation: []))
+      assert_refused(Quorate.Supervisor.start_child(Tenant.Scripts, spec))
+    end
+  end
+
+  defp assert_refused(result) do
+    assert {:error, {:badarg, {:isolation, {:spec, "child_spec/1 would run" <> _}}}} = result
   end
 
   test "a wrong policy of a server is a compile error" do

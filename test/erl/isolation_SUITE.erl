@@ -26,10 +26,10 @@ groups() ->
       [checkpoints_and_sleep, a_tree_and_a_callback, no_call_is_lost_in_moves, timers,
        a_server_that_asks_later, large_states, tls_and_http, a_violation_stops, out_of_memory,
        floods_are_bounded, hostile_frames, own_code_stays_inside, paths_with_links,
-       weakening_needs_the_right, opaque_in_copies_and_backups]}].
+       weakening_needs_the_right, a_server_with_a_new_policy, opaque_in_copies_and_backups]}].
 
 init_per_suite(Config) ->
-    Args = ct_cluster:long_leases() ++ ["--role", "web*@*=client"],
+    Args = ct_cluster:long_leases() ++ ["--role", "web*@*=client", "--role", "w2*@*=worker"],
     ct_cluster:workers(["w1", "w2"], #{}, [],
                        ct_cluster:start(quorate_ct:start(isolation), Args, Config)).
 
@@ -227,8 +227,8 @@ a_server(Config) ->
         {ok, ok} = quorate_server:call(Server, {add, a}, Once),
         ?assertEqual({ok, [{tea, rang}, a]}, Call(get)),
         {ok, ok} = Call({add, b}),
-        %% It waits five seconds for the restart, which goes on after that.
-        ?assert(lists:member(quorate_server:revert(Server, Earlier), [ok, {error, timeout}])),
+        ?assertEqual({error, {badarg, timeout}}, quorate_server:revert(Server, Earlier, -1)),
+        ?assertEqual(ok, quorate_server:revert(Server, Earlier)),
         true = await(fired_again, fun() -> Call(get) =:= {ok, [{tea, rang}, a]} end),
         ?assertEqual({ok, [<<"one">>]}, quorate_server:keys(ct_isolated_server)),
         ok = quorate_server:delete(Server, ?WAIT_MS),
@@ -252,6 +252,54 @@ a_server_that_asks_later(Config) ->
     ok = there(Config, fun() -> move(quorate_server:id(Server)) end),
     ?assertEqual({ok, nonode@nohost}, Call({run, fun erlang:node/0})),
     ?assertEqual({ok, [a]}, Call(get)).
+
+%% Only the first worker has the right to manage.
+a_server_with_a_new_policy(Config) ->
+    [#{node := Manager}, #{node := Plain}] = Workers = ?config(workers, Config),
+    [A, B, C] = [<<"localhost:", Port>> || Port <- "123"],
+    Server = {ct_isolated_server, <<"three">>},
+    Deploy = fun(Nodes, Network) ->
+                     Options = #{isolation => ct_inmate:policy(#{network => Network})},
+                     [ok = erpc:call(Node, persistent_term, put, [ct_isolated_server, Options])
+                      || Node <- Nodes]
+             end,
+    try there(Config, fun() ->
+        Id = quorate_server:id(Server),
+        Call = fun(Request) ->
+                       quorate_server:call(Server, Request, #{request_id => true,
+                                                              timeout => ?WAIT_MS})
+               end,
+        Move = fun(To) -> quorate:move_sandbox(Id, To, #{timeout => ?WAIT_MS}) end,
+        InForce = fun() ->
+                          await(runs, fun() ->
+                              case quorate:explain(Id) of
+                                  {ok, #{isolation := #{network := Network},
+                                         enforcement := #{worker := Worker}}} ->
+                                      {true, {Worker, Network}};
+                                  _ ->
+                                      false
+                              end
+                          end)
+                  end,
+        _ = Deploy([Manager, Plain], [A, B]),
+        {ok, ok} = quorate_ct:retry(first, [unsupported], fun() -> Call({add, a}) end),
+        {ok, _} = Move(Manager),
+
+        _ = Deploy([Plain], [A]),
+        {ok, _} = Move(Plain),
+        ?assertEqual({Plain, [A]}, InForce()),
+        {ok, _} = Move(Manager),
+        ?assertEqual({Manager, [A, B]}, InForce()),
+
+        %% Neither policy is within the other. One worker refuses it, and the other stores it.
+        _ = Deploy([Manager, Plain], [A, C]),
+        _ = Move(Plain),
+        ?assertEqual({Manager, [A, C]}, InForce()),
+        ?assertEqual({ok, [a]}, Call(get))
+    end)
+    after
+        [quorate_ct:call(W, persistent_term, erase, [ct_isolated_server]) || W <- Workers]
+    end.
 
 %% What comes out
 
@@ -509,7 +557,12 @@ bad_policies(Config) ->
         ?assertEqual({error, {badarg, isolation}}, Bare(#{isolation => false})),
         ?assertMatch({error, {start_failed, {badarg, {isolation, {read, _}}}}},
                      Bare(#{isolation => #{read => ["/"]}, timeout => ?WAIT_MS})),
+        ?assertMatch({error, {start_failed, not_isolated}},
+                     create(wrapped, none, #{spec => {quorate_isolated, start_link, [Spec]}})),
         {ok, _} = create(free, none, #{mode => available}),
+        ?assertEqual({error, not_isolated},
+                     erpc:call(Member, quorate, ensure_sandbox,
+                               [free, Spec, #{isolation => #{}, timeout => ?WAIT_MS}])),
         ?assertEqual({error, {badarg, isolation}}, quorate:enforce_sandbox_isolation(free, #{}))
     end).
 
@@ -551,7 +604,11 @@ own_code_stays_inside(Config) ->
                      create(without, #{}, Options)),
         {ok, _} = create(with, #{code => [Dir]}, Options),
         ?assertEqual([], call(with, get)),
-        ?assertEqual(non_existing, code:which(tenant))
+        ?assertEqual(non_existing, code:which(tenant)),
+        true = code:add_pathz(Dir),
+        Changed = quorate:change_sandbox(with, Options),
+        true = code:del_path(Dir),
+        ?assertEqual({ok, false}, {Changed, code:is_loaded(tenant)})
     end).
 
 weakening_needs_the_right(Config) ->

@@ -52,7 +52,21 @@ locked_and_durable(Config) ->
     ?assertMatch({ok, #{epoch := Next}} when Next > Epoch,
                  quorate_ct:call(Second, quorate, sandbox, ["ct_server/1"])),
     ?assertMatch([_], filelib:wildcard("local/lock-*", Dir)),
-    ?assertEqual({error, unsupported}, quorate_ct:call(Second, quorate, cordon, [nonode@nohost])).
+    ?assertEqual({error, unsupported}, quorate_ct:call(Second, quorate, cordon, [nonode@nohost])),
+    refuses_isolation(Second).
+
+refuses_isolation(Node) ->
+    Spec = {ct_inmate, start_link, []},
+    [?assertMatch({error, {badarg, {isolation, {mode, <<"local mode", _/binary>>}}}},
+                  quorate_ct:call(Node, Module, Function, Args))
+     || {Module, Function, Args}
+            <- [{quorate, create_sandbox, [a, Spec, #{isolation => #{}}]},
+                {quorate, ensure_sandbox, ["ct_server/1", Spec, #{isolation => #{}}]},
+                {quorate, change_sandbox, ["ct_server/1", #{isolation => #{}}]},
+                {quorate_server, call, [{ct_isolated_server, 1}, get, 30000]}]],
+    ?assertEqual({error, unsupported},
+                 quorate_ct:call(Node, quorate, enforce_sandbox_isolation, ["ct_server/1", #{}])),
+    ?assertMatch([#{id := <<"ct_server/1">>}], quorate_ct:call(Node, quorate, sandboxes, [])).
 
 %% A damaged file is never taken for an empty state.
 damaged_files(Config) ->

@@ -7,7 +7,7 @@
 all() ->
     [reasons_run_no_code, the_internet_is_public,
      plain_terms_pass, other_terms_are_refused, text_is_printable, fuzzed_frames,
-     policies_as_people_write_them, wrong_policies, destinations].
+     policies_as_people_write_them, wrong_policies, stricter_policies, destinations].
 
 init_per_testcase(_, Config) ->
     _ = rand:seed(exsss, list_to_integer(os:getenv("SEED", "1"))),
@@ -144,6 +144,22 @@ wrong_policies(_) ->
     ?assertMatch({error, {isolation, {policy, _}}}, quorate_policy:parse(false)).
 
 %% Nothing is resolved or connected here.
+stricter_policies(_) ->
+    IsWithin = fun(Key, Inner, Outer) ->
+                       [{ok, A}, {ok, B}] = [quorate_policy:parse(#{Key => Value})
+                                             || Value <- [Inner, Outer]],
+                       quorate_policy:is_within(A, B)
+               end,
+    [?assertEqual({Key, true, true, false}, {Key, IsWithin(Key, Weak, Weak),
+                                             IsWithin(Key, Strict, Weak),
+                                             IsWithin(Key, Weak, Strict)})
+     || {Key, Strict, Weak} <- [{read, ["/a"], ["/b", "/a"]}, {code, [], ["/a"]},
+                                {network, ["a:1"], ["a:1", "a:2"]},
+                                {functions, #{}, #{f => {m, f, []}}}, {memory, 256, 512},
+                                {cpu, 100, infinity}, {priority, low, normal},
+                                {on_violation, stop, report}]],
+    ?assertNot(IsWithin(functions, #{f => {m, f, [1]}}, #{f => {m, f, [2]}})).
+
 destinations(_) ->
     {ok, Policy} = quorate_policy:parse(#{network => ["a.example:443", "*.b.example:443",
                                                       "10.1.0.0/16:443", "[fd00::5]:443"]}),

@@ -405,6 +405,10 @@ static void answer_existing(struct node *node, struct request *request,
         request_finish(node, request);
     } else if (sandbox->status == SANDBOX_STOPPING) {
         request_fail(node, request, ERR_BUSY);
+    } else if (options_have(request->api.options, "isolation") &&
+               !options_have(sandbox->options, "isolation")) {
+        results_put_error(result_begin(node), "not_isolated");
+        request_finish(node, request);
     } else if (sandbox->status == SANDBOX_SLEEPING) {
         sleeping_wake(node, request, sandbox);
     } else if (is_settled(sandbox)) {

@@ -36,20 +36,42 @@ defmodule Quorate.Options do
     end
   end
 
-  # The argument of change_sandbox.
-  @spec changes(Enumerable.t()) :: map()
-  def changes(options), do: Map.replace_lazy(to_map(options), :spec, &child/1)
+  defguardp is_module_spec(spec) when is_atom(spec) or tuple_size(spec) == 2
 
-  # A module or {module, argument} means the module's own child_spec/1.
-  @spec child(term()) :: term()
-  def child({module, function, args} = mfa)
-      when is_atom(module) and is_atom(function) and is_list(args),
-      do: mfa
+  # The argument of change_sandbox. A new specification starts under the present policy.
+  @spec changes(term(), Enumerable.t()) :: {:ok, map()} | {:error, term()}
+  def changes(id, options) do
+    case to_map(options) do
+      %{spec: spec} = changes when is_module_spec(spec) ->
+        with {:ok, present} <- explained(id),
+             {:ok, child} <- child(spec, Map.merge(changes, Map.take(present, [:isolation]))),
+             do: {:ok, %{changes | spec: child}}
 
-  def child(spec) when is_atom(spec) or tuple_size(spec) == 2,
-    do: Supervisor.child_spec(spec, [])
+      changes ->
+        {:ok, changes}
+    end
+  end
 
-  def child(spec), do: spec
+  defp explained(id) do
+    case :quorate.explain(id) do
+      {:error, reason} when reason not in [:timeout, :no_quorum] -> {:ok, %{}}
+      answer -> answer
+    end
+  end
+
+  # A module or {module, argument} means the module's own child_spec/1, which runs in the caller.
+  @spec child(term(), map()) :: {:ok, term()} | {:error, term()}
+  def child(spec, %{isolation: policy})
+      when is_module_spec(spec) and policy not in [nil, false] do
+    why =
+      "child_spec/1 would run outside the isolation; give {module, function, args} " <>
+        "or a map with :start instead of a module or {module, arg}"
+
+    {:error, {:badarg, {:isolation, {:spec, why}}}}
+  end
+
+  def child(spec, _options) when is_module_spec(spec), do: {:ok, Supervisor.child_spec(spec, [])}
+  def child(spec, _options), do: {:ok, spec}
 
   # As an id, nil would be the sandbox "nil", shared by all callers that lack an id.
   @spec check_id(term()) :: :ok | {:error, {:badarg, :id}}

@@ -259,10 +259,13 @@ defmodule Quorate.Server do
   def state_at(server, at),
     do: server |> check_key() |> :quorate_server.state_at(at) |> checked(server)
 
-  @doc "Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`."
-  @spec revert(server(), Quorate.History.at()) :: :ok | {:error, reason()}
-  def revert(server, at),
-    do: server |> check_key() |> :quorate_server.revert(at) |> checked(server)
+  @doc """
+  Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`. The option
+  is `:timeout`, for the restart (60,000 ms).
+  """
+  @spec revert(server(), Quorate.History.at(), timeout() | keyword()) :: :ok | {:error, reason()}
+  def revert(server, at, options \\ []),
+    do: server |> check_key() |> :quorate_server.revert(at, options) |> checked(server)
 
   @doc "Lists the timers of a server, the earliest first, without waking it."
   @spec timers(server()) :: {:ok, [:quorate.timer()]} | {:error, reason()}

@@ -132,7 +132,10 @@ defmodule Quorate.Supervisor do
   @spec start_child(name(), spec(), Quorate.options()) ::
           {:ok, pid()} | {:error, {:already_started, pid()} | :already_present | reason()}
   def start_child(supervisor, spec, options \\ %{}) do
-    :quorate_supervisor.start_child(supervisor, child(spec), Options.to_map(options))
+    options = Options.to_map(options)
+
+    with {:ok, child} <- child(supervisor, spec, options),
+         do: :quorate_supervisor.start_child(supervisor, child, options)
   end
 
   @doc """
@@ -188,8 +191,12 @@ defmodule Quorate.Supervisor do
   @spec send({name(), child_id()}, term()) :: pid()
   defdelegate send(via, message), to: :quorate_supervisor
 
-  defp child(spec) when is_atom(spec) or tuple_size(spec) == 2,
-    do: Supervisor.child_spec(spec, [])
+  # The option :isolation may also be the supervisor's.
+  defp child(supervisor, spec, options)
+       when is_atom(supervisor) and (is_atom(spec) or tuple_size(spec) == 2) do
+    with {:ok, own} <- :quorate_named_options.options(:supervisor, supervisor),
+         do: Options.child(spec, Map.merge(own, options))
+  end
 
-  defp child(spec), do: spec
+  defp child(_supervisor, spec, _options), do: {:ok, spec}
 end
