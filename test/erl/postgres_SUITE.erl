@@ -387,8 +387,13 @@ an_asynchronous_failover(Config) ->
     ok = test_postgres:kill(Primary),
     ok = test_postgres:promote(test_postgres:start(Standby)),
     persistent_term:put(?MODULE, Standby),
-    reconnect(Config, ?config(members, Config), test_postgres:url(Standby)),
+    set_url(Config, ?config(members, Config), test_postgres:url(Standby)),
     await_status(Config, suspect),
+    %% Any member can report that, but the leader accepts only a server that it has seen itself.
+    [await({has_seen_it, Node}, fun() ->
+         #{why := Why} = ask(Config, Member, store_manager, status, []),
+         re:run(Why, "lost commits|lacks commits|was promoted") =/= nomatch
+     end) || #{node := Node} = Member <- ?config(members, Config)],
     await(reported, fun() -> lists:member(postgres_suspect, findings(Config)) end),
     ?assertEqual({error, store_unavailable}, save(Config, <<"running">>, Epoch, early)),
     ?assertEqual({error, store_unavailable},
@@ -629,9 +634,13 @@ url_file(#{work := Work}, Name, Url) ->
     File.
 
 %% Members read their file for each new connection.
-reconnect(Config, Members, Url) ->
+set_url(Config, Members, Url) ->
     _ = [url_file(?config(context, Config), filename:basename(Dir), Url)
          || #{dir := Dir} <- Members],
+    ok.
+
+reconnect(Config, Members, Url) ->
+    set_url(Config, Members, Url),
     _ = sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'quorate'"),
     ok.
 
