@@ -507,8 +507,11 @@ a_hung_release_is_rolled_back(Config) ->
         ?assertEqual([{"1", 1}], states(Ids)),
         fault(New, hung, hangs),
         _ = healthy(hung, #{canary => 100, drop_writes => true}),
+        ?assertEqual([{"2", 1}], states(Ids)),
+        _ = each(fun(Id) -> {error, timeout} = quorate:call(Id, add, 3000) end, Ids),
+        %% These calls only read, since they may wait for the rollback and reach the old release.
         await(rolled_back, fun() ->
-            _ = each(fun(Id) -> quorate:call(Id, add, 3000) end, Ids),
+            _ = each(fun(Id) -> quorate:call(Id, get, 3000) end, Ids),
             result(hung) =:= rolled_back
         end),
         ?assertMatch(<<"failed_calls: ", _/binary>>, reason(hung)),
@@ -550,6 +553,7 @@ copies_of_new_states(Config) ->
     Backup(["create", Url]),
     on(Old, fun() ->
         roll_back(copied, #{}),
+        ?assertEqual([{"1", 1}], states(Ids)),
         {"1", 2} = call(Replaced, add),
         ok = quorate:stop_sandbox(Removed),
         About = #{schema => 2, deployment => Number},
@@ -572,6 +576,7 @@ the_leader_is_killed(Config) ->
         Filled = fill(cut, 20),
         Canary = chosen(cut, 50),
         _ = healthy(cut, #{canary => 50, drop_writes => true}),
+        ?assertEqual([{"2", 1}], states(Canary)),
         fault(New, cut, crashes),
         {Filled, Canary}
     end),
