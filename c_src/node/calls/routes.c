@@ -187,16 +187,27 @@ void request_retry_read(struct node *node, struct request *request)
     }
 }
 
+/* A new leader may be about to raise the cluster version, as in a cluster that
+ * has just started. */
+static bool may_raise_version(const struct node *node)
+{
+    enum { RAISE_MS = 1000 };
+
+    return consensus_is_leader(node) &&
+           node->now_ms < consensus_leader_since_ms(node) + RAISE_MS;
+}
+
 static void caught_up(struct node *node, struct consensus_read *read, int rv)
 {
     struct request *request =
         LIST_ENTRY(&read->link, struct request, read.link);
+    bool is_too_new = request->api.since > node->machine.version;
 
     if (rv == ERR_TIMEOUT) {
         request_fail(node, request, ERR_NO_QUORUM);
-    } else if (rv != 0) {
+    } else if (rv != 0 || (is_too_new && may_raise_version(node))) {
         park(node, request);
-    } else if (request->api.since > node->machine.version) {
+    } else if (is_too_new) {
         request_fail(node, request, ERR_UNSUPPORTED);
     } else {
         request_start(node, request);

@@ -2,6 +2,8 @@
  * A call has one end, whatever becomes of the leader, of its caller, and of the
  * time. The leader is a puppet: it hears what is passed on. */
 #include "node/calls/internal.h"
+#include "node/consensus/internal.h"
+#include "node/membership/internal.h"
 #include "unit/node/puppet.h"
 
 #include <stdio.h>
@@ -308,6 +310,26 @@ static void a_restarted_member_catches_up_for_a_new_function(void **state)
                         "{error,not_found}");
 }
 
+/* An application may call as soon as its member is ready. */
+static void a_new_cluster_raises_its_version_for_a_new_function(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller;
+    uint32_t number;
+
+    fixture_start(f, 0);
+    f->node->membership->versions.is_raising = true; /* so it doesn't yet */
+    await(f, f->node->is_ready && consensus_is_leader(f->node));
+    f->node->consensus->leader_since_ms += 60000; /* it stays new */
+    caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    number = remote_ask(caller, "quorate", "retry_sandbox", "[\"a\"]");
+    await(f, !list_is_empty(&f->node->calls->waiting_leader) ||
+                 remote_answer(caller, number) != NULL);
+    f->node->membership->versions.is_raising = false;
+    assert_string_equal(fixture_await_answer(f, caller, number),
+                        "{error,not_found}");
+}
+
 /* What the member itself has of a call goes with its link, too. */
 static void nothing_is_left_when_the_member_ends(void **state)
 {
@@ -344,6 +366,9 @@ int main(void)
                                         fixture_idle, fixture_close),
         cmocka_unit_test_setup_teardown(
             a_restarted_member_catches_up_for_a_new_function, fixture_three,
+            fixture_close),
+        cmocka_unit_test_setup_teardown(
+            a_new_cluster_raises_its_version_for_a_new_function, fixture_idle,
             fixture_close),
         TEST(nothing_is_left_when_the_member_ends),
     };
