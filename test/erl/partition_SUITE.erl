@@ -422,7 +422,7 @@ unreachable_workers_live(Config) ->
     {ok, _} = quorate_ct:call(Worker, application, ensure_all_started, [quorate]),
     {ok, #{pid := Pid}} = quorate_ct:call(Worker, quorate, create_sandbox,
                                           [<<"healthy">>, ct_counter:spec()]),
-    %% It turns with half a second of its lease left.
+    %% It turns with a second of its lease left.
     Lease = ct_lease:watch(Worker),
     Alive = [begin
                  ok = turn(Config, Worker, Cuts),
