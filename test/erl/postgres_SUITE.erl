@@ -572,12 +572,18 @@ a_deployment_waits(Config) ->
     on(Old, fun() ->
         %% It takes effect all the same.
         ?assertEqual({error, store_unavailable},
-                     quorate_deployment:start(plain, #{canary => 100})),
-        ?assertMatch({error, _}, quorate_deployment:await(plain, 1000))
+                     quorate_deployment:start(plain, #{canary => 100, auto_revert => false,
+                                                       progress_deadline => 300})),
+        %% A missed deadline would pause it, which is a result.
+        ?assertMatch({error, _}, quorate_deployment:await(plain, 2000))
     end),
     ?assertEqual(Before, Owner()),
     _ = test_postgres:start(server()),
-    await(deployed, fun() -> maps:get(epoch, Owner()) > maps:get(epoch, Before) end).
+    await(deployed, fun() ->
+        %% Now it may miss so short a deadline.
+        _ = ask(Config, deployment, promote, [plain]),
+        maps:get(epoch, Owner()) > maps:get(epoch, Before)
+    end).
 
 release_worker(Config, Vsn) ->
     Text = integer_to_list(Vsn),

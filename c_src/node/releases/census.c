@@ -3,6 +3,7 @@
  * so it may miss a sandbox, or count it twice, if the table changes. Nothing
  * that is safe depends on these counts, and the next pass corrects them. */
 #include "node/releases/internal.h"
+#include "registry/database.h"
 #include "registry/options.h"
 
 enum {
@@ -30,6 +31,8 @@ static void count_chosen(const struct census_subject *subject,
                                                   : subject->unplaced_order;
 
     census->chosen++;
+    census->in_database +=
+        database_is_among(sandbox->replicas, sandbox->replica_count);
     if (sandbox->status == SANDBOX_SLEEPING) {
         census->sleeping++;
     } else if (sandbox->worker != NULL && !is_deployed) {

@@ -347,6 +347,11 @@ static void judge(struct node *node, struct rollout *rollout,
     struct reason reason;
 
     follow_health(node, rollout, deployment);
+    if (!node->has_database && rollout->census.in_database > 0) {
+        /* Nothing can move or start, so the deadlines begin later. */
+        rollout->stage.progress_ms = node->now_ms;
+        rollout->stage.waiting_ms = 0;
+    }
     if (deployment->has_failed) {
         return; /* it is paused, and an operator decides */
     }

@@ -18,6 +18,7 @@ struct census {
     uint64_t waiting;     /* chosen, and slow to start, or failing to */
     uint64_t sleeping;    /* chosen */
     uint64_t unsaved;     /* chosen; a move loses what they have in memory */
+    uint64_t in_database; /* chosen, with their state in PostgreSQL */
     uint64_t old;         /* awake on the old release */
     uint64_t old_waiting; /* not chosen, and failing to start */
 };
