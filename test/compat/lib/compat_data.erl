@@ -159,7 +159,16 @@ fact(Title, Names, {voter, Voter}) ->
                                                           ask(Name, quorate, members, [])]),
                [Title, ": ", atom_to_list(Voter), " votes, says ", atom_to_list(Name)], false)
          || Name <- Names];
+fact(Title, [First | _], {answer, Module, Function, Arguments, Answer}) ->
+    same([Title, ": the answer of ", atom_to_list(Module), ":", atom_to_list(Function)], Answer,
+         keys_of(Answer, ask(First, Module, Function, Arguments)));
 fact(_, _, _) -> ok.
+
+%% Without the keys that later versions have added to the maps of an answer.
+keys_of(Old, New) when is_map(Old), is_map(New) ->
+    maps:intersect_with(fun(_, OldValue, NewValue) -> keys_of(OldValue, NewValue) end, Old, New);
+keys_of([Old | Olds], [New | News]) -> [keys_of(Old, New) | keys_of(Olds, News)];
+keys_of(_, New) -> New.
 
 %% Nothing is there that was not: but where a member was killed in mid-write.
 complete("killed", _, _) -> ok;

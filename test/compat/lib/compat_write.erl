@@ -9,7 +9,7 @@
 
 main() ->
     Only = string:lexemes(os:getenv("COMPAT_ONLY", "single killed snapshot trio grown embedded "
-                                                 "restarted restarted3"), " "),
+                                                 "tables restarted restarted3"), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
                  _ = erase(notes),
@@ -132,6 +132,27 @@ fixture("snapshot") ->
         137 = compat:kill(M),
         [_ | _] = filelib:wildcard(filename:join(maps:get(dir, M), "*.snap")),
         false = filelib:is_file(filename:join(maps:get(dir, M), "0000000000000001.wal"))
+    end);
+
+%% The tables of cluster version 4, in a snapshot and in the log after it.
+fixture("tables") ->
+    [Member] = members([tables], ["--snapshot-log-size", "1MiB" | ?FAST]),
+    Name = maps:get(name, Member),
+    Worker = compat:worker("worker", [{releases, [{sasl, [{schema, 2}]}]} | settings([Name])], []),
+    _ = compat:await(offered, fun() -> maps:get(apps, ask(Name, deployment, list, [])) =/= [] end),
+    Change = fun(Values, Serial) ->
+        {ok, _} = ask(Name, config_sync, set, [Values]),
+        ok = ask(Name, security, revoke, [Serial])
+    end,
+    ok = Change(#{limit => 1, <<"text">> => <<"žluť"/utf8>>}, <<"0A1B">>),
+    ok = on(Worker, fun() -> fill_log(900) end),
+    ok = Change(#{limit => 2, term => {a, [1.5]}}, <<"0C2D">>),
+    Facts = [{answer, Module, Function, [], ask(Name, Module, Function, [])}
+             || {Module, Function} <- [{config_sync, list}, {config_sync, history},
+                                       {security, revoked}, {deployment, list}]],
+    write("tables", [Member], Worker, Facts, fun(M) ->
+        137 = compat:kill(M),
+        [_ | _] = filelib:wildcard(filename:join(maps:get(dir, M), "*.snap"))
     end);
 
 %% Three members from the beginning, all killed at once.
