@@ -131,17 +131,18 @@ void confine_begin(const struct plan *plan, const struct cgroups *groups,
     confine_run(plan);
 }
 
-/* A lower limit stays. */
-static bool limit(int resource, uint64_t value)
+/* A lower limit stays. The type of `resource` is signed in musl, and unsigned
+ * in glibc. */
+static bool limit(uint8_t resource, uint64_t value)
 {
     struct rlimit present;
 
-    if (getrlimit((unsigned)resource, &present) != 0) {
+    if (getrlimit(resource, &present) != 0) {
         return false;
     }
     present.rlim_max = value < present.rlim_max ? value : present.rlim_max;
     present.rlim_cur = present.rlim_max;
-    return setrlimit((unsigned)resource, &present) == 0;
+    return setrlimit(resource, &present) == 0;
 }
 
 /* With no_new_privs, exec gives none back, not even to root. */
