@@ -222,9 +222,9 @@ static void read_output(struct keeper *keeper)
     find_no_memory(keeper, bytes, size);
     memcpy(keeper->output + keeper->output_size, bytes, kept);
     keeper->output_size += kept;
-    if (kept < size) {
+    if (size > room) {
         denials_count(&keeper->denials, VIOLATION_OUTPUT, "bytes dropped",
-                      (uint32_t)(size - kept));
+                      (uint32_t)(size - room));
     }
     keeper->credit -= 1 + (int64_t)(size / OUTPUT_BYTES_A_CREDIT);
     keeper->has_work = true;

@@ -29,7 +29,7 @@ function database(store, cluster) {
     card('PostgreSQL', pill(tone, words(store.postgres)), facts([
       ['States', `${count(store.in_postgres)} in PostgreSQL, ${count(store.on_members)} on the members`],
       ['New sandboxes', words(store.default)],
-      ['Commits', `${store.synchronous ? 'Synchronous standby' : 'No synchronous standby'}, timeline ${store.timeline}`],
+      ['Commits', `${store.synchronous ? 'Synchronous' : 'No synchronous'} standby, timeline ${store.timeline}`],
     ]), store.why && h('p.muted.text', store.why), command(commandLine(cluster, 'store status')));
 }
 
