@@ -99,21 +99,19 @@ start_cost(Start) ->
 
 isolated() -> quorate_isolated_vm:port(element(1, quorate_isolated_vm:boot(policy()))).
 
-%% The same command, but it only opens a socket and prints a line.
+%% The same command, but it only loads the modules of the channel, and prints a line. Those that the
+%% proof loads count as a cost of the confinement.
 unconfined(#{command := Own, environment := Environment}) ->
     {Front, [_, _ | Back]} = lists:splitwith(fun(Word) -> Word =/= <<"quorate_inside">> end, Own),
-    Command = Front ++ [?MODULE_STRING, "answer" | Back]
-        ++ ["-pa", filename:dirname(code:which(?MODULE))],
+    Command = Front ++ string:lexemes("code ensure_modules_loaded quorate_inside quorate_frame os "
+                                      "inet gen_tcp local_tcp -s erlang display booted", " ")
+        ++ Back,
     Pairs = [list_to_tuple(string:split(binary_to_list(Pair), "=")) || Pair <- Environment],
     Unset = [{Name, false} || {Name, _} <- os:env(), not lists:keymember(Name, 1, Pairs)],
     Port = open_port({spawn_executable, hd(Command)}, [{args, tl(Command)}, {env, Pairs ++ Unset},
                                                        {line, 1000}, stderr_to_stdout]),
-    receive {Port, {data, Line}} -> {eol, "booted" ++ _} = Line end,
+    receive {Port, {data, Line}} -> {eol, "[booted]" ++ _} = Line end,
     Port.
-
-answer() ->
-    {ok, _} = gen_tcp:listen(0, [{ip, loopback}]),
-    erlang:display(booted).
 
 %% Idle memory, and calls
 
