@@ -1,8 +1,9 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Terms from an isolated sandbox. A state is never decoded outside: it is stored as the pair
-%% of {@link mark/1}. Other terms are decoded only after a scan of their bytes, since
-%% `binary_to_term' with `safe' still accepts funs, pids and compressed terms.
+%% of {@link mark/1}. Other terms are decoded here, and never by `binary_to_term'. With `safe'
+%% that still accepts funs, pids and compressed terms. And in OTP 25.2 it can crash the virtual
+%% machine for a valid term, depending on where it yields (compare erlang/otp#11404).
 -module(quorate_untrusted).
 
 -export([mark/1, encode/1, key/1, trust/1, open/1, decode/1, size_max/0, text/2, learn_atoms/1]).
@@ -38,13 +39,13 @@ trust(Term) -> Term.
 
 %% @doc See {@link quorate:decode_isolated/1}.
 -spec open(term()) -> {ok, term()} | {error, why()}.
-open({?MARK, Bytes}) when is_binary(Bytes) -> scan_and_decode(Bytes);
+open({?MARK, Bytes}) when is_binary(Bytes) -> read(Bytes);
 open(Term) -> {ok, Term}.
 
 %% @doc Decodes a reply, or another term of at most 1 MiB.
 -spec decode(binary()) -> {ok, term()} | {error, why()}.
 decode(Bytes) when byte_size(Bytes) > ?SIZE_MAX -> {error, too_large};
-decode(Bytes) -> scan_and_decode(Bytes).
+decode(Bytes) -> read(Bytes).
 
 -spec size_max() -> pos_integer().
 size_max() -> ?SIZE_MAX.
@@ -106,60 +107,73 @@ printed(Term) ->
     <<_/binary>> = Bytes = unicode:characters_to_binary(Text),
     text(Bytes, 900).
 
-scan_and_decode(<<131, 80, _/binary>>) ->
+read(<<131, 80, _/binary>>) ->
     {error, compressed};
-scan_and_decode(<<131, Raw/binary>> = Bytes) ->
-    case scan(Raw, 1, skip) of
-        ok ->
-            try
-                {ok, binary_to_term(Bytes, [safe])}
-            catch
-                error:_ ->
-                    case scan(Raw, 1, check) of
-                        ok -> {error, malformed};
-                        Why -> {error, Why}
-                    end
-            end;
-        Why ->
-            {error, Why}
+read(<<131, Raw/binary>>) ->
+    try term(Raw) of
+        {Term, <<>>} -> {ok, Term};
+        {_, _} -> {error, malformed}
+    catch
+        throw:Why -> {error, Why}
     end;
-scan_and_decode(_) ->
+read(_) ->
     {error, malformed}.
 
-%% `Left' terms are still to come. Each needs a byte, so no count makes the decoder allocate much.
-scan(<<>>, 0, _) -> ok;
-scan(<<_, _/binary>>, 0, _) -> malformed;
-scan(<<97, _, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<98, _:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<70, _:8/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<106, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<104, Count, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1 + Count, Atoms);
-scan(<<105, Count:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1 + Count, Atoms);
-scan(<<108, Count:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left + Count, Atoms);
-scan(<<116, Count:32, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1 + 2 * Count, Atoms);
-scan(<<107, Size:16, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<109, Size:32, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<77, Size:32, Bits, _:Size/binary, Rest/binary>>, Left, Atoms)
-  when Size > 0, Bits >= 1, Bits =< 8 ->
-    scan(Rest, Left - 1, Atoms);
-scan(<<110, Size, _, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<111, Size:32, _/binary>>, _, _) when Size > ?INTEGER_BYTES_MAX -> too_large;
-scan(<<111, Size:32, _, _:Size/binary, Rest/binary>>, Left, Atoms) -> scan(Rest, Left - 1, Atoms);
-scan(<<119, Size, _:Size/binary, Rest/binary>>, Left, skip) -> scan(Rest, Left - 1, skip);
-scan(<<119, Size, Name:Size/binary, Rest/binary>>, Left, check) -> atom(Name, Rest, Left);
-scan(<<118, Size:16, _:Size/binary, Rest/binary>>, Left, skip) -> scan(Rest, Left - 1, skip);
-scan(<<118, Size:16, Name:Size/binary, Rest/binary>>, Left, check) -> atom(Name, Rest, Left);
-scan(<<Tag, _/binary>>, _, _) when Tag =:= 112; Tag =:= 113; Tag =:= 117 -> function;
-scan(<<Tag, _/binary>>, _, _) when Tag =:= 88; Tag =:= 103 -> pid;
-scan(<<Tag, _/binary>>, _, _) when Tag =:= 89; Tag =:= 102; Tag =:= 120 -> port;
-scan(<<Tag, _/binary>>, _, _) when Tag =:= 90; Tag =:= 101; Tag =:= 114 -> reference;
-scan(<<_/binary>>, _, _) -> malformed.
+%% Nothing is allocated for a count, only for the terms that follow it.
+term(<<97, Integer, Rest/binary>>) -> {Integer, Rest};
+term(<<98, Integer:32/signed, Rest/binary>>) -> {Integer, Rest};
+term(<<70, Float/float, Rest/binary>>) -> {Float, Rest};
+term(<<106, Rest/binary>>) -> {[], Rest};
+term(<<104, Count, Rest/binary>>) -> tuple(Count, Rest);
+term(<<105, Count:32, Rest/binary>>) when Count < 1 bsl 24 -> tuple(Count, Rest);
+term(<<108, Count:32, Rest/binary>>) -> list(Count, Rest);
+term(<<116, Count:32, Rest/binary>>) -> map(Count, Rest, #{});
+term(<<107, Size:16, Text:Size/binary, Rest/binary>>) -> {binary_to_list(Text), Rest};
+term(<<109, Size:32, Bytes:Size/binary, Rest/binary>>) -> {binary:copy(Bytes), Rest};
+term(<<77, Size:32, Last, Bytes:Size/binary, Rest/binary>>) when Size > 0, Last >= 1, Last =< 8 ->
+    <<Bits:(Size * 8 - 8 + Last)/bitstring, _/bitstring>> = binary:copy(Bytes),
+    {Bits, Rest};
+term(<<110, Size, Sign, Digits:Size/binary, Rest/binary>>) -> {integer(Sign, Digits), Rest};
+term(<<111, Size:32, _/binary>>) when Size > ?INTEGER_BYTES_MAX -> throw(too_large);
+term(<<111, Size:32, Sign, Digits:Size/binary, Rest/binary>>) -> {integer(Sign, Digits), Rest};
+term(<<119, Size, Name:Size/binary, Rest/binary>>) -> {atom(Name), Rest};
+term(<<118, Size:16, Name:Size/binary, Rest/binary>>) -> {atom(Name), Rest};
+term(<<Tag, _/binary>>) when Tag =:= 112; Tag =:= 113; Tag =:= 117 -> throw(function);
+term(<<Tag, _/binary>>) when Tag =:= 88; Tag =:= 103 -> throw(pid);
+term(<<Tag, _/binary>>) when Tag =:= 89; Tag =:= 102; Tag =:= 120 -> throw(port);
+term(<<Tag, _/binary>>) when Tag =:= 90; Tag =:= 101; Tag =:= 114 -> throw(reference);
+term(_) -> throw(malformed).
 
-atom(Name, Rest, Left) ->
-    try binary_to_existing_atom(Name) of
-        _ -> scan(Rest, Left - 1, check)
+reversed_terms(0, Bytes, Terms) ->
+    {Terms, Bytes};
+reversed_terms(Count, Bytes, Terms) ->
+    {Term, Rest} = term(Bytes),
+    reversed_terms(Count - 1, Rest, [Term | Terms]).
+
+tuple(Count, Bytes) ->
+    {Elements, Rest} = reversed_terms(Count, Bytes, []),
+    {list_to_tuple(lists:reverse(Elements)), Rest}.
+
+list(Count, Bytes) ->
+    {[Tail | Elements], Rest} = reversed_terms(Count + 1, Bytes, []),
+    {lists:reverse(Elements, Tail), Rest}.
+
+map(0, Bytes, Map) ->
+    {Map, Bytes};
+map(Count, Bytes, Map) ->
+    case reversed_terms(2, Bytes, []) of
+        {[_, Key], _} when is_map_key(Key, Map) -> throw(malformed);
+        {[Value, Key], Rest} -> map(Count - 1, Rest, Map#{Key => Value})
+    end.
+
+integer(0, Digits) -> binary:decode_unsigned(Digits, little);
+integer(_, Digits) -> -binary:decode_unsigned(Digits, little).
+
+atom(Name) ->
+    try
+        binary_to_existing_atom(Name)
     catch
-        error:_ -> {unknown_atom, text(Name, 255)}
+        error:_ -> throw({unknown_atom, text(Name, 255)})
     end.
 
 printable(<<>>, Text) ->

@@ -17,8 +17,13 @@ end_per_testcase(_, _) -> ok.
 
 decode(Term) -> quorate_untrusted:decode(quorate_untrusted:encode(Term)).
 
+%% The process yields at changing points. At some of them `binary_to_term' of OTP 25.2 crashes.
 plain_terms_pass(_) ->
-    [?assertEqual({ok, Term}, decode(Term)) || _ <- lists:seq(1, 2000), Term <- [term(3)]].
+    lists:foreach(fun(N) ->
+        Term = term(3),
+        true = erlang:bump_reductions(1 + N rem 50),
+        ?assertEqual({ok, Term}, decode(Term))
+    end, lists:seq(1, 20000)).
 
 other_terms_are_refused(_) ->
     [?assertEqual({error, Why}, decode([{#{key => Term}} | tail]))
