@@ -52,8 +52,10 @@ enum {
     COMMAND_VERSION_3 = 3,
     /* Adds the commands since 52, and optional fields in snapshots. */
     COMMAND_VERSION_4 = 4,
+    /* Adds the commands since 71. */
+    COMMAND_VERSION_5 = 5,
     /* The newest that this program knows. */
-    COMMAND_VERSION_MAX = COMMAND_VERSION_4
+    COMMAND_VERSION_MAX = COMMAND_VERSION_5
 };
 
 /* A command. command_table.h lists the fields of each type; a command uses at

@@ -187,7 +187,7 @@ drained_leader_hands_over(Config) ->
     true = ct_nodes:await_one(Nodes, 60000),
     Leader = quorate_ct:await(leader, fun() ->
         case quorate_ct:call(hd(Nodes), quorate, status, []) of
-            #{leader := L, quorum := true, cluster_version := 4, members_up := 3}
+            #{leader := L, quorum := true, cluster_version := 5, members_up := 3}
               when L =/= undefined -> {true, L};
             _ -> false
         end
