@@ -33,6 +33,7 @@ folder(Folder) ->
                     || {I, {Member, Dir}} <- lists:enumerate(Members)],
         {_, Ref} = spawn_monitor(fun() ->
             compat:prefix(Name ++ "/"),
+            compat:set_clock(written_at(filename:join(Folder, Title ++ ".tgz"))),
             fixture(Title, Numbered, Facts)
         end),
         {{Title, Ref}, First + length(Members)}
@@ -41,6 +42,14 @@ folder(Folder) ->
              holds(Reason =:= normal, [Name, "/", Title, ": all of it could be asked for"], Reason)
          end || {Title, Ref} <- Started],
     ok = file:del_dir_r(work(Name)).
+
+%% Stored data expires, such as conflict copies after 7 days, so a fixture is opened at the time
+%% when it was written: a minute after the last change of the first directory in its archive.
+written_at(Archive) ->
+    {ok, File} = file:open(Archive, [read, binary, compressed]),
+    {ok, <<_:136/binary, Octal:11/binary>>} = file:read(File, 147),
+    ok = file:close(File),
+    binary_to_integer(Octal, 8) + 60.
 
 fixture(Title, Members, Facts) ->
     Dirs = [Dir || {_, _, Dir} <- Members],
