@@ -298,7 +298,8 @@ _build/libquorate_core.a: $B/libquorate_core.a FORCE
 # For rebar3 and Mix, which would call make: the program is there already.
 outside = QUORATE_PROGRAM='$(CURDIR)/priv/quorate'
 EBIN := _build/prod/lib/quorate/ebin
-erl: all
+# The documentation is compiled with edoc, which the tests install.
+erl: all | $(if $(filter test test-% check packages-test,$(MAKECMDGOALS)),deps-test)
 	$(Q)MIX_ENV=prod $(outside) mix compile
 
 # --- Installation --------------------------------------------------------------

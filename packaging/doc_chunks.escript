@@ -22,15 +22,15 @@ is_public(Top, File) ->
 write(Sources, Doc) ->
     Stamp = filename:join(Doc, "written"),
     Newest = lists:max([filelib:last_modified(File) || File <- Sources]),
-    _ = Newest >= filelib:last_modified(Stamp) andalso code:which(edoc) =/= non_existing
-        andalso edoc(Sources, Doc),
-    ok = filelib:ensure_dir(Stamp),
-    ok = file:write_file(Stamp, <<>>).
+    Newest >= filelib:last_modified(Stamp) andalso code:which(edoc) =/= non_existing
+        andalso edoc(Sources, Doc, Stamp).
 
-edoc(Sources, Doc) ->
+%% The stamp is written only with the chunks, since edoc may be installed later.
+edoc(Sources, Doc, Stamp) ->
     try
         edoc:files(Sources, [{doclet, edoc_doclet_chunks}, {layout, edoc_layout_chunks},
-                             {dir, Doc}, {preprocess, true}])
+                             {dir, Doc}, {preprocess, true}]),
+        ok = file:write_file(Stamp, <<>>)
     catch
         _:Reason -> io:format("quorate: the shell's documentation was not written: ~0tP~n",
                               [Reason, 20])
