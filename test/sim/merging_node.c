@@ -43,6 +43,7 @@ static int bring(struct world *w, int i)
     command.replicas[0] = 5;
     w->node.has_brought = true;
     rv = merging_send(w, command);
+    w->node.is_refused = rv == ERR_CLOSED;
     if (rv == 0) {
         w->node.seen[i] = w->versions[i];
     }
@@ -140,7 +141,9 @@ static void step_stopped(struct world *w)
     } else if ((!w->node.has_brought && is_wrong(w, 16)) || bring_rest(w)) {
         /* The worker may still have its lease. */
         (void)merging_in_source(w, of(w, COMMAND_DEPART));
-    } else if (merging_chance(w, 20)) {
+    } else if (w->is_calm ? w->node.is_refused : merging_chance(w, 20)) {
+        /* While there are faults, it overlooks refusals, and gives up at any
+         * time. */
         (void)merging_send(w, of(w, COMMAND_DISMISS));
         remain(w);
     }

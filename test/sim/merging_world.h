@@ -17,6 +17,7 @@ struct merging_node {
     int ahead;          /* the next id to bring while the source works */
     uint64_t seen[IDS]; /* versions that were brought; 0: none */
     bool has_brought;   /* something, in this attempt */
+    bool is_refused;    /* a copy: the target has ended this attempt */
     bool has_answer;
     int answer; /* of the target, as the result of ADMIT */
 };

@@ -109,13 +109,13 @@ static uint32_t next_node(struct cluster *cluster,
                : (uint32_t)owners_draw(cluster, cluster->node_count);
 }
 
-static void attach(struct cluster *cluster, uint32_t number)
+static void attach(struct cluster *cluster, uint32_t number, uint32_t node)
 {
     struct sim_agent *agent = &cluster->owners->agents[number];
     struct owner_message message = {.epoch = 0};
 
     agent->is_attached = false;
-    agent->node = next_node(cluster, agent);
+    agent->node = node;
     agent->connection = ++cluster->owners->connection_count;
     /* A connection may take long to come up; then another node is asked. */
     agent->busy_ms = owners_draw(cluster, 8) == 0 && !cluster->owners->is_calm
@@ -129,7 +129,8 @@ static void attach(struct cluster *cluster, uint32_t number)
     send(cluster, number, TO_NODE_ATTACH, &message);
 }
 
-/* Another run, which has nothing of the one before. */
+/* Another run, which has nothing of the one before. As quorate_lease.erl, it
+ * first asks the member that has ended that run: this one answers. */
 static void begin_anew(struct cluster *cluster, uint32_t number)
 {
     struct sim_agent *agent = &cluster->owners->agents[number];
@@ -139,7 +140,8 @@ static void begin_anew(struct cluster *cluster, uint32_t number)
     agent->clock_offset++; /* it takes time, which the log can tell */
     agent->lease = 0;
     agent->deadline = 0;
-    attach(cluster, number);
+    attach(cluster, number,
+           cluster->owners->is_calm ? agent->node : next_node(cluster, agent));
 }
 
 /* What it runs past the deadline is killed before anything else is done. */
@@ -265,7 +267,7 @@ static void tick(struct cluster *cluster, uint32_t number)
     }
     if (is_silent || (agent->is_attached && !cluster->owners->is_calm &&
                       owners_draw(cluster, 60) == 0)) {
-        attach(cluster, number);
+        attach(cluster, number, next_node(cluster, agent));
         return;
     }
     if (agent->is_attached &&

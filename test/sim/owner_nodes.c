@@ -49,6 +49,17 @@ static void tell(struct cluster *cluster, const struct cluster_node *node,
     owners_tell(cluster, type, &message);
 }
 
+/* A leader refuses the hello of a removed member (node/membership/dropped.c).
+ * While there are faults its commands still arrive, which must be safe. */
+static bool is_shut_out(const struct cluster *cluster,
+                        const struct cluster_node *node, uint64_t leader)
+{
+    const struct raft *raft = cluster->nodes[leader - 1].raft;
+
+    return cluster->owners->is_calm && raft != NULL &&
+           membership_roles(raft_membership(raft), node->id) == 0;
+}
+
 void owners_submit(struct cluster *cluster, const struct cluster_node *node,
                    const struct command *command)
 {
@@ -61,6 +72,7 @@ void owners_submit(struct cluster *cluster, const struct cluster_node *node,
         return;
     }
     if (leader == 0 || cluster->is_cut[node->id - 1][leader - 1] ||
+        is_shut_out(cluster, node, leader) ||
         owners_draw(cluster, 100) < cluster->faults.drop_percent) {
         return;
     }

@@ -3,6 +3,7 @@
 #include "lib/test.h"
 #include "raft/internal.h"
 #include "sim/cluster.h"
+#include "sim/merging.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -64,6 +65,21 @@ static void random_faults_break_no_promise(void **state)
     }
 }
 
+/* Removed members that don't know it pass an attach on, and never answer. */
+static void agents_get_leases_beside_removed_members(void **state)
+{
+    (void)state;
+    run_seed(3526018703);
+    run_seed(900000844);
+}
+
+/* The target has given up while the source was stopping. */
+static void a_refused_merge_is_tried_again(void **state)
+{
+    (void)state;
+    assert_null(merging_run(100002433));
+}
+
 static void one_seed_gives_one_run(void **state)
 {
     uint64_t steps[2];
@@ -87,6 +103,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(random_faults_break_no_promise),
+        cmocka_unit_test(agents_get_leases_beside_removed_members),
+        cmocka_unit_test(a_refused_merge_is_tried_again),
         cmocka_unit_test(one_seed_gives_one_run),
     };
 
