@@ -25,13 +25,15 @@ make demo-freeze  owners that freeze and wake up, ROUNDS times (20): who writes
 make demo-restore  a cluster loses all of its disks, and is restored from a backup
 make demo-release  a canary, its automatic rollback with the states, and blue-green
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
-                compatibility; ONLY=, SUITE= and CASE= select some of them
+                compatibility; ONLY=, SUITE= and CASE= select some of them;
+                PAUSES=1: with pauses of a second, which find fragile tests
 make test STORE=postgres  the suites about states, with states in PostgreSQL
 make test-all   also packages, upgrades, other OTP releases, load and chaos
 make unit       the unit tests alone
 make packages-test  projects that depend on Quorate, its package and its service,
                 with a full build of the program
-make check      format, ranks, purity, linters, analyzers, sanitized tests
+make check      format, ranks, purity, linters, Dialyzer, sanitized tests
+make check-release  also cppcheck and gcc's analyzer; before a release
 make sim        SEEDS random runs of clusters in virtual time, from SEED on;
                 SEED=n alone: that one again, and what of its faults it needs
 make replay     places the sandboxes of recorded traces in virtual time, beside
@@ -169,7 +171,7 @@ endif
 # Another compiler may know more warnings than those that were tried: they end
 # tests and checks, and nobody else's build. Not among the flags that are
 # remembered, so that `make test` uses what `make` has compiled.
-WERROR ?= $(if $(filter test test-all test-rest check unit,$(MAKECMDGOALS))$(filter-out \
+WERROR ?= $(if $(filter test test-all test-rest check check-release unit,$(MAKECMDGOALS))$(filter-out \
     plain dependency,$(MODE)),yes)
 ifeq ($(WERROR),yes)
 export WERROR
@@ -299,7 +301,7 @@ _build/libquorate_core.a: $B/libquorate_core.a FORCE
 outside = QUORATE_PROGRAM='$(CURDIR)/priv/quorate'
 EBIN := _build/prod/lib/quorate/ebin
 # The documentation is compiled with edoc, which the tests install.
-erl: all | $(if $(filter test test-% check packages-test,$(MAKECMDGOALS)),deps-test)
+erl: all | $(if $(filter test test-% check check-% packages-test,$(MAKECMDGOALS)),deps-test)
 	$(Q)MIX_ENV=prod $(outside) mix compile
 
 # --- Installation --------------------------------------------------------------
@@ -348,21 +350,36 @@ $(UNIT_ARCHIVE).list: FORCE
 	$(call remember,$(UNIT_OBJECTS) $(UNIT_LDFLAGS))
 $(UNIT_ARCHIVE): $(UNIT_OBJECTS) $(UNIT_ARCHIVE).list
 	$(archive)
+# The tests of a folder are one program, `tests`, and NAME_test is a link to it. These files
+# replace functions of the C library or take arguments, so each is a program of its own.
+UNIT_APART := $(filter $(addprefix $B/test/unit/,$(addsuffix _test,base/mem io/peers_crossing \
+    node/random store/snapshot/snapshots $(addprefix store/wal/wal_,cut direct failure) \
+    $(addprefix store/state/state_,db_disk power recent values))),$(UNIT_TESTS))
+UNIT_LINKS := $(filter-out $(UNIT_APART),$(UNIT_TESTS))
+UNIT_SHARED := $(addsuffix tests,$(sort $(dir $(UNIT_LINKS))))
+$(UNIT_LINKS:%=%.o): private CPPFLAGS += -DUNIT_NAME='"$(basename $(@F))"'
+$(foreach t,$(UNIT_LINKS),$(eval $(dir $t)tests: $t.o)$(eval $t: $(dir $t)tests))
+$(UNIT_LINKS):
+	$(Q)if nm -g --defined-only $@.o | grep -v __odr_asan; then \
+	    echo "$@.o defines the above for its whole folder; add it to UNIT_APART"; exit 1; fi
+	$(Q)ln -sf tests $@
+$(UNIT_SHARED): $B/test/lib/system/unit_main.o
 # The simulator takes the place of the C library's functions for files.
 SIM_CALLS := $B/test/sim/system/calls.o
-$(filter $B/test/unit/raft/%,$(UNIT_TESTS)): $(SIM_CALLS)
+$(filter $B/test/unit/raft/%,$(UNIT_SHARED)): $(SIM_CALLS)
 # They start hundreds of members.
-$(filter $B/test/unit/node/%,$(UNIT_TESTS)): $B/test/lib/system/no_sync.o
+$(filter $B/test/unit/node/%,$(UNIT_SHARED)): $B/test/lib/system/no_sync.o
 # A pause of the machine is to begin no election, and to end no lease or handshake.
-$(filter $B/test/unit/node/% %/io/peers_crossing_test,$(UNIT_TESTS)): \
+$(filter $B/test/unit/node/% %/io/peers_crossing_test,$(UNIT_SHARED) $(UNIT_APART)): \
     $B/test/lib/system/steady_clock.o
-# gold links these hundreds of programs in a third of the time.
+# gold links these programs in a third of the time.
 UNIT_LDFLAGS := $(if $(shell command -v ld.gold),-fuse-ld=gold)
 # Most of a link is copying debug information. Sanitizers need it for their reports.
 ifeq ($(MODE)$(DEBUG),plain)
 UNIT_LDFLAGS += -Wl,--strip-debug
 endif
-$(UNIT_TESTS): %: %.o $(UNIT_ARCHIVE) $B/link
+$(UNIT_APART): %: %.o
+$(UNIT_APART) $(UNIT_SHARED): $(UNIT_ARCHIVE) $B/link
 	$(call link,$(UNIT_LDFLAGS),-lcmocka)
 
 .PHONY: unit unit-programs
@@ -471,7 +488,7 @@ $B/chaos/delay: $B/test/chaos/delay.o $B/link
 # --- Everything that must pass -----------------------------------------------
 
 # They use the same folders: asked for together, they run one after another.
-ifneq ($(word 2,$(filter test test-all test-rest check demo demo-freeze demo-restore demo-release bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
+ifneq ($(word 2,$(filter test test-all test-rest check check-release demo demo-freeze demo-restore demo-release bench chaos fuzz erl instructions interop,$(MAKECMDGOALS))),)
 .NOTPARALLEL:
 endif
 
@@ -498,6 +515,9 @@ test-rest: deps-check $(TESTED)
 	$(Q)$(runner) $@ long check
 check: deps-check all erl
 	$(Q)$(runner) $@ check
+.PHONY: check-release
+check-release: deps-check all erl
+	$(Q)$(runner) $@ check release
 demo: all erl
 	$(Q)TLS='$(TLS)' EPMD='$(EPMD)' STAY='$(STAY)' STORE='$(STORE)' \
 	    QUORATE_EBIN='$(CURDIR)/$(EBIN)' test/demo/run

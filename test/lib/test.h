@@ -16,6 +16,21 @@
 #include "base/bytes.h"
 #include "base/err.h"
 
+/* The test files of a folder are one program. The Makefile defines UNIT_NAME,
+ * and lib/system/unit_main.c calls the main() of the file with that name. */
+void unit_register(const char *name, int (*run)(void));
+
+#ifdef UNIT_NAME
+static int unit_main(void);
+
+__attribute__((constructor)) static void register_unit(void)
+{
+    unit_register(UNIT_NAME, unit_main);
+}
+
+#define main unit_main
+#endif
+
 #define assert_ok(rv) assert_string_equal(err_atom(rv), "ok")
 
 #define assert_err(rv, expected) \
