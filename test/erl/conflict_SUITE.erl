@@ -19,11 +19,8 @@ all() ->
      callback_chooses, callbacks_that_fail, oldest_copy_gives_way, lies_are_refused,
      duplicate_of_nothing_just_ends].
 
-%% A duplicate ends with its lease, so leases outlast several elections.
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(conflict),
-                     ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "8000", "--rebalance", "none"],
-                     Config).
+    ct_cluster:start(quorate_ct:start(conflict), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

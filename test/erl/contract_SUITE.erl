@@ -32,8 +32,7 @@ init_per_group(Mode, Config) ->
     _ = ct_nodes:run_application(Node, settings(Mode)),
     [{context, Context}, {node, Node} | Config].
 
-%% No case is about leases.
-settings(member) -> [{settings, #{ttl_owner_ms => 10000, ttl_leader_ms => 15000}}];
+settings(member) -> [];
 settings(local) -> [{member, local}].
 
 end_per_group(_, Config) ->

@@ -5,8 +5,8 @@
 -module(ct_cluster).
 
 -export([start/2, start/3, with/3, stop/1]).
--export([workers/4, names/2, clear/1]).
--export([long_leases/0, medium_leases/0, add_member/3, remove_member/3]).
+-export([workers/4, names/2, settled/1, clear/1]).
+-export([long_leases/0, add_member/3, remove_member/3]).
 -export([transfer_leadership/3, drain_to_one/3]).
 
 -type config() :: [{atom(), term()}].
@@ -28,7 +28,7 @@ start(Context, Args, Config) ->
 -spec with(quorate_ct:context(), [quorate_ct:member()], config()) -> config().
 with(Context, Members, Config) ->
     Client = quorate_ct:node(Context, "client"),
-    _ = quorate_ct:await_leader(Client, Members),
+    _ = quorate_ct:settled(Client, Members),
     [{context, Context}, {members, Members}, {client, Client} | Config].
 
 -spec stop(config()) -> ok.
@@ -47,8 +47,14 @@ workers(Names, Capacity, Modules, Config) ->
     Workers = [quorate_ct:worker(Context, Name, Order, Capacity)
                || {Name, Order} <- lists:zip(Names, Orders)],
     _ = [quorate_ct:await_worker(Client, A, W) || W <- Workers],
+    _ = quorate_ct:settled(Client, Members),
     [ok = quorate_ct:load(W, Modules) || W <- Workers, Modules =/= []],
     [{workers, Workers} | Config].
+
+%% @doc {@link quorate_ct:settled/2} for all members of the suite. Returns the leader.
+-spec settled(config()) -> quorate_ct:member().
+settled(Config) ->
+    quorate_ct:settled(the(client, Config), the(members, Config)).
 
 %% @doc Names of workers that no other case has.
 -spec names(atom(), pos_integer()) -> [string()].
@@ -66,12 +72,6 @@ clear(Config) ->
 -spec long_leases() -> [string()].
 long_leases() ->
     ["--ttl-owner-ms", "60000", "--ttl-leader-ms", "64000"].
-
-%% @doc Arguments of members for cases that wait for the end of a lease: leases outlast an election
-%% on slow disks.
--spec medium_leases() -> [string()].
-medium_leases() ->
-    ["--ttl-owner-ms", "6000", "--ttl-leader-ms", "9000"].
 
 %% @doc Transfers the leadership through a member. The leader gives up on a successor that needs
 %% more than an election timeout, which one slow fsync can use up. The successor may still take over

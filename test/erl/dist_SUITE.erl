@@ -34,7 +34,7 @@ groups() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(dist),
-    Members = quorate_ct:members(Context, ["q1", "q2", "q3"], ["--lease-profile", "patient"]),
+    Members = quorate_ct:members(Context, ["q1", "q2", "q3"]),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     Worker = quorate_ct:worker(Context, "worker", Members, #{}),

@@ -17,7 +17,7 @@ all() ->
      the_command_says_what_is_left, leader_is_killed, drained_leader_hands_over].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(draining), ct_cluster:medium_leases(), Config).
+    ct_cluster:start(quorate_ct:start(draining), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

@@ -548,7 +548,7 @@ a_flood_is_answered(Config) ->
     %% Calls wait for a leader for three election timeouts after the start: enough for the
     %% flood to arrive on a busy machine.
     _ = start_alone(Config, "flooded@127.0.0.1", "127.0.0.1", Port,
-                    ["--requests-max", "10", "--lease-profile", "patient" | Voters]),
+                    ["--requests-max", "10" | Voters]),
     true = quorate_ct:await(listens, fun() -> is_open(Port) end),
     Name = <<"flood@127.0.0.1">>,
     Socket = ct_raw:connect(Port, Name, Cookie),

@@ -35,7 +35,7 @@ init_per_group(Transport, Config) ->
                   plain -> Context0;
                   tls -> ct_tls:over_tls(Context0)
               end,
-    Members = quorate_ct:members(Context, ["q1", "q2", "q3"], ["--lease-profile", "patient"]),
+    Members = quorate_ct:members(Context, ["q1", "q2", "q3"]),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     Nodes = [N || #{node := N} <- Members],

@@ -66,8 +66,7 @@ start(Name, Config) ->
     Node = ct_nodes:boot(?config(context, Config), Name),
     ok = quorate_ct:load(Node, [?MODULE]),
     ok = quorate_ct:call(Node, ?MODULE, collect, []),
-    ct_nodes:run_application(Node, [{settings, #{lease_profile => patient,
-                                                 replace_well_ms => 500}}]).
+    ct_nodes:run_application(Node, [{settings, #{replace_well_ms => 500}}]).
 
 collect() ->
     true = os:unsetenv("QUORATE_LOG_TO"),

@@ -19,8 +19,7 @@ init_per_suite(Config) ->
     Voters = lists:zip(Names, quorate_ct:free_ports(3)),
     Ports = quorate_ct:free_ports(3),
     Members = [quorate_ct:start_member(
-                 Context, quorate_ct:member(Context, Name, Voters,
-                                            ["--lease-profile", "patient" | listen(Port)]))
+                 Context, quorate_ct:member(Context, Name, Voters, listen(Port)))
                || {Name, Port} <- lists:zip(Names, Ports)],
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),

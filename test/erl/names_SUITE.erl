@@ -19,7 +19,7 @@ all() ->
      the_leader_is_lost_meanwhile, a_hundred_thousand].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(names), ct_cluster:medium_leases(), Config).
+    ct_cluster:start(quorate_ct:start(names), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

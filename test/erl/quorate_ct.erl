@@ -17,7 +17,7 @@
 -export([node/2, node/3, worker/4, attach/3, peers/1, others/2]).
 -export([kill_node/2, signal/2, call/4, call/5, on/2,
          load/2]).
--export([ask/4, leader/2, await_worker/3, clear/4]).
+-export([ask/4, leader/2, settled/2, await_worker/3, clear/4]).
 -export([process/4, kill_process/3, os_pid/2, start_epmd/1, run/3, run/4, is_os_process/1]).
 -export([await/2, await/3, retry/3, retry/4, take_time/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
@@ -233,6 +233,29 @@ await_leader(Client, Members) ->
         end
     end).
 
+%% The barrier after a fault or a change, and before a single read: these members agree on a leader,
+%% no sandbox or replica is moving, and each has applied all that the leader had committed by then.
+-spec settled(peer(), [member()]) -> member().
+settled(Client, Members) ->
+    await(settled, fun() ->
+        Leader = await_leader(Client, Members),
+        case ask(Client, Leader, {quorate, status}, []) of
+            #{role := leader, commit_index := Index} = Status ->
+                %% Older releases lack these counts.
+                maps:get(moving, Status, 0) + maps:get(states_moving, Status, 0) =:= 0
+                    andalso lists:all(fun(M) -> has_applied(Client, M, Index) end, Members)
+                    andalso {true, Leader};
+            _ ->
+                false
+        end
+    end).
+
+has_applied(Client, Member, Index) ->
+    case ask(Client, Member, {quorate, status}, []) of
+        #{applied_index := Applied} -> Applied >= Index;
+        _ -> false
+    end.
+
 %% The leader as one of these members knows it.
 -spec leader(peer(), [member()]) -> {member(), Others :: [member()]}.
 leader(Client, Members) ->
@@ -336,6 +359,7 @@ clear(Context, Client, [M | _] = Members, Workers) ->
     true = await(no_worker_left, fun() ->
         [] =:= [W || #{up := true} = W <- ask(Client, M, {quorate, workers}, [])]
     end),
+    _ = settled(Client, Members),
     ok.
 
 %% All nodes that were started and run.
@@ -497,21 +521,7 @@ await(What, Check) ->
 %% Until Check() gives true or {true, Value}.
 -spec await(term(), fun(() -> boolean() | {true, Value}), pos_integer()) -> true | Value.
 await(What, Check, TimeoutMs) ->
-    await_until(What, Check, erlang:monotonic_time(millisecond) + TimeoutMs).
-
-await_until(What, Check, Deadline) ->
-    case Check() of
-        true ->
-            true;
-        {true, Value} ->
-            Value;
-        false ->
-            Now = erlang:monotonic_time(millisecond),
-            Now < Deadline orelse ct:fail({waited_in_vain_for, What}),
-            receive
-            after 20 -> await_until(What, Check, Deadline)
-            end
-    end.
+    test_cluster:await(What, Check, TimeoutMs).
 
 -spec retry(term(), [term()], fun(() -> Answer)) -> Answer.
 retry(What, Reasons, Call) ->

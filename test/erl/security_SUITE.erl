@@ -28,8 +28,7 @@ init_per_suite(Config) ->
     Args = ["--peer-cookie", "q*@127.0.0.1=" ++ cookie_path(Context, "members"),
             "--peer-cookie", "alien*@*=" ++ Alien,
             "--peer-cookie", "quorate-cli-*@*=" ++ cookie_file(Context, "command", "of_commands"),
-            "--role", "guest*@*=client", "--role", "quorate-cli-*@*=client",
-            "--election-timeout-ms", "1500"],
+            "--role", "guest*@*=client", "--role", "quorate-cli-*@*=client"],
     ct_cluster:start(Context, Args, Config).
 
 end_per_suite(Config) ->

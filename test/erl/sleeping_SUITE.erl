@@ -24,7 +24,7 @@ all() ->
      without_room, its_node_is_killed_meanwhile, all_are_started_again].
 
 init_per_suite(Config) ->
-    ct_cluster:start(quorate_ct:start(sleeping), ct_cluster:medium_leases(), Config).
+    ct_cluster:start(quorate_ct:start(sleeping), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

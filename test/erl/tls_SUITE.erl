@@ -21,8 +21,7 @@ groups() ->
     [{Release, [], Cases} || Release <- [otp25, otp27, otp29]].
 
 init_per_suite(Config) ->
-    ct_cluster:start(ct_tls:over_tls(quorate_ct:start(tls)), ["--lease-profile", "patient"],
-                     Config).
+    ct_cluster:start(ct_tls:over_tls(quorate_ct:start(tls)), Config).
 
 end_per_suite(Config) ->
     ct_cluster:stop(Config).

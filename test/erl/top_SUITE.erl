@@ -15,8 +15,7 @@ all() ->
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(top),
-    Members = [M1, M2, _] = quorate_ct:members(Context, ["t1", "t2", "t3"],
-                                               ["--lease-profile", "patient"]),
+    Members = [M1, M2, _] = quorate_ct:members(Context, ["t1", "t2", "t3"]),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, Members),
     %% Each tells another member.

@@ -42,7 +42,7 @@ check(Context, Requests) ->
 export(Context) ->
     Collector = ct_alert_receiver:start(),
     [Member] = quorate_ct:members(Context, ["q1"],
-                                  ["--lease-profile", "patient", "--trace-export-url",
+                                  ["--trace-export-url",
                                    ct_alert_receiver:url(Collector, "")]),
     Worker = quorate_ct:node(Context, "w1"),
     Member = quorate_ct:await_leader(Worker, [Member]),

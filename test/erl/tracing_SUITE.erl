@@ -41,7 +41,7 @@ init_per_group(cluster, Config) ->
     Ahead = Context#{env := [{"LD_PRELOAD", Clock} | Env]},
     Voters = lists:zip(["q1", "q2", "q3"], quorate_ct:free_ports(3)),
     [HttpPort] = quorate_ct:free_ports(1),
-    Args = ["--lease-profile", "patient", "--trace-slow-ms", "1500ms"],
+    Args = ["--trace-slow-ms", "1500ms"],
     Http = ["--http-listen", "127.0.0.1:" ++ integer_to_list(HttpPort)],
     [Q1, Q2, _] = Members =
         [quorate_ct:start_member(In, quorate_ct:member(Context, Name, Voters, Args ++ More))

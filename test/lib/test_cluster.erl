@@ -196,8 +196,7 @@ kill(Pid) ->
 
 -spec signal(pos_integer(), string()) -> ok.
 signal(Pid, Signal) ->
-    _ = os:cmd("kill -" ++ Signal ++ " " ++ integer_to_list(Pid)),
-    ok.
+    signal_all(Signal, [Pid]).
 
 %% Runs a story to its status, ends all that it started, and halts: with 1 when
 %% it failed or a process is still there. `Say' prints as io:format/2 with a new
@@ -247,8 +246,15 @@ finish(Work) ->
 -spec signal_all(string(), [pos_integer()]) -> ok.
 signal_all(Signal, Pids) ->
     Words = [[" ", integer_to_list(Pid)] || Pid <- Pids],
-    _ = os:cmd(lists:flatten(["kill -", Signal, Words, " 2>/dev/null"])),
+    _ = os:cmd(lists:flatten([between_pauses(Signal), "kill -", Signal, Words, " 2>/dev/null"])),
     ok.
+
+%% For test/runner/pauses. A frozen process needs a moment to show its state.
+between_pauses(Signal) when Signal =:= "STOP"; Signal =:= "CONT" ->
+    [["flock ", Lock, " sh -c '\"$@\"; sleep 0.05' - "]
+     || Lock <- [os:getenv("PAUSE_LOCK")], Lock =/= false];
+between_pauses(_) ->
+    [].
 
 left(Pids, Tries) ->
     case [P || P <- Pids, is_running(P)] of
@@ -268,24 +274,30 @@ is_running(Pid) ->
         _ -> false
     end.
 
-%% Until Check() gives true or {true, Value}; looks again every 50 ms.
--spec await(string(), fun(() -> term()), pos_integer()) -> term().
+%% The one way in which tests wait: until Check() returns true or {true, Value}. The failure
+%% names `What', and the last result of Check() if that says more than `false'.
+-spec await(term(), fun(() -> term()), pos_integer()) -> term().
 await(What, Check, TimeoutMs) ->
-    await_until(What, Check, erlang:monotonic_time(millisecond) + TimeoutMs).
+    await(What, Check, TimeoutMs, erlang:monotonic_time(millisecond)).
 
-await_until(What, Check, Deadline) ->
-    case Check() of
-        true ->
+await(What, Check, TimeoutMs, Start) ->
+    case {Check(), erlang:monotonic_time(millisecond) - Start} of
+        {true, _} ->
             true;
-        {true, Value} ->
+        {{true, Value}, _} ->
             Value;
-        _ ->
-            erlang:monotonic_time(millisecond) < Deadline orelse
-                throw({failed, ["waited in vain for ", What]}),
+        {_, Waited} when Waited < TimeoutMs ->
+            %% A long wait checks less often.
             receive
-            after 50 -> await_until(What, Check, Deadline)
-            end
+            after max(10, min(50, Waited div 40)) -> await(What, Check, TimeoutMs, Start)
+            end;
+        {Last, _} ->
+            Words = [text(What) | [[": ", text(Last)] || Last =/= false]],
+            throw({failed, unicode:characters_to_list(["waited in vain for " | Words])})
     end.
+
+text(Term) ->
+    try io_lib:format("~ts", [Term]) catch error:badarg -> io_lib:format("~0tp", [Term]) end.
 
 -spec resident_kib(pos_integer()) -> non_neg_integer().
 resident_kib(Pid) ->

@@ -85,7 +85,10 @@ summary(Title, First, Second) ->
                   lines("FAILED: ", [{Case, brief(Why)} || {Case, Why} <- Failed])]),
     io:format("~s: ~b passed, ~b failed, ~b skipped~n",
               [Title, Passed, length(Failed), length(Skipped)]),
-    min(1, length(Failed)).
+    case {Failed, Passed, Skipped, os:getenv("CASE", "")} of
+        {[], 0, [], [_ | _]} -> io:format("no such case in this tier; try `make test-all'~n"), 1;
+        _ -> min(1, length(Failed))
+    end.
 
 all(Key, Results) ->
     lists:append([maps:get(Key, Result) || Result <- Results]).

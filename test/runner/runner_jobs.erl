@@ -13,7 +13,9 @@
                  room := shared | alone | background, needs := [string()],
                  limit := pos_integer(), wall := number(), cpu := number(),
                  network => host, namespaces => required,
-                 suite => string(), part => [string()], rerun => string()}.
+                 timeouts => long | default, disk => memory | real,
+                 suite => string(), part => [string()], rerun => string(),
+                 has_chosen_cases => true}.
 
 -define(TIMES, "test/runner/times").
 %% Jobs that take fewer seconds are not recorded there.
@@ -67,15 +69,15 @@ with_needs(Jobs, All) ->
     [] = Needs -- [Name || #{name := Name} <- Needed],
     lists:usort(Jobs ++ with_needs(Needed, All)).
 
-%% With CASE the parts of a suite become one job again.
+%% With CASE the parts of a suite become one job again. Its other jobs may have none of the cases.
 with_cases(#{suite := Suite, part := Part} = Job) ->
     case {words("CASE"), Part} of
         {[], _} ->
             Job;
-        {Cases, ["part=" ++ _ | Rest]} ->
-            command(Job#{name := Suite, wall := 1, cpu := 1, part := [list(cases, Cases) | Rest]});
+        {_, ["part=" ++ _ | Rest]} ->
+            with_cases(Job#{name := Suite, wall := 1, cpu := 1, part := Rest});
         {Cases, _} ->
-            command(Job#{part := [list(cases, Cases) | Part]})
+            command(Job#{part := [list(cases, Cases) | Part], has_chosen_cases => true})
     end;
 with_cases(Job) ->
     Job.
@@ -113,14 +115,21 @@ merge(Common, Own) ->
 suite(Source, #{suite := Suite} = Job) ->
     {ok, Text} = file:read_file(Source),
     Releases = [R || R <- ?RELEASES, string:find(Text, ["{group, ", R, "}"]) =/= nomatch],
-    Long = [atom_to_list(Name) || Name <- maps:get(long, Job, [])],
-    Postgres = [atom_to_list(Name) || Name <- maps:get(postgres, Job, [])],
-    Without = [list(without, Releases ++ Long) || Releases ++ Long =/= []],
+    [Long, Default, Postgres] = [[atom_to_list(Name) || Name <- maps:get(Key, Job, [])]
+                                 || Key <- [long, default_timeouts, postgres]],
+    Apart = lists:uniq(Releases ++ Long ++ Default),
+    Without = [list(without, Apart) || Apart =/= []],
+    Only = fun(Names, Ending, Own) ->
+        [maps:merge(Job#{name => Suite ++ Ending, part => [list(only, Names)]}, Own)
+         || Names =/= []]
+    end,
     Parts = maps:get(parts, Job, 1),
     [Job#{name => Suite, part => Without} || Parts =:= 1]
         ++ [Job#{name => Suite ++ ":" ++ Part, part => ["part=" ++ Part | Without]}
             || Parts > 1, I <- lists:seq(1, Parts), Part <- [lists:concat([I, "/", Parts])]]
-        ++ [Job#{name => Suite ++ ":long", tier => long, part => [list(only, Long)]} || Long =/= []]
+        ++ Only(Default -- Long, ":default", #{timeouts => default})
+        ++ Only(Long -- Default, ":long", #{tier => long})
+        ++ Only(Long -- (Long -- Default), ":long:default", #{tier => long, timeouts => default})
         ++ [Job#{name => Suite ++ ":postgres", kind => "postgres", tier => long,
                  part => [list(only, Postgres), "store=postgres"]} || Postgres =/= []]
         ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => long, needs => [R],

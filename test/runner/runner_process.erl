@@ -9,7 +9,7 @@
 
 %% `unshare': the flags that give namespaces here, or `none'.
 -type host() :: #{unshare := [string()] | none, tmp := string(), logs := string(),
-                  seed := string()}.
+                  seed := string(), pauses := boolean()}.
 -type exit() :: #{status := integer(), wall := float(), cpu := float(), log := string()}.
 
 -define(NAMESPACES, ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]).
@@ -20,7 +20,11 @@
 -define(JOBS_PER_CPU, 6).
 -define(JOBS_WITHOUT_NAMESPACES, 2).
 %% These are for the runner, and must mean nothing inside a job.
--define(UNSET, ["ONLY", "SUITE", "CASE", "TIMES", "LIMIT", "V", "MAKELEVEL", "MFLAGS"]).
+-define(UNSET, ["ONLY", "SUITE", "CASE", "TIMES", "LIMIT", "PAUSES", "V", "MAKELEVEL", "MFLAGS"]).
+%% Members read these, unless a test gives them an argument. A pause of a second then begins no
+%% election, and no lease ends, even if the leader dies in the same moment.
+-define(LONG_TIMEOUTS, [{"QUORATE_ELECTION_TIMEOUT_MS", "2000"}, {"QUORATE_TTL_OWNER_MS", "8000"},
+                        {"QUORATE_TTL_LEADER_MS", "10000"}, {"QUORATE_REBALANCE", "none"}]).
 
 -spec open() -> host().
 open() ->
@@ -28,7 +32,8 @@ open() ->
     ok = file:change_mode(Tmp, 8#755),
     Logs = filename:absname(os:getenv("LOGS", "_build/test-logs")),
     ok = filelib:ensure_path(Logs),
-    #{unshare => unshare(), tmp => Tmp, logs => Logs, seed => os:getenv("SEED", "1")}.
+    #{unshare => unshare(), tmp => Tmp, logs => Logs, seed => os:getenv("SEED", "1"),
+      pauses => os:getenv("PAUSES") =:= "1"}.
 
 unshare() ->
     Works = fun(Flags) ->
@@ -65,17 +70,23 @@ run(#{namespaces := required}, #{unshare := none}) ->
         "1" -> {failed, "it needs namespaces, which QUORATE_REQUIRE_NETNS=1 requires"};
         _ -> {skipped, "it needs namespaces"}
     end;
+run(#{timeouts := default}, #{pauses := true}) ->
+    {skipped, "PAUSES=1: it keeps the default timeouts"};
+run(_, #{pauses := true, unshare := none}) ->
+    {failed, "PAUSES=1 needs namespaces, to find the processes of a job"};
 run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
     #{tmp := Base, logs := Logs, seed := Seed} = Host,
     Log = filename:join(Logs, re:replace(Name, "[/: ]", ".", [global, {return, list}]) ++ ".log"),
-    _ = [file:del_dir_r(Old) || Old <- [Log, filename:rootname(Log)]],
+    _ = [file:del_dir_r(Old) || Old <- [Log, Log ++ ".pauses", filename:rootname(Log)]],
     Tmp = filename:join(Base, integer_to_list(erlang:unique_integer([positive, monotonic]))),
     ok = file:make_dir(Tmp),
     ok = file:change_mode(Tmp, 8#1777),
     Env = [{"TMPDIR", Tmp}, {"XDG_DATA_HOME", filename:join(Tmp, "data")}, {"SEED", Seed},
            {"JOB_LOG", Log}, {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"TERM", "dumb"},
            {"ERL_ZFLAGS", ?NO_BUSY_WAIT}, {"MAKEFLAGS", make_variables()}
-           | [{Variable, false} || Variable <- ?UNSET ++ opentelemetry_variables()]],
+           | [{Variable, false} || Variable <- ?UNSET ++ opentelemetry_variables()]]
+          ++ timeouts(Job) ++ [{"JOB_TMPFS", "1"} || #{disk := memory} <- [Job]]
+          ++ pauses(Job, Host, Tmp),
     Start = erlang:monotonic_time(millisecond),
     Port = open_port({spawn_executable, filename:absname("test/runner/job")},
                      [{args, [Log, integer_to_list(Limit), nice(Job), Command | flags(Job, Host)]},
@@ -91,6 +102,16 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
         [] ->
             {failed, "test/runner/job printed: " ++ Output}
     end.
+
+timeouts(#{timeouts := long}) -> ?LONG_TIMEOUTS;
+timeouts(_) -> [{Variable, false} || {Variable, _} <- ?LONG_TIMEOUTS].
+
+pauses(#{name := Name, counts := Counts}, #{pauses := true, seed := Seed}, Tmp)
+  when Counts =/= nothing ->
+    [{"JOB_PAUSES", integer_to_list(erlang:phash2({Seed, Name}))},
+     {"PAUSE_LOCK", filename:join(Tmp, "pause.lock")}];
+pauses(_, _, _) ->
+    [{"PAUSE_LOCK", false}].
 
 %% With these, the members of a test would export to the developer's collector.
 opentelemetry_variables() ->
@@ -112,6 +133,8 @@ make_variables() ->
     end.
 
 nice(#{room := background}) -> os:getenv("NICE", "19");
+%% A test with the default timeouts gets the CPU first.
+nice(#{timeouts := long}) -> "3";
 nice(_) -> "0".
 
 flags(_, #{unshare := none}) -> [];

@@ -14,7 +14,7 @@
 -type limits() :: #{cpus := pos_integer(), jobs := pos_integer()}.
 
 %% The part of the CPUs that shared jobs may take on average. The rest absorbs their peaks.
--define(LOAD_MAX, 0.6).
+-define(LOAD_MAX, 0.7).
 
 %% Calls Run for each job in a process of its own, with the names of the jobs that it needs
 %% and that failed.

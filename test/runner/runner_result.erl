@@ -27,7 +27,8 @@ read(#{name := Name, counts := Counts} = Job, #{status := Status, log := Log} = 
             Result#{failed := [{Name, io_lib:format("exit code ~b", [Status])}]};
         #{failed := []} when Counts =:= exit_code ->
             Result#{passed := 1};
-        #{passed := 0, failed := [], skipped := [], slow := []} when Counts =/= nothing ->
+        #{passed := 0, failed := [], skipped := [], slow := []}
+          when Counts =/= nothing, not is_map_key(has_chosen_cases, Job) ->
             Result#{failed := [{Name, "it ran no test"}]};
         #{} ->
             Result

@@ -91,8 +91,10 @@ has(Cases, Entry, _) ->
 pre_init_per_testcase(Suite, Case, Config, State) ->
     _ = rand:seed(exsss, erlang:phash2({os:getenv("SEED"), Suite, Case})),
     ok = test_time:watch(),
+    IsTimed = os:getenv("PAUSE_LOCK") =/= false andalso runner_durations:asserts(Suite, Case),
     case not_for_store(Suite, os:getenv("QUORATE_TEST_STORE")) of
         #{Case := Why} -> {{skip, "not with states in PostgreSQL: " ++ Why}, State};
+        #{} when IsTimed -> {{skip, "PAUSES=1: it asserts a duration"}, State};
         #{} -> {Config, State}
     end.
 
