@@ -70,7 +70,7 @@ write_and_read([A | _] = Nodes, Id, {Epoch, Seq}, Kind) ->
         end)
     end, Nodes).
 
-value(binary) -> rand:bytes(?BIG);
+value(binary) -> crypto:strong_rand_bytes(?BIG);
 value(integers) -> lists:seq(1000000, 6000000);
 value(terms) -> [{N, [N], <<N:64>>, #{N => a}} || N <- lists:seq(1, 300000)].
 
