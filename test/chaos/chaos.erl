@@ -204,23 +204,16 @@ client(Net, Context) ->
     Client.
 
 sink(#{sink := Sink, record := Record}) ->
-    Port = open_port({spawn_executable, os:find_executable("setpriv")},
-                     [{args, ["--pdeathsig", "KILL", os:find_executable("erl")
-                              | test_sink:arguments(Sink, Record)]}, exit_status]),
-    await("the sink", fun() ->
+    _ = open_port({spawn_executable, os:find_executable("setpriv")},
+                  [{args, ["--pdeathsig", "KILL", os:find_executable("erl")
+                           | test_sink:arguments(Sink, Record)]}, exit_status]),
+    true = test_cluster:await("the sink", fun() ->
         case test_sink:connect(Sink, 1000) of
             {ok, Connected} -> test_sink:close(Connected) =:= ok;
             {error, _} -> false
         end
-    end, now_ms() + ?START_MS, Port).
-
-await(What, Check, Until, Port) ->
-    case Check() of
-        true -> ok;
-        false ->
-            now_ms() < Until orelse error({waited_in_vain_for, What, Port}),
-            receive after 50 -> await(What, Check, Until, Port) end
-    end.
+    end, ?START_MS),
+    ok.
 
 call(#{client := Client}, Function, Args) ->
     peer:call(Client, chaos_api, Function, Args, ?CALL_MS).

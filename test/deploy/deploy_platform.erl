@@ -118,7 +118,12 @@ await_whole(#{pods := Pods, states := States} = Platform) ->
 -spec await(fun(() -> true | term())) -> ok.
 await(Check) ->
     Seconds = list_to_integer(os:getenv("WAIT", "240")),
-    await(Check, erlang:monotonic_time(millisecond) + Seconds * 1000).
+    true = test_cluster:await("the platform", fun() ->
+        ok = deploy_ledger:verify(),
+        ok = timer:sleep(?LOOK_MS),
+        Check()
+    end, Seconds * 1000),
+    ok.
 
 -spec shuffle([Item]) -> [Item].
 shuffle(Items) -> [Item || {_, Item} <- lists:sort([{rand:uniform(), Item} || Item <- Items])].
@@ -151,12 +156,4 @@ replicas(Rows) ->
     case [Row || #{states := States, complete := Complete} = Row <- Rows, Complete < States] of
         [] -> complete;
         Incomplete -> Incomplete
-    end.
-
-await(Check, Until) ->
-    ok = deploy_ledger:verify(),
-    case {Check(), erlang:monotonic_time(millisecond) < Until} of
-        {true, _} -> ok;
-        {_, true} -> ok = timer:sleep(?LOOK_MS), await(Check, Until);
-        {Missing, false} -> throw(Missing)
     end.

@@ -101,7 +101,6 @@ keep(Port, Pod) ->
     receive {await_exit, From} -> From ! {self(), Status} end.
 
 await_empty(Pod) ->
-    case os_pids(Pod) of
-        [] -> ok;
-        _ -> ok = timer:sleep(50), await_empty(Pod)
-    end.
+    true = test_cluster:await("the pod's processes to exit", fun() -> os_pids(Pod) =:= [] end,
+                              60000),
+    ok.

@@ -121,10 +121,12 @@ many_callers_share_messages(Config) ->
                  Found).
 
 until_shared(Member) ->
-    case quorate_node_table:connection(Member) of
-        {Connection, Pending} when Pending =/= none -> {Connection, Pending};
-        _ -> receive after 10 -> until_shared(Member) end
-    end.
+    quorate_ct:await(shared, fun() ->
+        case quorate_node_table:connection(Member) of
+            {Connection, Pending} when Pending =/= none -> {true, {Connection, Pending}};
+            _ -> false
+        end
+    end).
 
 nested(0) -> [];
 nested(Depth) -> {nested(Depth - 1)}.

@@ -106,10 +106,7 @@ capacity_follows_the_process_limit(Config) ->
     end)).
 
 await_no_sandboxes() ->
-    case quorate_node_table:list() of
-        [] -> [];
-        _ -> timer:sleep(50), await_no_sandboxes()
-    end.
+    quorate_ct:await(no_sandboxes, fun() -> quorate_node_table:list() =:= [] andalso {true, []} end).
 
 a_stop_scans_no_processes(Config) ->
     ?assertEqual({0, []}, on(crowded(Config), fun() ->

@@ -82,10 +82,12 @@ weigh_beside() ->
     {length(Known), receive {'DOWN', Ref, process, _, _} -> ended after 0 -> runs end}.
 
 await_lists() ->
-    case quorate_node_table:take_heaviest() of
-        {ok, Lists} -> Lists;
-        none -> receive after 50 -> await_lists() end
-    end.
+    quorate_ct:await(lists, fun() ->
+        case quorate_node_table:take_heaviest() of
+            {ok, Lists} -> {true, Lists};
+            none -> false
+        end
+    end).
 
 weigh_without_free_processes() ->
     _ = sandboxes(15),

@@ -63,10 +63,14 @@ say(What, Result) -> io:format(user, "~s: ~0p~n", [What, Result]).
 now_ms() -> erlang:monotonic_time(millisecond).
 
 await(Status) ->
-    case quorate_deployment:status(shop) of
-        {ok, #{status := Now}} when Now =:= Status; Now =:= healthy, Status =:= observing -> ok;
-        _ -> receive after 20 -> await(Status) end
-    end.
+    quorate_ct:await(Status, fun() ->
+        case quorate_deployment:status(shop) of
+            {ok, #{status := Now}} when Now =:= Status; Now =:= healthy, Status =:= observing ->
+                {true, ok};
+            _ ->
+                false
+        end
+    end, 600000).
 
 epochs(Ids) ->
     each(fun(Id) -> {ok, #{epoch := Epoch}} = quorate:sandbox(Id), Epoch end, Ids, 32).

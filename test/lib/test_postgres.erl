@@ -182,13 +182,5 @@ output(Port, Text) ->
     end.
 
 await(Check) ->
-    await(Check, erlang:monotonic_time(millisecond) + ?WAIT_MS).
-
-await(Check, Until) ->
-    case Check() of
-        true ->
-            ok;
-        false ->
-            erlang:monotonic_time(millisecond) < Until orelse error({waited_in_vain, Check}),
-            receive after 100 -> await(Check, Until) end
-    end.
+    true = test_cluster:await({postgres, Check}, Check, ?WAIT_MS),
+    ok.

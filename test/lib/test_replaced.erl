@@ -153,12 +153,12 @@ start(#{peer := Peer}, #{member := Member}) ->
 
 create(#{peer := Peer}, Sink, #{id := Id}) ->
     Spec = test_sink_sandbox:spec(#{sink => Sink}),
-    await({created, Id}, fun() ->
+    test_cluster:await({created, Id}, fun() ->
         case peer:call(Peer, quorate, ensure_sandbox, [Id, Spec], ?WAIT_MS) of
             {ok, _} -> {true, ok};
             _ -> false
         end
-    end).
+    end, ?WAIT_MS).
 
 %% At any moment between two keep-alives, and soon after.
 replace([Owner, #{peer := NextPeer} = Next], #{net := Net, id := Id, member := Member} = Context) ->
@@ -168,31 +168,19 @@ replace([Owner, #{peer := NextPeer} = Next], #{net := Net, id := Id, member := M
     Cut = now_ms(),
     ok = pause(rand:uniform(?START_MS)),
     ok = start(Next, Context),
-    New = await({taken_over, Id}, fun() ->
+    New = test_cluster:await({taken_over, Id}, fun() ->
         case {peer:call(NextPeer, quorate, sandbox, [Id], ?WAIT_MS),
               peer:call(NextPeer, quorate_node_table, list, [], ?WAIT_MS)} of
             {{ok, #{status := running, epoch := Epoch}}, [#{epoch := Epoch}]} -> {true, Epoch};
             _ -> false
         end
-    end),
+    end, ?WAIT_MS),
     %% By then it has ended everything by itself.
     ok = pause(max(0, Cut + ?LEASE_MS - now_ms())),
     ok = peer:call(Peer, application, stop, [quorate], ?WAIT_MS),
     _ = peer:call(Peer, erlang, disconnect_node, [Member], ?WAIT_MS),
     ok = test_net:link(Net, Host, up),
     {{Id, New}, [Next, Owner]}.
-
-await(What, Check) ->
-    await(What, Check, now_ms() + ?WAIT_MS).
-
-await(What, Check, Deadline) ->
-    case Check() of
-        {true, Value} -> Value;
-        false ->
-            now_ms() < Deadline orelse exit({waited_in_vain_for, What}),
-            ok = pause(20),
-            await(What, Check, Deadline)
-    end.
 
 pause(Ms) -> receive after Ms -> ok end.
 
