@@ -88,15 +88,26 @@ static int read_term(struct etf_reader *reader, size_t size_max,
     return rv == 0 && ret_raw->size <= size_max ? 0 : ERR_BADARG;
 }
 
-/* That of a chained sandbox is {chained, Priority}. So members of earlier
- * releases, which can't read its state, refuse the record. */
+static bool is_periodic(struct bytes options)
+{
+    return options_have(options, "periodic_timers");
+}
+
+static const char *chain_tag(struct bytes options)
+{
+    return is_periodic(options) ? "periodic" : "chained";
+}
+
+/* That of a chained sandbox is {chained | periodic, Priority}. So members of
+ * earlier releases, which can't read its state, refuse the record. */
 static int read_priority(struct etf_reader *reader, struct api_request *request,
                          uint64_t *ret_priority)
 {
     if (options_are_chained(request->options)) {
-        request->since = API_CHAIN_SINCE;
+        request->since = is_periodic(request->options) ? API_PERIODIC_SINCE
+                                                       : API_CHAIN_SINCE;
         if (etf_read_tuple_of(reader, 2) != 0 ||
-            !etf_take_atom(reader, "chained")) {
+            !etf_take_atom(reader, chain_tag(request->options))) {
             return ERR_BADARG;
         }
     }
@@ -225,7 +236,7 @@ void merge_put_record(struct buf *buf, const struct sandbox *sandbox)
     etf_put_u64(buf, sandbox->need.memory);
     if (sandbox->is_chained) {
         etf_put_tuple(buf, 2);
-        etf_put_atom(buf, "chained");
+        etf_put_atom(buf, chain_tag(sandbox->options));
     }
     etf_put_u64(buf, sandbox->priority);
     etf_put_atom(buf, sandbox->has_run ? "true" : "false");

@@ -27,6 +27,7 @@ enum {
     API_PLACEMENT_SINCE = 3, /* the option, a cluster version */
     API_CLOSE_TO_SINCE = 4,  /* its key `close_to` */
     API_CHAIN_SINCE = 4,     /* history, timers and patches */
+    API_PERIODIC_SINCE = 5,  /* periodic timers */
     API_LIMIT_MAX = 10000,   /* rows in an answer; also the default */
     API_META_SIZE_MAX = 16 * 1024,
     API_STATE_SIZE_MAX = 64 * 1024 * 1024,

@@ -57,6 +57,11 @@ bool worker_process_reads_chains(struct bytes bytes)
     return (worker_process_decode(bytes).features & WORKER_READS_CHAINS) != 0;
 }
 
+bool worker_process_repeats_timers(struct bytes bytes)
+{
+    return (worker_process_decode(bytes).features & WORKER_REPEATS_TIMERS) != 0;
+}
+
 bool worker_process_is_on(const struct worker_process *process,
                           struct bytes boot_id, struct bytes space)
 {

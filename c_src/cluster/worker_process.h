@@ -19,7 +19,10 @@
 enum { WORKER_PROCESS_TEXT_MAX = 255 }; /* bytes of each text */
 
 /* What an agent has said that it can do, as bits. */
-enum { WORKER_READS_CHAINS = 1 }; /* state/chain.h */
+enum {
+    WORKER_READS_CHAINS = 1,   /* state/chain.h */
+    WORKER_REPEATS_TIMERS = 2, /* has periodic timers */
+};
 
 struct worker_process {
     struct bytes boot_id; /* of the running kernel; empty: unknown */
@@ -42,6 +45,9 @@ struct worker_process worker_process_decode(struct bytes bytes);
 
 /* Returns whether an encoded process may get chained sandboxes. */
 bool worker_process_reads_chains(struct bytes bytes);
+
+/* Returns whether it may get sandboxes with the option `periodic_timers`. */
+bool worker_process_repeats_timers(struct bytes bytes);
 
 /* Returns whether `pid` is a process number in the system with these texts. */
 bool worker_process_is_on(const struct worker_process *process,

@@ -87,10 +87,14 @@ void apply_try_again(struct apply *apply, struct sandbox *sandbox);
  * a policy has stopped the sandbox until somebody retries it. */
 bool apply_is_halt(const struct apply *apply, struct bytes reason);
 
+/* Returns whether a worker can read the stored value of a sandbox with these
+ * options. */
+bool apply_worker_reads(const struct apply *apply, const struct worker *worker,
+                        struct bytes options);
+
 /* Checks whether a worker accepts a sandbox. 0; ERR_CLOSED: it leaves;
  * ERR_REFUSED: it lacks the release; ERR_NO_CAPACITY. */
-int apply_worker_takes(const struct registry *registry,
-                       const struct worker *worker,
+int apply_worker_takes(const struct apply *apply, const struct worker *worker,
                        const struct sandbox *sandbox) MUST_USE;
 
 /* Handles the end of the owner's lease: the sandbox waits for another worker,

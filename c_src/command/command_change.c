@@ -39,12 +39,12 @@ static bool has_room_for(const struct registry *registry,
 
 /* A worker of an earlier release would also keep a sandbox running
  * unprotected. */
-static bool can_read(const struct worker *worker, struct bytes options)
+static bool can_read(const struct apply *apply, const struct worker *worker,
+                     struct bytes options)
 {
-    return worker == NULL ||
-           !(options_are_chained(options) ||
-             options_have(options, "isolation")) ||
-           worker_process_reads_chains(worker->process);
+    return worker == NULL || (apply_worker_reads(apply, worker, options) &&
+                              (!options_have(options, "isolation") ||
+                               worker_process_reads_chains(worker->process)));
 }
 
 /* The chain of a sandbox that gets its first such option must begin with the
@@ -88,8 +88,8 @@ static int change(struct apply *apply, struct sandbox *sandbox,
          options_have(merged, "isolation"))) {
         return ERR_BADARG;
     }
-    if (!can_read(sandbox->worker, merged) ||
-        (relocation != NULL && !can_read(relocation->target, merged))) {
+    if (!can_read(apply, sandbox->worker, merged) ||
+        (relocation != NULL && !can_read(apply, relocation->target, merged))) {
         return ERR_UNSUPPORTED;
     }
     if (!has_room_for(registry, sandbox->worker, sandbox, &need, merged) ||

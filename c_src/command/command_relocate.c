@@ -54,7 +54,7 @@ int apply_relocate(struct apply *apply)
     if (target->standing == WORKER_DRAINING) {
         return ERR_CLOSED;
     }
-    rv = apply_worker_takes(registry, target, sandbox);
+    rv = apply_worker_takes(apply, target, sandbox);
     rv = rv == 0 ? registry_relocate(registry, sandbox, target) : rv;
     if (rv == 0) {
         apply_emit_sandbox(apply, EVENT_YIELDING, sandbox, sandbox->worker);

@@ -64,18 +64,29 @@ bool apply_amount_fits(uint32_t committed, uint32_t need, uint32_t capacity)
     return committed <= limit && need <= limit - committed;
 }
 
-int apply_worker_takes(const struct registry *registry,
-                       const struct worker *worker,
+bool apply_worker_reads(const struct apply *apply, const struct worker *worker,
+                        struct bytes options)
+{
+    if (!options_are_chained(options)) {
+        return true;
+    }
+    return worker_process_reads_chains(worker->process) &&
+           (!apply_has_version(apply, COMMAND_VERSION_5) ||
+            !options_have(options, "periodic_timers") ||
+            worker_process_repeats_timers(worker->process));
+}
+
+int apply_worker_takes(const struct apply *apply, const struct worker *worker,
                        const struct sandbox *sandbox)
 {
+    const struct registry *registry = &apply->machine->registry;
     const struct resources *need = &sandbox->need;
     bool has_room;
 
     if (worker->serves == SERVES_NONE) {
         return ERR_CLOSED;
     }
-    if (options_are_chained(sandbox->options) &&
-        !worker_process_reads_chains(worker->process)) {
+    if (!apply_worker_reads(apply, worker, sandbox->options)) {
         return ERR_UNSUPPORTED;
     }
     if (!releases_allow(registry, worker, sandbox)) {
@@ -123,7 +134,7 @@ int apply_claim(struct apply *apply)
     if (worker->standing != WORKER_OPEN) {
         return ERR_CLOSED;
     }
-    rv = apply_worker_takes(registry, worker, &values);
+    rv = apply_worker_takes(apply, worker, &values);
     if (rv != 0) {
         return rv;
     }
@@ -170,7 +181,7 @@ int apply_place(struct apply *apply)
     if (worker->standing != WORKER_OPEN && sandbox->mode == SANDBOX_STRONG) {
         return ERR_CLOSED;
     }
-    rv = apply_worker_takes(registry, worker, sandbox);
+    rv = apply_worker_takes(apply, worker, sandbox);
     if (rv != 0) {
         return rv;
     }

@@ -18,13 +18,15 @@
 -compile({no_auto_import, [exit/2]}).
 
 -type timer() :: {Key :: binary(), At :: pos_integer() | cancel, Message :: binary(),
-                  Failures :: non_neg_integer()}.
+                  Failures :: non_neg_integer()}
+               | {Key :: binary(), At :: pos_integer(), Message :: binary(),
+                  Failures :: non_neg_integer(), quorate_timers:period()}.
 -type message() :: booted | {proof, Read :: atom(), Socket :: atom()} | started | no_code
                  | {suspended, boolean()} | state | {no_state, atom()} | active | receiver | sleep
                  | recover | check_epoch | {denied, binary()} | {relocate, non_neg_integer()}
                  | has_pins | {failed, failed_calls | failed_checkpoints | no_code}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
-                 | {timers, [timer()]}
+                 | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
                  | {server_write, {Vsn :: non_neg_integer(), Size :: pos_integer()} | none,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
                  | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
@@ -56,8 +58,9 @@ message(Number, Message, Tail) -> frame(?MESSAGE, Number, Message, Tail).
 timers(Changes) ->
     Timers = [case Change of
                   cancel -> {quorate_untrusted:key(Key), cancel, <<>>, 0};
-                  {At, Message, Failures} ->
-                      {quorate_untrusted:key(Key), At, quorate_untrusted:encode(Message), Failures}
+                  _ -> erlang:insert_element(
+                         1, setelement(2, Change, quorate_untrusted:encode(element(2, Change))),
+                         quorate_untrusted:key(Key))
               end || {Key, Change} <- maps:to_list(Changes)],
     case length(Timers) =< ?TIMERS_MAX
         andalso erlang:external_size(Timers) =< quorate_untrusted:size_max() div 2 of
@@ -115,6 +118,8 @@ is_message({write, #{} = Options, Timers, Received}, _) ->
     lists:all(fun is_option/1, maps:to_list(Options)) andalso are_timers(Timers)
         andalso (Received =:= none orelse ?IS_COUNT(Received));
 is_message({timers, Timers}, _) -> are_timers(Timers);
+is_message({tasks, {Oldest, Newest}}, _) -> ?IS_COUNT(Oldest) andalso ?IS_COUNT(Newest);
+is_message({tasks, none}, _) -> true;
 is_message({server_write, State, Timers, DeleteAfter}, TailSize) ->
     is_server_state(State, TailSize) andalso are_timers(Timers)
         andalso not lists:keymember(cancel, 2, Timers) andalso is_delete_after(DeleteAfter);
@@ -138,12 +143,14 @@ is_delete_after({At, Ms, Failures}) ->
 is_delete_after(Timer) ->
     Timer =:= none.
 
-are_timers(Timers) when length(Timers) =< ?TIMERS_MAX ->
-    lists:all(fun({Key, At, Message, Failures}) ->
-                      is_binary(Key) andalso (At =:= cancel orelse is_time(At))
-                          andalso is_binary(Message) andalso ?IS_COUNT(Failures);
-                 (_) ->
-                      false
-              end, Timers);
-are_timers(_) ->
+are_timers(Timers) when length(Timers) =< ?TIMERS_MAX -> lists:all(fun is_timer/1, Timers);
+are_timers(_) -> false.
+
+is_timer({Key, At, Message, Failures}) ->
+    is_binary(Key) andalso (At =:= cancel orelse is_time(At)) andalso is_binary(Message)
+        andalso ?IS_COUNT(Failures);
+is_timer({Key, At, Message, Failures, {Ms, Phase}}) ->
+    is_timer({Key, At, Message, Failures}) andalso is_time(At) andalso ?IS_COUNT(Ms)
+        andalso ?IS_COUNT(Phase) andalso Phase < Ms;
+is_timer(_) ->
     false.

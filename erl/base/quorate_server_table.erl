@@ -31,7 +31,7 @@
 new() ->
     ?TABLE = ets:new(?TABLE, [named_table, public, {keypos, #row.id}, {write_concurrency, true}]),
     ?SCOPES = ets:new(?SCOPES, [named_table, public, {read_concurrency, true}]),
-    ok.
+    quorate_task_table:new().
 
 %% @doc Adds the calling server. `restarted': an earlier process of this ownership has crashed.
 -spec add(quorate:id(), boolean()) -> first | restarted.

@@ -4,12 +4,17 @@
 -module(quorate_timers).
 
 -export([changes/2, time/2, change/2, encode/1, decode/1, earliest/1, due/2, list/1]).
+-export([every/3, next/2, failed/2, has_periodic/1]).
 -export([restored/2]).
 
--export_type([timers/0, changes/0, timer/0]).
+-export_type([timers/0, changes/0, timer/0, period/0]).
 
 %% `Failures': how often a server has failed to handle it.
--type timer() :: {UnixMs :: pos_integer(), Message :: term(), Failures :: non_neg_integer()}.
+-type timer() :: {UnixMs :: pos_integer(), Message :: term(), Failures :: non_neg_integer()}
+               | {UnixMs :: pos_integer(), Message :: term(), Failures :: non_neg_integer(),
+                  period()}.
+%% Only servers have periodic timers. Their times leave the remainder `Phase'.
+-type period() :: {Ms :: pos_integer(), Phase :: non_neg_integer()}.
 -type timers() :: #{Key :: term() => timer()}.
 -type changes() :: #{Key :: term() => timer() | cancel}.
 
@@ -17,6 +22,8 @@
 -define(SIZE_MAX, 65536).
 %% The end of the year 9999.
 -define(TIME_MAX, 253402300799999).
+-define(RETRY_MS, 1000).
+-define(RETRY_MAX_MS, 3600000).
 
 %% @doc Reads the option `timers' of a write.
 -spec changes(term(), Now :: integer()) -> {ok, changes()} | error.
@@ -39,6 +46,33 @@ time(#{'__struct__' := 'Elixir.DateTime' = Module} = At, Now) ->
     time((Module:to_unix(At, microsecond) + 999) div 1000, Now);
 time(At, _) when is_integer(At), At >= 0, At =< ?TIME_MAX -> max(1, At);
 time(_, _) -> error.
+
+%% @doc Returns a periodic timer that is due for the first time after `Ms'.
+-spec every(Ms :: term(), Message :: term(), Now :: integer()) -> timer() | error.
+every(Ms, Message, Now) when is_integer(Ms), Ms > 0, Ms < 1 bsl 42 ->
+    At = Now + Ms + 1,
+    {At, Message, 0, {Ms, At rem Ms}};
+every(_, _, _) ->
+    error.
+
+%% @doc Returns what becomes of a timer that was handled. A periodic timer skips the times that
+%% have passed.
+-spec next(Now :: integer(), timer()) -> timer() | cancel.
+next(Now, {At, Message, _, {Ms, Phase} = Period}) ->
+    After = max(Now, At),
+    {After + Ms - (After + Ms - Phase) rem Ms, Message, 0, Period};
+next(_, _) ->
+    cancel.
+
+%% @doc Repeats a timer after a pause that doubles with each failure.
+-spec failed(Now :: integer(), timer()) -> timer().
+failed(Now, Timer) ->
+    Failures = element(3, Timer),
+    Pause = min(?RETRY_MS bsl min(Failures, 16), ?RETRY_MAX_MS),
+    setelement(3, setelement(1, Timer, Now + Pause), Failures + 1).
+
+-spec has_periodic(timers()) -> boolean().
+has_periodic(Timers) -> lists:any(fun(Timer) -> tuple_size(Timer) > 3 end, maps:values(Timers)).
 
 -spec change(changes(), timers()) -> timers().
 change(Changes, Timers) ->
@@ -69,21 +103,24 @@ decode(Bytes) -> binary_to_term(Bytes).
 
 -spec earliest(timers()) -> pos_integer() | infinity.
 earliest(Timers) ->
-    maps:fold(fun(_, {At, _, _}, Earliest) -> min(At, Earliest) end, infinity, Timers).
+    maps:fold(fun(_, Timer, Earliest) -> min(element(1, Timer), Earliest) end, infinity, Timers).
 
 %% @doc Returns the timers whose time has come, in the order of their times.
 -spec due(Now :: integer() | infinity, timers()) -> [{Key :: term(), timer()}].
 due(Now, Timers) ->
-    Due = [{At, Key} || {Key, {At, _, _}} <- maps:to_list(Timers), At =< Now],
+    Due = [{At, Key} || {Key, Timer} <- maps:to_list(Timers), At <- [element(1, Timer)], At =< Now],
     [{Key, map_get(Key, Timers)} || {_, Key} <- lists:sort(Due)].
 
 %% @doc Returns the timers as {@link quorate:timers/1} does.
 -spec list(timers()) -> [quorate:timer()].
-list(Timers) ->
-    [#{key => Key, at => At, message => Message, failures => Failures}
-     || {Key, {At, Message, Failures}} <- due(infinity, Timers)].
+list(Timers) -> [describe(Key, Timer) || {Key, Timer} <- due(infinity, Timers)].
 
 %% Internals
+
+describe(Key, {At, Message, Failures}) ->
+    #{key => Key, at => At, message => Message, failures => Failures};
+describe(Key, {At, Message, Failures, {Ms, _}}) ->
+    (describe(Key, {At, Message, Failures}))#{every => Ms}.
 
 read_change(cancel, _) ->
     cancel;

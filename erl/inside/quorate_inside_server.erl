@@ -6,7 +6,7 @@
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, write/4]).
--export([relocate/3, follow/4, may_run/4, count_failure/1]).
+-export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
 
 -define(DELETE_AFTER, '$delete_after').
@@ -18,9 +18,9 @@ new(_) -> inside.
 
 -spec timers(inside) -> quorate_timers:timers().
 timers(inside) ->
-    maps:from_list([{quorate_untrusted:trust(Key), {At, quorate_untrusted:trust(Message), Failures}}
-                    || {Key, {At, Message, Failures}}
-                           <- maps:to_list(map_get(timers, quorate_inside:about()))]).
+    maps:from_list([{quorate_untrusted:trust(Key),
+                     setelement(2, Timer, quorate_untrusted:trust(element(2, Timer)))}
+                    || {Key, Timer} <- maps:to_list(map_get(timers, quorate_inside:about()))]).
 
 -spec has_pins(inside) -> boolean().
 has_pins(inside) -> quorate_inside:request(has_pins, <<>>).
@@ -64,6 +64,9 @@ may_run(_, _, _, _) -> true.
 
 -spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 count_failure(Kind) -> quorate_inside:tell({failed, Kind}).
+
+-spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
+put_tasks(_, Tasks) -> quorate_inside:tell({tasks, Tasks}).
 
 %% As quorate_server_client
 

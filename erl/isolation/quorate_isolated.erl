@@ -338,6 +338,9 @@ message(receiver, _, _, Proxy) ->
 message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_deployments:count(Id, Kind),
     Proxy;
+message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
+    ok = quorate_task_table:put(Id, Tasks),
+    Proxy;
 message({denied, Function}, _, _, Proxy) ->
     violation(api, Function, Proxy);
 message({function, Name, Ms}, Number, Argument, Proxy) ->

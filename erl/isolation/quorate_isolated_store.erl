@@ -64,7 +64,8 @@ carry_out({write, _, _, _}, _, Store) ->
 carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
           #store{id = Id, server = {Storage, Module}} = Store) ->
     Value = server_value(State, Bytes),
-    Marked = [{mark(Key), {At, mark(Message), Failures}} || {Key, At, Message, Failures} <- Timers],
+    Marked = [{mark(Key), list_to_tuple([At, mark(Message) | Rest])}
+              || Timer <- Timers, [Key, At, Message | Rest] <- [tuple_to_list(Timer)]],
     All = maps:from_list([{?DELETE_AFTER, DeleteAfter} || DeleteAfter =/= none] ++ Marked),
     case quorate_server_storage:write(Value, erlang:external_size(Value), All, Storage) of
         {ok, Written} ->

@@ -62,7 +62,8 @@ hand_out({Id, Epoch}, Options, Child, Start) ->
          || Role =:= open, {chain, Store} <- [Start]],
     ok = quorate_node_table:put_role(Id, Epoch, Role),
     case {Role, Start} of
-        {server, {chain, Store}} -> Context#{chain => Store};
+        {server, {chain, Store}} ->
+            maps:merge(Context#{chain => Store}, maps:with([periodic_timers], Options));
         {open, {chain, Store}} when is_map_key(isolation, Options) ->
             Context#{timer_keys => maps:keys(quorate_chain_store:timers(Store))};
         _ -> Context

@@ -67,11 +67,14 @@
 -type action() :: {reply, from(), Reply :: term()}
                 | {after_save, fun(() -> term())}
                 | {async, Name :: term(), fun(() -> term())}
-                | {timer, Name :: term(), quorate:timer_time(), Payload :: term()}
+                | {cancel_task, Name :: term()}
+                | {timer, Name :: term(), quorate:timer_time() | {every, Ms :: pos_integer()},
+                   Payload :: term()}
                 | {cancel, Name :: term()}.
 %% Actions are carried out once the state is durable, at most once. `after_save' runs in the
-%% server. `async' runs in a process of its own, and `handle_async/3' gets the result. `timer' sets
-%% or replaces a durable timer for `handle_timer/3', in the same write as the state.
+%% server. `async' runs in a process of its own, and `handle_async/3' gets the result, unless
+%% `cancel_task' ends it. `timer' sets or replaces a durable timer for `handle_timer/3', in the same
+%% write as the state, and `cancel' removes it. With `every' the timer repeats.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
 -type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
                 | {not_saved, term()} | expired | reply_lost | {deadlock, [quorate:id()]}

@@ -55,7 +55,7 @@ expire_requests(Now, #server{options = Options, data = Data} = Server) ->
 -spec delete(#server{}) -> #server{}.
 delete(#server{data = #data{store = Store} = Data} = Server) ->
     Cleared = Data#data{state = unloaded, store = quorate_server_store:clear(Store),
-                        must_write = true},
+                        renewals = #{}, must_write = true},
     #server{batch = Batch} = Changed = effect(deleted, #{}, change(Cleared, Server)),
     Changed#server{batch = Batch#batch{count = ?BATCH_MAX}}.
 
@@ -101,22 +101,31 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
                                data = Data#data{store = Store, must_write = false}}};
         {refused, Reason} ->
             logger:error("quorate: server ~ts can't save its state, and returns to the last saved "
-                         "state: ~0tP", [Id, Reason, 30]),
+                         "state: ~0tP~ts", [Id, Reason, 30, explain(Reason)]),
             {{error, Reason}, roll_back(Reason, Server)};
         {unknown, Reason} ->
             {{error, Reason}, unknown}
     end.
 
-write(#server{module = Module, options = #{vsn := Vsn}, data = Data}) ->
-    State = case Data#data.state of
-                {loaded, Loaded} -> {Module, Vsn, Loaded};
-                unloaded -> unloaded
-            end,
+write(#server{data = #data{state = unloaded}} = Server) ->
+    write(unloaded, Server);
+write(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
+    case quorate_server_version:save(State, Code) of
+        {ok, Saved} -> write(Saved, Server);
+        {error, Reason} -> {refused, Reason}
+    end.
+
+write(State, #server{data = Data}) ->
     How = case Data#data.must_write of
               true -> always;
               false -> if_changed
           end,
     quorate_server_store:write(State, Data#data.requests, How, Data#data.store).
+
+explain(unsupported) ->
+    "; its options or timers need a newer cluster version: finish the upgrade";
+explain(_) ->
+    "".
 
 %% The next message loads the state from the store.
 roll_back(Reason, #server{batch = #batch{before = Before, replies = Replies}} = Server) ->

@@ -121,7 +121,8 @@ callers(undefined) -> [];
 callers(Callers) -> Callers.
 
 is_users({Module, _, _, _}) ->
-    not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_store]);
+    not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_loader,
+                              quorate_server_store]);
 is_users(_) ->
     true.
 
@@ -162,9 +163,12 @@ are_actions([]) -> true;
 are_actions([{reply, {Pid, _}, _} | Rest]) when is_pid(Pid) -> are_actions(Rest);
 are_actions([{after_save, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
 are_actions([{async, _, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
+are_actions([{timer, _, {every, Ms}, _} | Rest]) ->
+    quorate_timers:every(Ms, none, 0) =/= error andalso are_actions(Rest);
 are_actions([{timer, _, Time, _} | Rest]) ->
     quorate_timers:time(Time, os:system_time(millisecond)) =/= error andalso are_actions(Rest);
 are_actions([{cancel, _} | Rest]) -> are_actions(Rest);
+are_actions([{cancel_task, _} | Rest]) -> are_actions(Rest);
 are_actions(_) -> false.
 
 -spec bad(module(), atom(), term()) -> no_return().

@@ -4,7 +4,7 @@
 %% worker that can load its state, and updates its module and options.
 -module(quorate_server_code).
 
--export([relocate/3, follow/4, may_run/4, policy/3, count_failure/1]).
+-export([relocate/3, follow/4, may_run/4, policy/3, count_failure/1, put_tasks/2]).
 
 -define(ASK_MS, 1000).
 
@@ -35,7 +35,8 @@ relocate(Id, Module, Vsn) ->
 follow(Id, #{module := Before, options := Given} = Arguments, Module, InCode) ->
     Options = without_new_demands(quorate_deployments:granted(Id), Given, InCode),
     Changes = quorate_server_options:changes(Given, Options),
-    {Spec, _} = quorate_server_options:sandbox(Arguments#{module := Module}, Options),
+    {Spec, _} = quorate_server_options:sandbox(quorate_server_options:rename(Module, Arguments),
+                                               Options),
     _ = (Changes =/= #{} orelse Module =/= Before)
         andalso spawn(fun() -> change(Id, Changes, Spec) end),
     ok.
@@ -80,6 +81,10 @@ count_failure(Kind) ->
     _ = [quorate_deployments:count(Id, Kind)
          || {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
     ok.
+
+%% @doc Publishes the tasks of the calling server on its worker.
+-spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
+put_tasks(Id, Tasks) -> quorate_task_table:put(Id, Tasks).
 
 %% Internals
 

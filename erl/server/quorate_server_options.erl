@@ -3,7 +3,7 @@
 %% @doc Derives the sandbox of a server from its module and key: id, specification and options.
 -module(quorate_server_options).
 
--export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, changes/2]).
+-export([read/1, check/1, address/1, prefix/2, key/1, sandbox/2, rename/2, changes/2]).
 
 -export_type([options/0, address/0, arguments/0]).
 
@@ -11,8 +11,10 @@
                      max_queue := pos_integer(), keep_request_ids := pos_integer(),
                      max_request_ids := pos_integer(), atom() => term()}.
 -type address() :: #{id := quorate:id(), module := module(), key := binary(), scope := binary()}.
-%% Stored in the specification. `options' are those that the sandbox was given.
--type arguments() :: #{module := module(), key := binary(), scope := binary(), options := map()}.
+%% Stored in the specification. `options' are those that the sandbox was given, and `former' the
+%% modules from before a rename.
+-type arguments() :: #{module := module(), key := binary(), scope := binary(), options := map(),
+                       former => [module()]}.
 
 -define(ID_MAX, 255).
 -define(DEFAULTS, #{vsn => 1, sleep_after => 300000, max_queue => 10000,
@@ -79,12 +81,19 @@ key(Key) -> text(Key).
 %% @doc Returns the specification and the options of a server's sandbox.
 -spec sandbox(#{module := module(), key := binary(), scope := binary(), _ => _}, options()) ->
           {quorate:spec(), map()}.
-sandbox(#{module := Module, key := Key, scope := Scope}, Options) ->
+sandbox(Address, Options) ->
     Given = maps:with(?SANDBOX, Options),
-    Arguments = #{module => Module, key => Key, scope => Scope, options => Given},
+    Arguments = (maps:with([module, key, scope, former], Address))#{options => Given},
     {#{start => {quorate_server, start_link, [Arguments]}, restart => permanent,
        shutdown => 30000},
      Given#{checkpoint => manual}}.
+
+%% @doc Replaces the module. Saved states may still have the structs of the former modules.
+-spec rename(module(), arguments()) -> arguments().
+rename(Module, #{module := Module} = Arguments) ->
+    Arguments;
+rename(Module, #{module := Before} = Arguments) ->
+    Arguments#{module := Module, former => [Before | maps:get(former, Arguments, []) -- [Module]]}.
 
 %% @doc Returns the argument of `change_sandbox' that turns earlier options into later ones.
 -spec changes(map(), options()) -> map().

@@ -7,8 +7,8 @@
 %% the effects. If the write is refused, the batch is rolled back. If its outcome is unknown, the
 %% process exits without a reply, and is restarted from the store.
 %%
-%% The state is loaded by the first message that needs it. So a failing `init/1' fails calls, and
-%% never the start of the sandbox.
+%% The state is loaded by the first message that needs it (quorate_server_loader). So a failing
+%% `init/1' fails calls, and never the start of the sandbox.
 %%
 %% It is no gen_server, because its exit reasons tell callers that their requests didn't run.
 -module(quorate_server_process).
@@ -21,18 +21,18 @@
 -export([system_continue/3, system_terminate/4, system_get_state/1, system_replace_state/2,
          system_code_change/4]).
 
+-import(quorate_server_actions, [carry_out/3, commit/1]).
 -import(quorate_server_batch,
-        [put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, effect/3, answer/3,
-         answer/4, send/2, commit/1, wait/4, answer_later/3, revoke_replies/1, expire_waiting/2,
-         abandon_waiting/2, has_state/1]).
+        [put_state/2, put_requests/2, remember/3, expire_requests/2, delete/1, answer/3, answer/4,
+         send/2, wait/4, answer_later/3, revoke_replies/1, expire_waiting/2, abandon_waiting/2,
+         has_state/1]).
+-import(quorate_server_loader, [load/2]).
 -import(quorate_server_timers, [arm/1, touch/1]).
 
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
 -define(TICK_MAX_MS, 5000).
 -define(HIBERNATE_MS, 5000).
-%% A failed search for a worker with newer code is not repeated within this time.
--define(RELOCATE_MS, 1000).
 %% gen_server:call/3 doesn't say how long it waits.
 -define(PLAIN_CALL_MS, 3600000).
 
@@ -57,20 +57,19 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      module = Module, options = Defaults, data = Data, used_at = now_ms()},
-    %% A server with resume/2 may have work to continue.
-    _ = code:ensure_loaded(Module),
-    case erlang:function_exported(Module, resume, 2) of
-        true -> loop(arm(element(2, load(Creator, Server))));
-        false -> loop(arm(read_options(Server)))
-    end.
+    loop(arm(quorate_server_loader:start(Creator, Server))).
 
 -spec loop(#server{}) -> no_return().
 loop(#server{batch = none, effects = [], options = #{sleep_after := SleepAfter}} = Before) ->
     Server = keep_awake(Before),
+    HasRung = quorate_server_timers:has_rung(Server),
     receive
         Message -> loop(handle(Message, Server))
-    after hibernate_after(SleepAfter, Server) ->
-        proc_lib:hibernate(?MODULE, loop, [Server])
+    after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
+        case HasRung of
+            true -> loop(ring(Server));
+            false -> proc_lib:hibernate(?MODULE, loop, [Server])
+        end
     end;
 loop(#server{batch = #batch{count = Count, began = Began} = Batch} = Server) ->
     case Count < ?BATCH_MAX andalso now_ms() - Began < ?BATCH_MS andalso next_message() of
@@ -141,8 +140,8 @@ handle({'EXIT', _, normal}, Server) ->
     Server;
 handle({timeout, Tick, tick}, #server{tick = Tick} = Server) ->
     tick(Server#server{tick = undefined});
-handle({timeout, Alarm, ?ALARM}, #server{alarm = {_, Alarm}} = Server) ->
-    arm(fire(?TIMERS_MAX, Server#server{alarm = none}));
+handle({timeout, Alarm, ?ALARM}, #server{alarm = {_, Alarm, _}} = Server) ->
+    ring(Server);
 handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
     Server;
 handle({system, From, Request}, #server{parent = Parent} = Server) ->
@@ -178,7 +177,7 @@ request(delete, Caller, _, #server{data = #data{requests = Requests}} = Server) 
     answer(Caller, {ok, ok}, delete(Forgotten));
 request({clock, Offset}, Caller, _, Server) ->
     ok = quorate_server_table:put_offset(Offset),
-    answer(Caller, {ok, ok}, arm(fire(?TIMERS_MAX, Server#server{alarm = none})));
+    answer(Caller, {ok, ok}, ring(Server));
 request({call, Request}, Caller, Meta, Server) ->
     case is_full(Server) of
         true -> ok = send(Caller, {error, busy}), Server;
@@ -237,15 +236,23 @@ notify(Callback, Args, Meta, Before) ->
             Server
     end.
 
-task_done(Task, Result, #server{tasks = Tasks} = Server) ->
-    case maps:take(Task, Tasks) of
-        {{Name, Meta}, Rest} ->
-            notify(handle_async, [Name, Result], Meta, Server#server{tasks = Rest});
-        error ->
-            Server
+%% The open batch may cancel the task.
+task_done(Task, Result, Before) ->
+    Settled = case quorate_server_tasks:is_to_cancel(Task, Before) of
+                  true -> settle(Before);
+                  false -> Before
+              end,
+    case quorate_server_tasks:take(Task, Settled) of
+        {Name, Meta, Server} -> notify(handle_async, [Name, Result], Meta, Server);
+        error -> Settled
     end.
 
 %% Internals: timers
+
+ring(#server{alarm = {paused, _, _}} = Server) ->
+    arm(fire_singly(?TIMERS_MAX, settle(Server#server{alarm = none})));
+ring(Server) ->
+    arm(fire(?TIMERS_MAX, Server#server{alarm = none})).
 
 fire(Left, Server) ->
     case Left > 0 andalso quorate_server_timers:next_due(Server) of
@@ -255,15 +262,32 @@ fire(Left, Server) ->
             Server
     end.
 
-%% resume/2 may have replaced the timer.
-fire(Name, {_, Payload, _} = Timer, {ok, Before}) ->
+%% After a refused write: a timer whose result can't be saved must not undo the other timers again.
+fire_singly(Left, Before) ->
+    case Left > 0 andalso quorate_server_timers:next_due(Before) of
+        {Name, Timer} ->
+            case commit(fire(1, Before)) of
+                {ok, Server} ->
+                    fire_singly(Left - 1, run_effects(Server));
+                {{error, _}, Server} ->
+                    settle(quorate_server_timers:failed(Name, Timer, Server))
+            end;
+        _ ->
+            Before
+    end.
+
+%% resume/2 may have cancelled the timer.
+fire(Name, Timer, {ok, Before}) ->
     case {quorate_server_timers:next_due(Before), quorate_server_timers:is_own(Name)} of
         {{Name, Timer}, true} ->
             quorate_server_timers:expire(Timer, Before);
         {{Name, Timer}, false} ->
-            case callback(handle_timer, [Name, Payload], #{}, Before) of
+            Payload = quorate_server_loader:update(element(2, Timer), Before),
+            case run(handle_timer, [Name, Payload], #{}, Before) of
                 {{ok, Result}, Server} ->
-                    carry_out(Result, #{}, quorate_server_timers:handled(Name, Server));
+                    carry_out(Result, #{}, quorate_server_timers:handled(Name, Timer, Server));
+                {outdated, Server} ->
+                    Server;
                 {_, Server} ->
                     quorate_server_timers:failed(Name, Timer, Server)
             end;
@@ -275,129 +299,44 @@ fire(Name, Timer, {_, Server}) ->
 
 %% Internals: callbacks
 
+%% A call without a request id must not run twice.
 callback(Callback, Args, Meta, Before) ->
     case load(Meta, Before) of
-        {ok, #server{module = Module, data = #data{state = {loaded, State}}} = Server} ->
-            run(Callback, Meta, fun() ->
-                Returned = apply(Module, Callback, Args ++ [State]),
-                quorate_server_callback:result(Module, Callback, Returned)
-            end, Server);
-        {Error, Server} ->
-            {Error, Server}
+        {ok, Loaded} ->
+            case run(Callback, Args, Meta, Loaded) of
+                {outdated, Server} when Callback =:= handle_call, not is_map_key(id, Meta) ->
+                    {{error, {not_saved, code_changed}}, Server};
+                {outdated, Server} -> callback(Callback, Args, Meta, Server);
+                Result -> Result
+            end;
+        Failed ->
+            Failed
     end.
 
-run(What, Meta, Fun, #server{batch = Batch} = Before) ->
-    _ = Batch =:= none orelse quorate_server_nested:before_callback(fun() -> commit(Before) end),
-    case {quorate_server_callback:run(What, Meta, Fun), quorate_server_nested:after_callback()} of
-        {{ok, _} = Result, none} -> {Result, Before};
-        {{ok, _} = Result, {ok, Server}} -> {Result, Server};
-        {Error, none} -> {Error, revoke_replies(Before)};
-        {Error, {ok, Server}} -> {Error, revoke_replies(Server)};
-        {_, {{error, Reason}, unknown}} -> exit({not_saved, Reason});
-        {_, {{error, Reason}, Server}} -> {{error, {not_saved, Reason}}, revoke_replies(Server)}
+%% `outdated': the module got another `vsn' during the callback, so the shape of the returned state
+%% is unknown.
+run(Callback, Args, Meta, #server{module = Module, data = #data{state = {_, State}}} = Before) ->
+    Run = fun() ->
+                  Returned = apply(Module, Callback, Args ++ [State]),
+                  quorate_server_callback:result(Module, Callback, Returned)
+          end,
+    case quorate_server_actions:run(Callback, Meta, Run, Before) of
+        {{ok, {_, {_, State}, _}}, _} = Unchanged ->
+            Unchanged;
+        {{ok, {_, {_, _}, _}}, #server{code = Code} = Server} = Changed ->
+            case quorate_server_version:is_same_vsn(Code) of
+                true -> Changed;
+                false -> {outdated, revoke_replies(Server)}
+            end;
+        {{error, {exception, _, _, _}} = Error, #server{code = Code} = Server} ->
+            {Error, Server#server{code = quorate_server_version:check_structs(State, Code)}};
+        Other ->
+            Other
     end.
-
-carry_out({_, Next, Actions}, Meta, Server) ->
-    Changed = case Next of
-                  {state, State} -> put_state(State, Server);
-                  {stop, State} -> effect(sleep, Meta, put_state(State, Server));
-                  delete -> delete(Server)
-              end,
-    _ = [quorate_trace:share(Trace) || Changed#server.batch =/= none, #{trace := Trace} <- [Meta]],
-    lists:foldl(fun({reply, {_, {?LATER, Ticket}}, Reply}, S) -> answer_later(Ticket, Reply, S);
-                   ({reply, From, Reply}, S) -> answer({From, plain}, {ok, Reply}, S);
-                   ({timer, _, _, _} = Timer, S) -> quorate_server_timers:action(Timer, S);
-                   ({cancel, _} = Cancel, S) -> quorate_server_timers:action(Cancel, S);
-                   (Effect, S) -> effect(Effect, Meta, S)
-                end, Changed, Actions).
-
-%% Internals: loading
-
-%% The module of the caller replaces one that was renamed.
-load(_, #server{data = #data{state = {loaded, _}}} = Server) ->
-    {ok, Server};
-load(Meta, #server{module = Module, arguments = #{key := Key}} = Server) ->
-    Load = fun() ->
-                   Read = [{M, quorate_server_options:read(M)}
-                           || M <- lists:uniq([Module, maps:get(module, Meta, Module)])],
-                   load_with(hd([Ok || {_, {ok, _}} = Ok <- Read] ++ Read), Key, Server)
-           end,
-    What = case quorate_server_store:is_empty((Server#server.data)#data.store) of
-               true -> init;
-               false -> load
-           end,
-    case run(What, Meta, Load, Server) of
-        {{ok, {ok, Loaded}}, Next} -> resume(Loaded, Meta, Next);
-        {{ok, {error, not_isolated}}, Next} -> {{retry, busy}, Next};
-        {{ok, {error, Reason}}, Next} -> relocate(Reason, Next);
-        {Error, Next} -> {Error, Next}
-    end.
-
-load_with({Module, {ok, #{vsn := Vsn} = Options}}, Key, #server{data = Data} = Server) ->
-    case quorate_server_code:may_run(Server#server.id, Server#server.arguments, Module, Options)
-        andalso quorate_server_store:load(Module, Key, Vsn, Data#data.store) of
-        false -> {error, not_isolated};
-        {ok, State, Loaded} -> {ok, {Module, Options, State, Loaded}};
-        {error, Reason} -> {error, Reason}
-    end;
-load_with({_, {error, Reason}}, _, _) ->
-    {error, Reason}.
-
-resume({Module, Options, State, Store}, Meta, #server{data = Data} = Before) ->
-    #server{id = Id, epoch = Epoch, arguments = #{key := Key} = Arguments} = Before,
-    ok = quorate_server_code:follow(Id, Arguments, Module, Options),
-    Configured = quorate_server_store:configure(Options, Store),
-    Server = Before#server{module = Module, options = Options,
-                           data = Data#data{state = {loaded, State}, store = Configured}},
-    Context = #{key => Key, id => Id, epoch => Epoch},
-    Resume = fun() -> quorate_server_callback:result(Module, resume, Module:resume(State, Context))
-             end,
-    case erlang:function_exported(Module, resume, 2) andalso run(resume, Meta, Resume, Server) of
-        false -> {ok, Server};
-        {{ok, Result}, Next} -> {ok, carry_out(Result, Meta, Next)};
-        {Error, #server{data = Failed} = Next} ->
-            {Error, Next#server{data = Failed#data{state = unloaded}}}
-    end.
-
-read_options(#server{module = Module} = Server) ->
-    Read = fun() -> quorate_server_options:read(Module) end,
-    case quorate_server_callback:run(options, #{}, Read) of
-        {ok, {ok, Options}} -> Server#server{options = Options};
-        _ -> Server
-    end.
-
-relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
-    ok = quorate_server_code:count_failure(case Reason of
-                                               {no_code, _} -> no_code;
-                                               _ -> failed_calls
-                                           end),
-    Now = now_ms(),
-    {_, IsMoving} = Relocation =
-        case {Reason, Last} of
-            {_, {At, _}} when Now - At < ?RELOCATE_MS -> Last;
-            {{newer_state, Vsn, _}, _} when is_integer(Vsn) ->
-                {Now, quorate_server_code:relocate(Id, Module, Vsn)};
-            {{no_code, _}, _} -> {Now, quorate_server_code:relocate(Id, Module, 0)};
-            _ -> {Now, false}
-        end,
-    IsMoving orelse Relocation =:= Last orelse
-        logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp",
-                     [Id, Reason]),
-    {{case IsMoving of true -> retry; false -> error end, Reason},
-     Server#server{relocation = Relocation}}.
 
 %% Internals: effects
 
-settle(Before) ->
-    case quorate_trace:shared(save, Before#server.id, fun() -> commit(Before) end) of
-        {{error, Reason}, unknown} ->
-            exit({not_saved, Reason});
-        {ok, Server} ->
-            run_effects(arm(Server));
-        {{error, _}, Server} ->
-            ok = quorate_server_code:count_failure(failed_checkpoints),
-            run_effects(quorate_server_timers:pause(Server))
-    end.
+settle(Server) -> run_effects(element(2, commit(Server))).
 
 run_effects(#server{effects = Effects} = Server) ->
     remove_if_deleted(lists:foldr(fun run_effect/2, Server#server{effects = [], committed = 0},
@@ -406,25 +345,16 @@ run_effects(#server{effects = Effects} = Server) ->
 run_effect({{after_save, Fun}, Meta}, Server) ->
     _ = quorate_server_callback:run(after_save, Meta, Fun),
     Server;
-run_effect({{async, Name, Fun}, Meta}, Before) ->
-    #server{tasks = Tasks} = Server = cancel_tasks(fun(Other) -> Other =:= Name end, Before),
-    {ok, Task} = quorate_server_callback:run(async, Meta,
-                                             fun() -> quorate_server_callback:start_task(Fun) end),
-    Server#server{tasks = Tasks#{Task => {Name, Meta}}};
+run_effect({{async, Name, Fun}, Meta}, Server) ->
+    quorate_server_tasks:start(Name, Fun, Meta, Server);
+run_effect({{cancel_task, Name}, _}, Server) ->
+    quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
     _ = spawn(quorate, sleep, [Id]),
     Server;
 run_effect({deleted, _}, Server) ->
-    abandon_waiting(deleted, cancel_tasks(fun(_) -> true end, Server#server{is_deleted = true})).
-
-cancel_tasks(Matches, #server{tasks = Tasks} = Server) ->
-    Pids = [Pid || {Pid, {Name, _}} <- maps:to_list(Tasks), Matches(Name)],
-    lists:foreach(fun(Pid) ->
-                          true = unlink(Pid),
-                          true = exit(Pid, kill),
-                          receive {'EXIT', Pid, _} -> ok after 0 -> ok end
-                  end, Pids),
-    Server#server{tasks = maps:without(Pids, Tasks)}.
+    abandon_waiting(deleted,
+                    quorate_server_tasks:cancel_all("is deleted", Server#server{is_deleted = true})).
 
 %% Internals: sleeping and removal
 
@@ -470,6 +400,6 @@ remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Ser
 
 -spec stop(term(), #server{}) -> no_return().
 stop(Reason, #server{id = Id} = Server) ->
-    _ = abandon_waiting(shutdown, cancel_tasks(fun(_) -> true end, settle(Server))),
+    _ = abandon_waiting(shutdown, quorate_server_tasks:cancel_all("stops", settle(Server))),
     ok = quorate_server_table:delete(Id),
     exit(Reason).

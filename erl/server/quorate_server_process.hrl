@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Private to quorate_server_process and quorate_server_batch, which run in one process.
+%% Private to quorate_server_process and its parts, which run in one process.
 
 %% Messages in one batch.
 -define(BATCH_MAX, 512).
@@ -19,6 +19,8 @@
 -record(data, {state = unloaded :: {loaded, term()} | unloaded,
                requests :: quorate_server_requests:requests(),
                store :: quorate_server_store:store(),
+               %% What resume/2 has set in place of timers that have to fire first.
+               renewals = #{} :: #{Name :: term() => quorate_server:action()},
                %% The store has to be written, even if it seems to have this value.
                must_write = false :: boolean()}).
 
@@ -33,14 +35,18 @@
                  arguments :: quorate_server_options:arguments(),
                  module :: module(),
                  options :: quorate_server_options:options(),
+                 code :: quorate_server_version:code() | undefined, % that has loaded the state
                  data :: #data{},
                  batch = none :: #batch{} | none,
                  effects = [] :: [{term(), quorate_server_callback:context()}], % newest first
                  %% Of those effects, how many belong to a batch that is committed.
                  committed = 0 :: non_neg_integer(),
                  waiting = #{} :: #{ticket() => {Until :: integer(), [caller()]}},
-                 tasks = #{} :: #{pid() => {Name :: term(), quorate_server_callback:context()}},
-                 alarm = none :: {UnixMs :: integer(), reference()} | none, % for durable timers
+                 tasks = #{} :: #{pid() => {Name :: term(), quorate_server_callback:context(),
+                                            Number :: pos_integer()}},
+                 %% For durable timers. It rings at `Rings', in monotonic time.
+                 alarm = none :: {UnixMs :: integer() | paused, reference(), Rings :: integer()}
+                               | none,
                  tick :: reference() | undefined,
                  is_used = true :: boolean(),             % since the last tick
                  used_at :: integer(),

@@ -15,6 +15,7 @@
                   epoch :: quorate:epoch(),
                   chain :: quorate_chain_store:store() | none,
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
+                  may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
 
 -opaque storage() :: #storage{}.
@@ -31,7 +32,8 @@
 
 -spec new(map()) -> storage().
 new(#{id := Id, epoch := Epoch} = Context) ->
-    #storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none)}.
+    #storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
+             may_repeat = is_map_key(periodic_timers, Context)}.
 
 -spec timers(storage()) -> quorate_timers:timers().
 timers(#storage{chain = none}) -> #{};
@@ -51,7 +53,7 @@ configure(Options, Storage) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write(Value, Size, Timers, Storage) ->
     Until = now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
-    case needs(Size, Timers, Storage) of
+    case maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)) of
         Wanted when map_size(Wanted) =:= 0 ->
             send({Value, Timers}, Until, Storage);
         #{patches := true} = Wanted ->
@@ -88,9 +90,20 @@ needs(_, Timers, #storage{chain = Chain}) ->
         false -> #{timers => true}
     end.
 
+%% The option keeps the sandbox away from workers that can't read periodic timers.
+needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
+    case MayRepeat orelse not quorate_timers:has_periodic(Timers) of
+        true -> #{};
+        false -> #{periodic_timers => true}
+    end.
+
 chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
     case quorate_chain_store:load(Id, Epoch, Wanted, left(Until)) of
-        {ok, Chain, _} -> {ok, with_history(Storage#storage{chain = Chain})};
+        {ok, Chain, Options} ->
+            {ok, with_history(Storage#storage{chain = Chain,
+                                              may_repeat = is_map_key(periodic_timers, Options)})};
+        %% Members of an earlier release.
+        {error, {badarg, {unknown_option, periodic_timers}}} -> {error, unsupported};
         {error, Reason} -> again(Reason, Until, fun(Next) -> chain(Wanted, Next, Storage) end)
     end.
 

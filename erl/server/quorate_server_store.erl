@@ -11,7 +11,7 @@
 %% this release must not run the server.
 -module(quorate_server_store).
 
--export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/4, clear/1, write/4]).
+-export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/5, clear/1, write/4]).
 -export([configure/2, timers/1, change_timers/2, has_pins/1]).
 
 -export_type([store/0]).
@@ -76,19 +76,23 @@ requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(S
 requests(#store{}) -> quorate_server_requests:new(none).
 
 %% @doc Returns the state, from `load/2' or `init/1'. Their exceptions pass through.
--spec load(module(), binary(), non_neg_integer(), store()) ->
+-spec load(module(), binary(), non_neg_integer(), quorate_server_structs:renames(), store()) ->
           {ok, term(), store()} | {error, quorate_server:reason()}.
-load(_, _, _, #store{value = {unknown_format, Format}}) ->
+load(_, _, _, _, #store{value = {unknown_format, Format}}) ->
     {error, {newer_state, {format, Format}, {format, ?FORMAT}}};
-load(_, _, Vsn, #store{value = #{state := _, vsn := Newer}}) when Newer > Vsn ->
+load(_, _, Vsn, _, #store{value = #{state := _, vsn := Newer}}) when Newer > Vsn ->
     {error, {newer_state, Newer, Vsn}};
-load(Module, _, Vsn, #store{value = #{state := Saved, vsn := SavedVsn}} = Store) ->
+load(Module, _, Vsn, Renames, #store{value = #{state := Saved, vsn := SavedVsn}} = Store) ->
     case erlang:function_exported(Module, load, 2) of
-        true -> loaded(Module, with_defaults(convert(Module, SavedVsn, Vsn, Saved)), Store);
-        false when SavedVsn =:= Vsn -> loaded(Module, with_defaults(Saved), Store);
-        false -> {error, {older_state, SavedVsn, Vsn}}
+        true ->
+            Convert = fun(Term) -> convert(Module, SavedVsn, Vsn, Term) end,
+            loaded(Module, quorate_server_structs:convert(Convert, Renames, Saved), Store);
+        false when SavedVsn =:= Vsn ->
+            loaded(Module, quorate_server_structs:update(Renames, Saved), Store);
+        false ->
+            {error, {older_state, SavedVsn, Vsn}}
     end;
-load(Module, Key, _, Store) ->
+load(Module, Key, _, _, Store) ->
     case Module:init(Key) of
         {ok, State} -> loaded(Module, State, Store);
         Other -> error({bad_return, {Module, init, Other}})
@@ -103,20 +107,16 @@ clear(Store) ->
 
 %% @doc Writes the state and the request ids, unless they are stored already and `How' is
 %% `if_changed'. `refused': nothing was written. `unknown': the write may still take effect.
--spec write({module(), non_neg_integer(), State :: term()} | unloaded,
+-spec write({Vsn :: non_neg_integer(), Saved :: term()} | unloaded,
             quorate_server_requests:requests(), if_changed | always, store()) ->
           {ok, store()} | {refused | unknown, Reason :: term()}.
 write(_, _, _, #store{value = {unknown_format, _}} = Store) ->
     {ok, Store};
 write(State, Requests, How, #store{value = Before} = Store) ->
-    try with_state(State, Store) of
-        #store{value = Value} = Next ->
-            case with_requests(quorate_server_requests:stored(Requests), Value) of
-                Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
-                Changed -> checked(erlang:external_size(Changed), Next#store{value = Changed})
-            end
-    catch
-        Class:Reason:Stack -> {refused, {exception, Class, Reason, Stack}}
+    #store{value = Value} = Next = with_state(State, Store),
+    case with_requests(quorate_server_requests:stored(Requests), Value) of
+        Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
+        Changed -> checked(erlang:external_size(Changed), Next#store{value = Changed})
     end.
 
 %% Internals
@@ -149,28 +149,12 @@ save(Module, State) ->
         false -> State
     end.
 
-%% Gives Elixir structs the fields that their modules have gained since they were saved.
-with_defaults(#{} = Map) ->
-    Filled = maps:from_list([with_defaults(Pair) || Pair <- maps:to_list(Map)]),
-    maps:merge(defaults(Map), Filled);
-with_defaults([Head | Tail]) -> [with_defaults(Head) | with_defaults(Tail)];
-with_defaults(Tuple) when is_tuple(Tuple) -> list_to_tuple(with_defaults(tuple_to_list(Tuple)));
-with_defaults(Other) -> Other.
-
-defaults(#{'__struct__' := Module}) when is_atom(Module) ->
-    try Module:'__struct__'()
-    catch error:undef -> #{}
-    end;
-defaults(_) ->
-    #{}.
-
 with_state(unloaded, Store) ->
     Store;
-with_state({Module, Vsn, State}, #store{value = Value, baseline = Baseline} = Store) ->
-    case {ok, save(Module, State)} of
-        Baseline -> Store;
-        {ok, Saved} = New -> Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = New}
-    end.
+with_state({_, Saved}, #store{baseline = {ok, Saved}} = Store) ->
+    Store;
+with_state({Vsn, Saved}, #store{value = Value} = Store) ->
+    Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = {ok, Saved}}.
 
 with_requests(none, Value) -> Value;
 with_requests(Requests, Value) -> Value#{requests => Requests}.

@@ -7,39 +7,62 @@
 
 -include("quorate_server_process.hrl").
 
--export([action/2, arm/1, pause/1, next_due/1, handled/2, failed/3, touch/1, expire/2, is_own/1]).
+-export([action/2, resumed/2, arm/1, pause/1, has_rung/1, next_due/1, handled/3, failed/3]).
+-export([touch/1, expire/2, is_own/1]).
 
 %% The key of the timer of `delete_after'. Its message is the value of the option.
 -define(DELETE, '$delete_after').
--define(RETRY_MS, 1000).
--define(RETRY_MAX_MS, 3600000).
+%% The leader wakes a server by its own clock, which may be this far ahead.
+-define(EARLY_MS, 1000).
 -define(PAUSE_MS, 5000).
 %% The wall clock may be set. Looking at it counts as use, so it must not keep a server awake.
 -define(LOOK_MS, 60000).
 
 %% @doc Carries out the action `timer' or `cancel'.
 -spec action(quorate_server:action(), #server{}) -> #server{}.
-action({timer, Name, Time, Payload}, Server) ->
-    change(Name, {quorate_timers:time(Time, unix_ms()), Payload, 0}, Server);
-action({cancel, Name}, Server) ->
-    change(Name, cancel, Server).
+action(Action, #server{data = #data{renewals = Renewals} = Data} = Server) ->
+    Name = element(2, Action),
+    #server{data = Changed} = Next = change(Name, timer(Action, Data), Server),
+    Next#server{data = Changed#data{renewals = maps:remove(Name, Renewals)}}.
+
+%% @doc Takes the actions out of those of resume/2 that would replace a timer that is due: it may
+%% be the reason why the server was woken. They follow once that timer is handled.
+-spec resumed([quorate_server:action()], #server{}) -> {[quorate_server:action()], #server{}}.
+resumed(Actions, #server{data = Data} = Server) ->
+    Soon = unix_ms() + ?EARLY_MS,
+    Due = maps:filter(fun(_, Timer) -> element(1, Timer) =< Soon orelse element(3, Timer) > 0 end,
+                      timers(Server)),
+    Last = maps:from_list([{element(2, Action), Action} || Action <- Actions, is_timer(Action)]),
+    Renewals = maps:filter(fun(Name, Action) -> is_map_key(Name, Due) andalso sets(Action) end,
+                           Last),
+    {[Action || Action <- Actions,
+                not (is_timer(Action) andalso is_map_key(element(2, Action), Renewals))],
+     Server#server{data = Data#data{renewals = Renewals}}}.
 
 %% @doc Has the process get `{timeout, Ref, ?ALARM}' no later than its earliest timer is due.
 -spec arm(#server{}) -> #server{}.
 arm(#server{alarm = Alarm} = Server) ->
     case {quorate_timers:earliest(timers(Server)), Alarm} of
         {infinity, _} -> Server;
-        {At, {Armed, _}} when Armed =< At -> Server;
+        {At, {Armed, _, _}} when Armed =:= paused; Armed =< At -> Server;
         {At, _} -> start(At, max(0, At - unix_ms()), Server)
     end.
 
-%% @doc After a refused write, the timers that were due are due again.
+%% @doc After a refused write, the timers that were due are due again. Further refusals don't
+%% prolong the pause.
 -spec pause(#server{}) -> #server{}.
+pause(#server{alarm = {paused, _, _}} = Server) ->
+    Server;
 pause(Server) ->
     case next_due(Server) of
         none -> arm(Server);
-        _ -> start(0, ?PAUSE_MS, Server)
+        _ -> start(paused, ?PAUSE_MS, Server)
     end.
+
+%% @doc Returns whether the message of the alarm was sent. A callback may have received it.
+-spec has_rung(#server{}) -> boolean().
+has_rung(#server{alarm = {_, _, Rings}}) -> erlang:monotonic_time(millisecond) >= Rings;
+has_rung(#server{alarm = none}) -> false.
 
 -spec next_due(#server{}) -> {Name :: term(), quorate_timers:timer()} | none.
 next_due(Server) ->
@@ -48,14 +71,16 @@ next_due(Server) ->
         [] -> none
     end.
 
--spec handled(Name :: term(), #server{}) -> #server{}.
-handled(Name, Server) -> change(Name, cancel, Server).
+-spec handled(Name :: term(), quorate_timers:timer(), #server{}) -> #server{}.
+handled(Name, Timer, Before) ->
+    Server = change(Name, quorate_timers:next(unix_ms(), Timer), Before),
+    case Server#server.data of
+        #data{renewals = #{Name := Action}} -> action(Action, Server);
+        #data{} -> Server
+    end.
 
-%% @doc Repeats a timer after a pause that doubles with each failure.
 -spec failed(Name :: term(), quorate_timers:timer(), #server{}) -> #server{}.
-failed(Name, {_, Payload, Failures}, Server) ->
-    Pause = min(?RETRY_MS bsl min(Failures, 16), ?RETRY_MAX_MS),
-    change(Name, {unix_ms() + Pause, Payload, Failures + 1}, Server).
+failed(Name, Timer, Server) -> change(Name, quorate_timers:failed(unix_ms(), Timer), Server).
 
 %% @doc Postpones the deletion after a call or a cast. If that would be the only change, it
 %% postpones it by a tenth more, so that most reads need no write.
@@ -91,12 +116,29 @@ unix_ms() -> quorate_server_table:now().
 
 timers(#server{data = #data{store = Store}}) -> quorate_server_store:timers(Store).
 
+is_timer(Action) -> element(1, Action) =:= cancel orelse sets(Action).
+
+sets(Action) -> element(1, Action) =:= timer.
+
+%% A periodic timer that is set again unchanged keeps its phase.
+timer({timer, Name, {every, Ms}, Payload}, #data{store = Store}) ->
+    case quorate_server_store:timers(Store) of
+        #{Name := {_, Payload, _, {Ms, _}} = Same} -> Same;
+        #{} -> quorate_timers:every(Ms, Payload, unix_ms())
+    end;
+timer({timer, _, Time, Payload}, _) ->
+    {quorate_timers:time(Time, unix_ms()), Payload, 0};
+timer({cancel, _}, _) ->
+    cancel.
+
 change(Name, Change, Server) -> quorate_server_batch:change_timers(#{Name => Change}, Server).
 
 start(At, Ms, #server{alarm = Alarm, options = #{sleep_after := SleepAfter}} = Server) ->
-    _ = [erlang:cancel_timer(Ref) || {_, Ref} <- [Alarm]],
+    _ = [erlang:cancel_timer(Ref) || {_, Ref, _} <- [Alarm]],
     Look = case SleepAfter of
                infinity -> ?LOOK_MS;
                _ -> 2 * SleepAfter + ?LOOK_MS
            end,
-    Server#server{alarm = {At, erlang:start_timer(min(Ms, Look), self(), ?ALARM)}}.
+    Wait = min(Ms, Look),
+    Server#server{alarm = {At, erlang:start_timer(Wait, self(), ?ALARM),
+                           erlang:monotonic_time(millisecond) + Wait}}.

@@ -66,7 +66,8 @@ a_newer_state_finds_newer_code(Config) ->
 
 %% The old module exists on one worker at first, and then on none.
 a_renamed_module(Config) ->
-    [A, B, _] = ?config(workers, Config),
+    [A, B, _] = Workers = ?config(workers, Config),
+    [configure(W, #{name => other}) || W <- Workers],
     Forms = [begin
                  {ok, Tokens, _} = erl_scan:string(Text),
                  {ok, Form} = erl_parse:parse_form(Tokens),
@@ -78,10 +79,11 @@ a_renamed_module(Config) ->
     {module, _} = quorate_ct:call(A, code, load_binary, [old_name, "old_name", Beam]),
     Old = fun(Item) -> quorate_ct:call(A, quorate_server, call, [{old_name, 1}, Item, 30000]) end,
     ?assertEqual({ok, maps:get(node, A)}, Old(a)),
-    _ = quorate_ct:call(A, quorate, move_sandbox, [id(A, 1), maps:get(node, B)]),
+    _ = quorate_ct:call(A, quorate, move_sandbox, [<<"a_renamed_module/1">>, maps:get(node, B)]),
     ?assertEqual({ok, maps:get(node, A)}, Old(b)),
-    move(A, 1, B),
+    [configure(W, #{name => ?FUNCTION_NAME}) || W <- Workers],
     true = quorate_ct:call(A, code, delete, [old_name]),
+    move(A, 1, B),
     ?assertEqual({ok, [b, a]}, call(B, 1, items)).
 
 a_deadlock_across_nodes(Config) ->

@@ -95,7 +95,8 @@ static bool is_avoided(const struct node *node, size_t i,
            (choice->refused != NULL &&
             missing_code_refused(choice->refused, row->lease)) ||
            (choice->is_move && row->is_crowded) ||
-           (row->is_old && options_are_chained(choice->options)) ||
+           (row->lacks_chains && options_are_chained(choice->options)) ||
+           (row->is_old && options_have(choice->options, "periodic_timers")) ||
            (row->lacks_code &&
             missing_code_has(
                 &((const struct worker_note *)table->workers[i]->user_data)

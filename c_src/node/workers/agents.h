@@ -68,6 +68,7 @@ struct agent {
     bool takes_none; /* its limit is 0 */
     bool answers_surveys;
     bool reads_chains;
+    bool repeats_timers;
     struct agent_config config;
     struct bytes releases;  /* its offer (registry/releases.h); owned */
     uint64_t releases_told; /* the revision that it was sent */

@@ -245,9 +245,13 @@ static uint8_t served(const struct agent *agent)
     return (uint8_t)(agent->takes_none ? SERVES_NONE : agent->serves);
 }
 
-static bool tells_chains(const struct node *node, const struct agent *agent)
+static uint8_t features_of(const struct node *node, const struct agent *agent)
 {
-    return agent->reads_chains && node->machine.version >= COMMAND_VERSION_4;
+    if (node->machine.version < COMMAND_VERSION_4) {
+        return 0;
+    }
+    return (uint8_t)((agent->reads_chains ? WORKER_READS_CHAINS : 0) |
+                     (agent->repeats_timers ? WORKER_REPEATS_TIMERS : 0));
 }
 
 /* Proposes a command with the agent's process. Its features are left out until
@@ -258,7 +262,7 @@ static void submit_with_process(struct node *node, const struct agent *agent,
     struct worker_process process = worker_process_decode(agent->process);
     struct buf text;
 
-    process.features = tells_chains(node, agent) ? WORKER_READS_CHAINS : 0;
+    process.features = features_of(node, agent);
     buf_init(&text, REGISTRY_PROCESS_SIZE_MAX);
     worker_process_encode(&text, &process);
     command->agent.process =
@@ -303,8 +307,8 @@ void attach_describe(struct node *node, const struct agent *agent)
 void attach_follow(struct node *node, const struct agent *agent,
                    const struct worker *worker)
 {
-    if (tells_chains(node, agent) &&
-        !worker_process_reads_chains(worker->process)) {
+    if ((features_of(node, agent) &
+         ~worker_process_decode(worker->process).features) != 0) {
         attach_describe(node, agent);
     }
     release_news_offer(node, agent);
@@ -383,6 +387,7 @@ static void attach(struct node *node, struct link *link,
     agent->config.is_supported = message->takes_config;
     agent->answers_surveys = message->answers_surveys;
     agent->reads_chains = message->reads_chains;
+    agent->repeats_timers = message->repeats_timers;
     agent->releases_told = 0;
     agent->serves = message->serves;
     watch_process(node, agent, &message->process);

@@ -118,6 +118,9 @@ static int read_value(struct etf_reader *reader, struct bytes key,
     if (bytes_is(key, "chains")) {
         return etf_read_bool(reader, &message->reads_chains);
     }
+    if (bytes_is(key, "periodic_timers")) {
+        return etf_read_bool(reader, &message->repeats_timers);
+    }
     if (bytes_is(key, "releases")) {
         rv = etf_read_binary(reader, &message->releases);
         return rv == 0 && !release_offer_is_valid(message->releases)

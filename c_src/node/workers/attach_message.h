@@ -23,6 +23,7 @@ struct attach_message {
     bool answers_surveys;
     bool takes_config;
     bool reads_chains;
+    bool repeats_timers;
     enum worker_serves serves;
     struct bytes running;     /* raw list */
     struct bytes provisional; /* raw list of ids; or empty */

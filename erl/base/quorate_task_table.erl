@@ -1,0 +1,83 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Which servers of this node have tasks. The tasks of a server have rising numbers, so a stop
+%% can wait for the tasks that are running now, and ignore later tasks.
+-module(quorate_task_table).
+-compile({no_auto_import, [put/2]}).
+
+-export([new/0, put/2, has_tasks/1, ids/0, mark/1, is_running/1, grant/1, granted/1]).
+
+-export_type([tasks/0, mark/0]).
+
+-type tasks() :: {Oldest :: non_neg_integer(), Newest :: non_neg_integer()} | none.
+%% The tasks that a server had at some moment.
+-opaque mark() :: {quorate:id(), pid(), Newest :: non_neg_integer()}.
+
+-record(row, {id :: quorate:id(),
+              pid :: pid(), % the server, or its proxy
+              oldest :: non_neg_integer(),
+              newest :: non_neg_integer(),
+              grant = none :: {mark(), Until :: integer()} | none}).
+
+-define(TABLE, ?MODULE).
+
+%% @doc Creates the table. The calling process owns it.
+-spec new() -> ok.
+new() ->
+    ?TABLE = ets:new(?TABLE, [named_table, public, {keypos, #row.id}, {write_concurrency, true}]),
+    ok.
+
+%% @doc Sets the tasks of the calling server.
+-spec put(quorate:id(), tasks()) -> ok.
+put(Id, none) ->
+    true = ets:delete(?TABLE, Id),
+    ok;
+put(Id, {Oldest, Newest}) ->
+    Changes = [{#row.pid, self()}, {#row.oldest, Oldest}, {#row.newest, Newest}],
+    true = ets:update_element(?TABLE, Id, Changes)
+        orelse ets:insert(?TABLE, #row{id = Id, pid = self(), oldest = Oldest, newest = Newest}),
+    %% A killed server leaves its row behind. On average each change checks one row.
+    _ = erlang:phash2(make_ref(), max(1, ets:info(?TABLE, size))) =:= 0 andalso ids(),
+    ok.
+
+-spec has_tasks(quorate:id()) -> boolean().
+has_tasks(Id) -> rows(Id) =/= [].
+
+%% @doc Returns the servers that have tasks.
+-spec ids() -> [quorate:id()].
+ids() ->
+    [Id || #row{id = Id, pid = Pid} = Row <- ets:tab2list(?TABLE),
+           is_process_alive(Pid) orelse not ets:delete_object(?TABLE, Row)].
+
+%% @doc Returns a mark for each of these servers that has tasks.
+-spec mark([quorate:id()]) -> [mark()].
+mark(Ids) -> [{Id, Pid, Newest} || Id <- Ids, #row{pid = Pid, newest = Newest} <- rows(Id)].
+
+-spec is_running(mark()) -> boolean().
+is_running({Id, Pid, Newest}) ->
+    [Id || #row{pid = Own, oldest = Oldest} <- rows(Id), Own =:= Pid, Oldest =< Newest] =/= [].
+
+%% @doc Gives the tasks of all servers this deadline, unless they have an earlier one.
+-spec grant(Until :: integer()) -> ok.
+grant(Until) ->
+    _ = [ets:update_element(?TABLE, Id, {#row.grant, {Mark, Until}})
+         || {Id, _, _} = Mark <- mark(ids()), granted(Id) =:= none],
+    ok.
+
+%% @doc Returns the tasks of a server that have a deadline, if any of them is still running.
+-spec granted(quorate:id()) -> {mark(), Until :: integer()} | none.
+granted(Id) ->
+    case [Grant || #row{grant = {Mark, _} = Grant} <- rows(Id), is_running(Mark)] of
+        [Grant] -> Grant;
+        [] -> none
+    end.
+
+%% Internals
+
+%% There is no table while Quorate doesn't run.
+rows(Id) ->
+    try ets:lookup(?TABLE, Id) of
+        Rows -> [Row || #row{pid = Pid} = Row <- Rows, is_process_alive(Pid)]
+    catch
+        error:badarg -> []
+    end.

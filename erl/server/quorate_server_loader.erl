@@ -1,0 +1,137 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Loads the module, the options and the state of a server, and loads them again when the code
+%% has changed. A part of the server's process.
+-module(quorate_server_loader).
+
+-include("quorate_server_process.hrl").
+
+-export([start/2, load/2, update/2]).
+
+%% A failed search for a worker with newer code is not repeated within this time.
+-define(RELOCATE_MS, 1000).
+
+%% @doc A server with resume/2 may have work to continue, and loads at once. Others only read their
+%% options.
+-spec start(Creator :: quorate_server_callback:context(), #server{}) -> #server{}.
+start(Creator, #server{id = Id, arguments = Arguments} = Server) ->
+    Module = quorate_server_modules:find(Id, Arguments),
+    Read = fun() -> quorate_server_options:read(Module) end,
+    case erlang:function_exported(Module, resume, 2)
+        orelse quorate_server_callback:run(options, #{}, Read) of
+        true -> element(2, load(Creator, Server));
+        {ok, {ok, Options}} -> Server#server{options = Options};
+        _ -> Server
+    end.
+
+%% @doc After `ok' the server has a state for the present code. An open batch is committed before a
+%% load, since its state belongs to the code that made it.
+-spec load(quorate_server_callback:context(), #server{}) ->
+          {ok | {error | retry, quorate_server:reason()}, #server{}}.
+load(Meta, #server{code = Code, data = #data{state = State}, batch = Batch} = Server) ->
+    case State =/= unloaded andalso quorate_server_version:is_current(Code) of
+        true -> {ok, Server};
+        false when Batch =:= none -> load_new(Meta, unload(Server));
+        false -> load_new(Meta, unload(element(2, quorate_server_actions:commit(Server))))
+    end.
+
+%% @doc Brings the structs in a saved term up to date, as those of the state.
+-spec update(term(), #server{}) -> term().
+update(Term, #server{module = Module} = Server) ->
+    quorate_server_structs:update(renames(Module, Server), Term).
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+unload(#server{data = Data} = Server) ->
+    Server#server{data = Data#data{state = unloaded, renewals = #{}}}.
+
+renames(Module, #server{id = Id, arguments = Arguments}) ->
+    {Module, quorate_server_modules:former(Id, Arguments)}.
+
+load_new(Meta, #server{data = #data{store = Store}} = Server) ->
+    What = case quorate_server_store:is_empty(Store) of
+               true -> init;
+               false -> load
+           end,
+    case quorate_server_actions:run(What, Meta, fun() -> read(Meta, Server) end, Server) of
+        {{ok, {ok, Loaded}}, Next} -> resume(Meta, adopt(Loaded, Next));
+        {{ok, {error, not_isolated}}, Next} -> {{retry, busy}, Next};
+        {{ok, {error, Reason}}, Next} -> relocate(Reason, Next);
+        {Error, Next} -> {Error, Next}
+    end.
+
+%% The digest comes first, so that a change of the code during the load is noticed.
+read(Meta, #server{id = Id, arguments = Arguments} = Server) ->
+    Module = quorate_server_modules:find(Id, Arguments, [M || #{module := M} <- [Meta]]),
+    Digest = quorate_server_version:digest(Module),
+    case quorate_server_options:read(Module) of
+        {ok, Options} -> read(Module, Digest, Options, Server);
+        {error, Reason} -> {error, Reason}
+    end.
+
+read(Module, Digest, #{vsn := Vsn} = Options, #server{id = Id, arguments = Arguments} = Server) ->
+    case quorate_server_code:may_run(Id, Arguments, Module, Options)
+        andalso quorate_server_store:load(Module, map_get(key, Arguments), Vsn,
+                                          renames(Module, Server),
+                                          (Server#server.data)#data.store) of
+        false ->
+            {error, not_isolated};
+        {ok, State, Store} ->
+            Code = quorate_server_version:new(Module, Digest, Vsn, State),
+            {ok, {Module, Code, Options, State, Store}};
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% The next load compares the code with what the sandbox gets now.
+adopt({Module, Code, Options, State, Store}, #server{id = Id, data = Data} = Server) ->
+    ok = quorate_server_code:follow(Id, Server#server.arguments, Module, Options),
+    Renamed = quorate_server_options:rename(Module, Server#server.arguments),
+    {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
+    _ = put('$process_label', {Module, map_get(key, Arguments)}),
+    Server#server{module = Module, code = Code, options = Options, arguments = Arguments,
+                  data = Data#data{state = {loaded, State},
+                                   store = quorate_server_store:configure(Options, Store)}}.
+
+resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, State}}} = Before) ->
+    #server{id = Id, epoch = Epoch, arguments = #{key := Key}} = Before,
+    Context = #{key => Key, id => Id, epoch => Epoch},
+    Resume = fun() -> quorate_server_callback:result(Module, resume, Module:resume(State, Context))
+             end,
+    {Result, Server} = case erlang:function_exported(Module, resume, 2) of
+                           true -> quorate_server_actions:run(resume, Meta, Resume, Before);
+                           false -> {none, Before}
+                       end,
+    case quorate_server_version:is_same_vsn(Code) andalso Result of
+        false ->
+            load_new(Meta, unload(Server));
+        none ->
+            {ok, Server};
+        {ok, {none, Next, Actions}} ->
+            {Now, Resumed} = quorate_server_timers:resumed(Actions, Server),
+            {ok, quorate_server_actions:carry_out({none, Next, Now}, Meta, Resumed)};
+        Error ->
+            {Error, unload(Server)}
+    end.
+
+relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) ->
+    ok = quorate_server_code:count_failure(case Reason of
+                                               {no_code, _} -> no_code;
+                                               _ -> failed_calls
+                                           end),
+    Now = now_ms(),
+    {_, IsMoving} = Relocation =
+        case {Reason, Last} of
+            {_, {At, _}} when Now - At < ?RELOCATE_MS -> Last;
+            {{newer_state, Vsn, _}, _} when is_integer(Vsn) ->
+                {Now, quorate_server_code:relocate(Id, Module, Vsn)};
+            {{no_code, _}, _} -> {Now, quorate_server_code:relocate(Id, Module, 0)};
+            _ -> {Now, false}
+        end,
+    IsMoving orelse Relocation =:= Last orelse
+        logger:error("quorate: server ~ts can't load its state, which stays as it is: ~0tp",
+                     [Id, Reason]),
+    {{case IsMoving of true -> retry; false -> error end, Reason},
+     Server#server{relocation = Relocation}}.

@@ -1,0 +1,115 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Finds the module of a server on this node. The specification has the module that created the
+%% server; after a rename another module has the name in the server's id.
+%%
+%% The search reads the code path. So one process searches at a time, and the servers of a node
+%% share its result.
+-module(quorate_server_modules).
+
+-export([find/2, find/3, former/2]).
+
+%% A search is repeated only after this time, plus ten times as long as it took.
+-define(AGAIN_MS, 1000).
+-define(EXPORTS, [{init, 1}, {handle_call, 3}, {options, 0}]).
+
+%% @equiv find(Id, Arguments, [])
+-spec find(quorate:id(), quorate_server_options:arguments()) -> module().
+find(Id, Arguments) -> find(Id, Arguments, []).
+
+%% @doc Returns the first module that has the server's name: the stored module, one of `Hints', or
+%% any other. Without such a module it returns the stored module. Never raises.
+-spec find(quorate:id(), quorate_server_options:arguments(), Hints :: [module()]) -> module().
+find(Id, #{module := Stored} = Arguments, Hints) ->
+    Name = name(Id, Arguments),
+    case [Module || Module <- lists:uniq([Stored | Hints]),
+                    lists:member(name(Module), [{ok, Name}, failed])] of
+        [Module | _] -> Module;
+        [] -> choose(Id, Stored, search(Name))
+    end.
+
+%% @doc Returns the names that the module of a server has had, or may have had.
+-spec former(quorate:id(), quorate_server_options:arguments()) -> [binary()].
+former(Id, #{module := Stored} = Arguments) ->
+    [<<"Elixir.", (name(Id, Arguments))/binary>>
+     | [atom_to_binary(Module) || Module <- [Stored | maps:get(former, Arguments, [])]]].
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+name(Id, #{scope := Scope}) ->
+    hd(binary:split(binary_part(Id, byte_size(Scope), byte_size(Id) - byte_size(Scope)), <<"/">>)).
+
+%% `failed': options/0 has raised, which the load reports.
+name(Module) ->
+    try quorate_server_options:prefix(Module, <<>>) of
+        {ok, Prefix} ->
+            erlang:function_exported(Module, handle_call, 3)
+                andalso {ok, binary_part(Prefix, 0, byte_size(Prefix) - 1)};
+        {error, _} ->
+            false
+    catch
+        _:_ -> failed
+    end.
+
+choose(_, _, [Module]) ->
+    Module;
+choose(_, Stored, []) ->
+    Stored;
+choose(Id, Stored, Modules) ->
+    logger:warning("quorate: server ~ts can't choose its module, since ~0tp have the same name; "
+                   "give that name to only one module", [Id, Modules]),
+    Stored.
+
+search(Name) ->
+    Known = fun() -> [Module || Module <- maps:get(Name, persistent_term:get(?MODULE, #{}), []),
+                                name(Module) =:= {ok, Name}]
+            end,
+    case Known() of
+        [] -> await(spawn(fun index_alone/0)), Known();
+        Modules -> Modules
+    end.
+
+await(undefined) ->
+    ok;
+await(Pid) ->
+    Ref = erlang:monitor(process, Pid),
+    receive {'DOWN', Ref, process, _, _} -> ok end.
+
+index_alone() ->
+    try register(?MODULE, self()) of
+        true -> now_ms() < persistent_term:get({?MODULE, until}, now_ms()) orelse index(now_ms())
+    catch
+        error:badarg -> await(whereis(?MODULE))
+    end.
+
+index(Began) ->
+    Named = [{Name, Module} || Module <- candidates(), {ok, Name} <- [name(Module)]],
+    ok = persistent_term:put(?MODULE, maps:groups_from_list(fun({Name, _}) -> Name end,
+                                                            fun({_, Module}) -> Module end, Named)),
+    persistent_term:put({?MODULE, until}, now_ms() + ?AGAIN_MS + 10 * (now_ms() - Began)).
+
+%% Loads no module without the exports of a server, and doesn't read the files of OTP. In a release
+%% the user's applications are in the same directory.
+candidates() ->
+    Users = maps:from_keys([atom_to_list(Module)
+                            || {App, _, _} <- application:loaded_applications(),
+                               {ok, Needed} <- [application:get_key(App, applications)],
+                               lists:member(quorate, Needed),
+                               {ok, Modules} <- [application:get_key(App, modules)],
+                               Module <- Modules], true),
+    Otp = code:lib_dir(),
+    [list_to_atom(Module)
+     || {Module, File, IsLoaded} <- code:all_available(),
+        IsLoaded orelse is_map_key(Module, Users) orelse not lists:prefix(Otp, File),
+        ?EXPORTS -- exports(Module, File, IsLoaded) =:= []].
+
+exports(Module, _, true) ->
+    [Export || {Function, Arity} = Export <- ?EXPORTS,
+               erlang:function_exported(list_to_atom(Module), Function, Arity)];
+exports(_, File, false) ->
+    case beam_lib:chunks(File, [exports]) of
+        {ok, {_, [{exports, Exports}]}} -> Exports;
+        {error, _, _} -> []
+    end.

@@ -1,0 +1,112 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Brings the Elixir structs in a saved state up to date: they get the fields that their
+%% modules have gained, and follow the server's module when that is renamed.
+-module(quorate_server_structs).
+
+-export([modules/2, update/2, convert/3]).
+
+-export_type([renames/0]).
+
+%% The module of a server, and the names that it had, or may have had.
+-type renames() :: {module(), Former :: [binary()]}.
+
+%% @doc Returns the modules of the structs among the first `Max' parts of a term.
+-spec modules(term(), Max :: pos_integer() | infinity) -> [module()].
+modules(Term, infinity) -> modules(Term, 1 bsl 58);
+modules(Term, Max) -> element(2, search(Term, {Max, []})).
+
+%% @doc A struct whose module is gone becomes that of the renamed module: `Former' becomes `Module',
+%% and `Former.Item' becomes `Module.Item'.
+-spec update(renames(), term()) -> term().
+update(Renames, Term) ->
+    replace(fun(_, Defaults) -> Defaults end, Renames, Term).
+
+%% @doc Passes a saved state through load/2, and updates the result. Its clauses may expect the new
+%% names of the structs or the old names, and get no new fields.
+-spec convert(fun((term()) -> term()), renames(), Saved :: term()) -> term().
+convert(Load, Renames, Saved) ->
+    Renamed = replace(fun(Name, _) -> #{'__struct__' => Name} end, Renames, Saved),
+    update(Renames, try Load(Renamed)
+                    catch error:function_clause when Renamed =/= Saved -> Load(Saved)
+                    end).
+
+%% Internals
+
+search(_, {0, _} = Found) ->
+    Found;
+search([Head | Tail], {Left, Modules}) ->
+    search(Tail, search(Head, {Left - 1, Modules}));
+search(Tuple, {Left, Modules}) when is_tuple(Tuple) ->
+    search_tuple(Tuple, 1, {Left - 1, Modules});
+search(#{'__struct__' := Module} = Map, {Left, Modules}) when is_atom(Module) ->
+    search_map(maps:iterator(Map), {Left - 1, ordsets:add_element(Module, Modules)});
+search(#{} = Map, {Left, Modules}) ->
+    search_map(maps:iterator(Map), {Left - 1, Modules});
+search(_, {Left, Modules}) ->
+    {Left - 1, Modules}.
+
+search_tuple(Tuple, Index, {Left, _} = Found) when Left =:= 0; Index > tuple_size(Tuple) -> Found;
+search_tuple(Tuple, Index, Found) ->
+    search_tuple(Tuple, Index + 1, search(element(Index, Tuple), Found)).
+
+search_map(Iterator, {Left, _} = Found) ->
+    case Left > 0 andalso maps:next(Iterator) of
+        {Key, Value, Rest} -> search_map(Rest, search(Value, search(Key, Found)));
+        _ -> Found
+    end.
+
+%% A term that needs no change is not copied.
+replace(Fields, Renames, Term) ->
+    Structs = maps:from_list([{Module, Fields(Name, Defaults)}
+                              || Module <- modules(Term, infinity),
+                                 #{'__struct__' := Name} = Defaults <- [find(Module, Renames)]]),
+    case map_size(Structs) > 0 andalso is_outdated(Term, Structs) of
+        true -> rebuild(Term, Structs);
+        false -> Term
+    end.
+
+is_outdated(#{} = Map, Structs) ->
+    fill(Map, Structs) =/= Map orelse is_outdated(maps:to_list(Map), Structs);
+is_outdated([Head | Tail], Structs) -> is_outdated(Head, Structs) orelse is_outdated(Tail, Structs);
+is_outdated(Tuple, Structs) when is_tuple(Tuple) -> is_outdated(tuple_to_list(Tuple), Structs);
+is_outdated(_, _) -> false.
+
+rebuild(#{} = Map, Structs) -> fill(maps:from_list(rebuild(maps:to_list(Map), Structs)), Structs);
+rebuild([Head | Tail], Structs) -> [rebuild(Head, Structs) | rebuild(Tail, Structs)];
+rebuild(Tuple, Structs) when is_tuple(Tuple) ->
+    list_to_tuple(rebuild(tuple_to_list(Tuple), Structs));
+rebuild(Other, _) -> Other.
+
+fill(#{'__struct__' := Module} = Map, Structs) when is_map_key(Module, Structs) ->
+    #{'__struct__' := Name} = Fields = map_get(Module, Structs),
+    maps:merge(Fields, Map#{'__struct__' := Name});
+fill(Map, _) ->
+    Map.
+
+find(Struct, {Module, Former}) ->
+    case defaults(Struct) of
+        none -> first([<<(atom_to_binary(Module))/binary, Suffix/binary>>
+                       || Name <- Former, Suffix <- suffix(Name, atom_to_binary(Struct))]);
+        Defaults -> Defaults
+    end.
+
+suffix(Name, Struct) ->
+    case Struct of
+        Name -> [<<>>];
+        <<Name:(byte_size(Name))/binary, ".", Rest/binary>> -> [<<".", Rest/binary>>];
+        _ -> []
+    end.
+
+first([Name | Rest]) ->
+    case byte_size(Name) =< 255 andalso defaults(binary_to_atom(Name)) of
+        #{} = Defaults -> Defaults;
+        _ -> first(Rest)
+    end;
+first([]) ->
+    none.
+
+defaults(Module) ->
+    try Module:'__struct__'()
+    catch error:undef -> none
+    end.
