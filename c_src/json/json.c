@@ -361,18 +361,20 @@ int json_put_term(struct buf *text, struct bytes raw)
 
 int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
 {
+    /* An answer has further levels around the deepest value. */
+    const size_t level_count = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH + 1;
     struct level *levels;
     struct etf_reader reader = etf_reader_of(raw);
     bool has_begun = false;
     int rv;
 
-    levels = mem_alloc_array(ETF_DEPTH_MAX + 1, sizeof(*levels));
+    levels = mem_alloc_array(level_count, sizeof(*levels));
     if (levels == NULL) {
         return ERR_NOMEM;
     }
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
-        rv = walk(text, levels, ETF_DEPTH_MAX + 1, fields);
+        rv = walk(text, levels, level_count, fields);
     }
     mem_free(levels);
     return rv != 0 ? rv : buf_error(text);

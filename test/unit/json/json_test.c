@@ -146,7 +146,7 @@ static void improper_lists_are_only_named(void **state)
 static void the_deepest_term_is_no_problem(void **state)
 {
     struct fixture *fixture = (struct fixture *)*state;
-    size_t depth = ETF_DEPTH_MAX - 1;
+    size_t depth = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH;
 
     for (size_t i = 0; i < depth; i++) {
         etf_put_tuple(&fixture->term, 1);
