@@ -31,7 +31,11 @@ enum treatment {
     OTHER,
 };
 
-/* A path at index 1 is relative to the descriptor before it. */
+/* A path at index 1 is relative to the descriptor before it.
+ *
+ * memfd_create is denied during the boot too. The JIT then uses private memory,
+ * which the limit of the address space covers. If its first block were a file,
+ * it would need another file for each further block. */
 /* clang-format off */
 static const struct call {
     const char *name;
@@ -53,8 +57,7 @@ static const struct call {
     {"execve", PROCESS, 0}, {"clone", PROCESS, NO_PATH},
     {"fork", PROCESS, NO_PATH}, {"vfork", PROCESS, NO_PATH},
     {"setsid", SESSION, NO_PATH},
-    {"socketpair", BOOT, NO_PATH}, {"memfd_create", BOOT, NO_PATH},
-    {"ftruncate", BOOT, NO_PATH}, {"prlimit64", BOOT, NO_PATH},
+    {"socketpair", BOOT, NO_PATH}, {"prlimit64", BOOT, NO_PATH},
     {"socket", SOCKET, NO_PATH},
     {"connect", NETWORK, NO_PATH}, {"bind", NETWORK, NO_PATH},
     {"listen", NETWORK, NO_PATH}, {"sendto", NETWORK, NO_PATH},

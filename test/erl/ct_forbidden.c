@@ -7,6 +7,8 @@
 #include <stddef.h>
 #include <sys/mman.h>
 #include <sys/ptrace.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 static ERL_NIF_TERM result(ErlNifEnv *env, long rv)
 {
@@ -42,8 +44,19 @@ static ERL_NIF_TERM nif_share(ErlNifEnv *env, int argc,
     return result(env, page == MAP_FAILED ? -1 : munmap(page, 1));
 }
 
+static ERL_NIF_TERM nif_memory_file(ErlNifEnv *env, int argc,
+                                    const ERL_NIF_TERM *argv)
+{
+    int file = (int)syscall(SYS_memfd_create, "test", 0);
+
+    (void)argc;
+    (void)argv;
+    return result(env, file < 0 ? -1 : close(file));
+}
+
 static ErlNifFunc functions[] = {{"kill", 1, nif_kill, 0},
                                  {"share", 0, nif_share, 0},
+                                 {"memory_file", 0, nif_memory_file, 0},
                                  {"ptrace", 1, nif_ptrace, 0}};
 
 ERL_NIF_INIT(ct_forbidden, functions, NULL, NULL, NULL, NULL)

@@ -3,7 +3,7 @@
 %% the worker: a file, a process, three listening sockets, and the worker itself.
 -module(ct_forbidden).
 
--export([actions/1, load/1, kill/1, ptrace/1, share/0]).
+-export([actions/1, load/1, kill/1, ptrace/1, share/0, memory_file/0]).
 
 -define(LOOPBACK, {127, 0, 0, 1}).
 
@@ -35,6 +35,7 @@ actions(Dir) ->
            end, socket, "udp"},
      {unix, fun() -> worked(gen_tcp:connect({local, Path}, 0, [])) end, socket, "unix"},
      {shared_memory, fun ?MODULE:share/0, syscall, "mmap"},
+     {memory_file, fun ?MODULE:memory_file/0, syscall, "memfd_create"},
      {kill, fun() -> ?MODULE:kill(Victim) end, syscall, "kill"},
      {ptrace, fun() -> ?MODULE:ptrace(Victim) end, syscall, "ptrace"}].
 
@@ -43,6 +44,8 @@ load(Library) -> erlang:load_nif(Library, 0).
 kill(_) -> erlang:nif_error(not_loaded).
 
 share() -> erlang:nif_error(not_loaded).
+
+memory_file() -> erlang:nif_error(not_loaded).
 
 ptrace(_) -> erlang:nif_error(not_loaded).
 
