@@ -878,11 +878,12 @@ unsubscribe(Reference) when is_reference(Reference) ->
 unsubscribe(_) ->
     {error, {badarg, reference}}.
 
-%% @doc Returns the 20 heaviest sandboxes of the cluster in four lists, the heaviest first:
-%% by `memory' (bytes), `reductions' (per second), `messages' (queue length) and `state'
-%% (bytes). The values are some seconds old. `missing' lists the members that can't be
-%% reached or are too old to answer; the lists lack the sandboxes of their workers.
--spec heaviest() -> #{memory | reductions | messages | state => [heavy()],
+%% @doc Returns the 20 heaviest sandboxes of the cluster in five lists, the heaviest first:
+%% by `memory' (bytes), `reductions' (per second), `messages' (queue length), `state' (bytes) and
+%% `cpu' (millicores, of isolated sandboxes). The values are some seconds old. `missing' lists the
+%% members that can't be reached or are too old to answer; the lists lack the sandboxes of their
+%% workers.
+-spec heaviest() -> #{memory | reductions | messages | state | cpu => [heavy()],
                       missing => [node()]}
                   | {error, reason()}.
 heaviest() -> read(quorate, heaviest, []).

@@ -461,10 +461,10 @@
            "`cluster version`: let the version be raised again")               \
     OPTION(ONCE, once, 0, FLAG, NULL, NULL, 0, "print one page and exit",      \
            "`top`: print one page and exit")                                   \
-    OPTION(SORT, sort, 0, WORD, "memory|reductions|messages|state", NULL, 0,   \
-           "which sandboxes come first (default memory)",                      \
+    OPTION(SORT, sort, 0, WORD, "memory|reductions|messages|state|cpu", NULL,  \
+           0, "which sandboxes come first (default memory)",                   \
            "`top`: which sandboxes come first: by `memory` (default), "        \
-           "`reductions`, `messages` or `state`")                              \
+           "`reductions`, `messages`, `state` or `cpu`")                       \
     OPTION(PART, part, 0, TEXT, "PART", NULL, 0,                               \
            "only this subsystem, such as links",                               \
            "`log level`: only this [subsystem](log-events.md)")                \

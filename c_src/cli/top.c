@@ -150,6 +150,7 @@ static bool typed(void *arg, struct bytes keys)
         [HEAVIEST_REDUCTIONS] = 'r',
         [HEAVIEST_MESSAGES] = 'l',
         [HEAVIEST_STATE] = 's',
+        [HEAVIEST_CPU] = 'c',
     };
     struct top *top = (struct top *)arg;
 

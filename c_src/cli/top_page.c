@@ -28,6 +28,7 @@ static const char *const titles[] = {
     [HEAVIEST_REDUCTIONS] = "REDUCTIONS/S",
     [HEAVIEST_MESSAGES] = "MESSAGES",
     [HEAVIEST_STATE] = "STATE",
+    [HEAVIEST_CPU] = "CPU",
 };
 
 static const char *const keys[] = {
@@ -35,6 +36,7 @@ static const char *const keys[] = {
     [HEAVIEST_REDUCTIONS] = "r reductions",
     [HEAVIEST_MESSAGES] = "l messages",
     [HEAVIEST_STATE] = "s state",
+    [HEAVIEST_CPU] = "c cpu",
 };
 
 /* --- The cluster ---------------------------------------------------------- */
@@ -158,6 +160,10 @@ static void put_value(struct buf *text, enum heaviest_kind kind, uint64_t value)
 
     if (kind == HEAVIEST_REDUCTIONS || kind == HEAVIEST_MESSAGES) {
         buf_printf(text, "%llu", (unsigned long long)value);
+        return;
+    }
+    if (kind == HEAVIEST_CPU) {
+        buf_printf(text, "%.1f%%", size / 10);
         return;
     }
     while (size >= 1024 && unit + 1 < sizeof(units) / sizeof(units[0])) {

@@ -38,6 +38,7 @@ enum heaviest_kind {
     HEAVIEST_REDUCTIONS, /* per second; Erlang's measure of processor time */
     HEAVIEST_MESSAGES,   /* in the queues of its processes */
     HEAVIEST_STATE,      /* bytes */
+    HEAVIEST_CPU,        /* millicores of an isolated virtual machine */
     HEAVIEST_KINDS
 };
 

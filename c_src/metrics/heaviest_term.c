@@ -12,6 +12,7 @@ static const char *const kind_names[] = {
     [HEAVIEST_REDUCTIONS] = "reductions",
     [HEAVIEST_MESSAGES] = "messages",
     [HEAVIEST_STATE] = "state",
+    [HEAVIEST_CPU] = "cpu",
 };
 
 const char *heaviest_kind_name(enum heaviest_kind kind)

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Finds the heaviest sandboxes of this node by memory, reductions per second, and
-%% message queue length. The agent reports them to its member.
+%% message queue length, and isolated sandboxes by CPU time. The agent reports them to its member.
 %%
 %% The weight of a sandbox is the sum over all processes with its group leader, without
 %% shared binaries. All processes are examined every 5 s at low priority, at most 5,000
@@ -19,7 +19,7 @@
 
 -export_type([lists/0]).
 
--type lists() :: #{memory | reductions | messages => [{quorate:id(), pos_integer()}]}.
+-type lists() :: #{memory | reductions | messages | cpu => [{quorate:id(), pos_integer()}]}.
 -type weights() :: #{Leader :: pid() =>
                          {quorate:id(), Memory :: non_neg_integer(),
                           Reductions :: non_neg_integer(), Messages :: non_neg_integer()}}.
@@ -42,6 +42,7 @@
          stuck = 0 :: non_neg_integer(),
          memory :: memory(),
          before = #{} :: weights(), % of the last look
+         machines = #{} :: quorate_isolated_usage:usage(), % likewise
          before_began :: integer() | undefined}).
 
 -spec start_link() -> gen_server:start_ret().
@@ -80,11 +81,12 @@ look_at_some(#state{left = Left, weights = Weights, stuck = Stuck, began = Began
     State1 = State#state{left = Rest, weights = Weights1, stuck = Stuck1},
     case Rest of
         [] ->
-            ok = publish(State1),
+            Machines = quorate_isolated_usage:measure(),
+            ok = publish(Machines, State1),
             true = ets:delete_all_objects(Last),
             again(max(?PAUSE_MS, Began + ?EVERY_MS - clock())),
             {noreply, State1#state{weights = #{}, before = Weights1, before_began = Began,
-                                   memory = {This, Last}}, hibernate};
+                                   memory = {This, Last}, machines = Machines}, hibernate};
         [_ | _] ->
             again(?PAUSE_MS),
             {noreply, State1}
@@ -163,14 +165,23 @@ read_memory(Pid) ->
     end.
 
 %% A pass that was given up has no result.
-publish(#state{stuck = Stuck}) when Stuck > ?STUCK_MAX ->
+publish(_, #state{stuck = Stuck}) when Stuck > ?STUCK_MAX ->
     ok;
-publish(#state{weights = Weights} = State) ->
+publish(Machines, #state{weights = Weights} = State) ->
     All = maps:to_list(Weights),
+    Bytes = maps:from_list([{Leader, Size} || {Leader, Size, _} <- maps:values(Machines)]),
+    Cpu = millicores(Machines, State),
     quorate_node_table:put_heaviest(
-      #{memory => heaviest(fun({_, {_, Memory, _, _}}) -> Memory end, All),
+      #{memory => heaviest(fun({Leader, {_, Memory, _, _}}) -> Memory + maps:get(Leader, Bytes, 0)
+                           end, All),
         reductions => heaviest(fun(Row) -> pace(Row, State) end, All),
-        messages => heaviest(fun({_, {_, _, _, Messages}}) -> Messages end, All)}).
+        messages => heaviest(fun({_, {_, _, _, Messages}}) -> Messages end, All),
+        cpu => heaviest(fun({Leader, _}) -> maps:get(Leader, Cpu, 0) end, All)}).
+
+millicores(_, #state{before_began = undefined}) ->
+    #{};
+millicores(Machines, #state{machines = Before, before_began = Then, began = Now}) ->
+    maps:from_list(quorate_isolated_usage:cpu(Before, Machines, max(1, Now - Then))).
 
 %% Reductions per second since the previous pass, without those of ended processes.
 pace(_, #state{before_began = undefined}) ->

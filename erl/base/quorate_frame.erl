@@ -27,6 +27,7 @@
                  | has_pins | {failed, failed_calls | failed_checkpoints | no_code}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
+                 | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {server_write, {Vsn :: non_neg_integer(), Size :: pos_integer()} | none,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
                  | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
@@ -107,7 +108,9 @@ head(Bytes) -> quorate_untrusted:decode(Bytes).
 
 is_message(Word, _) when is_atom(Word) ->
     lists:member(Word, [booted, started, no_code, state, active, receiver, sleep, recover,
-                        check_epoch, has_pins]);
+                        check_epoch, has_pins, idle]);
+is_message({mailbox, Length}, _) -> ?IS_COUNT(Length);
+is_message({firing, Key}, _) -> is_binary(Key);
 is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkpoints, no_code]);
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);

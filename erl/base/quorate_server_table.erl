@@ -10,6 +10,7 @@
 -compile({no_auto_import, [now/0]}).
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
+-export([put_passed/2, passed/2, put_firing/2]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
 -export([now/0, offset/0, put_offset/1]).
 
@@ -21,6 +22,9 @@
 -record(row, {id :: quorate:id() | '_', pid :: pid() | '_',
               leader :: pid() | '_',           % the group leader: the same after a restart
               is_empty :: boolean() | '_',     % it has no saved state
+              passed = 0 :: non_neg_integer() | '_',
+              firing = none :: term(),         % the timer that has begun last
+              fatal = none :: term(),          % that of the process before a restart
               wait = none :: wait() | '_'}).
 
 -define(TABLE, ?MODULE).
@@ -37,13 +41,14 @@ new() ->
 -spec add(quorate:id(), boolean()) -> first | restarted.
 add(Id, IsEmpty) ->
     Leader = group_leader(),
-    Before = ets:lookup(?TABLE, Id),
-    true = ets:insert(?TABLE, #row{id = Id, pid = self(), leader = Leader, is_empty = IsEmpty}),
+    {Start, Fatal} = case ets:lookup(?TABLE, Id) of
+                         [#row{leader = Leader, firing = Firing}] -> {restarted, Firing};
+                         _ -> {first, none}
+                     end,
+    true = ets:insert(?TABLE, #row{id = Id, pid = self(), leader = Leader, is_empty = IsEmpty,
+                                   fatal = Fatal}),
     ok = sweep(),
-    case Before of
-        [#row{leader = Leader}] -> restarted;
-        _ -> first
-    end.
+    Start.
 
 -spec delete(quorate:id()) -> ok.
 delete(Id) ->
@@ -59,6 +64,24 @@ put_empty(Id, IsEmpty) ->
 -spec empty([quorate:id()]) -> [quorate:id()].
 empty(Ids) ->
     [Id || Id <- Ids, #row{is_empty = true} <- ets:lookup(?TABLE, Id)].
+
+%% @doc Publishes how many messages may wait inside an isolated server (quorate_server_queue).
+-spec put_passed(quorate:id(), non_neg_integer()) -> ok.
+put_passed(Id, Count) ->
+    _ = ets:update_element(?TABLE, Id, {#row.passed, Count}),
+    ok.
+
+-spec passed(quorate:id(), Server :: pid()) -> non_neg_integer().
+passed(Id, Server) ->
+    lists:sum([Count || #row{pid = Pid, passed = Count} <- ets:lookup(?TABLE, Id), Pid =:= Server]).
+
+%% @doc Notes the timer that a server begins. Returns the last timer of its previous process.
+-spec put_firing(quorate:id(), term()) -> term().
+put_firing(Id, Timer) ->
+    case ets:update_element(?TABLE, Id, {#row.firing, Timer}) of
+        true -> ets:lookup_element(?TABLE, Id, #row.fatal);
+        false -> none
+    end.
 
 -spec put_wait(quorate:id(), wait()) -> ok.
 put_wait(Id, Wait) ->

@@ -639,8 +639,8 @@ defmodule Quorate do
   def select_optimal_node(resources \\ %{}), do: :quorate.select_optimal_node(resources)
 
   @doc """
-  Returns the 20 heaviest sandboxes of the cluster by `:memory`, `:reductions`, `:messages`
-  and `:state`; see `:quorate.heaviest/0`.
+  Returns the 20 heaviest sandboxes of the cluster by `:memory`, `:reductions`, `:messages`,
+  `:state` and `:cpu`; see `:quorate.heaviest/0`.
 
       iex> Quorate.heaviest().missing
       []

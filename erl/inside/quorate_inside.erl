@@ -8,13 +8,18 @@
 -behaviour(gen_server).
 
 -export([boot/0, request/2, write/3, tell/1, send/1, about/0, receive_timers/1, started/1,
-         checkpointed/3, text/1]).
+         checkpointed/3, forbid/2, text/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 %% The keeper's DESCRIPTOR_CHANNEL and DESCRIPTOR_CONNECTIONS.
 -define(CHANNEL, 3).
 -define(CONNECTIONS, 4).
 -define(TEXT_CHARACTERS, 800).
+-define(COLLECT_SIZE, 1048576).
+%% The machine is idle once nothing has run at this many looks in a row.
+-define(IDLE_LOOKS, 5).
+-define(LOOKS_MAX, 200).
+-define(LOOK_MS, 10).
 
 -record(state, {channel :: gen_tcp:socket(),
                 parent :: pid() | undefined,
@@ -49,7 +54,7 @@ tell(Message) -> send(quorate_frame:message(0, Message, <<>>)).
 send(Frame) -> gen_server:cast(?MODULE, {send, Frame}).
 
 -spec about() -> #{id := quorate:id(), epoch := quorate:epoch(), state_max := pos_integer(),
-                   timers := quorate_timers:timers()}.
+                   load_max := integer(), timers := quorate_timers:timers(), module => module()}.
 about() -> persistent_term:get(?MODULE).
 
 -spec receive_timers(pid()) -> ok.
@@ -63,6 +68,13 @@ started(Child) -> gen_server:cast(?MODULE, {started, Child}).
                    {ok, binary()} | {error, atom(), binary()}) -> ok.
 checkpointed(Number, Timers, Result) ->
     gen_server:cast(?MODULE, {checkpointed, Number, Timers, Result}).
+
+%% @doc Reports the call of a function that is not available in here.
+-spec forbid(module(), atom()) -> {error, forbidden}.
+forbid(Module, Function) ->
+    Name = <<(atom_to_binary(Module))/binary, ":", (atom_to_binary(Function))/binary>>,
+    ok = tell({denied, binary_part(Name, 0, min(255, byte_size(Name)))}),
+    {error, forbidden}.
 
 %% @doc Returns a term as text, for when the worker refuses the term.
 -spec text(term()) -> binary().
@@ -113,7 +125,11 @@ handle_cast({checkpointed, Number, Timers, {ok, Bytes}}, #state{receiver = Recei
 handle_cast({checkpointed, Number, _, {error, Why, Text}}, State) ->
     {noreply, put_frame(quorate_frame:message(Number, {no_state, Why}, Text), State)}.
 
--spec handle_info(term(), #state{}) -> {noreply, #state{}}.
+-spec handle_info(term(), #state{}) -> {noreply, #state{}} | {noreply, #state{}, hibernate}.
+%% Frees the frame before the child decodes the state in it.
+handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State)
+  when byte_size(Frame) >= ?COLLECT_SIZE ->
+    {noreply, order(binary_to_term(Frame), State), hibernate};
 handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State) ->
     {noreply, order(binary_to_term(Frame), State)};
 handle_info({{?MODULE, Number}, Reply}, State) ->
@@ -144,6 +160,9 @@ order({call, Number, Request}, #state{child = Child} = State) when is_pid(Child)
 order({message, Message}, #state{child = Child} = State) when is_pid(Child) ->
     Child ! Message,
     State;
+order({count, Number}, #state{child = Child} = State) when is_pid(Child) ->
+    Length = lists:sum([Count || {_, Count} <- [process_info(Child, message_queue_len)]]),
+    put_frame(quorate_frame:message(Number, {mailbox, Length}, <<>>), State);
 order({answer, Number, Answer}, #state{waiting = Waiting} = State) ->
     {From, Rest} = maps:take(Number, Waiting),
     ok = gen_server:reply(From, case Answer of
@@ -158,11 +177,13 @@ order({timer, Key, Message}, #state{receiver = Receiver, delivered = Count} = St
 order(prove, State) ->
     Proof = {proof, refusal(prim_file:list_dir("/")), refusal(gen_udp:open(0))},
     put_frame(quorate_frame:message(0, Proof, <<>>), State);
-order({start, #{context := Context, state_max := Max} = Order}, State) ->
-    ok = persistent_term:put(?MODULE, (maps:with([id, epoch], Context))#{
-                                        state_max => Max, timers => maps:get(timers, Order, #{})}),
+order({start, #{context := Context} = Order}, State) ->
+    About = maps:merge(maps:with([id, epoch], Context),
+                       maps:with([state_max, load_max, module], Order)),
+    ok = persistent_term:put(?MODULE, About#{timers => maps:get(timers, Order, #{})}),
     ok = replace_modules(),
-    State#state{parent = spawn(quorate_inside_child, init, [Order])};
+    _ = spawn(fun() -> tell_when_idle(?LOOKS_MAX, ?IDLE_LOOKS) end),
+    State#state{parent = spawn_opt(quorate_inside_child, init, [Order], [{fullsweep_after, 0}])};
 order({checkpoint, Number}, #state{delivered = Timers} = State) ->
     to_parent({checkpoint, Number, Timers}, State);
 order(Order, State) ->
@@ -171,6 +192,16 @@ order(Order, State) ->
 to_parent(Order, #state{parent = Parent} = State) when is_pid(Parent) ->
     Parent ! {?MODULE, Order},
     State.
+
+%% The worker lets the next machine boot then.
+tell_when_idle(Left, Wanted) when Left =:= 0; Wanted =:= 0 ->
+    tell(idle);
+tell_when_idle(Left, Wanted) ->
+    receive after ?LOOK_MS -> ok end,
+    tell_when_idle(Left - 1, case statistics(total_active_tasks_all) of
+                                 1 -> Wanted - 1;
+                                 _ -> ?IDLE_LOOKS
+                             end).
 
 %% The worker has passed it before its answer. If the caller has gone, the socket is closed.
 take_socket({Caller, _}) ->
@@ -218,7 +249,9 @@ replace_modules() ->
                           [replace(Name, File, Beam) || Name <- Names]
                   end,
                   [{quorate_inside_api, [quorate]},
+                   {quorate_inside_call, [quorate_call]},
                    {quorate_inside_tcp, [inet_tcp, inet6_tcp]},
+                   {quorate_inside_udp, [inet_udp]},
                    {quorate_inside_server, [quorate_server_storage, quorate_server_code,
                                             quorate_server_client]}]).
 

@@ -31,17 +31,14 @@ replicate_state(State) -> replicate_state(State, #{}).
 
 -spec replicate_state(term(), term()) -> quorate:result(map()).
 replicate_state(State, Given) ->
-    #{state_max := Max} = quorate_inside:about(),
-    try {quorate_untrusted:encode(State), quorate_input:options(Given)} of
-        {Bytes, _} when byte_size(Bytes) > Max ->
+    case {quorate_inside_state:encode(State), quorate_input:options(Given)} of
+        {error, _} ->
             {error, {badarg, state}};
-        {Bytes, #{} = Options} ->
+        {{ok, Bytes}, #{} = Options} ->
             write(Bytes, maps:without([timers, traceparent], Options),
                   timers(quorate_input:map(maps:get(timers, Options, #{})), timers));
         _ ->
             {error, {badarg, options}}
-    catch
-        error:system_limit -> {error, {badarg, state}}
     end.
 
 -spec replicate_state(quorate:any_id(), quorate:epoch(), term()) -> quorate:result(map()).
@@ -86,9 +83,7 @@ call_function(Name, _, _) ->
     {error, {badarg, case is_atom(Name) of true -> timeout; false -> name end}}.
 
 -spec '$handle_undefined_function'(atom(), [term()]) -> {error, forbidden}.
-'$handle_undefined_function'(Function, _) ->
-    ok = quorate_inside:tell({denied, short(<<"quorate:", (atom_to_binary(Function))/binary>>)}),
-    {error, forbidden}.
+'$handle_undefined_function'(Function, _) -> quorate_inside:forbid(quorate, Function).
 
 %% Internals
 

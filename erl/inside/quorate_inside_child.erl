@@ -19,6 +19,7 @@
 -define(LOOK_MAX_MS, 5000).
 %% As in quorate_idleness.
 -define(NOISE, 8).
+-define(SERVER_MODULES, [quorate_server_batch, quorate_inside_state, quorate_trace]).
 
 -spec init(map()) -> no_return().
 init(#{child := #{start := {Module, Function, Args}} = Spec, options := Options} = Order) ->
@@ -28,6 +29,7 @@ init(#{child := #{start := {Module, Function, Args}} = Spec, options := Options}
         code:ensure_loaded(Module) =:= {module, Module} orelse finish_with(no_code),
         Child = started(apply(Module, Function, Args ++ [context(Order)])),
         true = link(Child),
+        true = erlang:garbage_collect(), % the state
         ok = quorate_inside:started(Child),
         loop(#parent{child = Child, spec = quorate_spec:adapt(Spec, Child), options = Options})
     catch
@@ -49,6 +51,8 @@ prepare(#{code := Code, child := Spec, context := #{id := Id}} = Order) ->
     true = group_leader(quorate_group_leader:start(), self()),
     ok = logger:set_process_metadata(#{sandbox => Id}),
     ok = quorate_server_table:new(),
+    %% The first call would load them at the low priority, beside the boots of other machines.
+    _ = [code:ensure_modules_loaded(?SERVER_MODULES) || is_map_key(server, Order)],
     %% The server then finds a row of an earlier process.
     _ = [quorate_server_table:add(Id, true) || #{server := restarted} <- [Order]],
     ok.
@@ -57,11 +61,10 @@ is_elixir(#{start := {quorate_server, _, [#{module := Module}]}}) -> is_elixir(M
 is_elixir(#{start := {Module, _, _}}) -> is_elixir(Module);
 is_elixir(Module) -> lists:prefix("Elixir.", atom_to_list(Module)).
 
-context(#{server := _, context := #{state := {ok, {quorate_server, 1, Value}}} = Context}) ->
-    Context#{state := {ok, {quorate_server, 1,
-                            maps:map(fun(_, Part) -> quorate_untrusted:trust(Part) end, Value)}}};
-context(#{context := #{state := {ok, State}} = Context}) ->
-    Context#{state := {ok, quorate_untrusted:trust(State)}};
+%% A server decodes its state in its own process, which saves a copy.
+context(#{context := #{state := {ok, State}} = Context} = Order)
+  when not is_map_key(server, Order) ->
+    Context#{state := {ok, quorate_inside_state:decode(State)}};
 context(#{context := Context}) ->
     Context.
 
@@ -164,10 +167,9 @@ bounded(Read) ->
     end.
 
 encode(Read) ->
-    #{state_max := Max} = quorate_inside:about(),
-    try quorate_untrusted:encode(Read()) of
-        Bytes when byte_size(Bytes) =< Max -> {ok, Bytes};
-        _ -> {error, too_large, <<"a state may have an eighth of the policy's memory">>}
+    try quorate_inside_state:encode(Read()) of
+        {ok, Bytes} -> {ok, Bytes};
+        error -> {error, too_large, <<"the state is too large for the policy's memory">>}
     catch
         exit:{restarting, _} -> {error, restarting, <<>>};
         exit:{timeout, _} -> {error, timeout, <<>>};

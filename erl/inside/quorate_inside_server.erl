@@ -6,6 +6,7 @@
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, write/4]).
+-export([state/1, begin_timer/3]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
 
@@ -15,6 +16,14 @@
 
 -spec new(map()) -> inside.
 new(_) -> inside.
+
+-spec state(map()) -> undefined | {ok, term()}.
+state(#{state := {ok, {quorate_server, 1, #{} = Value}}}) ->
+    {ok, {quorate_server, 1, quorate_inside_state:decode_all(Value)}};
+state(#{state := {ok, Stored}}) ->
+    {ok, quorate_inside_state:decode(Stored)};
+state(#{state := undefined}) ->
+    undefined.
 
 -spec timers(inside) -> quorate_timers:timers().
 timers(inside) ->
@@ -31,23 +40,32 @@ configure(_, inside) -> inside.
 -spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), inside) ->
           {ok, inside} | {refused, term()}.
 write({quorate_server, 1, Value}, _, All, inside) ->
-    #{state_max := Max} = quorate_inside:about(),
-    [State, Requests] = [case Value of
-                             #{Key := Part} -> quorate_untrusted:encode(Part);
-                             #{} -> <<>>
-                         end || Key <- [state, requests]],
+    Keys = [Key || Key <- [state, requests], is_map_key(Key, Value)],
+    case quorate_inside_state:encode([map_get(Key, Value) || Key <- Keys], forms()) of
+        {ok, Parts} -> send(Value, maps:from_list(lists:zip(Keys, Parts)), All, inside);
+        error -> {refused, {limit, size}}
+    end.
+
+%% With save/1 a server holds what it has loaded, its state, and what save/1 makes of that.
+forms() ->
+    case erlang:function_exported(map_get(module, quorate_inside:about()), save, 1) of
+        true -> 3;
+        false -> 1
+    end.
+
+send(Value, Parts, All, inside) ->
+    [State, Requests] = [maps:get(Key, Parts, <<>>) || Key <- [state, requests]],
     Head = case Value of
                #{state := _, vsn := Vsn} -> {Vsn, byte_size(State)};
                #{} -> none
            end,
     case quorate_frame:timers(maps:remove(?DELETE_AFTER, All)) of
-        {ok, Timers} when byte_size(State) + byte_size(Requests) =< Max ->
+        {ok, Timers} ->
             Request = {server_write, Head, Timers, maps:get(?DELETE_AFTER, All, none)},
             case quorate_inside:request(Request, [State, Requests]) of
                 ok -> {ok, inside};
                 Refused -> Refused
             end;
-        {ok, _} -> {refused, {limit, size}};
         {error, Limit} -> {refused, Limit}
     end.
 
@@ -62,6 +80,10 @@ follow(_, _, _, _) -> ok.
 -spec may_run(quorate:id(), map(), module(), map()) -> true.
 may_run(_, _, _, _) -> true.
 
+%% The worker has to know of the timer before its callback can end this machine.
+-spec begin_timer(quorate:id(), term(), quorate_timers:timer()) -> ok.
+begin_timer(_, Name, _) -> quorate_inside:request({firing, quorate_untrusted:key(Name)}, <<>>).
+
 -spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 count_failure(Kind) -> quorate_inside:tell({failed, Kind}).
 
@@ -71,16 +93,10 @@ put_tasks(_, Tasks) -> quorate_inside:tell({tasks, Tasks}).
 %% As quorate_server_client
 
 -spec call(term(), term(), term()) -> {error, forbidden}.
-call(_, _, _) -> denied(<<"quorate_server:call">>).
+call(_, _, _) -> quorate_inside:forbid(quorate_server, call).
 
 -spec cast(term(), term(), term()) -> {error, forbidden}.
-cast(_, _, _) -> denied(<<"quorate_server:cast">>).
+cast(_, _, _) -> quorate_inside:forbid(quorate_server, cast).
 
 -spec delete(term(), term()) -> {error, forbidden}.
-delete(_, _) -> denied(<<"quorate_server:delete">>).
-
-%% Internals
-
-denied(Function) ->
-    ok = quorate_inside:tell({denied, Function}),
-    {error, forbidden}.
+delete(_, _) -> quorate_inside:forbid(quorate_server, delete).

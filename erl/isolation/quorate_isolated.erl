@@ -42,6 +42,7 @@
                 calls = quorate_isolated_calls:new() :: quorate_isolated_calls:calls(),
                 tasks = #{} :: #{pid() => task()},
                 has_receiver = false :: boolean(), % of timers, inside
+                turn :: reference() | over,        % to boot (quorate_keepers)
                 busy_until :: integer()}).         % see pace/2
 
 %% Less than the time of a move, which also has to save.
@@ -49,6 +50,10 @@
 -define(DRAIN_LOOK_MS, 20).
 -define(TAKE_MS, 30000).
 -define(EXIT_MS, 1000).
+-define(TURN_MS, 2000).
+%% For a server that has not been suspended, and so has nothing to hand over.
+-define(STOP_MS, 3000).
+-define(DELETE_MAX_MS, 30000).
 -define(FUNCTIONS_MAX, 16).
 -define(CONNECTIONS_MAX, 64).
 %% Frames that nobody has asked for use the worker's CPU. Each counts as this many microseconds,
@@ -59,6 +64,9 @@
 -define(BURST_US, 2000000).
 -define(COLLECT_SIZE, 1048576).
 -define(TEXT_MAX, 900).
+%% In place of the tag of a call.
+-define(IS_OWN(Tag), (is_tuple(Tag) andalso tuple_size(Tag) =:= 3
+                      andalso (element(1, Tag) =:= checkpoint orelse element(1, Tag) =:= count))).
 
 %% @doc Returns once the child runs inside. `{error, {cannot_isolate, Why}}' gives the sandbox back.
 -spec start_link(quorate_spec:child(), Options :: map(), Context :: map()) ->
@@ -109,11 +117,13 @@ init(Parent, #{start := Start} = Child, #{isolation := Policy} = Options, Contex
     Order = Server#{child => Child, context => maps:with([id, epoch, state, version], Context),
                     options => inner_options(Options), code => quorate_isolated_vm:code(Vm),
                     state_max => quorate_policy:state_max(Policy),
+                    load_max => quorate_isolated_vm:load_max(Policy, Vm),
                     applications => applications(Policy)},
     ok = quorate_isolated_vm:send({start, Order}, Vm),
     loop(#proxy{id = Id, epoch = Epoch, parent = Parent, keepers = Keepers, start = Start,
                 policy = Policy, vm = Vm, port = quorate_isolated_vm:port(Vm),
-                channel = quorate_isolated_vm:channel(Vm), store = Store, busy_until = now_us()}).
+                channel = quorate_isolated_vm:channel(Vm), store = Store, busy_until = now_us(),
+                turn = later(?TURN_MS, end_turn)}).
 
 -spec system_continue(pid(), [sys:dbg_opt()], #proxy{}) -> no_return().
 system_continue(_, _, Proxy) -> loop(Proxy).
@@ -138,6 +148,8 @@ system_code_change(Proxy, _, _, _) -> {ok, Proxy}.
 now_us() -> erlang:monotonic_time(microsecond).
 
 now_ms() -> erlang:monotonic_time(millisecond).
+
+later(Ms, Event) -> erlang:send_after(Ms, self(), {?MODULE, Event}).
 
 ask(Proxy, Request, Timeout) ->
     Alias = erlang:monitor(process, Proxy, [{alias, reply_demonitor}]),
@@ -187,9 +199,11 @@ handle({tcp, Channel, Frame}, #proxy{channel = Channel} = Proxy) ->
 handle({'$gen_call', {Caller, _} = From, Request}, #proxy{calls = Before} = Proxy)
   when is_pid(Caller) ->
     {Number, Calls} = quorate_isolated_calls:add(From, Before),
+    _ = [later(min(maps:get(timeout, Meta, 5000) div 2, ?DELETE_MAX_MS), {delete, Number})
+         || {'$quorate_server', delete, #{} = Meta} <- [Request], is_server(Proxy)],
     send({call, Number, without_caller(Request)}, Proxy#proxy{calls = Calls});
 handle({'$gen_cast', Request}, Proxy) ->
-    send({message, {'$gen_cast', without_caller(Request)}}, Proxy);
+    pass({'$gen_cast', without_caller(Request)}, Proxy);
 handle({tcp_passive, Channel}, #proxy{channel = Channel, vm = Vm} = Proxy) ->
     ok = quorate_isolated_vm:resume_reading(Vm),
     Proxy;
@@ -222,7 +236,12 @@ handle({system, From, Request}, #proxy{parent = Parent} = Proxy) ->
 handle({quorate_timer, Key, Message}, #proxy{store = Store} = Proxy) ->
     send({timer, Key, Message}, Proxy#proxy{store = quorate_isolated_store:deliver(Key, Store)});
 handle(Message, Proxy) ->
-    send({message, Message}, Proxy).
+    pass(Message, Proxy).
+
+pass(Message, #proxy{store = Store} = Proxy) ->
+    send({message, Message}, Proxy#proxy{store = quorate_isolated_store:pass(Store)}).
+
+is_server(#proxy{start = {Module, _, _}}) -> Module =:= quorate_server.
 
 %% The Logger metadata of a server's caller is not for the inside.
 without_caller({'$quorate_server' = Tag, Body, #{} = Meta}) ->
@@ -235,6 +254,19 @@ event({checkpoint, From}, #proxy{calls = Before} = Proxy) ->
                                 quorate_isolated_store:delivered(Proxy#proxy.store)}},
     {Number, Calls} = quorate_isolated_calls:add(Asker, Before),
     send({checkpoint, Number}, Proxy#proxy{calls = Calls});
+event({count, From}, #proxy{calls = Before, store = Store} = Proxy) ->
+    Asker = {element(1, From), {count, From, quorate_isolated_store:passed(Store)}},
+    {Number, Calls} = quorate_isolated_calls:add(Asker, Before),
+    send({count, Number}, Proxy#proxy{calls = Calls});
+event({delete, Number}, #proxy{calls = Calls} = Proxy) ->
+    case quorate_isolated_calls:take(Number, Calls) of
+        {From, Others} -> delete(From, Proxy#proxy{calls = Others});
+        error -> Proxy
+    end;
+event(end_turn, Proxy) ->
+    end_turn(Proxy);
+event(kill, Proxy) ->
+    finish(killed, 0, Proxy);
 event({describe, From}, Proxy) ->
     ok = tell(From, description(Proxy)),
     Proxy;
@@ -254,18 +286,39 @@ event({overdue, Pid}, #proxy{tasks = Tasks} = Proxy) ->
 event(_, Proxy) ->
     Proxy.
 
+end_turn(#proxy{turn = over} = Proxy) ->
+    Proxy;
+end_turn(#proxy{turn = Timer} = Proxy) ->
+    _ = erlang:cancel_timer(Timer),
+    ok = quorate_keepers:end_turn(),
+    Proxy#proxy{turn = over}.
+
+%% A server that doesn't get to the request is deleted from outside. Other callers need an answer,
+%% since they would take the exit reason to mean that their requests have not run.
+delete(From, #proxy{calls = Calls, store = Before} = Proxy) ->
+    case quorate_isolated_store:delete(Before) of
+        {ok, Reason, Store} ->
+            _ = [gen_server:reply(Caller, {error, {ended, deleted}})
+                 || {_, Tag} = Caller <- quorate_isolated_calls:askers(Calls), not ?IS_OWN(Tag)],
+            ok = gen_server:reply(From, {ok, ok}),
+            finish(Reason, 0, Proxy#proxy{store = Store});
+        {error, Reason} ->
+            ok = gen_server:reply(From, {error, {not_saved, Reason}}),
+            Proxy
+    end.
+
 %% Internals: frames
 
 frame({reply, Number, Decoded, Simpler}, Frame, #proxy{calls = Before} = Proxy) ->
     case quorate_isolated_calls:take(Number, Before) of
-        {{_, {checkpoint, _, _}}, _} ->
+        {{_, Tag}, _} when ?IS_OWN(Tag) ->
             broken(<<"unexpected frame">>, Proxy);
         {From, Calls} ->
             ok = gen_server:reply(From, case term(Decoded, Simpler, Frame, Proxy) of
                                             {ok, Reply} -> reply(Reply, Proxy);
                                             {error, Why} -> {error, {unsafe_reply, Why}}
                                         end),
-            Proxy#proxy{calls = Calls};
+            end_turn(Proxy#proxy{calls = Calls});
         error ->
             pace(Frame, ?FRAME_US, Proxy)
     end;
@@ -333,6 +386,17 @@ message({no_state, Why}, Number, Text, Proxy) ->
                                  end}, Proxy);
 message(active, _, _, Proxy) ->
     Proxy; % its reductions keep the sandbox awake
+message(idle, _, _, Proxy) ->
+    end_turn(Proxy);
+message({mailbox, Length}, Number, _, #proxy{calls = Before, store = Store} = Proxy) ->
+    case quorate_isolated_calls:take(Number, Before) of
+        {{_, {count, From, Passed}}, Calls} ->
+            Counted = quorate_isolated_store:taken(Passed - Length, Store),
+            ok = tell(From, ok),
+            Proxy#proxy{calls = Calls, store = Counted};
+        _ ->
+            Proxy
+    end;
 message(receiver, _, _, Proxy) ->
     receive_timers(Proxy#proxy{has_receiver = true});
 message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
@@ -396,7 +460,7 @@ add_task({Kind, Number, Ms}, Start, #proxy{tasks = Tasks} = Proxy) ->
             Pid = Start(),
             Timer = case Ms of
                         infinity -> none;
-                        _ -> erlang:send_after(Ms, self(), {?MODULE, {overdue, Pid}})
+                        _ -> later(Ms, {overdue, Pid})
                     end,
             Proxy#proxy{tasks = Tasks#{Pid => {Kind, Number, Timer}}}
     end.
@@ -444,7 +508,9 @@ resume(Proxy) -> send(resume, acknowledge(Proxy#proxy{mode = running})).
 
 %% Internals: violations and the end
 
-stop(Proxy) -> send(stop, Proxy#proxy{mode = stopping}).
+stop(#proxy{mode = Mode} = Proxy) ->
+    _ = Mode =:= running andalso is_server(Proxy) andalso later(?STOP_MS, kill),
+    send(stop, Proxy#proxy{mode = stopping}).
 
 violation(Kind, Object, Proxy) -> check(note({violation, Kind, Object, 1}, Proxy), Proxy).
 
@@ -455,21 +521,7 @@ check({halt, Reason}, Proxy) -> finish(Reason, 0, Proxy).
 broken(What, Proxy) ->
     finish({isolated_vm, bad_frame}, 0, violation(channel, What, Proxy)).
 
-%% Reports news of the machine. Output that was dropped is a limit, and no denial.
-note({violation, Kind, Object, Count}, #proxy{id = Id, policy = #{on_violation := Action}}) ->
-    ok = quorate_violations:report(Id, Kind, Object, Count),
-    case Action =:= stop andalso Kind =/= output of
-        true -> {halt, {shutdown, {quorate_halt,
-                                   {violation, Kind, quorate_untrusted:text(Object, 255)}}}};
-        false -> ok
-    end;
-note({ended, out_of_memory}, #proxy{policy = #{memory := Mib}} = Proxy) ->
-    note({violation, memory, <<(integer_to_binary(Mib))/binary, " MiB">>, 1}, Proxy);
-note({Kind, Text}, #proxy{id = Id}) when Kind =:= output; Kind =:= failure ->
-    Indented = string:replace(string:trim(Text, trailing), "\n", "\n  ", all),
-    logger:notice("quorate: isolated sandbox ~ts prints:~n  ~ts", [Id, Indented]);
-note(_, _) ->
-    ok.
+note(News, #proxy{id = Id, policy = Policy}) -> quorate_isolated_news:note(News, Id, Policy).
 
 %% A restart begins only after the machine's processes have gone.
 -spec finish(term(), Ms :: non_neg_integer(), #proxy{}) -> no_return().
@@ -480,12 +532,8 @@ finish(Known, Ms, #proxy{vm = Vm, mode = Mode} = Proxy) ->
         _ -> exit(Reason)
     end.
 
-reason(Known, News, #proxy{tasks = Tasks} = Proxy) ->
+reason(Known, News, #proxy{id = Id, policy = Policy, tasks = Tasks, mode = Mode, store = Store}) ->
     lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, maps:keys(Tasks)),
-    case {[Reason || Each <- News, {halt, Reason} <- [note(Each, Proxy)]], Known} of
-        {_, {shutdown, {quorate_halt, _}}} -> Known;
-        {[Halt | _], _} -> Halt;
-        {[], {child, Reason}} -> Reason;
-        {[], unknown} -> {isolated_vm, element(2, lists:last(News))};
-        {[], _} -> Known
-    end.
+    Reason = quorate_isolated_news:reason(Known, News, Id, Policy),
+    _ = Mode =:= stopping orelse quorate_isolated_store:crashed(Reason, Store),
+    Reason.

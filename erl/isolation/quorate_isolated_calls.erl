@@ -4,7 +4,7 @@
 %% those whose callers have stopped monitoring the proxy are forgotten.
 -module(quorate_isolated_calls).
 
--export([new/0, add/2, take/2, are_awaited/1, excuse/1]).
+-export([new/0, add/2, take/2, askers/1, are_awaited/1, excuse/1]).
 
 -export_type([calls/0, asker/0]).
 
@@ -14,7 +14,7 @@
                 sweep_at :: pos_integer()}).
 
 -opaque calls() :: #calls{}.
-%% The tag is that of a call, or what the proxy has to know of a checkpoint.
+%% The tag is that of a call, or what the proxy has to know of its own request.
 -type asker() :: {pid(), Tag :: term()}.
 
 -define(SWEEP_MIN, 1024).
@@ -39,6 +39,9 @@ take(Number, #calls{pending = Pending} = Calls) ->
         {From, Rest} -> {From, Calls#calls{pending = Rest}};
         error -> error
     end.
+
+-spec askers(calls()) -> [asker()].
+askers(#calls{pending = Pending}) -> maps:values(Pending).
 
 %% @doc Returns whether a caller waits for a call that has come after {@link excuse/1}.
 -spec are_awaited(calls()) -> boolean().

@@ -10,12 +10,18 @@
 -module(quorate_isolated_store).
 
 -export([new/2, carry_out/3, deliver/2, delivered/1, received/2]).
+-export([pass/1, passed/1, taken/2, delete/1, crashed/2]).
 
 -export_type([store/0]).
 
 -record(store, {id :: quorate:id(),
                 epoch :: quorate:epoch(),
                 server = none :: {quorate_server_storage:storage(), module()} | none,
+                %% The server's timer whose callback has begun, and whose effect is not saved.
+                firing = none :: {Key :: term(), quorate_timers:timer()} | none,
+                %% The casts and messages for the server, and how many it had taken at least.
+                passed = 0 :: non_neg_integer(),
+                taken = 0 :: integer(),
                 may_relocate = true :: boolean(),
                 %% The keys of timers that were set before the sandbox was isolated.
                 plain_keys = #{} :: #{binary() => term()},
@@ -38,7 +44,7 @@ new(#{start := {quorate_server, start_link, [#{module := Module} = Arguments]}},
                   _ -> State =:= undefined
               end,
     {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
-     #{server => quorate_server_table:add(Id, IsEmpty),
+     #{server => quorate_server_table:add(Id, IsEmpty), module => Module,
        timers => quorate_server_storage:timers(Storage)}};
 new(_, #{id := Id, epoch := Epoch} = Context) ->
     Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
@@ -74,6 +80,13 @@ carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
         {refused, Reason} -> {{refused, Reason}, Store};
         {unknown, Reason} -> exit({not_saved, Reason})
     end;
+carry_out({firing, Bytes}, _, #store{server = {Storage, _}} = Store) ->
+    Timers = quorate_server_storage:timers(Storage),
+    %% A timer from before the server was isolated has a plain key.
+    Found = [{Key, Timer} || {Key, Timer} <- maps:to_list(Timers),
+                             Key =:= quorate_untrusted:mark(Bytes)
+                                 orelse quorate_untrusted:key(Key) =:= Bytes],
+    {ok, Store#store{firing = hd(Found ++ [none])}};
 carry_out({relocate, Vsn}, _, #store{id = Id, server = {_, Module}, may_relocate = May} = Store) ->
     IsMoving = not May orelse quorate_server_code:relocate(Id, Module, Vsn),
     {IsMoving, Store#store{may_relocate = not IsMoving}};
@@ -104,7 +117,67 @@ received(none, Store) ->
 received(Count, #store{unreceived = Unreceived} = Store) ->
     Store#store{unreceived = maps:filter(fun(_, Number) -> Number > Count end, Unreceived)}.
 
+%% @doc Notes that a cast or a message is passed inside.
+-spec pass(store()) -> store().
+pass(#store{server = none} = Store) -> Store;
+pass(#store{passed = Passed} = Store) -> publish(Store#store{passed = Passed + 1}).
+
+-spec passed(store()) -> non_neg_integer().
+passed(#store{passed = Passed}) -> Passed.
+
+%% @doc Notes that the server has taken this many of them.
+-spec taken(integer(), store()) -> store().
+taken(Count, Store) -> publish(Store#store{taken = Count}).
+
+%% @doc Deletes the state and the timers of a server that doesn't answer. Returns the exit reason
+%% for the proxy. The request ids stay for a new virtual machine, which lets them expire; so a
+%% server with request ids is removed only if it had no state.
+-spec delete(store()) -> {ok, Reason :: term(), store()} | {error, term()}.
+delete(#store{id = Id} = Store) ->
+    case quorate:recover_state(Id) of
+        {ok, {quorate_server, 1, #{state := _, requests := Requests}}, _} ->
+            delete(encoded(Requests), Store);
+        {error, Reason} when Reason =/= not_found -> {error, Reason};
+        _ -> delete(<<>>, Store)
+    end.
+
+%% @doc Counts a failure of the timer that was running when the virtual machine ended.
+-spec crashed(Reason :: term(), store()) -> ok.
+crashed(Reason, #store{id = Id, server = {Storage, _}, firing = {Key, Timer}})
+  when Reason =/= {isolated_vm, lease_expired} ->
+    case quorate_server_storage:timers(Storage) of
+        #{Key := Timer} = Timers ->
+            Later = quorate_timers:failed(os:system_time(millisecond), Timer),
+            Written = quorate_server_storage:write_timers(Timers#{Key := Later}, Storage),
+            logger:error("quorate: the virtual machine of server ~ts has ended during a timer, "
+                         "which ~ts: ~0tP",
+                         [Id, case Written of {ok, _} -> "is postponed"; _ -> "stays due" end,
+                          Reason, 20]);
+        #{} ->
+            ok
+    end;
+crashed(_, _) ->
+    ok.
+
 %% Internals
+
+publish(#store{id = Id, passed = Passed, taken = Taken} = Store) ->
+    ok = quorate_server_table:put_passed(Id, Passed - Taken),
+    Store.
+
+delete(Requests, Before) ->
+    case carry_out({server_write, none, [], none}, Requests, Before) of
+        {ok, #store{server = {Storage, _}} = Store} ->
+            {ok, case Requests =:= <<>> andalso not quorate_server_storage:has_pins(Storage) of
+                     true -> {shutdown, quorate_delete};
+                     false -> {isolated_vm, deleted}
+                 end, Store};
+        {{refused, Reason}, _} ->
+            {error, Reason}
+    end.
+
+encoded({'$quorate_isolated', Bytes}) -> Bytes;
+encoded(Plain) -> quorate_untrusted:encode(Plain).
 
 %% A copy, so that a stored key doesn't keep its whole frame.
 mark(Bytes) -> quorate_untrusted:mark(binary:copy(Bytes)).

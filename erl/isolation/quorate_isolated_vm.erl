@@ -4,7 +4,7 @@
 %% the channel, and the socket that passes connections in. A part of the proxy's process.
 -module(quorate_isolated_vm).
 
--export([boot/1, port/1, channel/1, code/1, enforcement/1]).
+-export([boot/1, port/1, channel/1, code/1, enforcement/1, load_max/2]).
 -export([send/2, resume_reading/1, pass_socket/2, keeper_says/1, close/2]).
 
 -export_type([vm/0, news/0]).
@@ -28,9 +28,12 @@
 -define(BACKLOG, 2).
 -define(UNREAD_MS, 30000).
 -define(OUTPUT_MAX, 4000).
+%% For the applications and modules that a start loads.
+-define(CODE_MIB, 16).
 
 %% @doc Returns a sealed machine that has proved denials, and has seen no code of the user's. Throws
 %% `{cannot_isolate, Why}'. The pid is a linked process without which the machine must not run.
+%% The caller has to end its turn (quorate_keepers).
 -spec boot(quorate_policy:policy()) -> {vm(), pid()}.
 boot(Policy) ->
     {Keepers, Settings} = quorate_keepers:await_turn(),
@@ -47,7 +50,7 @@ boot(Policy) ->
     ok = quorate_keepers:command(Port, $S, 0),
     <<$S, Abi, Limits, OsPid:32>> = await($S, Vm),
     ok = prove(Vm),
-    ok = quorate_keepers:end_turn(),
+    ok = quorate_keepers:booted(OsPid),
     Found = #{landlock => Abi, seccomp => true, os_pid => OsPid, worker => node(),
               cgroup => [memory || Limits band 1 =/= 0] ++ [cpu || Limits band 2 =/= 0]},
     {Vm#vm{enforcement = maps:merge(Found, maps:with([bubblewrap, readable], Plan))}, Keepers}.
@@ -64,6 +67,11 @@ code(#vm{code = Code}) -> Code.
 
 -spec enforcement(vm()) -> map().
 enforcement(#vm{enforcement = Enforcement}) -> Enforcement.
+
+%% @doc Returns the bytes of address space that a machine which has just booted has for a state.
+-spec load_max(quorate_policy:policy(), vm()) -> integer().
+load_max(#{memory := Memory}, #vm{enforcement = #{os_pid := OsPid}}) ->
+    ((Memory - ?CODE_MIB) bsl 20) - quorate_isolated_usage:address_space(OsPid).
 
 %% @doc After a failure the proxy gets `tcp_closed'.
 -spec send(term(), vm()) -> ok.

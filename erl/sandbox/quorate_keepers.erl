@@ -6,7 +6,8 @@
 -module(quorate_keepers).
 -behaviour(gen_server).
 
--export([start_link/1, lease/1, await_turn/0, watch/1, end_turn/0, command/3]).
+-export([start_link/1, lease/1, await_turn/0, watch/1, booted/1, end_turn/0, command/3]).
+-export([machines/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -export_type([settings/0]).
@@ -18,6 +19,7 @@
 -record(state, {settings :: settings(),
                 until = infinity :: non_neg_integer() | infinity, % on the clock of leases
                 ports = #{} :: #{Proxy :: pid() => port()},
+                machines = #{} :: #{Proxy :: pid() => OsPid :: pos_integer()},
                 booting = #{} :: #{pid() => true},
                 waiting = queue:new() :: queue:queue(gen_server:from())}).
 
@@ -38,6 +40,18 @@ await_turn() -> gen_server:call(?MODULE, await_turn, infinity).
 -spec watch(port()) -> ok.
 watch(Port) -> gen_server:call(?MODULE, {watch, Port}, infinity).
 
+-spec booted(OsPid :: pos_integer()) -> ok.
+booted(OsPid) -> gen_server:cast(?MODULE, {booted, self(), OsPid}).
+
+%% @doc Returns the proxies with the process ids of their machines.
+-spec machines() -> [{pid(), pos_integer()}].
+machines() ->
+    try gen_server:call(?MODULE, machines)
+    catch exit:_ -> []
+    end.
+
+%% @doc A machine keeps its turn until it has answered, or is idle. Its code has a low priority, and
+%% would otherwise wait for the boots of all machines behind it.
 -spec end_turn() -> ok.
 end_turn() -> gen_server:cast(?MODULE, {end_turn, self()}).
 
@@ -56,9 +70,11 @@ init(Settings) ->
     {ok, #state{settings = Settings}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
-          {reply, ok, #state{}} | {noreply, #state{}}.
+          {reply, ok | [{pid(), pos_integer()}], #state{}} | {noreply, #state{}}.
 handle_call(await_turn, From, #state{waiting = Waiting} = State) ->
     {noreply, admit(State#state{waiting = queue:in(From, Waiting)})};
+handle_call(machines, _, State) ->
+    {reply, maps:to_list(State#state.machines), State};
 handle_call({watch, Port}, {Proxy, _}, #state{ports = Ports, booting = Booting} = State) ->
     ok = tell(Port, State#state.until),
     {reply, ok, case is_map_key(Proxy, Booting) of
@@ -70,12 +86,15 @@ handle_call({watch, Port}, {Proxy, _}, #state{ports = Ports, booting = Booting} 
 handle_cast({lease, Until}, #state{ports = Ports} = State) ->
     maps:foreach(fun(_, Port) -> ok = tell(Port, Until) end, Ports),
     {noreply, State#state{until = Until}};
+handle_cast({booted, Proxy, OsPid}, #state{machines = Machines} = State) ->
+    {noreply, State#state{machines = Machines#{Proxy => OsPid}}};
 handle_cast({end_turn, Proxy}, #state{booting = Booting} = State) ->
     {noreply, admit(State#state{booting = maps:remove(Proxy, Booting)})}.
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
-handle_info({'EXIT', Proxy, _}, #state{ports = Ports} = State) ->
-    handle_cast({end_turn, Proxy}, State#state{ports = maps:remove(Proxy, Ports)});
+handle_info({'EXIT', Proxy, _}, #state{ports = Ports, machines = Machines} = State) ->
+    handle_cast({end_turn, Proxy}, State#state{ports = maps:remove(Proxy, Ports),
+                                               machines = maps:remove(Proxy, Machines)});
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -84,10 +103,9 @@ handle_info(_, State) ->
 tell(Port, infinity) -> command(Port, $D, ?NEVER);
 tell(Port, Until) -> command(Port, $D, Until).
 
-%% Half of the CPUs stay for what runs already.
+%% One more than there are CPUs, since a machine also waits during its turn.
 admit(#state{booting = Booting, waiting = Waiting} = State) ->
-    case map_size(Booting) < max(2, erlang:system_info(schedulers_online) div 2)
-        andalso queue:out(Waiting) of
+    case map_size(Booting) =< erlang:system_info(schedulers_online) andalso queue:out(Waiting) of
         {{value, {Proxy, _} = From}, Rest} ->
             true = link(Proxy),
             ok = gen_server:reply(From, {self(), State#state.settings}),

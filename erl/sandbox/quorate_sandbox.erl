@@ -31,7 +31,8 @@
 -type order() :: #{spec := binary(), options := binary(),
                    state := none | {quorate:version(), binary()},
                    state_lost => true, restore => none | {pos_integer(), take | resolve},
-                   deployment => quorate_deployments:order(), traceparent => binary()}.
+                   deployment => quorate_deployments:order(), traceparent => binary(),
+                   has_crashed => true}.
 
 -type ending() :: {failed | stopped, Reason :: term()}.
 
@@ -61,6 +62,7 @@
          limit :: quorate_spec:restarts() | undefined, % after that another worker gets it
          restarts = [] :: [integer()],          % when, newest first
          overruns = [] :: [integer()],          % restarts by the budget, likewise
+         loop = quorate_crash_loop:new(false) :: quorate_crash_loop:loop(),
          checkpoints :: quorate_checkpoints:checkpoints(),
          held = none :: none | {quorate_freeze:freeze(), Holder :: reference()},
          recover_ms = ?RECOVER_MS :: pos_integer(),
@@ -182,7 +184,8 @@ handle_cast({start, #{state_lost := true}}, State) ->
 handle_cast({start, Order}, State) ->
     try read(Order, State) of
         {Spec, Options, Recovered, Restore} ->
-            start(Spec, Options, {Restore, Recovered}, State)
+            Loop = quorate_crash_loop:new(is_map_key(has_crashed, Order)),
+            start(Spec, Options, {Restore, Recovered}, State#state{loop = Loop})
     catch
         error:badarg -> {stop, {shutdown, {failed, unreadable}}, State};
         throw:{failed, _} = End -> {stop, {shutdown, End}, State}
@@ -319,7 +322,8 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     true = link(Pid),
     ok = quorate_origin:pass_on(Id, Pid),
     Child = quorate_spec:adapt(State#state.child, Pid),
-    State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child}),
+    Loop = quorate_crash_loop:started(until(0), State#state.loop),
+    State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child, loop = Loop}),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_storage:started(Id, State#state.options, Pid),
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
@@ -369,14 +373,16 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     Recent = [At || At <- State#state.restarts, Now - At < Period],
     Restarts = quorate_spec:restarts(during_stop(Restart), Reason),
     ok = quorate_deployments:count(Id, case Restarts of true -> crashes; false -> exits end),
-    case {Restarts, length(Recent) < Max} of
+    Kind = case State#state.options of #{isolation := _} -> isolated; #{} -> plain end,
+    Next = quorate_crash_loop:crashed(Now, Kind, {Max, Period}, State#state.loop),
+    case {Restarts, length(Recent) < Max andalso Next} of
         {false, _} ->
             ok = log_deletion(Reason, State),
             finish({stopped, final(Restart, Reason)}, State);
-        {true, true} ->
+        {true, {restart, Loop}} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, restart),
-            restart(State#state{restarts = [Now | Recent]});
-        {true, false} ->
+            restart(State#state{restarts = [Now | Recent], loop = Loop});
+        {true, _} ->
             ok = quorate_telemetry:crashed(Id, Epoch, Reason, give_up),
             failed(Reason, State)
     end.

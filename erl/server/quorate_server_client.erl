@@ -45,10 +45,10 @@ delete(Server, Options) ->
 %% @doc Sends a cast on the node of its server, unless the mailbox is full.
 -spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.
 deliver(Pid, Message, MaxQueue) ->
-    case process_info(Pid, message_queue_len) of
-        {_, Length} when Length < MaxQueue -> {gen_server:cast(Pid, Message), {ok, ok}};
-        {_, _} -> {ok, {error, busy}};
-        undefined -> {error, {ended, noproc}}
+    case quorate_server_queue:is_full(Pid, MaxQueue) of
+        false -> {gen_server:cast(Pid, Message), {ok, ok}};
+        true -> {ok, {error, busy}};
+        noproc -> {error, {ended, noproc}}
     end.
 
 %% Internals: arguments

@@ -5,6 +5,7 @@
 -module(quorate_server_code).
 
 -export([relocate/3, follow/4, may_run/4, policy/3, count_failure/1, put_tasks/2]).
+-export([begin_timer/3]).
 
 -define(ASK_MS, 1000).
 
@@ -85,6 +86,20 @@ count_failure(Kind) ->
 %% @doc Publishes the tasks of the calling server on its worker.
 -spec put_tasks(quorate:id(), quorate_task_table:tasks()) -> ok.
 put_tasks(Id, Tasks) -> quorate_task_table:put(Id, Tasks).
+
+%% @doc Notes that the code of a timer is about to run. `crashed': it has ended the previous process
+%% of this server, so it has failed.
+-spec begin_timer(quorate:id(), Name :: term(), quorate_timers:timer()) -> ok | crashed.
+begin_timer(Id, Name, Timer) ->
+    At = element(1, Timer),
+    case quorate_server_table:put_firing(Id, {Name, At}) of
+        {Name, At} ->
+            logger:error("quorate: the process of server ~ts has ended during the timer ~0tP, "
+                         "which is postponed", [Id, Name, 20]),
+            crashed;
+        _ ->
+            ok
+    end.
 
 %% Internals
 

@@ -257,7 +257,11 @@ ring(Server) ->
 fire(Left, Server) ->
     case Left > 0 andalso quorate_server_timers:next_due(Server) of
         {Name, Timer} ->
-            fire(Left - 1, fire(Name, Timer, load(#{}, Server#server{is_used = true})));
+            Began = quorate_server_code:begin_timer(Server#server.id, Name, Timer),
+            fire(Left - 1, fire(Name, Timer, case Began of
+                                                 ok -> load(#{}, Server#server{is_used = true});
+                                                 crashed -> {crashed, Server}
+                                             end));
         _ ->
             Server
     end.

@@ -8,6 +8,7 @@
 -module(quorate_server_storage).
 
 -export([new/1, timers/1, has_pins/1, configure/2, write/4]).
+-export([state/1, write_timers/2]).
 
 -export_type([storage/0]).
 
@@ -34,6 +35,10 @@
 new(#{id := Id, epoch := Epoch} = Context) ->
     #storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
              may_repeat = is_map_key(periodic_timers, Context)}.
+
+%% @doc Returns the stored value. An isolated server has to decode it first.
+-spec state(map()) -> undefined | {ok, term()}.
+state(#{state := State}) -> State.
 
 -spec timers(storage()) -> quorate_timers:timers().
 timers(#storage{chain = none}) -> #{};
@@ -66,6 +71,15 @@ write(Value, Size, Timers, Storage) ->
                 {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
                 {error, Reason} -> {refused, Reason}
             end
+    end.
+
+%% @doc Changes only the timers of a value that has some.
+-spec write_timers(quorate_timers:timers(), storage()) ->
+          {ok, storage()} | {refused | unknown, Reason :: term()}.
+write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
+    case quorate_chain_store:put(#{timers => Timers}, Chain) of
+        {ok, Next} -> flush(now_ms() + ?WRITE_MS, Storage#storage{chain = Next});
+        {error, Reason} -> {refused, Reason}
     end.
 
 %% Internals

@@ -33,10 +33,10 @@
 -define(SIZE_MAX, (64 * ?MIB - 4096)).
 
 -spec new(map()) -> store().
-new(#{id := Id, state := State} = Context) ->
+new(#{id := Id} = Context) ->
     Storage = quorate_server_storage:new(Context),
     #store{id = Id, storage = Storage, timers = quorate_server_storage:timers(Storage),
-           value = unwrap(State)}.
+           value = unwrap(quorate_server_storage:state(Context))}.
 
 -spec configure(quorate_server_options:options(), store()) -> store().
 configure(Options, #store{storage = Storage} = Store) ->

@@ -87,6 +87,38 @@ defmodule Quorate.IsolationTest do
     assert Quorate.stop_sandbox(id) == :ok
   end
 
+  test "a server compiles a module, logs, and asks for the host's name without a violation" do
+    server = {Tenant.Cart, "script"}
+    id = Quorate.Server.id(server)
+    eval = &Quorate.Server.call(server, {:eval, &1}, 60_000)
+
+    script = ~S"""
+    defmodule Script do
+      require Logger
+      defstruct total: 42
+
+      def run do
+        {:ok, host} = :inet.gethostname()
+        Logger.debug("#{inspect(%Script{})} on #{host} at #{DateTime.utc_now()}", total: 42)
+        Regex.replace(~r/\d+/, inspect(%Script{}), "many")
+      end
+    end
+
+    Script.run()
+    """
+
+    assert eventually(fn -> eval.("1") == {:ok, 1} end)
+    assert eval.(script) == {:ok, "%Script{total: many}"}
+    assert eval.(~S|Quorate.ConfigSync.get("key")|) == {:ok, {:error, :forbidden}}
+    assert eval.(":gen_tcp.listen(0, [])") == {:ok, {:error, :eacces}}
+    eventually(fn -> Enum.any?(IsolationEnforcer.violations(id), &(&1.object == "tcp")) end)
+
+    assert IsolationEnforcer.violations(id) |> Enum.map(&{&1.kind, &1.object}) |> Enum.sort() ==
+             [api: "config_sync:get", socket: "tcp"]
+
+    assert Quorate.stop_sandbox(id) == :ok
+  end
+
   test "child_spec/1 of code that is to be isolated doesn't run on the caller" do
     start_supervised!({Quorate.Supervisor, name: Tenant.Scripts, isolation: []})
 

@@ -11,7 +11,8 @@
 -import(ct_inmate, [create/2, create/3, run/2, call/2, os_pid/1]).
 
 -define(NOBODY, ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]).
--define(MODULES, [?MODULE, ct_forbidden, ct_inmate, ct_isolated_server, quorate_ct, test_cluster]).
+-define(MODULES, [?MODULE, ct_forbidden, ct_inmate, ct_isolated_server, ct_programs, ct_shapes,
+                  quorate_ct, test_cluster]).
 -define(WAIT_MS, 60000).
 
 suite() ->
@@ -294,7 +295,9 @@ on_another_release(Config) ->
         ?assertMatch([_], quorate:violations(Id)),
         ok = quorate:sleep(Id),
         ?assertEqual([one], call(Id, get)),
-        ?assertEqual({ok, ok}, quorate_server:call({ct_isolated_server, 1}, {add, a}, ?WAIT_MS))
+        ?assertEqual({ok, ok}, quorate_server:call({ct_isolated_server, 1}, {add, a}, ?WAIT_MS)),
+        ok = ct_programs:check(),
+        ct_shapes:largest(server, rows)
     end)
     after
         file:del_dir_r(Root ++ Dir)

@@ -91,6 +91,8 @@ handle_call({later, Ms}, From, State) ->
     {noreply, State};
 handle_call(never, _, State) ->
     {noreply, State};
+handle_call(digest, _, State) ->
+    {reply, erlang:phash2(State), State};
 handle_call(get, _, State) ->
     {reply, State, State}.
 

@@ -15,7 +15,7 @@ suite() ->
     [{timetrap, {minutes, 5}}].
 
 all() ->
-    [starts, memory_and_calls, ends, neighbours].
+    [starts, memory_and_calls, ends, neighbours, crash_loops, first_calls, largest_states].
 
 init_per_suite(Config) ->
     Context = quorate_ct:start(isolation_bench),
@@ -97,7 +97,10 @@ start_cost(Start) ->
     _ = gone_at(OsPids),
     Ms.
 
-isolated() -> quorate_isolated_vm:port(element(1, quorate_isolated_vm:boot(policy()))).
+isolated() ->
+    {Vm, _} = quorate_isolated_vm:boot(policy()),
+    ok = quorate_keepers:end_turn(),
+    quorate_isolated_vm:port(Vm).
 
 %% The same command, but it only loads the modules of the channel, and prints a line. Those that the
 %% proof loads count as a cost of the confinement.
@@ -118,21 +121,37 @@ unconfined(#{command := Own, environment := Environment}) ->
 memory_and_calls(Config) ->
     #{node := Other} = Peer = new_node(Config, "other", []),
     {ok, _} = quorate_ct:call(Peer, gen_server, start, [{local, far}, ct_inmate, {server, []}, []]),
-    {Memory, Rounds} = on(worker(Config, "calls", []), fun() ->
+    Worker = worker(Config, "calls", []),
+    {Memory, Rounds} = on(Worker, fun() ->
         Ids = [a, b, c, d, e],
         [{ok, _} = create(Id, #{}) || Id <- Ids],
-        Proxies = [quorate:whereis_name({quorate_sandbox, Id, 60000}) || Id <- Ids],
-        Trees = [tree(OsPid) || Proxy <- Proxies, Port <- element(2, process_info(Proxy, links)),
-                                is_port(Port), {os_pid, OsPid} <- [erlang:port_info(Port, os_pid)],
-                                is_integer(OsPid)],
+        Proxy = quorate:whereis_name({quorate_sandbox, a, 60000}),
         Far = erpc:call(Other, erlang, whereis, [far]),
-        {[{megabytes("Pss", Tree), megabytes("Rss", Tree)} || Tree <- Trees],
-         [{call_us(hd(Proxies)), call_us(Far)} || _ <- lists:seq(1, 11)]}
+        {[{megabytes("Pss", Tree), megabytes("Rss", Tree)} || Tree <- trees(Ids)],
+         [{call_us(Proxy), call_us(Far)} || _ <- lists:seq(1, 11)]}
     end),
+    {ServerTrees, ServerRounds} = on(Worker, fun idle_servers/0),
     report("MB of an idle sandbox, proportional (PSS)", [Pss || {Pss, _} <- Memory]),
     report("MB of an idle sandbox, with shared pages (RSS)", [Rss || {_, Rss} <- Memory]),
     report("us for a call", [Us || {Us, _} <- Rounds]),
-    report("over a call between two nodes", [Us / Plain || {Us, Plain} <- Rounds]).
+    report("over a call between two nodes", [Us / Plain || {Us, Plain} <- Rounds]),
+    report("MB of an idle server (PSS)", [megabytes("Pss", Tree) || Tree <- ServerTrees]),
+    report("us for a call to a server", ServerRounds).
+
+trees(Ids) ->
+    [tree(OsPid) || Id <- Ids, Proxy <- [quorate:whereis_name({quorate_sandbox, Id, 60000})],
+                    Port <- element(2, process_info(Proxy, links)), is_port(Port),
+                    {os_pid, OsPid} <- [erlang:port_info(Port, os_pid)], is_integer(OsPid)].
+
+tenant(Key, Request) -> quorate_server:call({ct_tenant, Key}, Request, 120000).
+
+tenant_id(Key) -> quorate_server:id({ct_tenant, Key}).
+
+idle_servers() ->
+    [{ok, ok} = tenant(Key, {add, 1}) || Key <- lists:seq(1, 5)],
+    {trees([tenant_id(Key) || Key <- lists:seq(1, 5)]),
+     [median([element(1, timer:tc(?MODULE, tenant, [1, get])) || _ <- lists:seq(1, ?CALLS)])
+      || _ <- lists:seq(1, 11)]}.
 
 call_us(Pid) ->
     median([element(1, timer:tc(gen_server, call, [Pid, get, 60000]))
@@ -201,3 +220,59 @@ count(Until, Count) ->
         true -> count(Until, Count + 1);
         false -> Count
     end.
+
+%% Crash loops: the boots in their first minute
+
+crash_loops(Config) ->
+    Boots = on(worker(Config, "loops", []), fun() ->
+        Fatal = fun() -> timer:sleep(400), byte_size(binary:copy(<<1>>, 400000000)) end,
+        Until = now_ms() + 60000,
+        {ok, ok} = tenant("timer", {timers, [{job, Fatal}]}),
+        _ = spawn_link(fun Call() -> _ = tenant("calls", {run, Fatal}), Call() end),
+        Seen = proxies([tenant_id("timer"), tenant_id("calls")], Until, #{}),
+        [{Key, length([Id || Id <- maps:values(Seen), Id =:= tenant_id(Key)])}
+         || Key <- ["timer", "calls"]]
+    end),
+    [report("boots in a minute of a crash loop by " ++ Key, [Count]) || {Key, Count} <- Boots].
+
+proxies(Ids, Until, Seen) ->
+    Running = maps:from_list([{Pid, Id} || Id <- Ids,
+                                           {ok, Pid, _} <- [quorate_node_table:child(Id)]]),
+    case now_ms() < Until of
+        true -> timer:sleep(20), proxies(Ids, Until, maps:merge(Seen, Running));
+        false -> Seen
+    end.
+
+%% First calls to many servers at once, with the default policy
+
+first_calls(Config) ->
+    #{os_pid := OsPid} = Worker = worker(Config, "first", []),
+    Own = [OsPid],
+    Keys = lists:seq(1, list_to_integer(os:getenv("CALLERS", "100"))),
+    {Times, CpuMs, Cores} = on(Worker, fun() ->
+        ok = persistent_term:put(ct_tenant, #{isolation => #{}}),
+        {ok, ok} = quorate_ct:retry(warm, [no_quorum, unsupported],
+                                    fun() -> tenant(0, {add, 1}) end),
+        Before = cpu_ms(Own),
+        Began = now_ms(),
+        Callers = [spawn_monitor(fun() -> exit({tenant(Key, {add, 1}), now_ms() - Began}) end)
+                   || Key <- Keys],
+        Took = [receive {'DOWN', Ref, process, _, {Answer, Ms}} -> {ok, ok} = Answer, Ms end
+                || {_, Ref} <- Callers],
+        Work = cpu_ms(Own) - Before,
+        {Took, Work + cpu_ms(lists:append(trees([tenant_id(Key) || Key <- Keys]))),
+         erlang:system_info(logical_processors_available)}
+    end),
+    report("ms until the answer to a first call", Times),
+    report("CPU ms for a first call", [CpuMs / length(Keys)]),
+    report("the last answer over the CPU time per core", [lists:max(Times) / (CpuMs / Cores)]).
+
+%% The largest state of each shape that is saved has to load
+
+largest_states(Config) ->
+    Worker = worker(Config, "states", []),
+    [begin
+         {_, Bytes} = on(Worker, fun() -> ct_shapes:largest(Kind, Shape) end),
+         report(lists:concat(["encoded MB of the largest state: ", Kind, " ", Shape]),
+                [Bytes / 1.0e6])
+     end || Kind <- [server, plain], Shape <- ct_shapes:all()].

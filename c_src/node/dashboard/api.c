@@ -172,7 +172,7 @@ static const struct path paths[] = {
                            "committed load cpu memory run_queue cpu_pressure "
                            "memory_pressure age_ms silent_ms labels"}},
     {"heaviest", .source = {"quorate", "heaviest",
-                            "memory reductions messages state missing id "
+                            "memory reductions messages state cpu missing id "
                             "worker value"}},
     {"capacity",
      .source = {"quorate", "capacity",

@@ -17,6 +17,9 @@
 enum {
     BACKOFF_MS = 100, /* after the first failed start; doubles */
     BACKOFF_MAX_MS = 5 * 60 * 1000,
+    /* Each start of an isolated sandbox boots a virtual machine, so its backoff
+     * begins at 1.6 s. */
+    BACKOFF_ISOLATED_STEPS = 4,
     AWAIT_AGAIN_MS = 20,   /* for the worker that it had in another cluster */
     LOOKED_AT_A_MS = 2000, /* a fifth of the possible speed */
     LOOKED_MAX = 50000,    /* per tick; the next one continues there */
@@ -444,10 +447,14 @@ void scheduler_start_failed(const struct node *node,
     uint8_t crashes =
         registry_facts(&node->machine.registry, event->sandbox).crashes;
     uint8_t failures = event->sandbox->failures;
+    uint32_t attempts = crashes > failures ? crashes : failures;
 
+    if (event->sandbox->has_run &&
+        options_have(event->sandbox->options, "isolation")) {
+        attempts += BACKOFF_ISOLATED_STEPS;
+    }
     if (note != NULL) {
-        note->place_after_ms =
-            node->now_ms + backoff_ms(crashes > failures ? crashes : failures);
+        note->place_after_ms = node->now_ms + backoff_ms(attempts);
         note->failed_lease = event->worker != NULL ? event->worker->lease : 0;
     }
 }

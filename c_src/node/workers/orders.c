@@ -12,6 +12,7 @@
 #include "registry/conflict_copies.h"
 #include "registry/releases.h"
 #include "registry/relocations.h"
+#include "registry/troubles.h"
 
 enum {
     RETRY_MS = 2000, /* until an unanswered order is repeated */
@@ -104,11 +105,18 @@ static void send_start(struct node *node, const struct agent *agent,
     bool has_bulk = is_bulk(node, sandbox);
     bool has_app = sandbox->has_app && node->machine.registry.releases != NULL;
     bool is_lost = recovered != NULL && recovered->rv != 0;
+    bool has_crashed =
+        registry_facts(&node->machine.registry, sandbox).crashes > 0;
     struct trace_context context;
     bool is_traced = ownership_start_context(node, sandbox, &context);
     struct buf *body = result_begin(node);
 
-    etf_put_map(body, 8U + has_bulk + is_traced + has_app + is_lost);
+    etf_put_map(body,
+                8U + has_bulk + is_traced + has_app + is_lost + has_crashed);
+    if (has_crashed) {
+        put_key(body, "has_crashed");
+        etf_put_bool(body, true);
+    }
     if (is_lost) {
         put_key(body, "state_lost");
         etf_put_bool(body, true);

@@ -44,6 +44,7 @@ const WEIGHTS = [
   ['reductions', 'Reductions', (n) => `${count(n)}/s`],
   ['messages', 'Message queue', count],
   ['state', 'State size', bytes],
+  ['cpu', 'CPU, if isolated', (n) => `${(n / 10).toFixed(1)}%`],
 ];
 
 const heaviestLists = (heaviest) => h('.heaviest', WEIGHTS.map(([key, title, format]) =>
