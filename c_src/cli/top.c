@@ -146,10 +146,8 @@ static uint32_t take(void *arg, struct bytes answer)
 static bool typed(void *arg, struct bytes keys)
 {
     static const char letters[] = {
-        [HEAVIEST_MEMORY] = 'm',
-        [HEAVIEST_REDUCTIONS] = 'r',
-        [HEAVIEST_MESSAGES] = 'l',
-        [HEAVIEST_STATE] = 's',
+        [HEAVIEST_MEMORY] = 'm',   [HEAVIEST_REDUCTIONS] = 'r',
+        [HEAVIEST_MESSAGES] = 'l', [HEAVIEST_STATE] = 's',
         [HEAVIEST_CPU] = 'c',
     };
     struct top *top = (struct top *)arg;

@@ -24,18 +24,14 @@ static const char *const answer_names[] = {
 };
 
 static const char *const titles[] = {
-    [HEAVIEST_MEMORY] = "MEMORY",
-    [HEAVIEST_REDUCTIONS] = "REDUCTIONS/S",
-    [HEAVIEST_MESSAGES] = "MESSAGES",
-    [HEAVIEST_STATE] = "STATE",
+    [HEAVIEST_MEMORY] = "MEMORY",     [HEAVIEST_REDUCTIONS] = "REDUCTIONS/S",
+    [HEAVIEST_MESSAGES] = "MESSAGES", [HEAVIEST_STATE] = "STATE",
     [HEAVIEST_CPU] = "CPU",
 };
 
 static const char *const keys[] = {
-    [HEAVIEST_MEMORY] = "m memory",
-    [HEAVIEST_REDUCTIONS] = "r reductions",
-    [HEAVIEST_MESSAGES] = "l messages",
-    [HEAVIEST_STATE] = "s state",
+    [HEAVIEST_MEMORY] = "m memory",     [HEAVIEST_REDUCTIONS] = "r reductions",
+    [HEAVIEST_MESSAGES] = "l messages", [HEAVIEST_STATE] = "s state",
     [HEAVIEST_CPU] = "c cpu",
 };
 

@@ -8,10 +8,8 @@
 #include <string.h>
 
 static const char *const kind_names[] = {
-    [HEAVIEST_MEMORY] = "memory",
-    [HEAVIEST_REDUCTIONS] = "reductions",
-    [HEAVIEST_MESSAGES] = "messages",
-    [HEAVIEST_STATE] = "state",
+    [HEAVIEST_MEMORY] = "memory",     [HEAVIEST_REDUCTIONS] = "reductions",
+    [HEAVIEST_MESSAGES] = "messages", [HEAVIEST_STATE] = "state",
     [HEAVIEST_CPU] = "cpu",
 };
 
