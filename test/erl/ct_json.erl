@@ -55,7 +55,11 @@ number(Text) ->
     {match, [{0, Size}]} =
         re:run(Text, "^-?(0|[1-9][0-9]*)(\\.[0-9]+)?([eE][-+]?[0-9]+)?", [{capture, first}]),
     <<Digits:Size/binary, Rest/binary>> = Text,
-    {try binary_to_integer(Digits) catch error:badarg -> binary_to_float(Digits) end, Rest}.
+    {try binary_to_integer(Digits) catch error:badarg -> to_float(Digits) end, Rest}.
+
+%% Erlang needs a fraction before an exponent.
+to_float(Digits) ->
+    binary_to_float(re:replace(Digits, "^-?[0-9]+(?=[eE])", "&.0", [{return, binary}])).
 
 skip(<<C, Rest/binary>>) when C =:= $\s; C =:= $\n; C =:= $\r; C =:= $\t -> skip(Rest);
 skip(Text) -> Text.
