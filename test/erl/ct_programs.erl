@@ -23,11 +23,12 @@ check() ->
         ?assertEqual({ok, 42}, quorate_ct:retry(first, [no_quorum, unsupported],
                                                 fun() -> Run(fun compiled/0) end)),
         ?assertEqual({ok, #{<<"total">> => 42}}, Run(fun() -> json(fetch(Port, Tls)) end)),
+        ?assertEqual({ok, ok}, Run(fun load_all/0)),
         ?assertMatch({ok, {ok, [_ | _]}}, Run(fun inet:gethostname/0)),
         {ok, ok} = Run(fun() -> logger:warning("paid ~.2f for ~0p", [1.5, #{tea => 2}]) end),
         receive {logged, Text} -> ?assertMatch({match, _}, re:run(Text, "1.50 for #{tea => 2}"))
         end,
-        %% The first denial stops it, and so this is the first.
+        %% It still can't start a program, and that is its only denial.
         _ = Run(fun() -> open_port({spawn_executable, "/bin/true"}, []), timer:sleep(infinity) end),
         Id = quorate_server:id(Server),
         ?assertEqual({quorate_halt, {violation, exec, <<"clone">>}},
@@ -36,7 +37,9 @@ check() ->
                              {ok, #{status := {failed, Why}}} -> {true, Why};
                              _ -> false
                          end
-                     end))
+                     end)),
+        _ = ct_inmate:violation(Id, exec, "clone"),
+        ?assertEqual([exec], [Kind || #{kind := Kind} <- quorate:violations(Id)])
     after
         ok = logger:remove_handler(?MODULE),
         persistent_term:erase(ct_isolated_server)
@@ -76,6 +79,11 @@ compiled() ->
     {ok, Module, Beam} = compile:forms(Forms),
     {module, _} = code:load_binary(Module, "script", Beam),
     Module:f(7).
+
+load_all() ->
+    code:ensure_modules_loaded([Module || App <- [ssl, public_key, compiler],
+                                          _ <- [application:load(App)],
+                                          Module <- element(2, application:get_key(App, modules))]).
 
 %% isolation_SUITE tries httpc, which the roots of the other releases lack.
 fetch(Port, Tls) ->
