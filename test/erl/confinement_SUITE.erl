@@ -297,7 +297,7 @@ on_another_release(Config) ->
         ?assertEqual([one], call(Id, get)),
         ?assertEqual({ok, ok}, quorate_server:call({ct_isolated_server, 1}, {add, a}, ?WAIT_MS)),
         ok = ct_programs:check(),
-        ct_shapes:largest(server, rows)
+        {_, _} = ct_shapes:largest(server, rows)
     end)
     after
         file:del_dir_r(Root ++ Dir)

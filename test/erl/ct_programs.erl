@@ -60,7 +60,7 @@ serve() ->
         public_key:pkix_test_data(#{server_chain => Chain, client_chain => Chain}),
     {ok, Listener} = ssl:listen(0, [binary, {active, false}, {ip, loopback} | Server]),
     {ok, {_, Port}} = ssl:sockname(Listener),
-    _ = spawn_link(fun() ->
+    _ = spawn(fun() ->
         {ok, Accepted} = ssl:transport_accept(Listener),
         {ok, Socket} = ssl:handshake(Accepted),
         {ok, <<"GET /total ", _/binary>>} = ssl:recv(Socket, 0),

@@ -48,7 +48,7 @@ id(Key) -> quorate_server:id({ct_tenant, Key}).
 %% Programs and states
 
 a_real_program(Config) ->
-    there(Config, fun ct_programs:check/0).
+    ok = there(Config, fun ct_programs:check/0).
 
 the_members_are_forbidden(Config) ->
     there(Config, fun() ->
