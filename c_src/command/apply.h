@@ -124,7 +124,7 @@ int troubles_crash(struct apply *apply, struct sandbox *sandbox,
                    bool is_restart) MUST_USE;
 void troubles_renewed(struct apply *apply, struct worker *worker);
 /* At the end of a lease: once, then instead of apply_lose_owner(). */
-void troubles_lease_ends(struct apply *apply, const struct worker *worker);
+void troubles_lease_ends(struct apply *apply, struct worker *worker);
 void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox);
 /* Before a new run of the worker gets a lease. */
 void troubles_attached(struct apply *apply, const struct worker *worker,

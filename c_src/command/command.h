@@ -210,6 +210,12 @@ struct command_loss {
     uint32_t with_most;
 };
 
+/* The tags of lost nodes (registry/troubles.h). */
+struct command_loss_tags {
+    uint8_t last;
+    uint8_t outlived[(UINT8_MAX + 1) / 8]; /* bits: the node was alive */
+};
+
 struct command_machine {
     struct registry registry;
     struct directory directory; /* the members, by the log so far */
@@ -241,6 +247,7 @@ struct command_machine {
      * sandboxes and names follow; NULL: none. */
     struct worker *ending;
     struct command_loss loss;
+    struct command_loss_tags loss_tags;
     command_event_cb *event_cb; /* may be NULL */
     void *event_arg;
 };

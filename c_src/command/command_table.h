@@ -172,6 +172,8 @@
     /* A sandbox without an owner follows the end of its deployment. */        \
     ROW(DEPLOY_SETTLE, 69, 4, deploy_settle, (ID, EPOCH), NOTHING, CHANGES)    \
     /* The releases and deployments of a backup. */                            \
-    ROW(DEPLOY_IMPORT, 70, 4, deploy_import, (DEPLOY_TABLE), NOTHING, CHANGES)
+    ROW(DEPLOY_IMPORT, 70, 4, deploy_import, (DEPLOY_TABLE), NOTHING, CHANGES) \
+    /* A worker's member passes on the starts of suspects up to EPOCH. */      \
+    ROW(ORDERED, 71, 5, ordered, (WORKER, LEASE, EPOCH), NOTHING, ENDS)
 
 #endif

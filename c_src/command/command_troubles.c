@@ -22,13 +22,17 @@
  * suspect is quarantined after several more losses at about the same age.
  *
  * A graceful stop doesn't count, and a loss is taken back when the node turns
- * out to be alive. */
+ * out to be alive. Since version 5 that holds for each loss, also the first,
+ * which leaves no record; and a node that was dead before it got a suspect
+ * doesn't count either. */
 #include "base/crc32c.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
+
+#include <string.h>
 
 enum {
     QUICK_MS = 2048,
@@ -94,6 +98,7 @@ int troubles_crash(struct apply *apply, struct sandbox *sandbox,
     rv = registry_put_facts(registry, sandbox, facts);
     if (rv == 0 && was_stable) {
         sandbox->was_lost = false;
+        sandbox->loss_tag = 0;
     }
     return rv;
 }
@@ -137,14 +142,69 @@ static bool is_death(const struct apply *apply, const struct worker *worker)
             machine->registry.workers.count > 1);
 }
 
-void troubles_lease_ends(struct apply *apply, const struct worker *worker)
+int apply_ordered(struct apply *apply)
+{
+    struct worker *worker = apply_leased_worker(apply);
+
+    if (worker == NULL) {
+        return ERR_CLOSED;
+    }
+    if (apply->command->epoch > worker->ordered_epoch) {
+        worker->ordered_epoch = apply->command->epoch;
+    }
+    return 0;
+}
+
+/* Returns whether a suspect has reached its worker. One that kills the node in
+ * its start function reports nothing, so the worker's member does. */
+static bool has_begun(const struct apply *apply, const struct sandbox *sandbox)
+{
+    const struct worker *worker = sandbox->worker;
+
+    return !apply_has_version(apply, COMMAND_VERSION_5) ||
+           sandbox->status != SANDBOX_STARTING ||
+           sandbox->epoch <= worker->ordered_epoch ||
+           sandbox->epoch <
+               command_epoch(apply->machine, worker->renewed_index);
+}
+
+static uint8_t bit_of(uint8_t tag)
+{
+    return (uint8_t)(1U << tag % 8);
+}
+
+static uint8_t next_tag(struct command_loss_tags *tags)
+{
+    tags->last = (uint8_t)(tags->last % UINT8_MAX + 1);
+    tags->outlived[tags->last / 8] &= (uint8_t)~bit_of(tags->last);
+    return tags->last;
+}
+
+/* Returns whether the node of the previous ownership died, as far as known. */
+static bool was_lost(const struct command_machine *machine,
+                     const struct sandbox *sandbox)
+{
+    return sandbox->was_lost &&
+           (machine->loss_tags.outlived[sandbox->loss_tag / 8] &
+            bit_of(sandbox->loss_tag)) == 0;
+}
+
+void troubles_lease_ends(struct apply *apply, struct worker *worker)
 {
     struct command_loss loss = {.is_death = is_death(apply, worker)};
 
+    worker->loss_tag =
+        loss.is_death && apply_has_version(apply, COMMAND_VERSION_5)
+            ? next_tag(&apply->machine->loss_tags)
+            : 0;
     LIST_FOREACH (item, &worker->troubles) {
-        const struct trouble_facts *facts =
-            &LIST_ENTRY(item, struct trouble, worker_link)->facts;
+        const struct trouble *trouble =
+            LIST_ENTRY(item, struct trouble, worker_link);
+        const struct trouble_facts *facts = &trouble->facts;
 
+        if (!has_begun(apply, trouble->sandbox)) {
+            continue;
+        }
         loss.on_probation += facts->is_on_probation;
         if (facts->losses > loss.most_losses) {
             loss.most_losses = facts->losses;
@@ -162,13 +222,25 @@ static bool is_similar(uint32_t a_ms, uint32_t b_ms)
     return difference <= a_ms / 4 + MARGIN_MS;
 }
 
-/* Returns the facts after the sandbox's node has died. */
-static struct trouble_facts judge(const struct command_loss *loss,
-                                  const struct sandbox *sandbox,
-                                  struct trouble_facts facts)
+static void add_tag(struct trouble_facts *facts, const struct sandbox *sandbox)
 {
+    if (facts->losses == 0) {
+        memset(facts->tags, 0, sizeof(facts->tags));
+        facts->tags[0] = sandbox->loss_tag;
+    }
+    memmove(facts->tags + 1, facts->tags, TROUBLE_TAGS - 1);
+    facts->tags[0] = sandbox->worker->loss_tag;
+}
+
+/* Returns the facts after the sandbox's node has died. */
+static struct trouble_facts judge(const struct command_machine *machine,
+                                  const struct sandbox *sandbox)
+{
+    const struct command_loss *loss = &machine->loss;
+    struct trouble_facts facts = registry_facts(&machine->registry, sandbox);
     uint32_t age_ms = registry_age_ms(sandbox);
-    uint8_t losses = facts.losses > 0 ? facts.losses : sandbox->was_lost;
+    uint8_t losses =
+        facts.losses > 0 ? facts.losses : was_lost(machine, sandbox);
     bool is_quick = facts.is_on_probation || age_ms <= QUICK_MS;
     bool is_alone;
 
@@ -189,6 +261,7 @@ static struct trouble_facts judge(const struct command_loss *loss,
     is_alone = is_quick ? loss->on_probation == 1
                         : facts.losses > 0 && loss->with_most == 1 &&
                               is_similar(facts.age_ms, age_ms);
+    add_tag(&facts, sandbox);
     facts.losses = one_more(losses);
     facts.quick = is_quick ? one_more(facts.quick) : 0;
     facts.alone = is_alone ? one_more(facts.alone) : 0;
@@ -204,20 +277,23 @@ static struct trouble_facts judge(const struct command_loss *loss,
 
 void troubles_lose_owner(struct apply *apply, struct sandbox *sandbox)
 {
-    struct registry *registry = &apply->machine->registry;
-    const struct command_loss *loss = &apply->machine->loss;
-    bool is_lost = loss->is_death && sandbox->status != SANDBOX_STOPPING;
+    struct command_machine *machine = apply->machine;
+    bool is_lost =
+        machine->loss.is_death && sandbox->status != SANDBOX_STOPPING;
+    uint8_t tag = sandbox->worker->loss_tag;
 
-    if (is_lost && (sandbox->was_lost || sandbox->is_troubled) &&
-        registry_put_facts(
-            registry, sandbox,
-            judge(loss, sandbox,
-                  registry_facts(&apply->machine->registry, sandbox))) != 0) {
+    if (is_lost && sandbox->was_lost && !has_begun(apply, sandbox)) {
+        tag = sandbox->loss_tag;
+    } else if (is_lost && (sandbox->was_lost || sandbox->is_troubled) &&
+               has_begun(apply, sandbox) &&
+               registry_put_facts(&machine->registry, sandbox,
+                                  judge(machine, sandbox)) != 0) {
         apply->lacks_memory = true;
     }
     apply_lose_owner(apply, sandbox);
     if (is_lost) {
         sandbox->was_lost = true;
+        sandbox->loss_tag = tag;
     }
 }
 
@@ -229,13 +305,43 @@ static struct trouble_facts without_last_loss(struct trouble_facts facts)
     facts.alone = facts.losses > 0 ? one_less(facts.alone) : 0;
     facts.is_on_probation = facts.is_on_probation && facts.quick > 0;
     facts.process = 0;
+    memmove(facts.tags, facts.tags + 1, TROUBLE_TAGS - 1);
+    facts.tags[TROUBLE_TAGS - 1] = 0;
     return facts;
+}
+
+/* Returns whether the worker's loss has counted, and makes it the last loss. */
+static bool find_loss(struct trouble_facts *facts, const struct worker *worker,
+                      uint32_t checksum)
+{
+    for (size_t i = 0; i < TROUBLE_TAGS && i < facts->losses; i++) {
+        if (worker->loss_tag != 0 && facts->tags[i] == worker->loss_tag) {
+            memmove(facts->tags + 1, facts->tags, i);
+            facts->tags[0] = worker->loss_tag;
+            return true;
+        }
+    }
+    return facts->tags[0] == 0 && facts->process == checksum;
+}
+
+static void take_back(struct apply *apply, struct sandbox *sandbox,
+                      struct trouble_facts facts)
+{
+    uint8_t tag = facts.tags[0];
+
+    facts = without_last_loss(facts);
+    facts.batch = facts.quick >= QUICK_BATCH ? facts.batch : 0;
+    update(apply, sandbox, facts);
+    if (sandbox->loss_tag == tag && tag != 0) {
+        sandbox->loss_tag = facts.tags[0];
+    }
 }
 
 void troubles_attached(struct apply *apply, const struct worker *worker,
                        struct bytes process)
 {
-    struct list *troubled = &apply->machine->registry.troubled;
+    struct command_machine *machine = apply->machine;
+    struct list *troubled = &machine->registry.troubled;
     uint32_t checksum = checksum_of(process);
     struct sandbox *released = NULL;
     struct list *next;
@@ -243,26 +349,33 @@ void troubles_attached(struct apply *apply, const struct worker *worker,
     if (checksum == 0 || !bytes_equal(process, worker->process)) {
         return;
     }
+    if (worker->loss_tag != 0) {
+        machine->loss_tags.outlived[worker->loss_tag / 8] |=
+            bit_of(worker->loss_tag);
+    }
     for (struct list *item = troubled->next; item != troubled; item = next) {
         const struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
+        struct trouble_facts facts = trouble->facts;
 
         next = item->next;
-        if (trouble->facts.process != checksum) {
+        if (!find_loss(&facts, worker, checksum)) {
             continue;
         }
-        /* One loss quarantines one sandbox. Should checksums collide, the id
-         * decides, since the order of the list differs between members. */
-        if (!trouble->facts.is_quarantined) {
-            struct trouble_facts facts = without_last_loss(trouble->facts);
-
-            facts.batch = facts.quick >= QUICK_BATCH ? facts.batch : 0;
-            update(apply, trouble->sandbox, facts);
+        /* One loss releases one sandbox. Among several the id decides, since
+         * the order of the list differs between members. */
+        if (!facts.is_quarantined) {
+            take_back(apply, trouble->sandbox, facts);
         } else if (released == NULL ||
                    bytes_compare(trouble->sandbox->id, released->id) < 0) {
             released = trouble->sandbox;
         }
     }
     if (released != NULL) {
+        struct trouble_facts facts =
+            registry_facts(&machine->registry, released);
+
+        ensure(find_loss(&facts, worker, checksum));
+        update(apply, released, facts);
         apply_try_again(apply, released);
     }
 }

@@ -77,14 +77,40 @@ static int take_revocations(struct command_machine *machine,
                            : revocations_add(&machine->revocations, entries, 0);
 }
 
+static void put_loss_tags(const struct command_machine *machine,
+                          struct buf *bytes, const void *item)
+{
+    const struct command_loss_tags *tags = &machine->loss_tags;
+
+    (void)item;
+    if (tags->last != 0) {
+        buf_put_u8(bytes, tags->last);
+        buf_put(bytes, tags->outlived, sizeof(tags->outlived));
+    }
+}
+
+static int take_loss_tags(struct command_machine *machine,
+                          struct fields *fields, void *item)
+{
+    struct command_loss_tags *tags = &machine->loss_tags;
+
+    (void)item;
+    tags->last = take_u8(fields);
+    for (size_t i = 0; i < sizeof(tags->outlived); i++) {
+        tags->outlived[i] = take_u8(fields);
+    }
+    return tags->last == 0 ? ERR_MALFORMED : 0;
+}
+
 /* The last column is the largest size of the value, in bytes. The encodings of
  * the two structures add at most the lengths of three names. */
-#define MACHINE_EXTRAS(ROW)                                              \
-    ROW(10, put_first_epoch, take_first_epoch, 8)                        \
-    ROW(20, backups_extra_put, backups_extra_take,                       \
-        sizeof(struct backups) + 12)                                     \
-    ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)         \
-    ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX) \
+#define MACHINE_EXTRAS(ROW)                                                  \
+    ROW(10, put_first_epoch, take_first_epoch, 8)                            \
+    ROW(20, backups_extra_put, backups_extra_take,                           \
+        sizeof(struct backups) + 12)                                         \
+    ROW(30, put_loss_tags, take_loss_tags, sizeof(struct command_loss_tags)) \
+    ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)             \
+    ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX)     \
     ROW(80, database_extra_put, database_extra_take, sizeof(struct database))
 
 #define AS_EXTRA(tag, put, take, size_max) {tag, put, take},
@@ -119,6 +145,30 @@ static int take_extension(struct command_machine *machine, struct fields *value,
     return ms > 0 && ms <= REGISTRY_EXTENSION_MS_MAX ? 0 : ERR_MALFORMED;
 }
 
+/* ordered_epoch:64 loss_tag:8 */
+static void put_losses(const struct command_machine *machine, struct buf *bytes,
+                       const void *item)
+{
+    const struct worker *worker = item;
+
+    (void)machine;
+    if (worker->ordered_epoch != 0 || worker->loss_tag != 0) {
+        buf_put_u64(bytes, worker->ordered_epoch);
+        buf_put_u8(bytes, worker->loss_tag);
+    }
+}
+
+static int take_losses(struct command_machine *machine, struct fields *value,
+                       void *item)
+{
+    struct worker *worker = item;
+
+    (void)machine;
+    worker->ordered_epoch = take_u64(value);
+    worker->loss_tag = take_u8(value);
+    return 0;
+}
+
 static void put_offer(const struct command_machine *machine, struct buf *bytes,
                       const void *item)
 {
@@ -138,6 +188,7 @@ static int take_offer(struct command_machine *machine, struct fields *value,
 
 const struct extra worker_extras[] = {
     {1, put_extension, take_extension},
+    {30, put_losses, take_losses},
     {60, put_offer, take_offer},
     {0},
 };
@@ -214,6 +265,33 @@ static int take_trouble(struct command_machine *machine, struct fields *value,
     return registry_put_facts(&machine->registry, sandbox, facts);
 }
 
+/* loss_tag:8, and the tags of its facts if it has a record. */
+static void put_tags(const struct command_machine *machine, struct buf *bytes,
+                     const void *item)
+{
+    static const uint8_t none[TROUBLE_TAGS] = {0};
+    const struct sandbox *sandbox = item;
+    struct trouble_facts facts = registry_facts(&machine->registry, sandbox);
+
+    if (sandbox->loss_tag != 0 || memcmp(facts.tags, none, sizeof(none)) != 0) {
+        buf_put_u8(bytes, sandbox->loss_tag);
+        buf_put(bytes, facts.tags, sandbox->is_troubled ? TROUBLE_TAGS : 0);
+    }
+}
+
+static int take_tags(struct command_machine *machine, struct fields *value,
+                     void *item)
+{
+    struct sandbox *sandbox = item;
+    struct trouble_facts facts = registry_facts(&machine->registry, sandbox);
+
+    sandbox->loss_tag = take_u8(value);
+    for (size_t i = 0; sandbox->is_troubled && i < TROUBLE_TAGS; i++) {
+        facts.tags[i] = take_u8(value);
+    }
+    return registry_put_facts(&machine->registry, sandbox, facts);
+}
+
 static void put_alarm(const struct command_machine *machine, struct buf *bytes,
                       const void *item)
 {
@@ -259,6 +337,7 @@ static int take_deployment(struct command_machine *machine,
 const struct extra sandbox_extras[] = {
     {30, put_start, take_start},
     {31, put_trouble, take_trouble},
+    {32, put_tags, take_tags},
     {40, put_alarm, take_alarm},
     {60, put_deployment, take_deployment},
     {0},

@@ -72,10 +72,12 @@ struct worker {
     uint64_t member;        /* id of the member it is attached to */
     uint32_t term_ms; /* longest time before expiry that a member has asked for
                          during this lease */
-    uint32_t extension_ms; /* added to stop_budget_ms and to the term, for a
-                              node with many processes */
-    struct bytes process;  /* the process with the lease, in the form of
-                              cluster/process.h; owned; empty: unknown */
+    uint32_t extension_ms;  /* added to stop_budget_ms and to the term, for a
+                               node with many processes */
+    struct bytes process;   /* the process with the lease, in the form of
+                               cluster/process.h; owned; empty: unknown */
+    uint64_t ordered_epoch; /* suspects up to it were told to start here */
+    uint8_t loss_tag;       /* of the end of its last lease: troubles.h */
     enum worker_serves serves;
     enum worker_standing standing; /* this and the next three outlive the
                                       lease */
@@ -140,9 +142,10 @@ struct sandbox {
     struct registry_item item;
     struct resources need;
     /* Eight bytes in all, since there may be a million sandboxes. */
-    enum sandbox_status status : 8;
-    enum sandbox_mode mode : 4;   /* from `options` */
+    enum sandbox_status status : 3;
+    enum sandbox_mode mode : 1;   /* from `options` */
     unsigned replicas_wanted : 4; /* idem */
+    uint8_t loss_tag;             /* of the loss in `was_lost`: troubles.h */
     uint8_t failures;             /* failed starts in a row */
     uint8_t priority;             /* 0..REGISTRY_PRIORITY_MAX */
     uint8_t replica_count;

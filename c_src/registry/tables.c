@@ -144,6 +144,7 @@ static void leave_owner(struct registry *registry, struct sandbox *sandbox)
     sandbox->worker = NULL;
     sandbox->item.started_tick = 0;
     sandbox->was_lost = false;
+    sandbox->loss_tag = 0;
     troubles_follow_owner(registry, sandbox);
 }
 

@@ -12,6 +12,7 @@ enum {
      * forgotten. */
     TROUBLE_STABLE_MS = 60000,
     TROUBLE_TICK_MS = 64, /* unit of sandbox->item.started_tick */
+    TROUBLE_TAGS = 6,     /* losses of a sandbox that can be taken back */
 };
 
 #define TROUBLE_TICK_MAX UINT32_C(0x7fffffff)
@@ -29,6 +30,9 @@ struct trouble_facts {
     uint32_t process; /* checksum of the process of that node; 0: unknown */
     /* The same for all suspects that lost a node in one batch; 0: none. */
     uint32_t batch;
+    /* Since cluster version 5 each loss of a node has a tag, 1 to 255 in turn.
+     * Those of the counted losses, the last one first; 0: unknown. */
+    uint8_t tags[TROUBLE_TAGS];
 };
 
 struct trouble {

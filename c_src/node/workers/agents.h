@@ -60,6 +60,7 @@ struct agent {
     uint64_t names_index;   /* it knows those of entries until here */
     uint64_t renewed_ahead; /* last entry that renews it; see renewals.c */
     bool may_end_ahead;     /* an entry not yet applied may end its lease */
+    uint64_t ordered_epoch; /* in the last proposed ORDERED */
     bool is_proven_dead;    /* its run is over; RELEASE follows */
     struct bytes process;   /* encoded (cluster/worker_process.h); owned */
     enum worker_serves serves;

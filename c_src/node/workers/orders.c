@@ -274,6 +274,23 @@ void orders_yield(struct node *node, struct sandbox *sandbox)
     }
 }
 
+/* Tells the log that a suspect goes to a worker that is connected, so that the
+ * loss of this node counts against it (command/command_troubles.c). That is on
+ * its way before the order, which waits for the state. */
+static void note_suspect(struct node *node, struct agent *agent,
+                         const struct sandbox *sandbox)
+{
+    if ((sandbox->was_lost || sandbox->is_troubled) && agent->link != NULL &&
+        sandbox->epoch > agent->ordered_epoch &&
+        node->machine.version >= COMMAND_VERSION_5) {
+        agent->ordered_epoch = sandbox->epoch;
+        consensus_submit(node, &(struct command){.type = COMMAND_ORDERED,
+                                                 .worker = agent->worker,
+                                                 .lease = agent->lease,
+                                                 .epoch = sandbox->epoch});
+    }
+}
+
 void orders_start(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
@@ -286,6 +303,7 @@ void orders_start(struct node *node, struct sandbox *sandbox)
         orders_yield(node, sandbox);
         return;
     }
+    note_suspect(node, agent, sandbox);
     await_effect(node, note);
     note->start_again_ms = 0;
     if (note->sealing_epoch == sandbox->epoch) {

@@ -299,6 +299,135 @@ static void snapshots_keep_the_evidence_and_the_specification(void **state)
     assert_bytes(sandbox_of(f, "x")->spec, "new", 3);
 }
 
+/* --- Version 5 ----------------------------------------------------------- */
+
+/* The worker is cut off while the others go on, and keeps its process. */
+static void attach_as(struct fixture *f, const char *name)
+{
+    struct command command;
+
+    (void)snprintf(incarnation, sizeof(incarnation), "%016u", ++runs);
+    command = attach_of(name, incarnation);
+    command.type = COMMAND_ATTACH_PROCESS;
+    command.agent.process = text(name);
+    assert_ok(apply(f, command));
+}
+
+static void place_on(struct fixture *f, const char *name)
+{
+    assert_ok(apply(f, place_of("x", sandbox_of(f, "x")->epoch, name,
+                                worker_of(f, name)->lease)));
+}
+
+static void lose(struct fixture *f, const char *name)
+{
+    assert_ok(
+        apply(f, lease_of(COMMAND_RELEASE, name, worker_of(f, name)->lease)));
+    buf_clear(&f->trace);
+    through_a_snapshot(f);
+}
+
+static void run_and_lose(struct fixture *f, const char *name)
+{
+    attach_as(f, name);
+    place_on(f, name);
+    assert_ok(apply(f, started_of("x", sandbox_of(f, "x")->epoch, "pid")));
+    lose(f, name);
+}
+
+static void a_first_lost_lease_does_not_count(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_5, true);
+    lose(f, "a");
+    attach(f, true);
+    through_a_snapshot(f);
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 4);
+}
+
+/* Of three losses, each subset is taken back, the first loss first. */
+static void lost_leases_are_taken_back_in_any_order(void **state)
+{
+    static const char *const names[] = {"c", "d", "e"};
+
+    for (unsigned alive = 0; alive < 8; alive++) {
+        struct fixture *f;
+        unsigned deaths = 3;
+
+        assert_ok(tear_down_machine(state));
+        assert_ok(set_up_machine(state));
+        f = *state;
+        given(f, COMMAND_VERSION_5, true);
+        lose(f, "a");
+        attach(f, true);
+        for (size_t i = 0; i < 3; i++) {
+            run_and_lose(f, names[i]);
+        }
+        for (size_t i = 0; i < 3; i++) {
+            if ((alive & 1U << i) != 0) {
+                attach_as(f, names[i]);
+                deaths--;
+            }
+        }
+        start(f, "x");
+        assert_int_equal(losses_until_quarantine(f, 500, 500), 4 - deaths);
+    }
+}
+
+static void an_earlier_node_that_returns_ends_the_quarantine(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_5, true);
+    lose(f, "a");
+    run_and_lose(f, "c");
+    run_and_lose(f, "d");
+    run_and_lose(f, "e");
+    assert_ok(quarantine(f, "x"));
+    attach_as(f, "c");
+    assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_UNPLACED);
+}
+
+static void nodes_that_were_dead_before_do_not_count(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_5, true);
+    lose(f, "a");
+    for (int i = 0; i < 10; i++) {
+        attach(f, false);
+        place_on(f, "a");
+        lose(f, "a");
+        assert_false(sandbox_of(f, "x")->is_troubled);
+    }
+    attach(f, false);
+    start(f, "x");
+    assert_int_equal(losses_until_quarantine(f, 500, 500), 3);
+}
+
+static void a_start_that_kills_its_node_counts(void **state)
+{
+    struct fixture *f = *state;
+
+    given(f, COMMAND_VERSION_5, true);
+    lose(f, "a");
+    for (int i = 0; i < 3; i++) {
+        struct command ordered;
+
+        assert_err(quarantine(f, "x"), ERR_STALE_EPOCH);
+        attach(f, false);
+        place_on(f, "a");
+        ordered = lease_of(COMMAND_ORDERED, "a", worker_of(f, "a")->lease);
+        ordered.epoch = sandbox_of(f, "x")->epoch;
+        assert_ok(apply(f, ordered));
+        through_a_snapshot(f);
+        lose(f, "a");
+    }
+    assert_ok(quarantine(f, "x"));
+}
+
 #define HALT "h\2w\14quorate_haltw\1x"
 
 static void a_halted_sandbox_waits_for_a_retry(void **state)
@@ -358,6 +487,11 @@ int main(void)
         TEST(an_unrelated_loss_after_the_culprit_convicts_nobody),
         TEST(the_culprit_releases_the_victim_of_an_unrelated_loss),
         TEST(snapshots_keep_the_evidence_and_the_specification),
+        TEST(a_first_lost_lease_does_not_count),
+        TEST(lost_leases_are_taken_back_in_any_order),
+        TEST(an_earlier_node_that_returns_ends_the_quarantine),
+        TEST(nodes_that_were_dead_before_do_not_count),
+        TEST(a_start_that_kills_its_node_counts),
     };
 
     return cmocka_run_group_tests_name("command_troubles", tests, NULL, NULL);
