@@ -128,6 +128,10 @@ const struct trace_context *requests_context(const struct node *node);
 /* Starts a request where it has to be answered. */
 void request_start(struct node *node, struct request *request);
 
+/* Handles a call that a new cluster can't answer yet. It waits if the first
+ * members are there, and otherwise fails with `no_quorum`. */
+void request_await_members(struct node *node, struct request *request);
+
 /* request_read() begins a linearizable read; leader only, or a member that
  * knows the leader. request_at_read() continues after it, unless it fails. */
 void request_read(struct node *node, struct request *request);

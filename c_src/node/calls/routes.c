@@ -71,12 +71,37 @@ void request_fail_or_park(struct node *node, struct request *request, int err)
     }
 }
 
+/* Returns whether a new cluster has its members, so that its leader is about to
+ * complete the bootstrap. */
+static bool has_first_members(const struct node *node)
+{
+    uint32_t count = members_up(&node->members);
+
+    /* Spare members, and those without a vote, count as well. */
+    for (const struct link *link = links_next(node, NULL); link != NULL;
+         link = links_next(node, link)) {
+        count += link->member == NULL && link->join_ms != 0;
+    }
+    return count >= node->machine.awaited_members &&
+           count >= node->settings->cluster_size &&
+           node->machine.outgoing.phase == MERGE_NONE;
+}
+
+void request_await_members(struct node *node, struct request *request)
+{
+    if (has_first_members(node)) {
+        park(node, request);
+    } else {
+        request_fail(node, request, ERR_NO_QUORUM);
+    }
+}
+
 static void go_on_after_read(struct node *node, struct request *request)
 {
     if (request->api.route == API_READ && request->api.type != API_STATUS &&
         node_awaits_members(node)) {
         /* Other nodes may be another new cluster, with a majority as well. */
-        request_fail(node, request, ERR_NO_QUORUM);
+        request_await_members(node, request);
     } else {
         request_at_read(node, request);
     }
@@ -156,7 +181,7 @@ static void start_as_leader(struct node *node, struct request *request)
     if (request->is_unknown) {
         request_read(node, request);
     } else if (node_awaits_members(node) && !is_about_members(request)) {
-        request_fail(node, request, ERR_NO_QUORUM);
+        request_await_members(node, request);
     } else if (consensus_has_quorum(node) &&
                node->machine.outgoing.phase == MERGE_NONE) {
         handler_of(node, &request->api)->lead(node, request);
@@ -193,8 +218,9 @@ static bool may_raise_version(const struct node *node)
 {
     enum { RAISE_MS = 1000 };
 
-    return consensus_is_leader(node) &&
-           node->now_ms < consensus_leader_since_ms(node) + RAISE_MS;
+    return (node_awaits_members(node) && has_first_members(node)) ||
+           (consensus_is_leader(node) &&
+            node->now_ms < consensus_leader_since_ms(node) + RAISE_MS);
 }
 
 static void caught_up(struct node *node, struct consensus_read *read, int rv)

@@ -175,9 +175,6 @@ static int take_items(struct node *node, const struct api_request *api,
         return config_input_table(node, api->config.terms[0], ret_items,
                                   answer);
     }
-    if (node_awaits_members(node)) {
-        return ERR_NO_QUORUM;
-    }
     return api->type == API_CONFIG_REVERT
                ? config_input_revision(node, api->config.terms[0], ret_items,
                                        answer)
@@ -216,11 +213,20 @@ static void plan(struct node *node, struct request *request)
     buf_close(&patch);
 }
 
-#define CHANGE(function)                                                     \
-    {                                                                        \
-        .type = API_CONFIG_##function, .repeat = HANDLER_BY_COMMAND,         \
-        .command = COMMAND_CONFIGURE, .lead = request_read, .at_read = plan, \
-        .applied = applied                                                   \
+static void plan_when_formed(struct node *node, struct request *request)
+{
+    if (node_awaits_members(node) && !is_import(&request->api)) {
+        request_await_members(node, request);
+    } else {
+        plan(node, request);
+    }
+}
+
+#define CHANGE(function)                                             \
+    {                                                                \
+        .type = API_CONFIG_##function, .repeat = HANDLER_BY_COMMAND, \
+        .command = COMMAND_CONFIGURE, .lead = request_read,          \
+        .at_read = plan_when_formed, .applied = applied              \
     }
 
 const struct handler config_change_handlers[] = {

@@ -267,6 +267,30 @@ static void a_call_after_the_start_waits_for_a_leader(void **state)
                     3 * f->node->settings->election_timeout_ms);
 }
 
+static void calls_wait_for_the_end_of_a_bootstrap(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *caller;
+    uint32_t calls[3];
+
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_set(f, i, "cluster_size", "3");
+        fixture_start(f, i);
+    }
+    caller = fixture_connect(f, 0, "c@127.0.0.1", 0);
+    await(f, members_up(&f->members[0].node->members) == 3 &&
+                 members_up(&f->members[1].node->members) == 3 &&
+                 members_up(&f->members[2].node->members) == 3 &&
+                 consensus_leader(f->node) != 0);
+    assert_true(node_awaits_members(f->node));
+    calls[0] = remote_ask(caller, "quorate", "sandbox", "[\"a\"]");
+    calls[1] = remote_ask(caller, "quorate", "stop_sandbox", "[\"a\"]");
+    calls[2] = remote_ask(caller, "config_sync", "set", "[#{\"a\" => 1}]");
+    assert_has(fixture_await_answer(f, caller, calls[0]), "not_found");
+    assert_has(fixture_await_answer(f, caller, calls[1]), "not_found");
+    assert_has(fixture_await_answer(f, caller, calls[2]), "revision");
+}
+
 static void a_call_too_many_is_refused_at_once(void **state)
 {
     struct fixture *f = *state;
@@ -362,6 +386,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             a_call_after_the_start_waits_for_a_leader, fixture_three,
             fixture_close),
+        cmocka_unit_test_setup_teardown(calls_wait_for_the_end_of_a_bootstrap,
+                                        fixture_three, fixture_close),
         cmocka_unit_test_setup_teardown(a_call_too_many_is_refused_at_once,
                                         fixture_idle, fixture_close),
         cmocka_unit_test_setup_teardown(
