@@ -13,7 +13,8 @@
 %% a port or a directory that is taken is free again some day, and a file that is
 %% wrong is mended. When the application starts, somebody waits for the answer, so
 %% a complaint about the configuration (78; 64 about `settings') is the end of it, unless
-%% what is wrong is only that the member before this one has not left yet.
+%% what is wrong is only that the member before this one has not left yet. A member
+%% that exits to rejoin, since it was replaced, is always started again, and the wait begins again.
 -module(quorate_member).
 -behaviour(gen_server).
 
@@ -54,7 +55,7 @@
 %% @doc Starts the member, and returns once it serves.
 -spec start_link(quorate_config:member()) -> gen_server:start_ret().
 start_link(Member) ->
-    gen_server:start_link({local, ?MODULE}, ?MODULE, Member, [{timeout, ?READY_MS + 5000}]).
+    gen_server:start_link({local, ?MODULE}, ?MODULE, Member, []).
 
 %% @doc Finds the program: the configured one, or the one in `priv', or the one on the PATH.
 -spec find_program(quorate_config:member()) -> {ok, file:filename_all()} | {error, string()}.
@@ -80,8 +81,7 @@ find_program(#{daemon_path := Path}) ->
 -spec init(quorate_config:member()) -> {ok, #state{}, {continue, started}} | {stop, term()}.
 init(Member) ->
     _ = process_flag(trap_exit, true),
-    Until = erlang:monotonic_time(millisecond) + ?READY_MS,
-    case await_ready(open(#state{member = Member}), Until) of
+    case await_ready(open(#state{member = Member})) of
         {ok, State} -> self() ! tell_worker, {ok, State, {continue, started}};
         {error, Text} -> {stop, {shutdown, Text}}
     end.
@@ -265,6 +265,9 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
 
 %% Waits for a member at the start of the application. One that exits is started again for a
 %% short time: a previous member may still be using the data directory.
+await_ready(State) ->
+    await_ready(State, erlang:monotonic_time(millisecond) + ?READY_MS).
+
 await_ready(#state{port = Port} = State, Until) ->
     receive
         {Port, {data, {eol, <<"ready ", Where/binary>>}}} ->
@@ -280,7 +283,10 @@ await_ready(#state{port = Port} = State, Until) ->
         {Port, {exit_status, ?BAD_OPTION}} ->
             {error, failed(State, ?BAD_OPTION)};
         {Port, {exit_status, Status}} ->
-            start_again(State, Status, Until);
+            case rejoins(Status, State) of
+                true -> await_ready(open(after_pause(Status, State)));
+                false -> start_again(State, Status, Until)
+            end;
         {'EXIT', Port, epipe} ->
             %% It exited before the cookie was written, and the exit status is lost.
             start_again(State, 1, Until)
@@ -299,8 +305,11 @@ tell_exit(Status, Pause, #state{member = #{name := Name, data_dir := Dir}}) ->
         false -> quorate_agent:member_event({member_failed, Name})
     end.
 
-log_exit(Status, Pause, #state{member = #{data_dir := Dir}} = State) ->
-    case Status =:= 0 andalso quorate_data_dir:begins_anew(Dir) of
+rejoins(Status, #state{member = #{data_dir := Dir}}) ->
+    Status =:= 0 andalso quorate_data_dir:begins_anew(Dir).
+
+log_exit(Status, Pause, State) ->
+    case rejoins(Status, State) of
         true -> logger:notice("~ts", [text(State, "starts again, as a new member")]);
         false -> logger:warning("~ts; starting it again in ~b ms", [failed(State, Status), Pause])
     end.
@@ -349,13 +358,14 @@ host(Host) -> Host.
 
 start_again(#state{pause = Pause} = State, Status, Until) ->
     case left(Until) > Pause + ?READY_MS - ?START_AGAIN_MS of
-        true ->
-            ok = log_exit(Status, Pause, State),
-            ok = timer:sleep(Pause),
-            await_ready(open(State#state{pause = min(2 * Pause, ?PAUSE_START_MAX_MS)}), Until);
-        false ->
-            {error, failed(State, Status)}
+        true -> await_ready(open(after_pause(Status, State)), Until);
+        false -> {error, failed(State, Status)}
     end.
+
+after_pause(Status, #state{pause = Pause} = State) ->
+    ok = log_exit(Status, Pause, State),
+    ok = timer:sleep(Pause),
+    State#state{pause = min(2 * Pause, ?PAUSE_START_MAX_MS)}.
 
 left(Until) ->
     max(0, Until - erlang:monotonic_time(millisecond)).

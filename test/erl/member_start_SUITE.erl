@@ -1,0 +1,47 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The start of the application, if its embedded member meets an obstacle.
+-module(member_start_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-include("quorate_test.hrl").
+-compile([export_all, nowarn_export_all]).
+
+suite() -> [{timetrap, {seconds, 90}}].
+
+all() -> [a_late_exit_to_rejoin].
+
+init_per_suite(Config) ->
+    [{context, quorate_ct:start(member_start)} | Config].
+
+end_per_suite(Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+end_per_testcase(_, Config) ->
+    quorate_ct:end_all(?config(context, Config)).
+
+%% The member learns that it was replaced when other exits are no longer retried.
+a_late_exit_to_rejoin(Config) ->
+    Dir = work(Config, "rejoins"),
+    Program = script(Config, "rejoins.sh",
+                     ["rm '", Dir, "/joining' 2>/dev/null && exec '", quorate_ct:program(), "' \"$@\"\n"
+                      "sleep 8.5; mkdir -m 700 '", Dir, "'; : >'", Dir, "/joining'\n"]),
+    Node = quorate_ct:node(?config(context, Config), "rejoins"),
+    ?assertMatch({ok, _}, start(Node, [{daemon_path, Program}, {data_dir, Dir}])),
+    ?assertMatch(#{members := 1}, quorate_ct:call(Node, quorate, status, [])).
+
+%% Internals
+
+work(Config, Name) -> filename:join(maps:get(work, ?config(context, Config)), Name).
+
+script(Config, Name, Text) ->
+    File = work(Config, Name),
+    ok = file:write_file(File, ["#!/bin/sh\n", Text]),
+    ok = file:change_mode(File, 8#755),
+    File.
+
+start(Node, Settings) ->
+    quorate_ct:call(Node, erlang, apply, [fun() ->
+        _ = application:load(quorate),
+        ok = application:set_env([{quorate, Settings}]),
+        application:ensure_all_started(quorate)
+    end, []], infinity).
