@@ -40,7 +40,7 @@ patch(Patch, Items) ->
 
 %% @doc Decodes a value. Fails if this release of OTP can't.
 -spec term(binary()) -> term().
-term(Value) -> binary_to_term(<<?VERSION, Value/binary>>).
+term(Value) -> quorate_etf:decode(<<?VERSION, Value/binary>>).
 
 -spec bytes(term()) -> binary().
 bytes(Term) ->

@@ -54,7 +54,7 @@ encode(Key, Max) ->
 decode(<<?VERSION, ?COMPRESSED, _/binary>> = Bytes) ->
     Bytes;
 decode(<<?VERSION, _/binary>> = Bytes) ->
-    try binary_to_term(Bytes) of
+    try quorate_etf:decode(Bytes) of
         Key ->
             case encode(Key, byte_size(Bytes)) of
                 {ok, Bytes} -> Key;

@@ -99,7 +99,7 @@ encode(Timers) ->
 
 -spec decode(binary()) -> timers().
 decode(<<>>) -> #{};
-decode(Bytes) -> binary_to_term(Bytes).
+decode(Bytes) -> quorate_etf:decode(Bytes).
 
 -spec earliest(timers()) -> pos_integer() | infinity.
 earliest(Timers) ->

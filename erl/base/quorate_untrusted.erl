@@ -34,7 +34,7 @@ key(Term) -> term_to_binary(Term, [deterministic, {minor_version, 2}]).
 %% @doc Returns the term of a stored value. Only for the sandbox that has written it. What it wrote
 %% before it was isolated has no mark.
 -spec trust(term()) -> term().
-trust({?MARK, Bytes}) when is_binary(Bytes) -> binary_to_term(Bytes);
+trust({?MARK, Bytes}) when is_binary(Bytes) -> quorate_etf:decode(Bytes);
 trust(Term) -> Term.
 
 %% @doc See {@link quorate:decode_isolated/1}.
@@ -195,7 +195,7 @@ read_atoms(File) ->
     end.
 
 read_literals(<<Size:32, Literal:Size/binary, Rest/binary>>) ->
-    _ = binary_to_term(Literal),
+    _ = quorate_etf:decode(Literal),
     read_literals(Rest);
 read_literals(_) ->
     ok.

@@ -90,7 +90,7 @@ load(Id, Epoch, Wanted, Timeout) ->
 read(Id, Copy, Timeout) ->
     case quorate_client:repeatable(state_replicator, stored_value,
                                    [Id, Copy, #{timeout => Timeout}], Timeout) of
-        {ok, Stored, Options} -> {ok, Stored, binary_to_term(Options)};
+        {ok, Stored, Options} -> {ok, Stored, quorate_etf:decode(Options)};
         {error, {undef, _}} -> {error, unsupported};
         {error, Reason} -> {error, Reason}
     end.
@@ -112,7 +112,7 @@ encode(State) -> term_to_binary(State, [{minor_version, 2}]).
 state(Store) ->
     case content(Store) of
         {<<>>, _} -> undefined;
-        {State, _} -> {ok, binary_to_term(State)}
+        {State, _} -> {ok, quorate_etf:decode(State)}
     end.
 
 %% @doc Returns the version of the newest state, or `undefined' without a state.

@@ -131,7 +131,7 @@ handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State)
   when byte_size(Frame) >= ?COLLECT_SIZE ->
     {noreply, order(binary_to_term(Frame), State), hibernate};
 handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State) ->
-    {noreply, order(binary_to_term(Frame), State)};
+    {noreply, order(quorate_etf:decode(Frame), State)};
 handle_info({{?MODULE, Number}, Reply}, State) ->
     {noreply, put_frame(quorate_frame:reply(Number, Reply, simpler(Reply)), State)};
 %% A port doesn't close a descriptor that it has not opened itself.

@@ -82,7 +82,7 @@ open(Stored, Options) ->
     end.
 
 decode({<<>>, _}) -> throw({error, not_found});
-decode({State, _}) -> binary_to_term(State).
+decode({State, _}) -> quorate_etf:decode(State).
 
 state_in({Place, Head, IsExact}, History) ->
     {ok, decode(quorate_history:content(Place, History)),

@@ -142,7 +142,7 @@ read(Path) ->
     case file:read_file(Path) of
         {ok, <<?MAGIC, Crc:32, Bytes/binary>>} ->
             case erlang:crc32(Bytes) of
-                Crc -> {ok, binary_to_term(Bytes)};
+                Crc -> {ok, quorate_etf:decode(Bytes)};
                 _ -> {error, corrupt}
             end;
         {ok, <<"QLM", _/binary>>} -> {error, newer_format};

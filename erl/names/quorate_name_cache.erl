@@ -255,7 +255,7 @@ forget_node(Node, Epoch) ->
 
 %% A name with atoms that this node doesn't know is not remembered here.
 forget_encoded(Encoded, Epoch) ->
-    try binary_to_term(Encoded, [safe]) of
+    try quorate_etf:decode(Encoded, [safe]) of
         Name -> forget_name(Name, Epoch)
     catch
         error:badarg -> ok

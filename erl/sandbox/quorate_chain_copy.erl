@@ -71,7 +71,7 @@ history(Release, Stored, Limits) ->
 state(<<>>) ->
     undefined;
 state(Bytes) ->
-    case binary_to_term(Bytes) of
+    case quorate_etf:decode(Bytes) of
         undefined -> undefined;
         State -> {ok, State}
     end.

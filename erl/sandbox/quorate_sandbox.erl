@@ -198,13 +198,13 @@ handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     ok = quorate_storage:take_over(Id, Epoch, State#state.options, State#state.pid),
     {noreply, note_unsaved(State1#state{epoch = Epoch, checkpoints = Checkpoints1})};
 handle_cast({change, Bytes}, #state{options = Before} = State) ->
-    Options = binary_to_term(Bytes),
+    Options = quorate_etf:decode(Bytes),
     case maps:find(isolation, Options) =:= maps:find(isolation, Before) of
         true -> {noreply, changed(Options, State)};
         false -> isolate(Options, State)
     end;
 handle_cast({change_spec, Spec}, State) ->
-    case quorate_spec:parse(binary_to_term(Spec)) of
+    case quorate_spec:parse(quorate_etf:decode(Spec)) of
         {ok, Child} -> {noreply, State#state{child = quorate_spec:adapt(Child, State#state.pid)}};
         {error, Reason} -> {noreply, complain({options, [Reason]}, State)}
     end;
@@ -261,9 +261,9 @@ handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State
 %% Internals: the child
 
 read(#{spec := Spec, options := Bytes, state := Stored} = Order, #state{id = Id, epoch = Epoch}) ->
-    Options = binary_to_term(Bytes),
+    Options = quorate_etf:decode(Bytes),
     ok = quorate_deployments:grant(Id, Options, maps:get(deployment, Order, none)),
-    {binary_to_term(Spec), Options, quorate_storage:open(Id, Epoch, Options, Stored),
+    {quorate_etf:decode(Spec), Options, quorate_storage:open(Id, Epoch, Options, Stored),
      maps:get(restore, Order, none)}.
 
 start(Spec, Options, From, State) ->

@@ -24,7 +24,7 @@ open(Id, Epoch, Options, Stored) ->
     case {Epoch > 0 andalso quorate_chain:is_chained(Options), Stored} of
         {true, _} -> {chain, admit(quorate_chain_store:open(Id, Epoch, Options, Stored))};
         {false, none} -> {undefined, undefined};
-        {false, {Version, Value}} -> {{ok, binary_to_term(Value)}, Version}
+        {false, {Version, Value}} -> {{ok, quorate_etf:decode(Value)}, Version}
     end.
 
 %% @doc Reads the state for a child that restarts under the same epoch, after {@link close/2}. A

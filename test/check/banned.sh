@@ -71,6 +71,10 @@ banned "use ensure() of base/ensure.h, which stays on in release builds" \
 
 banned "atoms are never freed; make no atom of what somebody sends" \
     "$(calls 'list_to_atom|binary_to_atom')" "${erl_files[@]}"
+mapfile -t decoders < <(printf '%s\n' "${erl_files[@]}" "${ex_files[@]}" |
+    grep -v '^erl/base/quorate_etf\.erl$')
+banned "it can crash the virtual machine; use quorate_etf:decode" \
+    'binary_to_term[ ]*[(/]' "${decoders[@]}"
 banned "use logger" "$(calls 'io:format|io:fwrite|erlang:display')" \
     "${erl_files[@]}"
 banned "atoms are never freed; make no atom of what somebody sends" \
