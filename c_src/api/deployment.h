@@ -6,6 +6,9 @@
 #include "api/request.h"
 #include "registry/release_limits.h"
 
+/* The reason in the status of a deployment that has no evidence. */
+#define RELEASE_UNTESTED "untested: no write on the new release"
+
 struct deployment_options {
     struct bytes to; /* a version, or the beginning of a digest; or empty */
     uint32_t share;

@@ -158,6 +158,10 @@
     ASK(DEPLOY_FINISH, "deploy finish", deploy_run, deploy_finish_question,    \
         "APP|NUMBER", 1, ASKS, "make the new release current",                 \
         "quorate deploy finish shop -t q1@10.0.0.1")                           \
+    ASK(DEPLOY_DROPPED, "deploy dropped", deploy_dropped_run,                  \
+        deploy_dropped_question, "APP|NUMBER", 1, ASKS,                        \
+        "list the states a rollback dropped",                                  \
+        "quorate deploy dropped shop -t q1@10.0.0.1")                          \
     ASK(DEPLOY_DISCARD, "deploy discard", deploy_run, deploy_discard_question, \
         "APP|NUMBER", 1, ASKS, "delete the states a rollback dropped",         \
         "quorate deploy discard shop -t q1@10.0.0.1")                          \

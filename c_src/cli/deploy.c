@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate deploy`: calls the module `deployment`, and with --wait asks for the
  * status until the deployment has a result, or needs a person. */
+#include "api/deployment.h"
 #include "base/err.h"
 #include "cli/client.h"
 #include "cli/commands.h"
@@ -171,16 +172,11 @@ static int read_words(struct options *options, struct buf *error)
     return rv;
 }
 
-/* Elixir users may write the application as `:shop`. */
 static void put_call(struct buf *out, const struct options *options)
 {
-    struct bytes app = text_trimmed(bytes_of_string(options->local.words[0]));
     struct pairs pairs = {.count = 0};
     struct buf no_text;
 
-    if (app.size > 0 && app.data[0] == ':') {
-        app = bytes_of(app.data + 1, app.size - 1);
-    }
     buf_init(&no_text, 0);
     buf_init(&pairs.terms, CALL_SIZE_MAX);
     if (options->command != OPTIONS_DEPLOY_STATUS) {
@@ -191,7 +187,7 @@ static void put_call(struct buf *out, const struct options *options)
     etf_put_atom(out,
                  options_command_name(options->command) + sizeof("deploy"));
     etf_put_list(out, 2);
-    etf_put_binary(out, app);
+    etf_put_binary(out, deploy_target(options));
     etf_put_map(out, pairs.count);
     buf_put_bytes(out, buf_bytes(&pairs.terms));
     etf_put_nil(out);
@@ -213,7 +209,8 @@ static const struct {
     {"ambiguous_release", "the workers have several new releases; choose a "
                           "digest of `quorate deploy list` with --to"},
     {"in_progress", "a deployment of this application, or its rollback, is in "
-                    "progress; see `quorate deploy status`"},
+                    "progress; see `quorate deploy status`. To deploy another "
+                    "release, run `quorate deploy rollback --wait` first"},
     {"schema_goes_down", "the new release has a lower schema, or a server with "
                          "a lower vsn, so it can't read the stored states"},
     {"drop_writes_not_confirmed",
@@ -336,6 +333,21 @@ static enum cli_exit await_result(const struct options *options,
     return result_of(status, wants_rollback);
 }
 
+/* Pipelines look only at the exit code and at standard error. */
+static void tell_untested(struct bytes status)
+{
+    struct etf_reader reader = etf_reader_of(deploy_field(status, "reason"));
+    struct bytes reason;
+
+    if (etf_read_binary(&reader, &reason) == 0 &&
+        bytes_is(reason, RELEASE_UNTESTED)) {
+        (void)fprintf(stderr,
+                      "quorate: warning: nothing was tested: no sandbox has "
+                      "written its state on the new release. Send it traffic, "
+                      "or give a longer --min-healthy-time\n");
+    }
+}
+
 int deploy_run(const struct options *options)
 {
     struct ask_reply reply;
@@ -352,6 +364,7 @@ int deploy_run(const struct options *options)
                                    ? await_result(options, &reply)
                                    : CLI_EXIT_OK;
 
+        tell_untested(deploy_value(buf_bytes(&reply.result)));
         code = client_print(options, buf_bytes(&reply.result));
         code = code != CLI_EXIT_OK ? code : result;
     }

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "cli/fields.h"
 #include "cli/render.h"
+#include "config/text.h"
 #include "etf/reader.h"
 
 #include "json/json.h"
@@ -14,7 +15,7 @@
 
 /* --- Values --------------------------------------------------------------- */
 
-static struct bytes field(struct bytes map, const char *key)
+struct bytes deploy_field(struct bytes map, const char *key)
 {
     struct bytes value;
 
@@ -32,9 +33,18 @@ struct bytes deploy_value(struct bytes answer)
                : bytes_of(NULL, 0);
 }
 
+struct bytes deploy_target(const struct options *options)
+{
+    struct bytes app = text_trimmed(bytes_of_string(options->local.words[0]));
+
+    return app.size > 0 && app.data[0] == ':'
+               ? bytes_of(app.data + 1, app.size - 1)
+               : app;
+}
+
 bool deploy_has(struct bytes map, const char *key, const char *atom)
 {
-    struct etf_reader reader = etf_reader_of(field(map, key));
+    struct etf_reader reader = etf_reader_of(deploy_field(map, key));
 
     return etf_take_atom(&reader, atom);
 }
@@ -69,8 +79,8 @@ static void each(struct buf *text, struct bytes raw,
 
 void deploy_progress(struct bytes status, char *ret_line, size_t room)
 {
-    struct etf_reader reader = etf_reader_of(field(status, "status"));
-    struct bytes counts = field(status, "sandboxes");
+    struct etf_reader reader = etf_reader_of(deploy_field(status, "status"));
+    struct bytes counts = deploy_field(status, "sandboxes");
     struct bytes name;
     int size;
 
@@ -95,12 +105,12 @@ static void put_release(struct buf *text, const char *label,
                         struct bytes release)
 {
     buf_printf(text, LABEL, label);
-    put_plain(text, field(release, "vsn"));
+    put_plain(text, deploy_field(release, "vsn"));
     buf_printf(text, " (");
     if (deploy_has(release, "digest", "undefined")) {
         buf_printf(text, "modules are missing");
     } else {
-        put_plain(text, field(release, "digest"));
+        put_plain(text, deploy_field(release, "digest"));
     }
     buf_printf(text, "), schema %" PRIu64 ", workers: %" PRIu64 "\n",
                fields_number(release, "schema"),
@@ -109,15 +119,15 @@ static void put_release(struct buf *text, const char *label,
 
 static void put_subject(struct buf *text, struct bytes map)
 {
-    struct bytes counts = field(map, "sandboxes");
+    struct bytes counts = deploy_field(map, "sandboxes");
 
     buf_printf(text, LABEL, "app");
-    put_plain(text, field(map, "app"));
+    put_plain(text, deploy_field(map, "app"));
     buf_printf(text, "\n");
-    put_release(text, "from", field(map, "from"));
-    put_release(text, "to", field(map, "to"));
+    put_release(text, "from", deploy_field(map, "from"));
+    put_release(text, "to", deploy_field(map, "to"));
     buf_printf(text, LABEL, "canary");
-    put_plain(text, field(map, "canary"));
+    put_plain(text, deploy_field(map, "canary"));
     buf_printf(text, "%%");
     if (counts.size > 0) {
         buf_printf(text, ": %" PRIu64 " of %" PRIu64 " sandboxes",
@@ -130,7 +140,7 @@ static void put_subject(struct buf *text, struct bytes map)
 static void put_notes(struct buf *text, struct bytes map)
 {
     uint64_t unsaved =
-        fields_number(field(map, "sandboxes"), "without_checkpoint");
+        fields_number(deploy_field(map, "sandboxes"), "without_checkpoint");
     uint64_t voters = fields_number(map, "old_voters");
 
     if (unsaved > 0) {
@@ -155,7 +165,7 @@ static void put_rollback(struct buf *text, struct bytes map)
                deploy_has(map, "rollback", "drops_writes")
                    ? "would drop all writes made on the new release"
                    : "would keep all writes");
-    if (field(map, "writes").size > 0) {
+    if (deploy_field(map, "writes").size > 0) {
         buf_printf(text, ": %" PRIu64 " so far", fields_number(map, "writes"));
     }
     buf_printf(text, "\n");
@@ -172,11 +182,11 @@ static int describe_plan(struct buf *text, struct bytes plan)
 {
     put_subject(text, plan);
     buf_printf(text, LABEL "%" PRIu64 " sandboxes; %" PRIu64 " sleep\n",
-               "moves", fields_number(field(plan, "sandboxes"), "left"),
-               fields_number(field(plan, "sandboxes"), "sleeping"));
+               "moves", fields_number(deploy_field(plan, "sandboxes"), "left"),
+               fields_number(deploy_field(plan, "sandboxes"), "sleeping"));
     put_rollback(text, plan);
     put_notes(text, plan);
-    each(text, field(plan, "ids"), put_id);
+    each(text, deploy_field(plan, "ids"), put_id);
     return buf_error(text);
 }
 
@@ -212,21 +222,22 @@ static void put_dropped(struct buf *text, struct bytes dropped)
                "dropped", fields_number(dropped, "sandboxes"),
                fields_number(dropped, "writes"), "",
                fields_is_true(dropped, "kept")
-                   ? "their last states are kept until `quorate deploy discard`"
+                   ? "`quorate deploy dropped` lists their last states, until "
+                     "`quorate deploy discard`"
                    : "their last states are discarded");
 }
 
 static int describe_status(struct buf *text, struct bytes status)
 {
-    struct bytes counts = field(status, "sandboxes");
+    struct bytes counts = deploy_field(status, "sandboxes");
 
     buf_printf(text, LABEL "%" PRIu64 "\n" LABEL, "deployment",
                fields_number(status, "deployment"), "status");
-    put_plain(text, field(status, "status"));
+    put_plain(text, deploy_field(status, "status"));
     buf_printf(text, "\n");
     if (!deploy_has(status, "reason", "undefined")) {
         buf_printf(text, LABEL, "reason");
-        put_plain(text, field(status, "reason"));
+        put_plain(text, deploy_field(status, "reason"));
         buf_printf(text, "\n");
     }
     put_subject(text, status);
@@ -238,11 +249,11 @@ static int describe_status(struct buf *text, struct bytes status)
                    fields_number(counts, "left"),
                    fields_number(counts, "waiting"),
                    fields_number(counts, "sleeping"));
-        put_failures(text, field(status, "failures"));
+        put_failures(text, deploy_field(status, "failures"));
         put_rollback(text, status);
     }
     if (!deploy_has(status, "dropped", "undefined")) {
-        put_dropped(text, field(status, "dropped"));
+        put_dropped(text, deploy_field(status, "dropped"));
     }
     put_notes(text, status);
     return buf_error(text);
@@ -279,10 +290,10 @@ static void put_offered(struct buf *text, struct bytes release)
 
 static void put_app(struct buf *text, struct bytes app)
 {
-    put_plain(text, field(app, "app"));
+    put_plain(text, deploy_field(app, "app"));
     buf_printf(text, "\n");
-    put_release(text, "  current", field(app, "current"));
-    each(text, field(app, "offered"), put_offered);
+    put_release(text, "  current", deploy_field(app, "current"));
+    each(text, deploy_field(app, "offered"), put_offered);
     buf_printf(text, "\n");
 }
 
@@ -301,6 +312,7 @@ int deploy_describe_list(struct buf *text, struct bytes answer)
                                           .column_count = sizeof(columns) /
                                                           sizeof(columns[0])};
 
-    each(text, field(answer, "apps"), put_app);
-    return render(text, &table, OPTIONS_TABLE, field(answer, "deployments"));
+    each(text, deploy_field(answer, "apps"), put_app);
+    return render(text, &table, OPTIONS_TABLE,
+                  deploy_field(answer, "deployments"));
 }

@@ -8,6 +8,13 @@
 /* Returns the Value of {ok, Value}, or nothing. */
 struct bytes deploy_value(struct bytes answer);
 
+/* Returns the raw value of a key, or nothing. */
+struct bytes deploy_field(struct bytes map, const char *key);
+
+/* Returns the application or the number that the command names. Elixir users
+ * may write the application as `:shop`. */
+struct bytes deploy_target(const struct options *options);
+
 /* Returns whether the value of a key is this atom. */
 bool deploy_has(struct bytes map, const char *key, const char *atom);
 

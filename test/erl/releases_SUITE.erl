@@ -20,7 +20,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [canary_then_all, equal_schemas_keep_writes, state_goes_back, bad_releases_are_rolled_back,
      servers, the_option_is_added_later, bad_input, the_guide, no_room_to_go_back,
-     modules_outside_the_release, an_isolated_server, the_check_decides,
+     modules_outside_the_release, the_only_new_worker_is_lost, little_traffic,
+     dropped_states_are_listed, an_isolated_server, the_check_decides,
      a_hung_release_is_rolled_back, large_states, copies_of_new_states, the_leader_is_killed].
 
 init_per_suite(Given) ->
@@ -457,6 +458,85 @@ modules_outside_the_release(Config) ->
         ?assertMatch(#{failed_calls := 0}, quorate_deployments:report(<<"kept">>, Number, 0)),
         roll_back(kept, #{})
     end).
+
+the_only_new_worker_is_lost(Config) ->
+    {Context, Old} = {?config(context, Config), ?config(old, Config)},
+    Apps = #{kept => #{vsn => "3", schema => 1, modules => [test_release]},
+             big => #{vsn => "3", schema => 2, modules => [test_release]}},
+    Canary = worker("canary", Apps, Config),
+    Ids = on(Old, fun() ->
+        [Kept, Big] = [test_release:id(App, 100) || App <- [kept, big]],
+        _ = [{ok, _} = test_release:create(App, Id) || {App, Id} <- [{kept, Kept}, {big, Big}]],
+        _ = [healthy(App, #{to => "3", canary => 100, drop_writes => true}) || App <- [big, kept]],
+        _ = [{"3", 1} = call(Id, add) || Id <- [Kept, Big]],
+        [Kept, Big]
+    end),
+    ok = quorate_ct:kill_node(Context, Canary),
+    on(Old, fun() ->
+        await(rolled_back, fun() -> result(kept) =:= rolled_back end),
+        ?assertMatch(<<"no_worker: ", _/binary>>, reason(kept)),
+        ?assertEqual({"1", 1}, call(hd(Ids), get)),
+        %% This rollback would drop a write, so it waits for its deadline or an operator.
+        ?assertMatch({ok, #{status := observing}}, quorate_deployment:status(big)),
+        roll_back(big, #{}),
+        {ok, _} = quorate_deployment:discard(big),
+        _ = [ok = quorate:stop_sandbox(Id) || Id <- Ids]
+    end).
+
+little_traffic(Config) ->
+    {Context, Old} = {?config(context, Config), ?config(old, Config)},
+    Env = ct_backup:target(Context, hd(?config(members, Config))),
+    [First | _] = Ids = on(Old, fun() -> fill(checked, 4) end),
+    ct_backup:refused(Context, Env, ["deploy", "start", "checked", "--blue-green", "--wait",
+                                     "--min-healthy-time", "0"], {0, "nothing was tested"}),
+    #{node := New} = ?config(new, Config),
+    on(Old, fun() ->
+        Is = fun(Status) ->
+            await(Status, fun() ->
+                {ok, #{status := Now}} = quorate_deployment:status(checked),
+                Now =:= Status
+            end)
+        end,
+        ?assertMatch(<<"untested: ", _/binary>>, reason(checked)),
+        %% One failure is no verdict, but nothing speaks for the release either.
+        ok = erpc:call(New, quorate_deployments, count, [First, failed_calls]),
+        Is(observing),
+        {"2", 2} = call(First, add),
+        Is(healthy),
+        ?assertEqual(undefined, reason(checked)),
+        roll_back(checked, #{}),
+        _ = [ok = quorate:stop_sandbox(Id) || Id <- Ids]
+    end).
+
+dropped_states_are_listed(Config) ->
+    {Context, Old} = {?config(context, Config), ?config(old, Config)},
+    Env = ct_backup:target(Context, hd(?config(members, Config))),
+    {Ids, Written, Number} = on(Old, fun() ->
+        Filled = fill(checked, 300),
+        [_Idle | Busy] = chosen(checked, 90.5),
+        Started = healthy(checked, #{canary => 90.5}),
+        _ = each(fun(Id) -> {"2", 2} = call(Id, add) end, Busy),
+        roll_back(checked, #{revert_state => true}),
+        %% A later deployment doesn't hide them.
+        roll_back(start(checked, #{canary => 0.01}), #{}),
+        {Filled, Busy, Started}
+    end),
+    Dropped = fun(Target) ->
+        #{<<"dropped_states">> := Rows} = ct_backup:json(Context, Env, ["deploy", "dropped", Target]),
+        Rows
+    end,
+    [#{<<"id">> := First, <<"version">> := Version} | _] = Rows = Dropped("checked"),
+    ?assertEqual([{Id, Number} || Id <- Written],
+                 [{Id, Of} || #{<<"id">> := Id, <<"deployment">> := Of} <- Rows]),
+    ?assertEqual(Rows, Dropped(integer_to_list(Number))),
+    ?assertMatch(#{<<"state">> := [1, 2]},
+                 ct_backup:json(Context, Env, ["state", "show", binary_to_list(First),
+                                               binary_to_list(Version)])),
+    ct_backup:refused(Context, Env, ["deploy", "dropped", "sohp"], {64, "no such deployment"}),
+    ?assertMatch({ok, #{deployment := Number, dropped := #{kept := false}}},
+                 on(Old, fun() -> quorate_deployment:discard(checked) end)),
+    ?assertEqual([], Dropped("checked")),
+    on(Old, fun() -> each(fun(Id) -> ok = quorate:stop_sandbox(Id) end, Ids) end).
 
 an_isolated_server(Config) ->
     Options = #{app => inmates, isolation => #{priority => normal}},

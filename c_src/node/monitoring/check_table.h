@@ -30,7 +30,8 @@
           "need.",                                                             \
           "These sandboxes wait; other releases don't get them.",              \
           "Start workers with that release, or deploy the release that "       \
-          "the workers have; `quorate deploy list` shows both.")               \
+          "the workers have; `quorate deploy list` shows both. If a "          \
+          "deployment is open, run `quorate deploy rollback` first.")          \
     CHECK(restore_incomplete, CLUSTER, CRITICAL, 0,                            \
           "The restore of a backup has not finished, or `await_restore` "      \
           "waits for it.",                                                     \
@@ -369,7 +370,7 @@
     CHECK(dropped_states_kept, CLUSTER, WARNING, 0,                            \
           "A rollback has dropped acknowledged writes.",                       \
           "Each sandbox keeps its newest dropped state beside its state.",     \
-          "Take what you need with `quorate state history` and `quorate "      \
+          "Take what you need with `quorate deploy dropped` and `quorate "     \
           "state show`, then run `quorate deploy discard`.")                   \
     CHECK(storage_full_soon, MEMBER, WARNING, 0,                               \
           "At the present trend, the disk or the state store of this member "  \

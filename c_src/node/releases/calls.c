@@ -50,6 +50,27 @@ static void answer_status(struct node *node, struct request *request,
     request_finish(node, request);
 }
 
+/* For `discard` an application means its latest deployment that keeps dropped
+ * states, if it has one. */
+static const struct deployment *latest_for(const struct registry *registry,
+                                           const struct api_request *api)
+{
+    const struct releases *releases = registry->releases;
+    uint32_t count = releases != NULL && api->type == API_DEPLOY_DISCARD
+                         ? releases->deployment_count
+                         : 0;
+
+    for (uint32_t i = count; i > 0; i--) {
+        const struct deployment *deployment = &releases->deployments[i - 1];
+
+        if (deployment_keeps_dropped(deployment) &&
+            bytes_is(api->id, deployment->app)) {
+            return deployment;
+        }
+    }
+    return releases_latest(registry, api->id);
+}
+
 /* Returns NULL after it has answered. */
 static const struct deployment *find(struct node *node, struct request *request)
 {
@@ -61,7 +82,7 @@ static const struct deployment *find(struct node *node, struct request *request)
     buf_init(&no_text, 0);
     found = value_number(request->api.id, 1, INT64_MAX, &number, &no_text) == 0
                 ? releases_deployment(registry, number)
-                : releases_latest(registry, request->api.id);
+                : latest_for(registry, &request->api);
     if (found == NULL) {
         refuse(node, request,
                number == 0 && releases_app(registry, request->api.id) == NULL
@@ -329,6 +350,10 @@ static void step(struct node *node, struct request *request)
         .share = options.share,
         .time_ms = sys_wall_ms(),
         .writes = rollout == NULL ? 0 : rollout->evidence.writes};
+    if (request->api.type == API_DEPLOY_PROMOTE ||
+        request->api.type == API_DEPLOY_FINISH) {
+        command.deployment.text = bytes_of_string(rollout_caveat(rollout));
+    }
     request_propose(node, request, &command, stepped);
 }
 

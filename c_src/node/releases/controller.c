@@ -4,6 +4,7 @@
  *
  * A new leader begins `min_healthy_time` again, and never promotes without
  * evidence: sandboxes that sleep prove nothing. */
+#include "api/deployment.h"
 #include "base/mem.h"
 #include "node/releases/internal.h"
 #include "node/releases/verdict.h"
@@ -14,8 +15,9 @@
 enum {
     TURN_MS = 5,
     STEP_AGAIN_MS = 1000,
-    BAD_CHECKS_MAX = 3,   /* surveys in a row */
-    GRACE_MS = 30000,     /* of a new leader, before `progress_deadline` */
+    BAD_CHECKS_MAX = 3, /* surveys in a row */
+    GRACE_MS = 30000,   /* of a new leader, before `progress_deadline` */
+    ORPHAN_MS = 5000,   /* without a new worker, while old workers are there */
     PROBATION_MS = 60000, /* at 100 %, beyond the times of the rules */
 };
 
@@ -35,6 +37,14 @@ struct rollout *rollout_of(const struct node *node, uint64_t number)
         }
     }
     return NULL;
+}
+
+const char *rollout_caveat(const struct rollout *rollout)
+{
+    return rollout != NULL && rollout->evidence_ms != 0 &&
+                   rollout->evidence.writes == 0
+               ? RELEASE_UNTESTED
+               : "";
 }
 
 void rollouts_reset(struct node *node)
@@ -235,6 +245,15 @@ static bool too_many_wait(const struct census *census, uint32_t tolerance)
     return verdict_is_worse(canary, others, tolerance);
 }
 
+/* With little traffic, too few sandboxes fail for a verdict. */
+static bool has_only_failed(const struct evidence *evidence)
+{
+    const uint64_t *failed = evidence->failed[FAILURE_CALLS];
+
+    return evidence->writes == 0 && failed[SIDE_NEW] > 0 &&
+           failed[SIDE_OLD] == 0;
+}
+
 static void follow_health(const struct node *node, struct rollout *rollout,
                           const struct deployment *deployment)
 {
@@ -249,7 +268,7 @@ static void follow_health(const struct node *node, struct rollout *rollout,
         stage->waiting_ms = is_waiting ? node->now_ms : 0;
     }
     if (!has_arrived || census->running == 0 || evidence->silent > 0 ||
-        evidence->failed_checks[SIDE_NEW] > 0) {
+        evidence->failed_checks[SIDE_NEW] > 0 || has_only_failed(evidence)) {
         stage->good_ms = 0;
     } else if (stage->good_ms == 0) {
         stage->good_ms = node->now_ms;
@@ -281,17 +300,42 @@ static bool find_delay(const struct node *node, const struct rollout *rollout,
         return true;
     }
     /* An observation that has begun in time may end. */
-    if (node->now_ms - stage->progress_ms >= limit_ms &&
-        (stage->good_ms == 0 ||
-         stage->good_ms > stage->progress_ms + limit_ms)) {
+    if (node->now_ms - stage->progress_ms < limit_ms ||
+        (stage->good_ms != 0 &&
+         stage->good_ms <= stage->progress_ms + limit_ms)) {
+        return false;
+    }
+    if (has_only_failed(&rollout->evidence)) {
+        (void)snprintf(reason->text, sizeof(reason->text),
+                       "progress_deadline: calls have failed on the new "
+                       "release, and no write has succeeded");
+    } else {
         (void)snprintf(reason->text, sizeof(reason->text),
                        "progress_deadline: %u sandboxes are on the old "
                        "release, and %u don't run",
                        (unsigned)rollout->census.left,
                        (unsigned)rollout->census.waiting);
-        return true;
     }
-    return false;
+    return true;
+}
+
+/* Returns whether the new release has been without a worker for a while, and a
+ * rollback would give its sandboxes a worker without dropping a write. */
+static bool is_orphaned(const struct node *node, struct stage *stage,
+                        const struct deployment *deployment)
+{
+    const struct registry *registry = &node->machine.registry;
+    struct bytes app = bytes_of_string(deployment->app);
+
+    if (releases_count_workers(registry, app, &deployment->to) > 0 ||
+        releases_count_workers(registry, app, &deployment->from) == 0) {
+        stage->orphan_ms = 0;
+        return false;
+    }
+    stage->orphan_ms = stage->orphan_ms == 0 ? node->now_ms : stage->orphan_ms;
+    return node->now_ms - stage->orphan_ms >= ORPHAN_MS &&
+           deployment->rules.auto_revert != 0 && deployment->overruled == 0 &&
+           (!deployment->changes_schema || deployment->sandboxes == 0);
 }
 
 static void propose(struct node *node, struct rollout *rollout,
@@ -355,9 +399,12 @@ static void judge(struct node *node, struct rollout *rollout,
     if (deployment->has_failed) {
         return; /* it is paused, and an operator decides */
     }
-    if (find_failures(rollout, deployment, &reason) ||
-        (!deployment->is_paused &&
-         find_delay(node, rollout, deployment, &reason))) {
+    if (is_orphaned(node, &rollout->stage, deployment)) {
+        propose(node, rollout, STEP_ROLL_BACK,
+                "no_worker: no worker has the new release");
+    } else if (find_failures(rollout, deployment, &reason) ||
+               (!deployment->is_paused &&
+                find_delay(node, rollout, deployment, &reason))) {
         rollout->stage.is_healthy = false;
         fail(node, rollout, deployment, reason.text);
     } else if (rollout->stage.is_healthy && !deployment->is_paused &&
@@ -365,7 +412,7 @@ static void judge(struct node *node, struct rollout *rollout,
         propose(node, rollout,
                 deployment->share < RELEASE_SHARE_ALL ? STEP_PROMOTE
                                                       : STEP_FINISH,
-                "");
+                rollout_caveat(rollout));
     }
 }
 

@@ -114,6 +114,7 @@ struct stage {
     uint64_t progress_ms;
     uint64_t good_ms;    /* since when nothing is wrong; 0: something is */
     uint64_t waiting_ms; /* since when too many wait; 0: they don't */
+    uint64_t orphan_ms;  /* since when only old workers are there; or 0 */
     uint32_t bad_checks; /* surveys in a row */
 };
 
@@ -150,6 +151,8 @@ struct releases_part {
 
 /* Returns NULL if this member doesn't lead, or the deployment isn't active. */
 struct rollout *rollout_of(const struct node *node, uint64_t number);
+/* Returns the reason for a step forward, which is empty or a warning. */
+const char *rollout_caveat(const struct rollout *rollout);
 void rollouts_reset(struct node *node);
 void rollouts_event(struct node *node, const struct command_event *event);
 /* Called with a new census, or new evidence. */

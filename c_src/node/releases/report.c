@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The answers of the module `deployment` (docs/reference/deployments.md). */
+#include "api/deployment.h"
 #include "base/smallest.h"
 #include "etf/writer.h"
 #include "node/releases/internal.h"
@@ -165,6 +166,20 @@ static void put_dropped(const struct deployment *deployment, struct buf *result)
     etf_put_bool(result, !deployment->is_discarded);
 }
 
+/* The warning of the last step holds only until a sandbox writes. */
+static const char *reason_of(const struct node *node,
+                             const struct deployment *deployment)
+{
+    const struct rollout *rollout = rollout_of(node, deployment->number);
+
+    return deployment->phase == DEPLOYMENT_OPEN && rollout != NULL &&
+                   (deployment->reason[0] == '\0'
+                        ? rollout->stage.is_healthy
+                        : strcmp(deployment->reason, RELEASE_UNTESTED) == 0)
+               ? rollout_caveat(rollout)
+               : deployment->reason;
+}
+
 /* Appends what every member knows. */
 static void put_summary(const struct node *node,
                         const struct deployment *deployment, uint32_t further,
@@ -175,7 +190,7 @@ static void put_summary(const struct node *node,
     put_number(result, "deployment", deployment->number);
     etf_put_atom(result, "status");
     etf_put_atom(result, report_status_name(node, deployment));
-    put_text(result, "reason", deployment->reason);
+    put_text(result, "reason", reason_of(node, deployment));
     put_number(result, "started_ms", deployment->started_ms);
     put_number(result, "changed_ms", deployment->changed_ms);
     put_number(result, "moved", deployment->sandboxes);
