@@ -31,13 +31,17 @@ as_binary_to_term(_) ->
 rota(Days) ->
     #{at => 1798312284904, shifts => lists:duplicate(Days, lists:duplicate(24, []))}.
 
-%% Reads a value of the configuration with each number of reductions that can matter.
+%% Reads a value of the configuration with each number of reductions that can matter. The damage
+%% shows when the heap is used further, and collected.
 read_all() ->
+    _ = process_flag(min_heap_size, 100000),
     _ = [begin
              true = erlang:yield(),
              true = erlang:bump_reductions(4000 - Left),
-             Term = quorate_config_items:term(Bytes),
-             true = erlang:garbage_collect()
+             Read = quorate_config_items:term(Bytes),
+             _ = lists:seq(1, 100),
+             true = erlang:garbage_collect(),
+             Term = Read
          end || Days <- [1, 31, 300], Term <- [rota(Days)],
                 Bytes <- [quorate_config_items:bytes(Term)], Left <- lists:seq(1, 400)],
     ok.
