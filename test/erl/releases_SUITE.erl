@@ -476,6 +476,9 @@ the_only_new_worker_is_lost(Config) ->
         await(rolled_back, fun() -> result(kept) =:= rolled_back end),
         ?assertMatch(<<"no_worker: ", _/binary>>, reason(kept)),
         ?assertEqual({"1", 1}, call(hd(Ids), get)),
+        roll_back(kept, #{}),
+        ?assertEqual({error, {not_open, rolled_back}},
+                     quorate_deployment:rollback(kept, #{revert_state => true})),
         %% This rollback would drop a write, so it waits for its deadline or an operator.
         ?assertMatch({ok, #{status := observing}}, quorate_deployment:status(big)),
         roll_back(big, #{}),

@@ -262,6 +262,22 @@ static void status(struct node *node, struct request *request)
     }
 }
 
+/* An operator who stops the new workers and then rolls back may be slower than
+ * the leader, and still gets what was asked for. */
+static bool is_rollback_done(const struct api_request *api,
+                             const struct deployment *deployment)
+{
+    struct deployment_options options;
+
+    if (api->type != API_DEPLOY_ROLLBACK || deployment == NULL ||
+        strcmp(deployment->reason, ROLLOUT_NO_WORKER) != 0) {
+        return false;
+    }
+    deployment_options_of(api, &options);
+    return options.reverts_state == 0 ||
+           deployment->phase == DEPLOYMENT_REVERTED;
+}
+
 static void stepped(struct node *node, struct request *request,
                     const struct command_result *result)
 {
@@ -276,6 +292,9 @@ static void stepped(struct node *node, struct request *request,
                           : releases_latest(registry, request->api.id));
     } else if (result->rv == ERR_BADARG) {
         refuse(node, request, "share_shrinks");
+    } else if (result->rv == ERR_CLOSED &&
+               is_rollback_done(&request->api, deployment)) {
+        answer_status(node, request, deployment);
     } else if (result->rv == ERR_CLOSED && deployment != NULL) {
         etf_put_atom(begin_refusal(node, request->api.type == API_DEPLOY_DISCARD
                                              ? "nothing_dropped"

@@ -400,8 +400,7 @@ static void judge(struct node *node, struct rollout *rollout,
         return; /* it is paused, and an operator decides */
     }
     if (is_orphaned(node, &rollout->stage, deployment)) {
-        propose(node, rollout, STEP_ROLL_BACK,
-                "no_worker: no worker has the new release");
+        propose(node, rollout, STEP_ROLL_BACK, ROLLOUT_NO_WORKER);
     } else if (find_failures(rollout, deployment, &reason) ||
                (!deployment->is_paused &&
                 find_delay(node, rollout, deployment, &reason))) {

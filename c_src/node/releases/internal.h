@@ -101,6 +101,8 @@ void moves_turn(struct node *node, struct rollout *rollout,
 
 /* --- controller.c --------------------------------------------------------- */
 
+#define ROLLOUT_NO_WORKER "no_worker: no worker has the new release"
+
 /* A stage begins with the start of a deployment, and with each step. */
 struct stage {
     uint64_t changed_ms; /* this and the next two identify it */
