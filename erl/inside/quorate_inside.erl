@@ -129,7 +129,7 @@ handle_cast({checkpointed, Number, _, {error, Why, Text}}, State) ->
 %% Frees the frame before the child decodes the state in it.
 handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State)
   when byte_size(Frame) >= ?COLLECT_SIZE ->
-    {noreply, order(binary_to_term(Frame), State), hibernate};
+    {noreply, order(quorate_etf:decode(Frame), State), hibernate};
 handle_info({tcp, Channel, Frame}, #state{channel = Channel} = State) ->
     {noreply, order(quorate_etf:decode(Frame), State)};
 handle_info({{?MODULE, Number}, Reply}, State) ->

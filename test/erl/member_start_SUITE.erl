@@ -23,7 +23,8 @@ end_per_testcase(_, Config) ->
 a_late_exit_to_rejoin(Config) ->
     Dir = work(Config, "rejoins"),
     Program = script(Config, "rejoins.sh",
-                     ["rm '", Dir, "/joining' 2>/dev/null && exec '", quorate_ct:program(), "' \"$@\"\n"
+                     ["rm '", Dir, "/joining' 2>/dev/null && exec '",
+                      quorate_ct:program(), "' \"$@\"\n"
                       "sleep 8.5; mkdir -m 700 '", Dir, "'; : >'", Dir, "/joining'\n"]),
     Node = quorate_ct:node(?config(context, Config), "rejoins"),
     ?assertMatch({ok, _}, start(Node, [{daemon_path, Program}, {data_dir, Dir}])),

@@ -525,7 +525,8 @@ dropped_states_are_listed(Config) ->
         {Filled, Busy, Started}
     end),
     Dropped = fun(Target) ->
-        #{<<"dropped_states">> := Rows} = ct_backup:json(Context, Env, ["deploy", "dropped", Target]),
+        #{<<"dropped_states">> := Rows} =
+            ct_backup:json(Context, Env, ["deploy", "dropped", Target]),
         Rows
     end,
     [#{<<"id">> := First, <<"version">> := Version} | _] = Rows = Dropped("checked"),
