@@ -193,6 +193,22 @@ append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.3"}]}.'
 accepts version
 append erl/quorate.app.src '{application, quorate, [{vsn, "1.2.4"}]}.'
 refuses '1.2.3.*1.2.4' version
+# commands_with EXPRESSION FILE: the real headers, with a change by sed.
+commands_with() {
+    fresh
+    cp -r c_src "$work/tree/"
+    sed -i "$1" "$work/tree/c_src/command/$2"
+}
+commands_with '' command_table.h
+accepts commands
+commands_with 's/ROW(WAKE, 51, 3, wake, (ID)/ROW(WAKE, 51, 3, wake, (ID, EPOCH)/' command_table.h
+refuses 'WAKE is new or has changed' commands
+commands_with 's/ROW(WAKE, 51, 3,/ROW(MORE, 120, 4, more, (ID), NOTHING, ENDS) &/' command_table.h
+refuses 'MORE is new or has changed' commands
+commands_with 's/ROW(WAKE, 51, 3,/ROW(WAKE, 51, 99,/' command_table.h
+refuses 'WAKE has left' commands
+commands_with 's/U8(sandbox.is_pinned, 0, 1)/U8(sandbox.is_pinned, 0, 2)/' command_fields.h
+refuses 'PIN is new or has changed' commands
 # module PATH CALLED...: an internal module that calls the given modules.
 module() {
     local path=$1 called
