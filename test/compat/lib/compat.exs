@@ -18,6 +18,13 @@ defmodule CompatTree do
     do: Quorate.Supervisor.init(extra_arguments: [first], max_restarts: 5, max_seconds: 10)
 end
 
+defmodule CompatCart do
+  use Quorate.Server, name: "cart", vsn: 2, sleep_after: 60_000, history: [max_age: 60_000]
+  def init(_key), do: {:ok, []}
+  def handle_call({:add, item}, _from, items), do: {:reply, :ok, [item | items]}
+  def handle_cast(_request, items), do: {:noreply, items}
+end
+
 me = self()
 holder = spawn(fn -> Process.sleep(:infinity) end)
 {:ok, sandbox} = created = Quorate.create_sandbox("ex", {CompatCounter, 1}, timeout: 4000, rf: 1)
@@ -124,6 +131,18 @@ answers = [
   {"Quorate.Registry.unregister/2", Quorate.Registry.unregister(ExReg, "k")},
   {"{:via, Quorate.Registry, _}",
    elem(Agent.start(fn -> 1 end, name: {:via, Quorate.Registry, {ExReg, "a"}}), 0)},
+  {"use Quorate.Server: call/2", CompatCart.call(1, {:add, :tea})},
+  {"use Quorate.Server: call!/3", CompatCart.call!(1, {:add, :tea}, request_id: true)},
+  {"use Quorate.Server: call!/3 nobody",
+   try do
+     CompatCart.call!(2, {:add, :tea}, create: false)
+   rescue
+     error -> error
+   end},
+  {"use Quorate.Server: cast/2", CompatCart.cast(1, :nothing)},
+  {"use Quorate.Server: keys/0", CompatCart.keys()},
+  {"Quorate.History.versions/1", Quorate.History.versions("cart/1")},
+  {"use Quorate.Server: delete/1", CompatCart.delete(1)},
   {"Quorate.stop_sandbox/1", Quorate.stop_sandbox("ex")}
 ]
 

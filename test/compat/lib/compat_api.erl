@@ -38,7 +38,8 @@ main() ->
                     {"quorate_supervisor", fun() -> Answers(on(Worker, fun supervisor/0)) end},
                     {"quorate_registry", fun() -> Answers(on(Worker, fun registry/0)) end},
                     {"Elixir", fun() -> Answers(elixir(Worker)) end},
-                    {"moves and sleep", fun() -> Answers(compat_moves:answers()) end},
+                    {"telemetry", fun() -> Answers(on(Worker, fun compat_telemetry:answers/0)) end},
+                    {"two workers", fun() -> Answers(two_workers(Write)) end},
                     {"members", fun() -> membership('api1@127.0.0.1') end},
                     {"nodes without a port mapper", fun() -> tables('api1@127.0.0.1') end},
                     {"settings", fun settings/0}]],
@@ -57,6 +58,14 @@ main() ->
                 ok
         end
     end).
+
+%% A form of calling may have got a function since the record was written.
+two_workers(true) ->
+    compat_moves:answers(fun compat_functions:write/1);
+two_workers(false) ->
+    [{_, Expected}] = ets:lookup(answers, expected),
+    [Answer || {Label, _} = Answer <- compat_moves:answers(fun compat_functions:check/1),
+               is_map_key(lists:flatten(io_lib:format("~ts", [Label])), Expected)].
 
 answer(Label, Result) ->
     Text = lists:flatten(io_lib:format("~ts", [Label])),
@@ -427,7 +436,9 @@ settings() ->
                       [{member, embedded}, {data_dir, work("s1")} | Common]},
                      {"settings for forming a cluster", "s4",
                       [{data_dir, temporary}, {cluster, <<"blue">>}, {cluster_size, 1},
-                       {found, true}, {on_stop, stay}, {lookups, cluster},
+                       {found, true}, {on_stop, stay}, {lookups, cluster}, {vote, true},
+                       {bootstrap_wait, 0}, {state_store, members}, {stop_timeout, 20000},
+                       {cookie_file, work("cookie")}, {isolation, #{bubblewrap => off}},
                        {settings, #{log_level => warn, replace_after_ms => 90000}},
                        {capacity, #{cpu => 1, memory => 2, sandboxes => 3}}]},
                      {"settings in {supervised, _}", "s2",
@@ -435,6 +446,9 @@ settings() ->
                                  #{name => Own, data_dir => work("s2"), listen => Address,
                                    members => [{Own, Address}], daemon_path => Program}}},
                        {capacity, #{cpu => 1, memory => 2, sandboxes => 3}}]}]],
+    Local = compat:worker("s5", [{member, local}, {data_dir, temporary}], []),
+    answer("status in local mode", on(Local, fun quorate:status/0)),
+    compat:stop_node(Local),
     Node = compat:worker("s3", [{autostart, false}], []),
     answer("settings of start_link/1, autostart false", on(Node, fun() ->
         Before = quorate:has_quorum(),

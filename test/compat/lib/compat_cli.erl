@@ -3,12 +3,13 @@
 %% keys of JSON and the words of tables with surface/commands.txt; tries each option, each
 %% setting in each place, and looks for each event. COMPAT_WRITE=1: writes the surface.
 -module(compat_cli).
--export([main/0]).
+-export([main/0, compare/2, shape/2, start/3, ready/1, table/1]).
 -import(compat, [holds/3, work/1, command/1, command/2, on/2]).
 
 -define(COMMANDS, "surface/commands.txt").
 -define(OPTIONS, "surface/options.txt").
--define(EVENTS, "surface/events.txt").
+%% Settings that need another member, certificates, a receiver or a database.
+-define(NEEDS_MORE, "^join$|^tls_|_url_file$|^alertmanager_url$|_ca_file$|_headers_file$").
 
 main() ->
     compat:run("check-cli", fun() ->
@@ -19,13 +20,13 @@ main() ->
                        false -> maps:from_list(compat_shape:read(compat:here(?COMMANDS)))
                    end,
         ets:insert(answers, [{expected, Expected}]),
-        ok = file:write_file(work("cookie"), compat:cookie()),
-        ok = file:change_mode(work("cookie"), 8#600),
         _ = [compat:phase(Name, Part) || {Name, Part} <-
                 [{"options", fun() -> options(Write) end}, {"pki", fun pki/0},
                  {"settings", fun settings/0}, {"commands", fun commands/0}, {"TLS", fun tls/0},
                  {"recover", fun recover/0}, {"journals", fun journals/0},
-                 {"events", fun() -> events(Write) end}]],
+                 {"two workers", fun compat_commands:run/0},
+                 {"events", fun() -> compat_names:events(Write) end},
+                 {"metrics", fun() -> compat_names:metrics(Write) end}]],
         case Write of
             true ->
                 compat_shape:write(compat:here(?COMMANDS),
@@ -54,11 +55,15 @@ tell(Label, Arguments, Env) ->
 tell_settled(Label, Arguments) ->
     compare(Label, shape(compat:settled(Label, fun() -> command(Arguments) end, fun shape/1))).
 
-shape({Code, Text}) ->
+shape(Result) -> shape(Result, []).
+
+%% Loose: as for compat_shape:loosen/2.
+shape({Code, Text}, Loose) ->
     {list_to_atom(lists:concat(["exit_", Code])),
      case compat_json:decode(Text) of
          {ok, #{schema := Schema} = Json} ->
-             (compat_shape:of_term(rounded(Json)))#{schema => binary_to_atom(Schema)};
+             Stable = compat_shape:loosen(Loose, compat_json:rounded(Json)),
+             (compat_shape:of_term(Stable))#{schema => binary_to_atom(Schema)};
          _ when Code =:= 0 -> words(Text);
          _ -> one_line(Text)
      end}.
@@ -74,12 +79,6 @@ compare(Words, Shape) ->
         %% A metric that was added since.
         [_] -> lists:prefix("metric ", Label) orelse holds(false, Label, no_such_label)
     end.
-
-%% JSON has one type of number: a load may be 0 now and 0.5 next time.
-rounded(Json) when is_float(Json) -> round(Json);
-rounded(Json) when is_list(Json) -> [rounded(Element) || Element <- Json];
-rounded(Json) when is_map(Json) -> maps:map(fun(_, Value) -> rounded(Value) end, Json);
-rounded(Json) -> Json.
 
 %% Errors are one line.
 one_line(Text) ->
@@ -109,17 +108,18 @@ options(true) ->
                  {0, Help} = command(["help" | string:lexemes(Command, " ")]),
                  {match, Found} = re:run(Help, "^  (?:-([a-z]), )?--([a-z-]+)(?:[ =\\[]|$)",
                                          [global, multiline, {capture, all_but_first, list}]),
-                 [[[Command, " | --", Long, "\n"] || [_, Long] <- Found],
-                  [[Command, " | -", Short, "\n"] || [[_] = Short, _] <- Found]]
+                 [[Command, " | --", Long] || [_, Long] <- Found]
+                     ++ [[Command, " | -", Short] || [[_] = Short, _] <- Found]
              end || Command <- Commands],
-    ok = file:write_file(compat:here(?OPTIONS),
-                         ["# COMMAND | OPTION. More may come, none may go.\n", Lines]),
+    compat_shape:write_lines(compat:here(?OPTIONS), "COMMAND | OPTION.", lists:append(Lines)),
     options(false);
 options(false) ->
     Values = values(),
     Given = fun(Command, Option) ->
         case lists:member(Option, ["--help", "-h", "--force", "--behind", "--once", "--hold",
-                                   "--release", "--found"]) of
+                                   "--release", "--found", "--full", "--final", "--hidden",
+                                   "--blue-green", "--auto-promote", "--no-auto-revert",
+                                   "--drop-writes", "--revert-state", "--wait"]) of
             true -> [Option];
             false -> [Option, maps:get({Command, Option}, Values, maps:get(Option, Values, "x"))]
         end
@@ -151,7 +151,10 @@ values() ->
                #{"--timeout" => "9", "--days" => "9", "--limit" => "9", "--from" => "9",
                  "--output" => "json", "-o" => "json", "--target" => "a@b", "-t" => "a@b",
                  "--position" => "1:2", "--san" => "DNS:x", "--config" => "/dev/null",
-                 "--for" => "ready", "--sort" => "memory", "--part" => "links",
+                 "--for" => "ready", "--sort" => "memory", "--part" => "links", "--keep" => "9",
+                 "--expect" => "9", "--label" => "zone=a", "--canary" => "9%",
+                 "--tolerance" => "9%", "--max-parallel" => "9", "--min-healthy-time" => "9s",
+                 "--healthy-deadline" => "9s", "--progress-deadline" => "9s",
                  "-c" => "/dev/null", {"pki issue", "--role"} => "worker",
                  {"pki issue", "--name"} => "a@b", "--cluster" => "0123456789abcdef"}).
 
@@ -164,6 +167,11 @@ table(File) ->
 settings() ->
     Settings = [{Name, fill(Value, 3, "data file"), fill(Bad, 3, "data file")}
                 || [Name, Value, Bad] <- table("surface/settings.txt")],
+    {_, Json} = command(["settings", "-o", "json", "--name", "cli@127.0.0.1", "--data-dir",
+                         work("never"), "--cookie-file", work("cookie")]),
+    {ok, #{settings := Rows}} = compat_json:decode(Json),
+    _ = [holds(lists:keymember(binary_to_list(Name), 1, Settings), Name, not_in_settings_txt)
+         || write(), #{name := Name} <- Rows],
     File = work("one.conf"),
     _ = [begin
              %% The first thing that is wrong is in the second line.
@@ -185,8 +193,7 @@ settings() ->
          end || {Name, Value, Bad} <- Settings],
     %% Members that have all of them, from each place.
     Used = [{Name, Value} || [Name, Value, _] <- table("surface/settings.txt"),
-                             not lists:member(Name, ["join", "tls_cert_file", "tls_key_file",
-                                                     "tls_ca_file"])],
+                             re:run(Name, ?NEEDS_MORE) =:= nomatch],
     Of = fun(Number, Dir) -> [{Name, fill(Value, Number, Dir)} || {Name, Value} <- Used] end,
     ok = file:write_file(work("all.conf"),
                          ["# all\n", [[N, " = ", V, "\n"] || {N, V} <- Of(3, "data file")]]),
@@ -266,7 +273,7 @@ commands() ->
     Common = ["--cookie-file", work("cookie"), "--snapshot-log-size", "1MiB", "--log-level",
               "debug", "--lease-profile", "patient"],
     One = start("one", ["--name", First, "--data-dir", work("one"),
-                        "--listen", Address(1), "--http-listen", Address(10) | Common], []),
+                        "--listen", Address(1) | Common], []),
     true = ready(One),
     logs(One, "epmd_registered"),
     Worker = compat:worker("cliworker", [{member, {existing, [list_to_atom(First)]}},
@@ -284,7 +291,6 @@ commands() ->
          end || Command <- ["status", "members", "workers", "sandboxes", "partitions"]]
     end,
     _ = Show("", fun tell/2),
-    _ = [compare(Label, Shape) || {Label, Shape} <- compat_http:answers(compat:base() + 10)],
     operate(Live, Worker, First),
     Target = First ++ "=" ++ Address(1),
     Cookie = {"QUORATE_COOKIE_FILE", work("cookie")},
@@ -464,9 +470,8 @@ tls() ->
 
 %% One of three that is left: its directory is that of a fixture.
 recover() ->
-    ok = file:make_dir(work("left")),
     [Fixture | _] = filelib:wildcard(compat:here("fixtures/*/trio.tgz")),
-    [] = os:cmd(lists:concat(["tar --no-same-owner -C '", work("left"), "' -xzf '", Fixture, "'"])),
+    _ = compat_archive:unpack(Fixture, work("left")),
     Dir = work("left/trio1"),
     tell("recover plan", ["recover", "plan", Dir]),
     {0, Text} = tell("recover plan -o json", ["recover", "plan", "-o", "json", Dir]),
@@ -496,47 +501,3 @@ journals() ->
     tell("verify, a violation", ["verify", "-o", "json", work("twice.ownership"),
                                  work("worker journal")]),
     tell("verify, damaged", ["verify", work("bad.ownership")]).
-
-%% What was logged meanwhile, with the keys of each event; and, of events that did not come about
-%% here, whether the program knows their names.
-events(Write) ->
-    Logs = [Text || File <- filelib:wildcard(work("log of *")),
-            {ok, Text} <- [file:read_file(File)]],
-    Seen = lists:foldl(fun(Line, All) ->
-        case re:run(Line, "(?:^| )([a-z_]+)=(?:\"(?:[^\"\\\\]|\\\\.)*\"|[^ ]*)",
-                    [global, {capture, all_but_first, list}]) of
-            {match, [["ts"], ["level"], ["event"] | Keys]} ->
-                {match, [Event]} = re:run(Line, " event=([a-z_]+)",
-                                          [{capture, all_but_first, list}]),
-                maps:update_with(Event, fun(Old) -> Old -- (Old -- lists:append(Keys)) end,
-                                 lists:append(Keys), All);
-            _ ->
-                _ = holds(binary:match(Line, <<"ts=">>) =/= {0, 3},
-                          "a line of the log has ts, level and event", Line),
-                All
-        end
-    end, #{}, binary:split(iolist_to_binary(Logs), <<"\n">>, [global])),
-    case Write of
-        true ->
-            {ok, Page} = file:read_file(hd(filelib:wildcard(
-                compat:product() ++ "/docs/reference/log-events.md") ++
-                [filename:join(compat:product(), "docs/operations.md")])),
-            {match, Documented} = re:run(Page, "^\\| `([a-z_]+)` \\| (?:info|warn|error|debug) \\|",
-                                         [global, multiline, {capture, all_but_first, list}]),
-            ok = file:write_file(compat:here(?EVENTS),
-                ["# EVENT | KEYS, where it comes about in this check. ",
-                 "More may come, none may go.\n",
-                 [[Event, " | ", lists:join(" ", lists:usort(maps:get(Event, Seen, []))), "\n"]
-                  || Event <- lists:usort(maps:keys(Seen) ++ lists:append(Documented))]]);
-        false -> ok
-    end,
-    {ok, Program} = file:read_file(filename:join([compat:product(), "priv", "quorate"])),
-    _ = [case {Seen, Keys} of
-             {#{Event := Found}, _} ->
-                 Gone = string:lexemes(Keys, " ") -- Found,
-                 holds(Gone =:= [], ["event ", Event], {keys_gone, Gone});
-             _ ->
-                 holds(binary:match(Program, iolist_to_binary([Event, 0])) =/= nomatch,
-                       ["event ", Event], unknown)
-         end || [Event, Keys] <- table(?EVENTS)],
-    ok.

@@ -2,7 +2,7 @@
 %% Starts the members of a product on copies of the fixtures, and asks for each fact that was
 %% acknowledged when they were written.
 -module(compat_data).
--export([main/0, value/1, seen/2, journals/1]).
+-export([main/0, value/1, seen/2, journals/1, start/2, fact/3]).
 -import(compat, [ask/4, on/2, holds/3, same/3, work/1]).
 
 %% So long a lease that the worker of then still has it: sandboxes and names stay as they were.
@@ -11,7 +11,8 @@
 
 main() ->
     compat:run("check-data", fun() ->
-        Folders = lists:sort(filelib:wildcard(compat:here("fixtures/*"))),
+        Fixtures = os:getenv("COMPAT_FIXTURES", compat:here("fixtures")),
+        Folders = lists:sort(filelib:wildcard(filename:join(Fixtures, "*"))),
         true = Folders =/= [],
         _ = [folder(Folder) || Folder <- Folders],
         ok
@@ -25,15 +26,14 @@ folder(Folder) ->
     {Started, _} = lists:mapfoldl(fun(Title, First) ->
         {ok, [{members, Members} | Facts]} = file:consult(filename:join(Folder, Title ++ ".facts")),
         Work = work(filename:join(Name, Title)),
-        ok = filelib:ensure_dir(filename:join(Work, "x")),
-        [] = os:cmd(lists:concat(["tar --no-same-owner -C '", Work, "' -xzf '",
-                                  filename:join(Folder, Title ++ ".tgz"),
-                                  "'"])),
         Numbered = [{Member, First + I, filename:join(Work, Dir)}
                     || {I, {Member, Dir}} <- lists:enumerate(Members)],
         {_, Ref} = spawn_monitor(fun() ->
             compat:prefix(Name ++ "/"),
-            compat:set_clock(written_at(filename:join(Folder, Title ++ ".tgz"))),
+            %% Stored data expires, such as conflict copies after 7 days, so a fixture is opened a
+            %% minute after it was written.
+            Written = compat_archive:unpack(filename:join(Folder, Title ++ ".tgz"), Work),
+            compat:set_clock(Written + 60),
             fixture(Title, Numbered, Facts)
         end),
         {{Title, Ref}, First + length(Members)}
@@ -41,29 +41,23 @@ folder(Folder) ->
     _ = [receive {'DOWN', Ref, process, _, Reason} ->
              holds(Reason =:= normal, [Name, "/", Title, ": all of it could be asked for"], Reason)
          end || {Title, Ref} <- Started],
-    ok = file:del_dir_r(work(Name)).
-
-%% Stored data expires, such as conflict copies after 7 days, so a fixture is opened at the time
-%% when it was written: a minute after the last change of the first directory in its archive.
-written_at(Archive) ->
-    {ok, File} = file:open(Archive, [read, binary, compressed]),
-    {ok, <<_:136/binary, Octal:11/binary>>} = file:read(File, 147),
-    ok = file:close(File),
-    binary_to_integer(Octal, 8) + 60.
+    %% After a failure, members may still be writing there.
+    _ = file:del_dir_r(work(Name)).
 
 fixture(Title, Members, Facts) ->
-    Dirs = [Dir || {_, _, Dir} <- Members],
+    _ = [files(Title, [Dir || {_, _, Dir} <- Members], Fact) || {journals, _, _} = Fact <- Facts],
+    case {lists:keyfind(open, 1, Facts), Title} of
+        {{open, How}, _} -> compat_open:check(How, Title, Members, Facts);
+        {false, "embedded"} -> embedded(Members, Facts);
+        {false, _} -> members(Title, Members, Facts)
+    end.
+
+files(Title, Dirs, Journals) ->
     _ = [begin
              {Code, Text} = compat:command(["log", "verify", Dir]),
              holds(Code =:= 0, [Title, ": log verify says that the log is whole"], {Code, Text})
          end || Dir <- Dirs],
-    {journals, Code, Numbers} = lists:keyfind(journals, 1, Facts),
-    same([Title, ": what verify reads in the ownership journals"],
-         {journals, Code, Numbers}, journals(Dirs)),
-    case Title of
-        "embedded" -> embedded(Members, Facts);
-        _ -> members(Title, Members, Facts)
-    end.
+    same([Title, ": fact journals, what verify reads in them"], Journals, journals(Dirs)).
 
 members(Title, Members, Facts) ->
     Names = [Name || {Name, _, _} <- Members],
@@ -169,15 +163,12 @@ fact(Title, Names, {voter, Voter}) ->
                [Title, ": ", atom_to_list(Voter), " votes, says ", atom_to_list(Name)], false)
          || Name <- Names];
 fact(Title, [First | _], {answer, Module, Function, Arguments, Answer}) ->
-    same([Title, ": the answer of ", atom_to_list(Module), ":", atom_to_list(Function)], Answer,
-         keys_of(Answer, ask(First, Module, Function, Arguments)));
+    same([Title, ": fact answer, of ", atom_to_list(Module), ":", atom_to_list(Function)], Answer,
+         compat_facts:keys_of(Answer, ask(First, Module, Function, Arguments)));
+fact(Title, [First | _], {audit, Record}) ->
+    Rows = [compat_facts:keys_of(Record, Row) || Row <- ask(First, quorate, audit_log, [])],
+    holds(lists:member(Record, Rows), [Title, ": fact audit"], {missing, Record});
 fact(_, _, _) -> ok.
-
-%% Without the keys that later versions have added to the maps of an answer.
-keys_of(Old, New) when is_map(Old), is_map(New) ->
-    maps:intersect_with(fun(_, OldValue, NewValue) -> keys_of(OldValue, NewValue) end, Old, New);
-keys_of([Old | Olds], [New | News]) -> [keys_of(Old, New) | keys_of(Olds, News)];
-keys_of(_, New) -> New.
 
 %% Nothing is there that was not: but where a member was killed in mid-write.
 complete("killed", _, _) -> ok;

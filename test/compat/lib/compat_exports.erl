@@ -5,22 +5,19 @@
 -export([check/0, write/0]).
 
 -define(MODULES, [quorate, quorate_supervisor, quorate_registry, quorate_epmd, quorate_conflict,
-                  quorate_singleton, quorate_move_policy, quorate_checkpoint]).
+                  quorate_singleton, quorate_move_policy, quorate_checkpoint, quorate_server,
+                  quorate_config_sync, quorate_deployment, quorate_security, quorate_tracing]).
 
 check() ->
     Now = found(),
     _ = [compat:holds(lists:member(Line, Now), ["exported: ", Line], gone) || Line <- expected()],
     ok.
 
-expected() ->
-    {ok, Text} = file:read_file(compat:here("surface/exports.txt")),
-    [Line || Line <- binary:split(Text, <<"\n">>, [global, trim_all]), binary:first(Line) =/= $#].
+expected() -> compat_shape:read_lines(compat:here("surface/exports.txt")).
 
 write() ->
-    ok = file:write_file(compat:here("surface/exports.txt"),
-                         ["# What users may call, implement and name. ",
-                          "More may come, none may go.\n",
-                          [[Line, "\n"] || Line <- found()]]).
+    compat_shape:write_lines(compat:here("surface/exports.txt"),
+                             "What users may call, implement and name.", found()).
 
 found() ->
     Ebin = filename:join([compat:product(), "_build", "prod", "lib", "quorate", "ebin"]),

@@ -1,18 +1,47 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% What a member serves over HTTP: its paths, and its metrics with their types and labels.
 -module(compat_http).
--export([answers/1]).
+-export([answers/2, probes/1]).
 
-%% [{Label, Answer}]
-answers(Port) ->
+%% In the answers of /api/, these depend on the moment or on the machine.
+-define(VARIES, [verdict, findings, more, load, silent_ms, rtt, failover, failover_age_ms,
+                 alerts, points, names, missing, memory, reductions, messages, state, owners_since,
+                 unheard, groups, one_way, object,
+                 {rows, resources}, {rows, owners}, {rows, spans}, {rows, events}]).
+%% These metrics appear some time after the start.
+-define(AT_TIMES, "^quorate_alerts$|^quorate_capacity_f").
+
+%% [{Label, Answer}]. Id: of a sandbox.
+answers(Port, Id) ->
     Paths = ["/livez", "/readyz", "/readyz?verbose", "/readyz?exclude=leader,states", "/quorumz",
-             "/metrics", "/no/such/path"],
+             "/startupz", "/metrics", "/", "/no/such/path"],
     {200, Page} = get(Port, "/metrics"),
     {200, Checks} = get(Port, "/readyz?verbose"),
     [{["GET ", Path], integer_to_atom(element(1, get(Port, Path)))} || Path <- Paths]
         ++ [{"checks of /readyz", {words, atoms(find("^\\[.\\] (\\w+)", Checks))}}]
         ++ [{["metric ", Name], {binary_to_atom(Type), {words, labels(Name, Page)}}}
-            || [Name, Type] <- find("^# TYPE (\\w+) (\\w+)", Page)].
+            || [Name, Type] <- find("^# TYPE (\\w+) (\\w+)", Page),
+               re:run(Name, ?AT_TIMES) =:= nomatch]
+        ++ [{["GET /api/", Path], json(Path, get(Port, ["/api/", string:replace(Path, "ID", Id)]))}
+            || Path <- api()].
+
+%% The port of `probe_listen'.
+probes(Port) ->
+    [{["GET ", Path, " of probe_listen"], integer_to_atom(element(1, get(Port, Path)))}
+     || Path <- ["/startupz", "/readyz", "/livez", "/metrics"]].
+
+api() ->
+    ["status", "health", "members", "partitions", "replicas", "workers", "heaviest", "capacity",
+     "alerts", "backups", "config", "config-history", "store", "deployments", "metrics?limit=1",
+     "sandboxes?search=ID&status=running&limit=1", "sandboxes?limit=x", "sandbox?id=ID",
+     "sandbox?id=nobody", "traces?id=ID", "violations", "events", "events?after=1", "nothing"].
+
+json("traces" ++ _, {Status, Spans}) ->
+    json("", {Status, <<"{\"spans\":", Spans/binary, "}">>});
+json(_, {Status, Body}) ->
+    {ok, Json} = compat_json:decode(Body),
+    {integer_to_atom(Status),
+     compat_shape:of_term(compat_shape:loosen(?VARIES, compat_json:rounded(Json)))}.
 
 labels(Name, Page) ->
     Sets = find(["^", Name, "(?:_bucket|_sum|_count)?\\{(.*)\\}"], Page),

@@ -1,13 +1,19 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% JSON as terms: objects are maps with atoms as keys, null is an atom.
 -module(compat_json).
--export([decode/1]).
+-export([decode/1, rounded/1]).
 
 decode(Text) ->
     try value(skip(Text)) of
         {Value, Rest} -> case skip(Rest) of <<>> -> {ok, Value}; _ -> error end
     catch _:_ -> error
     end.
+
+%% JSON has one type of number: a load may be 0 now and 0.5 next time.
+rounded(Json) when is_float(Json) -> round(Json);
+rounded(Json) when is_list(Json) -> [rounded(Element) || Element <- Json];
+rounded(Json) when is_map(Json) -> maps:map(fun(_, Value) -> rounded(Value) end, Json);
+rounded(Json) -> Json.
 
 value(<<"{", Rest/binary>>) -> object(skip(Rest), #{});
 value(<<"[", Rest/binary>>) -> array(skip(Rest), []);

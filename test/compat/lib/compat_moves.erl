@@ -2,30 +2,41 @@
 %% The functions for moves, sleep, placement and monitoring, on a member with two workers. The
 %% same calls are made by rpc, by the module `quorate' and by the Elixir modules.
 -module(compat_moves).
--export([answers/0]).
+-export([answers/1]).
 -import(compat, [on/2, work/1]).
 
 -define(MEMBER, 'moves@127.0.0.1').
 -define(BALANCER, "LoadRebalancer").
 
-%% [{Label, Answer}]
-answers() ->
+%% [{Label, Answer}]. Last: a function that gets the member before it ends.
+answers(Last) ->
     Member = compat:member(?MEMBER, 4, work("moves"),
                            ["--lease-profile", "patient", "--rebalance", "none"]),
     ok = compat:ready(Member),
     Settings = [{member, {existing, [?MEMBER]}}, {ownership_journal, off}, {lookups, memory},
                 {max_load, #{memory => 100}},
                 {capacity, #{cpu => 8000, memory => 8192, sandboxes => 500}}],
-    [Worker | _] = Workers = [compat:worker(Name, Settings, []) || Name <- ["m1", "m2"]],
+    [Worker | _] = Workers = [begin
+        _ = compat_shop:build(work(""), N),
+        Started = compat_shop:worker("m" ++ integer_to_list(N), work(""), N, Settings),
+        ok = compat_shop:await(?MEMBER, N),
+        Started
+    end || N <- [1, 2]],
     true = compat:await(attached, fun() ->
         length([up || #{up := true} <- compat:ask(?MEMBER, quorate, workers, [])]) =:= 2
     end),
     Nodes = [Node || #{node := Node} <- Workers],
     ok = on(Worker, fun compat:start_elixir/0),
-    Answers = [on(Worker, fun() -> scenario(Form, Nodes) end) || Form <- [member, erlang, elixir]],
+    Forms = [member, erlang, elixir],
+    Moves = [on(Worker, fun() -> scenario(Form, Nodes) end) || Form <- Forms],
+    ok = on(Worker, fun() -> compat_box:exceed_budget(<<"greedy">>) end),
+    Features = [on(Worker, fun() -> compat_features:scenario(Form, ?MEMBER, Nodes) end)
+                || Form <- Forms],
+    Finished = on(Worker, fun() -> compat_features:finish(?MEMBER) end),
+    ok = Last(?MEMBER),
     lists:foreach(fun compat:kill_node/1, Workers),
     _ = compat:kill(Member),
-    lists:append(Answers).
+    lists:append(Moves ++ Features) ++ Finished.
 
 scenario(Form, Nodes) ->
     put(answers, []),

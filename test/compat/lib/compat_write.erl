@@ -2,14 +2,15 @@
 %% Makes the fixtures: data directories with all kinds of facts in them, and for each a
 %% text file of the facts that were acknowledged.
 -module(compat_write).
--export([main/0]).
+-export([main/0, members/2, settings/1, fill_log/1, keep/4, keep_files/4]).
 -import(compat, [ask/4, on/2, work/1]).
 
 -define(FAST, ["--lease-profile", "fast"]).
 
 main() ->
-    Only = string:lexemes(os:getenv("COMPAT_ONLY", "single killed snapshot trio grown embedded "
-                                                 "tables restarted restarted3"), " "),
+    All = ["single", "killed", "snapshot", "trio", "grown", "embedded", "tables", "restarted",
+           "restarted3" | compat_write_servers:names()],
+    Only = string:lexemes(os:getenv("COMPAT_ONLY", string:join(All, " ")), " "),
     compat:run("make-fixtures", fun() ->
         _ = [begin
                  _ = erase(notes),
@@ -229,7 +230,9 @@ fixture("restarted") ->
 %% The same, but each run of the worker attaches to another one of three members.
 fixture("restarted3") ->
     Members = members([restarted1, restarted2, restarted3], []),
-    write_runs("restarted3", Members, runs(Members), fun(M) -> 137 = compat:kill(M) end).
+    write_runs("restarted3", Members, runs(Members), fun(M) -> 137 = compat:kill(M) end);
+
+fixture(Name) -> compat_write_servers:fixture(Name).
 
 %% Internals
 
@@ -412,16 +415,17 @@ write(Title, Members, Worker, Facts, End) ->
     compat:stop_node(Worker),
     keep(Title, Members, Facts ++ Seen).
 
-keep(Title, Members, Facts) ->
+keep(Title, Members, Facts) -> keep(Title, Members, [], Facts).
+
+%% The directories of the members, and further files.
+keep(Title, Members, Files, Facts) ->
+    Named = [{Name, filename:basename(Dir)} || #{name := Name, dir := Dir} <- Members],
+    keep_files(Title, Named, [Dir || {_, Dir} <- Named] ++ Files,
+               [compat_data:journals([Dir || #{dir := Dir} <- Members]) | Facts]).
+
+keep_files(Title, Members, Files, Facts) ->
     Out = filename:join(os:getenv("COMPAT_OUT"), Title),
-    Journals = compat_data:journals([Dir || #{dir := Dir} <- Members]),
-    Text = [["%% What is in ", Title, ".tgz, as compat_data:check/2 reads it.\n"],
-            [io_lib:format("~tp.~n", [{members, [{Name, filename:basename(Dir)}
-                                                 || #{name := Name, dir := Dir} <- Members]}])],
-            [io_lib:format("~tp.~n", [Fact]) || Fact <- [Journals | Facts]]],
-    ok = file:write_file(Out ++ ".facts",
-                         unicode:characters_to_binary(["%% coding: utf-8\n" | Text])),
-    Dirs = [[" ", filename:basename(Dir)] || #{dir := Dir} <- Members],
-    [] = os:cmd(lists:flatten(["tar -C ", work(""), " --owner=0 --group=0 --numeric-owner -cSf - ",
-                               Dirs, " | gzip -9n >", Out, ".tgz"])),
-    ok.
+    Text = ["%% coding: utf-8\n%% What is in ", Title, ".tgz, as compat_data reads it.\n",
+            [io_lib:format("~tp.~n", [Fact]) || Fact <- [{members, Members} | Facts]]],
+    ok = file:write_file(Out ++ ".facts", unicode:characters_to_binary(Text)),
+    compat_archive:pack(Out ++ ".tgz", work(""), Files).

@@ -1,0 +1,167 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The commands for states, configuration, deployments, backups, PostgreSQL, security and
+%% monitoring, and all that is served over HTTP, on a member with two workers and a database.
+-module(compat_commands).
+-export([run/0]).
+-import(compat, [on/2, work/1]).
+
+-define(MEMBER, 'shop@127.0.0.1').
+-define(SERVER, "compat_server/1").
+%% These keys are null at some moments.
+-define(VARIES, [failures, silent_ms, arguments, object]).
+
+run() ->
+    ok = compat_postgres:start(),
+    Member = member(?MEMBER, 11, ["--http-listen", address(12), "--probe-listen", address(13)]),
+    [Worker | _] = Workers = [worker(N) || N <- [1, 2]],
+    _ = [{ok, _} = on(Worker, fun() -> quorate_server:call(Server, {add, 1}, 30000) end)
+         || Server <- [{compat_server, 1}, {compat_server, 1}, {compat_server, 2},
+                       {compat_server, 3}, {compat_cart, 1}]],
+    ok = on(Worker, fun() -> compat_box:exceed_budget(<<"greedy">>) end),
+    states(),
+    config(),
+    security(),
+    monitoring(),
+    store(),
+    backups(),
+    deploy(Worker, fun() -> http(Worker) end),
+    final_backup(),
+    #{cluster := Cluster} = compat:ask(?MEMBER, store_manager, status, []),
+    _ = compat:kill(Member),
+    lists:foreach(fun compat:kill_node/1, Workers),
+    put({word, "CLUSTER"}, binary_to_list(Cluster)),
+    successors().
+
+http(Worker) ->
+    {ok, _} = on(Worker, fun() -> quorate_server:call({compat_server, 1}, get, 30000) end),
+    [compat_cli:compare(Label, Shape)
+     || {Label, Shape} <- compat_http:answers(compat:base() + 12, ?SERVER)
+                              ++ compat_http:probes(compat:base() + 13)].
+
+states() ->
+    both(["sandbox show SERVER", "state history SERVER", "state show SERVER",
+          "state show SERVER previous", "state revert SERVER previous",
+          "sandboxes --prefix compat_server/1"]),
+    once(["state show nobody", "state history nobody", "state revert SERVER yesterday",
+          "sandbox show nobody", "sandbox stop compat_server/2", "sandbox stop nobody",
+          "recover states nobody@127.0.0.1", "cluster merge apply 0123456789abcdef0"]).
+
+config() ->
+    ok = file:write_file(work("values.ini"), "[shop]\nopen = true\n"),
+    put({word, "VALUES"}, work("values.ini")),
+    once(["config set shop.limit=1"]),
+    #{revision := First} = compat:ask(?MEMBER, config_sync, list, []),
+    put({word, "REVISION"}, integer_to_list(First)),
+    once(["config set shop.limit=2 --expect REVISION -o json",
+          "config set shop.limit=3 --expect REVISION"]),
+    both(["config get shop.limit", "config list --prefix shop.", "config history --limit 1",
+          "config diff REVISION", "config sync", "config status"]),
+    once(["config set --file VALUES --force", "config set shop.token=x --hidden --label zone=a",
+          "config get nobody", "config delete shop.open", "config delete shop.limit -o json",
+          "config revert REVISION -o json", "config revert REVISION"]).
+
+deploy(Worker, WhileOpen) ->
+    Start = "deploy start shop --no-auto-revert --min-healthy-time 0 --wait ",
+    Write = fun() ->
+        {ok, _} = on(Worker, fun() -> quorate_server:call({compat_cart, 1}, {add, 1}, 30000) end)
+    end,
+    both(["deploy plan shop --canary 100% --to 2 --limit 1"]),
+    once(["deploy start shop", "deploy status nothing",
+          Start ++ "--canary 99.99% --max-parallel 8 --tolerance 2% -o json"]),
+    _ = Write(),
+    both(["deploy status shop", "deploy pause shop"]),
+    _ = WhileOpen(),
+    once(["deploy status shop --wait", "deploy finish shop",
+          "deploy promote shop --wait -o json", "deploy rollback shop --wait -o json"]),
+    both(["deploy list"]),
+    once(["deploy discard shop -o json", Start ++ "--blue-green", "deploy finish shop -o json",
+          "deploy forget shop"]).
+
+security() ->
+    both(["security credentials", "security identity shop1@127.0.0.1", "security disconnect",
+          "audit --limit 3"]),
+    once(["security identity nobody@127.0.0.1", "security revoke 0A1B"]),
+    both(["security revoked"]),
+    json("security check", [verdict, {rows, findings}]).
+
+monitoring() ->
+    both(["violations", "violations SERVER"]),
+    once(["probe startup", "probe ready", "probe live", "alert test"]),
+    json("capacity", [{rows, resources}, failover, failover_age_ms]),
+    json("alert list", [alerts]),
+    json("trace SERVER", [{rows, spans}, missing, clocks]),
+    json("trace", [spans, missing, clocks, truncated]).
+
+store() ->
+    once(["store migrate members", "store accept", "store migrate postgres -o json"]),
+    both(["store status"]).
+
+backups() ->
+    put({word, "URL"}, work("repository")),
+    put({word, "KEY"}, work("new cookie")),
+    both(["backup create URL --key-file KEY", "backup drill URL --key-file KEY --dir HERE",
+          "backup restore URL --key-file KEY --sandbox SERVER"]),
+    once(["sandbox erase compat_server/3 --repository URL --key-file KEY -o json",
+          "sandbox erase nobody", "backup create URL --key-file KEY --full"]),
+    _ = [tell(Command ++ Output, [], [])
+         || Command <- ["backup list URL --key-file KEY", "backup verify URL --key-file KEY",
+                        "backup prune URL --key-file KEY --keep 2"], Output <- ["", " -o json"]],
+    tell("backup list URL", [], []).
+
+final_backup() ->
+    once(["backup create URL --key-file KEY --final -o json",
+          "backup resume URL --key-file KEY"]).
+
+%% New clusters, after the loss of the member.
+successors() ->
+    Adopter = member('adopter@127.0.0.1', 11, ["--await-restore"]),
+    once(["store adopt", "store adopt --cluster CLUSTER --force -o json"]),
+    _ = compat:kill(Adopter),
+    Restored = member('restored@127.0.0.1', 11, ["--await-restore"]),
+    once(["backup restore URL --key-file KEY",
+          "backup restore URL --key-file KEY --cluster CLUSTER -o json"]),
+    compat:kill(Restored).
+
+member(Name, Number, Arguments) ->
+    Text = atom_to_list(Name),
+    Member = compat_cli:start(Text, ["--name", Text, "--data-dir", work(Text),
+                                     "--listen", address(Number), "--cookie-file", work("cookie"),
+                                     "--lease-profile", "patient", "--rebalance", "none",
+                                     "--trace-sample-one-in", "1"
+                                     | compat_postgres:arguments() ++ Arguments], []),
+    true = compat_cli:ready(Member),
+    put(target, Text ++ "=" ++ address(Number)),
+    true = compat:await(database, fun() ->
+        maps:get(postgres, compat:ask(Name, store_manager, status, [])) =:= ready
+    end),
+    Member.
+
+worker(N) ->
+    _ = compat_shop:build(work(""), N),
+    Worker = compat_shop:worker("shop" ++ integer_to_list(N), work(""), N,
+                                [{member, {existing, [?MEMBER]}}, {ownership_journal, off},
+                                 {max_load, #{memory => 100}}]),
+    ok = compat_shop:await(?MEMBER, N),
+    Worker.
+
+address(Number) -> "127.0.0.1:" ++ integer_to_list(compat:base() + Number).
+
+both(Commands) -> once([Command ++ Output || Command <- Commands, Output <- ["", " -o json"]]).
+
+once(Commands) -> lists:foreach(fun(Command) -> tell(Command, live(), []) end, Commands).
+
+json(Command, Loose) -> tell(Command ++ " -o json", live(), Loose).
+
+live() -> ["-t", get(target), "--cookie-file", work("cookie"), "--timeout", "25s"].
+
+%% Progress goes to standard error, and is not recorded.
+tell(Command, More, Loose) ->
+    Words = [case Word of
+                 "SERVER" -> ?SERVER;
+                 "HERE" -> work("");
+                 _ -> case get({word, Word}) of undefined -> Word; Value -> Value end
+             end || Word <- string:lexemes(Command, " ")],
+    Program = filename:join([compat:product(), "priv", "quorate"]),
+    Result = compat:command("/bin/sh", ["-c", "exec \"$@\" 2>/dev/null", "sh", Program
+                                        | Words ++ More], []),
+    compat_cli:compare(Command, compat_cli:shape(Result, ?VARIES ++ Loose)).

@@ -1,0 +1,106 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The facts that a worker confirms, in the order in which they are listed, since some of them
+%% change a state. The last element of a fact is what observe/1 has to return.
+-module(compat_facts).
+-export([check/3, record/2, keys_of/2]).
+
+-define(KINDS, [call, saved, copies, release, version, fired, request, server, reverted, continues,
+                cart, rolled_back]).
+-define(CALL_MS, 30000).
+
+check(Title, Worker, Facts) ->
+    _ = [compat:same([Title, ": fact ", atom_to_list(Kind), ", ", subject(Fact)],
+                     expected(Fact), keys_of(expected(Fact), ask(Worker, Fact)))
+         || Fact <- Facts, Kind <- [element(1, Fact)], lists:member(Kind, ?KINDS)],
+    ok.
+
+%% Completes a fact that lacks its last element.
+record(Worker, Question) ->
+    erlang:append_element(Question, ask(Worker, erlang:append_element(Question, unknown))).
+
+%% Without the keys that later versions have added to the maps of an answer.
+keys_of(Old, New) when is_map(Old), is_map(New) ->
+    maps:intersect_with(fun(_, OldValue, NewValue) -> keys_of(OldValue, NewValue) end, Old, New);
+keys_of([Old | Olds], [New | News]) -> [keys_of(Old, New) | keys_of(Olds, News)];
+keys_of(Old, New) when tuple_size(Old) =:= tuple_size(New) ->
+    list_to_tuple(keys_of(tuple_to_list(Old), tuple_to_list(New)));
+keys_of(_, New) -> New.
+
+expected(Fact) -> element(tuple_size(Fact), Fact).
+
+subject(Fact) -> io_lib:format("~0tP", [lists:droplast(tl(tuple_to_list(Fact))), 12]).
+
+ask(Worker, Fact) ->
+    compat:on(Worker, fun() ->
+        compat:await(Fact, fun() ->
+            case observe(Fact) of
+                {error, Reason} when Reason =:= no_member; Reason =:= no_quorum; Reason =:= timeout;
+                                     Reason =:= busy; Reason =:= store_unavailable -> Reason;
+                not_yet -> not_yet;
+                Answer -> {true, Answer}
+            end
+        end)
+    end).
+
+observe({call, Module, Function, Arguments, _}) ->
+    apply(Module, Function, Arguments);
+observe({saved, Id, At, _}) ->
+    case quorate:state_at(Id, At) of
+        {ok, {'$quorate_isolated', _} = Opaque, _} -> {isolated, quorate:decode_isolated(Opaque)};
+        {ok, State, _} -> State;
+        Error -> Error
+    end;
+observe({copies, Id, _}) ->
+    case quorate:copies(Id) of
+        {error, _} = Error -> Error;
+        Rows -> [element(2, quorate:copy(Id, Copy)) || #{copy := Copy} <- Rows]
+    end;
+observe({release, App, _}) ->
+    case quorate_deployment:list() of
+        #{apps := Apps} ->
+            [maps:with([vsn, digest, schema], Current)
+             || #{app := Name, current := #{} = Current} <- Apps, to_atom(Name) =:= App];
+        Error -> Error
+    end;
+observe({version, Server, At, _}) ->
+    case quorate_server:state_at(Server, At) of
+        {ok, State, Row} -> {compat_server:summary(State), maps:with([time, exact, timers], Row)};
+        Error -> Error
+    end;
+%% Nothing but its timer wakes this server.
+observe({fired, Server, _}) ->
+    case observe({version, Server, latest, unknown}) of
+        {{_, _, []}, _} -> not_yet;
+        {{_, _, Fired}, _} -> Fired;
+        Error -> Error
+    end;
+observe({request, Server, Id, Request, _}) ->
+    quorate_server:call(Server, Request, #{request_id => Id, timeout => ?CALL_MS});
+observe({server, Server, _}) ->
+    quorate_server:call(Server, get, ?CALL_MS);
+observe({reverted, Server, Version, _}) ->
+    case quorate_server:revert(Server, Version, ?CALL_MS) of
+        ok -> observe({server, Server, unknown});
+        Error -> Error
+    end;
+%% What this version adds to the stored state can be read again.
+observe({continues, Server, _}) ->
+    case observe({request, Server, later, {add, 1000}, unknown}) of
+        {ok, _} ->
+            case observe({version, Server, latest, unknown}) of
+                {{_, _, _} = Summary, _} -> Summary;
+                Error -> Error
+            end;
+        Error -> Error
+    end;
+observe({cart, Key, _}) ->
+    quorate_server:call({compat_cart, Key}, release, #{request_id => true, timeout => ?CALL_MS});
+observe({rolled_back, Keys, _}) ->
+    _ = quorate_deployment:rollback(shop),
+    case quorate_deployment:status(shop) of
+        {ok, #{status := rolled_back}} -> [observe({cart, Key, unknown}) || Key <- Keys];
+        _ -> not_yet
+    end.
+
+to_atom(Name) when is_binary(Name) -> binary_to_atom(Name);
+to_atom(Name) -> Name.

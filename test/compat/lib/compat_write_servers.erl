@@ -1,0 +1,285 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Makes the fixtures that compat_open opens: servers in each place where their states are stored.
+-module(compat_write_servers).
+-export([names/0, fixture/1]).
+-import(compat, [ask/4, on/2, work/1]).
+-import(compat_facts, [record/2]).
+
+-define(DAY_MS, 86400000).
+%% Longer than the writing of a fixture takes, and over when it is opened a minute later.
+-define(DUE_MS, 45000).
+-define(SNAPSHOTS, ["--snapshot-log-size", "1MiB"]).
+
+names() -> ["servers", "deployment", "local", "backup", "encrypted", "restored", "postgres"].
+
+%% Three members that are killed, with a snapshot, a log after it, and audit files.
+fixture("servers") ->
+    [#{name := Name} = First | _] = Members =
+        compat_write:members([servers1, servers2, servers3],
+                             ["--role", "client@*=client" | ?SNAPSHOTS]),
+    Worker = worker(Members),
+    {Servers, Late} = servers(Worker),
+    Facts = cluster(Name, Worker) ++ isolated(Name, Worker),
+    {0, _} = compat_open:backup("create", [work("thrown-away")], numbered(First)),
+    ok = snapshot(Members, Worker),
+    Due = Late(),
+    Client = compat:node("client", ["-pa", work("ebin")]),
+    {error, forbidden} = on(Client, fun() -> rpc:call(Name, quorate, cordon, ['x@y']) end),
+    compat:stop_node(Client),
+    Audit = compat:await(audit, fun() ->
+        Rows = [Row || #{function := Function} = Row <- ask(Name, quorate, audit_log, []),
+                       Function =/= <<"quorate:audit_log">>],
+        lists:any(fun(#{result := Result}) -> Result =:= <<"error: forbidden">> end, Rows)
+            andalso {true, [{audit, Row} || Row <- Rows]}
+    end),
+    Asleep = [{answer, quorate, sandbox, [Id], ask(Name, quorate, sandbox, [Id])}
+              || Id <- [<<"compat_server/asleep">>, <<"isolated">>]],
+    Backup = maps:with([phase, last_backup], ask(Name, backup_manager, status, [])),
+    finish("servers", Members, [Worker], [],
+           [{open, members}, {answer, backup_manager, status, [], Backup},
+            {answer, config_sync, history, [], ask(Name, config_sync, history, [])}
+            | Asleep ++ Audit ++ Due ++ Servers ++ Facts]);
+
+%% A canary with a new schema, whose rollback drops its writes.
+fixture("deployment") ->
+    [#{name := Name}] = Members = compat_write:members([deployment], ?SNAPSHOTS),
+    Old = worker(Members),
+    Keys = [1, 2, 3, 40, 50, 600, 700, 8000, 9000, 12345],
+    Add = fun(N) -> [{ok, _} = call(Old, {compat_cart, Key}, {add, N * Key}) || Key <- Keys] end,
+    _ = Add(1),
+    New = worker("second", 2, Members),
+    Rules = #{canary => 30, auto_revert => false, min_healthy_time => 0,
+              healthy_deadline => ?DAY_MS, progress_deadline => ?DAY_MS, tolerance => 2},
+    {ok, _} = ask(Name, deployment, start, [shop, Rules]),
+    ok = healthy(Name),
+    _ = Add(10),
+    First = [record(Old, {cart, Key}) || Key <- Keys],
+    ok = snapshot(Members, Old),
+    {ok, _} = ask(Name, deployment, promote, [shop, #{canary => 55}]),
+    ok = healthy(Name),
+    _ = Add(100),
+    Carts = [record(Old, {cart, Key}) || Key <- Keys],
+    ["1", "2"] = lists:usort([Vsn || {cart, _, {ok, {Vsn, _}}} <- Carts]),
+    {ok, #{from := From, to := To} = Status} = ask(Name, deployment, status, [shop]),
+    Kept = maps:with([deployment, app, canary, rollback, started_ms, options, moved], Status),
+    Open = Kept#{from => maps:remove(workers, From), to => maps:remove(workers, To)},
+    %% Each cart goes back to what it had when it left the old release.
+    Back = [case {Early, Late} of
+                {"2", _} -> Key;
+                {_, "2"} -> 11 * Key;
+                _ -> 111 * Key
+            end || {{cart, Key, {ok, {Early, _}}}, {cart, _, {ok, {Late, _}}}}
+                       <- lists:zip(First, Carts)],
+    finish("deployment", Members, [Old, New], ["shop-1", "shop-2"],
+           [{open, members}, {shop, [1, 2]}, {answer, deployment, status, [shop], {ok, Open}}
+            | Carts ++ [{rolled_back, Keys, [{ok, {"1", Count}} || Count <- Back]}]]);
+
+fixture("local") ->
+    Dir = work("local"),
+    Worker = compat:worker("local", [{member, local}, {data_dir, Dir}], []),
+    {Servers, Late} = servers(Worker),
+    Due = Late(),
+    ok = compat:kill_node(Worker),
+    compat_write:keep_files("local", [{none, "local"}], ["local"],
+                            [{open, local} | Due ++ Servers]);
+
+fixture("backup") -> repository("backup", none);
+
+fixture("encrypted") ->
+    {0, _} = compat:command(["cookie", "new", "--file", work("key")]),
+    repository("encrypted", "key");
+
+%% The log of a cluster that was restored from a backup.
+fixture("restored") ->
+    {Cluster, Facts} = backed_up(origin, [work("origin-repository")]),
+    [#{name := Name} = Member] = compat_write:members([restored], ["--await-restore"]),
+    ok = compat_open:restore([work("origin-repository")], Cluster, numbered(Member)),
+    Restore = maps:with([phase, restore], ask(Name, backup_manager, status, [])),
+    finish("restored", [Member], [], [],
+           [{open, members}, {answer, backup_manager, status, [], Restore} | Facts]);
+
+fixture("postgres") ->
+    ok = compat_postgres:start(),
+    [#{name := Name} = Member] =
+        compat_write:members([postgres], ["--state-store", "postgres"
+                                          | compat_postgres:arguments()]),
+    true = compat:await(database, fun() ->
+        maps:get(postgres, ask(Name, store_manager, status, [])) =:= ready
+    end),
+    Worker = worker([Member]),
+    {Servers, Late} = servers(Worker),
+    Facts = cluster(Name, Worker),
+    Due = Late(),
+    #{on_members := 0, cluster := Cluster} = ask(Name, store_manager, status, []),
+    %% The configuration and the revoked certificates reach the database a moment later.
+    timer:sleep(3000),
+    137 = compat:kill(Member),
+    ok = compat:kill_node(Worker),
+    ok = compat_postgres:dump(work("dump.sql")),
+    compat_write:keep("postgres", [Member], ["dump.sql"],
+                      [{open, {postgres, "dump.sql"}}, {cluster, binary_to_list(Cluster)}
+                       | Due ++ Servers ++ Facts]).
+
+repository(Title, KeyFile) ->
+    Repository = [work(Title) | [Word || KeyFile =/= none, Word <- ["--key-file", work(KeyFile)]]],
+    {Cluster, Facts} = backed_up(list_to_atom(Title ++ "_origin"), Repository),
+    {0, Json} = compat_open:backup("list", ["-o", "json" | Repository], none),
+    {ok, #{backups := [_, _] = Rows}} = compat_json:decode(Json),
+    compat_write:keep_files(Title, [{list_to_atom(Title ++ "@127.0.0.1"), "new"}],
+                            [Title | [KeyFile || KeyFile =/= none]],
+                            [{open, {repository, Title, KeyFile}}, {cluster, Cluster},
+                             {backups, [Name || #{name := Name} <- Rows]} | Facts]).
+
+%% A full backup, an incremental backup, and then an erasure.
+backed_up(Short, [Dir | Key] = Repository) ->
+    [#{name := Name} = Member] = compat_write:members([Short], []),
+    Worker = worker([Member]),
+    {Servers, Late} = servers(Worker),
+    Facts = cluster(Name, Worker),
+    {ok, _} = call(Worker, {compat_counter, "erased"}, {add, 1}),
+    {0, _} = compat_open:backup("create", Repository, numbered(Member)),
+    Due = Late(),
+    {0, _} = compat_open:backup("create", Repository, numbered(Member)),
+    Erased = <<"compat_counter/erased">>,
+    {0, _} = compat:command(["sandbox", "erase", Erased, "--repository", Dir | Key]
+                            ++ compat_open:target(numbered(Member))),
+    {0, List} = compat_open:backup("list", ["-o", "json" | Repository], none),
+    {ok, #{backups := [#{cluster := Cluster} | _]}} = compat_json:decode(List),
+    137 = compat:kill(Member),
+    ok = compat:kill_node(Worker),
+    {binary_to_list(Cluster),
+     Due ++ Servers ++ [{call, quorate, sandbox, [Erased], {error, not_found}} | Facts]}.
+
+%% What every store can hold. Returns the facts, and a function that makes the last changes and
+%% returns their facts.
+servers(Worker) ->
+    [Small, Large, Asleep, Reverted, Due] =
+        [{compat_server, Key} || Key <- ["small", "large", "asleep", "reverted", "due"]],
+    [Plain, Timed, Patched] = [{compat_counter, Key} || Key <- [1, <<"žluť"/utf8>>, "patched"]],
+    Do = fun(Server, Requests) -> [{ok, _} = call(Worker, Server, R) || R <- Requests] end,
+    Timer = fun(Name, Ms) -> {timer, Name, {in, Ms}, {payload, Name}} end,
+    Edits = [{text, compat:pattern(91, 40000)}, {edit, 100, $a}, {edit, 30000, $b}],
+    _ = [Do(Server, Edits) || Server <- [Large, Patched]],
+    _ = [Do(Server, [{add, 1}, {add, 2}]) || Server <- [Small, Asleep, Reverted, Plain, Timed]],
+    _ = [Do(Server, [{actions, [Timer(day, ?DAY_MS), Timer({week, 1}, 7 * ?DAY_MS),
+                                Timer(canceled, ?DAY_MS)]}, {actions, [{cancel, canceled}]}])
+         || Server <- [Small, Asleep, Timed]],
+    ok = on(Worker, fun() -> quorate_server:revert(Reverted, previous) end),
+    Generated = on(Worker, fun quorate_server:request_id/0),
+    Requests = [record(Worker, {request, Server, Id, {add, N}})
+                || Server <- [Small, Large, Asleep, Plain, Timed],
+                   {Id, N} <- [{<<"click-7">>, 10}, {Generated, 20}]],
+    All = [Small, Large, Asleep, Reverted, Plain, Timed, Patched],
+    States = [record(Worker, {server, Server}) || Server <- All],
+    ok = sleep(Worker, Asleep),
+    Versions = [record(Worker, {version, Server, Version})
+                || Server <- [Small, Large, Asleep, Reverted],
+                   #{version := Version} <- history(Worker, Server)],
+    Timers = [record(Worker, {call, quorate_server, timers, [Server]})
+              || Server <- [Small, Asleep, Timed, Plain]],
+    Continued = [{continues, Server, {Count + 1000, Text, Fired}}
+                 || {server, Server, {ok, {Count, Text, Fired}}} <- States, Server =/= Reverted],
+    [Undone] = [At || {version, Server, At, {{3, _, _}, _}} <- Versions, Server =:= Reverted],
+    {ok, _} = on(Worker, fun() -> quorate_config_sync:set(#{<<"shop.limit">> => 50}) end),
+    Late = fun() ->
+        _ = Do(Due, [{actions, [Timer(soon, ?DUE_MS)]}]),
+        ok = sleep(Worker, Due),
+        {ok, _} = on(Worker, fun() -> quorate_config_sync:set(#{late => {a, [1.5]}}) end),
+        [{fired, Due, [{soon, {payload, soon}}]}]
+    end,
+    {Versions ++ Timers ++ box(Worker) ++ Requests ++ States
+     ++ [{reverted, Reverted, Undone, {ok, {3, 0, []}}} | Continued]
+     ++ [{call, quorate_config_sync, value, [Key, none], Value}
+         || {Key, Value} <- [{<<"shop.limit">>, 50}, {late, {a, [1.5]}}]],
+     Late}.
+
+%% A sandbox with history and a timer that is no server.
+box(Worker) ->
+    Options = #{history => true, timers => true, checkpoint => manual, budget => #{memory => 64}},
+    {ok, #{pid := Pid}} = on(Worker, fun() ->
+        quorate:create_sandbox(<<"box">>, {compat_box, start_link, [box]}, Options)
+    end),
+    First = save(Worker, Pid, first, #{}),
+    Second = save(Worker, Pid, second, #{timers => #{key => {{in, ?DAY_MS}, ring}}}),
+    {call, _, _, _, {ok, [_]}} = Timers = record(Worker, {call, quorate, timers, [<<"box">>]}),
+    [{saved, <<"box">>, map_get(version, First), first},
+     {saved, <<"box">>, map_get(version, Second), second}, Timers].
+
+%% What only a cluster has.
+cluster(Member, Worker) ->
+    {ok, #{pid := Pid, epoch := Epoch}} = on(Worker, fun() ->
+        quorate:create_sandbox(<<"plain">>, {compat_box, start_link, [plain]})
+    end),
+    _ = save(Worker, Pid, plain, #{}),
+    {ok, _} = ask(Member, conflict_resolver, keep_copy, [<<"plain">>, Epoch, [kept], #{}]),
+    ok = ask(Member, security, revoke, [<<"0A1B">>]),
+    {release, shop, [_]} = Release = record(Worker, {release, shop}),
+    [{saved, <<"plain">>, latest, plain}, {copies, <<"plain">>, [[kept]]}, Release,
+     record(Worker, {call, quorate_security, revoked, []})].
+
+%% It sleeps, so that the check needs no host that can isolate.
+isolated(Member, Worker) ->
+    Id = <<"isolated">>,
+    Options = #{isolation => #{memory => 300, priority => normal}, checkpoint => manual,
+                timeout => 30000},
+    {ok, #{pid := Pid}} = on(Worker, fun() ->
+        quorate:create_sandbox(Id, {compat_box, start_link, [isolated]}, Options)
+    end),
+    _ = save(Worker, Pid, [<<"inside">>], #{}),
+    ok = sleep(Worker, Id),
+    {ok, Explained} = ask(Member, node_selector, explain, [Id]),
+    [{saved, Id, latest, {isolated, {ok, [<<"inside">>]}}},
+     {answer, node_selector, explain, [Id], {ok, maps:with([isolation], Explained)}}].
+
+healthy(Member) ->
+    true = compat:await(healthy, fun() ->
+        {ok, #{status := Status}} = ask(Member, deployment, status, [shop]),
+        Status =:= healthy
+    end),
+    ok.
+
+snapshot(Members, Worker) ->
+    ok = on(Worker, fun() -> compat_write:fill_log(120) end),
+    true = compat:await(snapshots, fun() ->
+        lists:all(fun(#{dir := Dir}) -> filelib:wildcard(Dir ++ "/*.snap") =/= [] end, Members)
+    end),
+    ok.
+
+worker(Members) -> worker("worker", 1, Members).
+
+worker(Name, Release, Members) ->
+    _ = compat_shop:build(work(""), Release),
+    [First | _] = Names = [N || #{name := N} <- Members],
+    Worker = compat_shop:worker(Name, work(""), Release, compat_write:settings(Names)),
+    ok = compat_shop:await(First, Release),
+    Worker.
+
+numbered(#{name := Name, number := Number, dir := Dir}) -> {Name, Number, Dir}.
+
+call(Worker, Server, Request) ->
+    on(Worker, fun() -> quorate_server:call(Server, Request, 30000) end).
+
+save(Worker, Pid, State, Options) ->
+    {ok, Written} = on(Worker, fun() -> gen_server:call(Pid, {save, State, Options}) end),
+    Written.
+
+history(Worker, Server) ->
+    {ok, Rows} = on(Worker, fun() -> quorate_server:history(Server) end),
+    Rows.
+
+sleep(Worker, {_, _} = Server) ->
+    sleep(Worker, on(Worker, fun() -> quorate_server:id(Server) end));
+sleep(Worker, Id) ->
+    on(Worker, fun() ->
+        ok = quorate:sleep(Id),
+        true = compat:await(sleeps, fun() ->
+            {ok, #{status := Status}} = quorate:sandbox(Id),
+            Status =:= sleeping
+        end),
+        ok
+    end).
+
+finish(Title, Members, Workers, Files, Facts) ->
+    _ = [137 = compat:kill(Member) || Member <- Members],
+    lists:foreach(fun compat:kill_node/1, Workers),
+    compat_write:keep(Title, Members, Files, Facts).
