@@ -38,7 +38,7 @@ one_node_after_another(Config) ->
         Next = restart(Context, Name, Nodes),
         {Next, count(Next, Before)}
     end, {Old, count(Old, 0)}, ?NAMES),
-    true = quorate_ct:await(raised, fun() -> versions(New) =:= [4] end, ?WAIT_MS),
+    true = quorate_ct:await(raised, fun() -> versions(New) =:= [5] end, ?WAIT_MS),
     %% A node that is new to the cluster reads what the previous release wrote.
     Fresh = start(Context, "dora", #{}),
     ok = join(New ++ [Fresh]),

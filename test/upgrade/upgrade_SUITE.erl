@@ -192,8 +192,9 @@ raise({[First, Second, Third] = Members, _}, Config) ->
     receive after ?RAISE_MS -> ok end,
     ?assertEqual([1, 1, 1], Versions()),
     ok = cluster_version(First, "--release", Config),
+    #{known := Newest} = quorate_ct:ask(Client, First, {quorum_manager, cluster_version}, []),
     {Ms, true} = quorate_ct:take_time(fun() ->
-        quorate_ct:await(raised, fun() -> Versions() =:= [4, 4, 4] end)
+        quorate_ct:await(raised, fun() -> Versions() =:= [Newest, Newest, Newest] end)
     end),
     ct:pal("the version of the cluster is raised ~b ms after its release", [Ms]),
     ?assertEqual(0, quorate_ct:stop_member(Context, Third, "TERM")),

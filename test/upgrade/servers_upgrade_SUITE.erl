@@ -1,0 +1,171 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Three nodes of 1a699bf0 with default settings are upgraded one after another, while servers with
+%% request ids, timers and history are called. One node goes back and forward again. Two more
+%% workers, one of each version, make the calls and run servers too.
+-module(servers_upgrade_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-define(RELEASED_VERSION, 4).
+-define(BUSY, ["busy 1", "busy 2", "busy 3"]).
+%% It gets one version of its state in each round.
+-define(DIARY, "diary").
+%% It sleeps with a timer when a node is restarted.
+-define(SLEEPER, "sleeper").
+-define(WAIT_MS, 90000).
+
+suite() ->
+    [{timetrap, {seconds, 600}}].
+
+all() ->
+    [forward_back_and_forward].
+
+init_per_testcase(Case, Config) ->
+    [{context, quorate_ct:start(Case)} | Config].
+
+end_per_testcase(_, Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+forward_back_and_forward(Config) ->
+    Context = ?config(context, Config),
+    Nodes = [start(Context, Name, old, []) || Name <- ["anna", "bert", "cleo"]],
+    ok = join(Nodes, []),
+    Members = [ct_nodes:own_member(Node) || #{node := Node} <- Nodes],
+    [Old, New] = Callers = [start(Context, Name, Version, [{member, {existing, Members}}])
+                            || {Name, Version} <- [{"olga", old}, {"nina", new}]],
+    ok = join(Nodes, Callers),
+    Loads = [{Caller, Key, quorate_ct:call(Caller, upgrade_server, start_load, [Key])}
+             || Caller <- Callers, Key <- ?BUSY],
+    Steps = [{"anna", new}, {"bert", new}, {"cleo", new}, {"cleo", old}, {"cleo", new}],
+    {_, Diary} = lists:foldl(fun({Round, {Name, Version}}, {Before, Written}) ->
+        Entry = write(Round, Old),
+        [Restarted | _] = After = restart(Context, Name, Version, Before, Callers),
+        _ = [#{held := true} = anna(New, hold_cluster_version) || Name =:= "anna"],
+        ok = move(New, [Restarted | Callers], Round),
+        ok = await_progress(Loads),
+        _ = [ok = is_kept(Caller, Written ++ [Entry]) || Caller <- Callers],
+        {After, Written ++ [Entry]}
+    end, {Nodes, []}, lists:enumerate(Steps)),
+    #{version := ?RELEASED_VERSION, known := Newest} = anna(New, cluster_version),
+    #{held := false} = anna(New, release_cluster_version),
+    true = quorate_ct:await(raised, fun() ->
+        map_get(version, anna(New, cluster_version)) =:= Newest
+    end, ?WAIT_MS),
+    ok = await_progress(Loads),
+    ok = each_call_counts_once(Loads, Callers),
+    _ = [ok = is_kept(Caller, Diary) || Caller <- Callers],
+    {1, First} = hd(Diary),
+    ok = server(New, revert, [{upgrade_server, ?DIARY}, First]),
+    ?assertEqual({1, 0}, call(Old, ?DIARY, get, reverted)).
+
+%% Nodes
+
+start(Context, Name, Version, Settings) ->
+    Ebin = filename:join(quorate_ct:top(), "_build/upgrade/1a699bf0/quorate/ebin"),
+    Options = maps:from_list([{ebin, Ebin} || Version =:= old]),
+    ct_nodes:run_application(ct_nodes:boot(Context, Name, Options), Settings).
+
+join([First | _] = Nodes, Callers) ->
+    ok = ct_nodes:connect(Nodes ++ Callers),
+    true = ct_nodes:await_one(Nodes ++ Callers, ?WAIT_MS),
+    true = quorate_ct:await(three_voters, fun() ->
+        case quorate_ct:call(First, quorate, status, []) of
+            #{failure_tolerance := 1, states_moving := 0} -> true;
+            _ -> false
+        end
+    end, ?WAIT_MS),
+    ok.
+
+%% The restarted node is the first of the result.
+restart(Context, Name, Version, Nodes, Callers) ->
+    {[#{peer := Peer} = Node], Others} =
+        lists:partition(fun(#{name := N}) -> N =:= Name end, Nodes),
+    Ref = monitor(process, Peer),
+    ok = quorate_ct:call(Node, init, stop, []),
+    receive {'DOWN', Ref, process, Peer, _} -> ok end,
+    Restarted = start(Context, Name, Version, []),
+    ok = join(Others ++ [Restarted], Callers),
+    [Restarted | Others].
+
+%% A function of `quorum_manager' on the member that holds the version.
+anna(#{node := Node} = Caller, Function) ->
+    [_, Host] = string:split(atom_to_list(Node), "@"),
+    Member = ct_nodes:own_member(list_to_atom("anna@" ++ Host)),
+    quorate_ct:await(Function, fun() ->
+        case quorate_ct:call(Caller, rpc, call, [Member, quorum_manager, Function, [], 10000]) of
+            #{} = Answer -> {true, Answer};
+            _ -> false
+        end
+    end, ?WAIT_MS).
+
+%% Servers
+
+%% Each server continues on another worker, and so in turn with the code of each version.
+move(Caller, Workers, Round) ->
+    _ = [quorate_ct:await({moved, Key, Node}, fun() ->
+             Id = quorate_ct:call(Caller, quorate_server, id, [{upgrade_server, Key}]),
+             case quorate_ct:call(Caller, quorate, move_sandbox, [Id, Node]) of
+                 {ok, #{worker := Node}} -> true;
+                 _ -> false
+             end
+         end, ?WAIT_MS)
+         || {I, Key} <- lists:enumerate([?DIARY | ?BUSY]),
+            #{node := Node} <- [lists:nth((I + Round) rem length(Workers) + 1, Workers)]],
+    ok.
+
+%% {Round, the version of the diary that has it}
+write(Round, Caller) ->
+    ?assertEqual(Round, call(Caller, ?DIARY, count, Round)),
+    {ok, #{calls := Round}, #{version := Version}} = state_at(Caller, ?DIARY, latest),
+    ?assertEqual(Round, call(Caller, ?SLEEPER, {add, 1000}, Round)),
+    Id = quorate_ct:call(Caller, quorate_server, id, [{upgrade_server, ?SLEEPER}]),
+    ok = quorate_ct:retry(sleep, [busy, no_quorum, timeout], fun() ->
+        quorate_ct:call(Caller, quorate, sleep, [Id])
+    end),
+    {Round, Version}.
+
+%% The versions and the request ids of all rounds are there, and each timer has fired once.
+is_kept(Caller, Diary) ->
+    _ = [?assertMatch({ok, #{calls := Round}, #{exact := true}}, state_at(Caller, ?DIARY, Version))
+         || {Round, Version} <- Diary],
+    _ = [?assertEqual(Round, call(Caller, ?DIARY, count, Round)) || {Round, _} <- Diary],
+    await_timers(Caller, ?SLEEPER, length(Diary)).
+
+await_progress(Loads) ->
+    _ = [begin
+             Progress = fun() -> quorate_ct:call(Caller, upgrade_server, progress, [Load]) end,
+             Before = Progress(),
+             quorate_ct:await({progress, Key}, fun() -> Progress() >= Before + 2 end, ?WAIT_MS)
+         end || {Caller, Key, Load} <- Loads],
+    ok.
+
+each_call_counts_once(Loads, [Old, New]) ->
+    Stopped = [{Key, Node, quorate_ct:call(Caller, upgrade_server, stop_load, [Load])}
+               || {#{node := Node} = Caller, Key, Load} <- Loads],
+    _ = [begin
+             All = lists:sort(lists:append([Replies || {K, _, Replies} <- Stopped, K =:= Key])),
+             ct:log("~s has answered ~b calls", [Key, length(All)]),
+             ?assertEqual(lists:seq(1, length(All)), All),
+             _ = [?assertEqual(Reply, call(Caller, Key, {add, 100}, {Node, 1}))
+                  || {K, Node, [Reply | _]} <- Stopped, K =:= Key, Caller <- [Old, New]],
+             await_timers(New, Key, length(All))
+         end || Key <- ?BUSY],
+    ok.
+
+%% Reads the stored state, so that it wakes no server.
+await_timers(Caller, Key, Count) ->
+    true = quorate_ct:await({timers, Key}, fun() ->
+        server(Caller, timers, [{upgrade_server, Key}]) =:= {ok, []}
+    end, ?WAIT_MS),
+    {ok, State, _} = state_at(Caller, Key, latest),
+    ?assertEqual(#{calls => Count, fired => Count}, maps:remove(ballast, State)).
+
+state_at(Caller, Key, At) -> server(Caller, state_at, [{upgrade_server, Key}, At]).
+
+server(Caller, Function, Arguments) ->
+    quorate_ct:retry(Function, [no_member, no_quorum, timeout], fun() ->
+        quorate_ct:call(Caller, quorate_server, Function, Arguments)
+    end).
+
+call(Caller, Key, Request, Id) -> quorate_ct:call(Caller, upgrade_server, call, [Key, Request, Id]).
