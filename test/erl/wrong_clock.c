@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Preloaded into a program: its wall clock is ahead by WRONG_CLOCK_AHEAD_S seconds, which may be
- * negative, or else by 100 s. */
+ * Preloaded into a program: its wall clock is ahead by WRONG_CLOCK_AHEAD_S
+ * seconds, which may be negative, or else by 100 s. */
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <sys/syscall.h>
