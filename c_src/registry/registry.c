@@ -21,12 +21,22 @@ static void init_unplaced(struct registry *registry)
     }
 }
 
+static void init_trees(struct registry *registry)
+{
+    _Static_assert(offsetof(struct sandbox, id) == 0, "the key is first");
+    _Static_assert(offsetof(struct registered_name, name) == 0, "the same");
+    tree_init(&registry->sandboxes_by_id, offsetof(struct sandbox, by_id));
+    tree_init(&registry->names_by_name,
+              offsetof(struct registered_name, by_name));
+}
+
 void registry_init(struct registry *registry, uint64_t seed)
 {
     *registry = (struct registry){0};
     map_init(&registry->workers, REGISTRY_WORKERS_MAX, seed);
     map_init(&registry->sandboxes, REGISTRY_SANDBOXES_MAX, seed + 1);
     map_init(&registry->names, REGISTRY_NAMES_MAX, seed + 2);
+    init_trees(registry);
     init_unplaced(registry);
     registry_init_copies(registry, seed + 4);
     list_init(&registry->relocations);
@@ -72,6 +82,7 @@ void registry_close(struct registry *registry)
     map_close(&registry->names);
     map_close(&registry->sandboxes);
     map_close(&registry->workers);
+    init_trees(registry);
     init_unplaced(registry);
     registry->unplaced_count = 0;
     registry->sleeping_count = 0;
@@ -356,6 +367,7 @@ void registry_check(const struct registry *registry)
     registry_check_groups(registry);
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         ensure(registry_sandbox(registry, sandbox->id) == sandbox);
+        ensure(tree_from(&registry->sandboxes_by_id, sandbox->id) == sandbox);
         check_sandbox(sandbox);
         failed_count += sandbox->status == SANDBOX_FAILED;
         sleeping_count += sandbox->status == SANDBOX_SLEEPING;
@@ -369,6 +381,7 @@ void registry_check(const struct registry *registry)
     position = 0;
     while ((name = map_next(&registry->names, &position)) != NULL) {
         ensure(registry_name(registry, name->name) == name);
+        ensure(tree_from(&registry->names_by_name, name->name) == name);
         ensure(name->worker != NULL);
     }
     ensure(named_count == registry->names.count);

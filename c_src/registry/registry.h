@@ -17,6 +17,7 @@
 #include "base/heap.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "base/tree.h"
 #include "registry/homes.h"
 
 #include <stdbool.h>
@@ -140,6 +141,7 @@ struct sandbox {
     struct list worker_link;  /* in worker->sandboxes, or registry unplaced */
     uint64_t ring_order;      /* grows along each of these lists; 0: in none */
     struct registry_item item;
+    struct tree_node by_id;
     struct resources need;
     /* Eight bytes in all, since there may be a million sandboxes. */
     enum sandbox_status status : 3;
@@ -177,6 +179,7 @@ struct registered_name {
     struct list worker_link;
     uint64_t ring_order; /* as in struct sandbox */
     struct registry_item item;
+    struct tree_node by_name;
 };
 
 /* One of the two is NULL. */
@@ -195,6 +198,8 @@ struct registry {
     struct map workers;
     struct map sandboxes;
     struct map names;
+    struct tree sandboxes_by_id; /* the same records, for listings */
+    struct tree names_by_name;
     /* Of struct sandbox, by worker_link; one list for each priority. */
     struct list unplaced[REGISTRY_PRIORITY_MAX + 1];
     uint32_t unplaced_count;     /* in all of them */

@@ -217,6 +217,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
         mem_free(sandbox);
         return rv;
     }
+    tree_add(&registry->sandboxes_by_id, sandbox);
     registry_iterator_born(registry, &sandbox->item, false);
     *ret_sandbox = sandbox;
     return 0;
@@ -403,6 +404,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     groups_leave(registry, sandbox);
     homes_drop(&registry->homes, &home);
     sandbox->next = NULL;
+    tree_remove(&registry->sandboxes_by_id, sandbox);
     ensure(map_remove(&registry->sandboxes, sandbox->id) == sandbox);
 }
 
@@ -446,6 +448,7 @@ static int new_name(struct registry *registry,
         mem_free(name);
         return rv;
     }
+    tree_add(&registry->names_by_name, name);
     registry_iterator_born(registry, &name->item, true);
     *ret_name = name;
     return 0;
@@ -473,6 +476,7 @@ void registry_take_name(struct registry *registry, struct registered_name *name)
     registry_iterator_before_end(registry, &name->item);
     list_remove(&name->worker_link);
     name->worker = NULL;
+    tree_remove(&registry->names_by_name, name);
     ensure(map_remove(&registry->names, name->name) == name);
 }
 

@@ -2,7 +2,6 @@
  * Lists the records of sandboxes and of conflict copies, a page at a time. A
  * page is {ok, Records}, one binary of blocks; the last page is empty. */
 #include "api/results.h"
-#include "base/smallest.h"
 #include "command/backup_record.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
@@ -39,32 +38,23 @@ static void put_sandboxes(struct node *node, const struct api_request *api,
                           struct buf *result)
 {
     const struct registry *registry = &node->machine.registry;
-    const struct sandbox *sandbox;
-    struct smallest found;
-    size_t position = 0;
-    size_t start;
+    const struct tree *ids = &registry->sandboxes_by_id;
+    size_t start = begin_page(result);
+    size_t count = 0;
 
-    result->error = smallest_init(
-        &found, size_min(API_LIMIT_MAX, registry->sandboxes.count));
-    if (result->error != 0) {
-        return;
-    }
-    while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
-        if (bytes_compare(sandbox->id, api->after) > 0 &&
-            sandbox->status != SANDBOX_STOPPING) {
-            smallest_add(&found, sandbox->id, sandbox);
+    for (const struct sandbox *sandbox = tree_after(ids, api->after);
+         sandbox != NULL && count < API_LIMIT_MAX &&
+         result->size < PAGE_SIZE_MAX;
+         sandbox = tree_after(ids, sandbox->id)) {
+        if (sandbox->status != SANDBOX_STOPPING) {
+            struct backup_record record =
+                backup_record_of_sandbox(registry, sandbox);
+
+            put_record(result, &record);
+            count++;
         }
     }
-    smallest_sort(&found);
-    start = begin_page(result);
-    for (size_t i = 0; i < found.count && result->size < PAGE_SIZE_MAX; i++) {
-        struct backup_record record =
-            backup_record_of_sandbox(registry, found.entries[i].value);
-
-        put_record(result, &record);
-    }
     backups_end_block(result, start);
-    smallest_close(&found);
 }
 
 /* In the order of their numbers. The state of a sandbox that came with a merge

@@ -40,14 +40,33 @@ static void refuse_active(struct node *node, struct request *request,
     request_finish(node, request);
 }
 
-static void answer_status(struct node *node, struct request *request,
-                          const struct deployment *deployment)
+static void answer_counted(struct node *node, struct request *request,
+                           const struct deployment *deployment,
+                           const struct census *census)
 {
     struct buf *result = result_begin(node);
 
     results_put_ok_tuple(result, 2);
-    report_status(node, deployment, result);
+    report_status(node, deployment, census, result);
     request_finish(node, request);
+}
+
+static void status_counted(struct node *node, struct request *request,
+                           const struct tally *tally)
+{
+    answer_counted(node, request, &tally->deployment, &tally->census);
+}
+
+static void answer_status(struct node *node, struct request *request,
+                          const struct deployment *deployment)
+{
+    const struct census *census = report_census(node, deployment);
+
+    if (census == NULL && deployment->phase == DEPLOYMENT_OPEN) {
+        tallies_begin(node, request, deployment, 0, status_counted);
+    } else {
+        answer_counted(node, request, deployment, census);
+    }
 }
 
 /* For `discard` an application means its latest deployment that keeps dropped
@@ -163,6 +182,14 @@ static const struct app *prepare(struct node *node, struct request *request,
     return app;
 }
 
+static void plan_counted(struct node *node, struct request *request,
+                         const struct tally *tally)
+{
+    results_put_ok_tuple(result_begin(node), 2);
+    report_plan(node, tally, &node->result.term);
+    request_finish(node, request);
+}
+
 static void plan(struct node *node, struct request *request)
 {
     struct deployment_options options;
@@ -180,9 +207,7 @@ static void plan(struct node *node, struct request *request)
     planned.to = to.id;
     planned.share = options.share;
     planned.changes_schema = release_compare(&app->current, &to) != SCHEMA_SAME;
-    results_put_ok_tuple(result_begin(node), 2);
-    report_plan(node, &planned, options.limit, &node->result.term);
-    request_finish(node, request);
+    tallies_begin(node, request, &planned, options.limit, plan_counted);
 }
 
 static void started(struct node *node, struct request *request,
@@ -329,8 +354,7 @@ static const char *check_step(const struct node *node, enum api_type type,
                               const struct deployment *deployment,
                               bool is_forced)
 {
-    if (type == API_DEPLOY_FINISH && (deployment->share < RELEASE_SHARE_ALL ||
-                                      census_take(node, deployment).left > 0)) {
+    if (type == API_DEPLOY_FINISH && deployment->share < RELEASE_SHARE_ALL) {
         return "not_complete";
     }
     return type == API_DEPLOY_ROLLBACK && !is_forced &&
@@ -374,6 +398,37 @@ static void step(struct node *node, struct request *request)
         command.deployment.text = bytes_of_string(rollout_caveat(rollout));
     }
     request_propose(node, request, &command, stepped);
+}
+
+static void finish_counted(struct node *node, struct request *request,
+                           const struct tally *tally)
+{
+    const struct deployment *deployment = find(node, request);
+
+    if (deployment == NULL) {
+        return;
+    }
+    if (tally->census.left > 0 ||
+        deployment->number != tally->deployment.number) {
+        refuse(node, request, "not_complete");
+    } else {
+        step(node, request);
+    }
+}
+
+static void finish(struct node *node, struct request *request)
+{
+    const struct deployment *deployment = find(node, request);
+
+    if (deployment == NULL) {
+        return;
+    }
+    if (deployment->phase == DEPLOYMENT_OPEN &&
+        deployment->share >= RELEASE_SHARE_ALL) {
+        tallies_begin(node, request, deployment, 0, finish_counted);
+    } else {
+        step(node, request);
+    }
 }
 
 static void forget(struct node *node, struct request *request)
@@ -460,7 +515,7 @@ const struct handler releases_handlers[] = {
     STEP(PROMOTE, step),
     STEP(PAUSE, step),
     STEP(ROLLBACK, step),
-    STEP(FINISH, step),
+    STEP(FINISH, finish),
     STEP(DISCARD, step),
     STEP(FORGET, forget),
     {.type = API_BACKUP_RELEASES, .answer = export},

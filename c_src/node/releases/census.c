@@ -49,7 +49,7 @@ static void count_chosen(const struct census_subject *subject,
     }
 }
 
-static void count(const struct census_subject *subject,
+void census_count(const struct census_subject *subject,
                   const struct sandbox *sandbox, struct census *census)
 {
     if (!census_is_of(subject->deployment, sandbox)) {
@@ -62,21 +62,6 @@ static void count(const struct census_subject *subject,
         census->old++;
         census->old_waiting += sandbox->failures > 0;
     }
-}
-
-struct census census_take(const struct node *node,
-                          const struct deployment *deployment)
-{
-    const struct census_subject subject = {deployment, UINT64_MAX, UINT64_MAX};
-    struct census census = {.total = 0};
-    const struct sandbox *sandbox;
-    size_t position = 0;
-
-    while ((sandbox = map_next(&node->machine.registry.sandboxes, &position)) !=
-           NULL) {
-        count(&subject, sandbox, &census);
-    }
-    return census;
 }
 
 /* --- The pass ------------------------------------------------------------- */
@@ -130,7 +115,7 @@ static void count_for_all(const struct node *node,
                                                  : rollout->stage.placed_order,
                 part->pass.order_before};
 
-            count(&subject, sandbox, &rollout->counting);
+            census_count(&subject, sandbox, &rollout->counting);
         }
     }
 }

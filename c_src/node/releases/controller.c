@@ -420,6 +420,7 @@ void releases_turn(struct node *node)
     const struct registry *registry = &node->machine.registry;
     struct releases_part *part = node->releases;
 
+    tallies_turn(node);
     if (registry->releases == NULL || registry->releases->number_last == 0 ||
         node->now_ms < part->due_ms || !consensus_is_leader(node) ||
         !consensus_is_caught_up(node) || node->machine.ending != NULL) {

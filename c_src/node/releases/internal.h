@@ -34,13 +34,39 @@ struct census_subject {
 bool census_is_of(const struct deployment *deployment,
                   const struct sandbox *sandbox);
 
-/* Counts all sandboxes in one step, for a call. */
-struct census census_take(const struct node *node,
-                          const struct deployment *deployment);
+void census_count(const struct census_subject *subject,
+                  const struct sandbox *sandbox, struct census *census);
 
 /* Counts some more sandboxes for all rollouts, and settles those of ended
  * deployments. */
 void census_turn(struct node *node);
+
+/* --- tallies.c ------------------------------------------------------------ */
+
+struct tally;
+
+typedef void tally_cb(struct node *node, struct request *request,
+                      const struct tally *tally);
+
+/* The census for a call. */
+struct tally {
+    struct list link;
+    uint64_t request_number;
+    struct deployment deployment; /* at the beginning */
+    struct census census;
+    struct buf ids; /* the first `limit` chosen ids: a list without its end */
+    uint32_t limit;
+    tally_cb *done;
+    size_t after_size;
+    uint8_t after[REGISTRY_ID_SIZE_MAX]; /* the last id that was counted */
+};
+
+/* Calls `done`, at once or in a later turn, unless the request has ended. */
+void tallies_begin(struct node *node, struct request *request,
+                   const struct deployment *deployment, uint32_t limit,
+                   tally_cb *done);
+void tallies_turn(struct node *node);
+void tallies_close(struct node *node);
 
 /* --- evidence.c ----------------------------------------------------------- */
 
@@ -138,6 +164,8 @@ struct rollout {
 struct releases_part {
     struct rollout *rollouts[RELEASE_APPS_MAX]; /* owned, or NULL */
     struct poll polls[RELEASE_APPS_MAX];
+    struct list tallies; /* the first is being counted */
+    uint32_t tally_count;
     uint64_t due_ms;
     uint64_t logged_ms; /* the latest change that was logged */
     struct {
@@ -165,11 +193,15 @@ void rollout_surveyed(struct rollout *rollout, const struct evidence *evidence);
 
 extern const struct handler releases_handlers[];
 
+/* Returns the census of the present stage, or NULL. */
+const struct census *report_census(const struct node *node,
+                                   const struct deployment *deployment);
+/* Only an open deployment needs `census`. */
 void report_status(const struct node *node, const struct deployment *deployment,
-                   struct buf *result);
-/* `deployment` is not in the registry. */
-void report_plan(const struct node *node, const struct deployment *deployment,
-                 uint32_t limit, struct buf *result);
+                   const struct census *census, struct buf *result);
+/* The deployment is not in the registry. */
+void report_plan(const struct node *node, const struct tally *tally,
+                 struct buf *result);
 void report_list(struct node *node, const struct api_request *api,
                  struct buf *result);
 /* Appends the releases that workers offer of an application. */

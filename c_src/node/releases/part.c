@@ -115,12 +115,24 @@ static void tick(struct node *node)
     }
 }
 
+static void open_releases(struct node *node)
+{
+    list_init(&node->releases->tallies);
+}
+
+static void close_releases(struct node *node)
+{
+    tallies_close(node);
+    rollouts_reset(node);
+}
+
 const struct part releases_part = {.name = "releases",
                                    .size = sizeof(struct releases_part),
                                    .place = offsetof(struct node, releases),
                                    .handlers = PART_HANDLERS(releases_handlers),
                                    .metrics = metrics,
-                                   .close = rollouts_reset,
+                                   .open = open_releases,
+                                   .close = close_releases,
                                    .tick = tick,
                                    .event = rollouts_event,
                                    .role_changed = rollouts_reset,

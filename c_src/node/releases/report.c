@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The answers of the module `deployment` (docs/reference/deployments.md). */
 #include "api/deployment.h"
-#include "base/smallest.h"
 #include "etf/writer.h"
 #include "node/releases/internal.h"
 
@@ -235,8 +234,16 @@ static void put_evidence(const struct evidence *evidence, struct buf *result)
               evidence->failed_checks[SIDE_OLD]);
 }
 
+const struct census *report_census(const struct node *node,
+                                   const struct deployment *deployment)
+{
+    const struct rollout *rollout = counted(node, deployment);
+
+    return rollout == NULL ? NULL : &rollout->census;
+}
+
 void report_status(const struct node *node, const struct deployment *deployment,
-                   struct buf *result)
+                   const struct census *census, struct buf *result)
 {
     static const struct evidence none = {.writes = 0};
     const struct rollout *rollout = rollout_of(node, deployment->number);
@@ -245,57 +252,24 @@ void report_status(const struct node *node, const struct deployment *deployment,
     put_summary(node, deployment, is_open ? 4 : 1, result);
     put_rules(&deployment->rules, result);
     if (is_open) {
-        const struct census census =
-            rollout != NULL && counted(node, deployment) != NULL
-                ? rollout->census
-                : census_take(node, deployment);
-
-        put_census(&census, result);
+        put_census(census, result);
         put_evidence(rollout == NULL ? &none : &rollout->evidence, result);
     }
 }
 
-/* Appends the first chosen ids. */
-static void put_ids(const struct node *node,
-                    const struct deployment *deployment, uint32_t limit,
-                    struct buf *result)
+void report_plan(const struct node *node, const struct tally *tally,
+                 struct buf *result)
 {
-    const struct map *sandboxes = &node->machine.registry.sandboxes;
-    const struct sandbox *sandbox;
-    struct smallest found;
-    size_t position = 0;
-    int rv = smallest_init(&found, size_min(limit, sandboxes->count));
-
-    if (rv != 0) {
-        result->error = rv;
+    if (buf_error(&tally->ids) != 0) {
+        result->error = buf_error(&tally->ids);
         return;
     }
-    while (limit > 0 && (sandbox = map_next(sandboxes, &position)) != NULL) {
-        if (census_is_of(deployment, sandbox) &&
-            releases_choose(deployment->share, sandbox->id)) {
-            smallest_add(&found, sandbox->id, sandbox);
-        }
-    }
-    smallest_sort(&found);
-    etf_put_atom(result, "ids");
-    for (size_t i = 0; i < found.count; i++) {
-        sandbox = found.entries[i].value;
-        etf_put_list(result, 1);
-        etf_put_binary(result, sandbox->id);
-    }
-    etf_put_nil(result);
-    smallest_close(&found);
-}
-
-void report_plan(const struct node *node, const struct deployment *deployment,
-                 uint32_t limit, struct buf *result)
-{
-    const struct census census = census_take(node, deployment);
-
     etf_put_map(result, SUBJECT_KEYS + 2);
-    put_subject(node, deployment, result);
-    put_census(&census, result);
-    put_ids(node, deployment, limit, result);
+    put_subject(node, &tally->deployment, result);
+    put_census(&tally->census, result);
+    etf_put_atom(result, "ids");
+    buf_put_bytes(result, buf_bytes(&tally->ids));
+    etf_put_nil(result);
 }
 
 void report_offered(const struct node *node, const char *app,

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Lists of sandboxes and names: the first `limit` matches after `after`, in
- * byte order. Callers get more by asking again with the last one. No table is
- * sorted, so each list looks at all entries. */
+ * byte order. Callers get more by asking again with the last one. */
 #include "api/results.h"
 #include "base/smallest.h"
 #include "etf/writer.h"
 #include "node/sandboxes/internal.h"
+#include "registry/conflict_copies.h"
 
 /* Without a walk over all of them: there may be a million. */
 uint64_t sandboxes_count_failed(const struct node *node)
@@ -20,14 +20,26 @@ uint64_t sandboxes_count_failed(const struct node *node)
     }
     return without_owner - registry->unplaced_count - registry->sleeping_count;
 }
-#include "registry/conflict_copies.h"
 
-/* Returns whether an entry belongs to the list. */
-static bool is_listed(struct bytes key, struct bytes after,
-                      const struct worker *of, struct bytes worker)
+/* Sandboxes, or names. A record begins with its key. */
+struct listing {
+    const struct tree *all;
+    size_t count; /* of all */
+    struct bytes prefix;
+    struct bytes after;
+    const struct worker *worker; /* NULL: of any worker */
+    const struct list *owned;    /* by that worker */
+    size_t link_offset;          /* in a record, of its link in `owned` */
+    size_t worker_offset;
+};
+
+/* A worker's entries are taken from its own list if the tree has this many
+ * others for each entry of the page. */
+enum { SKIPPED_MAX = 16 };
+
+static struct bytes key_of(const void *record)
 {
-    return (after.size == 0 || bytes_compare(key, after) > 0) &&
-           (worker.size == 0 || (of != NULL && bytes_equal(of->name, worker)));
+    return *(const struct bytes *)record;
 }
 
 static bool has_prefix(struct bytes id, struct bytes prefix)
@@ -36,77 +48,113 @@ static bool has_prefix(struct bytes id, struct bytes prefix)
            bytes_equal(bytes_of(id.data, prefix.size), prefix);
 }
 
-/* Allocates room for up to `limit` entries of `all`. */
-static bool open_list(struct smallest *found, const struct map *all,
-                      uint32_t limit, struct buf *result)
+static bool is_owned(const struct listing *listing, const void *record)
 {
-    result->error =
-        smallest_init(found, limit < all->count ? limit : all->count);
-    return result->error == 0;
+    const void *field = (const char *)record + listing->worker_offset;
+
+    return listing->worker == NULL ||
+           *(const struct worker *const *)field == listing->worker;
 }
 
-/* Sorts the entries, and begins the list. */
-static void begin_list(struct smallest *found, struct buf *result)
+/* False: it has given up. */
+static bool find_in_order(const struct listing *listing, struct smallest *found)
 {
-    smallest_sort(found);
-    if (found->count > 0) {
-        etf_put_list(result, (uint32_t)found->count);
+    size_t skips = SKIPPED_MAX * found->count_max;
+    const void *record = bytes_compare(listing->after, listing->prefix) < 0
+                             ? tree_from(listing->all, listing->prefix)
+                             : tree_after(listing->all, listing->after);
+
+    while (record != NULL && found->count < found->count_max &&
+           has_prefix(key_of(record), listing->prefix)) {
+        if (is_owned(listing, record)) {
+            found->entries[found->count++] =
+                (struct smallest_entry){key_of(record), record};
+        } else if (skips-- == 0) {
+            found->count = 0;
+            return false;
+        }
+        record = tree_after(listing->all, key_of(record));
     }
+    return true;
 }
 
-static void end_list(struct smallest *found, struct buf *result)
+static void find_owned(const struct listing *listing, struct smallest *found)
 {
+    LIST_FOREACH (link, listing->owned) {
+        const void *record = (const char *)link - listing->link_offset;
+
+        if (has_prefix(key_of(record), listing->prefix) &&
+            bytes_compare(key_of(record), listing->after) > 0) {
+            smallest_add(found, key_of(record), record);
+        }
+    }
+    smallest_sort(found);
+}
+
+static void put_listing(const struct node *node, const struct api_request *api,
+                        const struct listing *listing, struct buf *result)
+{
+    bool has_none = api->worker.size > 0 && listing->worker == NULL;
+    struct smallest found;
+
+    result->error = smallest_init(
+        &found, has_none ? 0 : size_min(api->limit, listing->count));
+    if (result->error != 0) {
+        return;
+    }
+    if (!find_in_order(listing, &found)) {
+        find_owned(listing, &found);
+    }
+    if (found.count > 0) {
+        etf_put_list(result, (uint32_t)found.count);
+    }
+    for (size_t i = 0; i < found.count; i++) {
+        if (api->type == API_NAMES) {
+            results_put_name(result, found.entries[i].value);
+        } else {
+            const struct sandbox *sandbox = found.entries[i].value;
+
+            results_put_listed_sandbox(result, sandbox,
+                                       worker_silence(node, sandbox->worker));
+        }
+    }
     etf_put_nil(result);
-    smallest_close(found);
+    smallest_close(&found);
 }
 
 static void put_sandboxes(const struct node *node,
                           const struct api_request *api, struct buf *result)
 {
-    const struct map *sandboxes = &node->machine.registry.sandboxes;
-    const struct sandbox *sandbox;
-    struct smallest found;
-    size_t position = 0;
+    const struct registry *registry = &node->machine.registry;
+    const struct worker *worker = registry_worker(registry, api->worker);
+    const struct listing listing = {
+        .all = &registry->sandboxes_by_id,
+        .count = registry->sandboxes.count,
+        .prefix = api->prefix,
+        .after = api->after,
+        .worker = worker,
+        .owned = worker == NULL ? NULL : &worker->sandboxes,
+        .link_offset = offsetof(struct sandbox, worker_link),
+        .worker_offset = offsetof(struct sandbox, worker)};
 
-    if (!open_list(&found, sandboxes, api->limit, result)) {
-        return;
-    }
-    while ((sandbox = map_next(sandboxes, &position)) != NULL) {
-        if (has_prefix(sandbox->id, api->prefix) &&
-            is_listed(sandbox->id, api->after, sandbox->worker, api->worker)) {
-            smallest_add(&found, sandbox->id, sandbox);
-        }
-    }
-    begin_list(&found, result);
-    for (size_t i = 0; i < found.count; i++) {
-        sandbox = found.entries[i].value;
-        results_put_listed_sandbox(result, sandbox,
-                                   worker_silence(node, sandbox->worker));
-    }
-    end_list(&found, result);
+    put_listing(node, api, &listing, result);
 }
 
 static void put_names(const struct node *node, const struct api_request *api,
                       struct buf *result)
 {
-    const struct map *names = &node->machine.registry.names;
-    const struct registered_name *name;
-    struct smallest found;
-    size_t position = 0;
+    const struct registry *registry = &node->machine.registry;
+    const struct worker *worker = registry_worker(registry, api->worker);
+    const struct listing listing = {
+        .all = &registry->names_by_name,
+        .count = registry->names.count,
+        .after = api->name,
+        .worker = worker,
+        .owned = worker == NULL ? NULL : &worker->names,
+        .link_offset = offsetof(struct registered_name, worker_link),
+        .worker_offset = offsetof(struct registered_name, worker)};
 
-    if (!open_list(&found, names, api->limit, result)) {
-        return;
-    }
-    while ((name = map_next(names, &position)) != NULL) {
-        if (is_listed(name->name, api->name, name->worker, api->worker)) {
-            smallest_add(&found, name->name, name);
-        }
-    }
-    begin_list(&found, result);
-    for (size_t i = 0; i < found.count; i++) {
-        results_put_name(result, found.entries[i].value);
-    }
-    end_list(&found, result);
+    put_listing(node, api, &listing, result);
 }
 
 /* Appends the conflict copies of one or all sandboxes, the oldest first. */

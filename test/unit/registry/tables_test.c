@@ -334,8 +334,8 @@ static void hundred_thousand_sandboxes_cost_little(void **state)
                   "spec %d, options 7, pid %zu, map slot)\n",
                   size / SANDBOX_COUNT, sizeof(struct sandbox), ID_SIZE,
                   SPEC_SIZE, sizeof(pid));
-    /* 384 bytes, and what the user gave. */
-    assert_true(size / SANDBOX_COUNT <= 384 + ID_SIZE + SPEC_SIZE + 7);
+    /* 384 bytes, two pointers of the index, and what the user gave. */
+    assert_true(size / SANDBOX_COUNT <= 384 + 16 + ID_SIZE + SPEC_SIZE + 7);
 }
 
 #define TABLES_TEST(test) \

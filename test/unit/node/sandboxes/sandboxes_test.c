@@ -147,6 +147,41 @@ static void lists_are_in_order_and_go_on(void **state)
         "[]");
 }
 
+/* The second worker's sandbox is behind more sandboxes than a page skips. */
+static void lists_seek_to_a_prefix_or_a_worker(void **state)
+{
+    struct fixture *f = *state;
+    struct remote *one;
+    struct remote *two;
+    const char *text;
+    char id[8];
+
+    fixture_keep_leases(f);
+    one = fixture_worker(f, 0, "a@127.0.0.1", "[]");
+    for (unsigned i = 10; i < 30; i++) {
+        (void)snprintf(id, sizeof(id), "k/%u", i);
+        (void)worker_create(f, one, id, "#{}");
+    }
+    (void)worker_create(f, one, "k/2", "#{}");
+    two = fixture_worker(f, 1, "b@127.0.0.1", "[]");
+    (void)worker_create(f, two, "z", "#{}");
+    text = ask(f, one, "quorate", "sandboxes",
+               "[#{prefix => \"k/2\", 'after' => \"a\", limit => 1}]");
+    assert_has(text, "id=>\"k/2\"");
+    text = ask(f, one, "quorate", "sandboxes",
+               "[#{prefix => \"k/2\", 'after' => \"k/28\"}]");
+    assert_has(text, "id=>\"k/29\"");
+    assert_null(strstr(text, "k/28"));
+    assert_null(strstr(text, "id=>\"z\""));
+    assert_has(ask(f, one, "quorate", "sandboxes",
+                   "[#{worker => 'b@127.0.0.1', limit => 1}]"),
+               "id=>\"z\"");
+    text = ask(f, one, "quorate", "sandboxes",
+               "[#{worker => 'a@127.0.0.1', 'after' => \"k/28\"}]");
+    assert_has(text, "id=>\"k/29\"");
+    assert_null(strstr(text, "id=>\"z\""));
+}
+
 static void a_name_has_one_bearer(void **state)
 {
     struct fixture *f = *state;
@@ -229,6 +264,7 @@ int main(void)
         TEST(a_stop_is_told_when_it_has_ended),
         TEST(another_state_ends_the_waiting),
         TEST(lists_are_in_order_and_go_on),
+        TEST(lists_seek_to_a_prefix_or_a_worker),
         TEST(a_full_registry_warns_and_then_refuses),
         TEST(a_name_has_one_bearer),
         TEST(a_function_runs_where_it_is_asked_for),
