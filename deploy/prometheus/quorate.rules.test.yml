@@ -483,3 +483,16 @@ tests:
         eval_time: 7m
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateConfigNotApplied",alertstate="firing",severity="warning",job="quorate-bad"}', value: 1}
+  - name: QuorateHealthFinding
+    interval: 1m
+    input_series:
+      - {series: 'quorate_health_findings{job="quorate-bad",instance="a",check="backup_failed",severity="warning",planned="false"}', values: '1x20'}
+      - {series: 'quorate_health_findings{job="quorate-bad",instance="b",check="backup_failed",severity="warning",planned="false"}', values: '1x20'}
+      - {series: 'quorate_health_findings{job="quorate-good",instance="a",check="version_held",severity="warning",planned="true"}', values: '1x20'}
+      - {series: 'quorate_health_findings{job="quorate-good",instance="a",check="member_down",severity="warning",planned="false"}', values: '1x3 stale'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="QuorateHealthFinding",alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="QuorateHealthFinding",alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateHealthFinding",alertstate="firing",check="backup_failed",severity="warning",job="quorate-bad"}', value: 1}

@@ -296,3 +296,12 @@ groups:
         annotations:
           summary: "A deployment of {{ $labels.job }} was rolled back."
           runbook: docs/operations/runbook-releases.md#quoratedeploymentrolledback
+  - name: quorate-health
+    rules:
+      # Has the severity of the finding. Some findings also fire one of the rules above.
+      - alert: QuorateHealthFinding
+        expr: max by (job, check, severity) (quorate_health_findings{planned="false"}) > 0
+        for: 5m
+        annotations:
+          summary: "`quorate health` reports {{ $labels.check }} in {{ $labels.job }}."
+          runbook: docs/reference/health-checks.md

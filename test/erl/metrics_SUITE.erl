@@ -85,6 +85,7 @@ shipped_files_name_what_is_there(Config) ->
     {200, Page} = get(hd(?config(ports, Config)), "/metrics"),
     There = ["quorate_certificate_expiry_timestamp_seconds", % with TLS alone
              "quorate_release_workers", "quorate_deployment_share_ratio", % with releases
+             "quorate_health_findings", % with a finding
              "quorate_capacity_failover_unplaced", % after the first analysis with a worker
              "quorate_capacity_full_in_seconds" % after six hours
              | names(Page, "^# TYPE (quorate_[a-z_]+)")],
@@ -149,11 +150,16 @@ prometheus_is_told_of_a_lost_majority(Config) ->
         end
     end),
     %% Without their waiting time, these rightly fire after one pause of the machine.
-    Slow = ["QuorateSlowCommits", "QuorateSlowDisk", "QuorateSlowNetwork"],
+    Slow = ["QuorateSlowCommits", "QuorateSlowDisk", "QuorateSlowNetwork",
+            "QuorateHealthFinding"],
     quorate_ct:await(no_alerts, fun() -> alerts(Own) -- Slow =:= [] end),
     [ok = quorate_ct:kill_member(Context, M) || M <- Lost],
     quorate_ct:await(alerts, fun() ->
         ["QuorateMajorityDown", "QuorateNoQuorum"] -- alerts(Own) =:= []
+    end),
+    quorate_ct:await(finding, fun() ->
+        {200, Answer} = get(Own, "/api/v1/alerts"),
+        re:run(Answer, "QuorateHealthFinding[^}]*\"check\":\"no_quorum\"[^}]*critical") =/= nomatch
     end),
     ?assertMatch({503, <<"[-] quorum: ", _/binary>>}, get(P1, "/quorumz")),
     ?assertEqual({200, <<"ok\n">>}, get(P1, "/livez")).

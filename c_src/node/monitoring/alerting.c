@@ -38,6 +38,16 @@ static const struct {
     {"version_held", 7 * 24 * HOUR_MS},
 };
 
+uint32_t alerting_expected_ms(const char *check)
+{
+    for (size_t i = 0; i < sizeof(long_delays) / sizeof(long_delays[0]); i++) {
+        if (strcmp(check, long_delays[i].name) == 0) {
+            return long_delays[i].delay_ms_min;
+        }
+    }
+    return 0;
+}
+
 /* --- Settings ------------------------------------------------------------- */
 
 static int check_ignored(const struct settings *settings, struct buf *error)
@@ -289,11 +299,8 @@ static void see(struct node *node, const struct health_finding *finding,
     if (is_ignored(settings, name)) {
         return;
     }
-    for (size_t i = 0; i < sizeof(long_delays) / sizeof(long_delays[0]); i++) {
-        if (strcmp(name, long_delays[i].name) == 0 &&
-            delay_ms < long_delays[i].delay_ms_min) {
-            delay_ms = long_delays[i].delay_ms_min;
-        }
+    if (delay_ms < alerting_expected_ms(name)) {
+        delay_ms = alerting_expected_ms(name);
     }
     alert_table_see(&node->monitoring->alerting->table, finding, origin,
                     delay_ms);

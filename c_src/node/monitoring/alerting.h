@@ -64,6 +64,9 @@ void alerting_close(struct node *node);
 void alerting_round(struct node *node, const struct findings *findings);
 void alerting_member_up(struct node *node);
 
+/* Returns how long planned work can cause the findings of a check; mostly 0. */
+uint32_t alerting_expected_ms(const char *check);
+
 /* Returns the kinds of receivers that this member can send to, as bits. */
 uint8_t alerting_abilities(const struct node *node);
 

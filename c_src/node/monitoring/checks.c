@@ -175,6 +175,38 @@ void checks_each_finding(struct node *node, const struct findings *findings,
     }
 }
 
+void checks_read_findings(const void *source, struct metric_values *values)
+{
+    const struct checks *own =
+        &((const struct node *)source)->monitoring->checks;
+    const struct findings *findings = &own->looks[own->newest];
+
+    for (size_t i = 0; i < CHECK_COUNT; i++) {
+        struct bytes labels[] = {
+            bytes_of_string(checks[i].name),
+            bytes_of_string(checks[i].is_critical ? "critical" : "warning"),
+            bytes_of_string("true")};
+        uint64_t count = 0;
+
+        for (size_t j = 0; j < findings->count; j++) {
+            const struct finding *finding = &findings->list[j];
+
+            if (finding->check != &checks[i] ||
+                !finding_is_told(findings, finding)) {
+                continue;
+            }
+            count++;
+            if (findings->now_ms - finding->first_ms >=
+                alerting_expected_ms(checks[i].name)) {
+                labels[2] = bytes_of_string("false");
+            }
+        }
+        if (count > 0) {
+            metric_labelled(values, labels, count);
+        }
+    }
+}
+
 static void put_cluster(struct node *node, const struct api_request *api,
                         struct buf *result)
 {

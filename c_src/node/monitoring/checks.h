@@ -105,6 +105,9 @@ extern const struct handler checks_handlers[];
 const struct findings *checks_look(struct node *node);
 void checks_tick(struct node *node);
 
+/* Passes the number of this member's findings for each check that has some. */
+void checks_read_findings(const void *source, struct metric_values *values);
+
 /* Returns whether a check has this name, as people type it. */
 bool checks_have(struct bytes name);
 

@@ -100,6 +100,10 @@ const struct metric monitoring_metrics[] = {
      "Size of the disk of the data directory.", .read = read_disk_size},
     {"quorate_http_requests_total", METRIC_COUNTER, METRIC_COUNT,
      "HTTP requests answered.", .read = read_http},
+    {"quorate_health_findings", METRIC_GAUGE, METRIC_COUNT,
+     "Findings of this member for each health check that has any. `planned` is "
+     "`true` while a rolling restart or an upgrade can explain them.",
+     .read = checks_read_findings, .labels = {"check", "severity", "planned"}},
     {"quorate_alerts", METRIC_GAUGE, METRIC_COUNT,
      "Alerts that are `pending`, `firing`, or `resolved` and not delivered "
      "yet. Only with a receiver of alerts, as the next three.",
