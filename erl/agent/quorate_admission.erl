@@ -5,7 +5,7 @@
 %% refuses the start, and another worker gets the sandbox.
 -module(quorate_admission).
 
--export([new/3, put_cpu/2, check/2]).
+-export([new/3, put_cpu/2, check/2, scarce/2, pressure/2]).
 
 -export_type([admission/0, max_load/0, lack/0]).
 
@@ -19,6 +19,13 @@
 -define(FRESH_MS, 50).
 -define(PERCENT_MS, 5).
 -define(WARN_AGAIN_MS, 60000).
+%% Percent of the slots or processes. Idle servers end from HIGH on, down to LOW.
+-define(FULL, 98).
+-define(HIGH, 90).
+-define(LOW, 80).
+-define(PROCESSES_A_SERVER, 3).
+%% Memory is scarce this many percent below its limit.
+-define(MEMORY_MARGIN, 5).
 
 -record(admission,
         {max_load :: max_load(),
@@ -53,6 +60,24 @@ check(Count, Admission) ->
         ok -> {ok, Fresh};
         {lacks, What} -> {{lacks, What}, warn(What, {Count, Processes}, Fresh)}
     end.
+
+%% @doc Returns what is running short with this many sandboxes.
+-spec scarce(non_neg_integer(), admission()) -> [memory | sandboxes].
+scarce(Count, #admission{memory = Memory, max_load = #{memory := Max}} = Admission) ->
+    [sandboxes || element(1, pressure(Count, Admission)) =/= none]
+        ++ [memory || Memory >= Max - ?MEMORY_MARGIN].
+
+%% @doc Returns how full the node is, and how many idle servers should end.
+-spec pressure(non_neg_integer(), admission()) -> {none | high | full, non_neg_integer()}.
+pressure(Count, #admission{sandboxes_max = Slots, processes_max = Max}) ->
+    Processes = erlang:system_info(process_count),
+    Has = fun(Part) -> Count * 100 >= Slots * Part orelse Processes * 100 >= Max * Part end,
+    {case {Has(?FULL), Has(?HIGH)} of
+         {true, _} -> full;
+         {_, true} -> high;
+         _ -> none
+     end, lists:max([0, Count - Slots * ?LOW div 100,
+                     (Processes - Max * ?LOW div 100) div ?PROCESSES_A_SERVER])}.
 
 %% Internals
 

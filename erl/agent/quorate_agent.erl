@@ -166,6 +166,8 @@ handle_call(await_attached, From, #state{lease = Lease, waiting = Waiting} = Sta
     end;
 handle_call({may_act, Epoch}, _, #state{lease = Lease} = State) ->
     {reply, quorate_lease:may_act(Epoch, quorate_os:clock(), Lease), State};
+handle_call(pressure, _, #state{table = Table, admission = Admission} = State) ->
+    {reply, quorate_admission:pressure(quorate_sandbox_table:size(Table), Admission), State};
 handle_call(run, _, #state{lease = Lease} = State) ->
     {reply, quorate_lease:incarnation(Lease), State};
 handle_call(leave, From, #state{leavers = Leavers} = State) ->

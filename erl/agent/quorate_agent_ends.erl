@@ -50,8 +50,7 @@ gone(#{leader := Leader} = Box, Cause, End, State) ->
     ok = quorate_fence:release(State#state.fence, Leader),
     Reported = with_alarm(Kind, Reason, Box),
     ok = delete([Box]),
-    {Report, Table} = quorate_sandbox_table:ended(Box, Kind, Reported, quorate_os:clock(),
-                                                  State#state.table),
+    {Report, Table} = quorate_sandbox_table:ended(Box, Kind, Reported, State#state.table),
     State1 = State#state{table = Table},
     case {Kind, Box} of
         {handed_over, #{terms := _}} -> State1;

@@ -127,7 +127,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
                 none -> #{};
                 Index -> #{names => Index}
             end,
-    Health = maps:merge(quorate_checkpoint_health:summary(), quorate_config_table:report()),
+    Problems = maps:merge(quorate_checkpoint_health:summary(), quorate_server_findings:summary()),
+    Health = maps:merge(Problems, quorate_config_table:report()),
     Extra = maps:merge(maps:merge(Heaviest, Names), Health),
     Body = Extra#{incarnation => Incarnation, clock => Clock, load => Load},
     Rare = maps:merge(maps:merge(Request, quorate_round_trips:take()), quorate_trace:take_counts()),

@@ -49,7 +49,7 @@ flush(#state{unsent = {Member, Bodies}} = State) ->
 %% @doc Answers whether a sandbox runs, as the log says.
 -spec confirm(quorate:id(), quorate:epoch(), #state{}) -> #state{}.
 confirm(Id, Epoch, #state{table = Table} = State) ->
-    case quorate_sandbox_table:confirm(Id, Epoch, quorate_os:clock(), Table) of
+    case quorate_sandbox_table:confirm(Id, Epoch, Table) of
         {Report, Table1} -> report(Report, State#state{table = Table1});
         nothing -> State
     end.

@@ -116,14 +116,14 @@ carry_out(#{id := Id, epoch := Epoch} = Order, State) ->
 
 %% Starts a sandbox, or has it start elsewhere if this node has no room for it now.
 admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
-    {Answer, Admission} = quorate_admission:check(quorate_sandbox_table:size(Table),
-                                                  State#state.admission),
+    Count = quorate_sandbox_table:size(Table),
+    {Answer, Admission} = quorate_admission:check(Count, State#state.admission),
+    lists:foreach(fun quorate_eviction:lacks/1, quorate_admission:scarce(Count + 1, Admission)),
     case Answer of
         ok ->
             start_or_hold(Order, State#state{admission = Admission});
         {lacks, What} ->
-            {Report, Table1} = quorate_sandbox_table:refused(Id, Epoch, {refused, What},
-                                                             quorate_os:clock(), Table),
+            {Report, Table1} = quorate_sandbox_table:refused(Id, Epoch, {refused, What}, Table),
             quorate_agent_reports:report(Report, State#state{admission = Admission, table = Table1})
     end.
 

@@ -14,7 +14,7 @@
 %% @doc Stops a sandbox of this epoch or a lower one.
 -spec stop(quorate:id(), quorate:epoch(), term(), #state{}) -> #state{}.
 stop(Id, Epoch, Reason, #state{table = Table} = State) ->
-    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+    case quorate_sandbox_table:stop(Id, Epoch, Table) of
         nothing ->
             State;
         {report, Report, Table1} ->
@@ -32,7 +32,7 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
 %% that is still starting has to run first, and the order is repeated then.
 -spec move(quorate:id(), quorate:epoch(), node() | undefined | nowhere, #state{}) -> #state{}.
 move(Id, Epoch, To, #state{table = Table} = State) ->
-    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+    case quorate_sandbox_table:stop(Id, Epoch, Table) of
         {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
             %% From now on callers of this node wait for the next owner, too.
             ok = quorate_node_table:delete_child(Id, Leader),
@@ -48,7 +48,7 @@ move(Id, Epoch, To, #state{table = Table} = State) ->
 -spec surrender(quorate:id(), quorate:epoch(), {quorate:epoch(), quorate_sandbox_table:mode()},
                 #state{}) -> #state{}.
 surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
-    case quorate_sandbox_table:stop(Id, Epoch, quorate_os:clock(), Table) of
+    case quorate_sandbox_table:stop(Id, Epoch, Table) of
         {stop, #{sandbox := Sandbox} = Box} ->
             ok = quorate_sandbox:surrender(Sandbox, Owner, Mode),
             _ = erlang:send_after(?STOP_MAX_MS, self(), {stop_overdue, Sandbox}),

@@ -30,6 +30,8 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
                 spawn(fun() -> Answer(quorate_config_server:answer(Question)) end);
             {deployment, App, Number, Round} ->
                 spawn(fun() -> Answer(quorate_deployments:report(App, Number, Round)) end);
+            free_resources ->
+                Answer(quorate_eviction:lacks(resources));
             report_spans ->
                 spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->

@@ -7,8 +7,8 @@
 %% epoch. So exits are remembered for longer than an order can be in transit.
 -module(quorate_sandbox_table).
 
--export([new/0, size/1, start/4, confirm/4, stop/4, add/5, started/3, take_over/3, stopping/2,
-         staying/2, lingering/2, ended/5, refused/5, find/2, current/3, take_all/1, take_others/2,
+-export([new/0, size/1, start/4, confirm/3, stop/3, add/5, started/3, take_over/3, stopping/2,
+         staying/2, lingering/2, ended/4, refused/4, find/2, current/3, take_all/1, take_others/2,
          running/1, running/2, forget/2, mode_of/1]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
@@ -39,8 +39,12 @@
 -record(table,
         {boxes = #{} :: #{quorate:id() => box()},
          ids = #{} :: #{pid() => quorate:id()}, % by the process of the sandbox
-         ends = #{} :: #{quorate:id() =>
-                             {quorate:epoch(), ending(), term(), integer()}}}).
+         ends = #{} :: ends(),
+         %% Earlier generations, the newest first, with the times at which they were closed. Each is
+         %% forgotten as a whole, since the agent must not spend long on it.
+         older = [] :: [{integer(), ends()}]}).
+
+-type ends() :: #{quorate:id() => {quorate:epoch(), ending(), term()}}.
 
 -opaque table() :: #table{}.
 
@@ -63,15 +67,15 @@ mode_of(_) -> strong.
 %% new epoch, because it has the epoch `Prior', which the new one follows.
 -spec start(quorate:id(), quorate:epoch(), none | quorate:epoch(), table()) ->
           start | {replace | surrender | take_over, box()} | {report, report()} | nothing.
-start(Id, Epoch, Prior, #table{boxes = Boxes, ends = Ends}) ->
-    case {Boxes, Ends} of
+start(Id, Epoch, Prior, #table{boxes = Boxes} = Table) ->
+    case {Boxes, last_end(Id, Table)} of
         {#{Id := #{epoch := Epoch, child := Child}}, _} when is_pid(Child) ->
             {report, {started, {Id, Epoch, Child}}};
         {#{Id := #{epoch := Present}}, _} when Present >= Epoch ->
             nothing;
-        {_, #{Id := {Epoch, Kind, Reason, _}}} ->
+        {_, {Epoch, Kind, Reason}} ->
             {report, {Kind, {Id, Epoch, Reason}}};
-        {_, #{Id := {Last, _, _, _}}} when Last > Epoch ->
+        {_, {Last, _, _}} when Last > Epoch ->
             nothing;
         {#{Id := #{lingers := true}}, _} ->
             nothing;
@@ -90,30 +94,28 @@ start(Id, Epoch, Prior, #table{boxes = Boxes, ends = Ends}) ->
 
 %% @doc Decides about a question whether this sandbox runs, as the log says. If it doesn't,
 %% it will never start under that epoch, not even by an order that is still in transit.
--spec confirm(quorate:id(), quorate:epoch(), integer(), table()) ->
-          {report(), table()} | nothing.
-confirm(Id, Epoch, Now, #table{boxes = Boxes, ends = Ends} = Table) ->
-    case {Boxes, Ends} of
+-spec confirm(quorate:id(), quorate:epoch(), table()) -> {report(), table()} | nothing.
+confirm(Id, Epoch, #table{boxes = Boxes} = Table) ->
+    case {Boxes, last_end(Id, Table)} of
         {#{Id := #{epoch := Epoch, child := Child}}, _} when is_pid(Child) ->
             {{started, {Id, Epoch, Child}}, Table};
         {#{Id := #{epoch := Present}}, _} when Present >= Epoch ->
             nothing;
-        {_, #{Id := {Epoch, Kind, Reason, _}}} ->
+        {_, {Epoch, Kind, Reason}} ->
             {{Kind, {Id, Epoch, Reason}}, Table};
-        {_, #{Id := {Last, _, _, _}}} when Last > Epoch ->
+        {_, {Last, _, _}} when Last > Epoch ->
             nothing;
         _ ->
-            {{failed, {Id, Epoch, not_running}},
-             Table#table{ends = Ends#{Id => {Epoch, failed, not_running, Now}}}}
+            {{failed, {Id, Epoch, not_running}}, put_end(Id, {Epoch, failed, not_running}, Table)}
     end.
 
 %% @doc Decides about an order to stop a sandbox of this epoch or a lower one. A sandbox that is
 %% still starting can't be stopped gracefully, so it is killed. A sandbox that isn't here counts
 %% as ended: its order to start may still be in transit from the previous member, and arrive after
 %% the log has forgotten the sandbox.
--spec stop(quorate:id(), quorate:epoch(), integer(), table()) ->
+-spec stop(quorate:id(), quorate:epoch(), table()) ->
           {stop | kill, box()} | {report, report(), table()} | nothing.
-stop(Id, Epoch, Now, #table{boxes = Boxes, ends = Ends} = Table) ->
+stop(Id, Epoch, #table{boxes = Boxes} = Table) ->
     case Boxes of
         #{Id := #{epoch := Present, stopping := true}} when Present =< Epoch ->
             nothing;
@@ -123,7 +125,7 @@ stop(Id, Epoch, Now, #table{boxes = Boxes, ends = Ends} = Table) ->
             {stop, Box};
         #{} ->
             {report, {stopped, {Id, Epoch, not_running}},
-             Table#table{ends = last(Id, {Epoch, stopped, not_running, Now}, Ends)}}
+             put_end(Id, {Epoch, stopped, not_running}, Table)}
     end.
 
 -spec add(quorate:id(), quorate:epoch(), mode(), {Sandbox :: pid(), Leader :: pid()},
@@ -225,27 +227,32 @@ lingering(#{id := Id} = Box, #table{boxes = Boxes} = Table) ->
                                           child := undefined}}}.
 
 %% @doc Removes an ended sandbox, and remembers its end for repeated orders.
--spec ended(box(), ending(), term(), integer(), table()) -> {report(), table()}.
-ended(#{id := Id, epoch := Epoch, sandbox := Sandbox}, Kind, Reason, Now, Table) ->
-    #table{boxes = Boxes, ids = Ids, ends = Ends} = Table,
+-spec ended(box(), ending(), term(), table()) -> {report(), table()}.
+ended(#{id := Id, epoch := Epoch, sandbox := Sandbox}, Kind, Reason, Table) ->
+    #table{boxes = Boxes, ids = Ids} = Table,
     {{Kind, {Id, Epoch, Reason}},
-     Table#table{boxes = maps:remove(Id, Boxes), ids = maps:remove(Sandbox, Ids),
-                   ends = last(Id, {Epoch, Kind, Reason, Now}, Ends)}}.
+     put_end(Id, {Epoch, Kind, Reason},
+             Table#table{boxes = maps:remove(Id, Boxes), ids = maps:remove(Sandbox, Ids)})}.
 
 %% @doc Remembers that this node refused to start a sandbox, which then never starts here under
 %% that epoch. It is to start elsewhere.
--spec refused(quorate:id(), quorate:epoch(), term(), integer(), table()) -> {report(), table()}.
-refused(Id, Epoch, Reason, Now, #table{ends = Ends} = Table) ->
-    {{handed_over, {Id, Epoch, Reason}},
-     Table#table{ends = last(Id, {Epoch, handed_over, Reason, Now}, Ends)}}.
+-spec refused(quorate:id(), quorate:epoch(), term(), table()) -> {report(), table()}.
+refused(Id, Epoch, Reason, Table) ->
+    {{handed_over, {Id, Epoch, Reason}}, put_end(Id, {Epoch, handed_over, Reason}, Table)}.
 
 %% Keeps the end of the latest epoch, and its first reason: a later order to stop doesn't
 %% change it.
-last(Id, {Epoch, _, _, _} = End, Ends) ->
-    case Ends of
-        #{Id := {Later, _, _, _}} when Later >= Epoch -> Ends;
-        #{} -> Ends#{Id => End}
+put_end(Id, {Epoch, _, _} = End, #table{ends = Ends} = Table) ->
+    case last_end(Id, Table) of
+        {Later, _, _} when Later >= Epoch -> Table;
+        _ -> Table#table{ends = Ends#{Id => End}}
     end.
+
+last_end(Id, #table{ends = Ends, older = Older}) -> first_with(Id, [{open, Ends} | Older]).
+
+first_with(_, []) -> none;
+first_with(Id, [{_, Ends} | _]) when is_map_key(Id, Ends) -> map_get(Id, Ends);
+first_with(Id, [_ | Older]) -> first_with(Id, Older).
 
 -spec find(pid(), table()) -> {ok, box()} | error.
 find(Sandbox, #table{boxes = Boxes, ids = Ids}) ->
@@ -290,7 +297,8 @@ running(#table{boxes = Boxes}) ->
 running(Id, #table{boxes = Boxes} = Table) ->
     running(Table#table{boxes = maps:with([Id], Boxes)}).
 
-%% @doc Forgets old ends.
+%% @doc Begins a generation of ends, and forgets the old generations.
 -spec forget(integer(), table()) -> table().
-forget(Now, #table{ends = Ends} = Table) ->
-    Table#table{ends = maps:filter(fun(_, {_, _, _, At}) -> Now - At < ?REMEMBER_MS end, Ends)}.
+forget(Now, #table{ends = Ends, older = Older} = Table) ->
+    Kept = [Generation || {At, _} = Generation <- Older, Now - At < ?REMEMBER_MS],
+    Table#table{ends = #{}, older = [{Now, Ends} || map_size(Ends) > 0] ++ Kept}.

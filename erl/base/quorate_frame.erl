@@ -28,6 +28,7 @@
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
+                 | {finding, timer | load, binary() | earlier | clear}
                  | {server_write, {Vsn :: non_neg_integer(), Size :: pos_integer()} | none,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
                  | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
@@ -115,6 +116,9 @@ is_message({failed, Kind}, _) -> lists:member(Kind, [failed_calls, failed_checkp
 is_message({proof, Read, Socket}, _) -> is_atom(Read) andalso is_atom(Socket);
 is_message({suspended, IsSuspended}, _) -> is_boolean(IsSuspended);
 is_message({no_state, Why}, _) -> lists:member(Why, [restarting, timeout, too_large, failed]);
+is_message({finding, Kind, Text}, _) ->
+    lists:member(Kind, [timer, load])
+        andalso (lists:member(Text, [earlier, clear]) orelse ?IS_NAME(Text));
 is_message({denied, Name}, _) -> ?IS_NAME(Name);
 is_message({relocate, Vsn}, _) -> ?IS_COUNT(Vsn);
 is_message({write, #{} = Options, Timers, Received}, _) ->

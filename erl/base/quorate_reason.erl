@@ -4,13 +4,14 @@
 %% that a crash may contain, for example a state or the arguments of each call.
 -module(quorate_reason).
 
--export([short/1, report/3]).
+-export([short/1, kind/1, report/3]).
 
 %% The limit of the members (REGISTRY_REASON_SIZE_MAX).
 -define(SIZE_MAX, 1024).
 -define(DEPTH, 60).
 -define(CHARACTERS_MAX, 900).
 -define(WIDE_CHARACTERS_MAX, 220). % of four bytes each
+-define(KIND_MAX, 96).
 
 %% @doc Returns the reason, or its beginning as text if it is too long.
 -spec short(term()) -> term().
@@ -25,12 +26,33 @@ short(Reason) ->
         false -> fitting(text(Reason))
     end.
 
+%% @doc Returns the class of an error, with its module or leading atom. The rest may contain a
+%% state, which is not for those who may read the health.
+-spec kind(term()) -> binary().
+kind(Reason) ->
+    Text = iolist_to_binary(lists:join(": ", words(Reason))),
+    binary_part(Text, 0, min(byte_size(Text), ?KIND_MAX)).
+
 %% @doc Writes the reason to the log of this node.
 -spec report(quorate:id(), quorate:epoch(), term()) -> ok.
 report(Id, Epoch, Reason) ->
     logger:warning("quorate: sandbox ~ts, epoch ~b, failed here: ~ts", [Id, Epoch, text(Reason)]).
 
 %% Internals
+
+words({exception, Class, Reason, _}) -> [leading(Class), leading(Reason)];
+words({not_saved, Reason}) -> [<<"not_saved">> | words(Reason)];
+words({no_code, Module}) -> [<<"no_code">>, leading(Module)];
+words(Reason) -> [leading(Reason)].
+
+leading(#{'__struct__' := Module}) when is_atom(Module) -> leading(Module);
+leading(Tuple) when is_atom(element(1, Tuple)) -> leading(element(1, Tuple));
+leading(Atom) when is_atom(Atom) ->
+    case atom_to_binary(Atom) of
+        <<"Elixir.", Name/binary>> -> Name;
+        Name -> Name
+    end;
+leading(_) -> <<"other">>.
 
 text(Reason) ->
     Text = io_lib:format("~0tP", [Reason, ?DEPTH], [{chars_limit, ?CHARACTERS_MAX}]),

@@ -11,13 +11,18 @@
 
 -export([new/0, add/2, delete/1, put_empty/2, empty/1, put_wait/2, wait/1]).
 -export([put_passed/2, passed/2, put_firing/2]).
+-export([put_options/3, evictable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
 -export([now/0, offset/0, put_offset/1]).
 
--export_type([wait/0]).
+-export_type([wait/0, server/0]).
 
 %% A call from a callback to another server.
 -type wait() :: {reference(), Target :: quorate:id()} | none.
+%% `resources': it reserves some. `enforced': its isolation policy is not that of its code.
+-type trait() :: resources | isolated | enforced.
+-type server() :: #{id := quorate:id(), pid := pid(), is_empty := boolean(),
+                    use := quorate_server_use:use(), traits := [trait()]}.
 
 -record(row, {id :: quorate:id() | '_', pid :: pid() | '_',
               leader :: pid() | '_',           % the group leader: the same after a restart
@@ -25,6 +30,8 @@
               passed = 0 :: non_neg_integer() | '_',
               firing = none :: term(),         % the timer that has begun last
               fatal = none :: term(),          % that of the process before a restart
+              use :: quorate_server_use:use() | '_',
+              traits = spared :: [trait()] | spared | '_', % `spared': it stays awake
               wait = none :: wait() | '_'}).
 
 -define(TABLE, ?MODULE).
@@ -46,7 +53,7 @@ add(Id, IsEmpty) ->
                          _ -> {first, none}
                      end,
     true = ets:insert(?TABLE, #row{id = Id, pid = self(), leader = Leader, is_empty = IsEmpty,
-                                   fatal = Fatal}),
+                                   fatal = Fatal, use = quorate_server_use:new()}),
     ok = sweep(),
     Start.
 
@@ -82,6 +89,21 @@ put_firing(Id, Timer) ->
         true -> ets:lookup_element(?TABLE, Id, #row.fatal);
         false -> none
     end.
+
+%% @doc Notes the options of a sandbox, if its child is a server.
+-spec put_options(quorate:id(), quorate_spec:child(), Options :: map()) -> ok.
+put_options(Id, #{start := {quorate_server, start_link, [#{options := InCode}]}}, Options) ->
+    _ = ets:update_element(?TABLE, Id, {#row.traits, traits(Options, InCode)}),
+    ok;
+put_options(_, _, _) ->
+    ok.
+
+%% @doc Returns the servers that may sleep when they are idle. Some may have exited.
+-spec evictable() -> [server()].
+evictable() ->
+    [#{id => Id, pid => Pid, is_empty => IsEmpty, use => Use, traits => Traits}
+     || #row{id = Id, pid = Pid, is_empty = IsEmpty, use = Use, traits = Traits}
+            <- ets:tab2list(?TABLE), is_list(Traits)].
 
 -spec put_wait(quorate:id(), wait()) -> ok.
 put_wait(Id, Wait) ->
@@ -156,6 +178,16 @@ put_offset(Ms) ->
     ok.
 
 %% Internals
+
+traits(#{sleep_after := Ms} = Options, InCode) when is_integer(Ms) ->
+    [resources || maps:get(resources, Options, #{}) =/= #{}]
+        ++ [isolated || is_map_key(isolation, Options)]
+        ++ [enforced || is_map_key(isolation, Options), policy(Options) =/= policy(InCode)];
+traits(_, _) ->
+    spared.
+
+policy(#{isolation := Policy}) -> quorate_policy:parse(Policy);
+policy(_) -> none.
 
 %% A killed server leaves its row behind. On average each start checks one row.
 sweep() ->

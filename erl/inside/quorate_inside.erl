@@ -253,7 +253,7 @@ replace_modules() ->
                    {quorate_inside_tcp, [inet_tcp, inet6_tcp]},
                    {quorate_inside_udp, [inet_udp]},
                    {quorate_inside_server, [quorate_server_storage, quorate_server_code,
-                                            quorate_server_client]}]).
+                                            quorate_server_client, quorate_server_findings]}]).
 
 replace(Name, File, Beam) ->
     _ = code:is_sticky(Name) andalso code:unstick_mod(Name),

@@ -1,14 +1,15 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The parts of a server that need the cluster, in an isolated virtual machine. quorate_inside
-%% loads this module as quorate_server_storage, quorate_server_code and quorate_server_client; the
-%% worker runs the real ones (quorate_isolated_store).
+%% loads this module as quorate_server_storage, quorate_server_code, quorate_server_client and
+%% quorate_server_findings; the worker runs the real ones (quorate_isolated_store).
 -module(quorate_inside_server).
 
 -export([new/1, timers/1, has_pins/1, configure/2, write/4]).
 -export([state/1, begin_timer/3]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
+-export([report/3, clear/2]).
 
 -define(DELETE_AFTER, '$delete_after').
 
@@ -100,3 +101,11 @@ cast(_, _, _) -> quorate_inside:forbid(quorate_server, cast).
 
 -spec delete(term(), term()) -> {error, forbidden}.
 delete(_, _) -> quorate_inside:forbid(quorate_server, delete).
+
+%% As quorate_server_findings
+
+-spec report(quorate:id(), timer | load, binary() | earlier) -> ok.
+report(_, Kind, Text) -> quorate_inside:tell({finding, Kind, Text}).
+
+-spec clear(quorate:id(), timer | load) -> ok.
+clear(_, Kind) -> quorate_inside:tell({finding, Kind, clear}).

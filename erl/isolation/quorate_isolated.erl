@@ -198,11 +198,13 @@ handle({tcp, Channel, Frame}, #proxy{channel = Channel} = Proxy) ->
     frame(quorate_frame:decode(Frame), Frame, Proxy);
 handle({'$gen_call', {Caller, _} = From, Request}, #proxy{calls = Before} = Proxy)
   when is_pid(Caller) ->
+    ok = quorate_server_use:used(),
     {Number, Calls} = quorate_isolated_calls:add(From, Before),
     _ = [later(min(maps:get(timeout, Meta, 5000) div 2, ?DELETE_MAX_MS), {delete, Number})
          || {'$quorate_server', delete, #{} = Meta} <- [Request], is_server(Proxy)],
     send({call, Number, without_caller(Request)}, Proxy#proxy{calls = Calls});
 handle({'$gen_cast', Request}, Proxy) ->
+    ok = quorate_server_use:used(),
     pass({'$gen_cast', without_caller(Request)}, Proxy);
 handle({tcp_passive, Channel}, #proxy{channel = Channel, vm = Vm} = Proxy) ->
     ok = quorate_isolated_vm:resume_reading(Vm),
@@ -404,6 +406,12 @@ message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
     Proxy;
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),
+    Proxy;
+message({finding, Kind, Text}, _, _, #proxy{id = Id, start = {quorate_server, _, _}} = Proxy) ->
+    ok = case Text of
+             clear -> quorate_server_findings:clear(Id, Kind);
+             _ -> quorate_server_findings:report(Id, Kind, Text)
+         end,
     Proxy;
 message({denied, Function}, _, _, Proxy) ->
     violation(api, Function, Proxy);

@@ -430,8 +430,10 @@ reported(_, {shutdown, {sleep, Alarm}}, #box{status = dozing, waiting = []} = Bo
 reported(_, _, #box{status = dozing, waiting = [], options = Options} = Box, All)
   when not is_map_key(timers, Options) ->
     fall_asleep(Box, All);
+reported(handed_over, {refused, _}, #box{has_run = false} = Box, All) ->
+    remove(tell({error, no_capacity}, Box), All);
 reported(handed_over, {refused, What}, Box, All) ->
-    failed({refused, What}, tell({error, no_capacity}, Box#box{has_run = true}), All);
+    failed({refused, What}, tell({error, no_capacity}, Box), All);
 reported(handed_over, _, Box, All) ->
     start(Box#box{pid = undefined}, All);
 reported(_, Reason, Box, All) ->

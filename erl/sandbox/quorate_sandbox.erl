@@ -332,6 +332,7 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
 %% The members have checked the option.
 watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) ->
     _ = is_pid(Pid) andalso watch_budget(Pid, State),
+    ok = quorate_server_table:put_options(Id, State#state.child, Options),
     After = maps:get(sleep_after, Options, infinity),
     put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
 

@@ -16,6 +16,12 @@
 -define(ATTEMPT_MAX_MS, 8000).
 -define(PAUSE_MAX_MS, 200).
 -define(ID_MAX, 255).
+%% A caller in the queue for capacity also tries out of turn: its server may have started.
+-define(QUEUED_MS, 500).
+-define(QUEUED_MAX_MS, 8000).
+%% With less time left it doesn't ask again.
+-define(LAST_TRY_MS, 20).
+-define(LOOK_MS, 100).
 
 -record(call, {address :: quorate_server_options:address(),
                body :: {call | cast, term()} | delete,
@@ -24,6 +30,7 @@
                traceparent = none :: term(),
                attempt_ms = ?TIMEOUT_MAX_MS :: pos_integer(),
                pause_ms = 0 :: non_neg_integer(),
+               queued = none :: {quorate_capacity_queue:place(), Ms :: pos_integer()} | none,
                %% The error of an earlier attempt that may have run.
                unknown = none :: timeout | {ended, term()} | none}).
 
@@ -46,7 +53,14 @@ delete(Server, Options) ->
 -spec deliver(pid(), term(), pos_integer()) -> {ok, {ok, ok}} | {error, term()}.
 deliver(Pid, Message, MaxQueue) ->
     case quorate_server_queue:is_full(Pid, MaxQueue) of
-        false -> {gen_server:cast(Pid, Message), {ok, ok}};
+        false ->
+            %% Through the gate, or a server that is falling asleep would drop it.
+            case [Way || {_, Leader} <- [process_info(Pid, group_leader)],
+                         {ok, Id, _} <- [quorate_node_table:context(Leader)],
+                         {alive, Way} <- [quorate_gate:look(Id, Pid)]] of
+                [Way] -> {quorate_gate:send(Way, Pid, {'$gen_cast', Message}), {ok, ok}};
+                [] -> {error, {ended, noproc}}
+            end;
         true -> {ok, {error, busy}};
         noproc -> {error, {ended, noproc}}
     end.
@@ -207,8 +221,10 @@ failed(timeout, #call{meta = #{id := _}, attempt_ms = Ms} = Call) ->
     again(timeout, Call#call{unknown = timeout, attempt_ms = min(2 * Ms, ?ATTEMPT_MAX_MS)});
 failed({ended, _} = Reason, #call{meta = #{id := _}} = Call) ->
     again(Reason, Call#call{unknown = Reason});
+failed(no_capacity, Call) ->
+    await_capacity(wake, no_capacity, Call);
 failed(Reason, #call{meta = #{id := _}} = Call)
-  when Reason =:= no_quorum; Reason =:= no_member; Reason =:= no_capacity; Reason =:= busy;
+  when Reason =:= no_quorum; Reason =:= no_member; Reason =:= busy;
        Reason =:= store_unavailable ->
     again(Reason, Call);
 failed(Reason, Call) ->
@@ -221,16 +237,62 @@ create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
             Timeout = max(1, left(Call)),
             case quorate:ensure_sandbox(Id, Spec, Given#{timeout => Timeout}) of
                 %% At once: a server without a state is removed when it is idle.
-                {ok, _} -> again(timeout, Call#call{pause_ms = 0});
+                {ok, _} -> started(create, Call);
+                {error, no_capacity} -> await_capacity(create, no_capacity, Call);
+                {error, {no_capacity, Counts} = Reason} ->
+                    case maps:with([no_slot, no_cpu, no_memory, no_resource, refused], Counts) of
+                        None when None =:= #{} -> give_up(Reason, Call);
+                        _ -> await_capacity(create, Reason, Call)
+                    end;
                 %% Its predecessor is being removed.
                 {error, Reason} when Reason =:= busy; Reason =:= not_found -> again(busy, Call);
                 %% Earlier code has just created it. It has itself isolated before it loads.
                 {error, not_isolated} -> again(busy, Call);
-                {error, timeout} -> again(timeout, Call);
+                {error, timeout} -> unless_late(not_started(Call), Call);
                 {error, Reason} -> failed(Reason, Call)
             end;
         {error, Reason} ->
             give_up(Reason, Call)
+    end.
+
+wake(#call{address = #{id := Id}} = Call) ->
+    case quorate_client:wake(Id, #{timeout => max(1, left(Call))}) of
+        {ok, _} -> started(wake, Call);
+        {error, no_capacity} -> await_capacity(wake, no_capacity, Call);
+        {error, _} -> unless_late(no_capacity, Call)
+    end.
+
+started(How, #call{address = #{module := Module}, queued = Queued} = Call) ->
+    _ = Queued =:= none orelse quorate_capacity_queue:succeeded({Module, How}),
+    again(timeout, Call#call{pause_ms = 0}).
+
+%% A last attempt would end with `timeout', which says that the request may have run.
+unless_late(Reason, #call{pause_ms = Pause} = Call) ->
+    case left(Call) > Pause + ?LAST_TRY_MS of
+        true -> again(Reason, Call);
+        false -> give_up(Reason, Call)
+    end.
+
+%% A sandbox that its worker has refused waits for another worker.
+not_started(#call{queued = {_, _}}) ->
+    no_capacity;
+not_started(#call{address = #{id := Id}}) ->
+    case quorate_client:sandbox(Id, #{consistency => local, timeout => ?LOOK_MS}) of
+        {ok, #{status := unplaced}} -> no_capacity;
+        _ -> timeout
+    end.
+
+%% Existing servers have their own queue, so that they don't wait for a flood of unknown keys.
+await_capacity(How, Reason, #call{queued = none} = Call) ->
+    Place = erlang:unique_integer([monotonic]),
+    await_capacity(How, Reason, Call#call{queued = {Place, ?QUEUED_MS}});
+await_capacity(How, Reason, #call{address = #{module := Module}, queued = {Place, Ms}} = Call) ->
+    ok = quorate_capacity_queue:await({Module, How}, Place, max(0, min(Ms, left(Call)))),
+    Next = Call#call{queued = {Place, min(2 * Ms, ?QUEUED_MAX_MS)}},
+    case {left(Call) > ?LAST_TRY_MS, How} of
+        {true, create} -> create(Next);
+        {true, wake} -> wake(Next);
+        {false, _} -> give_up(Reason, Call)
     end.
 
 again(Reason, #call{pause_ms = Pause} = Call) ->

@@ -55,12 +55,15 @@ load_new(Meta, #server{data = #data{store = Store}} = Server) ->
                true -> init;
                false -> load
            end,
-    case quorate_server_actions:run(What, Meta, fun() -> read(Meta, Server) end, Server) of
-        {{ok, {ok, Loaded}}, Next} -> resume(Meta, adopt(Loaded, Next));
-        {{ok, {error, not_isolated}}, Next} -> {{retry, busy}, Next};
-        {{ok, {error, Reason}}, Next} -> relocate(Reason, Next);
-        {Error, Next} -> {Error, Next}
-    end.
+    {Outcome, _} = Result =
+        case quorate_server_actions:run(What, Meta, fun() -> read(Meta, Server) end, Server) of
+            {{ok, {ok, Loaded}}, Next} -> resume(Meta, adopt(Loaded, Next));
+            {{ok, {error, not_isolated}}, Next} -> {{retry, busy}, Next};
+            {{ok, {error, Reason}}, Next} -> relocate(Reason, Next);
+            {Error, Next} -> {Error, Next}
+        end,
+    ok = quorate_server_health:loaded(What, Outcome, Server#server.id),
+    Result.
 
 %% The digest comes first, so that a change of the code during the load is noticed.
 read(Meta, #server{id = Id, arguments = Arguments} = Server) ->

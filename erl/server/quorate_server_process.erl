@@ -63,11 +63,12 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
 loop(#server{batch = none, effects = [], options = #{sleep_after := SleepAfter}} = Before) ->
     Server = keep_awake(Before),
     HasRung = quorate_server_timers:has_rung(Server),
+    ok = quorate_server_idle:waits(is_working(Server), Server),
     receive
-        Message -> loop(handle(Message, Server))
+        Message -> ok = quorate_server_use:busy(), loop(handle(Message, Server))
     after case HasRung of true -> 1; false -> hibernate_after(SleepAfter, Server) end ->
         case HasRung of
-            true -> loop(ring(Server));
+            true -> ok = quorate_server_use:busy(), loop(ring(Server));
             false -> proc_lib:hibernate(?MODULE, loop, [Server])
         end
     end;
@@ -144,6 +145,14 @@ handle({timeout, Alarm, ?ALARM}, #server{alarm = {_, Alarm, _}} = Server) ->
     ring(Server);
 handle({timeout, Cancelled, ?ALARM}, Server) when is_reference(Cancelled) ->
     Server;
+handle({quorate_eviction, MayRemove}, Server) when is_boolean(MayRemove) ->
+    case quorate_server_idle:may_go(is_working(Server), Server) of
+        true ->
+            Expired = expire_requests(os:system_time(millisecond), Server),
+            run_effect({sleep, #{}}, remove_if(MayRemove, Expired));
+        false ->
+            Server
+    end;
 handle({system, From, Request}, #server{parent = Parent} = Server) ->
     Loaded = case Request =:= get_state orelse is_replace(Request) of
                  true -> element(2, load(#{}, Server));
@@ -273,8 +282,8 @@ fire_singly(Left, Before) ->
             case commit(fire(1, Before)) of
                 {ok, Server} ->
                     fire_singly(Left - 1, run_effects(Server));
-                {{error, _}, Server} ->
-                    settle(quorate_server_timers:failed(Name, Timer, Server))
+                {{error, Reason}, Server} ->
+                    settle(failed(Name, Timer, {not_saved, Reason}, Server))
             end;
         _ ->
             Before
@@ -292,13 +301,17 @@ fire(Name, Timer, {ok, Before}) ->
                     carry_out(Result, #{}, quorate_server_timers:handled(Name, Timer, Server));
                 {outdated, Server} ->
                     Server;
-                {_, Server} ->
-                    quorate_server_timers:failed(Name, Timer, Server)
+                {{error, Reason}, Server} ->
+                    failed(Name, Timer, Reason, Server)
             end;
         _ ->
             Before
     end;
-fire(Name, Timer, {_, Server}) ->
+fire(Name, Timer, {{_, Reason}, Server}) ->
+    failed(Name, Timer, Reason, Server).
+
+failed(Name, Timer, Reason, Server) ->
+    ok = quorate_server_health:timer_failed(Reason),
     quorate_server_timers:failed(Name, Timer, Server).
 
 %% Internals: callbacks
@@ -354,7 +367,7 @@ run_effect({{async, Name, Fun}, Meta}, Server) ->
 run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
-    _ = spawn(quorate, sleep, [Id]),
+    ok = quorate_sleeper:sleep(Id),
     Server;
 run_effect({deleted, _}, Server) ->
     abandon_waiting(deleted,

@@ -21,6 +21,7 @@
          stop_of_nothing_is_answered/1, start_behind_its_stop_is_none/1,
          stop_of_an_older_epoch_spares_a_newer_one/1,
          running_lists_what_has_a_pid/1, ends_are_forgotten_after_a_while/1,
+         forgetting_costs_the_same_for_many_ends/1,
          specifications_are_taken_apart/1, wrong_specifications_are_refused/1,
          checkpoint_options_are_checked/1, restart_follows_the_type/1]).
 
@@ -45,7 +46,7 @@ running(Epoch, Mode) ->
 ended(Epoch) ->
     Table = running(Epoch),
     {ok, Box} = ?TABLE:find(self(), Table),
-    {Report, Table1} = ?TABLE:ended(Box, stopped, normal, 0, Table),
+    {Report, Table1} = ?TABLE:ended(Box, stopped, normal, Table),
     ?assertEqual({stopped, {?ID, Epoch, normal}}, Report),
     Table1.
 
@@ -62,7 +63,7 @@ ended_epoch_never_starts_again(_) ->
 
 %% Another worker may have it by then.
 refused_epoch_never_starts(_) ->
-    {Report, Table} = ?TABLE:refused(?ID, 5, {refused, memory}, 0, ?TABLE:new()),
+    {Report, Table} = ?TABLE:refused(?ID, 5, {refused, memory}, ?TABLE:new()),
     ?assertEqual({handed_over, {?ID, 5, {refused, memory}}}, Report),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Table)),
     ?assertEqual(start, ?TABLE:start(?ID, 6, none, Table)).
@@ -71,27 +72,27 @@ greater_epoch_starts_after_an_end(_) ->
     ?assertEqual(start, ?TABLE:start(?ID, 6, none, ended(5))).
 
 what_is_not_there_never_starts_under_that_epoch(_) ->
-    {Report, Table} = ?TABLE:confirm(?ID, 5, 0, ?TABLE:new()),
+    {Report, Table} = ?TABLE:confirm(?ID, 5, ?TABLE:new()),
     ?assertEqual({failed, {?ID, 5, not_running}}, Report),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Table)),
-    ?assertEqual({Report, Table}, ?TABLE:confirm(?ID, 5, 9, Table)),
+    ?assertEqual({Report, Table}, ?TABLE:confirm(?ID, 5, Table)),
     ?assertEqual(start, ?TABLE:start(?ID, 6, none, Table)).
 
 what_is_not_there_yet_does_not_replace_what_is(_) ->
     Older = running(4),
-    {{failed, {?ID, 5, not_running}} = Report, Table} = ?TABLE:confirm(?ID, 5, 0, Older),
+    {{failed, {?ID, 5, not_running}} = Report, Table} = ?TABLE:confirm(?ID, 5, Older),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Table)),
     {ok, Box} = ?TABLE:find(self(), Table),
-    {_, Ended} = ?TABLE:ended(Box, stopped, normal, 1, Table),
+    {_, Ended} = ?TABLE:ended(Box, stopped, normal, Table),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Ended)).
 
 what_runs_is_confirmed(_) ->
     Table = running(5),
-    ?assertMatch({{started, {?ID, 5, _}}, Table}, ?TABLE:confirm(?ID, 5, 0, Table)),
-    ?assertEqual(nothing, ?TABLE:confirm(?ID, 4, 0, Table)),
-    ?assertEqual(nothing, ?TABLE:confirm(?ID, 5, 0, starting(5))),
-    ?assertMatch({{stopped, {?ID, 5, normal}}, _}, ?TABLE:confirm(?ID, 5, 0, ended(5))),
-    ?assertEqual(nothing, ?TABLE:confirm(?ID, 4, 0, ended(5))).
+    ?assertMatch({{started, {?ID, 5, _}}, Table}, ?TABLE:confirm(?ID, 5, Table)),
+    ?assertEqual(nothing, ?TABLE:confirm(?ID, 4, Table)),
+    ?assertEqual(nothing, ?TABLE:confirm(?ID, 5, starting(5))),
+    ?assertMatch({{stopped, {?ID, 5, normal}}, _}, ?TABLE:confirm(?ID, 5, ended(5))),
+    ?assertEqual(nothing, ?TABLE:confirm(?ID, 4, ended(5))).
 
 older_order_is_ignored(_) ->
     ?assertEqual(nothing, ?TABLE:start(?ID, 4, none, running(5))),
@@ -147,9 +148,9 @@ provisional_one_goes_on_if_it_is_the_same(_) ->
 provisional_one_gives_way_to_an_owner(_) ->
     {_, Table} = ?TABLE:started(self(), pid(), provisional()),
     ?assertMatch({surrender, _}, ?TABLE:start(?ID, 25, none, Table)),
-    ?assertMatch({stop, _}, ?TABLE:stop(?ID, 0, 0, Table)),
+    ?assertMatch({stop, _}, ?TABLE:stop(?ID, 0, Table)),
     ?assertMatch({replace, _}, ?TABLE:start(?ID, 25, 0, provisional())),
-    ?assertMatch({kill, _}, ?TABLE:stop(?ID, 0, 0, provisional())).
+    ?assertMatch({kill, _}, ?TABLE:stop(?ID, 0, provisional())).
 
 %% All of them come, and none that is just starting.
 provisional_ones_are_offered_in_turn(_) ->
@@ -186,7 +187,7 @@ what_goes_on_has_the_later_epoch(_) ->
     ?assertEqual([{?ID, 7, Child}], ?TABLE:running(Table1)),
     %% An order to stop the epoch of before is behind the times.
     ?assertMatch({report, {stopped, {?ID, 5, not_running}}, _},
-                 ?TABLE:stop(?ID, 5, 0, Table1)).
+                 ?TABLE:stop(?ID, 5, Table1)).
 
 others_are_taken(_) ->
     Table = running(5, available),
@@ -198,35 +199,51 @@ others_are_taken(_) ->
 
 stop_of_a_running_one_is_done_once(_) ->
     Table = running(5),
-    {stop, Box} = ?TABLE:stop(?ID, 5, 0, Table),
-    ?assertEqual(nothing, ?TABLE:stop(?ID, 5, 0, ?TABLE:stopping(Box, Table))).
+    {stop, Box} = ?TABLE:stop(?ID, 5, Table),
+    ?assertEqual(nothing, ?TABLE:stop(?ID, 5, ?TABLE:stopping(Box, Table))).
 
 stop_of_a_starting_one_kills(_) ->
-    ?assertMatch({kill, #{epoch := 5}}, ?TABLE:stop(?ID, 6, 0, starting(5))).
+    ?assertMatch({kill, #{epoch := 5}}, ?TABLE:stop(?ID, 6, starting(5))).
 
 stop_of_nothing_is_answered(_) ->
     ?assertMatch({report, {stopped, {?ID, 5, not_running}}, _},
-                 ?TABLE:stop(?ID, 5, 0, ?TABLE:new())).
+                 ?TABLE:stop(?ID, 5, ?TABLE:new())).
 
 %% The start was sent by the member before, the stop by the one that is asked now.
 start_behind_its_stop_is_none(_) ->
-    {report, Report, Table} = ?TABLE:stop(?ID, 5, 0, ?TABLE:new()),
+    {report, Report, Table} = ?TABLE:stop(?ID, 5, ?TABLE:new()),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Table)),
     ?assertEqual(nothing, ?TABLE:start(?ID, 4, none, Table)),
     ?assertEqual(start, ?TABLE:start(?ID, 6, none, Table)).
 
 stop_of_an_older_epoch_spares_a_newer_one(_) ->
-    ?assertMatch({report, {stopped, {?ID, 4, _}}, _}, ?TABLE:stop(?ID, 4, 0, running(5))).
+    ?assertMatch({report, {stopped, {?ID, 4, _}}, _}, ?TABLE:stop(?ID, 4, running(5))).
 
 running_lists_what_has_a_pid(_) ->
     ?assertEqual([], ?TABLE:running(starting(5))),
     ?assertMatch([{?ID, 5, Pid}] when is_pid(Pid), ?TABLE:running(running(5))).
 
 ends_are_forgotten_after_a_while(_) ->
-    Forgotten = ?TABLE:forget(600000, ended(5)),
+    Closed = ?TABLE:forget(0, ended(5)),
+    Forgotten = ?TABLE:forget(600000, Closed),
     ?assertEqual(start, ?TABLE:start(?ID, 5, none, Forgotten)),
-    Remembered = ?TABLE:forget(599999, ended(5)),
-    ?assertMatch({report, _}, ?TABLE:start(?ID, 5, none, Remembered)).
+    Remembered = ?TABLE:forget(599999, Closed),
+    ?assertMatch({report, _}, ?TABLE:start(?ID, 5, none, Remembered)),
+    %% An earlier epoch doesn't hide the end in an older generation, and a later epoch outlives it.
+    {report, _, Earlier} = ?TABLE:stop(?ID, 4, Remembered),
+    ?assertMatch({report, {stopped, {_, 5, normal}}}, ?TABLE:start(?ID, 5, none, Earlier)),
+    {report, _, Later} = ?TABLE:stop(?ID, 6, Remembered),
+    ?assertEqual(nothing, ?TABLE:start(?ID, 5, none, ?TABLE:forget(600000, Later))).
+
+forgetting_costs_the_same_for_many_ends(_) ->
+    End = fun(I, Table) -> element(2, ?TABLE:refused(integer_to_binary(I), 1, full, Table)) end,
+    Many = lists:foldl(End, ?TABLE:new(), lists:seq(1, 20000)),
+    true = erlang:garbage_collect(),
+    {_, Before} = process_info(self(), reductions),
+    Forgotten = ?TABLE:forget(600000, ?TABLE:forget(0, Many)),
+    {_, After} = process_info(self(), reductions),
+    ?assertEqual(?TABLE:new(), Forgotten),
+    ?assert(After - Before < 10000).
 
 specifications_are_taken_apart(_) ->
     Start = {m, f, [1]},

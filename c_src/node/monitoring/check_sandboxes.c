@@ -195,6 +195,41 @@ void check_final_checkpoints_missing(const struct node *node,
     add_problem(findings, bytes_of(NULL, 0), workers_missing_checkpoints(node));
 }
 
+static void add_servers(struct findings *findings, const struct agent *agent,
+                        const struct server_problem *problem)
+{
+    for (size_t i = 0; agent->link != NULL && i < problem->example_count; i++) {
+        if (problem->count > problem->example_count) {
+            findings_add(findings, agent->worker, "%s, among %llu servers",
+                         problem->examples[i],
+                         (unsigned long long)problem->count);
+        } else {
+            findings_add(findings, agent->worker, "%s", problem->examples[i]);
+        }
+    }
+}
+
+void check_timers_failing(const struct node *node, struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->timers_failing);
+    }
+}
+
+void check_servers_not_loading(const struct node *node,
+                               struct findings *findings)
+{
+    const struct agent *agent;
+    size_t position = 0;
+
+    while ((agent = agents_next(node, &position)) != NULL) {
+        add_servers(findings, agent, &agent->not_loading);
+    }
+}
+
 void check_conflict_copies(const struct node *node, struct findings *findings)
 {
     add_count(findings, node->machine.registry.copy_count);

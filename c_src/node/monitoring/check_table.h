@@ -272,6 +272,17 @@
           "restarted, or is stopped.",                                         \
           "`quorate violations` shows the values. Fix the sandbox, or raise "  \
           "its budget.")                                                       \
+    CHECK(servers_not_loading, MEMBER, WARNING, 0,                             \
+          "A server can't load its state or its module.",                      \
+          "Its calls and timers fail, and each tries to load it again. The "   \
+          "saved state stays as it is.",                                       \
+          "The log of the worker has the whole error. Deploy code that "       \
+          "loads this state, or revert or delete the server.")                 \
+    CHECK(timers_failing, MEMBER, WARNING, 0,                                  \
+          "A timer of a server has failed three times in a row.",              \
+          "The timer is repeated, after pauses of up to an hour.",             \
+          "The log of the worker has the whole error. Fix `handle_timer`, "    \
+          "cancel the timer, or delete the server.")                           \
     CHECK(checkpoints_failing, MEMBER, WARNING, 0,                             \
           "The last checkpoint of sandboxes on this worker failed, so their "  \
           "newest changes are only in memory.",                                \

@@ -217,6 +217,9 @@ static void claim_again(struct node *node, struct request *request)
     if (request->attempts < CLAIM_ATTEMPTS_MAX) {
         request->attempts++;
         rv = scheduler_select(node, &wanted, &sandbox, &view);
+        if (rv == ERR_NO_CAPACITY) {
+            scheduler_note_shortage(node);
+        }
         if (rv == 0) {
             rv = propose_claim(node, request, view.workers[view.chosen]);
         } else if (rv == ERR_NO_CAPACITY &&

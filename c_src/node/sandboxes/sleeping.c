@@ -133,6 +133,9 @@ void sleeping_wake(struct node *node, struct request *request,
                  ? find_room(node, request, sandbox)
                  : 0;
 
+    if (rv == ERR_NO_CAPACITY) {
+        scheduler_note_shortage(node);
+    }
     if (rv != 0) {
         request_fail(node, request, rv);
         return;

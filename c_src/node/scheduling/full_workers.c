@@ -32,6 +32,42 @@ static const char *lack_of(struct bytes reason)
     return NULL;
 }
 
+/* Returns whether ending other sandboxes could free what is lacking. */
+static bool could_fit(const struct placement_candidate *row,
+                      const struct placement_request *request)
+{
+    return (row->verdict == PLACEMENT_NO_CPU ||
+            row->verdict == PLACEMENT_NO_MEMORY ||
+            row->verdict == PLACEMENT_NO_RESOURCE) &&
+           (row->cpu_capacity == 0 || request->cpu <= row->cpu_capacity) &&
+           (row->memory_capacity == 0 ||
+            request->memory <= row->memory_capacity);
+}
+
+void scheduler_note_shortage(struct node *node)
+{
+    const struct placement_request *request =
+        &node->scheduling->selection.request;
+    const struct worker_table *table = &node->scheduling->table;
+    bool needs_some = request->cpu > 0 || request->memory > 0;
+    const struct placement_candidate *rows;
+
+    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
+        needs_some = needs_some || request->custom[i] > 0;
+    }
+    if (!needs_some) {
+        return; /* a worker frees slots without being asked */
+    }
+    rows = selector_explain(node);
+    for (size_t i = 0; i < table->figures.count; i++) {
+        struct worker_note *note = table->workers[i]->user_data;
+
+        if (note != NULL && could_fit(&rows[i], request)) {
+            note->lacks_resources = true;
+        }
+    }
+}
+
 bool full_workers_note(struct node *node, struct sandbox_note *note,
                        struct worker *worker)
 {

@@ -250,6 +250,9 @@ int scheduler_place(struct node *node, struct sandbox_note *note)
         return 0;
     }
     rv = scheduler_choose(node, sandbox, note, &view);
+    if (rv == ERR_NO_CAPACITY) {
+        scheduler_note_shortage(node);
+    }
     if (rv != 0 && note->refused.count != 0) {
         /* Returns 0, since other sandboxes of this size may still fit. */
         wait_for_code(node, sandbox, note);

@@ -60,6 +60,10 @@ int scheduler_select(struct node *node, const struct placement_request *request,
 /* Appends {error, {no_capacity, Counts}} for the last choice. */
 void scheduler_put_refusals(struct node *node, struct buf *result);
 
+/* After a choice that has ended with ERR_NO_CAPACITY: has the workers that lack
+ * only resources put idle servers to sleep. */
+void scheduler_note_shortage(struct node *node);
+
 /* Records in the journal that `worker`, the last choice, was proposed for a
  * sandbox. `prior`: the epoch of its last ownership; 0: none. */
 void scheduler_placed(struct node *node, struct bytes id, uint64_t prior,

@@ -71,6 +71,7 @@ struct worker_note {
     uint32_t row;           /* of the worker in the table of node/scheduling/ */
     uint64_t full_until_ms; /* leader: it has refused a start, and gets no other
                                one before */
+    bool lacks_resources;   /* leader: for a sandbox that would fit otherwise */
     size_t round_trip_count;
     struct round_trip round_trips[CLOSENESS_NODES_MAX]; /* sorted */
 };

@@ -45,6 +45,25 @@ static int read_calls(struct node *node, struct agent *agent,
     return etf_skip(reader);
 }
 
+/* Skips the value of an unknown key. */
+static int read_problem(struct agent *agent, struct bytes key,
+                        struct etf_reader *reader)
+{
+    if (bytes_is(key, "checkpoints_failing")) {
+        return checkpoints_read_problem(reader, &agent->failing);
+    }
+    if (bytes_is(key, "checkpoints_incomplete")) {
+        return checkpoints_read_problem(reader, &agent->incomplete);
+    }
+    if (bytes_is(key, "timers_failing")) {
+        return servers_read_problem(reader, &agent->timers_failing);
+    }
+    if (bytes_is(key, "servers_not_loading")) {
+        return servers_read_problem(reader, &agent->not_loading);
+    }
+    return etf_skip(reader);
+}
+
 /* `ms` is UINT64_MAX if the keep-alive asks for none. */
 static void note_extension(struct node *node, struct agent *agent, uint64_t ms)
 {
@@ -79,6 +98,8 @@ static void receive_keepalive(struct node *node, struct link *link,
     }
     agent->failing.count = 0;
     agent->incomplete.count = 0;
+    agent->timers_failing.example_count = 0;
+    agent->not_loading.example_count = 0;
     for (uint32_t i = 0; rv == 0 && i < pairs; i++) {
         struct bytes key;
 
@@ -95,10 +116,6 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = read_calls(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "heaviest")) {
             rv = read_heaviest(&reader, agent);
-        } else if (rv == 0 && bytes_is(key, "checkpoints_failing")) {
-            rv = checkpoints_read_problem(&reader, &agent->failing);
-        } else if (rv == 0 && bytes_is(key, "checkpoints_incomplete")) {
-            rv = checkpoints_read_problem(&reader, &agent->incomplete);
         } else if (rv == 0 && bytes_is(key, "config")) {
             rv = config_news_read(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "round_trips")) {
@@ -107,7 +124,7 @@ static void receive_keepalive(struct node *node, struct link *link,
             rv = etf_read_u64(&reader, &agent->names_index);
             agent->asks_names = rv == 0;
         } else if (rv == 0) {
-            rv = etf_skip(&reader);
+            rv = read_problem(agent, key, &reader);
         }
     }
     if (rv != 0) {

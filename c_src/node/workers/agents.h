@@ -13,6 +13,8 @@
 enum {
     AGENT_RUNNING_MAX = 1000000,         /* sandboxes in one attach message */
     AGENT_HEAVIEST_SIZE_MAX = 32 * 1024, /* bytes */
+    SERVER_EXAMPLES_MAX = 3,
+    SERVER_EXAMPLE_SIZE = 224,
 };
 
 /* Watches the link of a silent agent, to tell a hung worker from a broken
@@ -30,6 +32,13 @@ struct agent_config {
     uint64_t applied;   /* the revision that its callbacks have finished */
     uint64_t behind_ms; /* since when it has made no progress; 0: up to date */
     char refusing[64];  /* modules whose callbacks have failed, printable */
+};
+
+/* Servers that have the same kind of problem (servers.c). */
+struct server_problem {
+    uint64_t count;
+    size_t example_count; /* 0: there is no problem */
+    char examples[SERVER_EXAMPLES_MAX][SERVER_EXAMPLE_SIZE]; /* printable */
 };
 
 struct agent {
@@ -75,6 +84,8 @@ struct agent {
     uint64_t releases_told; /* the revision that it was sent */
     struct checkpoint_problem failing;    /* as of its last keep-alive */
     struct checkpoint_problem incomplete; /* children are omitted */
+    struct server_problem timers_failing;
+    struct server_problem not_loading;
     uint64_t calls; /* by id and to servers, that its node has made */
     uint64_t failed_calls;
     struct load_filter load;

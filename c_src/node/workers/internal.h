@@ -44,6 +44,7 @@ struct workers {
     struct freed_names freed_names;
     struct list surveys; /* struct survey (surveys.c) */
     size_t survey_count;
+    uint32_t shortages_asked; /* those of them that are of servers.c */
     struct list reverts;      /* struct revert (reverts.c) */
     uint64_t reverted;        /* since the start */
     uint64_t config_revision; /* that the agents were sent */
@@ -253,6 +254,12 @@ void seals_close(struct node *node);
 void seals_add(struct node *node, const struct sandbox *sandbox);
 /* Begins those that there is room for; once a turn, at its end. */
 void seals_turn(struct node *node);
+
+/* servers.c */
+/* Reads {Count, [{Id, Reason}]}. Another term is ignored. */
+int servers_read_problem(struct etf_reader *reader,
+                         struct server_problem *ret_problem) MUST_USE;
+void servers_tick(struct node *node); /* leader */
 
 /* readoption.c */
 void readoption_init(struct node *node);

@@ -51,6 +51,7 @@ static void tick(struct node *node)
     surveys_tick(node);
     if (consensus_is_leader(node) && consensus_is_caught_up(node)) {
         conflicts_tick(node);
+        servers_tick(node);
     }
 }
 

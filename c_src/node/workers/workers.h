@@ -18,6 +18,7 @@
  *   reverts.c       restarts a sandbox with an earlier state
  *   surveys.c       questions to workers, through their members
  *   checkpoints.c   checkpoints on request, and their problems
+ *   servers.c       problems of servers, and the resources of idle ones
  *   differences.c   resolve_registry_conflicts
  *   workers.c       the part `workers` */
 #ifndef QUORATE_NODE_WORKERS_WORKERS_H

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What a member has to do with servers, which workers run: it keeps their
+ * problems for the health checks, and asks workers to put idle servers to sleep
+ * when a sandbox lacks their resources. */
+#include "etf/writer.h"
+#include "node/workers/internal.h"
+
+enum { QUESTION_SIZE_MAX = 32, ANSWER_MS = 1000 };
+
+/* --- Problems ------------------------------------------------------------- */
+
+/* Ids are arbitrary bytes, and findings are text. Returns the next place. */
+static size_t append_printable(char *text, size_t at, size_t end,
+                               struct bytes bytes)
+{
+    for (size_t i = 0; i < bytes.size && at < end; i++) {
+        uint8_t byte = bytes.data[i];
+
+        text[at++] = (char)(byte >= ' ' && byte <= '~' ? byte : '?');
+    }
+    return at;
+}
+
+/* Reads {Id, Reason}. A long id is truncated. */
+static bool read_example(struct etf_reader *reader,
+                         char text[SERVER_EXAMPLE_SIZE])
+{
+    const size_t end = SERVER_EXAMPLE_SIZE - 1;
+    struct bytes reason;
+    struct bytes id;
+    size_t at;
+
+    if (etf_read_tuple_of(reader, 2) != 0 ||
+        etf_read_binary(reader, &id) != 0 ||
+        etf_read_binary(reader, &reason) != 0) {
+        return false;
+    }
+    at = append_printable(text, 0, end / 2, reason);
+    at = append_printable(text, at, end, bytes_of_string(" in \""));
+    at = append_printable(text, at, end - 1, id);
+    at = append_printable(text, at, end, bytes_of_string("\""));
+    text[at] = '\0';
+    return true;
+}
+
+int servers_read_problem(struct etf_reader *reader,
+                         struct server_problem *ret_problem)
+{
+    struct etf_reader pair = *reader;
+    struct etf_list list;
+    bool more;
+
+    ret_problem->example_count = 0;
+    if (etf_read_tuple_of(&pair, 2) == 0 &&
+        etf_read_u64(&pair, &ret_problem->count) == 0 &&
+        etf_list_begin(&pair, &list) == 0) {
+        while (
+            ret_problem->example_count < SERVER_EXAMPLES_MAX &&
+            etf_list_next(&list, &more) == 0 && more &&
+            read_example(&list.element,
+                         ret_problem->examples[ret_problem->example_count])) {
+            ret_problem->example_count++;
+        }
+    }
+    return etf_skip(reader);
+}
+
+/* --- Resources ------------------------------------------------------------ */
+
+static void answered(struct node *node, void *user, struct bytes worker,
+                     struct bytes answer)
+{
+    (void)node;
+    (void)user;
+    (void)worker;
+    (void)answer;
+}
+
+static void done(struct node *node, void *user)
+{
+    (void)user;
+    node->workers->shortages_asked--;
+}
+
+static void ask_to_free(struct node *node, const struct worker *worker)
+{
+    struct buf question;
+
+    buf_init(&question, QUESTION_SIZE_MAX);
+    etf_put_atom(&question, "free_resources");
+    node->workers->shortages_asked++;
+    if (buf_error(&question) != 0 ||
+        surveys_start(node, &(struct survey_config){
+                                .worker = worker,
+                                .question = buf_bytes(&question),
+                                .deadline_ms = node->now_ms + ANSWER_MS,
+                                .answered = answered,
+                                .done = done}) != 0) {
+        node->workers->shortages_asked--; /* the next attempt notes it again */
+    }
+    buf_close(&question);
+}
+
+void servers_tick(struct node *node)
+{
+    enum { ASKED_MAX = 16 }; /* other surveys need their share */
+    const struct worker *worker;
+    size_t position = 0;
+
+    while (node->workers->shortages_asked < ASKED_MAX &&
+           (worker = map_next(&node->machine.registry.workers, &position)) !=
+               NULL) {
+        struct worker_note *note = worker->user_data;
+
+        if (note != NULL && note->lacks_resources && worker->lease != 0) {
+            note->lacks_resources = false;
+            ask_to_free(node, worker);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Whether a server is idle, and since when. The server writes this around each message, and
+%% quorate_eviction reads it without waking the server.
+-module(quorate_server_use).
+
+-export([new/0, own/0, busy/0, waits/2, used/0, idle/1, postpone/2]).
+
+-export_type([use/0, state/0]).
+
+-opaque use() :: atomics:atomics_ref().
+%% `working': it has tasks or waiting callers. `{holding, Ms}': it has no state, but may have to
+%% keep request ids for this long.
+-type state() :: idle | working | {holding, pos_integer()}.
+
+-define(STATE, 1).
+-define(USED_AT, 2).
+%% Values of the state. A positive value is that of `holding'.
+-define(IDLE, 0).
+-define(BUSY, -1).
+-define(WORKING, -2).
+-define(STARTING, -3).
+%% The call or the timer that has started a server gets this long to reach it.
+-define(START_MS, 1000).
+-define(HOLD_MAX_MS, 16#ffffffff).
+
+%% @doc Returns the record of the calling process.
+-spec new() -> use().
+new() ->
+    Use = atomics:new(2, [{signed, true}]),
+    ok = atomics:put(Use, ?STATE, ?STARTING),
+    ok = postpone(Use, ?START_MS),
+    _ = put(?MODULE, Use),
+    Use.
+
+-spec own() -> use().
+own() -> get(?MODULE).
+
+%% @doc The calling server has taken a message.
+-spec busy() -> ok.
+busy() -> atomics:put(own(), ?STATE, ?BUSY).
+
+%% @doc The calling server waits for the next message. `IsUse': the last message counts as use.
+-spec waits(state(), IsUse :: boolean()) -> first | again.
+waits(State, IsUse) ->
+    Use = own(),
+    Before = atomics:get(Use, ?STATE),
+    ok = case Before of
+             ?STARTING -> postpone(Use, ?START_MS);
+             ?BUSY when IsUse -> postpone(Use, 0);
+             _ -> ok
+         end,
+    ok = atomics:put(Use, ?STATE, case State of
+                                      idle -> ?IDLE;
+                                      working -> ?WORKING;
+                                      {holding, Ms} -> min(Ms, ?HOLD_MAX_MS)
+                                  end),
+    case Before of ?STARTING -> first; _ -> again end.
+
+%% @doc The calling proxy has passed a request to its isolated child, which may be no server.
+-spec used() -> ok.
+used() ->
+    case get(?MODULE) of
+        undefined -> ok;
+        Use -> postpone(Use, 0)
+    end.
+
+%% @doc Returns the state and the time of the last use. A proxy stays `starting'.
+-spec idle(use()) -> {state() | starting | busy, UsedAt :: integer()}.
+idle(Use) ->
+    {case atomics:get(Use, ?STATE) of
+         ?IDLE -> idle;
+         ?BUSY -> busy;
+         ?WORKING -> working;
+         ?STARTING -> starting;
+         Ms -> {holding, Ms}
+     end, atomics:get(Use, ?USED_AT)}.
+
+%% @doc Has a server count as used until `Ms' from now.
+-spec postpone(use(), non_neg_integer()) -> ok.
+postpone(Use, Ms) -> atomics:put(Use, ?USED_AT, erlang:monotonic_time(millisecond) + Ms).

@@ -1,0 +1,125 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The servers whose timers keep failing, or that can't load, as this node has seen them. The
+%% agent sends a summary with its keep-alives, from which the member makes the findings
+%% `timers_failing' and `servers_not_loading'.
+%%
+%% Such a server may sleep between its attempts, and wake on another node. So an entry outlives the
+%% process, until the cluster shows that the server is deleted or has run elsewhere.
+-module(quorate_server_findings).
+-behaviour(gen_server).
+
+-export([new/0, start_link/0, report/3, clear/2, summary/0]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+
+-export_type([kind/0]).
+
+-type kind() :: timer | load.
+%% Where the check of each table continues.
+-type positions() :: #{kind() => quorate:id()} | resting.
+
+-define(KINDS, [timer, load]).
+-define(ENTRIES_MAX, 10000).
+-define(EXAMPLES, 3).
+-define(CHECK_MS, 1000).
+-define(CHECKED_MAX, 200).
+%% For a sleeping server. Twice the longest pause of a failing timer.
+-define(KEEP_MS, 7200000).
+
+%% @doc Creates the tables. The calling process owns them.
+-spec new() -> ok.
+new() ->
+    _ = [ets:new(table(Kind), [named_table, public, ordered_set]) || Kind <- ?KINDS],
+    ok.
+
+-spec start_link() -> gen_server:start_ret().
+start_link() ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+
+%% @doc Notes a problem of a server that runs here, with a text of quorate_reason:kind/1.
+%% `earlier': it began under an earlier process, whose reason this node may know.
+-spec report(quorate:id(), kind(), binary() | earlier) -> ok.
+report(Id, Kind, earlier) ->
+    report(Id, Kind, case ets:lookup(table(Kind), Id) of
+                         [{_, Text, _, _}] -> Text;
+                         [] -> <<"failed before its start">>
+                     end);
+report(Id, Kind, Text) ->
+    Table = table(Kind),
+    _ = [ets:insert(Table, {Id, binary:copy(Text), Epoch, now_ms()})
+         || ets:info(Table, size) < ?ENTRIES_MAX orelse ets:member(Table, Id),
+            {ok, _, Epoch} <- [quorate_node_table:sandbox(Id)]],
+    gen_server:cast(?MODULE, reported).
+
+-spec clear(quorate:id(), kind()) -> ok.
+clear(Id, Kind) ->
+    true = ets:delete(table(Kind), Id),
+    ok.
+
+%% @doc Returns the keys for a keep-alive: for each problem the number of servers, and the first
+%% ids with their reasons.
+-spec summary() -> #{timers_failing | servers_not_loading =>
+                         {pos_integer(), [{quorate:id(), binary()}]}}.
+summary() ->
+    Examples = [{{'$1', '$2', '_', '_'}, [], [{{'$1', '$2'}}]}],
+    maps:from_list([{Key, {max(length(First), ets:info(table(Kind), size)), First}}
+                    || {Key, Kind} <- [{timers_failing, timer}, {servers_not_loading, load}],
+                       {First, _} <- [ets:select(table(Kind), Examples, ?EXAMPLES)]]).
+
+-spec init([]) -> {ok, positions()}.
+init([]) ->
+    {ok, check_later(#{})}.
+
+-spec handle_call(term(), gen_server:from(), positions()) -> {reply, {error, unknown}, positions()}.
+handle_call(_, _, Positions) ->
+    {reply, {error, unknown}, Positions}.
+
+-spec handle_cast(term(), positions()) -> {noreply, positions()}.
+handle_cast(reported, resting) -> {noreply, check_later(#{})};
+handle_cast(_, Positions) -> {noreply, Positions}.
+
+-spec handle_info(term(), positions()) -> {noreply, positions()}.
+handle_info(check, #{} = Positions) ->
+    Next = [{Kind, check(table(Kind), maps:get(Kind, Positions, <<>>), ?CHECKED_MAX)}
+            || Kind <- ?KINDS],
+    {noreply, check_later(maps:from_list(Next))};
+handle_info(_, Positions) ->
+    {noreply, Positions}.
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+table(timer) -> quorate_timers_failing;
+table(load) -> quorate_servers_not_loading.
+
+check_later(Positions) ->
+    case lists:all(fun(Kind) -> ets:info(table(Kind), size) =:= 0 end, ?KINDS) of
+        true -> resting;
+        false -> _ = erlang:send_after(?CHECK_MS, self(), check), Positions
+    end.
+
+check(_, After, 0) ->
+    After;
+check(Table, After, Left) ->
+    case ets:next(Table, After) of
+        '$end_of_table' ->
+            <<>>;
+        Id ->
+            _ = [ets:delete_object(Table, Row) || Row <- ets:lookup(Table, Id), is_over(Row)],
+            check(Table, Id, Left - 1)
+    end.
+
+%% A later owner reports for itself if the problem remains.
+is_over({Id, _, Epoch, At}) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, _, Epoch} ->
+            false;
+        _ ->
+            case quorate_client:sandbox(Id, #{consistency => local}) of
+                {error, not_found} -> true;
+                {ok, #{epoch := Later, status := Status}}
+                  when Later > Epoch, Status =/= starting, Status =/= unplaced -> true;
+                _ -> now_ms() - At > ?KEEP_MS
+            end
+    end.

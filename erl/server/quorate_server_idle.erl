@@ -1,0 +1,35 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Tells the rest of the node that a server waits for messages, and decides whether it may go
+%% when the node needs its slot (quorate_eviction). A part of the server's process.
+-module(quorate_server_idle).
+
+-include("quorate_server_process.hrl").
+
+-export([waits/2, may_go/2]).
+
+%% quorate_eviction doesn't know when an isolated server has finished its last call.
+-define(IDLE_MS, 100).
+
+-spec waits(IsWorking :: boolean(), #server{}) -> ok.
+waits(IsWorking, #server{is_used = IsUsed} = Server) ->
+    quorate_server_health:waits(quorate_server_use:waits(state(IsWorking, Server), IsUsed), Server).
+
+-spec may_go(IsWorking :: boolean(), #server{}) -> boolean().
+may_go(false, #server{batch = none, effects = []}) ->
+    {_, UsedAt} = quorate_server_use:idle(quorate_server_use:own()),
+    erlang:monotonic_time(millisecond) - UsedAt >= ?IDLE_MS
+        andalso process_info(self(), message_queue_len) =:= {message_queue_len, 0};
+may_go(_, _) ->
+    false.
+
+%% Internals
+
+state(true, _) ->
+    working;
+state(false, #server{data = #data{store = Store, requests = Requests}, options = Options}) ->
+    case quorate_server_store:is_empty(Store)
+        andalso not quorate_server_requests:is_empty(Requests) of
+        true -> {holding, map_get(keep_request_ids, Options)};
+        false -> idle
+    end.
