@@ -24,7 +24,7 @@ end_per_suite(Config) ->
     ct_cluster:stop(Config).
 
 init_per_testcase(Case, Config) ->
-    ct_cluster:workers(ct_cluster:names(Case, 2), #{}, [?MODULE, ct_counter], Config).
+    ct_cluster:shared_workers(ct_cluster:names(Case, 2), #{}, [?MODULE, ct_counter], Config).
 
 end_per_testcase(_, Config) ->
     ct_cluster:clear(Config).

@@ -5,7 +5,7 @@
 -module(ct_cluster).
 
 -export([start/2, start/3, with/3, stop/1]).
--export([workers/4, names/2, settled/1, clear/1]).
+-export([workers/4, shared_workers/4, names/2, settled/1, clear/1]).
 -export([long_leases/0, add_member/3, remove_member/3]).
 -export([transfer_leadership/3, drain_to_one/3]).
 
@@ -51,6 +51,24 @@ workers(Names, Capacity, Modules, Config) ->
     [ok = quorate_ct:load(W, Modules) || W <- Workers, Modules =/= []],
     [{workers, Workers} | Config].
 
+%% @doc The same, but the workers of the case before are used again if that case has passed, and has
+%% left all nodes and leases as they were. For suites whose cases change nothing else on a worker.
+-spec shared_workers([string()], map(), [module()], config()) -> config().
+shared_workers(Names, Capacity, Modules, Config) ->
+    Key = {?MODULE, maps:get(keeper, the(context, Config))},
+    Workers = case persistent_term:get(Key, none) of
+                  none -> the(workers, workers(Names, Capacity, Modules, Config));
+                  Kept -> true = persistent_term:erase(Key), Kept
+              end,
+    [{workers, Workers}, {shared, {Key, Workers, setup(Config)}} | Config].
+
+setup(Config) ->
+    {Context, Client} = {the(context, Config), the(client, Config)},
+    Rows = [quorate_ct:ask(Client, M, {quorate, workers}, []) || M <- the(members, Config)],
+    {quorate_ct:others(Context, Client),
+     [is_list(Seen) andalso [maps:with([name, lease, member, up, standing, labels], W) || W <- Seen]
+      || Seen <- Rows]}.
+
 %% @doc {@link quorate_ct:settled/2} for all members of the suite. Returns the leader.
 -spec settled(config()) -> quorate_ct:member().
 settled(Config) ->
@@ -65,7 +83,22 @@ names(Case, Count) ->
 -spec clear(config()) -> ok.
 clear(Config) ->
     {Context, Client} = {the(context, Config), the(client, Config)},
-    quorate_ct:clear(Context, Client, the(members, Config), quorate_ct:others(Context, Client)).
+    [Member | _] = Members = the(members, Config),
+    case can_share(Config) of
+        true ->
+            {Key, Workers, _} = the(shared, Config),
+            ok = quorate_ct:stop_sandboxes(Client, Member),
+            _ = settled(Config),
+            persistent_term:put(Key, Workers);
+        false ->
+            quorate_ct:clear(Context, Client, Members, quorate_ct:others(Context, Client))
+    end.
+
+can_share(Config) ->
+    case maps:from_list(Config) of
+        #{tc_status := ok, shared := {_, _, Before}} -> setup(Config) =:= Before;
+        #{} -> false
+    end.
 
 %% @doc Arguments of members for cases that rely on epochs and names to stay, and are not about
 %% leases: no lease ends while the members restart or elect a leader.

@@ -57,7 +57,7 @@ init_per_testcase(Case, Config) ->
     Options = proplists:get_value(options, Config, #{}),
     _ = put(options, Options),
     Names = [Name ++ [$i || Options =/= #{}] || Name <- ct_cluster:names(Case, 3)],
-    ct_cluster:workers(Names, ?CAPACITY, [], Config).
+    ct_cluster:shared_workers(Names, ?CAPACITY, [], Config).
 
 end_per_testcase(_, Config) ->
     ct_cluster:clear(Config).

@@ -66,16 +66,14 @@ all() ->
              not lists:member(Name, [module_info, start_tree, start_loose, hang, fail,
                                      elsewhere, shut_down, init])].
 
-init_per_testcase(Case, Config) ->
-    Double = quorate_member_double:start(peer:random_name(Case)),
-    [{double, Double} | Config].
+init_per_testcase(_, Config) ->
+    [{double, quorate_member_double:shared()} | Config].
 
-end_per_testcase(_, Config) ->
+end_per_testcase(_, _) ->
     case whereis(quorate_sup) of
         undefined -> ok;
         Sup -> stop(Sup)
     end,
-    catch quorate_member_double:stop(double(Config)),
     _ = ct_slow:unload(),
     _ = logger:remove_handler(?MODULE),
     ok.

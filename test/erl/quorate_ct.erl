@@ -17,7 +17,7 @@
 -export([node/2, node/3, worker/4, attach/3, peers/1, others/2]).
 -export([kill_node/2, signal/2, call/4, call/5, on/2,
          load/2]).
--export([ask/4, leader/2, settled/2, await_worker/3, clear/4]).
+-export([ask/4, leader/2, settled/2, await_worker/3, clear/4, stop_sandboxes/2]).
 -export([process/4, kill_process/3, os_pid/2, start_epmd/1, run/3, run/4, is_os_process/1]).
 -export([await/2, await/3, retry/3, retry/4, take_time/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
@@ -350,17 +350,21 @@ clear(Context, Client, [M | _] = Members, Workers) ->
     ok = lists:foreach(fun(W) -> kill_node(Context, W) end,
                        [W || #{peer := Peer} = W <- Workers, is_process_alive(Peer)]),
     _ = await_leader(Client, Members),
-    %% One whose worker died unseen has to wait for the end of a lease.
-    ok = lists:foreach(fun(#{id := Id}) ->
-        true = await({stopped, Id}, fun() ->
-            lists:member(ask(Client, M, {quorate, stop_sandbox}, [Id]), [ok, {error, not_found}])
-        end)
-    end, ask(Client, M, {quorate, sandboxes}, [])),
+    ok = stop_sandboxes(Client, M),
     true = await(no_worker_left, fun() ->
         [] =:= [W || #{up := true} = W <- ask(Client, M, {quorate, workers}, [])]
     end),
     _ = settled(Client, Members),
     ok.
+
+-spec stop_sandboxes(peer(), member()) -> ok.
+stop_sandboxes(Client, M) ->
+    %% One whose worker died unseen has to wait for the end of a lease.
+    lists:foreach(fun(#{id := Id}) ->
+        true = await({stopped, Id}, fun() ->
+            lists:member(ask(Client, M, {quorate, stop_sandbox}, [Id]), [ok, {error, not_found}])
+        end)
+    end, ask(Client, M, {quorate, sandboxes}, [])).
 
 %% All nodes that were started and run.
 -spec peers(context()) -> [peer()].

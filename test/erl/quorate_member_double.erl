@@ -3,7 +3,7 @@
 %% renews them unless told not to, and tells the test all that it receives.
 -module(quorate_member_double).
 
--export([start/1, stop/1, order/3, set/2, attached/1]).
+-export([start/1, shared/0, stop/1, order/3, set/2, attached/1]).
 -export([init/2]).
 
 %% Longer than any pause of a busy machine. Cases that let a lease expire set `ttl'.
@@ -12,11 +12,29 @@
 
 %% The test gets {double, Node, {Kind, Body}}.
 start(Name) ->
-    {ok, Peer, Node} = peer:start_link(#{name => Name, host => "127.0.0.1", longnames => true,
-                                         wait_boot => 30000,
-                                         args => ["-hidden", "-setcookie",
-                                                  atom_to_list(erlang:get_cookie())]}),
+    {Peer, Node} = start_node(Name),
+    true = link(Peer),
+    spawn_double(Peer, Node).
+
+%% A new double on the node that this function used last, if that node still runs.
+shared() ->
+    Running = [Last || {Pid, _} = Last <- persistent_term:get(?MODULE, []), is_process_alive(Pid)],
+    {Peer, Node} = case Running of
+                       [Last] -> Last;
+                       [] -> start_node(peer:random_name(double))
+                   end,
+    ok = persistent_term:put(?MODULE, [{Peer, Node}]),
+    spawn_double(Peer, Node).
+
+start_node(Name) ->
+    {ok, Peer, Node} = peer:start(#{name => Name, host => "127.0.0.1", longnames => true,
+                                    wait_boot => 30000,
+                                    args => ["-hidden", "-setcookie",
+                                             atom_to_list(erlang:get_cookie())]}),
     ok = erpc:call(Node, code, add_pathsa, [code:get_path()]),
+    {Peer, Node}.
+
+spawn_double(Peer, Node) ->
     Pid = erpc:call(Node, erlang, spawn, [?MODULE, init, [self(), Node]]),
     receive {double, Node, ready} -> ok end,
     #{peer => Peer, node => Node, pid => Pid}.
@@ -34,6 +52,11 @@ attached(#{node := Node}) ->
     receive {double, Node, {attach, Body}} -> Body after 20000 -> ct:fail(no_attach) end.
 
 init(Test, Node) ->
+    _ = [begin
+             Ref = monitor(process, Earlier),
+             true = exit(Earlier, kill),
+             receive {'DOWN', Ref, process, _, _} -> ok end
+         end || Earlier <- [whereis(quorate)], is_pid(Earlier)],
     true = register(quorate, self()),
     Test ! {double, Node, ready},
     loop(#{test => Test, node => Node, renew => true, attach => true, lease => 10,
