@@ -33,6 +33,7 @@ struct planner_offered {
     uint32_t cpu;
     uint32_t memory;
     uint64_t load; /* at the source */
+    bool has_tasks;
     bool is_taken; /* by a move, or it must not go to this target */
 };
 
@@ -274,8 +275,11 @@ void planner_offer(struct planner *planner,
         planner->offers = longer;
         planner->offer_capacity = capacity;
     }
-    planner->offers[planner->offer_count++] = (struct planner_offered){
-        .id = sandbox->id, .cpu = sandbox->cpu, .memory = sandbox->memory};
+    planner->offers[planner->offer_count++] =
+        (struct planner_offered){.id = sandbox->id,
+                                 .cpu = sandbox->cpu,
+                                 .memory = sandbox->memory,
+                                 .has_tasks = sandbox->has_tasks};
 }
 
 /* --- Choices -------------------------------------------------------------- */
@@ -334,7 +338,8 @@ static uint64_t load_after(const struct planner *planner,
  * ones the smallest offer; NULL: none improves it enough. */
 static struct planner_offered *
 best_offer(const struct planner *planner,
-           const struct placement_workers *workers, size_t target)
+           const struct placement_workers *workers, size_t target,
+           bool has_tasks)
 {
     uint64_t load = planner->workers[planner->source].load;
     uint64_t best_load = load;
@@ -345,7 +350,8 @@ best_offer(const struct planner *planner,
         uint64_t from_load = less(load, offer->load);
         uint64_t after;
 
-        if (offer->is_taken || from_load > best_load ||
+        if (offer->is_taken || offer->has_tasks != has_tasks ||
+            from_load > best_load ||
             (best != NULL && from_load == best_load &&
              offer->load >= best->load)) {
             continue; /* the usual case, so it must be quick */
@@ -365,17 +371,19 @@ best_offer(const struct planner *planner,
 static struct planner_offered *
 allowed_offer(const struct planner *planner,
               const struct placement_workers *workers, size_t target,
-              planner_allows_cb *allows, void *arg)
+              bool has_tasks, planner_allows_cb *allows, void *arg)
 {
     struct planner_offered *refused[REFUSALS_MAX];
-    struct planner_offered *offer = best_offer(planner, workers, target);
+    struct planner_offered *offer =
+        best_offer(planner, workers, target, has_tasks);
     size_t count = 0;
 
     while (offer != NULL && allows != NULL && !allows(arg, offer->id, target)) {
         refused[count++] = offer;
         offer->is_taken = true;
-        offer =
-            count < REFUSALS_MAX ? best_offer(planner, workers, target) : NULL;
+        offer = count < REFUSALS_MAX
+                    ? best_offer(planner, workers, target, has_tasks)
+                    : NULL;
     }
     for (size_t i = 0; i < count; i++) {
         refused[i]->is_taken = false; /* another target may have them */
@@ -419,7 +427,10 @@ static bool choose_one(struct planner *planner,
             return false;
         }
         planner->workers[target].is_tried = true;
-        offer = allowed_offer(planner, workers, target, allows, arg);
+        offer = allowed_offer(planner, workers, target, false, allows, arg);
+        if (offer == NULL) {
+            offer = allowed_offer(planner, workers, target, true, allows, arg);
+        }
         if (offer != NULL) {
             offer->is_taken = true;
             begin_move(planner, workers, offer, target);

@@ -42,6 +42,7 @@ struct planner_sandbox {
     uint32_t cpu;      /* thousandths of a core */
     uint32_t memory;   /* MiB */
     uint64_t moved_ms; /* end of its last move; 0: never */
+    bool has_tasks;    /* moves only if no other sandbox can */
     bool is_pinned;
     bool is_forbidden; /* somebody refused to let it move */
     bool is_moving;

@@ -34,8 +34,9 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
 move(Id, Epoch, To, #state{table = Table} = State) ->
     case quorate_sandbox_table:stop(Id, Epoch, Table) of
         {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
-            %% From now on callers of this node wait for the next owner, too.
-            ok = quorate_node_table:delete_child(Id, Leader),
+            %% From now on callers of this node wait for the next owner, too. A server with tasks
+            %% still answers while they finish.
+            _ = quorate_task_table:has_tasks(Id) orelse quorate_node_table:delete_child(Id, Leader),
             ok = quorate_sandbox:move(Sandbox, To),
             State#state{table = quorate_sandbox_table:stopping(Box, Table)};
         {report, Report, Table1} ->

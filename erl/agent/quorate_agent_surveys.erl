@@ -12,6 +12,8 @@
 -define(EXIT_MS, 4000).
 
 -define(FLUSH_MS, 5000).
+%% Members take answers of up to 1 MiB.
+-define(IDS_BYTES, 1000000).
 
 -type envelope() :: {Origin :: term(), Number :: term(), Worker :: term(), term()}.
 
@@ -32,6 +34,8 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
                 spawn(fun() -> Answer(quorate_deployments:report(App, Number, Round)) end);
             free_resources ->
                 Answer(quorate_eviction:lacks(resources));
+            tasks ->
+                spawn(fun() -> Answer(within(?IDS_BYTES, quorate_task_table:ids())) end);
             report_spans ->
                 spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->
@@ -74,6 +78,9 @@ handle({confirm, Id, Epoch}, State) ->
     quorate_agent_reports:confirm(Id, Epoch, State).
 
 %% Internals
+
+within(Bytes, [Id | Ids]) when Bytes > 0 -> [Id | within(Bytes - byte_size(Id) - 5, Ids)];
+within(_, _) -> [].
 
 clock_after(ok) -> os:system_time(microsecond);
 clock_after({error, _}) -> no_answer.

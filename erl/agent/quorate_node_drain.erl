@@ -12,6 +12,10 @@
 %%   4. each sandbox is handed over
 %% '''
 %%
+%% Step 1 also waits for the running tasks of servers, as long as no final checkpoint and no
+%% handover needs that time. Servers whose tasks have time left then keep running, and take steps 3
+%% and 4 after the other sandboxes.
+%%
 %% This runs in a process of its own, linked to the agent.
 -module(quorate_node_drain).
 
@@ -39,19 +43,30 @@ run(Agent, Boxes, Limits) ->
     IsHeld = quorate_hold:await(),
     _ = IsHeld orelse await_current_work(Boxes, quorate_pacer:patience(0, Limits) + ?QUICK_MS,
                                          quorate_pacer:patience(33, Limits)),
+    Tasks = quorate_task_table:mark([Id || not IsHeld, #{id := Id} <- Boxes]),
+    _ = Tasks =:= [] orelse lists:any(fun(#{id := Id}) -> quorate_node_table:is_unsaved(Id) end,
+                                      Boxes)
+        orelse quorate_task_wait:await(Tasks, quorate_pacer:tasks_until(length(Boxes), Limits)),
     Agent ! {drain, self(), stop_accepting},
-    Rest = receive {accepts_none, Current} -> Current end,
-    Children = children(Rest),
+    Working = maps:from_keys(quorate_task_table:running(Tasks), true),
+    {Last, First} = lists:partition(fun(#{id := Id}) -> is_map_key(Id, Working) end,
+                                    receive {accepts_none, Current} -> Current end),
+    ok = hand_over(First, Agent, IsHeld, Limits),
+    ok = quorate_task_wait:await(Tasks, quorate_pacer:tasks_until(length(Last), Limits)),
+    hand_over(Last, Agent, IsHeld, quorate_pacer:rest(Limits)).
+
+%% Internals
+
+hand_over(Boxes, Agent, IsHeld, Limits) ->
+    Children = children(Boxes),
     Purpose = case length(Children) > 1 andalso not IsHeld andalso is_last_worker() andalso
                   quorate_handover:quiesce(Children, quorate_pacer:patience(75, Limits)) of
                   ok -> quiesced;
                   _ -> leave
               end,
     HandOver = fun(Sandbox, Until) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
-    _ = quorate_pacer:each(HandOver, save_first(Purpose, Agent, Rest, Limits), Limits),
+    _ = quorate_pacer:each(HandOver, save_first(Purpose, Agent, Boxes, Limits), Limits),
     ok.
-
-%% Internals
 
 %% Stopping a sandbox costs more than saving it, and can be replaced by a kill if the time runs out.
 %% Returns the saved sandboxes last.

@@ -12,7 +12,7 @@
 %% for example in a long call, leaves the window.
 -module(quorate_pacer).
 
--export([limits/1, patience/2, each/3]).
+-export([limits/1, patience/2, tasks_until/2, rest/1, each/3]).
 
 -export_type([limits/0]).
 
@@ -25,6 +25,10 @@
 -define(TURN_MIN_MS, 5000).
 %% Time for a sandbox to say that it has missed its deadline.
 -define(ANSWER_MS, 100).
+%% The time for the tasks of servers, unless a fifth of the whole time is longer.
+-define(TASKS_MS, 5000).
+%% The wait for tasks leaves this time for handovers, and one more ms for each sandbox.
+-define(HANDOVER_MS, 2000).
 -define(WINDOW_MIN, 16).
 -define(WINDOW_MAX, 128).
 -define(LOOK_MS, 25).
@@ -54,6 +58,16 @@ limits(Ms) ->
 -spec patience(Percent :: 0..100, limits()) -> integer().
 patience(Percent, {Since, PatienceMs, _}) ->
     Since + PatienceMs * Percent div 100.
+
+%% @doc Returns how long tasks may run if this many sandboxes are handed over afterwards.
+-spec tasks_until(Count :: non_neg_integer(), limits()) -> integer().
+tasks_until(Count, {Since, _, Until}) ->
+    Ms = Until - Since,
+    min(Since + min(Ms div 2, max(?TASKS_MS, Ms div 5)), Until - ?HANDOVER_MS - Count).
+
+%% @doc Returns the limits for the time that is left.
+-spec rest(limits()) -> limits().
+rest({_, _, Until}) -> limits(Until - now_ms()).
 
 %% @doc Calls `Start' with the process and the deadline of each sandbox. Waits until each has
 %% exited or has sent `{held, Sandbox, IsSaved}', or until the last deadline. Returns how many have

@@ -5,7 +5,7 @@
 -module(quorate_task_table).
 -compile({no_auto_import, [put/2]}).
 
--export([new/0, put/2, has_tasks/1, ids/0, mark/1, is_running/1, grant/1, granted/1]).
+-export([new/0, put/2, has_tasks/1, ids/0, mark/1, is_running/1, running/1, grant/1, granted/1]).
 
 -export_type([tasks/0, mark/0]).
 
@@ -56,6 +56,10 @@ mark(Ids) -> [{Id, Pid, Newest} || Id <- Ids, #row{pid = Pid, newest = Newest} <
 -spec is_running(mark()) -> boolean().
 is_running({Id, Pid, Newest}) ->
     [Id || #row{pid = Own, oldest = Oldest} <- rows(Id), Own =:= Pid, Oldest =< Newest] =/= [].
+
+%% @doc Returns the servers that still have some of these tasks.
+-spec running([mark()]) -> [quorate:id()].
+running(Marks) -> [Id || {Id, _, _} = Mark <- Marks, is_running(Mark)].
 
 %% @doc Gives the tasks of all servers this deadline, unless they have an earlier one.
 -spec grant(Until :: integer()) -> ok.

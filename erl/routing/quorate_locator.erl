@@ -144,9 +144,12 @@ consider(#{status := unplaced}, {Id, Until, _} = Wanted, Pause) ->
         {error, {start_failed, Reason}} -> {error, {start_failed, Reason}};
         _ -> again(Wanted, Pause)
     end;
-%% It is about to end here: a call could come too late.
-consider(#{moving := true}, Wanted, _) ->
-    again(Wanted, ?PAUSE_MIN_MS);
+%% It is about to end here: a call could come too late, unless the move waits for tasks.
+consider(#{moving := true} = Sandbox, {Id, _, _} = Wanted, _) ->
+    case has_tasks(Id, Sandbox) of
+        true -> consider(maps:remove(moving, Sandbox), Wanted, ?PAUSE_MIN_MS);
+        false -> again(Wanted, ?PAUSE_MIN_MS)
+    end;
 consider(#{pid := Pid} = Sandbox, {_, Until, Look} = Wanted, Pause) when is_pid(Pid) ->
     case {Look(Pid), left(Until) > Pause} of
         {{alive, Way}, _} -> {ok, Sandbox, Way};
@@ -156,6 +159,16 @@ consider(#{pid := Pid} = Sandbox, {_, Until, Look} = Wanted, Pause) when is_pid(
     end;
 consider(_, Wanted, Pause) ->
     again(Wanted, Pause).
+
+has_tasks(AnyId, #{pid := Pid}) when is_pid(Pid) ->
+    {ok, Id} = quorate_node_table:id(AnyId),
+    case node(Pid) =:= node() of
+        true -> quorate_task_table:has_tasks(Id);
+        false -> quorate_name_client:ask_its_node(Pid, {quorate_task_table, has_tasks, [Id]})
+                     =:= {ok, true}
+    end;
+has_tasks(_, _) ->
+    false.
 
 again({_, Until, _} = Wanted, Pause) ->
     case left(Until) of

@@ -545,7 +545,9 @@ stop_gracefully(Purpose, Until, End, #state{id = Id, leader = Leader} = State) -
             finish({stopped, End}, State2)
     end.
 
-move_now(Purpose, End, State) ->
+move_now(Purpose, End, #state{id = Id, leader = Leader} = State) ->
+    _ = quorate_node_table:child(Id) =:= error orelse quorate_task_wait:before_move(Id),
+    ok = quorate_node_table:delete_child(Id, Leader),
     State1 = without_saver(State),
     case settle(Purpose, until(?MOVE_MS), State1) of
         {ok, Freeze} ->

@@ -93,10 +93,22 @@ adopt({Module, Code, Options, State, Store}, #server{id = Id, data = Data} = Ser
     ok = quorate_server_code:follow(Id, Server#server.arguments, Module, Options),
     Renamed = quorate_server_options:rename(Module, Server#server.arguments),
     {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
+    ok = warn_of_unused(Module),
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
     Server#server{module = Module, code = Code, options = Options, arguments = Arguments,
                   data = Data#data{state = {loaded, State},
                                    store = quorate_server_store:configure(Options, Store)}}.
+
+%% Once on each node. Only Elixir lets a behaviour warn at compile time.
+warn_of_unused(Module) ->
+    _ = [begin
+             ok = persistent_term:put({?MODULE, Module, Function}, warned),
+             logger:warning("quorate: servers never call ~tp:~tp/2; use resume/2, or the actions "
+                            "after_save and async", [Module, Function])
+         end || Function <- [terminate, handle_continue],
+                erlang:function_exported(Module, Function, 2),
+                persistent_term:get({?MODULE, Module, Function}, new) =:= new],
+    ok.
 
 resume(Meta, #server{module = Module, code = Code, data = #data{state = {_, State}}} = Before) ->
     #server{id = Id, epoch = Epoch, arguments = #{key := Key}} = Before,

@@ -239,6 +239,9 @@ void dry_run_turn(struct node *node)
     request = LIST_ENTRY(run->requests.next, struct request, queue);
     limit = limit_of(request);
     if (run->request != request->number) {
+        if (!rebalancer_knows_tasks(node)) {
+            return;
+        }
         clear(run); /* the caller of another plan is gone */
         run->request = request->number;
         if (begin(node, run) != 0) {

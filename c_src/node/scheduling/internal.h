@@ -51,6 +51,11 @@ struct rebalancer {
     bool has_changed; /* the set of workers, since they got their rows */
     bool is_planning;
     bool is_asked; /* by a call */
+    /* Which servers have tasks: */
+    bool needs_tasks;
+    bool awaits_tasks;
+    uint64_t tasks_asked_ms; /* began the last question */
+    uint64_t tasks_until_ms; /* the answers count as current */
 };
 
 /* Moves that are only planned (dry_run.c). Leader only. */
@@ -226,6 +231,10 @@ extern const struct handler rebalancer_handlers[];
 uint32_t rebalancer_offer(const struct node *node, struct planner *planner,
                           const struct worker *worker, bool is_asked,
                           uint32_t max);
+
+/* Returns whether it is known which servers have tasks now. If not, the workers
+ * are asked. */
+bool rebalancer_knows_tasks(struct node *node);
 
 void dry_run_turn(struct node *node); /* leader only */
 void dry_run_reset(struct node *node);

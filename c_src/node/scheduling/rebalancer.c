@@ -18,9 +18,10 @@
 #include "registry/releases.h"
 
 enum {
-    CALM_MS = 5000,                      /* since the last change of a worker */
-    LOOK_MS = 1000,                      /* between two plans without a move */
-    NEXT_MS = 20,                        /* while sandboxes move */
+    CALM_MS = 5000, /* since the last change of a worker */
+    LOOK_MS = 1000, /* between two plans without a move */
+    NEXT_MS = 20,   /* while sandboxes move */
+    TASKS_MS = 500, /* until the workers are asked for their tasks again */
     LOOKED_MAX = 2 * PLANNER_OFFERS_MAX, /* sandboxes of a worker in a plan */
 };
 
@@ -88,6 +89,46 @@ static void begin_move(struct node *node, const struct planner_move *move)
         return;
     }
     rebalancer->moved++;
+}
+
+/* --- Tasks ---------------------------------------------------------------- */
+
+bool rebalancer_asks_for_tasks(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    if (!rebalancer->needs_tasks || rebalancer->awaits_tasks) {
+        return false;
+    }
+    rebalancer->awaits_tasks = true;
+    rebalancer->tasks_asked_ms = node->now_ms;
+    return true;
+}
+
+void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox)
+{
+    struct sandbox_note *note = sandbox_note(sandbox);
+
+    if (note != NULL) {
+        note->tasks_ms = node->now_ms;
+    }
+}
+
+void rebalancer_tasks_known(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    rebalancer->needs_tasks = false;
+    rebalancer->awaits_tasks = false;
+    rebalancer->tasks_until_ms = node->now_ms + TASKS_MS;
+}
+
+bool rebalancer_knows_tasks(struct node *node)
+{
+    struct rebalancer *rebalancer = &node->scheduling->rebalancer;
+
+    rebalancer->needs_tasks = node->now_ms >= rebalancer->tasks_until_ms;
+    return !rebalancer->needs_tasks;
 }
 
 /* --- Plans ---------------------------------------------------------------- */
@@ -179,6 +220,9 @@ static void offer(const struct node *node, struct planner *planner,
         .cpu = sandbox->need.cpu,
         .memory = sandbox->need.memory,
         .moved_ms = note == NULL ? 0 : note->balanced_ms,
+        .has_tasks =
+            note != NULL && note->tasks_ms != 0 &&
+            note->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
         .is_pinned = sandbox->is_pinned,
         .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
                         scheduler_lacks_store(node, sandbox),
@@ -322,10 +366,13 @@ void rebalancer_turn(struct node *node)
         return;
     }
     rebalancer->is_planning = true;
-    if (planner_source(&rebalancer->planner, &rebalancer->workers, &source)) {
+    if (!planner_source(&rebalancer->planner, &rebalancer->workers, &source)) {
+        end_plan(node);
+    } else if (rebalancer_knows_tasks(node)) {
         look_at(node, source);
     } else {
-        end_plan(node);
+        rebalancer->is_planning = false;
+        rebalancer->due_ms = node->now_ms + NEXT_MS;
     }
 }
 

@@ -85,6 +85,12 @@ int scheduler_move(struct node *node, struct sandbox *sandbox) MUST_USE;
 bool scheduler_is_moving(const struct node *node,
                          const struct sandbox *sandbox);
 
+/* Returns whether the rebalancer needs to know which servers have tasks. The
+ * caller then notes each of them, and says when it has finished. */
+bool rebalancer_asks_for_tasks(struct node *node);
+void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox);
+void rebalancer_tasks_known(struct node *node);
+
 /* Returns whether a worker is drained, and none of its sandboxes is leaving. */
 bool scheduling_is_stuck(const struct node *node, const struct worker *worker);
 

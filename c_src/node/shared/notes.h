@@ -37,6 +37,7 @@ struct sandbox_note {
     uint64_t place_after_ms;       /* leader: delay after a failed start */
     uint64_t move_after_ms; /* leader: no move from a drained worker before */
     uint64_t balanced_ms;   /* leader: end of its last move for an even load */
+    uint64_t tasks_ms;      /* leader: when it last had tasks; 0: never */
     uint64_t failed_lease;  /* lease of the failed start; 0: none */
     uint32_t return_count;  /* leader: times it was given back */
     uint32_t refusal_count; /* leader: workers in a row that were full */

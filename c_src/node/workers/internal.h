@@ -299,6 +299,9 @@ void provisional_answer(struct node *node, struct link *link,
 void provisional_offer(struct node *node, struct link *link, struct bytes body);
 void provisional_link_down(struct node *node, struct link *link);
 
+/* tasks.c */
+void tasks_tick(struct node *node); /* leader */
+
 /* conflicts.c */
 void conflicts_event(struct node *node, const struct command_event *event);
 void conflicts_tick(struct node *node); /* leader: removes old copies */

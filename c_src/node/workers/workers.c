@@ -52,6 +52,7 @@ static void tick(struct node *node)
     if (consensus_is_leader(node) && consensus_is_caught_up(node)) {
         conflicts_tick(node);
         servers_tick(node);
+        tasks_tick(node);
     }
 }
 

@@ -19,6 +19,7 @@
  *   surveys.c       questions to workers, through their members
  *   checkpoints.c   checkpoints on request, and their problems
  *   servers.c       problems of servers, and the resources of idle ones
+ *   tasks.c         which servers have tasks, for the rebalancer
  *   differences.c   resolve_registry_conflicts
  *   workers.c       the part `workers` */
 #ifndef QUORATE_NODE_WORKERS_WORKERS_H

@@ -82,6 +82,12 @@ defmodule Quorate.Error do
   defp explain({:not_saved, {:exception, _, _, _} = exception}),
     do: "the new state can't be saved; in save/1 #{explain(exception)}"
 
+  defp explain({:not_saved, :code_changed}),
+    do: "the new state can't be saved, since the module got another :vsn during the call"
+
+  defp explain({:not_saved, :unsupported}),
+    do: "the new state can't be saved: its options or timers need a newer cluster version"
+
   defp explain({:not_saved, why}), do: "the new state can't be saved: #{inspect(why)}"
 
   defp explain({:unsafe_reply, why}),

@@ -74,17 +74,22 @@ defmodule Quorate.Server do
     * `{:after_save, fun}` runs `fun` in the server, for example to broadcast the change.
     * `{:async, name, fun}` runs slow work in a process of its own, and `c:handle_async/3` gets
       the result. The task keeps the server awake. A task with the same name cancels it, and so
-      do a move and a crash of the server.
+      does a crash of the server. A move or a graceful stop waits a few seconds for it.
+    * `{:cancel_task, name}` cancels a task. `c:handle_async/3` doesn't run for it.
     * `{:timer, name, time, payload}` sets or replaces a durable timer for `c:handle_timer/3`, in
       the same write as the state. `time` is `{:in, ms}`, or `{:at, time}` with a `DateTime` or Unix
-      milliseconds. `{:cancel, name}` removes a timer.
+      milliseconds. With `{:every, ms}` the timer repeats, and keeps its phase if it is set again
+      unchanged. `{:cancel, name}` removes a timer.
   """
   @type action ::
           {:reply, from(), term()}
           | {:after_save, (() -> term())}
           | {:async, term(), (() -> term())}
-          | {:timer, term(), {:in, non_neg_integer()} | {:at, DateTime.t() | integer()}, term()}
+          | {:cancel_task, term()}
+          | {:timer, term(), time(), term()}
           | {:cancel, term()}
+  @type time ::
+          {:in, non_neg_integer()} | {:at, DateTime.t() | integer()} | {:every, pos_integer()}
   @typedoc "`:stop` saves the state, and puts the server to sleep."
   @type result :: {:noreply, state()} | {:noreply, state(), [action()]} | {:stop, term(), state()}
 
@@ -120,7 +125,8 @@ defmodule Quorate.Server do
 
   @doc """
   Runs whenever the state has been loaded, after `c:init/1` or `c:load/2`: the place to subscribe,
-  or to restart unfinished `:async` work. The context has `:key`, `:id` and `:epoch`.
+  or to restart unfinished `:async` work. The context has `:key`, `:id` and `:epoch`. After a
+  recompilation it runs again in the same process.
   """
   @callback resume(state(), :quorate_server.context()) ::
               {:ok, state()} | {:ok, state(), [action()]}
@@ -139,9 +145,16 @@ defmodule Quorate.Server do
   @optional_callbacks handle_cast: 2, handle_info: 2, handle_async: 3, handle_timer: 3
   @optional_callbacks resume: 2, save: 1, load: 2
 
+  # Callbacks of GenServer that a ported module may still have.
+  @unused %{
+    terminate: "The state is already saved; for effects, return the action {:after_save, fun}.",
+    handle_continue: "Use resume/2, or return the action {:async, name, fun}."
+  }
+
   defmacro __using__(options) do
     quote do
       @behaviour Quorate.Server
+      @on_definition Quorate.Server
       @after_compile Quorate.Server
 
       @doc false
@@ -172,6 +185,14 @@ defmodule Quorate.Server do
       defoverridable delete: 1, delete: 2, keys: 0, keys: 1
     end
   end
+
+  @doc false
+  @spec __on_definition__(Macro.Env.t(), atom(), atom(), [Macro.t()], term(), term()) :: :ok
+  def __on_definition__(env, :def, name, [_, _], _guards, _body) when is_map_key(@unused, name) do
+    IO.warn("Quorate.Server never calls #{name}/2. #{@unused[name]}", Macro.Env.stacktrace(env))
+  end
+
+  def __on_definition__(_env, _kind, _name, _arguments, _guards, _body), do: :ok
 
   @doc false
   @spec __after_compile__(Macro.Env.t(), binary()) :: :ok

@@ -181,6 +181,19 @@ static void a_move_must_improve_it(void **state)
     assert_int_equal(moves[0].cpu, 60);
 }
 
+static void sandboxes_with_tasks_move_last(void **state)
+{
+    struct cluster *cluster = *state;
+    struct planner_move moves[8];
+
+    add_workers(cluster, 2, 1000, 1000);
+    for (int i = 0; i < 9; i++) {
+        add_sandbox(cluster, 0, 100, 0)->has_tasks = i != 4;
+    }
+    assert_true(plan(cluster, moves, 8) > 1);
+    assert_int_equal(moves[0].sandbox, 4);
+}
+
 static void a_sandbox_can_stay(void **state)
 {
     struct cluster *cluster = *state;
@@ -468,6 +481,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(small_differences_are_left_alone),
         TEST(a_move_must_improve_it),
+        TEST(sandboxes_with_tasks_move_last),
         TEST(a_sandbox_can_stay),
         TEST(workers_that_get_nothing),
         TEST(budgets_limit_what_is_under_way),
