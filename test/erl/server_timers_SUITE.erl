@@ -1,0 +1,210 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% Timers of servers that meet nested calls, resume/2 and refused writes, and periodic timers.
+%% No case calls a server while it waits for a timer.
+-module(server_timers_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+-import(quorate_ct, [await/2]).
+
+-define(HOUR, 3600000).
+
+suite() ->
+    [{timetrap, {seconds, 90}}].
+
+all() ->
+    [{group, member}, {group, local}].
+
+groups() ->
+    Cases = [before_a_nested_call, set_by_resume, cancelled_by_resume, a_callback_takes_the_alarm,
+             periodic, periodic_wakes_the_server, periodic_after_a_failure, invalid_periods],
+    [{member, [], Cases ++ [beside_a_timer_that_cannot_be_saved, periodic_and_isolated]},
+     {local, [], Cases}].
+
+init_per_group(Mode, Config) ->
+    Context = quorate_ct:start(server_timers),
+    Node = quorate_ct:node(Context, atom_to_list(Mode), #{name => Mode =:= member}),
+    _ = ct_nodes:run_application(Node, [{member, local} || Mode =:= local]),
+    true = ct_nodes:await_one([Node]),
+    [{context, Context}, {node, Node} | Config].
+
+end_per_group(_, Config) ->
+    quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
+
+init_per_testcase(Case, Config) ->
+    [{test, Case} | Config].
+
+end_per_testcase(_, _) ->
+    ok.
+
+%% Each case has its own keys and its own clock.
+on_node(Config, Fun) ->
+    Scope = <<(atom_to_binary(?config(test, Config)))/binary, "-">>,
+    quorate_ct:on(?config(node, Config), fun() ->
+        ok = quorate_server_table:put_scope(self(), Scope),
+        ok = persistent_term:put(?MODULE, #{}),
+        _ = Fun(),
+        quorate:stop_sandbox(id())
+    end).
+
+%% The server: a list of the payloads of its timers. A payload may be a fun, which is run.
+
+options() -> maps:merge(#{sleep_after => infinity}, configured(options, #{})).
+
+init(_) -> {ok, []}.
+
+resume(Fired, _) -> {ok, Fired, configured(resume, [])}.
+
+handle_call(Fun, _, Fired) when is_function(Fun) -> {reply, Fun(), Fired};
+handle_call(Actions, _, Fired) -> {reply, ok, Fired, Actions}.
+
+handle_timer(_, Fun, Fired) when is_function(Fun) -> {noreply, [Fun() | Fired]};
+handle_timer(_, Payload, Fired) -> {noreply, [Payload | Fired]}.
+
+save(Fired) -> false = lists:member(unsavable, Fired), Fired.
+
+load(_, Fired) -> Fired.
+
+configured(Key, Default) -> maps:get(Key, persistent_term:get(?MODULE, #{}), Default).
+
+%% Helpers
+
+call(Request) -> quorate_server:call({?MODULE, 1}, Request, 30000).
+
+set(Time, Payload) -> {ok, ok} = call([{timer, name, Time, Payload}]).
+
+id() -> quorate_server:id({?MODULE, 1}).
+
+fired() ->
+    {ok, {quorate_server, 1, #{state := Fired}}, _} = quorate:recover_state(id()),
+    quorate_untrusted:trust(Fired).
+
+await_fired(Fired) -> true = await({fired, Fired}, fun() -> fired() =:= Fired end).
+
+timers() ->
+    {ok, Timers} = quorate_server:timers({?MODULE, 1}),
+    Timers.
+
+sleep() ->
+    ok = quorate_ct:retry(sleep, [busy], fun() -> quorate:sleep(id()) end),
+    true = await(asleep, fun() -> maps:get(status, element(2, quorate:sandbox(id()))) =:= sleeping
+                         end).
+
+%% The time passes while the server sleeps.
+outage(Ms) ->
+    sleep(),
+    ok = quorate_server_table:put_offset(quorate_server_table:offset() + Ms),
+    {ok, _} = quorate:wake(id(), #{timeout => 30000}).
+
+%% Makes the calls in one batch, unless the machine is slow.
+batch(Requests) ->
+    {Test, Scope} = {self(), quorate_server_table:scope()},
+    Call = fun(R) -> fun() -> ok = quorate_server_table:adopt_scope(Scope), call(R) end end,
+    _ = spawn(Call(fun() -> Test ! {held, self()}, receive go -> ok end end)),
+    Pid = receive {held, Held} -> Held end,
+    Calls = ct_server:send_calls(Pid, lists:map(Call, Requests)),
+    Pid ! go,
+    ct_server:results(Calls).
+
+%% Cases
+
+before_a_nested_call(Config) -> on_node(Config, fun() ->
+    ?assertEqual([{ok, ok}, {ok, {ok, []}}],
+                 batch([[{timer, name, {in, 20}, rang}], fun() -> ct_server:call(1, items) end])),
+    await_fired([rang])
+end).
+
+%% The timer fires, and then resume/2 has its effect.
+set_by_resume(Config) -> on_node(Config, fun() ->
+    persistent_term:put(?MODULE, #{resume => [{cancel, name}, {timer, name, {in, ?HOUR}, new}]}),
+    set({in, ?HOUR}, old),
+    outage(?HOUR + 1),
+    await_fired([old]),
+    [#{message := new, at := At}] = timers(),
+    %% A timer that is not due is replaced.
+    outage(?HOUR div 2),
+    true = await(replaced, fun() -> map_get(at, hd(timers())) > At end),
+    %% The leader's clock is a little ahead.
+    set({at, quorate_server:now() + ?HOUR}, early),
+    outage(map_get(at, hd(timers())) - quorate_server:now() - 300),
+    await_fired([early, old])
+end).
+
+cancelled_by_resume(Config) -> on_node(Config, fun() ->
+    set({in, ?HOUR}, old),
+    persistent_term:put(?MODULE, #{resume => [{cancel, name}]}),
+    outage(2 * ?HOUR),
+    true = await(cancelled, fun() -> timers() =:= [] end),
+    ?assertEqual([], fired())
+end).
+
+a_callback_takes_the_alarm(Config) -> on_node(Config, fun() ->
+    Take = fun() -> receive {timeout, _, _} -> ok end end,
+    {ok, ok} = call([{timer, name, {in, 20}, rang}, {after_save, Take}]),
+    await_fired([rang])
+end).
+
+beside_a_timer_that_cannot_be_saved(Config) -> on_node(Config, fun() ->
+    {ok, ok} = call([{timer, a, {at, 1}, unsavable}, {timer, b, {at, 2}, rang}]),
+    await_fired([rang]),
+    ?assertMatch([#{key := a, failures := Failures}] when Failures > 0, timers())
+end).
+
+periodic(Config) -> on_node(Config, fun() ->
+    set({every, ?HOUR}, tick),
+    [#{key := name, every := ?HOUR, message := tick, at := First}] = timers(),
+    ok = quorate_server_clock:advance(3 * ?HOUR + ?HOUR div 2),
+    ?assertEqual([tick, tick, tick], fired()),
+    set({every, ?HOUR}, tick),
+    ?assertEqual([First + 3 * ?HOUR], [At || #{at := At} <- timers()]),
+    outage(100 * ?HOUR),
+    await_fired([tick, tick, tick, tick]),
+    ?assertEqual([First + 103 * ?HOUR], [At || #{at := At} <- timers()]),
+    %% Another payload or period begins a new phase.
+    set({every, ?HOUR}, tock),
+    ?assertMatch([#{at := At}] when At >= First + 103 * ?HOUR + ?HOUR div 2, timers()),
+    set({every, 2 * ?HOUR}, tock),
+    ?assertMatch([#{at := At}] when At >= First + 104 * ?HOUR + ?HOUR div 2, timers()),
+    set({in, ?HOUR}, once),
+    ok = quorate_server_clock:advance(5 * ?HOUR),
+    ?assertEqual({[once, tick, tick, tick, tick], []}, {fired(), timers()})
+end).
+
+periodic_wakes_the_server(Config) -> on_node(Config, fun() ->
+    Epoch = fun() -> quorate:epoch() end,
+    persistent_term:put(?MODULE, #{options => #{sleep_after => 100},
+                                   resume => [{timer, name, {every, 500}, Epoch}]}),
+    {ok, ok} = call([]),
+    [#{at := First}] = timers(),
+    true = await(three_lives, fun() -> length(lists:usort(fired())) >= 3 end),
+    ?assertMatch([#{at := At}] when (At - First) rem 500 =:= 0, timers())
+end).
+
+periodic_after_a_failure(Config) -> on_node(Config, fun() ->
+    Runs = atomics:new(1, []),
+    set({every, ?HOUR}, fun() -> 2 = atomics:add_get(Runs, 1, 1) end),
+    [#{at := First}] = timers(),
+    ok = quorate_server_clock:advance(?HOUR + ?HOUR div 2),
+    ?assertEqual([2], fired()),
+    ?assertMatch([#{failures := 0, at := At}] when At =:= First + ?HOUR, timers())
+end).
+
+invalid_periods(Config) -> on_node(Config, fun() ->
+    [?assertMatch({error, {exception, error, {bad_return, _}, _}},
+                  call([{timer, name, {every, Ms}, tick}]))
+     || Ms <- [0, -1, 1.5, infinity, 1 bsl 42]]
+end).
+
+periodic_and_isolated(Config) -> on_node(Config, fun() ->
+    ok = quorate_server_table:adopt_scope(<<>>),
+    persistent_term:put(?MODULE, #{options => #{isolation => #{priority => normal}}}),
+    set({every, 200}, tick),
+    [#{every := 200, at := First}] = timers(),
+    true = await(repeated, fun() -> length(fired()) >= 2 end),
+    {ok, #{pid := Pid}} = quorate:sandbox(id()),
+    true = exit(Pid, kill),
+    Count = length(fired()),
+    true = await(continued, fun() -> length(fired()) >= Count + 3 end),
+    ?assertMatch([#{every := 200, at := At}] when (At - First) rem 200 =:= 0, timers())
+end).
