@@ -286,9 +286,17 @@ own_name(none) -> undefined;
 own_name(#{name := Name}) -> Name.
 
 %% Resolves this node's host name, because other nodes look for a member with the same host
-%% name there.
+%% name there. They connect with the address family of their distribution.
 host_address(Host) ->
-    case inet:getaddr(Host, inet) of
-        {ok, Address} -> inet:ntoa(Address);
-        {error, _} -> "127.0.0.1"
+    {Family, Loopback} = case init:get_argument(proto_dist) of
+                             {ok, [["inet6_" ++ _ | _] | _]} -> {inet6, {0, 0, 0, 0, 0, 0, 0, 1}};
+                             _ -> {inet, {127, 0, 0, 1}}
+                         end,
+    Address = case inet:getaddr(Host, Family) of
+                  {ok, Found} -> Found;
+                  {error, _} -> Loopback
+              end,
+    case Family of
+        inet -> inet:ntoa(Address);
+        inet6 -> Address
     end.

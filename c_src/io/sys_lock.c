@@ -33,6 +33,22 @@ static bool make_directory(const char *path)
     return mkdir(path, 0700) == 0 || errno == EEXIST;
 }
 
+/* An existing parent directory is enough, even without write access. */
+static bool make_parent(const char *path)
+{
+    int cause;
+
+    if (make_directory(path)) {
+        return true;
+    }
+    cause = errno;
+    if (access(path, F_OK) == 0) {
+        return true;
+    }
+    errno = cause;
+    return false;
+}
+
 int sys_make_dirs(const char *dir)
 {
     char path[PATH_MAX];
@@ -46,9 +62,7 @@ int sys_make_dirs(const char *dir)
     for (char *c = path + 1; *c != '\0'; c++) {
         if (*c == '/') {
             *c = '\0';
-            /* An existing parent directory is enough, even without write
-             * access. */
-            if (!make_directory(path) && errno != EROFS && errno != EACCES) {
+            if (!make_parent(path)) {
                 return ERR_IO;
             }
             *c = '/';

@@ -81,8 +81,9 @@ spec:
                   name: app-quorate
                   key: found
                   optional: true
+            # With the brackets it is valid for IPv4 and for IPv6.
             - name: QUORATE_PROBE_LISTEN
-              value: "$(POD_IP):9471"
+              value: "[$(POD_IP)]:9471"
           volumeMounts:
             - name: data
               mountPath: /data

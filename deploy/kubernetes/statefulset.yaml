@@ -42,6 +42,10 @@ spec:
     spec:
       # 5 s more than stop_timeout.
       terminationGracePeriodSeconds: 30
+      # A new volume belongs to root. This lets an image that runs as nobody write to it.
+      securityContext:
+        fsGroup: 65534
+        fsGroupChangePolicy: OnRootMismatch
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname

@@ -87,7 +87,7 @@
 -type defaults() :: #{data_dir := fun((node()) -> file:filename_all()),
                       temporary := fun(() -> file:filename_all()),
                       owner := fun((file:filename_all()) -> {ok, binary()} | none),
-                      host := fun((string()) -> string()),
+                      host := fun((string()) -> string() | inet:ip6_address()),
                       is_runner => boolean()}.
 
 %% @doc Returns the configuration of this node, or an error in one line. `Defaults' has

@@ -26,6 +26,8 @@
 -define(START_AGAIN_MS, 8000).
 -define(BAD_CONFIGURATION, 78).
 -define(BAD_OPTION, 64).
+%% The exit code of the dynamic loader.
+-define(NOT_LOADED, 127).
 -define(PAUSE_MIN_MS, 100).
 -define(PAUSE_MAX_MS, 5000).
 %% The longest pause at the start of the application, while a caller waits.
@@ -81,7 +83,7 @@ find_program(#{daemon_path := Path}) ->
 -spec init(quorate_config:member()) -> {ok, #state{}, {continue, started}} | {stop, term()}.
 init(Member) ->
     _ = process_flag(trap_exit, true),
-    case await_ready(open(#state{member = Member})) of
+    case start(#state{member = Member}) of
         {ok, State} -> self() ! tell_worker, {ok, State, {continue, started}};
         {error, Text} -> {stop, {shutdown, Text}}
     end.
@@ -263,6 +265,12 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     end,
     State#state{port = Port, ready_at = undefined}.
 
+start(#state{member = #{data_dir := Dir}} = State) ->
+    case quorate_obstacles:data_dir(Dir) of
+        ok -> await_ready(open(State));
+        {error, What} -> {error, text(State, What)}
+    end.
+
 %% Waits for a member at the start of the application. One that exits is started again for a
 %% short time: a previous member may still be using the data directory.
 await_ready(State) ->
@@ -282,6 +290,9 @@ await_ready(#state{port = Port} = State, Until) ->
             refused(State, Until);
         {Port, {exit_status, ?BAD_OPTION}} ->
             {error, failed(State, ?BAD_OPTION)};
+        {Port, {exit_status, ?NOT_LOADED}} ->
+            #state{member = #{daemon_path := Program}} = State,
+            {error, text(State, quorate_obstacles:program(Program))};
         {Port, {exit_status, Status}} ->
             case rejoins(Status, State) of
                 true -> await_ready(open(after_pause(Status, State)));
@@ -343,7 +354,8 @@ is_taken(#{data_dir := Dir, listen := Address}) ->
 is_port_taken({_, 0}) ->
     false;
 is_port_taken({Host, Port}) ->
-    maybe_listen(inet:getaddr(host(Host), inet), Port).
+    lists:any(fun(Family) -> maybe_listen(inet:getaddr(host(Host), Family), Port) end,
+              [inet, inet6]).
 
 maybe_listen({ok, Address}, Port) ->
     case gen_tcp:listen(Port, [{ip, Address}, {reuseaddr, true}]) of
@@ -353,8 +365,8 @@ maybe_listen({ok, Address}, Port) ->
 maybe_listen({error, _}, _) ->
     false.
 
-host(Host) when is_binary(Host) -> unicode:characters_to_list(Host);
-host(Host) -> Host.
+host(Host) when is_tuple(Host) -> Host;
+host(Host) -> string:trim(unicode:characters_to_list(Host), both, "[]").
 
 start_again(#state{pause = Pause} = State, Status, Until) ->
     case left(Until) > Pause + ?READY_MS - ?START_AGAIN_MS of

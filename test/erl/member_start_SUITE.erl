@@ -8,7 +8,7 @@
 
 suite() -> [{timetrap, {seconds, 90}}].
 
-all() -> [a_late_exit_to_rejoin].
+all() -> [a_late_exit_to_rejoin, a_library_is_missing, no_home_directory, ipv6_addresses_as_hosts].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(member_start)} | Config].
@@ -30,7 +30,38 @@ a_late_exit_to_rejoin(Config) ->
     ?assertMatch({ok, _}, start(Node, [{daemon_path, Program}, {data_dir, Dir}])),
     ?assertMatch(#{members := 1}, quorate_ct:call(Node, quorate, status, [])).
 
+%% The real program, in which the name of a library was changed.
+a_library_is_missing(Config) ->
+    {ok, Bytes} = file:read_file(quorate_ct:program()),
+    Program = work(Config, "lacking"),
+    ok = file:write_file(Program, binary:replace(Bytes, <<"liblmdb.so.0">>, <<"liblmdb.so.9">>)),
+    ok = file:change_mode(Program, 8#755),
+    Node = quorate_ct:node(?config(context, Config), "lacking"),
+    fails(Node, [{daemon_path, Program}, {data_dir, work(Config, "lacking-data")}],
+          ["liblmdb.so.9", "liblmdb0 on Debian"]).
+
+%% No user can create this one, not even root.
+no_home_directory(Config) ->
+    Node = quorate_ct:node(?config(context, Config), "homeless",
+                           #{env => [{"HOME", "/dev/null/home"}, {"XDG_DATA_HOME", ""}]}),
+    fails(Node, [], ["/dev/null: not a directory", "set data_dir"]).
+
+ipv6_addresses_as_hosts(Config) ->
+    Options = #{place => #{host => "::1", longnames => true}, args => ["-proto_dist", "inet6_tcp"]},
+    [First, Second] = Nodes =
+        [ct_nodes:run_application(ct_nodes:boot(?config(context, Config), Name, Options),
+                                  [{cluster_size, 2}]) || Name <- ["sixa", "sixb"]],
+    ok = ct_nodes:connect(Nodes),
+    true = ct_nodes:await_one(Nodes),
+    ct_nodes:kept(Second, ct_nodes:create(First, box)).
+
 %% Internals
+
+fails(Node, Settings, Parts) ->
+    {Took, {error, {quorate, {Text, _}}}} =
+        quorate_ct:take_time(fun() -> start(Node, Settings) end),
+    [?assertNotEqual(nomatch, string:find(Text, Part), Text) || Part <- Parts],
+    ?assertWithin(5000, Took).
 
 work(Config, Name) -> filename:join(maps:get(work, ?config(context, Config)), Name).
 

@@ -3,7 +3,7 @@
  * PQname() is called as libpq.name().
  *
  * The few functions and constants that we use have been the same in every
- * libpq.so.5, and all its types are opaque. So they are declared here, and a
+ * libpq.so.5, and so has its one open type. So they are declared here, and a
  * build needs no headers; libpq_test.c compares them with libpq's own. */
 #ifndef QUORATE_STORE_POSTGRES_LIBPQ_H
 #define QUORATE_STORE_POSTGRES_LIBPQ_H
@@ -23,11 +23,22 @@ enum {
     LIBPQ_DIAG_MESSAGE = 'M',
 };
 
+/* A parameter of a connection; the last one of a list has no keyword. */
+struct libpq_option {
+    char *keyword;
+    char *variable;
+    char *compiled;
+    char *value; /* NULL: not given */
+    char *label;
+    char *display;
+    int display_size;
+};
+
 typedef void libpq_notice_fn(void *arg, const struct pg_result *notice);
 
 struct libpq {
-    void *(*parse_url)(const char *url, char **ret_error);
-    void (*free_url)(void *options);
+    struct libpq_option *(*parse_url)(const char *url, char **ret_error);
+    void (*free_url)(struct libpq_option *options);
     struct pg_conn *(*connect)(const char *const *keys,
                                const char *const *values, int expands);
     void (*finish)(struct pg_conn *conn);

@@ -205,13 +205,32 @@ static void receive_notice(void *arg, const struct pg_result *notice)
 
 /* --- Statements ----------------------------------------------------------- */
 
+/* Puts the remedy in place of the address, if a certificate was refused. */
+static int fail_to_connect(struct pg_link *link)
+{
+    const char *text = libpq.error_message(link->conn);
+    const char *cause = strstr(text, "failed: ");
+    char why[PG_WHY_SIZE_MAX];
+
+    if (cause == NULL || (strstr(cause, "certificate verify failed") == NULL &&
+                          strstr(cause, "server certificate for") == NULL &&
+                          strstr(cause, "root certificate file") == NULL)) {
+        return lose(link, NULL);
+    }
+    (void)snprintf(why, sizeof(why),
+                   "ssl=true and sslmode=verify-full verify the server; give "
+                   "its CA as sslrootcert=FILE, or else sslmode=require: %s",
+                   cause + strlen("failed: "));
+    return lose(link, why);
+}
+
 /* The URL is read each time, since its password may have been rotated. Its own
- * parameters replace these defaults. */
+ * parameters replace the defaults before it. */
 static int connect_link(struct pg_link *link)
 {
     static const char *const keys[] = {
         "connect_timeout", "target_session_attrs", "fallback_application_name",
-        "dbname", NULL};
+        "dbname",          "sslrootcert",          NULL};
     struct buf error;
     struct buf url;
     int rv;
@@ -219,8 +238,12 @@ static int connect_link(struct pg_link *link)
     buf_init(&error, PG_WHY_SIZE_MAX);
     rv = pg_url_read(link->url_file, &url, &error);
     if (rv == 0) {
-        const char *const values[] = {"3", "read-write", "quorate",
-                                      (const char *)url.data, NULL};
+        const char *const values[] = {"3",
+                                      "read-write",
+                                      "quorate",
+                                      (const char *)url.data,
+                                      pg_url_roots((const char *)url.data),
+                                      NULL};
 
         link->conn = libpq.connect(keys, values, 1);
     }
@@ -229,7 +252,7 @@ static int connect_link(struct pg_link *link)
         rv = fail(link, ERR_CLOSED, buf_bytes(&error));
     } else if (libpq.status(link->conn) != LIBPQ_CONNECTION_OK ||
                libpq.set_nonblocking(link->conn, 1) != 0) {
-        rv = lose(link, NULL);
+        rv = fail_to_connect(link);
     } else {
         (void)libpq.set_notice_receiver(link->conn, receive_notice, link);
     }

@@ -6,7 +6,11 @@
 #include "io/sys.h"
 #include "store/postgres/libpq.h"
 
+#include <limits.h>
+#include <pwd.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 enum { URL_SIZE_MAX = 8192 };
 
@@ -70,11 +74,91 @@ static bool lacks_host(struct bytes rest)
     return false;
 }
 
+/* Returns whether a parameter is about the pool of Ecto or of another client.
+ * Other unknown parameters are refused: they may be misspelled ones of TLS. */
+static bool is_for_others(struct bytes key)
+{
+    static const char *const keys[] = {"pool_size",
+                                       "pool_count",
+                                       "pool_timeout",
+                                       "timeout",
+                                       "idle_interval",
+                                       "queue_target",
+                                       "queue_interval",
+                                       "handshake_timeout",
+                                       "ping_timeout",
+                                       "ownership_timeout",
+                                       "prepare",
+                                       "pgbouncer",
+                                       "connection_limit",
+                                       "statement_cache_size",
+                                       "supa"};
+
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        if (bytes_is(key, keys[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Takes the text before the next `separator`, and that separator. */
+static struct bytes take_until(struct bytes *text, uint8_t separator)
+{
+    struct bytes head = bytes_of(text->data, 0);
+    size_t taken;
+
+    while (head.size < text->size && text->data[head.size] != separator) {
+        head.size++;
+    }
+    taken = size_min(head.size + 1, text->size);
+    *text = bytes_of(text->data + taken, text->size - taken);
+    return head;
+}
+
+/* Appends the parameters that are meant for libpq. `ssl` has Ecto's meaning,
+ * unless there is an `sslmode`; for libpq `ssl=true` would verify nothing. */
+static void put_query(struct bytes query, struct buf *url)
+{
+    const char *mode = NULL;
+    bool has_mode = false;
+    char separator = '?';
+
+    while (query.size > 0) {
+        struct bytes pair = take_until(&query, '&');
+        struct bytes value = pair;
+        struct bytes key = take_until(&value, '=');
+
+        has_mode |= bytes_is(key, "sslmode");
+        if (bytes_is(pair, "ssl=true") || bytes_is(pair, "ssl=false")) {
+            mode = bytes_is(value, "true") ? "verify-full" : "disable";
+        } else if (pair.size > 0 && !is_for_others(key)) {
+            buf_put_u8(url, (uint8_t)separator);
+            buf_put_bytes(url, pair);
+            separator = '&';
+        }
+    }
+    if (mode != NULL && !has_mode) {
+        buf_printf(url, "%csslmode=%s", separator, mode);
+    }
+}
+
+/* A `?` before the `@` is a part of the password. */
+static void put_rest(struct bytes rest, struct buf *url)
+{
+    if (memchr(rest.data, '@', rest.size) != NULL) {
+        buf_put_bytes(url, take_until(&rest, '@'));
+        buf_put_u8(url, '@');
+    }
+    buf_put_bytes(url, take_until(&rest, '?'));
+    put_query(rest, url);
+}
+
 /* Returns what is wrong, or NULL. */
 static const char *put_url(struct bytes text, struct buf *url)
 {
     bool is_url;
-    void *options;
+    struct libpq_option *options;
 
     text = text_trimmed(text);
     is_url = take_prefix(&text, "postgres://") ||
@@ -91,8 +175,12 @@ static const char *put_url(struct bytes text, struct buf *url)
     if (is_url && lacks_host(text)) {
         return "its port is no number, or `@HOST` is missing";
     }
-    buf_printf(url, "%s", is_url ? "postgresql://" : "");
-    buf_put_bytes(url, text);
+    if (is_url) {
+        buf_printf(url, "postgresql://");
+        put_rest(text, url);
+    } else {
+        buf_put_bytes(url, text);
+    }
     buf_put_u8(url, 0);
     if (text.size == 0 || buf_error(url) != 0) {
         return "it is empty, or longer than 8 KiB";
@@ -101,7 +189,7 @@ static const char *put_url(struct bytes text, struct buf *url)
     if (options == NULL) {
         return "the form is postgres://USER:PASSWORD@HOST:PORT/DATABASE, "
                "without quotes, with `%` written as %25, and only with "
-               "parameters that libpq knows";
+               "parameters of libpq, or those of Ecto's pool";
     }
     libpq.free_url(options);
     return NULL;
@@ -139,4 +227,73 @@ int pg_url_read(const char *file, struct buf *ret_url, struct buf *error)
     buf_wipe(&content);
     buf_wipe(&decoded);
     return rv;
+}
+
+/* --- Root certificates ---------------------------------------------------- */
+
+/* Returns the value in the URL or else in the environment; "" if none. */
+static const char *value_of(const struct libpq_option *option,
+                            const char *keyword)
+{
+    const char *value;
+
+    while (option->keyword != NULL && strcmp(option->keyword, keyword) != 0) {
+        option++;
+    }
+    value = option->value == NULL && option->variable != NULL
+                ? getenv(option->variable)
+                : option->value;
+    return value == NULL ? "" : value;
+}
+
+static bool user_has_roots(void)
+{
+    const char *home = getenv("HOME");
+    char text[PATH_MAX];
+    char path[PATH_MAX];
+    struct passwd user;
+    struct passwd *found = NULL;
+
+    if ((home == NULL || home[0] == '\0') &&
+        getpwuid_r(geteuid(), &user, text, sizeof(text), &found) == 0 &&
+        found != NULL) {
+        home = found->pw_dir;
+    }
+    return home != NULL &&
+           snprintf(path, sizeof(path), "%s/.postgresql/root.crt", home) > 0 &&
+           access(path, F_OK) == 0;
+}
+
+static const char *system_roots(void)
+{
+    const char *const files[] = {getenv("SSL_CERT_FILE"),
+                                 "/etc/ssl/certs/ca-certificates.crt",
+                                 "/etc/pki/tls/certs/ca-bundle.crt",
+                                 "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"};
+
+    for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++) {
+        if (files[i] != NULL && access(files[i], R_OK) == 0) {
+            return files[i];
+        }
+    }
+    return NULL;
+}
+
+/* A service file may name roots, too. */
+const char *pg_url_roots(const char *url)
+{
+    struct libpq_option *options = libpq.parse_url(url, NULL);
+    const char *roots;
+    bool is_needed;
+
+    if (options == NULL) {
+        return NULL;
+    }
+    roots = value_of(options, "sslrootcert");
+    is_needed = strcmp(value_of(options, "sslmode"), "verify-full") == 0 &&
+                (strcmp(roots, "system") == 0 ||
+                 (roots[0] == '\0' && value_of(options, "service")[0] == '\0' &&
+                  !user_has_roots()));
+    libpq.free_url(options);
+    return is_needed ? system_roots() : NULL;
 }

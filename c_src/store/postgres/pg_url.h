@@ -21,4 +21,9 @@ bool pg_url_is_given(const char *file);
 int pg_url_read(const char *file, struct buf *ret_url,
                 struct buf *error) MUST_USE;
 
+/* Returns the file with the system's root certificates, if the string of
+ * pg_url_read() verifies the server's name and has no roots of its own; else
+ * NULL. Before version 16, libpq has no way to use them. */
+const char *pg_url_roots(const char *url);
+
 #endif

@@ -5,11 +5,14 @@
 #include "io/sys.h"
 #include "lib/test.h"
 
+#include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -133,6 +136,31 @@ static void a_rewritten_file_leaves_nothing_behind(void **state)
     assert_bytes(buf_bytes(&fixture->content), "short", 5);
     (void)snprintf(temporary, sizeof(temporary), "%s.new", fixture->path);
     assert_int_not_equal(access(temporary, F_OK), 0);
+}
+
+/* In a child without capabilities, so that permissions hold for root, too. */
+static void a_parent_that_cannot_be_made_gives_its_cause(void **state)
+{
+    struct fixture *fixture = (struct fixture *)*state;
+    char path[PATH_SIZE + 32];
+    int status = 0;
+    pid_t pid;
+
+    (void)snprintf(path, sizeof(path), "%s/a/b", fixture->dir);
+    assert_int_equal(chmod(fixture->dir, 0500), 0);
+    pid = fork();
+    if (pid == 0) {
+        struct __user_cap_header_struct head = {
+            .version = _LINUX_CAPABILITY_VERSION_3};
+        struct __user_cap_data_struct none[2] = {{0}, {0}};
+
+        _exit(syscall(SYS_capset, &head, none) == 0 && sys_make_dirs(path) != 0
+                  ? errno
+                  : 0);
+    }
+    assert_int_equal(waitpid(pid, &status, 0), pid);
+    assert_int_equal(chmod(fixture->dir, 0700), 0);
+    assert_int_equal(WEXITSTATUS(status), EACCES);
 }
 
 static void only_the_files_of_a_member_become_private(void **state)
@@ -564,6 +592,7 @@ int main(void)
         TEST(a_rewritten_file_leaves_nothing_behind),
         TEST(new_file_never_replaces_one),
         TEST(directories_are_made_with_their_parents),
+        TEST(a_parent_that_cannot_be_made_gives_its_cause),
         TEST(only_the_files_of_a_member_become_private),
         TEST(what_is_not_there_is_not_found),
         TEST(a_cookie_is_what_erlang_takes_for_it),

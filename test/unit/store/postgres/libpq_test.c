@@ -23,6 +23,11 @@ static void declarations_match_the_header(void **state)
     assert_int_equal(LIBPQ_DIAG_MESSAGE, PG_DIAG_MESSAGE_PRIMARY);
     assert_int_equal(sizeof(ConnStatusType), sizeof(int));
     assert_int_equal(sizeof(ExecStatusType), sizeof(int));
+    assert_int_equal(sizeof(struct libpq_option), sizeof(PQconninfoOption));
+    assert_int_equal(offsetof(struct libpq_option, variable),
+                     offsetof(PQconninfoOption, envvar));
+    assert_int_equal(offsetof(struct libpq_option, value),
+                     offsetof(PQconninfoOption, val));
     ASSERT_TYPE(connect, PQconnectdbParams);
     ASSERT_TYPE(finish, PQfinish);
     ASSERT_TYPE(error_message, PQerrorMessage);
@@ -50,14 +55,20 @@ static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
     } cases[] = {
         {" Postgres://u:hush@h/d \r\n", "postgresql://u:hush@h/d"},
         {"ecto://u:hu%40sh@h:1,i:2/d?ssl=true",
-         "postgresql://u:hu%40sh@h:1,i:2/d?ssl=true"},
+         "postgresql://u:hu%40sh@h:1,i:2/d?sslmode=verify-full"},
+        {"ecto://u:hush@h/d?sslmode=require&ssl=true&pool_size=3",
+         "postgresql://u:hush@h/d?sslmode=require"},
+        {"ecto://u:h?ush@h/d?timeout=1&ssl=false&&pgbouncer=true&port=2",
+         "postgresql://u:h?ush@h/d?port=2&sslmode=disable"},
+        {"postgres://u:hush@h/d?pool_size=3", "postgresql://u:hush@h/d"},
+        {"postgres://u:hush@h/d?ssl=yes", NULL},
         {"host=h password=hu@sh", "host=h password=hu@sh"},
         {"postgres://u:a@hush@h/d", NULL},
         {"postgres://u:a/hush@h/d", NULL},
         {"postgres://u:hush", NULL},
         {"postgres://h:1,[::1]:2/d", "postgresql://h:1,[::1]:2/d"},
         {"postgres://u:%zzhush@h/d", NULL},
-        {"postgres://u:hush@h/d?pool_size=3", NULL},
+        {"postgres://u:hush@h/d?ssl_mode=verify-full", NULL},
         {"postgres://u:hush@h/d\npostgres://other", NULL},
         {"mysql://u:hush@h/d", NULL},
         {"hush", NULL},
@@ -86,11 +97,35 @@ static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
     }
 }
 
+/* With any root certificates `require` would verify, too. */
+static void only_full_verification_gets_the_systems_roots(void **state)
+{
+    struct buf error;
+
+    (void)state;
+    buf_init(&error, 1024);
+    assert_ok(libpq_load(&error));
+    buf_close(&error);
+    assert_int_equal(setenv("HOME", "/nonexistent", 1), 0);
+    assert_int_equal(setenv("SSL_CERT_FILE", "/dev/null", 1), 0);
+    assert_string_equal(pg_url_roots("postgresql://h?sslmode=verify-full"),
+                        "/dev/null");
+    assert_string_equal(pg_url_roots("sslmode=verify-full sslrootcert=system"),
+                        "/dev/null");
+    assert_null(pg_url_roots("sslmode=verify-full sslrootcert=ca.pem"));
+    assert_null(pg_url_roots("sslmode=verify-ca"));
+    assert_null(pg_url_roots("sslmode=require"));
+    assert_null(pg_url_roots("host=h"));
+    assert_int_equal(setenv("PGSSLROOTCERT", "ca.pem", 1), 0);
+    assert_null(pg_url_roots("sslmode=verify-full"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(declarations_match_the_header),
         cmocka_unit_test(urls_are_cleaned_or_refused_without_quoting_them),
+        cmocka_unit_test(only_full_verification_gets_the_systems_roots),
     };
 
     return cmocka_run_group_tests_name("libpq", tests, NULL, NULL);
