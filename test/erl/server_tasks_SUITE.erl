@@ -34,6 +34,8 @@ end_per_testcase(_, Config) ->
     end).
 
 prepare(Options) ->
+    ok = logger:set_primary_config(level, warning),
+    _ = logger:set_handler_config(default, level, critical),
     _ = logger:add_handler(?MODULE, ?MODULE, #{level => warning}),
     ok = persistent_term:put({?MODULE, log}, []),
     ct_server:configure(#{options => Options}).
