@@ -90,4 +90,15 @@ try callee_stops_first erl/agent/quorate_agent_leaving.erl \
 try majority_ends_unsaved erl/agent/quorate_agent_surveys.erl \
     's/quorate_hold:ask(Boxes,/quorate_hold:ask([],/' \
     worker_property_SUITE ending_majority
+
+# Servers. The random sequences of their property test have to find each of these.
+try nested_commit_arms_no_timer erl/server/quorate_server_actions.erl \
+    's/Nested -> committed(Nested)/Nested -> Nested/' \
+    server_property_SUITE in_local_mode
+try resume_replaces_a_due_timer erl/server/quorate_server_loader.erl \
+    's/quorate_server_timers:resumed(Actions, Server)/{Actions, Server}/' \
+    server_property_SUITE in_local_mode
+try saved_under_the_old_version erl/server/quorate_server_version.erl \
+    's/get_module_info(Module, md5)/get_module_info(Module, module)/' \
+    server_property_SUITE in_local_mode
 conclude
