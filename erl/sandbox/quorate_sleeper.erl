@@ -30,7 +30,7 @@ start_link() ->
 -spec sleep(quorate:id()) -> ok.
 sleep(Id) ->
     case whereis(?MODULE) of
-        undefined -> _ = spawn(quorate, sleep, [Id]), ok;
+        undefined -> _ = spawn(quorate_client, sleep, [Id]), ok;
         Pid -> gen_server:cast(Pid, {sleep, {Id, self(), quorate_server_use:own(), now_ms()}})
     end.
 

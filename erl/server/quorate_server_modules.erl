@@ -100,14 +100,14 @@ candidates() ->
                                {ok, Modules} <- [application:get_key(App, modules)],
                                Module <- Modules], true),
     Otp = code:lib_dir(),
-    [list_to_atom(Module)
+    [list_to_atom(Module) % allowed: a module in the code path
      || {Module, File, IsLoaded} <- code:all_available(),
         IsLoaded orelse is_map_key(Module, Users) orelse not lists:prefix(Otp, File),
         ?EXPORTS -- exports(Module, File, IsLoaded) =:= []].
 
 exports(Module, _, true) ->
     [Export || {Function, Arity} = Export <- ?EXPORTS,
-               erlang:function_exported(list_to_atom(Module), Function, Arity)];
+               erlang:function_exported(list_to_existing_atom(Module), Function, Arity)];
 exports(_, File, false) ->
     case beam_lib:chunks(File, [exports]) of
         {ok, {_, [{exports, Exports}]}} -> Exports;

@@ -269,7 +269,7 @@ fire(Left, Server) ->
             Began = quorate_server_code:begin_timer(Server#server.id, Name, Timer),
             fire(Left - 1, fire(Name, Timer, case Began of
                                                  ok -> load(#{}, Server#server{is_used = true});
-                                                 crashed -> {crashed, Server}
+                                                 crashed -> {{error, crashed}, Server}
                                              end));
         _ ->
             Server
@@ -370,8 +370,8 @@ run_effect({sleep, _}, #server{id = Id} = Server) ->
     ok = quorate_sleeper:sleep(Id),
     Server;
 run_effect({deleted, _}, Server) ->
-    abandon_waiting(deleted,
-                    quorate_server_tasks:cancel_all("is deleted", Server#server{is_deleted = true})).
+    Deleted = Server#server{is_deleted = true},
+    abandon_waiting(deleted, quorate_server_tasks:cancel_all("is deleted", Deleted)).
 
 %% Internals: sleeping and removal
 

@@ -99,7 +99,8 @@ suffix(Name, Struct) ->
     end.
 
 first([Name | Rest]) ->
-    case byte_size(Name) =< 255 andalso defaults(binary_to_atom(Name)) of
+    case byte_size(Name) =< 255
+             andalso defaults(binary_to_atom(Name)) of % allowed: one for each renamed struct
         #{} = Defaults -> Defaults;
         _ -> first(Rest)
     end;

@@ -61,7 +61,9 @@ defmodule Quorate.CodeTest do
 
     assert warnings =~ "never calls terminate/2"
     assert warnings =~ "never calls handle_continue/2"
-    assert capture_io(:stderr, fn -> define(CodePlain, "use Quorate.Server\n" <> @callbacks) end) == ""
+
+    assert capture_io(:stderr, fn -> define(CodePlain, "use Quorate.Server\n" <> @callbacks) end) ==
+             ""
   end
 
   defp run(module, fun, key \\ 1), do: Quorate.Server.call!({module, key}, fun, 30_000)

@@ -106,7 +106,8 @@ capacity_follows_the_process_limit(Config) ->
     end)).
 
 await_no_sandboxes() ->
-    quorate_ct:await(no_sandboxes, fun() -> quorate_node_table:list() =:= [] andalso {true, []} end).
+    true = quorate_ct:await(no_sandboxes, fun() -> quorate_node_table:list() =:= [] end),
+    [].
 
 a_stop_scans_no_processes(Config) ->
     ?assertEqual({0, []}, on(crowded(Config), fun() ->
