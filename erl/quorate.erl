@@ -55,12 +55,14 @@
 -export([heaviest/0, history/0, history/1, log_level/0, set_log_level/2]).
 -export([violations/0, violations/1, audit_log/0, audit_log/1]).
 -export([capacity/0, alerts/0, test_alerts/0]).
--export([enforce_sandbox_isolation/2, call_function/2, call_function/3, decode_isolated/1]).
+-export([enforce_sandbox_isolation/2, enforced_policies/0, remove_enforced_policy/1]).
+-export([call_function/2, call_function/3, decode_isolated/1]).
 -export([backups/0, erase_sandbox/1]).
 -export([add_member/2, remove_member/1, remove_member/2]).
 -export([transfer_leadership/1, transfer_leadership/2]).
 -export([child_spec/1, start_link/1]).
 
+-export_type([enforced_policy/0]).
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
@@ -134,6 +136,8 @@
 %% readable paths. `code': further directories with modules. `network': `"host:port"'.
 %% `functions': see {@link call_function/3}. `memory': MiB (256). `cpu': a quota in millicores,
 %% which needs a cgroup. See docs/guides/isolation.md.
+-type enforced_policy() :: #{id := id(), isolation := policy(), exists := boolean()}.
+%% The record of a policy that an operator has set. `exists': the id has a sandbox now.
 -type budget() :: #{memory | processes | messages | reductions => pos_integer(),
                     action => report | restart | stop}.
 %% Limits that catch mistakes: MiB with binaries and ETS tables, processes, waiting messages, and
@@ -889,11 +893,22 @@ unsubscribe(_) ->
 heaviest() -> read(quorate, heaviest, []).
 
 %% @doc Isolates an existing sandbox by a restart with its state, and returns once it runs under the
-%% policy, or sleeps. This can't be undone. Replacing a policy needs the right to manage. Errors:
-%% `not_found', `{badarg, {isolation, {Key, Why}}}', `{start_failed, {cannot_isolate, Why}}',
-%% `unsupported' (its worker has an earlier release), `timeout' after a minute.
+%% policy, or sleeps. The policy is recorded for the id, and also limits each later sandbox of that
+%% id. Replacing a policy needs the right to manage. Errors: `not_found', `too_many_policies',
+%% `{badarg, {isolation, {Key, Why}}}', `{start_failed, {cannot_isolate, Why}}', `unsupported' (its
+%% worker has an earlier release), `timeout' after a minute. See docs/guides/enforced-policies.md.
 -spec enforce_sandbox_isolation(any_id(), policy()) -> ok | {error, reason()}.
 enforce_sandbox_isolation(Id, Policy) -> quorate_isolation:enforce(id(Id), Policy).
+
+%% @doc Returns the policies that are enforced, in the order of their ids.
+-spec enforced_policies() -> [enforced_policy()] | {error, reason()}.
+enforced_policies() -> quorate_isolation:enforced().
+
+%% @doc Removes the record of an enforced policy, which needs the right to manage. A sandbox that
+%% exists stays isolated; the next sandbox of the id gets only what its creator asks for. Errors:
+%% `not_found', `forbidden', `unsupported' before cluster version 5.
+-spec remove_enforced_policy(any_id()) -> ok | {error, reason()}.
+remove_enforced_policy(Id) -> quorate_isolation:remove(id(Id)).
 
 %% @equiv call_function(Name, Argument, 5000)
 -spec call_function(atom(), term()) -> {ok, term()} | {error, term()}.

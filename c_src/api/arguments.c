@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "config/value.h"
 #include "etf/reader.h"
+#include "etf/utf8.h"
 #include "etf/writer.h"
 #include "registry/custom.h"
 #include "registry/options.h"
@@ -37,44 +38,13 @@ int arguments_fail_key(struct buf *reason, struct bytes key)
 
 /* --- Ids ------------------------------------------------------------------ */
 
-/* Writes a character as UTF-8: 1 to 4 bytes, or 0 if it is invalid. */
-static size_t encode_utf8(uint64_t c, uint8_t ret_bytes[4])
-{
-    if (c < 0x80) {
-        ret_bytes[0] = (uint8_t)c;
-        return 1;
-    }
-    if (c < 0x800) {
-        ret_bytes[0] = (uint8_t)(0xc0 | (c >> 6));
-        ret_bytes[1] = (uint8_t)(0x80 | (c & 0x3f));
-        return 2;
-    }
-    if (c >= 0xd800 && c <= 0xdfff) {
-        return 0;
-    }
-    if (c < 0x10000) {
-        ret_bytes[0] = (uint8_t)(0xe0 | (c >> 12));
-        ret_bytes[1] = (uint8_t)(0x80 | ((c >> 6) & 0x3f));
-        ret_bytes[2] = (uint8_t)(0x80 | (c & 0x3f));
-        return 3;
-    }
-    if (c > 0x10ffff) {
-        return 0;
-    }
-    ret_bytes[0] = (uint8_t)(0xf0 | (c >> 18));
-    ret_bytes[1] = (uint8_t)(0x80 | ((c >> 12) & 0x3f));
-    ret_bytes[2] = (uint8_t)(0x80 | ((c >> 6) & 0x3f));
-    ret_bytes[3] = (uint8_t)(0x80 | (c & 0x3f));
-    return 4;
-}
-
 /* Reads a string, a list of characters. */
 static int read_string(struct etf_reader *reader,
                        uint8_t text[REGISTRY_ID_SIZE_MAX],
                        struct bytes *ret_string)
 {
     struct etf_list list;
-    uint8_t encoded[4] = {0};
+    uint8_t encoded[UTF8_SIZE_MAX] = {0};
     size_t size = 0;
     bool has_more = false;
     int rv = etf_list_begin(reader, &list);
@@ -85,7 +55,7 @@ static int read_string(struct etf_reader *reader,
         size_t count;
 
         rv = etf_read_u64(&list.element, &c);
-        count = rv == 0 ? encode_utf8(c, encoded) : 0;
+        count = rv == 0 ? utf8_encode(c, encoded) : 0;
         if (count == 0 || count > REGISTRY_ID_SIZE_MAX - size) {
             return ERR_BADARG;
         }

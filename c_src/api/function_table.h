@@ -106,6 +106,13 @@
     /* Only a sandbox without a policy, or with the same. */                   \
     ONE(ENFORCE_ISOLATION, 4, ISOLATION, "enforce_sandbox_isolation", 2,       \
         LEADER, SANDBOX, A(ID, POLICY), 0)                                     \
+    /* The same for the policy of a server's code, which gets no record. */    \
+    ONE(SET_CODE_POLICY, 5, ISOLATION, "set_code_policy", 2, LEADER, SANDBOX,  \
+        A(ID, POLICY), 0)                                                      \
+    ONE(ENFORCED_POLICIES, 1, ISOLATION, "enforced_policies", 0, READ, READ,   \
+        A(0), 0)                                                               \
+    ONE(REMOVE_POLICY, 5, ISOLATION, "remove_enforced_policy", 1, LEADER,      \
+        MANAGE, A(ID), 0)                                                      \
     ONE(CAPACITY, 1, QUORATE, "capacity", 0, LOCAL, READ, A(0), 0)             \
     ONE(ALERTS, 1, QUORATE, "alerts", 0, LOCAL, READ, A(0), 0)                 \
     BOTH(TEST_ALERTS, 1, QUORATE, "test_alerts", 0, STATE, MANAGE, A(0),       \
@@ -288,6 +295,9 @@
         A(BACKUP), 0)                                                          \
     ONE(BACKUP_RELEASES, 4, BACKUPS, "releases", 0, READ, READ, A(0), 0)       \
     ONE(BACKUP_IMPORT_RELEASES, 4, BACKUPS, "import_releases", 1, LEADER,      \
+        MANAGE, A(BACKUP), 0)                                                  \
+    ONE(BACKUP_POLICIES, 1, BACKUPS, "policies", 0, READ, READ, A(0), 0)       \
+    ONE(BACKUP_IMPORT_POLICIES, 5, BACKUPS, "import_policies", 1, LEADER,      \
         MANAGE, A(BACKUP), 0)                                                  \
     BOTH(DEPLOY_LIST, 1, DEPLOYMENT, "list", 0, READ, READ, A(0),              \
          READ_OPTIONS, A(OPTIONS))                                             \

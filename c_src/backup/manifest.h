@@ -17,6 +17,7 @@ enum manifest_type {
     MANIFEST_REVOCATIONS = 5, /* entries of security/revocations.h */
     MANIFEST_CONFIG = 6,      /* the table of registry/config_items.h */
     MANIFEST_RELEASES = 7,    /* command/releases_record.h */
+    MANIFEST_POLICIES = 8,    /* the table of registry/enforced.h */
     MANIFEST_TYPES_END
 };
 

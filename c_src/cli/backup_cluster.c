@@ -3,6 +3,7 @@
 
 #include "api/serials.h"
 #include "base/err.h"
+#include "cli/backup_policies.h"
 #include "cli/fields.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
@@ -341,6 +342,7 @@ int cluster_save(struct member_session *session,
     rv = buf_error(&item);
     buf_close(&item);
     rv = rv != 0 ? rv : save_config(session, manifest);
+    rv = rv != 0 ? rv : policies_save(session, manifest);
     rv = rv != 0 ? rv : save_releases(session, manifest);
     return rv != 0 ? rv : save_revocations(session, manifest);
 }

@@ -48,8 +48,9 @@ struct cluster_text {
 };
 struct cluster_text cluster_text(uint64_t id);
 
-/* Appends the members, the labels of the workers, the revoked certificates and
- * the cluster's configuration and releases to a manifest. */
+/* Appends the members, the labels of the workers, the revoked certificates,
+ * the enforced policies, and the cluster's configuration and releases to a
+ * manifest. */
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view,
                  struct buf *manifest) MUST_USE;

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "cli/backup_cluster.h"
 #include "cli/backup_export.h"
+#include "cli/backup_policies.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "io/sys.h"
@@ -419,6 +420,9 @@ int import_cluster(struct import *import, struct member_session *session,
     int rv = cluster_restore_revocations(session, &import->reader.manifest);
 
     rv = rv != 0 ? rv : begin_restore(import, session, epoch, ancestors);
+    rv = rv != 0 ? rv
+                 : policies_restore(session, &import->reader.manifest,
+                                    bytes_of(NULL, 0));
     rv = rv != 0 ? rv : cluster_view_ask(session, &view);
     rv = rv != 0 ? rv
                  : repository_list(&import->job->repository, NOTES_ERASURES,
@@ -528,6 +532,7 @@ int import_sandbox(struct import *import, struct member_session *session,
                            backup_label(id).text);
     }
     rv = backup_reader_state(&import->reader, &entry, &state);
+    rv = rv != 0 ? rv : policies_restore(session, &import->reader.manifest, id);
     pipeline = rv == 0 ? pipeline_new(import, session) : NULL;
     if (pipeline == NULL) {
         return rv != 0 ? rv : ERR_NOMEM;

@@ -180,6 +180,14 @@
     ASK(VIOLATIONS, "violations", client_run, violations_question, "[ID]", 1,  \
         ASKS, "list denials and exceeded budgets",                             \
         "quorate violations user-42 -t q1@10.0.0.1")                           \
+    ASK(ISOLATION_LIST, "isolation list", client_run, isolation_list_question, \
+        NULL, 0, ASKS, "list the enforced isolation policies",                 \
+        "quorate isolation list -t q1@10.0.0.1")                               \
+    ASK(ISOLATION_REMOVE, "isolation remove", client_run,                      \
+        isolation_remove_question, "ID", 1,                                    \
+        TAKES(TARGET) TAKES(TIMEOUT) TAKES(CONFIG),                            \
+        "stop enforcing the policy of an id",                                  \
+        "quorate isolation remove Tenant/7 -t q1@10.0.0.1")                    \
     ASK(AUDIT, "audit", audit_log_run, audit_log_question, NULL, 0,            \
         ASKS TAKES(LIMIT), "list the newest management calls",                 \
         "quorate audit --limit 20 -t q1@10.0.0.1")                             \
@@ -374,6 +382,7 @@
     GROUP("backup", "backups, restores and drills")                   \
     GROUP("store", "states in PostgreSQL")                            \
     GROUP("security", "check the cluster, and revoke certificates")   \
+    GROUP("isolation", "the policies that are enforced for ids")      \
     GROUP("pki", "certificates for TLS between the nodes")            \
     GROUP("cookie", "the secret that all nodes of a cluster share")   \
     GROUP("recover", "recover from the permanent loss of a majority") \

@@ -150,6 +150,12 @@ static const struct advice {
     {"limit", NULL, CLI_EXIT_CONFIG,
      "a limit was reached (a cluster has at most 7 voters); see "
      "docs/reference/limits.md"},
+    {"too_many_policies", NULL, CLI_EXIT_CONFIG,
+     "the table of enforced isolation policies is full; see `quorate "
+     "isolation list` and `quorate isolation remove`"},
+    {"not_isolated", NULL, CLI_EXIT_CONFIG,
+     "a policy is enforced for a sandbox that can't be isolated, such as one "
+     "in mode `available`; stop that sandbox"},
     {"forbidden", NULL, CLI_EXIT_CONFIG,
      "a `role` setting or the certificate does not allow it; use the settings "
      "of a member"},

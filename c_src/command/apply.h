@@ -104,6 +104,26 @@ void apply_lose_owner(struct apply *apply, struct sandbox *sandbox);
 /* command_sandboxes.c: `capacity`: 0: no limit but that of the type. */
 bool apply_amount_fits(uint32_t committed, uint32_t need, uint32_t capacity);
 
+/* command_change.c: checks that the present and the next owner of a sandbox
+ * know these options. ERR_UNSUPPORTED. */
+int apply_check_workers(const struct apply *apply,
+                        const struct sandbox *sandbox,
+                        struct bytes options) MUST_USE;
+
+/* command_policies.c */
+/* Adds a sandbox under the policy that is enforced for its id. If it can't be
+ * isolated, that is ERR_BADARG with an owner. Without an owner it brings a
+ * state, so it is added, and its starts fail. */
+int apply_add_sandbox(struct apply *apply, const struct sandbox *values,
+                      struct worker *owner,
+                      struct sandbox **ret_sandbox) MUST_USE;
+/* Makes options whose policy is within the record of the id; none if `options`
+ * are such. The caller closes them, also after ERR_BADARG and ERR_NOMEM. */
+int apply_limit_options(const struct apply *apply, struct bytes id,
+                        struct bytes options, struct buf *ret_limited) MUST_USE;
+/* When the cluster gets version 5. ERR_NOMEM. */
+int apply_record_earlier_policies(struct apply *apply) MUST_USE;
+
 /* command_relocate.c: ends the ownership of a sandbox that moves, and gives it
  * to its target. */
 void apply_pass_on(struct apply *apply, struct sandbox *sandbox);

@@ -24,6 +24,7 @@
 #include "registry/backups.h"
 #include "registry/config_store.h"
 #include "registry/database.h"
+#include "registry/enforced.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
 #include "security/revocations.h"
@@ -224,6 +225,7 @@ struct command_machine {
     struct merge_sources sources;   /* clusters that merge into this one */
     struct outgoing_merge outgoing; /* this cluster merges into another one */
     struct config_store config;
+    struct enforced enforced; /* isolation policies */
     struct backups backups;
     struct database database;
     /* The members that a new cluster must have before it creates anything; 0:

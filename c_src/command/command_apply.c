@@ -20,6 +20,7 @@ void command_machine_init(struct command_machine *machine, uint64_t seed,
                                         .event_arg = event_arg};
     registry_init(&machine->registry, seed);
     config_store_init(&machine->config);
+    enforced_init(&machine->enforced);
 }
 
 void command_machine_close(struct command_machine *machine)
@@ -29,6 +30,7 @@ void command_machine_close(struct command_machine *machine)
         revocations_close(&machine->revocations);
         sessions_close(&machine->sessions);
         config_store_close(&machine->config);
+        enforced_close(&machine->enforced);
         merge_sources_close(&machine->sources);
     }
 }

@@ -303,7 +303,7 @@ static int import_sandbox(struct apply *apply,
     if (rv == 0 && !apply_may_grant(apply)) {
         rv = ERR_BUSY;
     }
-    rv = rv == 0 ? registry_add_unplaced(registry, &values, &sandbox) : rv;
+    rv = rv == 0 ? apply_add_sandbox(apply, &values, NULL, &sandbox) : rv;
     if (rv != 0) {
         return rv;
     }

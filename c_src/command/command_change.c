@@ -3,6 +3,7 @@
  * replace the earlier ones, and the others stay. Since version 4 a
  * specification that isn't empty replaces the earlier one. An isolated sandbox
  * stays isolated, and its specification stays wrapped (registry/isolation.h).
+ * Since version 5 an operator's policy gets a record (registry/enforced.h).
  */
 #include "base/err.h"
 #include "base/mem.h"
@@ -13,6 +14,7 @@
 #include "registry/homes.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
+#include "registry/policy.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
@@ -45,6 +47,19 @@ static bool can_read(const struct apply *apply, const struct worker *worker,
     return worker == NULL || (apply_worker_reads(apply, worker, options) &&
                               (!options_have(options, "isolation") ||
                                worker_process_reads_chains(worker->process)));
+}
+
+int apply_check_workers(const struct apply *apply,
+                        const struct sandbox *sandbox, struct bytes options)
+{
+    const struct relocation *relocation =
+        registry_relocation(&apply->machine->registry, sandbox);
+
+    return can_read(apply, sandbox->worker, options) &&
+                   (relocation == NULL ||
+                    can_read(apply, relocation->target, options))
+               ? 0
+               : ERR_UNSUPPORTED;
 }
 
 /* The chain of a sandbox that gets its first such option must begin with the
@@ -88,8 +103,7 @@ static int change(struct apply *apply, struct sandbox *sandbox,
          options_have(merged, "isolation"))) {
         return ERR_BADARG;
     }
-    if (!can_read(apply, sandbox->worker, merged) ||
-        (relocation != NULL && !can_read(apply, relocation->target, merged))) {
+    if (apply_check_workers(apply, sandbox, merged) != 0) {
         return ERR_UNSUPPORTED;
     }
     if (!has_room_for(registry, sandbox->worker, sandbox, &need, merged) ||
@@ -120,6 +134,14 @@ static void replace_spec(struct apply *apply, struct sandbox *sandbox,
     }
 }
 
+static bool has_record(const struct apply *apply)
+{
+    struct bytes policy;
+
+    return enforced_find(&apply->machine->enforced, apply->command->id,
+                         &policy);
+}
+
 /* Returns the specification to store, or nothing if the present one stays. A
  * new policy stores it again, so that a sandbox that has failed is tried. */
 static int next_spec(const struct apply *apply, const struct sandbox *sandbox,
@@ -131,7 +153,7 @@ static int next_spec(const struct apply *apply, const struct sandbox *sandbox,
     bool was_isolated = options_have(sandbox->options, "isolation");
     bool has_policy = options_have(changes, "isolation");
 
-    if (given.size > 0 && (was_isolated || has_policy)) {
+    if (given.size > 0 && (was_isolated || has_policy || has_record(apply))) {
         isolation_wrap(spec, given);
     } else if (given.size > 0) {
         etf_put_raw(spec, given);
@@ -175,6 +197,31 @@ static int change_both(struct apply *apply, struct sandbox *sandbox,
     return 0;
 }
 
+/* --- Policies ------------------------------------------------------------- */
+
+enum order { ORDER_OTHER, ORDER_SAME, ORDER_WIDER };
+
+/* Returns how a policy compares with an earlier one. */
+static enum order order_of(struct apply *apply, struct bytes policy,
+                           struct bytes earlier)
+{
+    enum order order = ORDER_OTHER;
+    struct buf a;
+    struct buf b;
+    int rv_a = policy_normalize(policy, &a, NULL);
+    int rv_b = policy_normalize(earlier, &b, NULL);
+
+    apply->lacks_memory |= rv_a == ERR_NOMEM || rv_b == ERR_NOMEM;
+    if (rv_a == 0 && rv_b == 0 &&
+        policy_is_within(buf_bytes(&b), buf_bytes(&a))) {
+        order = policy_is_within(buf_bytes(&a), buf_bytes(&b)) ? ORDER_SAME
+                                                               : ORDER_WIDER;
+    }
+    buf_close(&a);
+    buf_close(&b);
+    return order;
+}
+
 /* Decided here, and not by the leader, so that a caller without the right to
  * manage can't replace a policy that is on its way. */
 static int isolate(struct apply *apply, struct sandbox *sandbox,
@@ -185,7 +232,14 @@ static int isolate(struct apply *apply, struct sandbox *sandbox,
     int rv;
 
     if (options_find(sandbox->options, "isolation", &present)) {
-        return bytes_equal(present, policy) ? 0 : ERR_EXISTS;
+        return bytes_equal(present, policy) ||
+                       (apply_has_version(apply, COMMAND_VERSION_5) &&
+                        order_of(apply, policy, present) == ORDER_SAME)
+                   ? 0
+                   : ERR_EXISTS;
+    }
+    if (has_record(apply)) {
+        return ERR_EXISTS;
     }
     buf_init(&changes, REGISTRY_OPTIONS_SIZE_MAX);
     etf_put_map(&changes, 1);
@@ -197,18 +251,80 @@ static int isolate(struct apply *apply, struct sandbox *sandbox,
     return rv;
 }
 
+/* Changes the sandbox and the record of its id, or neither. Without `changes`
+ * it is a first policy. */
+static int enforce(struct apply *apply, struct sandbox *sandbox,
+                   struct bytes policy, struct bytes changes)
+{
+    struct enforced *present = &apply->machine->enforced;
+    struct enforced next;
+    struct buf normal;
+    int rv = policy_normalize(policy, &normal, NULL);
+    const struct enforced_record record = {.id = sandbox->id,
+                                           .policy = buf_bytes(&normal)};
+
+    enforced_init(&next);
+    rv = rv == 0 ? enforced_with(present, ENFORCED_REPLACE, &record, 1, &next)
+                 : rv;
+    if (rv == 0) {
+        rv = changes.size == 0 ? isolate(apply, sandbox, policy)
+                               : change_both(apply, sandbox, changes);
+    }
+    if (rv == 0) {
+        enforced_replace(present, &next);
+    }
+    enforced_close(&next);
+    buf_close(&normal);
+    return rv;
+}
+
+/* A worker stores the policy of a server's code together with a specification
+ * that has this policy. Any other policy is an operator's, and gets a record
+ * unless it takes nothing away. */
+static int replace_policy(struct apply *apply, struct sandbox *sandbox,
+                          struct bytes policy, struct bytes changes)
+{
+    struct bytes other;
+    struct buf limited;
+    int rv;
+
+    if (!isolation_of_server(apply->command->sandbox.spec, &other) ||
+        order_of(apply, policy, other) != ORDER_SAME) {
+        return !has_record(apply) &&
+                       options_find(sandbox->options, "isolation", &other) &&
+                       order_of(apply, policy, other) != ORDER_OTHER
+                   ? change_both(apply, sandbox, changes)
+                   : enforce(apply, sandbox, policy, changes);
+    }
+    rv = apply_limit_options(apply, sandbox->id, changes, &limited);
+    if (rv == 0) {
+        rv = change_both(apply, sandbox,
+                         limited.size > 0 ? buf_bytes(&limited) : changes);
+    }
+    buf_close(&limited);
+    return rv;
+}
+
 int apply_change(struct apply *apply)
 {
     struct sandbox *sandbox =
         registry_sandbox(&apply->machine->registry, apply->command->id);
     struct bytes changes = apply->command->sandbox.options;
+    bool has_records = apply_has_version(apply, COMMAND_VERSION_5);
     struct bytes policy;
 
     if (sandbox == NULL || sandbox->status == SANDBOX_STOPPING) {
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;
-    return options_find(changes, ISOLATION_FIRST_KEY, &policy)
-               ? isolate(apply, sandbox, policy)
+    if (options_find(changes, ISOLATION_FIRST_KEY, &policy)) {
+        return has_records ? enforce(apply, sandbox, policy, bytes_of(NULL, 0))
+                           : isolate(apply, sandbox, policy);
+    }
+    if (has_records && options_find(changes, ISOLATION_CODE_KEY, &policy)) {
+        return isolate(apply, sandbox, policy);
+    }
+    return has_records && options_find(changes, "isolation", &policy)
+               ? replace_policy(apply, sandbox, policy, changes)
                : change_both(apply, sandbox, changes);
 }

@@ -144,7 +144,7 @@ static int adopt_sandbox(struct apply *apply,
         record->sandbox.status == BACKUP_IMPORTING) {
         return ERR_BADARG;
     }
-    rv = registry_add_unplaced(registry, &values, &sandbox);
+    rv = apply_add_sandbox(apply, &values, NULL, &sandbox);
     if (rv != 0) {
         return rv;
     }

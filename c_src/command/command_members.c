@@ -47,6 +47,10 @@ int apply_raise(struct apply *apply)
     if (machine->version < COMMAND_VERSION_2) {
         machine->raised_epoch = apply->index;
     }
+    if (machine->version < COMMAND_VERSION_5 && version >= COMMAND_VERSION_5 &&
+        apply_record_earlier_policies(apply) != 0) {
+        return ERR_NOMEM;
+    }
     machine->version = version;
     apply_emit_raised(apply);
     return 0;

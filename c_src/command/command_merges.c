@@ -170,8 +170,7 @@ static int add_sandbox(struct apply *apply,
                                        received->copy.replica_count,
                                    .replicas = received->copy.replicas};
 
-    return registry_add_unplaced(&apply->machine->registry, &values,
-                                 ret_sandbox);
+    return apply_add_sandbox(apply, &values, NULL, ret_sandbox);
 }
 
 /* Makes a sandbox of the source one of this cluster. If there is one of this

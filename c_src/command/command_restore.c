@@ -135,6 +135,17 @@ static int restore_pause(struct command_restore *restore, struct fields *fields)
     return fields_end(fields) ? 0 : ERR_MALFORMED;
 }
 
+static int restore_policies(struct command_restore *restore,
+                            struct fields *fields)
+{
+    struct buf *table = &restore->machine->enforced.table;
+
+    buf_put_bytes(table, take_block(fields, 1, SNAPSHOT_RECORD_SIZE_MAX));
+    return fields_end(fields) && restore->machine->version >= COMMAND_VERSION_5
+               ? blame_bytes(buf_error(table))
+               : ERR_MALFORMED;
+}
+
 static int restore_member(struct command_restore *restore,
                           struct fields *fields)
 {
@@ -379,6 +390,7 @@ static int restore_end(struct command_restore *restore, struct fields *fields)
     const struct command_machine *machine = restore->machine;
     const struct registry *registry = &machine->registry;
     uint64_t record_count = take_u64(fields);
+    int rv;
 
     if (!fields_end(fields) || record_count != restore->record_count ||
         (has_version_2(restore) && machine->version < COMMAND_VERSION_2) ||
@@ -394,8 +406,9 @@ static int restore_end(struct command_restore *restore, struct fields *fields)
         !restore_has_copies(restore)) {
         return ERR_MALFORMED;
     }
-    restore->is_whole = true;
-    return 0;
+    rv = enforced_read(&restore->machine->enforced);
+    restore->is_whole = rv == 0;
+    return rv;
 }
 
 static int restore_record(struct command_restore *restore, struct bytes record)
@@ -441,6 +454,8 @@ static int restore_record(struct command_restore *restore, struct bytes record)
                restore->version >= SNAPSHOT_STATE_VERSION_4) {
         rv = config_take_record(&restore->machine->config,
                                 (enum snapshot_record)kind, &fields);
+    } else if (kind == SNAPSHOT_POLICIES) {
+        rv = restore_policies(restore, &fields);
     } else if (kind == SNAPSHOT_SESSION) {
         rv = sessions_take_session(&restore->machine->sessions, &fields.cursor,
                                    last_epoch(restore));

@@ -144,7 +144,7 @@ int apply_claim(struct apply *apply)
             return ERR_BUSY;
         }
     }
-    rv = registry_add_sandbox(registry, &values, worker, &sandbox);
+    rv = apply_add_sandbox(apply, &values, worker, &sandbox);
     if (rv != 0) {
         return rv;
     }

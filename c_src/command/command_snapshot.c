@@ -391,6 +391,21 @@ static void put_machine_extras(struct command_snapshot *snapshot)
     close_record(snapshot, start);
 }
 
+static void put_policies(struct command_snapshot *snapshot)
+{
+    const struct buf *table = &snapshot->machine->enforced.table;
+    const size_t piece = SNAPSHOT_RECORD_SIZE_MAX / 2;
+
+    for (size_t at = 0; at < table->size; at += piece) {
+        size_t start = open_record(snapshot, SNAPSHOT_POLICIES);
+
+        buf_put_block(
+            &snapshot->bytes,
+            bytes_of(table->data + at, size_min(piece, table->size - at)));
+        close_record(snapshot, start);
+    }
+}
+
 /* Returns the version of the format for a cluster's version. */
 static uint32_t format_for(uint32_t cluster_version)
 {
@@ -419,6 +434,7 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
     put_sessions(snapshot);
     put_workers(snapshot);
     put_machine_extras(snapshot);
+    put_policies(snapshot);
     snapshot->record_count +=
         config_put_records(&snapshot->bytes, &machine->config);
     LIST_FOREACH (link, &machine->registry.copies) {

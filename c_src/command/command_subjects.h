@@ -130,7 +130,8 @@ struct command_config {
     uint8_t action;     /* enum config_action */
 };
 
-/* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT */
+/* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT
+ * IMPORT_POLICIES */
 struct command_backup {
     uint64_t run;     /* see struct backups */
     uint64_t time_ms; /* Unix time */
@@ -140,7 +141,7 @@ struct command_backup {
     uint64_t size;
     struct bytes name;      /* of a backup */
     struct bytes ancestors; /* ids of clusters, 64 bits each */
-    struct bytes record;    /* backup_record.h */
+    struct bytes record;    /* backup_record.h; or registry/enforced.h */
     uint8_t job;            /* enum backups_job */
     uint8_t has_failed;
 };

@@ -174,6 +174,10 @@
     /* The releases and deployments of a backup. */                            \
     ROW(DEPLOY_IMPORT, 70, 4, deploy_import, (DEPLOY_TABLE), NOTHING, CHANGES) \
     /* A worker's member passes on the starts of suspects up to EPOCH. */      \
-    ROW(ORDERED, 71, 5, ordered, (WORKER, LEASE, EPOCH), NOTHING, ENDS)
+    ROW(ORDERED, 71, 5, ordered, (WORKER, LEASE, EPOCH), NOTHING, ENDS)        \
+    /* Removes the record of an enforced isolation policy. */                  \
+    ROW(REMOVE_POLICY, 72, 5, remove_policy, (ID), NOTHING, CHANGES)           \
+    /* The records of a backup, a database or another cluster. */              \
+    ROW(IMPORT_POLICIES, 73, 5, import_policies, (POLICIES), NOTHING, CHANGES)
 
 #endif

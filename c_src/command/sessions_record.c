@@ -30,6 +30,8 @@ static const int codes[] = {
     ERR_UNSUPPORTED,
     ERR_IN_USE,
     ERR_STALE_VERSION,
+    /* Since version 5. */
+    ERR_NO_SPACE,
 };
 
 enum { CODE_COUNT = sizeof(codes) / sizeof(codes[0]) };

@@ -78,6 +78,8 @@ enum snapshot_record {
     SNAPSHOT_CONFIG_ITEMS = 50,
     /* revision previous time_ms, 64 bits each; action:8. The oldest first. */
     SNAPSHOT_CONFIG_CHANGE = 51,
+    /* A block with a piece of the table of registry/enforced.h. */
+    SNAPSHOT_POLICIES = 70,
 };
 
 /* The history of a sandbox, and what is wanted of it, as bits. */

@@ -106,3 +106,33 @@ int utf8_count(struct bytes text, size_t *ret_chars)
     *ret_chars = chars;
     return 0;
 }
+
+size_t utf8_encode(uint64_t c, uint8_t ret_bytes[UTF8_SIZE_MAX])
+{
+    if (c < 0x80) {
+        ret_bytes[0] = (uint8_t)c;
+        return 1;
+    }
+    if (c < 0x800) {
+        ret_bytes[0] = (uint8_t)(0xc0 | (c >> 6));
+        ret_bytes[1] = (uint8_t)(0x80 | (c & 0x3f));
+        return 2;
+    }
+    if (c >= 0xd800 && c <= 0xdfff) {
+        return 0;
+    }
+    if (c < 0x10000) {
+        ret_bytes[0] = (uint8_t)(0xe0 | (c >> 12));
+        ret_bytes[1] = (uint8_t)(0x80 | ((c >> 6) & 0x3f));
+        ret_bytes[2] = (uint8_t)(0x80 | (c & 0x3f));
+        return 3;
+    }
+    if (c > 0x10ffff) {
+        return 0;
+    }
+    ret_bytes[0] = (uint8_t)(0xf0 | (c >> 18));
+    ret_bytes[1] = (uint8_t)(0x80 | ((c >> 12) & 0x3f));
+    ret_bytes[2] = (uint8_t)(0x80 | ((c >> 6) & 0x3f));
+    ret_bytes[3] = (uint8_t)(0x80 | (c & 0x3f));
+    return 4;
+}

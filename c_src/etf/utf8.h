@@ -12,6 +12,11 @@
 /* Counts the characters: 0, or ERR_MALFORMED. */
 int utf8_count(struct bytes text, size_t *ret_chars) MUST_USE;
 
+enum { UTF8_SIZE_MAX = 4 };
+
+/* Writes a character, and returns its size; 0 if it is invalid. */
+size_t utf8_encode(uint64_t c, uint8_t ret_bytes[UTF8_SIZE_MAX]);
+
 /* Returns whether all bytes are below 128. */
 bool utf8_is_ascii(struct bytes text);
 

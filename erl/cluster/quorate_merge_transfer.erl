@@ -9,7 +9,7 @@
 -module(quorate_merge_transfer).
 
 -export([list_sandboxes/1, copy_ahead/3, lasting/2, copy_rest/3, count/1, copy_conflicts/1]).
--export([copy_config/1, copy_share/2]).
+-export([copy_config/1, copy_policies/1, copy_share/2]).
 
 -export_type([copied/0]).
 
@@ -81,6 +81,17 @@ copy_config(#{own := Own, target := Target}) ->
     case quorate_call:at(Own, config_sync, export, [#{consistency => local}], ?CALL_MS) of
         <<>> -> ok;
         Items when is_binary(Items) -> send_config(Items, Target);
+        {error, {undef, _}} -> ok; % a member of an earlier release
+        {error, Reason} -> throw(Reason)
+    end.
+
+%% @doc Adds the enforced isolation policies to those of the target, before it gets the sandboxes.
+%% A target that can't take them all refuses the merge.
+-spec copy_policies(quorate_merge:plan()) -> ok.
+copy_policies(#{own := Own, target := Target}) ->
+    case quorate_call:at(Own, backup_manager, policies, [], ?CALL_MS) of
+        {ok, <<>>} -> ok;
+        {ok, Table} -> send_policies(Table, Target);
         {error, {undef, _}} -> ok; % a member of an earlier release
         {error, Reason} -> throw(Reason)
     end.
@@ -206,6 +217,18 @@ send_config(Items, Target) ->
             logger:warning("quorate: this cluster merges into a cluster of an earlier version, "
                            "which has no configuration; set ~ts again after the upgrade",
                            [lists:join(", ", lists:usort(Lost))])
+    end.
+
+%% Internals: enforced policies
+
+send_policies(Table, Target) ->
+    Request = {backup_manager, import_policies, [#{bytes => Table}]},
+    try
+        ok = quorate_merge_call:settled(Target, Request, ?CALL_MS, ?CALL_MS)
+    catch
+        throw:Reason when Reason =:= too_many_policies; Reason =:= not_isolated;
+                          Reason =:= unsupported; element(1, Reason) =:= undef ->
+            throw({policies_refused, Reason})
     end.
 
 %% Internals: calls

@@ -323,6 +323,12 @@ obstacle(limit) ->
     "this cluster has more sandboxes than one merge can transfer (docs/operations/merging.md)";
 obstacle(config_too_large) ->
     "the configurations of both clusters together exceed the limit; delete keys";
+obstacle({policies_refused, too_many_policies}) ->
+    "the enforced isolation policies of both clusters together exceed the limit; remove records";
+obstacle({policies_refused, not_isolated}) ->
+    "a policy is enforced here for an id whose sandbox there can't be isolated; stop that sandbox";
+obstacle({policies_refused, _}) ->
+    "that cluster can't keep enforced isolation policies; upgrade it to cluster version 5";
 obstacle(forbidden) ->
     "this node lacks the right to manage, or its cluster now has several voters";
 obstacle(_) ->

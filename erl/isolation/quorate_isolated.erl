@@ -74,10 +74,10 @@
 start_link(Child, #{isolation := Given} = Options, #{id := Id} = Context) ->
     case quorate_policy:parse(Given) of
         {ok, Stored} ->
-            case quorate_server_code:policy(Id, Child, Stored) of
-                {ok, Policy} ->
+            case quorate_server_policy:for_start(Id, Child, Stored) of
+                {ok, Found, Policy} ->
                     proc_lib:start_link(?MODULE, init,
-                                        [self(), Child, Options#{isolation := Policy}, Context]);
+                                        [self(), Found, Options#{isolation := Policy}, Context]);
                 {error, Reason} ->
                     {error, Reason}
             end;
@@ -347,7 +347,7 @@ term({error, Why}, Simpler, Frame, Proxy) ->
         _ -> quorate_untrusted:decode(Simpler)
     end.
 
-modules(#proxy{start = {quorate_server, _, [#{module := Module}]}}) ->
+modules(#proxy{start = {quorate_server, _, [#{found := Module}]}}) ->
     [Module, quorate_server, elixir];
 modules(#proxy{start = {Module, _, _}}) ->
     [Module, elixir].

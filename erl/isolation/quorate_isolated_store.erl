@@ -36,7 +36,7 @@
 
 %% @doc Also returns what the inside has to know of a server.
 -spec new(quorate_spec:child(), map()) -> {store(), map()}.
-new(#{start := {quorate_server, start_link, [#{module := Module} = Arguments]}},
+new(#{start := {quorate_server, start_link, [#{found := Module} = Arguments]}},
     #{id := Id, epoch := Epoch, state := State} = Context) ->
     Storage = follow(Id, Arguments, quorate_server_storage:new(Context)),
     IsEmpty = case State of
@@ -185,7 +185,7 @@ encoded(Plain) -> quorate_untrusted:encode(Plain).
 mark(Bytes) -> quorate_untrusted:mark(binary:copy(Bytes)).
 
 %% The options come from the module on this node's code path, which callers load as well.
-follow(Id, #{module := Module} = Arguments, Storage) ->
+follow(Id, #{found := Module} = Arguments, Storage) ->
     try quorate_server_options:read(Module) of
         {ok, Options} ->
             ok = quorate_server_code:follow(Id, Arguments, Module, Options),

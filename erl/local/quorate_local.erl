@@ -238,6 +238,8 @@ change_sandbox(retry_sandbox, [Id], _, All) -> quorate_local_sandboxes:retry(Id,
 change_sandbox(change_sandbox, [Id, Options], _, All) ->
     quorate_local_sandboxes:change(Id, Options, All);
 change_sandbox(enforce_sandbox_isolation, [_, _], _, All) -> {{error, unsupported}, All};
+change_sandbox(enforced_policies, [], _, All) -> {[], All};
+change_sandbox(remove_enforced_policy, [_], _, All) -> {{error, not_found}, All};
 change_sandbox(pin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, true, All);
 change_sandbox(unpin, [Id], _, All) -> quorate_local_sandboxes:pin(Id, false, All);
 change_sandbox(replicate_state, [Id, Epoch, Value | Options], _, All) ->

@@ -38,8 +38,7 @@ ask_change(Id, Changes) ->
     Ms = quorate_client:timeout(#{}),
     case {quorate_client:repeatable(quorate, change_sandbox, [Id, Changes], Ms), Changes} of
         {{error, forbidden}, #{isolation := Policy}} ->
-            case quorate_client:repeatable(isolation_enforcer, enforce_sandbox_isolation,
-                                           [Id, Policy], Ms) of
+            case first_policy(Id, Policy, Changes, Ms) of
                 ok -> ask_change(Id, maps:remove(isolation, Changes));
                 {error, already_isolated} -> {error, forbidden};
                 {error, Reason} -> {error, Reason}
@@ -47,6 +46,24 @@ ask_change(Id, Changes) ->
         {Answer, _} ->
             Answer
     end.
+
+%% The policy of a server's code gets no record. Nor does any policy before cluster version 5.
+first_policy(Id, Policy, Changes, Ms) ->
+    Ask = fun(Function) ->
+                  quorate_client:repeatable(isolation_enforcer, Function, [Id, Policy], Ms)
+          end,
+    case is_of_code(Policy, Changes) andalso Ask(set_code_policy) of
+        false -> Ask(enforce_sandbox_isolation);
+        {error, unsupported} -> Ask(enforce_sandbox_isolation);
+        {error, {undef, _}} -> Ask(enforce_sandbox_isolation);
+        Answer -> Answer
+    end.
+
+is_of_code(Policy, #{spec := #{start := {quorate_server, start_link,
+                                         [#{options := #{isolation := InCode}}]}}}) ->
+    quorate_policy:parse(InCode) =:= {ok, Policy};
+is_of_code(_, _) ->
+    false.
 
 request(Function, Id, Spec, #{isolation := false} = Options) ->
     request(Function, Id, Spec, maps:remove(isolation, Options));

@@ -4,7 +4,7 @@
 %% knows whether it is in force.
 -module(quorate_isolation).
 
--export([enforce/2, explain/1]).
+-export([enforce/2, explain/1, enforced/0, remove/1]).
 
 -define(ENFORCE_MS, 60000).
 -define(CALL_MS, 5000).
@@ -36,15 +36,38 @@ explain(Id) ->
             Answer
     end.
 
+%% @doc See {@link quorate:enforced_policies/0}.
+-spec enforced() -> [quorate:enforced_policy()] | {error, quorate:reason()}.
+enforced() ->
+    case quorate_client:read(isolation_enforcer, enforced_policies, []) of
+        {error, {undef, _}} -> []; % a cluster with a member of an earlier release has none
+        {error, Reason} -> {error, Reason};
+        Rows -> [Row#{isolation := Policy} || #{isolation := Given} = Row <- Rows,
+                                              {ok, Policy} <- [quorate_policy:parse(Given)]]
+    end.
+
+%% @doc See {@link quorate:remove_enforced_policy/1}.
+-spec remove(quorate:any_id()) -> ok | {error, quorate:reason()}.
+remove(Id) -> ask(remove_enforced_policy, [Id]).
+
 %% Internals
 
-%% Only the replacement of a policy needs the right to manage.
+%% Only the replacement of a policy needs the right to manage. It makes no record of a policy that
+%% only allows more, so the first call follows again.
 store(Id, Policy) ->
-    case quorate_client:repeatable(isolation_enforcer, enforce_sandbox_isolation, [Id, Policy],
-                                   ?CALL_MS) of
+    case ask(enforce_sandbox_isolation, [Id, Policy]) of
         {error, already_isolated} ->
-            quorate_client:repeatable(quorate, change_sandbox, [Id, #{isolation => Policy}],
-                                      ?CALL_MS);
+            case quorate_client:repeatable(quorate, change_sandbox, [Id, #{isolation => Policy}],
+                                           ?CALL_MS) of
+                ok -> ask(enforce_sandbox_isolation, [Id, Policy]);
+                {error, Reason} -> {error, Reason}
+            end;
+        Answer ->
+            Answer
+    end.
+
+ask(Function, Args) ->
+    case quorate_client:repeatable(isolation_enforcer, Function, Args, ?CALL_MS) of
         {error, {undef, _}} -> {error, unsupported};
         Answer -> Answer
     end.

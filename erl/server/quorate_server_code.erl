@@ -4,7 +4,7 @@
 %% worker that can load its state, and updates its module and options.
 -module(quorate_server_code).
 
--export([relocate/3, follow/4, may_run/4, policy/3, count_failure/1, put_tasks/2]).
+-export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
 -export([begin_timer/3]).
 
 -define(ASK_MS, 1000).
@@ -52,30 +52,6 @@ may_run(Id, Arguments, Module, #{isolation := _} = Options) ->
 may_run(_, _, _, _) ->
     true.
 
-%% @doc Returns the policy for the start of an isolated sandbox. A server whose module has changed
-%% its policy gets no more than the new one allows, and no more than the stored one allows, unless
-%% this worker may replace that.
--spec policy(quorate:id(), quorate_spec:child(), Stored :: quorate_policy:policy()) ->
-          {ok, quorate_policy:policy()} | {error, term()}.
-policy(Id, #{start := {quorate_server, start_link, [#{module := Module, options := Given}]}},
-       Stored) ->
-    Before = maps:find(isolation, Given),
-    try quorate_server_options:read(Module) of
-        {ok, #{isolation := InCode}} when Before =/= {ok, InCode} ->
-            {ok, New} = quorate_policy:parse(InCode),
-            case {quorate_policy:is_within(New, Stored), quorate_policy:is_within(Stored, New)} of
-                {true, _} -> {ok, New};
-                {_, true} -> {ok, Stored};
-                _ -> replace_policy(Id, Module, New)
-            end;
-        _ ->
-            {ok, Stored}
-    catch
-        _:_ -> {ok, Stored} % the server reports it, and doesn't load
-    end;
-policy(_, _, Stored) ->
-    {ok, Stored}.
-
 %% @doc Counts the server of the calling process for the verdict on an open deployment.
 -spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 count_failure(Kind) ->
@@ -113,25 +89,18 @@ without_new_demands(#{deployment := Number}, Given, Options) when Number > 0 ->
 without_new_demands(_, _, Options) ->
     Options.
 
-%% After `cannot_isolate' the other workers are tried, which may have the right.
-replace_policy(Id, Module, Policy) ->
-    case quorate:change_sandbox(Id, #{isolation => Policy}) of
-        ok ->
-            {ok, Policy};
-        {error, forbidden} ->
-            Why = io_lib:format("~ts: ~tp has a new isolation policy, and this worker lacks the "
-                                "right manage; store the policy with change_sandbox, then call "
-                                "retry_sandbox", [node(), Module]),
-            {error, {cannot_isolate, unicode:characters_to_binary(Why)}};
-        {error, Reason} ->
-            {error, {policy_not_changed, Reason}}
+%% Clusters of earlier releases can't replace a specification. If the policy is refused, the
+%% specification has to stay, since quorate_server_policy tells by it that the code's policy is
+%% new. A policy never goes without it, or it would count as an operator's.
+change(Id, Changes, Spec) ->
+    Whole = quorate:change_sandbox(Id, Changes#{spec => Spec}),
+    case Whole =:= ok orelse Changes =:= #{} orelse is_map_key(isolation, Changes) of
+        true -> changed(Id, Changes, Whole);
+        false -> changed(Id, Changes, quorate:change_sandbox(Id, Changes))
     end.
 
-%% Clusters of earlier releases can't replace a specification. If the policy is refused, the
-%% specification has to stay, since policy/3 tells by it that the code's policy is new.
-change(Id, Changes, Spec) ->
-    case quorate:change_sandbox(Id, Changes#{spec => Spec}) =:= ok
-        orelse Changes =:= #{} orelse quorate:change_sandbox(Id, Changes) of
+changed(Id, Changes, Answer) ->
+    case Answer of
         {error, forbidden} when is_map_key(isolation, Changes) ->
             logger:warning("quorate: server ~ts gets only what both its stored isolation policy "
                            "and that of its code allow; storing the new one with change_sandbox "
@@ -139,7 +108,7 @@ change(Id, Changes, Spec) ->
             Others = maps:remove(isolation, Changes),
             _ = Others =:= #{} orelse quorate:change_sandbox(Id, Others),
             ok;
-        {error, Reason} ->
+        {error, Reason} when Changes =/= #{} ->
             logger:warning("quorate: server ~ts keeps its earlier options until its next start; "
                            "the change to ~0tp failed: ~0tp", [Id, Changes, Reason]);
         _ ->

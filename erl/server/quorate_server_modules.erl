@@ -20,6 +20,8 @@ find(Id, Arguments) -> find(Id, Arguments, []).
 %% @doc Returns the first module that has the server's name: the stored module, one of `Hints', or
 %% any other. Without such a module it returns the stored module. Never raises.
 -spec find(quorate:id(), quorate_server_options:arguments(), Hints :: [module()]) -> module().
+find(_, #{found := Module}, _) ->
+    Module; % by the worker of an isolated server, which has read its policy
 find(Id, #{module := Stored} = Arguments, Hints) ->
     Name = name(Id, Arguments),
     case [Module || Module <- lists:uniq([Stored | Hints]),

@@ -14,7 +14,7 @@
 %% Stored in the specification. `options' are those that the sandbox was given, and `former' the
 %% modules from before a rename.
 -type arguments() :: #{module := module(), key := binary(), scope := binary(), options := map(),
-                       former => [module()]}.
+                       former => [module()], found => module()}.
 
 -define(ID_MAX, 255).
 -define(DEFAULTS, #{vsn => 1, sleep_after => 300000, max_queue => 10000,

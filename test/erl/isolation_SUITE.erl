@@ -38,7 +38,8 @@ end_per_suite(Config) ->
 
 end_per_testcase(_, Config) ->
     there(Config, fun() ->
-        lists:foreach(fun(#{id := Id}) -> quorate:stop_sandbox(Id) end, quorate:sandboxes())
+        lists:foreach(fun(#{id := Id}) -> quorate:stop_sandbox(Id) end, quorate:sandboxes()),
+        [ok = quorate:remove_enforced_policy(Id) || #{id := Id} <- quorate:enforced_policies()]
     end).
 
 there(Config, Fun) -> quorate_ct:call(hd(?config(workers, Config)), erlang, apply, [Fun, []],
@@ -555,8 +556,8 @@ bad_policies(Config) ->
                      Bare(#{isolation => #{netwrok => []}})),
         ?assertEqual({error, {badarg, isolation}}, Bare(#{isolation => #{}, mode => available})),
         ?assertEqual({error, {badarg, isolation}}, Bare(#{isolation => false})),
-        ?assertMatch({error, {start_failed, {badarg, {isolation, {read, _}}}}},
-                     Bare(#{isolation => #{read => ["/"]}, timeout => ?WAIT_MS})),
+        ?assertMatch({error, {badarg, {isolation, {read, _}}}},
+                     Bare(#{isolation => #{read => ["/"]}})),
         ?assertMatch({error, {start_failed, not_isolated}},
                      create(wrapped, none, #{spec => {quorate_isolated, start_link, [Spec]}})),
         {ok, _} = create(free, none, #{mode => available}),

@@ -254,6 +254,11 @@
           "it can have, including sleeping and failed sandboxes.",             \
           "At 100 %, new sandboxes are refused with `too_many_sandboxes`.",    \
           "Stop sandboxes that are no longer needed.")                         \
+    CHECK(policies_filling, CLUSTER, WARNING, 0,                               \
+          "The table of enforced isolation policies is at least 80 % full.",   \
+          "At 100 %, further policies are refused with `too_many_policies`.",  \
+          "Remove the records that are no longer needed: `quorate isolation "  \
+          "list`, then `quorate isolation remove`.")                           \
     CHECK(sandboxes_unplaced, CLUSTER, WARNING, 5000,                          \
           "Sandboxes wait for a worker, because none has capacity "            \
           "left or none is attached.",                                         \

@@ -68,6 +68,9 @@ static bool needs_database(struct node *node, const struct api_request *api,
     if (sandbox == NULL && has_marks) {
         return entries_are_marked(node, api->id);
     }
+    if (postgres_leads(node)) {
+        tables_mark_changed(node); /* it may have enforced a policy */
+    }
     *ret_has_failed = !entries_mark(node, api->id);
     return true;
 }

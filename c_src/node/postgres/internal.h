@@ -39,7 +39,13 @@ struct listing {
     uint8_t after[REGISTRY_ID_SIZE_MAX];
 };
 
-enum { TABLE_CONFIG, TABLE_REVOCATIONS, TABLE_RELEASES, TABLE_COUNT };
+enum {
+    TABLE_CONFIG,
+    TABLE_REVOCATIONS,
+    TABLE_RELEASES,
+    TABLE_POLICIES,
+    TABLE_COUNT
+};
 
 struct entries {
     struct list marks; /* of struct mark, the oldest first */

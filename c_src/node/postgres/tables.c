@@ -96,6 +96,26 @@ static bool import_releases(struct node *node, struct bytes entry,
     return command_validate(ret_command) == 0;
 }
 
+static uint64_t policies_revision(const struct command_machine *machine)
+{
+    return (uint64_t)machine->enforced.sum << 32 | machine->enforced.table.size;
+}
+
+static void put_policies(const struct command_machine *machine,
+                         struct buf *entry)
+{
+    buf_put_bytes(entry, buf_bytes(&machine->enforced.table));
+}
+
+static bool import_policies(struct node *node, struct bytes entry,
+                            struct command *ret_command)
+{
+    (void)node;
+    *ret_command = (struct command){.type = COMMAND_IMPORT_POLICIES,
+                                    .backup.record = entry};
+    return command_validate(ret_command) == 0;
+}
+
 static const struct table tables[TABLE_COUNT] = {
     [TABLE_CONFIG] = {KEY("configuration"), config_revision, put_config,
                       import_config},
@@ -103,6 +123,8 @@ static const struct table tables[TABLE_COUNT] = {
                            put_revocations, import_revocations},
     [TABLE_RELEASES] = {KEY("deployments"), releases_revision, put_releases,
                         import_releases},
+    [TABLE_POLICIES] = {KEY("isolation_policies"), policies_revision,
+                        put_policies, import_policies},
 };
 
 static const struct table *find(struct bytes key)

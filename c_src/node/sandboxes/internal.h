@@ -17,6 +17,7 @@ extern const struct handler execute_handlers[];
 extern const struct handler lookup_handlers[];
 extern const struct handler moving_handlers[];
 extern const struct handler names_handlers[];
+extern const struct handler policies_handlers[];
 extern const struct handler sandboxes_handlers[];
 extern const struct handler sleeping_handlers[];
 

@@ -147,6 +147,7 @@ static void moving_changed(struct node *node, struct request *request,
                            const struct command_result *result)
 {
     bool isolates = request->api.type == API_ENFORCE_ISOLATION ||
+                    request->api.type == API_SET_CODE_POLICY ||
                     options_have(request->api.options, "isolation");
 
     if (isolates && result->rv == ERR_EXISTS) {
@@ -231,6 +232,11 @@ static void enforce_isolation(struct node *node, struct request *request)
     change_option(node, request, ISOLATION_FIRST_KEY);
 }
 
+static void set_code_policy(struct node *node, struct request *request)
+{
+    change_option(node, request, ISOLATION_CODE_KEY);
+}
+
 const struct handler moving_handlers[] = {
     {.type = API_SCHEDULE_CHECKPOINTS,
      .repeat = HANDLER_BY_COMMAND,
@@ -246,6 +252,11 @@ const struct handler moving_handlers[] = {
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_CHANGE,
      .lead = enforce_isolation,
+     .applied = moving_changed},
+    {.type = API_SET_CODE_POLICY,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_CHANGE,
+     .lead = set_code_policy,
      .applied = moving_changed},
     {.type = API_PIN,
      .repeat = HANDLER_BY_COMMAND,

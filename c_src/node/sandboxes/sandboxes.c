@@ -315,6 +315,8 @@ void sandboxes_changed(struct node *node, struct request *request,
 {
     if (result->rv == ERR_REFUSED) {
         results_put_error(result_begin(node), "wrong_release");
+    } else if (result->rv == ERR_NO_SPACE) {
+        results_put_error(result_begin(node), "too_many_policies");
     } else if (result->rv != 0) {
         request_fail(node, request,
                      result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
@@ -433,6 +435,9 @@ static void sandboxes_claimed(struct node *node, struct request *request,
     } else if (result->rv == ERR_LIMIT) {
         results_put_error(result_begin(node), "too_many_sandboxes");
         request_finish(node, request);
+    } else if (result->rv == ERR_BADARG) { /* under its enforced policy */
+        results_put_badarg_atom(result_begin(node), "isolation");
+        request_finish(node, request);
     } else if (result->rv == ERR_EXISTS) {
         request_fail(node, request, ERR_BUSY);
     } else if (result->rv != 0) {
@@ -530,9 +535,9 @@ const struct part sandboxes_part = {
     .size = sizeof(struct sandboxes),
     .metrics = sandboxes_metrics,
     .place = offsetof(struct node, sandboxes),
-    .handlers =
-        PART_HANDLERS(sandboxes_handlers, names_handlers, lookup_handlers,
-                      execute_handlers, moving_handlers, sleeping_handlers),
+    .handlers = PART_HANDLERS(
+        sandboxes_handlers, names_handlers, lookup_handlers, execute_handlers,
+        moving_handlers, policies_handlers, sleeping_handlers),
     .inbox = {[INBOX_RESULT] = execute_result},
     .open = open_sandboxes,
     .close = close_sandboxes,

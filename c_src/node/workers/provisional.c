@@ -429,6 +429,7 @@ static void claim(struct node *node, const struct agent *agent,
 {
     struct api_request api;
     struct buf arguments;
+    struct bytes policy;
     int rv;
 
     buf_init(&arguments, ARGUMENTS_SIZE_MAX);
@@ -437,7 +438,9 @@ static void claim(struct node *node, const struct agent *agent,
     etf_put_raw(&arguments, offer->spec);
     etf_put_raw(&arguments, offer->options);
     etf_put_nil(&arguments);
-    rv = check_create(node, agent, &arguments, &api);
+    rv = enforced_find(&node->machine.enforced, offer->id, &policy)
+             ? ERR_FORBIDDEN
+             : check_create(node, agent, &arguments, &api);
     if (rv == 0) {
         submit_claim(node, agent, &api);
     } else {

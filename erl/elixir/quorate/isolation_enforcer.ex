@@ -16,7 +16,8 @@ defmodule Quorate.IsolationEnforcer do
 
   @doc """
   Isolates an existing sandbox by a restart with its state, and returns once it runs under the
-  policy, or sleeps. This can't be undone. Replacing a policy needs the right to manage.
+  policy, or sleeps. The policy [stays with the id](enforced-policies.md). Replacing a policy
+  needs the right to manage.
 
       iex> Quorate.IsolationEnforcer.enforce_sandbox_isolation("cart", read: ["/etc/../root"])
       {:error, {:badarg, {:isolation, {:read, "/etc/../root contains .."}}}}
@@ -24,6 +25,27 @@ defmodule Quorate.IsolationEnforcer do
   @spec enforce_sandbox_isolation(Quorate.id(), policy()) :: :ok | {:error, Quorate.reason()}
   def enforce_sandbox_isolation(id, policy) do
     with :ok <- Quorate.Options.check_id(id), do: :quorate.enforce_sandbox_isolation(id, policy)
+  end
+
+  @doc """
+  Returns the policies that are enforced, in the order of their ids.
+
+      iex> Quorate.IsolationEnforcer.enforced_policies()
+      []
+  """
+  @spec enforced_policies() :: [:quorate.enforced_policy()] | {:error, Quorate.reason()}
+  def enforced_policies, do: :quorate.enforced_policies()
+
+  @doc """
+  Removes the record of an enforced policy, which needs the right to manage. A sandbox that exists
+  stays isolated.
+
+      iex> Quorate.IsolationEnforcer.remove_enforced_policy("no such id")
+      {:error, :not_found}
+  """
+  @spec remove_enforced_policy(Quorate.id()) :: :ok | {:error, Quorate.reason()}
+  def remove_enforced_policy(id) do
+    with :ok <- Quorate.Options.check_id(id), do: :quorate.remove_enforced_policy(id)
   end
 
   @doc """

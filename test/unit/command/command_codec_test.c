@@ -152,6 +152,8 @@ static struct command full_command(enum command_type t)
                                                .timeline = 3,
                                                .is_synchronous = 1,
                                                .action = DATABASE_ADOPTED};
+    } else if (t == COMMAND_IMPORT_POLICIES) {
+        c.backup = (struct command_backup){.record = text("the table")};
     } else if (t == COMMAND_REVOKE) {
         c.revocation = (struct command_revocation){
             .time_s = CLOCK, .entries = text("the entries")};

@@ -692,6 +692,8 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_DEPLOY_STEP:
     case COMMAND_DEPLOY_SETTLE:
     case COMMAND_DEPLOY_IMPORT:
+    case COMMAND_REMOVE_POLICY:
+    case COMMAND_IMPORT_POLICIES:
     case COMMAND_TYPES_END:
         break; /* not of its world */
     }

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Checks of the tables that guard the cluster. */
+#include "node/monitoring/internal.h"
+
+enum { FILLING_PERCENT = 80 };
+
+void check_policies_filling(const struct node *node, struct findings *findings)
+{
+    const struct enforced *enforced = &node->machine.enforced;
+
+    if (enforced_percent(enforced) >= FILLING_PERCENT) {
+        findings_add(findings, bytes_of(NULL, 0), "%zu records, %u %%",
+                     enforced->count, (unsigned)enforced_percent(enforced));
+    }
+}

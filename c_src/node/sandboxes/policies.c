@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The calls about the table of enforced isolation policies. moving.c has those
+ * that set a policy. */
+#include "api/results.h"
+#include "base/err.h"
+#include "etf/writer.h"
+#include "node/sandboxes/internal.h"
+
+static void put_records(struct node *node, const struct api_request *api,
+                        struct buf *result)
+{
+    const struct enforced *enforced = &node->machine.enforced;
+
+    (void)api;
+    if (enforced->count > 0) {
+        etf_put_list(result, (uint32_t)enforced->count);
+    }
+    for (size_t i = 0; i < enforced->count; i++) {
+        const struct enforced_record *record = &enforced->records[i];
+
+        etf_put_map(result, 3);
+        etf_put_atom(result, "id");
+        etf_put_binary(result, record->id);
+        etf_put_atom(result, "exists");
+        etf_put_bool(result, registry_sandbox(&node->machine.registry,
+                                              record->id) != NULL);
+        etf_put_atom(result, "isolation");
+        etf_put_raw(result, record->policy);
+    }
+    etf_put_nil(result);
+}
+
+static void put_table(struct node *node, const struct api_request *api,
+                      struct buf *result)
+{
+    (void)api;
+    results_put_ok_tuple(result, 2);
+    etf_put_binary(result, buf_bytes(&node->machine.enforced.table));
+}
+
+static void remove_record(struct node *node, struct request *request)
+{
+    const struct command command = {.type = COMMAND_REMOVE_POLICY,
+                                    .request = request->id,
+                                    .id = request->api.id};
+
+    request_propose(node, request, &command, sandboxes_changed);
+}
+
+static void imported(struct node *node, struct request *request,
+                     const struct command_result *result)
+{
+    if (result->rv == ERR_IN_USE) {
+        results_put_error(result_begin(node), "not_isolated");
+    } else if (result->rv == ERR_BADARG) {
+        results_put_badarg_atom(result_begin(node), "bytes");
+    } else {
+        sandboxes_changed(node, request, result);
+        return;
+    }
+    request_finish(node, request);
+}
+
+static void import_table(struct node *node, struct request *request)
+{
+    const struct command command = {.type = COMMAND_IMPORT_POLICIES,
+                                    .backup.record = request->api.backup.bytes};
+
+    if (command_validate(&command) == 0) {
+        request_propose(node, request, &command, imported);
+    } else {
+        imported(node, request, &(struct command_result){.rv = ERR_BADARG});
+    }
+}
+
+const struct handler policies_handlers[] = {
+    {.type = API_ENFORCED_POLICIES, .answer = put_records},
+    {.type = API_BACKUP_POLICIES, .answer = put_table},
+    {.type = API_REMOVE_POLICY,
+     .repeat = HANDLER_BY_COMMAND,
+     .command = COMMAND_REMOVE_POLICY,
+     .lead = remove_record,
+     .applied = sandboxes_changed},
+    {.type = API_BACKUP_IMPORT_POLICIES,
+     .repeat = HANDLER_AGAIN,
+     .lead = import_table},
+    {0},
+};

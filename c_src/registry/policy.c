@@ -1,0 +1,464 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Checks a policy in any form that people write, and makes it normal. */
+#include "registry/policy.h"
+
+#include "base/err.h"
+#include "etf/reader.h"
+#include "etf/utf8.h"
+#include "etf/writer.h"
+#include "registry/policy_keys.h"
+
+#include <inttypes.h>
+
+struct parser {
+    struct policy_items policy;
+    struct buf text; /* of the present value */
+    struct buf path;
+};
+
+/* --- Maps, or lists of pairs ---------------------------------------------- */
+
+struct pairs {
+    struct etf_reader reader;
+    struct etf_list list;
+    uint32_t left; /* of a map */
+    bool is_list;
+    bool is_wrong;
+};
+
+static void pairs_begin(struct pairs *pairs, struct bytes raw)
+{
+    *pairs = (struct pairs){.reader = etf_reader_of(raw)};
+    if (etf_read_map(&pairs->reader, &pairs->left) != 0) {
+        pairs->is_list = etf_list_begin(&pairs->reader, &pairs->list) == 0;
+        pairs->is_wrong = !pairs->is_list;
+    }
+}
+
+static bool pairs_next(struct pairs *pairs, struct bytes *ret_key,
+                       struct bytes *ret_value)
+{
+    struct etf_reader *reader =
+        pairs->is_list ? &pairs->list.element : &pairs->reader;
+    bool has_more = pairs->left > 0;
+
+    if (pairs->is_list) {
+        pairs->is_wrong = etf_list_next(&pairs->list, &has_more) != 0 ||
+                          (has_more && etf_read_tuple_of(reader, 2) != 0);
+    } else {
+        pairs->left -= has_more;
+    }
+    if (has_more && !pairs->is_wrong) {
+        pairs->is_wrong = etf_read_raw(reader, ret_key) != 0 ||
+                          etf_read_raw(reader, ret_value) != 0;
+    }
+    return has_more && !pairs->is_wrong;
+}
+
+static bool is_atom(struct bytes raw, const char *name)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    return etf_take_atom(&reader, name);
+}
+
+/* --- Texts ---------------------------------------------------------------- */
+
+static bool is_blank(uint8_t character)
+{
+    return character == ' ' || (character >= '\t' && character <= '\r');
+}
+
+static struct bytes trimmed(struct bytes text)
+{
+    while (text.size > 0 && is_blank(text.data[0])) {
+        text = bytes_of(text.data + 1, text.size - 1);
+    }
+    while (text.size > 0 && is_blank(text.data[text.size - 1])) {
+        text.size--;
+    }
+    return text;
+}
+
+static struct bytes lowered(struct buf *text)
+{
+    for (size_t i = 0; i < text->size; i++) {
+        if (text->data[i] >= 'A' && text->data[i] <= 'Z') {
+            text->data[i] = (uint8_t)(text->data[i] - 'A' + 'a');
+        }
+    }
+    return trimmed(buf_bytes(text));
+}
+
+static bool take_character(struct etf_reader *reader, struct buf *text)
+{
+    uint8_t encoded[UTF8_SIZE_MAX];
+    uint64_t character = 0;
+    size_t size = etf_read_u64(reader, &character) == 0
+                      ? utf8_encode(character, encoded)
+                      : 0;
+
+    buf_put(text, encoded, size);
+    return size > 0;
+}
+
+static bool take_binary(struct etf_reader *reader, struct buf *text)
+{
+    struct bytes binary;
+    size_t count;
+
+    if (etf_read_binary(reader, &binary) != 0 ||
+        utf8_count(binary, &count) != 0) {
+        return false;
+    }
+    buf_put_bytes(text, binary);
+    return true;
+}
+
+/* Appends a binary, or a list of characters and binaries. */
+static bool take_text(struct bytes raw, struct buf *text)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct etf_list list;
+    bool has_more = true;
+    bool is_valid = true;
+
+    if (etf_list_begin(&reader, &list) != 0) {
+        return take_binary(&reader, text);
+    }
+    while (is_valid && has_more) {
+        is_valid = etf_list_next(&list, &has_more) == 0 &&
+                   (!has_more || take_character(&list.element, text) ||
+                    take_binary(&list.element, text));
+    }
+    return is_valid;
+}
+
+static bool take_word(struct bytes raw, struct buf *text)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct bytes name;
+
+    if (etf_read_atom(&reader, &name) != 0) {
+        return take_text(raw, text);
+    }
+    buf_put_bytes(text, name);
+    return true;
+}
+
+/* --- Paths and destinations ----------------------------------------------- */
+
+/* Appends it without empty names and dots. */
+static bool clean_path(struct bytes text, struct buf *path)
+{
+    bool is_valid = text.size > 0 && text.data[0] == '/' &&
+                    memchr(text.data, 0, text.size) == NULL;
+
+    for (size_t at = 1; is_valid && at < text.size;) {
+        const uint8_t *start = text.data + at;
+        const uint8_t *slash = memchr(start, '/', text.size - at);
+        struct bytes name = bytes_of(
+            start, slash == NULL ? text.size - at : (size_t)(slash - start));
+
+        is_valid = !bytes_is(name, "..") &&
+                   (path->size > 0 ||
+                    !(bytes_is(name, "proc") || bytes_is(name, "sys") ||
+                      bytes_is(name, "dev")));
+        if (name.size > 0 && !bytes_is(name, ".")) {
+            buf_put_u8(path, '/');
+            buf_put_bytes(path, name);
+        }
+        at += name.size + 1;
+    }
+    return is_valid && path->size > 0;
+}
+
+static bool take_host(struct bytes raw, struct buf *text)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    uint32_t arity;
+
+    if (etf_read_tuple(&reader, &arity) != 0) {
+        return take_word(raw, text);
+    }
+    for (uint32_t i = 0; i < arity; i++) {
+        uint64_t part;
+
+        if (etf_read_u64(&reader, &part) != 0) {
+            return false;
+        }
+        if (arity == 4) {
+            buf_printf(text, "%s%" PRIu64, i == 0 ? "" : ".", part);
+        } else {
+            buf_printf(text, "%s%" PRIx64, i == 0 ? "" : ":", part);
+        }
+    }
+    return arity == 4 || arity == 8;
+}
+
+static bool take_destination(struct bytes raw, struct buf *text)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct bytes host;
+    uint64_t port;
+
+    if (etf_read_tuple_of(&reader, 2) != 0) {
+        return take_text(raw, text);
+    }
+    if (etf_read_raw(&reader, &host) != 0 ||
+        etf_read_u64(&reader, &port) != 0 || !take_host(host, text)) {
+        return false;
+    }
+    while (text->size > 0 && is_blank(text->data[text->size - 1])) {
+        text->size--;
+    }
+    buf_printf(text, ":%" PRIu64, port);
+    return true;
+}
+
+static bool put_entry(struct parser *parser, enum policy_kind kind,
+                      struct bytes raw, struct policy_items *entries)
+{
+    buf_truncate(&parser->text, 0);
+    buf_truncate(&parser->path, 0);
+    entries->count++;
+    if (kind == POLICY_NETWORK) {
+        bool is_text = take_destination(raw, &parser->text);
+
+        etf_put_binary(entries->out, lowered(&parser->text));
+        return is_text && policy_is_destination(lowered(&parser->text));
+    }
+    if (!take_text(raw, &parser->text) ||
+        !clean_path(trimmed(buf_bytes(&parser->text)), &parser->path)) {
+        return false;
+    }
+    etf_put_binary(entries->out, buf_bytes(&parser->path));
+    return true;
+}
+
+/* One text or pair stands for a list. */
+static bool put_list(struct parser *parser, enum policy_kind kind,
+                     struct bytes raw, struct policy_items *entries)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct etf_list list;
+    bool has_more = false;
+
+    if (etf_list_begin(&reader, &list) != 0) {
+        return put_entry(parser, kind, raw, entries);
+    }
+    while (etf_list_next(&list, &has_more) == 0) {
+        struct bytes element;
+        enum etf_type type;
+
+        if (!has_more || etf_peek(&list.element, &type) != 0) {
+            return !has_more;
+        }
+        if (type == ETF_INTEGER && entries->count == 0) {
+            return put_entry(parser, kind, raw, entries);
+        }
+        if (etf_read_raw(&list.element, &element) != 0 ||
+            !put_entry(parser, kind, element, entries)) {
+            return false;
+        }
+    }
+    return false;
+}
+
+/* --- Functions ------------------------------------------------------------ */
+
+static bool is_function(struct bytes raw)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct etf_list list;
+    struct bytes module;
+    struct bytes function;
+    bool has_more = true;
+    bool is_valid = etf_read_tuple_of(&reader, 3) == 0 &&
+                    etf_read_atom(&reader, &module) == 0 &&
+                    etf_read_atom(&reader, &function) == 0 &&
+                    etf_list_begin(&reader, &list) == 0;
+
+    while (is_valid && has_more) {
+        is_valid = etf_list_next(&list, &has_more) == 0;
+    }
+    return is_valid;
+}
+
+/* Returns the value of an atom; of several pairs in a list the last counts. */
+static struct bytes value_of(struct bytes raw, struct bytes name)
+{
+    struct bytes found = bytes_of(NULL, 0);
+    struct pairs pairs;
+    struct bytes key;
+    struct bytes value;
+
+    pairs_begin(&pairs, raw);
+    while (pairs_next(&pairs, &key, &value)) {
+        struct etf_reader reader = etf_reader_of(key);
+
+        if (etf_read_atom(&reader, &key) == 0 && bytes_equal(key, name)) {
+            found = value;
+        }
+    }
+    return found;
+}
+
+static bool put_functions(struct bytes raw, struct policy_items *entries)
+{
+    struct pairs pairs;
+    struct bytes key;
+    struct bytes value;
+
+    pairs_begin(&pairs, raw);
+    while (pairs_next(&pairs, &key, &value)) {
+        struct etf_reader reader = etf_reader_of(key);
+        struct bytes name;
+
+        if (etf_read_atom(&reader, &name) != 0 || !is_function(value)) {
+            return false;
+        }
+        if (!pairs.is_list || value_of(raw, name).data == value.data) {
+            etf_put_atom_bytes(entries->out, name);
+            etf_put_raw(entries->out, value);
+            entries->count++;
+        }
+    }
+    return !pairs.is_wrong;
+}
+
+/* --- Levels --------------------------------------------------------------- */
+
+/* Returns 0 for a wrong text. */
+static uint64_t mib_of(struct bytes text)
+{
+    struct bytes unit;
+    uint64_t number = 0;
+    size_t at = 0;
+
+    for (; at < text.size && text.data[at] >= '0' && text.data[at] <= '9' &&
+           number <= UINT32_MAX;
+         at++) {
+        number = number * 10 + (uint64_t)(text.data[at] - '0');
+    }
+    if (at == text.size) {
+        return number;
+    }
+    unit = trimmed(bytes_of(text.data + at, text.size - at));
+    if (bytes_is(unit, "m") || bytes_is(unit, "mb") || bytes_is(unit, "mib")) {
+        return number;
+    }
+    return bytes_is(unit, "g") || bytes_is(unit, "gb") || bytes_is(unit, "gib")
+               ? number * 1024
+               : 0;
+}
+
+static bool put_level(struct parser *parser, enum policy_kind kind,
+                      struct bytes raw)
+{
+    const struct policy_key *key = &policy_keys[kind];
+    struct etf_reader reader = etf_reader_of(raw);
+    uint64_t level = 0;
+    bool is_valid;
+
+    buf_truncate(&parser->text, 0);
+    if (key->words[0] != NULL) {
+        is_valid = take_word(raw, &parser->text);
+        level = bytes_is(lowered(&parser->text), key->words[1]);
+        is_valid &= bytes_is(lowered(&parser->text), key->words[level]);
+    } else if (kind == POLICY_CPU && is_atom(raw, "infinity")) {
+        return true;
+    } else {
+        if (etf_read_u64(&reader, &level) != 0 && kind == POLICY_MEMORY &&
+            take_text(raw, &parser->text)) {
+            level = mib_of(lowered(&parser->text));
+        }
+        is_valid = level >= key->min && level <= key->max;
+    }
+    policy_put_level(&parser->policy, kind, level);
+    return is_valid;
+}
+
+/* --- The policy ----------------------------------------------------------- */
+
+static bool put_value(struct parser *parser, enum policy_kind kind,
+                      struct bytes raw)
+{
+    struct policy_items entries;
+    bool is_valid;
+
+    if (raw.size == 0 || is_atom(raw, "nil")) {
+        return true;
+    }
+    if (kind >= POLICY_MEMORY) {
+        return put_level(parser, kind, raw);
+    }
+    entries = policy_begin_entries(&parser->policy, kind);
+    is_valid = kind == POLICY_FUNCTIONS ? put_functions(raw, &entries)
+                                        : put_list(parser, kind, raw, &entries);
+    policy_end_entries(&parser->policy, kind, &entries);
+    return is_valid;
+}
+
+/* Fills in the raw keys. */
+static bool find_values(struct bytes given, struct bytes keys[POLICY_KINDS],
+                        struct bytes values[POLICY_KINDS],
+                        struct policy_error *error)
+{
+    struct pairs pairs;
+    struct bytes key;
+    struct bytes value;
+
+    pairs_begin(&pairs, given);
+    while (pairs_next(&pairs, &key, &value)) {
+        size_t kind = 0;
+
+        while (kind < POLICY_KINDS && !is_atom(key, policy_keys[kind].name)) {
+            kind++;
+        }
+        if (kind == POLICY_KINDS) {
+            *error = (struct policy_error){.key = key, .why = "unknown key"};
+            return false;
+        }
+        keys[kind] = key;
+        values[kind] = value;
+    }
+    return !pairs.is_wrong || is_atom(given, "true");
+}
+
+int policy_normalize(struct bytes given, struct buf *ret_normal,
+                     struct policy_error *ret_error)
+{
+    struct policy_error error = {.why = "expected a short map"};
+    struct bytes keys[POLICY_KINDS] = {{0}};
+    struct bytes values[POLICY_KINDS] = {{0}};
+    bool is_valid = find_values(given, keys, values, &error);
+    struct parser parser;
+    int rv;
+
+    buf_init(ret_normal, POLICY_NORMAL_SIZE_MAX);
+    /* No text of the given term reaches this limit. */
+    buf_init(&parser.text, 4 * given.size + 64);
+    buf_init(&parser.path, 4 * given.size + 64);
+    parser.policy = policy_begin(ret_normal);
+    for (int kind = 0; is_valid && kind < POLICY_KINDS; kind++) {
+        is_valid = put_value(&parser, (enum policy_kind)kind, values[kind]);
+        if (!is_valid) {
+            error = (struct policy_error){.key = keys[kind],
+                                          .why = policy_keys[kind].expected};
+        }
+    }
+    policy_end(&parser.policy);
+    rv = is_valid && buf_error(ret_normal) == 0 ? 0 : ERR_BADARG;
+    if (buf_error(ret_normal) == ERR_NOMEM ||
+        buf_error(&parser.text) == ERR_NOMEM ||
+        buf_error(&parser.path) == ERR_NOMEM) {
+        rv = ERR_NOMEM;
+    }
+    buf_close(&parser.text);
+    buf_close(&parser.path);
+    if (ret_error != NULL) {
+        *ret_error = error;
+    }
+    return rv;
+}

@@ -1,0 +1,189 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Compares normal policies. */
+#include "etf/reader.h"
+#include "etf/writer.h"
+#include "registry/options.h"
+#include "registry/policy.h"
+#include "registry/policy_keys.h"
+
+/* The entries of a key: binaries, or pairs of a name and a function. */
+struct entries {
+    struct etf_reader reader;
+    struct etf_list list;
+    uint32_t left;
+    enum policy_kind kind;
+};
+
+struct entry {
+    struct bytes raw;
+    struct bytes text; /* of a function: as `raw` */
+};
+
+static void entries_begin(struct entries *entries, struct bytes policy,
+                          enum policy_kind kind)
+{
+    struct bytes value;
+
+    *entries = (struct entries){.kind = kind};
+    if (!options_find(policy, policy_keys[kind].name, &value)) {
+        return;
+    }
+    entries->reader = etf_reader_of(value);
+    if (etf_read_map(&entries->reader, &entries->left) != 0 &&
+        etf_list_begin(&entries->reader, &entries->list) == 0) {
+        entries->left = entries->list.left;
+    }
+}
+
+static bool entries_next(struct entries *entries, struct entry *ret_entry)
+{
+    struct etf_reader reader;
+    struct bytes name;
+    struct bytes function;
+    bool has_more = false;
+
+    if (entries->left == 0) {
+        return false;
+    }
+    entries->left--;
+    if (entries->kind == POLICY_FUNCTIONS) {
+        if (etf_read_raw(&entries->reader, &name) != 0 ||
+            etf_read_raw(&entries->reader, &function) != 0) {
+            return false;
+        }
+        ret_entry->raw = bytes_of(name.data, name.size + function.size);
+        ret_entry->text = ret_entry->raw;
+        return true;
+    }
+    if (etf_list_next(&entries->list, &has_more) != 0 || !has_more ||
+        etf_read_raw(&entries->list.element, &ret_entry->raw) != 0) {
+        return false;
+    }
+    reader = etf_reader_of(ret_entry->raw);
+    return etf_read_binary(&reader, &ret_entry->text) == 0;
+}
+
+/* Returns whether `inner` is a path below `outer`, or a name in its domain. */
+static bool is_below(enum policy_kind kind, struct bytes inner,
+                     struct bytes outer)
+{
+    if (inner.size < outer.size || bytes_equal(inner, outer)) {
+        return false;
+    }
+    if (kind == POLICY_READ) {
+        return inner.size > outer.size && inner.data[outer.size] == '/' &&
+               bytes_equal(bytes_of(inner.data, outer.size), outer);
+    }
+    return kind == POLICY_NETWORK && outer.data[0] == '*' &&
+           bytes_equal(bytes_of(inner.data + inner.size - outer.size + 1,
+                                outer.size - 1),
+                       bytes_of(outer.data + 1, outer.size - 1));
+}
+
+enum cover { COVER_NONE, COVER_WIDER, COVER_SAME };
+
+static enum cover cover_of(struct bytes policy, enum policy_kind kind,
+                           struct bytes text)
+{
+    enum cover cover = COVER_NONE;
+    struct entries entries;
+    struct entry entry;
+
+    entries_begin(&entries, policy, kind);
+    while (entries_next(&entries, &entry)) {
+        if (bytes_equal(text, entry.text)) {
+            return COVER_SAME;
+        }
+        cover = is_below(kind, text, entry.text) ? COVER_WIDER : cover;
+    }
+    return cover;
+}
+
+static uint64_t level_of(struct bytes policy, enum policy_kind kind)
+{
+    const struct policy_key *key = &policy_keys[kind];
+    struct etf_reader reader;
+    struct bytes value;
+    uint64_t level;
+
+    if (!options_find(policy, key->name, &value)) {
+        return key->level;
+    }
+    reader = etf_reader_of(value);
+    /* A word that isn't the default is the second of two. */
+    return etf_read_u64(&reader, &level) == 0 ? level : 1 - key->level;
+}
+
+static bool key_is_within(struct bytes inner, struct bytes outer,
+                          enum policy_kind kind)
+{
+    struct entries entries;
+    struct entry entry;
+
+    if (kind >= POLICY_MEMORY) {
+        return level_of(inner, kind) <= level_of(outer, kind);
+    }
+    entries_begin(&entries, inner, kind);
+    while (entries_next(&entries, &entry)) {
+        if (cover_of(outer, kind, entry.text) == COVER_NONE) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool policy_is_within(struct bytes inner, struct bytes outer)
+{
+    int kind = bytes_equal(inner, outer) ? POLICY_KINDS : 0;
+
+    while (kind < POLICY_KINDS &&
+           key_is_within(inner, outer, (enum policy_kind)kind)) {
+        kind++;
+    }
+    return kind == POLICY_KINDS;
+}
+
+/* Appends the entries of `own` that `other` covers at most this closely. */
+static void put_covered(struct policy_items *items, enum policy_kind kind,
+                        struct bytes own, struct bytes other, enum cover most)
+{
+    struct entries entries;
+    struct entry entry;
+
+    entries_begin(&entries, own, kind);
+    while (entries_next(&entries, &entry)) {
+        enum cover cover = cover_of(other, kind, entry.text);
+
+        if (cover != COVER_NONE && cover <= most) {
+            etf_put_raw(items->out, entry.raw);
+            items->count++;
+        }
+    }
+}
+
+void policy_intersect(struct bytes first, struct bytes second, struct buf *out)
+{
+    struct policy_items policy;
+
+    if (policy_is_within(first, second)) {
+        buf_put_bytes(out, first);
+        return;
+    }
+    policy = policy_begin(out);
+    for (int i = 0; i < POLICY_MEMORY; i++) {
+        enum policy_kind kind = (enum policy_kind)i;
+        struct policy_items items = policy_begin_entries(&policy, kind);
+
+        put_covered(&items, kind, first, second, COVER_SAME);
+        put_covered(&items, kind, second, first, COVER_WIDER);
+        policy_end_entries(&policy, kind, &items);
+    }
+    for (int i = POLICY_MEMORY; i < POLICY_KINDS; i++) {
+        enum policy_kind kind = (enum policy_kind)i;
+        uint64_t a = level_of(first, kind);
+        uint64_t b = level_of(second, kind);
+
+        policy_put_level(&policy, kind, a < b ? a : b);
+    }
+    policy_end(&policy);
+}

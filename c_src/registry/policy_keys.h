@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The keys of an isolation policy. Private to registry/policy*.c. */
+#ifndef QUORATE_REGISTRY_POLICY_KEYS_H
+#define QUORATE_REGISTRY_POLICY_KEYS_H
+
+#include "base/buf.h"
+
+#include <stdbool.h>
+
+enum policy_kind {
+    POLICY_READ,
+    POLICY_CODE,
+    POLICY_NETWORK,
+    POLICY_FUNCTIONS,
+    /* The others have a level: a lower one allows less. */
+    POLICY_MEMORY,
+    POLICY_CPU,
+    POLICY_PRIORITY,
+    POLICY_ON_VIOLATION,
+    POLICY_KINDS
+};
+
+struct policy_key {
+    const char *name;
+    const char *expected; /* for errors */
+    uint64_t level;       /* by default */
+    uint64_t min;         /* of a number */
+    uint64_t max;
+    const char *words[2]; /* for the levels 0 and 1; NULL: it is a number */
+};
+
+extern const struct policy_key policy_keys[POLICY_KINDS];
+
+/* A map or a list whose elements are counted while they are appended. */
+struct policy_items {
+    struct buf *out;
+    size_t start; /* of its key */
+    size_t head;
+    uint32_t count;
+};
+
+struct policy_items policy_begin(struct buf *out);
+void policy_end(const struct policy_items *policy);
+
+/* Append the key and the value of a list, or of `functions`; nothing if it
+ * stays empty. */
+struct policy_items policy_begin_entries(const struct policy_items *policy,
+                                         enum policy_kind kind);
+void policy_end_entries(struct policy_items *policy, enum policy_kind kind,
+                        const struct policy_items *entries);
+
+/* Appends a key with its level, unless that is the default. */
+void policy_put_level(struct policy_items *policy, enum policy_kind kind,
+                      uint64_t level);
+
+/* policy_destination.c: checks an entry of `network`, in lower case. */
+bool policy_is_destination(struct bytes text);
+
+#endif

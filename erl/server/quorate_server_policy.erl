@@ -1,0 +1,67 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Keeps the isolation policy of a server in step with its code. The members tell such a
+%% change from an operator's by the specification that comes with it. They never let it allow more
+%% than the policy that is enforced for the id.
+-module(quorate_server_policy).
+
+-export([for_start/3]).
+
+%% @doc Returns the policy for the start of an isolated sandbox. A server whose module has changed
+%% its policy gets no more than the new one allows, and no more than the stored one allows, unless
+%% this worker may replace that. The child names the module whose policy was read, also after a
+%% rename, and loads no other module.
+-spec for_start(quorate:id(), quorate_spec:child(), Stored :: quorate_policy:policy()) ->
+          {ok, quorate_spec:child(), quorate_policy:policy()} | {error, term()}.
+for_start(Id, #{start := {quorate_server, start_link, [#{options := _} = Given]}} = Child,
+          Stored) ->
+    Arguments = Given#{found => quorate_server_modules:find(Id, Given)},
+    case policy(Id, Arguments, Stored) of
+        {ok, Policy} -> {ok, Child#{start := {quorate_server, start_link, [Arguments]}}, Policy};
+        {error, Reason} -> {error, Reason}
+    end;
+for_start(_, Child, Stored) ->
+    {ok, Child, Stored}.
+
+%% Internals
+
+policy(Id, #{found := Module, options := Given} = Arguments, Stored) ->
+    Before = maps:find(isolation, Given),
+    try quorate_server_options:read(Module) of
+        {ok, #{isolation := InCode}} when Before =/= {ok, InCode} ->
+            logger:notice("quorate: server ~ts starts with ~tp, which has a new isolation policy",
+                          [Id, Module]),
+            {ok, New} = quorate_policy:parse(InCode),
+            case {quorate_policy:is_within(New, Stored), quorate_policy:is_within(Stored, New)} of
+                {true, _} -> {ok, New};
+                {_, true} -> {ok, Stored};
+                _ -> replace(Id, quorate_server_options:rename(Module, Arguments),
+                             Given#{isolation => InCode})
+            end;
+        _ ->
+            {ok, Stored}
+    catch
+        _:_ -> {ok, Stored} % the server reports it, and doesn't load
+    end.
+
+%% After `cannot_isolate' the other workers are tried, which may have the right.
+replace(Id, #{module := Module} = Arguments, #{isolation := InCode} = Options) ->
+    {Spec, _} = quorate_server_options:sandbox(Arguments, Options),
+    case quorate:change_sandbox(Id, #{isolation => InCode, spec => Spec}) of
+        ok ->
+            stored(Id);
+        {error, forbidden} ->
+            Why = io_lib:format("~ts: ~tp has a new isolation policy, and this worker lacks the "
+                                "right manage; store the policy with change_sandbox, then call "
+                                "retry_sandbox", [node(), Module]),
+            {error, {cannot_isolate, unicode:characters_to_binary(Why)}};
+        {error, Reason} ->
+            {error, {policy_not_changed, Reason}}
+    end.
+
+%% An enforced policy may have limited the new one.
+stored(Id) ->
+    case quorate_client:read(node_selector, explain, [Id]) of
+        {ok, #{isolation := Policy}} -> quorate_policy:parse(Policy);
+        Other -> {error, {policy_not_changed, Other}}
+    end.
