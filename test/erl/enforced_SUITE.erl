@@ -129,6 +129,9 @@ revert(Row) ->
         First = lists:min([Version || #{version := Version} <- Versions]),
         {ok, _} = quorate:revert_state(Id, First, #{timeout => ?WAIT_MS})
     end),
+    true = await(audited, fun() ->
+        re:run(cli(Row, ["audit"]), "revert_state +revert/1") =/= nomatch
+    end, ?WAIT_MS),
     Row.
 
 restore_of_a_sandbox(#row{module = Event} = Row) ->
@@ -348,8 +351,7 @@ start(Name, Settings, Config) -> run(boot(Name, Config), Settings).
 boot(Name, Config) -> ct_nodes:boot(?config(context, Config), Name).
 
 run(#{node := Name} = Node, Settings) ->
-    Leases = #{ttl_owner_ms => 60000, ttl_leader_ms => 64000},
-    _ = ct_nodes:run_application(Node, [{settings, maps:merge(Leases, Settings)}]),
+    _ = ct_nodes:run_application(Node, [{settings, Settings}]),
     true = await({Name, has_its_version}, fun() ->
         #{version := Version, known := Known} = version(Node),
         Version =:= Known

@@ -329,7 +329,7 @@ static void start_call(struct node *node, struct link *link,
     buf_init(&why, WHY_SIZE_MAX);
     rv = request_new(node, source, &why, &request);
     if (rv == 0) {
-        if (access_needs_manage(link, &request->api)) {
+        if (access_is_audited(link, &request->api)) {
             arrival->audited = source->function;
             arrival->is_decoded = true;
         }

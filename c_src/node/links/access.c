@@ -84,10 +84,16 @@ static bool sets_policy(const struct api_request *api)
            options_have(api->options, "isolation");
 }
 
-bool access_needs_manage(const struct link *link, const struct api_request *api)
+/* Returns whether a caller without the right to write states replaces one. */
+static bool replaces_state(const struct api_request *api)
+{
+    return api->type == API_REVERT_STATE || api->type == API_RESTORE_COPY;
+}
+
+bool access_is_audited(const struct link *link, const struct api_request *api)
 {
     return api->function->right == RIGHT_MANAGE || runs_elsewhere(link, api) ||
-           sets_policy(api);
+           sets_policy(api) || replaces_state(api);
 }
 
 bool access_allows_call(struct node *node, const struct link *link,

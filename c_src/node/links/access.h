@@ -21,8 +21,7 @@ bool access_may_manage(const struct link *link);
 
 /* Returns whether a call of this peer needs the right `manage`, always or for
  * these arguments. Such calls are in the audit log. */
-bool access_needs_manage(const struct link *link,
-                         const struct api_request *api);
+bool access_is_audited(const struct link *link, const struct api_request *api);
 
 /* Returns whether a peer may make this call. */
 bool access_allows_call(struct node *node, const struct link *link,
