@@ -1145,8 +1145,8 @@ remove_member(Member, Options) ->
 %% `quorate' has `autostart' set to `false'. The settings are those of its environment.
 -spec child_spec([{atom(), term()}]) -> supervisor:child_spec().
 child_spec(Settings) ->
-    #{id => ?MODULE, start => {?MODULE, start_link, [Settings]}, type => supervisor,
-      shutdown => infinity}.
+    #{id => ?MODULE, start => {?MODULE, start_link, [quorate_setting:hide(Settings)]},
+      type => supervisor, shutdown => infinity}.
 
 %% @doc Starts the embedded member, if one is configured, and attaches this node as a worker.
 %% `Settings' override the application environment; see docs/reference/settings.md.

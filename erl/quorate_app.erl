@@ -42,9 +42,9 @@ settings(Given) ->
     try maps:from_list(pairs(Given)) of
         Map ->
             Set = maps:filter(fun(_, Value) -> Value =/= nil end, Map),
-            maps:to_list(maps:merge(maps:from_list(Environment), Set))
+            quorate_setting:hide(maps:to_list(maps:merge(maps:from_list(Environment), Set)))
     catch
-        error:_ -> Given % quorate_config says what is wrong with it
+        error:_ -> quorate_setting:hide(Given) % quorate_config says what is wrong with it
     end.
 
 %% Internals

@@ -51,11 +51,30 @@ static bool is_error(struct bytes result)
            etf_take_atom(&reader, "error");
 }
 
+/* Returns what the answer {error, limit} means for this command, or NULL. */
+static const char *limit_of(enum options_command command, struct bytes result)
+{
+    struct etf_reader reader = etf_reader_of(result);
+
+    if (etf_read_tuple_of(&reader, 2) != 0 ||
+        !etf_take_atom(&reader, "error") || !etf_take_atom(&reader, "limit")) {
+        return NULL;
+    }
+    if (command == OPTIONS_SECURITY_REVOKE) {
+        return "the list has 1,024 revoked certificates that have not expired; "
+               "replace the authority instead: docs/operations/rotation.md";
+    }
+    return command == OPTIONS_MEMBER_ADD
+               ? "a cluster has at most 7 voters; see docs/reference/limits.md"
+               : NULL;
+}
+
 enum cli_exit client_tell_error(const struct options *options,
                                 struct bytes result)
 {
     enum cli_exit code;
     const char *advice = member_advice(result, &code);
+    const char *limit = limit_of(options->command, result);
     struct buf text;
     int rv;
 
@@ -63,7 +82,7 @@ enum cli_exit client_tell_error(const struct options *options,
     rv = json_put_term(&text, result);
     (void)fprintf(stderr, "quorate: %s answered %.*s; %s\n",
                   options->target.name, rv == 0 ? (int)text.size : 0,
-                  (const char *)text.data, advice);
+                  (const char *)text.data, limit != NULL ? limit : advice);
     buf_close(&text);
     return code;
 }

@@ -148,8 +148,7 @@ static const struct advice {
     {"last_member", NULL, CLI_EXIT_CONFIG,
      "it is the only voter; add another member first"},
     {"limit", NULL, CLI_EXIT_CONFIG,
-     "a limit was reached (a cluster has at most 7 voters); see "
-     "docs/reference/limits.md"},
+     "a limit was reached; see docs/reference/limits.md"},
     {"too_many_policies", NULL, CLI_EXIT_CONFIG,
      "the table of enforced isolation policies is full; see `quorate "
      "isolation list` and `quorate isolation remove`"},

@@ -7,7 +7,7 @@
 %% strings. Elixir's `nil' means unset. A value of any other type is passed on unchanged.
 -module(quorate_setting).
 
--export([normalize/1]).
+-export([normalize/1, hide/1]).
 
 -type kind() :: text | path | boolean | integer | size | milliseconds | address | member
               | named_address | {word, [atom()]} | {list, kind()} | {map, fun((term()) -> kind())}
@@ -23,7 +23,19 @@ normalize(Settings) ->
         throw:{invalid, Text} -> {error, Text}
     end.
 
+%% @doc Puts the URL of the database inside a fun, so that no report shows its password.
+-spec hide(Settings) -> Settings when Settings :: term().
+hide([{Key, Value} | Rest]) -> [{Key, hide(Key, Value)} | hide(Rest)];
+hide([Other | Rest]) -> [Other | hide(Rest)];
+hide(#{} = Settings) -> maps:map(fun hide/2, Settings);
+hide(Other) -> Other.
+
 %% Internals
+
+hide(postgres_url, Url) when Url =/= nil, not is_function(Url) -> fun() -> Url end;
+hide(member, {supervised, Own}) -> {supervised, hide(Own)};
+hide(settings, Settings) -> hide(Settings);
+hide(_, Value) -> Value.
 
 -spec kind(term()) -> kind().
 kind(Key) when Key =:= autostart; Key =:= found; Key =:= vote; Key =:= optional -> boolean;

@@ -234,6 +234,8 @@ with_vote(Settings, Defaults, Own) ->
     end.
 
 %% The URL is inside a fun, so that no crash report shows its password.
+with_store(#{postgres_url := Hidden} = Settings, Own) when is_function(Hidden, 0) ->
+    with_store(Settings#{postgres_url := Hidden()}, Own);
 with_store(#{postgres_url := Given} = Settings, Own) ->
     try unicode:characters_to_list(Given) of
         [_ | _] = Url ->

@@ -91,7 +91,7 @@ defmodule Quorate do
     %{
       :quorate.child_spec(settings)
       | id: __MODULE__,
-        start: {__MODULE__, :start_link, [settings]}
+        start: {__MODULE__, :start_link, [:quorate_setting.hide(settings)]}
     }
   end
 

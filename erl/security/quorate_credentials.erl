@@ -142,6 +142,10 @@ handle_info({inspected, Node, #link{controller = Controller} = Link},
         #{} ->
             {noreply, State}
     end;
+handle_info(leave, #state{links = Links, tls = Tls} = State) ->
+    _ = quorate_dist_tls:is_own_revoked(Tls)
+        andalso cut(Links, "the certificate of this node is revoked"),
+    {noreply, State};
 handle_info(disconnect, State) ->
     ok = cut(stale_links(State), "its cookie or certificate is no longer accepted"),
     {noreply, State};
@@ -306,8 +310,11 @@ revoke(Entries, State) ->
             ok
     end.
 
-enforce(#state{links = Links}) ->
+%% Links that began before a renewal have an earlier certificate, so their peers don't cut them.
+enforce(#state{links = Links, tls = Tls}) ->
     ok = quorate_dist_tls:guard(),
+    _ = quorate_dist_tls:is_own_revoked(Tls)
+        andalso erlang:send_after(?DISCONNECT_MS, self(), leave),
     cut_revoked(Links).
 
 pass_on(<<>>, _) ->

@@ -9,7 +9,7 @@
 -module(quorate_dist_tls).
 
 -export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, note_own_guard/0]).
--export([peer_certificate/1]).
+-export([peer_certificate/1, is_own_revoked/1]).
 
 -export_type([files/0]).
 
@@ -84,6 +84,13 @@ facts(#files{loaded = Loaded, error = Error} = Files) ->
 -spec authorities(files()) -> [binary()].
 authorities(#files{loaded = Loaded}) ->
     lists:usort([Authority || #{authorities := All} <- maps:values(Loaded), Authority <- All]).
+
+%% @doc Returns whether a certificate that this node has loaded is revoked.
+-spec is_own_revoked(files()) -> boolean().
+is_own_revoked(#files{loaded = Loaded}) ->
+    lists:any(fun(#{chain := [Certificate | _]}) ->
+                      quorate_revocations:is_revoked(quorate_certificate:serial(Certificate))
+              end, maps:values(Loaded)).
 
 %% @doc Makes handshakes refuse revoked certificates.
 -spec guard() -> ok.

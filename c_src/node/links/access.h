@@ -19,8 +19,8 @@ void access_set_role(const struct node *node, struct link *link);
 
 bool access_may_manage(const struct link *link);
 
-/* Returns whether a call of this peer needs the right `manage`, always or for
- * these arguments. Such calls are in the audit log. */
+/* Returns whether a call of this peer is for the audit log: it needs the right
+ * `manage`, always or for these arguments, or it replaces a state. */
 bool access_is_audited(const struct link *link, const struct api_request *api);
 
 /* Returns whether a peer may make this call. */

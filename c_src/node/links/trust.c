@@ -89,6 +89,22 @@ const struct revocations *trust_revoked(const struct node *node)
     return &node->links->revoked;
 }
 
+bool trust_is_own_revoked(const struct node *node)
+{
+    const struct tls *tls = node->links->tls;
+
+    return tls != NULL && revocations_have(&node->links->revoked,
+                                           &tls_own_identity(tls)->number);
+}
+
+void trust_cut_all(struct node *node)
+{
+    LIST_FOREACH (item, &node->links->all) {
+        peer_cut_for_credentials(LIST_ENTRY(item, struct link, node_link)->peer,
+                                 "this member's certificate is revoked");
+    }
+}
+
 /* --- Stale links ---------------------------------------------------------- */
 
 enum trust_cookie trust_cookie(const struct node *node, const struct link *link)

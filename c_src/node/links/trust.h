@@ -34,6 +34,11 @@ int trust_add(struct node *node, const struct revocations *logged) MUST_USE;
 
 const struct revocations *trust_revoked(const struct node *node);
 
+/* Links that began before a renewal have an earlier certificate, so their peers
+ * don't cut them. A member whose loaded certificate is revoked does that. */
+bool trust_is_own_revoked(const struct node *node);
+void trust_cut_all(struct node *node);
+
 enum trust_cookie trust_cookie(const struct node *node,
                                const struct link *link);
 enum trust_certificate trust_certificate(const struct node *node,

@@ -13,3 +13,20 @@ void check_policies_filling(const struct node *node, struct findings *findings)
                      enforced->count, (unsigned)enforced_percent(enforced));
     }
 }
+
+void check_revocations_filling(const struct node *node,
+                               struct findings *findings)
+{
+    struct cursor entries =
+        cursor_of(revocations_bytes(&node->machine.revocations));
+    uint64_t now_s = sys_wall_s();
+    struct revocation entry;
+    unsigned count = 0;
+
+    while (revocation_next(&entries, &entry)) {
+        count += entry.expiry_s >= now_s;
+    }
+    if (count * 100 >= REVOCATIONS_MAX * FILLING_PERCENT) {
+        findings_add(findings, bytes_of(NULL, 0), "count: %u", count);
+    }
+}

@@ -259,6 +259,12 @@
           "At 100 %, further policies are refused with `too_many_policies`.",  \
           "Remove the records that are no longer needed: `quorate isolation "  \
           "list`, then `quorate isolation remove`.")                           \
+    CHECK(revocations_filling, CLUSTER, WARNING, 0,                            \
+          "Revoked certificates that have not expired take at least 80 % "     \
+          "of the 1,024 entries of the list.",                                 \
+          "At 100 %, further revocations are refused with `limit`.",           \
+          "Replace the authority instead of revoking more. Revoke "            \
+          "certificates by their files, so that their entries expire.")        \
     CHECK(sandboxes_unplaced, CLUSTER, WARNING, 5000,                          \
           "Sandboxes wait for a worker, because none has capacity "            \
           "left or none is attached.",                                         \

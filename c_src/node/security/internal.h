@@ -16,6 +16,7 @@ struct security_part {
     uint64_t proposed_index;
     uint64_t proposed_term;
     uint64_t disconnect_ms; /* when to cut the stale links; 0: never */
+    uint64_t leave_ms;      /* when to cut all links; 0: never */
     bool had_news; /* agents.c: there was something to tell at the last tick */
 };
 

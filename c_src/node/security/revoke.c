@@ -117,7 +117,8 @@ static bool refuses(struct node *node, struct request *request,
 /* Returns the entries of a call, and the list that would result. The caller
  * closes both, also after an error. */
 static int plan(const struct node *node, const struct request *request,
-                struct buf *entries, struct revocations *next)
+                struct buf *entries, struct revocations *next,
+                uint64_t *ret_time_s)
 {
     int rv;
 
@@ -128,8 +129,14 @@ static int plan(const struct node *node, const struct request *request,
     rv = rv != 0 ? rv
                  : revocations_add(
                        next, revocations_bytes(&node->machine.revocations), 0);
-    return rv != 0 ? rv
-                   : revocations_add(next, buf_bytes(entries), sys_wall_s());
+    *ret_time_s = sys_wall_s();
+    rv = rv != 0 ? rv : revocations_add(next, buf_bytes(entries), *ret_time_s);
+    if (rv == ERR_LIMIT && next->count > 0) {
+        /* In a full list, no entry outlasts its certificate. */
+        *ret_time_s += REVOCATION_KEPT_S;
+        rv = revocations_add(next, buf_bytes(entries), *ret_time_s);
+    }
+    return rv;
 }
 
 /* A frozen member must not delay a revocation. */
@@ -138,7 +145,8 @@ static bool keeps_majority(struct node *node, const struct request *request,
 {
     struct revocations next;
     struct buf entries;
-    bool keeps = plan(node, request, &entries, &next) == 0 &&
+    uint64_t time_s;
+    bool keeps = plan(node, request, &entries, &next, &time_s) == 0 &&
                  is_majority(node, count_voters(node, inquiry, &next, NULL));
 
     revocations_close(&next);
@@ -163,6 +171,7 @@ static void propose(struct node *node, struct request *request,
     struct security_part *part = node->security;
     struct revocations next;
     struct buf entries;
+    uint64_t time_s;
     int rv;
 
     /* Two revocations may each leave a majority, and none together. */
@@ -173,14 +182,14 @@ static void propose(struct node *node, struct request *request,
         request_again(node, request);
         return;
     }
-    rv = plan(node, request, &entries, &next);
+    rv = plan(node, request, &entries, &next, &time_s);
     if (rv != 0) {
         request_fail(node, request, rv);
     } else if (!refuses(node, request, inquiry, &next)) {
         request_propose(
             node, request,
             &(struct command){.type = COMMAND_REVOKE,
-                              .revocation = {.time_s = sys_wall_s(),
+                              .revocation = {.time_s = time_s,
                                              .entries = buf_bytes(&entries)}},
             revoked);
         part->proposed_term = consensus_term(node);
@@ -219,6 +228,14 @@ void revoke_enforce(struct node *node)
         trust_add(node, logged) == 0) {
         part->logged_sum = logged->sum;
         part->logged_count = logged->count;
+        part->leave_ms =
+            trust_is_own_revoked(node) ? node->now_ms + DISCONNECT_DELAY_MS : 0;
+    }
+    if (part->leave_ms != 0 && node->now_ms >= part->leave_ms) {
+        part->leave_ms = 0;
+        if (trust_is_own_revoked(node)) {
+            trust_cut_all(node);
+        }
     }
     if (part->disconnect_ms != 0 && node->now_ms >= part->disconnect_ms) {
         part->disconnect_ms = 0;
