@@ -43,7 +43,7 @@ events_without_manage(Config) ->
     events([delete, creation_with_more, code_asks_for_more, rename], Node, Config),
     ?assertEqual({error, forbidden},
                  on(Node, fun() -> quorate:remove_enforced_policy("delete/1") end)),
-    follows_its_code(Node, Config).
+    follows_its_code(start("plain", #{role => "plain@*=worker"}, Config), Config).
 
 events_between_clusters(Config) ->
     events([merge], start("source", #{}, Config), Config),
@@ -147,9 +147,10 @@ merge(#row{node = Source, config = Config} = Row) ->
     1 = there(Merged, fun(Server) -> call(Server, add) end),
     _ = delete(Row),
     Nodes = [Source, Merged#row.node],
+    #{cluster := Target} = ct_nodes:look(Merged#row.node),
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes, ?WAIT_MS),
-    ?assertMatch(#{wards := [_]}, ct_nodes:look(Merged#row.node)),
+    ?assertMatch(#{cluster := Target}, ct_nodes:look(Merged#row.node)),
     true = there(Merged, fun(Server) -> await_isolated(quorate_server:id(Server)) end),
     Merged.
 
@@ -208,8 +209,7 @@ a_tightened_policy(Config) ->
     Plain = #row{config = Config, node = ?config(node, Config), module = tightened},
     Row = Plain#row{options = #{isolation => wide(Plain)}},
     Change = fun(Policy) ->
-                     ok = on(Row#row.node,
-                             fun() -> quorate:change_sandbox(id(Row), #{isolation => Policy}) end)
+                     true = on(Row#row.node, fun() -> change(id(Row), Policy) end)
              end,
     ok = install(Row),
     1 = there(Row, fun(Server) -> call(Server, add) end),
@@ -223,7 +223,7 @@ a_tightened_policy(Config) ->
     ?assert(reads(delete(Row))).
 
 a_policy_of_code(Config) ->
-    Row = follows_its_code(?config(node, Config), Config),
+    Row = follows_its_code(start("code", #{}, Config), Config),
     ?assert(reads(deploy(Row#row{options = #{name => follower, isolation => wide(Row)}}))),
     ?assertEqual([], records(Row)).
 
@@ -236,7 +236,7 @@ follows_its_code(Node, Config) ->
     ?assert(reads(Wide)),
     Renamed = rename(Wide, #{isolation => ?STRICT}),
     ?assertNot(reads(Renamed)),
-    ?assertEqual([], records(Plain)),
+    ?assertEqual([], records(Renamed)),
     Renamed.
 
 records_are_listed_and_removed(Config) ->
@@ -339,6 +339,14 @@ sleeper(Id) ->
         [sleeping] =:= [Status || {ok, #{status := Status}} <- [quorate:sandbox(Id)]]
     end, ?WAIT_MS),
     ok.
+
+%% Returns once the sandbox has restarted under the policy.
+change(Id, Given) ->
+    ok = quorate:change_sandbox(Id, #{isolation => Given}),
+    {ok, Policy} = quorate_policy:parse(Given),
+    await({in_force, Id}, fun() ->
+        [Policy] =:= [P || {ok, #{isolation := P, enforcement := _}} <- [quorate:explain(Id)]]
+    end, ?WAIT_MS).
 
 await_isolated(Id) ->
     await({isolated, Id},

@@ -308,6 +308,8 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "accept_surviving_replicas",
                                          "set_expected_nodes",
                                          "set_log_level",
+                                         "remove_enforced_policy",
+                                         "import_policies",
                                          "credentials",
                                          "revoke",
                                          "disconnect_stale",

@@ -175,7 +175,7 @@ static void what_cannot_be_is_refused(void **state)
     assert_err(take_outcome(&sessions, SESSION_WINDOW, 12, 0), ERR_MALFORMED);
     assert_err(take_outcome(&sessions, 0, 9, 0), ERR_MALFORMED);
     assert_err(take_outcome(&sessions, 0, 21, 0), ERR_MALFORMED);
-    assert_err(take_outcome(&sessions, 0, 12, 12), ERR_MALFORMED);
+    assert_err(take_outcome(&sessions, 0, 12, 13), ERR_MALFORMED);
     assert_ok(take_outcome(&sessions, 0, 12, 11));
     assert_err(take_outcome(&sessions, 0, 12, 11), ERR_MALFORMED);
     for (uint64_t member = 100; sessions.count < SESSIONS_MAX; member++) {

@@ -145,10 +145,10 @@ static void every_row_with_the_right_is_recorded(void **state)
         enum security_right right;
     } rows[] = {API_TABLE(ROW, ROW, ROW)};
     static const char *const modules[] = {
-        "quorate",        "quorum_manager", "load_rebalancer",
-        "backup_manager", "cluster_merger", "security",
-        "config_sync",    "store_manager",  "partition_detector",
-        "deployment"};
+        "quorate",        "quorum_manager",    "load_rebalancer",
+        "backup_manager", "cluster_merger",    "security",
+        "config_sync",    "store_manager",     "partition_detector",
+        "deployment",     "isolation_enforcer"};
     static const char *const args[] = {"[]",      "[a]",       "[a,a]",
                                        "[a,a,a]", "[a,a,a,a]", "[a,a,a,a,a]"};
     struct fixture *f = *state;
