@@ -357,6 +357,7 @@ static void clients_only_read_and_run_sandboxes(void **state)
             bytes_of_string(documented[i].function), documented[i].arity);
         bool is_denied = bytes_is(function->module, "backup_manager") &&
                          function->type != API_BACKUP_STATUS &&
+                         function->type != API_BACKUP_POLICIES &&
                          function->type != API_BACKUP_RELEASES;
 
         is_denied = is_denied || (function->type >= API_CONFIG_SET &&
