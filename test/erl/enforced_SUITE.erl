@@ -7,7 +7,7 @@
 -compile([export_all, nowarn_export_all]).
 
 -import(quorate_ct, [await/3]).
--import(ct_lodger, [call/2, reads/2, await_gone/1]).
+-import(ct_file_reader, [call/2, reads/2, await_gone/1]).
 
 -define(WAIT_MS, 60000).
 -define(STRICT, #{priority => normal}).
@@ -104,7 +104,7 @@ delete(Row) ->
 
 %% It has no state, so it is removed in place of a sleep.
 idle_removal(Row) ->
-    true = there(Row, fun ct_lodger:await_gone/1),
+    true = there(Row, fun ct_file_reader:await_gone/1),
     Row.
 
 creation_with_more(Row) ->
@@ -391,20 +391,20 @@ wide(#row{config = Config}) -> ?STRICT#{read => [filename:dirname(?config(canary
 
 install(#row{node = Node, module = Module, options = Options} = Row) ->
     Dir = code_dir(Row),
-    on(Node, fun() -> ct_lodger:install(Dir, Module, Options) end).
+    on(Node, fun() -> ct_file_reader:install(Dir, Module, Options) end).
 
 %% Starts the server twice with the new code: the first start may store its policy.
 deploy(Row) ->
-    true = there(Row, fun ct_lodger:restart/1),
+    true = there(Row, fun ct_file_reader:restart/1),
     ok = install(Row),
     _ = reads(Row),
-    true = there(Row, fun ct_lodger:restart/1),
+    true = there(Row, fun ct_file_reader:restart/1),
     Row.
 
 rename(#row{node = Node, module = Module} = Row, Options) ->
-    true = there(Row, fun ct_lodger:restart/1),
+    true = there(Row, fun ct_file_reader:restart/1),
     Dir = code_dir(Row),
-    ok = on(Node, fun() -> ct_lodger:uninstall(Dir, Module) end),
+    ok = on(Node, fun() -> ct_file_reader:uninstall(Dir, Module) end),
     Renamed = Row#row{module = list_to_atom(atom_to_list(Module) ++ "_2"),
                       options = Options#{name => Module}},
     ok = install(Renamed),
