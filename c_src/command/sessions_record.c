@@ -38,8 +38,12 @@ enum { CODE_COUNT = sizeof(codes) / sizeof(codes[0]) };
 
 static uint8_t code_of(int rv)
 {
+    /* Version 4 has this result, but its members read no code for it. A
+     * repeated command still fails, and changes nothing. */
+    int stored = rv == ERR_REFUSED ? ERR_UNSUPPORTED : rv;
+
     for (size_t i = 0; i < CODE_COUNT; i++) {
-        if (codes[i] == rv) {
+        if (codes[i] == stored) {
             return (uint8_t)i;
         }
     }

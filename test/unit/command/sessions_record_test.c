@@ -98,6 +98,23 @@ static void what_is_read_is_what_was_written(void **state)
     sessions_close(&restored);
 }
 
+/* CHANGE has this result if the sandbox's owner lacks the current release. */
+static void a_refusal_stays_a_failure(void **state)
+{
+    static struct sessions sessions;
+    static struct sessions restored;
+    const struct session_outcome *outcome = NULL;
+
+    (void)state;
+    assert_ok(sessions_open(&sessions, 4, 5, 10));
+    remember(sessions_of(&sessions, 4), 1, 11, ERR_REFUSED);
+    assert_int_equal(move(&sessions, &restored), 2);
+    assert_ok(session_look(sessions_of(&restored, 4), 1, &outcome));
+    assert_err(outcome->rv, ERR_UNSUPPORTED);
+    sessions_close(&sessions);
+    sessions_close(&restored);
+}
+
 static struct bytes session_fields(struct buf *buf, uint64_t member,
                                    uint64_t index, uint64_t nonce,
                                    uint64_t used)
@@ -192,6 +209,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(what_is_read_is_what_was_written),
+        cmocka_unit_test(a_refusal_stays_a_failure),
         cmocka_unit_test(what_cannot_be_is_refused),
     };
 
