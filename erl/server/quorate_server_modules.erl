@@ -7,7 +7,7 @@
 %% share its result.
 -module(quorate_server_modules).
 
--export([find/2, find/3, former/2]).
+-export([find/2, find/3, find_now/2, former/2]).
 
 %% A search is repeated only after this time, plus ten times as long as it took.
 -define(AGAIN_MS, 1000).
@@ -24,10 +24,22 @@ find(_, #{found := Module}, _) ->
     Module; % by the worker of an isolated server, which has read its policy
 find(Id, #{module := Stored} = Arguments, Hints) ->
     Name = name(Id, Arguments),
-    case [Module || Module <- lists:uniq([Stored | Hints]),
-                    lists:member(name(Module), [{ok, Name}, failed])] of
+    case [Module || Module <- lists:uniq([Stored | Hints]), has_name(Module, Name)] of
         [Module | _] -> Module;
         [] -> choose(Id, Stored, search(Name))
+    end.
+
+%% @doc As {@link find/2}, but a recent search that has missed the module is repeated at once. An
+%% isolated server looks for its module only once, at its start.
+-spec find_now(quorate:id(), quorate_server_options:arguments()) -> module().
+find_now(Id, Arguments) ->
+    Module = find(Id, Arguments),
+    case has_name(Module, name(Id, Arguments)) of
+        true ->
+            Module;
+        false ->
+            _ = persistent_term:erase({?MODULE, until}),
+            find(Id, Arguments)
     end.
 
 %% @doc Returns the names that the module of a server has had, or may have had.
@@ -42,6 +54,8 @@ now_ms() -> erlang:monotonic_time(millisecond).
 
 name(Id, #{scope := Scope}) ->
     hd(binary:split(binary_part(Id, byte_size(Scope), byte_size(Id) - byte_size(Scope)), <<"/">>)).
+
+has_name(Module, Name) -> lists:member(name(Module), [{ok, Name}, failed]).
 
 %% `failed': options/0 has raised, which the load reports.
 name(Module) ->

@@ -15,7 +15,7 @@
           {ok, quorate_spec:child(), quorate_policy:policy()} | {error, term()}.
 for_start(Id, #{start := {quorate_server, start_link, [#{options := _} = Given]}} = Child,
           Stored) ->
-    Arguments = Given#{found => quorate_server_modules:find(Id, Given)},
+    Arguments = Given#{found => quorate_server_modules:find_now(Id, Given)},
     case policy(Id, Arguments, Stored) of
         {ok, Policy} -> {ok, Child#{start := {quorate_server, start_link, [Arguments]}}, Policy};
         {error, Reason} -> {error, Reason}
