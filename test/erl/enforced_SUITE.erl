@@ -48,7 +48,10 @@ events_without_manage(Config) ->
 events_between_clusters(Config) ->
     events([merge], start("source", #{}, Config), Config),
     events([restart_of_the_member, restore_of_a_cluster], start("lost", #{}, Config), Config),
-    events([rollback], run(release("1", boot("old", Config)), #{}), Config).
+    %% A node reads its release at the start, so the module has to be there.
+    Old = release("1", boot("old", Config)),
+    ok = install(#row{config = Config, node = Old, module = rollback, options = options(rollback)}),
+    events([rollback], run(Old, #{}), Config).
 
 an_adoption(Given) ->
     #{postgres := Server} = Context = quorate_ct:with_postgres(?config(context, Given)),
