@@ -317,8 +317,9 @@ static void stepped(struct node *node, struct request *request,
                           : releases_latest(registry, request->api.id));
     } else if (result->rv == ERR_BADARG) {
         refuse(node, request, "share_shrinks");
-    } else if (result->rv == ERR_CLOSED &&
-               is_rollback_done(&request->api, deployment)) {
+    } else if ((result->rv == 0 && deployment != NULL) ||
+               (result->rv == ERR_CLOSED &&
+                is_rollback_done(&request->api, deployment))) {
         answer_status(node, request, deployment);
     } else if (result->rv == ERR_CLOSED && deployment != NULL) {
         etf_put_atom(begin_refusal(node, request->api.type == API_DEPLOY_DISCARD
@@ -330,8 +331,6 @@ static void stepped(struct node *node, struct request *request,
         request_fail(node, request,
                      result->rv == ERR_STALE_REQUEST ? ERR_TIMEOUT
                                                      : result->rv);
-    } else if (deployment != NULL) {
-        answer_status(node, request, deployment);
     } else {
         results_put_ok(result_begin(node));
         request_finish(node, request);
