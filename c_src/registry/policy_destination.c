@@ -21,7 +21,7 @@ static bool split(struct bytes text, uint8_t at, struct bytes *ret_front,
 static bool has_only(struct bytes text, const char *characters)
 {
     for (size_t i = 0; i < text.size; i++) {
-        if (memchr(characters, text.data[i], strlen(characters)) == NULL) {
+        if (text.data[i] == 0 || strchr(characters, text.data[i]) == NULL) {
             return false;
         }
     }
