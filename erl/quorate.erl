@@ -593,9 +593,12 @@ state_at(Id, At, Options) -> quorate_history_client:state_at(id(Id), At, options
 revert_state(Id, At) -> revert_state(Id, At, #{}).
 
 %% @doc Restarts a sandbox with an earlier state and the timers of that state, and returns it once
-%% it runs. This is a new version, so it can be undone. Errors: those of {@link state_at/3}, and
-%% `{thinned, Nearest}' for a version that was dropped.
--spec revert_state(any_id(), at(), opts(#{timeout => time_limit()})) -> result(sandbox()).
+%% it runs. This is a new version, so it can be undone. For a time whose version may have been
+%% dropped, it takes the last kept state before that time, and logs a warning. Errors: those of
+%% {@link state_at/3}; `{badarg, future_time}'; `{thinned, Nearest}' for a version that was dropped,
+%% and with `exact' for such a time.
+-spec revert_state(any_id(), at(), opts(#{timeout => time_limit(), exact => boolean()})) ->
+          result(sandbox()).
 revert_state(Id, At, Options) -> quorate_history_client:revert(id(Id), At, options(Options)).
 
 %% @doc Sets or replaces a durable timer of the calling process's sandbox, which needs the option

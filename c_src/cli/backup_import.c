@@ -13,6 +13,7 @@
 #include "etf/writer.h"
 #include "io/sys.h"
 #include "state/coordinator.h"
+#include "state/timers.h"
 
 enum {
     WINDOW = SESSION_CALLS_MAX - 1,
@@ -126,15 +127,23 @@ static int send_record(struct pipeline *pipeline,
 {
     uint32_t position = pipeline->free[--pipeline->free_count];
     struct transfer *transfer = &pipeline->transfers[position];
+    int rv;
 
     transfer->record = *record;
     transfer->has_birth = false;
     buf_clear(&transfer->state);
     buf_put_bytes(&transfer->state, state);
-    if (buf_error(&transfer->state) != 0) {
-        return buf_error(&transfer->state);
+    rv = buf_error(&transfer->state);
+    /* The log has the time of a restore only for a whole cluster. The state in
+     * a conflict copy returns through its next owner. */
+    if (rv == 0 && pipeline->import->run == 0 &&
+        record->kind == BACKUP_SANDBOX) {
+        rv = timers_return(&transfer->state, sys_wall_ms());
     }
-    pipeline->size += state.size;
+    if (rv != 0) {
+        return rv;
+    }
+    pipeline->size += transfer->state.size;
     (void)begin_call(pipeline, "import", record, 1, 0);
     return session_send(pipeline->session, position);
 }

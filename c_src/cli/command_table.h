@@ -125,8 +125,9 @@
     ASK(STATE_SHOW, "state show", client_run, state_show_question,             \
         "ID [VERSION|TIME|AGE]", 2, ASKS, "print a state, or an earlier one",  \
         "quorate state show user-42 2026-03-01T12:00:00Z -t q1@10.0.0.1")      \
-    ASK(STATE_REVERT, "state revert", client_run, state_revert_question,       \
-        "ID VERSION|TIME|AGE", 2, ASKS, "restart with an earlier state",       \
+    ASK(STATE_REVERT, "state revert", state_revert_run, state_revert_question, \
+        "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT),                           \
+        "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
     ASK(DEPLOY_PLAN, "deploy plan", deploy_run, deploy_plan_question, "APP",   \
         1, ASKS DEPLOYS TAKES(LIMIT), "show what a deployment would do",       \
@@ -502,6 +503,10 @@
     OPTION(SANDBOX, sandbox, 0, TEXT, "ID", NULL, 0,                           \
            "only this sandbox, into a running cluster",                        \
            "`backup restore`: only this sandbox, into a running cluster")      \
+    OPTION(                                                                    \
+        EXACT, exact, 0, FLAG, NULL, NULL, 0,                                  \
+        "refuse a time whose version was dropped",                             \
+        "`state revert`: refuse a time whose version may have been dropped")   \
     OPTION(KEEP, keep, 0, NUMBER, "N", NULL, OPTIONS_LIMIT_MAX,                \
            "series to keep (default 4, at least 2)",                           \
            "`backup prune`: the number of series to keep; default 4, at "      \

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate state history`, `show` and `revert`. */
+#include "api/stored.h"
 #include "base/err.h"
+#include "cli/client.h"
 #include "cli/columns.h"
 #include "cli/commands.h"
 #include "cli/fields.h"
@@ -11,7 +13,13 @@
 #include "io/sys.h"
 
 #include "json/json.h"
+#include <stdio.h>
 #include <time.h>
+
+enum {
+    AHEAD_MS = 1000, /* of a time from another host */
+    TEXT_SIZE_MAX = 64,
+};
 
 /* --- Calls ---------------------------------------------------------------- */
 
@@ -33,11 +41,35 @@ static int read_at(struct options *options, struct buf *error)
     return state_at_put(&unused, word_at(options), sys_wall_ms(), error);
 }
 
+/* False: the command names no time. */
+static bool find_time(const struct options *options, uint64_t *ret_ms)
+{
+    struct chain_at at = {.by = CHAIN_LATEST};
+    struct buf no_text;
+    struct buf term;
+    bool is_time;
+
+    buf_init(&no_text, 0);
+    buf_init(&term, TEXT_SIZE_MAX);
+    is_time =
+        state_at_put(&term, word_at(options), sys_wall_ms(), &no_text) == 0 &&
+        stored_read_at(buf_bytes(&term), &at) == 0 && at.by == CHAIN_TIME;
+    buf_close(&term);
+    *ret_ms = at.time_ms;
+    return is_time;
+}
+
 static int read_revert(struct options *options, struct buf *error)
 {
+    uint64_t time_ms;
+
     if (options->local.word_count != 2) {
         buf_printf(error, "give the id of the sandbox, and a version, a time, "
                           "an age or `previous`");
+        return ERR_BADARG;
+    }
+    if (find_time(options, &time_ms) && time_ms > sys_wall_ms() + AHEAD_MS) {
+        buf_printf(error, "that time is in the future; check its zone");
         return ERR_BADARG;
     }
     return read_at(options, error);
@@ -213,20 +245,69 @@ static int read_state(struct bytes answer, struct bytes *ret_state,
                : ERR_MALFORMED;
 }
 
+/* Replaces the stored value of a server by its state, which is empty if it has
+ * none. Returns the `vsn` of that state as a raw term, or nothing. */
+static struct bytes unwrap_server(struct bytes *state)
+{
+    struct etf_reader reader = etf_reader_of(*state);
+    struct bytes vsn = bytes_of(NULL, 0);
+    struct bytes value;
+    uint64_t format;
+
+    if (etf_read_tuple_of(&reader, 3) != 0 ||
+        !etf_take_atom(&reader, "quorate_server") ||
+        etf_read_u64(&reader, &format) != 0 || format != 1 ||
+        etf_read_raw(&reader, &value) != 0) {
+        return vsn;
+    }
+    if (fields_find(value, "state", state) != 0 ||
+        fields_find(value, "vsn", &vsn) != 0) {
+        *state = bytes_of(NULL, 0);
+    }
+    return vsn;
+}
+
+/* The state of an isolated sandbox is stored as bytes, which no member has
+ * checked. Those that are no term are shown as they are. */
+static struct bytes unwrap_isolated(struct bytes state)
+{
+    const struct etf_limits limits = etf_limits_default(state.size);
+    struct etf_reader reader = etf_reader_of(state);
+    struct bytes bytes;
+    size_t size = 0;
+
+    if (etf_read_tuple_of(&reader, 2) != 0 ||
+        !etf_take_atom(&reader, "$quorate_isolated") ||
+        etf_read_binary(&reader, &bytes) != 0 || bytes.size < 2 ||
+        bytes.data[0] != ETF_VERSION) {
+        return state;
+    }
+    bytes = bytes_of(bytes.data + 1, bytes.size - 1);
+    return etf_validate(bytes, &limits, &size) == 0 && size == bytes.size
+               ? bytes
+               : state;
+}
+
 /* People get the state as JSON, too, under a line about its version. */
 static int render_state(struct buf *text, enum options_output output,
                         struct bytes answer)
 {
     struct bytes state;
     struct bytes about;
+    struct bytes vsn;
     int rv = read_state(answer, &state, &about);
 
     if (rv != 0) {
         return rv;
     }
+    vsn = unwrap_server(&state);
     if (output == OPTIONS_JSON) {
         buf_printf(text, "{\"schema\":\"quorate.state/1\",\"about\":");
         rv = json_put_term(text, about);
+        if (rv == 0 && vsn.size > 0) {
+            buf_printf(text, ",\"vsn\":");
+            rv = json_put_term(text, vsn);
+        }
         buf_printf(text, ",\"state\":");
     } else {
         buf_printf(text, "version ");
@@ -239,9 +320,112 @@ static int render_state(struct buf *text, enum options_output output,
                              ? "\n"
                              : "; the versions just after it were dropped\n");
     }
-    rv = rv == 0 ? json_put_term(text, state) : rv;
+    if (state.size == 0) {
+        buf_printf(text, output == OPTIONS_JSON ? "null" : "no saved state");
+    } else if (rv == 0) {
+        rv = json_put_data(text, unwrap_isolated(state));
+    }
     buf_printf(text, output == OPTIONS_JSON ? "}\n" : "\n");
     return rv == 0 ? buf_error(text) : rv;
+}
+
+/* --- A revert to a time --------------------------------------------------- */
+
+/* What the history has for the time. */
+struct nearest {
+    const struct options *options;
+    uint64_t time_ms;
+    struct buf version; /* EPOCH.SEQ and a zero; empty: there is none */
+    uint64_t written_ms;
+    bool is_exact;
+    struct buf error; /* the answer, if there is no version */
+};
+
+static void ask_history(void *arg, struct buf *out)
+{
+    put_history(out, ((const struct nearest *)arg)->options);
+}
+
+/* The rows begin with the newest version. */
+static uint32_t take_history(void *arg, struct bytes answer)
+{
+    struct nearest *nearest = (struct nearest *)arg;
+    struct etf_reader reader = etf_reader_of(answer);
+    struct etf_list list;
+    struct bytes row;
+    bool has_more = false;
+
+    if (etf_read_tuple_of(&reader, 2) != 0 || !etf_take_atom(&reader, "ok") ||
+        etf_list_begin(&reader, &list) != 0) {
+        buf_put_bytes(&nearest->error, answer);
+        return ASK_TALK_ENDS;
+    }
+    etf_put_tuple(&nearest->error, 2);
+    etf_put_atom(&nearest->error, "error");
+    etf_put_atom(&nearest->error, "not_found");
+    while (etf_list_next(&list, &has_more) == 0 && has_more &&
+           etf_read_raw(&list.element, &row) == 0) {
+        nearest->written_ms = fields_number(row, "time");
+        if (nearest->written_ms <= nearest->time_ms) {
+            (void)put_version(&nearest->version, row, "version");
+            buf_put_u8(&nearest->version, 0);
+            break;
+        }
+        nearest->is_exact = !fields_is_true(row, "after_gap");
+    }
+    return ASK_TALK_ENDS;
+}
+
+static int revert_to_nearest(const struct nearest *nearest)
+{
+    struct options options = *nearest->options;
+    bool must_be_exact = options.local.exact != 0;
+
+    if (nearest->version.size == 0) {
+        return (int)client_tell_error(&options, buf_bytes(&nearest->error));
+    }
+    if (!nearest->is_exact) {
+        (void)fprintf(
+            stderr,
+            "quorate: the versions just before that time were dropped; the "
+            "nearest is %s, which is %llu ms older%s\n",
+            (const char *)nearest->version.data,
+            (unsigned long long)(nearest->time_ms - nearest->written_ms),
+            must_be_exact
+                ? ". Nothing was reverted; name that version to take it"
+                : ". --exact refuses such a revert");
+    }
+    if (!nearest->is_exact && must_be_exact) {
+        return CLI_EXIT_CONFIG;
+    }
+    options.local.words[1] = (const char *)nearest->version.data;
+    return client_run(&options);
+}
+
+int state_revert_run(const struct options *options)
+{
+    struct nearest nearest = {.options = options, .is_exact = true};
+    const struct ask_talk talk = {
+        .put_call = ask_history, .take = take_history, .arg = &nearest};
+    struct ask_reply reply;
+    enum cli_exit code;
+    int exit_code;
+
+    if (!find_time(options, &nearest.time_ms)) {
+        return client_run(options);
+    }
+    buf_init(&nearest.version, TEXT_SIZE_MAX);
+    buf_init(&nearest.error, ASK_RESULT_SIZE_MAX);
+    ask_reply_init(&reply);
+    code = ask_talk(options, &talk, &reply);
+    if (code != CLI_EXIT_OK) {
+        client_tell_failure(options, code, buf_bytes(&reply.why));
+    }
+    exit_code = code != CLI_EXIT_OK ? (int)code : revert_to_nearest(&nearest);
+    ask_reply_close(&reply);
+    buf_close(&nearest.version);
+    buf_close(&nearest.error);
+    return exit_code;
 }
 
 const struct question state_history_question = {

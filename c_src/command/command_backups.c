@@ -12,6 +12,8 @@
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
+#include "registry/alarms.h"
+#include "registry/iterator.h"
 #include "registry/options.h"
 #include "registry/sleeping.h"
 #include "registry/tables.h"
@@ -348,6 +350,7 @@ int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
                            const struct backup_record *record)
 {
     struct registry *registry = &apply->machine->registry;
+    bool has_timers = options_have(sandbox->options, "timers");
     int rv;
 
     if (record->sandbox.status >= BACKUP_FAILED) {
@@ -355,15 +358,33 @@ int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
     }
     rv = registry_put_failures(registry, sandbox, 0, bytes_of(NULL, 0));
     ensure(rv == 0); /* clearing allocates nothing */
-    /* Only the state tells when its timers are due, so such a sandbox wakes. */
+    /* Only the state tells when its timers are due. The leader reads that since
+     * version 5 (node/backups/alarms.c); before, such a sandbox wakes. */
     if (record->sandbox.status == BACKUP_SLEEPING &&
-        !options_have(sandbox->options, "timers")) {
+        (!has_timers || apply_has_version(apply, COMMAND_VERSION_5))) {
         registry_sleep_imported(registry, sandbox);
-    } else {
-        registry_revive_sandbox(registry, sandbox);
-        apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
+        return has_timers ? registry_set_alarm(registry, sandbox, ALARM_UNREAD)
+                          : 0;
     }
+    registry_revive_sandbox(registry, sandbox);
+    apply_emit_sandbox(apply, EVENT_UNPLACED, sandbox, NULL);
     return 0;
+}
+
+/* A sandbox that has run since the leader's read has no unread alarm. */
+int apply_set_alarm(struct apply *apply)
+{
+    struct registry *registry = &apply->machine->registry;
+    struct sandbox *sandbox = registry_sandbox(registry, apply->command->id);
+    uint64_t at_ms = apply->command->backup.time_ms;
+
+    if (sandbox == NULL || sandbox->epoch != apply->command->epoch ||
+        registry_alarm_ms(registry, sandbox) != ALARM_UNREAD) {
+        return ERR_STALE_EPOCH;
+    }
+    registry_iterator_before_change(registry, &sandbox->item);
+    alarms_forget(registry, sandbox);
+    return at_ms == 0 ? 0 : registry_set_alarm(registry, sandbox, at_ms);
 }
 
 /* The record has the birth that IMPORT gave. */

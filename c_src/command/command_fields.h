@@ -140,6 +140,7 @@ struct field {
 
 #define BACKUP_RUN  U64(backup.run, 1, UINT64_MAX)
 #define BACKUP_TIME U64(backup.time_ms, 1, UINT64_MAX)
+#define ALARM_TIME  U64(backup.time_ms, 0, INT64_MAX)
 #define BACKUP_NAME BYTES(backup.name, 1, BACKUPS_NAME_SIZE_MAX)
 #define BACKUP_RESULT                                                          \
     U8(backup.job, BACKUPS_CREATE, BACKUPS_DRILL),                             \

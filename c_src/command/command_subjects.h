@@ -131,7 +131,7 @@ struct command_config {
 };
 
 /* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT
- * IMPORT_POLICIES */
+ * IMPORT_POLICIES SET_ALARM */
 struct command_backup {
     uint64_t run;     /* see struct backups */
     uint64_t time_ms; /* Unix time */

@@ -178,6 +178,8 @@
     /* Removes the record of an enforced isolation policy. */                  \
     ROW(REMOVE_POLICY, 72, 5, remove_policy, (ID), NOTHING, CHANGES)           \
     /* The records of a backup, a database or another cluster. */              \
-    ROW(IMPORT_POLICIES, 73, 5, import_policies, (POLICIES), NOTHING, CHANGES)
+    ROW(IMPORT_POLICIES, 73, 5, import_policies, (POLICIES), NOTHING, CHANGES) \
+    /* The earliest timer of a sandbox that was restored asleep. */            \
+    ROW(SET_ALARM, 74, 5, set_alarm, (ID, EPOCH, ALARM_TIME), NOTHING, CHANGES)
 
 #endif

@@ -324,8 +324,18 @@ static bool is_left_out(const struct level *level, const char *fields)
             !text_is_among(name, fields));
 }
 
+static bool put_nil(struct buf *text, struct etf_reader *reader)
+{
+    bool is_nil = etf_take_atom(reader, "nil");
+
+    if (is_nil) {
+        buf_printf(text, "null");
+    }
+    return is_nil;
+}
+
 static int walk(struct buf *text, struct level *levels, size_t level_count,
-                const char *fields)
+                const char *fields, bool has_nil)
 {
     size_t depth = 1;
     int rv = 0;
@@ -346,7 +356,7 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
             rv = put_key(text, reader);
         } else if (depth == level_count) {
             rv = ERR_LIMIT;
-        } else {
+        } else if (!has_nil || !put_nil(text, reader)) {
             rv = put_element(text, reader, &levels[depth], &has_begun);
             depth += has_begun ? 1 : 0;
         }
@@ -354,12 +364,8 @@ static int walk(struct buf *text, struct level *levels, size_t level_count,
     return rv;
 }
 
-int json_put_term(struct buf *text, struct bytes raw)
-{
-    return json_put_fields(text, raw, NULL);
-}
-
-int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
+static int put_term(struct buf *text, struct bytes raw, const char *fields,
+                    bool has_nil)
 {
     /* An answer has further levels around the deepest value. */
     const size_t level_count = ETF_DEPTH_MAX + ETF_ENVELOPE_DEPTH + 1;
@@ -374,8 +380,26 @@ int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
     }
     rv = put_element(text, &reader, &levels[0], &has_begun);
     if (rv == 0 && has_begun) {
-        rv = walk(text, levels, level_count, fields);
+        rv = walk(text, levels, level_count, fields, has_nil);
     }
     mem_free(levels);
     return rv != 0 ? rv : buf_error(text);
+}
+
+int json_put_term(struct buf *text, struct bytes raw)
+{
+    return put_term(text, raw, NULL, false);
+}
+
+int json_put_fields(struct buf *text, struct bytes raw, const char *fields)
+{
+    return put_term(text, raw, fields, false);
+}
+
+int json_put_data(struct buf *text, struct bytes raw)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+
+    return put_nil(text, &reader) ? buf_error(text)
+                                  : put_term(text, raw, NULL, true);
 }

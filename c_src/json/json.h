@@ -21,6 +21,10 @@ int json_put_term(struct buf *text, struct bytes raw) MUST_USE;
 int json_put_fields(struct buf *text, struct bytes raw,
                     const char *fields) MUST_USE;
 
+/* As json_put_term(), for the data of an application: Elixir's `nil` becomes
+ * null, too. */
+int json_put_data(struct buf *text, struct bytes raw) MUST_USE;
+
 /* Appends a string with quotes. Invalid UTF-8 is read as Latin-1. Characters
  * that control a terminal are escaped. */
 void json_put_string(struct buf *text, struct bytes bytes);

@@ -188,6 +188,7 @@ void member_turn(struct node *node)
     states_turn(node);
     controller_turn(node);
     releases_turn(node);
+    backups_turn(node);
     workers_turn(node);
     catch_up(node);
     consensus_flush(node);

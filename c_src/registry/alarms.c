@@ -6,10 +6,25 @@
 #include "base/mem.h"
 #include "registry/iterator.h"
 
+static struct heap *queue_of(struct registry *registry,
+                             const struct alarm *alarm)
+{
+    return alarm->at_ms == ALARM_UNREAD ? &registry->unread_alarms
+                                        : &registry->alarm_queue;
+}
+
+static struct alarm *first_of(const struct heap *queue)
+{
+    struct heap_node *first = heap_first(queue);
+
+    return first == NULL ? NULL : LIST_ENTRY(first, struct alarm, attempt);
+}
+
 void alarms_init(struct registry *registry, uint64_t seed)
 {
     map_init(&registry->alarms, REGISTRY_SANDBOXES_MAX, seed);
     heap_init(&registry->alarm_queue, REGISTRY_SANDBOXES_MAX);
+    heap_init(&registry->unread_alarms, REGISTRY_SANDBOXES_MAX);
 }
 
 void alarms_close(struct registry *registry)
@@ -22,6 +37,7 @@ void alarms_close(struct registry *registry)
     }
     map_close(&registry->alarms);
     heap_close(&registry->alarm_queue);
+    heap_close(&registry->unread_alarms);
 }
 
 int registry_set_alarm(struct registry *registry, struct sandbox *sandbox,
@@ -35,11 +51,12 @@ int registry_set_alarm(struct registry *registry, struct sandbox *sandbox,
     if (alarm == NULL) {
         return ERR_NOMEM;
     }
-    *alarm = (struct alarm){
-        .attempt.key = at_ms, .at_ms = at_ms, .sandbox = sandbox};
-    if (heap_put(&registry->alarm_queue, &alarm->attempt) != 0 ||
+    *alarm = (struct alarm){.attempt.key = at_ms == ALARM_UNREAD ? 0 : at_ms,
+                            .at_ms = at_ms,
+                            .sandbox = sandbox};
+    if (heap_put(queue_of(registry, alarm), &alarm->attempt) != 0 ||
         map_put(&registry->alarms, sandbox->id, alarm) != 0) {
-        heap_remove(&registry->alarm_queue, &alarm->attempt);
+        heap_remove(queue_of(registry, alarm), &alarm->attempt);
         mem_free(alarm);
         return ERR_NOMEM;
     }
@@ -54,7 +71,7 @@ void alarms_forget(struct registry *registry, struct sandbox *sandbox)
         sandbox->has_alarm ? map_remove(&registry->alarms, sandbox->id) : NULL;
 
     if (alarm != NULL) {
-        heap_remove(&registry->alarm_queue, &alarm->attempt);
+        heap_remove(queue_of(registry, alarm), &alarm->attempt);
         mem_free(alarm);
         sandbox->has_alarm = false;
     }
@@ -71,9 +88,12 @@ uint64_t registry_alarm_ms(const struct registry *registry,
 
 struct alarm *registry_next_alarm(const struct registry *registry)
 {
-    struct heap_node *first = heap_first(&registry->alarm_queue);
+    return first_of(&registry->alarm_queue);
+}
 
-    return first == NULL ? NULL : LIST_ENTRY(first, struct alarm, attempt);
+struct alarm *registry_next_unread_alarm(const struct registry *registry)
+{
+    return first_of(&registry->unread_alarms);
 }
 
 void registry_postpone_alarm(struct registry *registry, struct alarm *alarm,
@@ -81,8 +101,8 @@ void registry_postpone_alarm(struct registry *registry, struct alarm *alarm,
 {
     int rv;
 
-    heap_remove(&registry->alarm_queue, &alarm->attempt);
+    heap_remove(queue_of(registry, alarm), &alarm->attempt);
     alarm->attempt.key = attempt_ms;
-    rv = heap_put(&registry->alarm_queue, &alarm->attempt);
+    rv = heap_put(queue_of(registry, alarm), &alarm->attempt);
     ensure(rv == 0); /* its place has just become free */
 }

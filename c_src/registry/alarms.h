@@ -1,16 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0
  * When sleeping sandboxes have to wake for their timers. The timers themselves
  * are stored with the state (state/chain.h), and the owner fires them. The log
- * learns the earliest time only from the entry that lets the sandbox sleep. */
+ * learns the earliest time from the entry that lets the sandbox sleep, or after
+ * a restore from the leader, which reads the state. */
 #ifndef QUORATE_REGISTRY_ALARMS_H
 #define QUORATE_REGISTRY_ALARMS_H
 
 #include "base/attr.h"
 #include "registry/registry.h"
 
+/* The time of an alarm that only the sandbox's state knows. */
+#define ALARM_UNREAD UINT64_MAX
+
 struct alarm {
     /* Its key is when this member, as leader, proposes to wake the sandbox. It
-     * begins as `at_ms`, and is not replicated. */
+     * begins as `at_ms`, and is not replicated. Of an unread alarm it is when
+     * to read the state, by the monotonic clock, and begins as 0. */
     struct heap_node attempt;
     uint64_t at_ms; /* Unix time; at least 1 */
     struct sandbox *sandbox;
@@ -32,6 +37,7 @@ uint64_t registry_alarm_ms(const struct registry *registry,
 
 /* Returns the alarm with the earliest attempt, or NULL. */
 struct alarm *registry_next_alarm(const struct registry *registry);
+struct alarm *registry_next_unread_alarm(const struct registry *registry);
 
 void registry_postpone_alarm(struct registry *registry, struct alarm *alarm,
                              uint64_t attempt_ms);

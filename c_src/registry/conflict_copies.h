@@ -74,6 +74,17 @@ struct copy *registry_copy(const struct registry *registry, uint64_t number);
 struct copy *registry_restoring(const struct registry *registry,
                                 const struct sandbox *sandbox);
 
+/* Returns the copy that has the state of a sandbox that came with a merge, and
+ * has not started since; else NULL. */
+static inline struct copy *
+registry_copy_with_state(const struct registry *registry,
+                         const struct sandbox *sandbox)
+{
+    struct copy *copy = registry_restoring(registry, sandbox);
+
+    return copy != NULL && copy->kind == COPY_MOVES ? copy : NULL;
+}
+
 /* Returns whether the owner must end the sandbox first, because it became the
  * owner before the restore was requested. */
 bool registry_must_yield(const struct registry *registry,

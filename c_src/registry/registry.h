@@ -222,7 +222,8 @@ struct registry {
     struct list troubled; /* the same records */
     uint32_t quarantined_count;
     struct map alarms;         /* of struct alarm, by id */
-    struct heap alarm_queue;   /* the same records */
+    struct heap alarm_queue;   /* the same records, or ... */
+    struct heap unread_alarms; /* ... here, with the time ALARM_UNREAD */
     struct releases *releases; /* releases.h; owned; NULL: none was offered */
     struct registry_iterator walk;
 };

@@ -10,6 +10,7 @@ enum {
     EXTRA_REVERT = 2,
     EXTRA_RELEASE = 3,
     EXTRA_REQUIRED = 128, /* readers must know the tags from here on */
+    EXTRA_SIZE = 12, /* of the value of EXTRA_TIMERS, and of EXTRA_RELEASE */
 };
 
 #define OPERATION_INSERT UINT32_C(0x80000000)
@@ -282,4 +283,43 @@ int chain_extract(const struct chain *chain, uint32_t index, struct buf *single)
     buf_close(&turns[0]);
     buf_close(&turns[1]);
     return rv;
+}
+
+/* --- Appending ------------------------------------------------------------ */
+
+static void put_extra(struct buf *out, uint8_t tag)
+{
+    buf_put_u8(out, tag);
+    buf_put_u8(out, EXTRA_SIZE);
+}
+
+void chain_put_timers(struct buf *value, const struct chain_record *newest,
+                      struct bytes timers, uint64_t earliest_ms)
+{
+    uint32_t copy_size = newest->state_size > 0 ? 4 + 4 : 0;
+
+    buf_put_u8(value, CHAIN_FROM_PREVIOUS);
+    buf_put_u8(value, 0);
+    buf_put_u64(value, newest->version.epoch);
+    buf_put_u64(value, newest->version.seq + 1);
+    buf_put_u64(value, newest->time_ms);
+    buf_put_u32(value, newest->state_size);
+    buf_put_u32(value, (uint32_t)timers.size);
+    buf_put_u16(value,
+                newest->has_schema ? 2 * (2 + EXTRA_SIZE) : 2 + EXTRA_SIZE);
+    buf_put_u32(value, copy_size + 4 + (uint32_t)timers.size);
+    put_extra(value, EXTRA_TIMERS);
+    buf_put_u32(value, newest->timer_count);
+    buf_put_u64(value, earliest_ms);
+    if (newest->has_schema) {
+        put_extra(value, EXTRA_RELEASE);
+        buf_put_u64(value, newest->deployment);
+        buf_put_u32(value, newest->schema);
+    }
+    if (copy_size > 0) {
+        buf_put_u32(value, newest->state_size);
+        buf_put_u32(value, 0);
+    }
+    buf_put_u32(value, OPERATION_INSERT | (uint32_t)timers.size);
+    buf_put_bytes(value, timers);
 }

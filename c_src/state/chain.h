@@ -24,6 +24,7 @@ enum {
     CHAIN_MARK = 0xC8,
     CHAIN_RECORDS_MAX = 256,
     CHAIN_SIZE_MAX = 64 * 1024 * 1024, /* bytes; also of each content */
+    CHAIN_SINGLE_SIZE_MAX = CHAIN_SIZE_MAX + 128 * 1024, /* chain_extract() */
 };
 
 enum chain_kind { CHAIN_WHOLE, CHAIN_FROM_PREVIOUS, CHAIN_FROM_NEXT };
@@ -80,5 +81,11 @@ uint64_t chain_work(const struct chain *chain, uint32_t index);
  * whole and comes last. ERR_CORRUPT, ERR_NOMEM, ERR_LIMIT. */
 int chain_extract(const struct chain *chain, uint32_t index,
                   struct buf *single) MUST_USE;
+
+/* Appends a record to a chain whose newest record is `newest`: the same state
+ * with as many timers, which are an external term. Reads no bytes of `newest`.
+ */
+void chain_put_timers(struct buf *value, const struct chain_record *newest,
+                      struct bytes timers, uint64_t earliest_ms);
 
 #endif

@@ -76,6 +76,7 @@ struct state_request {
     bool
         asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
+    bool has_task;  /* READ: no call waits for it; see `is_upkeep` */
     bool is_plain;  /* WRITE: for the state_home_cb; no chain (state/chain.h) */
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
     uint64_t granted; /* MOVE: the state's epoch when the move began, or a later
@@ -115,7 +116,7 @@ struct state_completion {
     struct state_version found; /* SEAL: the newest version of a majority */
     uint64_t found_home;        /* the replica set that `found` was sent to */
     uint64_t home;              /* the replica set that has answered */
-    bool is_upkeep;             /* `only_version` or `is_repair` */
+    bool is_upkeep;             /* `only_version`, `is_repair` or `has_task` */
     bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
     struct blob *blob;          /* holds `value`; NULL: not in a blob */

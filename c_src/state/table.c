@@ -213,7 +213,8 @@ void table_complete(struct state_table *table, struct operation *operation,
         .home = operation->request.home,
         .is_upkeep =
             operation->request.type == STATE_READ &&
-            (operation->request.only_version || operation->request.is_repair),
+            (operation->request.only_version || operation->request.is_repair ||
+             operation->request.has_task),
         .has_value = has_value};
     if (has_value) {
         completion->value = operation->blob != NULL

@@ -6,7 +6,7 @@
 -compile({no_auto_import, [size/1]}).
 
 -export([magic/0, is_chained/1, encode/1, size/1, decode/1, describe/1]).
--export([extras/2, release_extra/2]).
+-export([extras/2, release_extra/2, mark_deleted/1, is_deleted/1]).
 
 -export_type([head/0, body/0, entry/0]).
 
@@ -24,6 +24,7 @@
 -define(TIMERS, 1).
 -define(REVERT, 2).
 -define(RELEASE, 3).
+-define(DELETED, 4).
 %% Readers must know the tags of extras from here on.
 -define(REQUIRED, 128).
 
@@ -68,6 +69,18 @@ extras(Timers, {Epoch, Seq}) ->
 -spec release_extra(non_neg_integer(), non_neg_integer() | none) -> binary().
 release_extra(_, none) -> <<>>;
 release_extra(Deployment, Schema) -> <<?RELEASE, 12, Deployment:64, Schema:32>>.
+
+%% @doc Marks a version of a deleted server, which stays only as long as it is pinned.
+-spec mark_deleted(head()) -> head().
+mark_deleted(#{extras := Extras} = Head) ->
+    case is_deleted(Head) of
+        true -> Head;
+        false -> Head#{extras := <<Extras/binary, ?DELETED, 0>>}
+    end.
+
+-spec is_deleted(head()) -> boolean().
+is_deleted(#{extras := Extras}) ->
+    lists:member(?DELETED, [Tag || <<Tag, Size, _:Size/binary>> <= Extras]).
 
 %% @doc Returns what {@link quorate:state_history/1} says of a record.
 -spec describe(head()) -> quorate:state_version().

@@ -29,7 +29,8 @@
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {finding, timer | load, binary() | earlier | clear}
-                 | {server_write, {Vsn :: non_neg_integer(), Size :: pos_integer()} | none,
+                 | {server_write,
+                    {Vsn :: non_neg_integer(), Size :: pos_integer()} | none | deleted,
                     [timer()], DeleteAfter :: quorate_timers:timer() | none}
                  | {connect, Host :: binary(), inet:port_number(), Ms :: non_neg_integer()}
                  | {function, Name :: binary(), Ms :: pos_integer()}.
@@ -143,7 +144,7 @@ is_time(At) -> is_integer(At) andalso At > 0 andalso At =< ?TIME_MAX.
 is_server_state({Vsn, Size}, TailSize) ->
     ?IS_COUNT(Vsn) andalso ?IS_COUNT(Size) andalso Size =< TailSize;
 is_server_state(State, _) ->
-    State =:= none.
+    State =:= none orelse State =:= deleted.
 
 is_delete_after({At, Ms, Failures}) ->
     is_time(At) andalso ?IS_COUNT(Ms) andalso ?IS_COUNT(Failures);

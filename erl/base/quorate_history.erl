@@ -13,7 +13,7 @@
 -compile({no_auto_import, [size/1]}).
 
 -export([is_option/1, limits/1, open/3, configure/2, newest/1, add/4, is_to_compact/2, compact/2]).
--export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2]).
+-export([size/1, bytes_from/2, heads/1, content/2, content_max/0, pin/2, empty/2, forget/1]).
 
 -export_type([history/0, limits/0, stored/0, content/0, pinned/0]).
 
@@ -97,6 +97,11 @@ configure(Limits, History) -> History#history{limits = Limits, is_due = true}.
 -spec pin([pinned()], history()) -> history().
 pin(Pinned, History) -> History#history{pinned = Pinned, is_due = true}.
 
+%% @doc Drops all earlier versions that are not pinned, with the next write.
+-spec forget(history()) -> history().
+forget(#history{newest = {Head, Content}} = History) ->
+    History#history{newest = {Head#{after_gap := true}, Content}, older = [], is_due = true}.
+
 %% @doc Returns a version without a state.
 -spec empty(quorate:version(), Now :: integer()) -> pinned().
 empty(Version, Now) -> {head(Version, Now, {<<>>, <<>>}, <<>>), {<<>>, <<>>}}.
@@ -135,7 +140,8 @@ is_to_compact(Now, #history{newest = {_, Content}, compacted = {Size, At}} = His
 
 %% @doc Stores the newest version whole, and thins the earlier ones.
 -spec compact(Now :: integer(), history()) -> history().
-compact(Now, #history{limits = Limits, newest = {Head, Content}, older = Older} = History) ->
+compact(Now, #history{limits = Limits, newest = {Head, Content}, older = All} = History) ->
+    Older = lists:takewhile(fun({Each, _}) -> not quorate_chain:is_deleted(Each) end, All),
     Whole = {Head, {whole, Content}},
     Pinned = [{Each#{after_gap := true}, {whole, join(Bytes)}}
               || {Each, Bytes} <- History#history.pinned],

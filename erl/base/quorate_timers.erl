@@ -80,11 +80,12 @@ change(Changes, Timers) ->
                  (Key, Timer, All) -> All#{Key => Timer}
               end, Timers, Changes).
 
-%% @doc Returns the timers with which an earlier state is restored. The time of a server's
-%% `delete_after' begins again, or the restored state might be deleted at once.
+%% @doc The rule for an earlier state that returns at `Now', by a revert, a rollback, a restore, an
+%% adoption or a merge. Its timers return as they were, so overdue timers fire. Only the time of a
+%% server's `delete_after' begins again. state/timers.h does the same for states without an owner.
 -spec restored(Now :: integer(), timers()) -> timers().
-restored(Now, #{'$delete_after' := {At, Ms, _}} = Timers) when is_integer(Ms) ->
-    Timers#{'$delete_after' := {max(At, Now + Ms), Ms, 0}};
+restored(Now, #{'$delete_after' := {At, Ms, _}} = Timers) when is_integer(Ms), At < Now + Ms ->
+    Timers#{'$delete_after' := {Now + Ms, Ms, 0}};
 restored(_, Timers) ->
     Timers.
 

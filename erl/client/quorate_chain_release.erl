@@ -9,10 +9,11 @@
 %% <li>The record with which a deployment began, its base, stays until that is finished.</li>
 %% </ul>
 %%
-%% The newest record of a reverted deployment stays, too, until an operator discards it.
+%% The newest record of a reverted deployment stays, too, until an operator discards it, or its
+%% server is deleted.
 -module(quorate_chain_release).
 
--export([new/1, open/2, base/2, pin/3, fit/3, extras/1, deployment/1, has_pins/1]).
+-export([new/1, open/2, base/2, pin/3, fit/3, forget/2, extras/1, deployment/1, has_pins/1]).
 -export([check/2, origin/1]).
 
 -export_type([release/0]).
@@ -43,18 +44,12 @@ new(Id) ->
 -spec open(quorate_history:stored(), Now :: integer()) -> quorate_history:history().
 open(Stored, Now) -> quorate_history:open(Stored, #{max_age => infinity}, Now).
 
-%% @doc If the newest record is reverted, returns the content to go back to, and the extras of the
-%% record for that. It belongs to no deployment.
--spec base(quorate_history:history(), release()) -> {quorate_history:content(), binary()} | none.
+%% @doc If the newest record is reverted, returns the record to go back to.
+-spec base(quorate_history:history(), release()) -> quorate_history:pinned() | none.
 base(History, #release{reverted = Reverted}) ->
     case first(fun(Number) -> not lists:member(Number, Reverted) end, History) of
-        [{Place, #{version := Version} = Head}] when Place > 1 ->
-            {_, Timers} = Content = quorate_history:content(Place, History),
-            Schema = maps:get(schema, quorate_chain:describe(Head), none),
-            {Content, <<(quorate_chain:extras(quorate_timers:decode(Timers), Version))/binary,
-                        (quorate_chain:release_extra(0, Schema))/binary>>};
-        _ ->
-            none
+        [{Place, Head}] when Place > 1 -> {Head, quorate_history:content(Place, History)};
+        _ -> none
     end.
 
 %% @doc Finds the records that must stay. A sandbox without a record gets an empty base, so a
@@ -93,6 +88,15 @@ fit(Size, History, #release{id = Id, pins = [_ | _] = Before} = Release) ->
     end;
 fit(_, History, Release) ->
     {ok, History, Release}.
+
+%% @doc For a deleted server: releases all but the base, which then stays no longer than its pin.
+-spec forget(quorate_history:history(), release() | none) ->
+          {quorate_history:history(), release() | none}.
+forget(History, #release{pins = Pins} = Release) ->
+    with_pins([{Why, {quorate_chain:mark_deleted(Head), Content}}
+               || {{base, _} = Why, {Head, Content}} <- Pins], History, Release);
+forget(History, none) ->
+    {History, none}.
 
 %% @doc Returns the extra of a new record.
 -spec extras(release() | none) -> binary().

@@ -17,12 +17,13 @@
 -export([open/4, load/4, read/3, configure/2, encode/1]).
 -export([state/1, version/1, is_at/2, timers/1, has_timers/1, is_dirty/1, written/1]).
 -export([origin/1, check/2, has_pins/1]).
--export([put/2, adopt/2, supersede/1, flush/2]).
+-export([put/2, restored/2, adopt/2, supersede/1, flush/2]).
 
 -export_type([store/0, change/0]).
 
 %% A missing key stays as it is. `state' is from {@link encode/1}, or empty for no state.
--type change() :: #{state => binary(), timers => quorate_timers:timers(),
+%% `deleted' drops all earlier versions, except the base of an open deployment.
+-type change() :: #{state => binary(), timers => quorate_timers:timers(), deleted => true,
                     reverted_to => quorate:version(), seq => pos_integer()}.
 -type base() :: {Seq :: pos_integer(), Size :: pos_integer(), Crc :: non_neg_integer()}.
 
@@ -67,7 +68,8 @@ open(Id, Epoch, Options, Stored) ->
                    version = case Stored of {Version, _} -> Version; none -> undefined end},
     _ = [quorate_node_table:raise(Counters, begun, Seq) || {{E, Seq}, _} <- [Stored], E =:= Epoch],
     ok = publish(Store),
-    configure(Options, pin(revert(Store))).
+    configure(Options, pin(return(quorate_chain_return:rollback(unix_ms(), History, Release),
+                                  Store))).
 
 %% @doc Begins with the value of the replicas, after it has given the sandbox those of the `Wanted'
 %% options that it lacks. The members answer once no plain write can be acknowledged any more.
@@ -171,6 +173,12 @@ put(#{seq := Seq} = Change, #store{epoch = Epoch, version = {Epoch, Last}} = Sto
     end;
 put(#{timers := Timers}, #store{has_timers = false}) when map_size(Timers) > 0 ->
     {error, {badarg, no_timers}};
+put(#{deleted := true} = Change, #store{history = History, release = Release} = Store) ->
+    {Pinned, Next} = quorate_chain_release:forget(History, Release),
+    case put(maps:remove(deleted, Change), Store#store{history = Pinned, release = Next}) of
+        {ok, Added} -> {ok, Added#store{history = quorate_history:forget(Added#store.history)}};
+        {error, Reason} -> {error, Reason}
+    end;
 put(Change, #store{timers = Before} = Store) ->
     {OldState, OldTimers} = content(Store),
     State = maps:get(state, Change, OldState),
@@ -191,6 +199,11 @@ put(Change, #store{timers = Before} = Store) ->
         {error, Limit} ->
             {error, {badarg, Limit}}
     end.
+
+%% @doc Follows the restore or the adoption of the cluster at that time; 0: there was none.
+-spec restored(UnixMs :: non_neg_integer(), store()) -> store().
+restored(0, Store) -> Store;
+restored(At, Store) -> return(quorate_chain_return:restore(At, Store#store.history), Store).
 
 %% @doc Takes over a chain from another cluster with its history, if there is none here yet.
 -spec adopt(quorate_history:history(), store()) -> {ok, store()} | exists.
@@ -264,15 +277,10 @@ publish(#store{counters = Counters, status = acknowledged, timers = Timers}) ->
 publish(#store{counters = Counters}) ->
     quorate_node_table:put_alarm(Counters, unknown).
 
-revert(#store{release = none} = Store) ->
-    Store;
-revert(#store{history = History, release = Release} = Store) ->
-    case quorate_chain_release:base(History, Release) of
-        {{_, Timers} = Content, Extras} ->
-            add(Content, #{}, Extras, Store#store{timers = quorate_timers:decode(Timers)});
-        none ->
-            Store
-    end.
+return({{_, Timers} = Content, Extras}, Store) ->
+    add(Content, #{}, Extras, Store#store{timers = quorate_timers:decode(Timers)});
+return(none, Store) ->
+    Store.
 
 pin(#store{release = none} = Store) ->
     Store;

@@ -3,7 +3,10 @@
 %% @doc The calls about earlier states and timers, which the members answer.
 -module(quorate_history_client).
 
--export([versions/2, state_at/3, revert/3, timers/2]).
+-export([versions/2, state_at/3, revert/3, timers/2, check_revert/3]).
+
+%% How far a time may be ahead of this node's clock, since it may come from another node.
+-define(AHEAD_MS, 1000).
 
 %% @doc See {@link quorate:state_history/1}.
 -spec versions(quorate:any_id(), map()) -> quorate:result([quorate:state_version()]).
@@ -16,9 +19,40 @@ state_at(Id, At, Options) -> read(state_at, [Id, at(At)], Options).
 
 %% @doc See {@link quorate:revert_state/2}.
 -spec revert(quorate:any_id(), quorate:at(), map()) -> quorate:result(quorate:sandbox()).
-revert(Id, At, Options) ->
-    known(quorate_client:once(state_replicator, revert_state, [Id, at(At), Options],
-                              quorate_client:timeout(Options))).
+revert(Id, At, Given) ->
+    case check_revert(Id, At, Given) of
+        {ok, Checked, Options} ->
+            known(quorate_client:once(state_replicator, revert_state, [Id, Checked, Options],
+                                      quorate_client:timeout(Options)));
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc Checks a revert to a time. If the version of that time may have been dropped, it warns, or
+%% refuses with the option `exact'. Returns what to revert to, and the other options.
+-spec check_revert(quorate:any_id(), quorate:at(), map()) ->
+          {ok, quorate:at(), map()} | {error, quorate:reason()}.
+check_revert(_, _, Given) when not is_map(Given) ->
+    {error, {badarg, options}};
+check_revert(Id, At, Given) ->
+    Options = maps:remove(exact, Given),
+    Latest = os:system_time(millisecond) + ?AHEAD_MS,
+    case {at(At), maps:get(exact, Given, false)} of
+        {_, Exact} when not is_boolean(Exact) ->
+            {error, {badarg, exact}};
+        {{time, Ms}, _} when is_integer(Ms), Ms > Latest ->
+            {error, {badarg, future_time}};
+        {{time, Ms}, Exact} when is_integer(Ms), Ms >= 0 ->
+            case version_at(Id, Ms, Options) of
+                {ok, Version} when Exact -> {ok, Version, Options};
+                {ok, _} -> {ok, {time, Ms}, Options};
+                {thinned, #{version := Version}} when Exact -> {error, {thinned, Version}};
+                {thinned, Row} -> ok = warn_thinned(Id, Ms, Row), {ok, {time, Ms}, Options};
+                {error, Reason} -> {error, Reason}
+            end;
+        {Other, _} ->
+            {ok, Other, Options}
+    end.
 
 %% @doc See {@link quorate:timers/1}.
 -spec timers(quorate:any_id(), map()) -> quorate:result([quorate:timer()]).
@@ -32,6 +66,24 @@ timers(Id, Options) ->
 
 read(Function, Args, Options) ->
     known(quorate_client:read(state_replicator, Function, Args ++ [Options], Options)).
+
+version_at(Id, Ms, Options) ->
+    case versions(Id, Options) of
+        {ok, Rows} ->
+            {Later, Earlier} = lists:splitwith(fun(#{time := Time}) -> Time > Ms end, Rows),
+            case {lists:reverse(Later), Earlier} of
+                {_, []} -> {error, not_found};
+                {[#{after_gap := true} | _], [Row | _]} -> {thinned, Row};
+                {_, [#{version := Version} | _]} -> {ok, Version}
+            end;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+warn_thinned(Id, Ms, #{version := {Epoch, Seq}, time := Time}) ->
+    logger:warning("quorate: the revert of ~ts takes version ~b.~b, which is ~b ms older than the "
+                   "given time, because the versions after it were dropped; the option `exact' "
+                   "refuses such a revert", [Id, Epoch, Seq, Ms - Time]).
 
 known({error, {undef, _}}) -> {error, unsupported};
 known(Answer) -> Answer.

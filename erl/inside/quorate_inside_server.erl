@@ -5,7 +5,7 @@
 %% quorate_server_findings; the worker runs the real ones (quorate_isolated_store).
 -module(quorate_inside_server).
 
--export([new/1, timers/1, has_pins/1, configure/2, write/4]).
+-export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
 -export([state/1, begin_timer/3]).
 -export([relocate/3, follow/4, may_run/4, count_failure/1, put_tasks/2]).
 -export([call/3, cast/3, delete/2]).
@@ -32,18 +32,21 @@ timers(inside) ->
                      setelement(2, Timer, quorate_untrusted:trust(element(2, Timer)))}
                     || {Key, Timer} <- maps:to_list(map_get(timers, quorate_inside:about()))]).
 
--spec has_pins(inside) -> boolean().
-has_pins(inside) -> quorate_inside:request(has_pins, <<>>).
+-spec has_pins(inside | deleted) -> boolean().
+has_pins(_) -> quorate_inside:request(has_pins, <<>>).
 
--spec configure(map(), inside) -> inside.
-configure(_, inside) -> inside.
+-spec configure(map(), Storage) -> Storage.
+configure(_, Storage) -> Storage.
 
--spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), inside) ->
+-spec delete_history(inside | deleted) -> deleted.
+delete_history(_) -> deleted.
+
+-spec write({quorate_server, 1, map()}, pos_integer(), quorate_timers:timers(), inside | deleted) ->
           {ok, inside} | {refused, term()}.
-write({quorate_server, 1, Value}, _, All, inside) ->
+write({quorate_server, 1, Value}, _, All, Storage) ->
     Keys = [Key || Key <- [state, requests], is_map_key(Key, Value)],
     case quorate_inside_state:encode([map_get(Key, Value) || Key <- Keys], forms()) of
-        {ok, Parts} -> send(Value, maps:from_list(lists:zip(Keys, Parts)), All, inside);
+        {ok, Parts} -> send(Value, maps:from_list(lists:zip(Keys, Parts)), All, Storage);
         error -> {refused, {limit, size}}
     end.
 
@@ -54,10 +57,11 @@ forms() ->
         false -> 1
     end.
 
-send(Value, Parts, All, inside) ->
+send(Value, Parts, All, Storage) ->
     [State, Requests] = [maps:get(Key, Parts, <<>>) || Key <- [state, requests]],
     Head = case Value of
                #{state := _, vsn := Vsn} -> {Vsn, byte_size(State)};
+               #{} when Storage =:= deleted -> deleted;
                #{} -> none
            end,
     case quorate_frame:timers(maps:remove(?DELETE_AFTER, All)) of

@@ -67,6 +67,13 @@ carry_out({timers, Timers}, _, #store{id = Id, epoch = Epoch} = Store) ->
     {quorate_writer:change_timers(Id, Epoch, changes(Timers, Store)), Store};
 carry_out({write, _, _, _}, _, Store) ->
     {{error, not_owner}, Store};
+carry_out({server_write, deleted, Timers, DeleteAfter}, Bytes,
+          #store{server = {Storage, Module}} = Store) ->
+    Deleting = Store#store{server = {quorate_server_storage:delete_history(Storage), Module}},
+    case carry_out({server_write, none, Timers, DeleteAfter}, Bytes, Deleting) of
+        {ok, Written} -> {ok, Written};
+        {Refused, _} -> {Refused, Store}
+    end;
 carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
           #store{id = Id, server = {Storage, Module}} = Store) ->
     Value = server_value(State, Bytes),
@@ -168,7 +175,7 @@ publish(#store{id = Id, passed = Passed, taken = Taken} = Store) ->
     Store.
 
 delete(Requests, Before) ->
-    case carry_out({server_write, none, [], none}, Requests, Before) of
+    case carry_out({server_write, deleted, [], none}, Requests, Before) of
         {ok, #store{server = {Storage, _}} = Store} ->
             {ok, case Requests =:= <<>> andalso not quorate_server_storage:has_pins(Storage) of
                      true -> {shutdown, quorate_delete};

@@ -4,7 +4,7 @@
 %% a sandbox from another cluster. A part of quorate_conflict.
 -module(quorate_chain_copy).
 
--export([open/3, to_keep/2, take/3]).
+-export([open/3, to_keep/2, take/3, merge/3, timers/1]).
 
 %% @doc Returns the state in a copy, and its chain unless it is a plain state. Throws `unreadable'.
 -spec open(quorate:id(), {quorate:version(), binary()}, Options :: map()) ->
@@ -44,14 +44,34 @@ take(History, #{revert := Version}, Store) ->
 take(History, _, Store) ->
     case quorate_chain_store:adopt(History, Store) of
         {ok, Adopted} ->
-            Timers = quorate_chain_store:timers(Adopted),
-            case restored(Timers) of
-                Timers -> {ok, Adopted};
-                _ -> put_newest(#{}, History, Adopted)
-            end;
+            {ok, quorate_chain_store:restored(unix_ms(), Adopted)};
         exists ->
             put_newest(#{}, History, Store)
     end.
+
+%% @doc Makes a state that a policy has merged of both sides the next version. It gets the timers of
+%% both; for the same key, that of the owner.
+-spec merge(State :: term(), quorate_history:history() | none, quorate_chain_store:store()) ->
+          {ok, quorate_chain_store:store()} | {error, quorate:reason()}.
+merge(State, History, Store) ->
+    Change = #{state => quorate_chain_store:encode(State)},
+    Both = maps:merge(timers(History, Store), quorate_chain_store:timers(Store)),
+    case quorate_chain_store:put(Change#{timers => Both}, Store) of
+        {error, {badarg, {limit, timers}}} ->
+            logger:warning("quorate: a merged state keeps only the timers of its owner, because "
+                           "those of both sides exceed the limit; the conflict copy has the rest"),
+            quorate_chain_store:put(Change, Store);
+        Put ->
+            Put
+    end.
+
+%% @doc Returns the timers with which the state of a copy returns.
+-spec timers(quorate_history:history() | none) -> quorate_timers:timers().
+timers(none) ->
+    #{};
+timers(History) ->
+    {_, {_, Bytes}} = quorate_history:newest(History),
+    quorate_timers:restored(unix_ms(), quorate_timers:decode(Bytes)).
 
 %% Internals
 
@@ -62,7 +82,7 @@ history(Release, Stored, Limits) ->
     History = quorate_chain_release:open(Stored, 0),
     {{Epoch, Seq}, _} = quorate_history:newest(History),
     quorate_history:configure(
-      Limits, case quorate_chain_release:base(History, Release) of
+      Limits, case quorate_chain_return:rollback(unix_ms(), History, Release) of
                   {Base, Extras} ->
                       quorate_history:add({{Epoch, Seq + 1}, 0}, Base, Extras, History);
                   none -> History
@@ -76,12 +96,14 @@ state(Bytes) ->
         State -> {ok, State}
     end.
 
-restored(Timers) -> quorate_timers:restored(os:system_time(millisecond), Timers).
+unix_ms() -> os:system_time(millisecond).
+
+timers(History, Store) ->
+    case quorate_chain_store:has_timers(Store) of
+        true -> timers(History);
+        false -> #{}
+    end.
 
 put_newest(Change, History, Store) ->
-    {_, {State, Bytes}} = quorate_history:newest(History),
-    Timers = case quorate_chain_store:has_timers(Store) of
-                 true -> restored(quorate_timers:decode(Bytes));
-                 false -> #{}
-             end,
-    quorate_chain_store:put(Change#{state => State, timers => Timers}, Store).
+    {_, {State, _}} = quorate_history:newest(History),
+    quorate_chain_store:put(Change#{state => State, timers => timers(History, Store)}, Store).

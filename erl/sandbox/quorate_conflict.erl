@@ -95,15 +95,16 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
     try
         {Given, Read} = read_copy(Beginning),
         Record = record(Id, Copy, until(?RESTORE_MS)),
-        Owner = #{epoch => owner_epoch(Record, Version), state => Registered},
-        Other = #{epoch => maps:get(epoch, Record), state => Given},
+        Owner = #{epoch => owner_epoch(Record, Version), state => saved(Registered, Beginning)},
+        Other = #{epoch => maps:get(epoch, Record), state => saved(Given, Beginning)},
         {{Kept, Outcome}, Chain} =
             case check_origin(Beginning, Record, Read) of
                 ok -> {choose(Beginning, Owner, Other), Read};
                 Why -> {{registered, #{kept => registered, why => text(Why)}}, none}
             end,
         _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner),
-        Begun = write(Kept, {Chain, Record, Given}, Beginning),
+        {Taken, Able} = allow_timers(Kept, Chain, Beginning),
+        Begun = write(Kept, {Taken, Record, Given}, Able),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
                    until(?RESTORE_MS)),
         _ = is_needless(Record, Other, Kept, Owner) andalso
@@ -178,6 +179,41 @@ read_copy(#{id := Id, copy := Copy, chain := _, options := Options}) ->
 read_copy(#{id := Id, copy := Copy}) ->
     {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
     {given(Stored), none}.
+
+%% A server that was only read, or was deleted, stores no more than its request ids.
+saved({ok, {quorate_server, 1, #{} = Value}}, #{how := resolve})
+  when not is_map_key(state, Value) ->
+    undefined;
+saved(State, _) ->
+    State.
+
+%% A server adds the options `timers' and `periodic_timers' when it needs them, also for the timers
+%% of a copy. A sandbox that has just come with a merge has the options of its copy.
+allow_timers(_, Chain, #{how := take, recovered := {undefined, _}} = Beginning) ->
+    {Chain, Beginning};
+allow_timers({value, {ok, {quorate_server, _, _}}}, Chain, Beginning) ->
+    #{id := Id, epoch := Epoch, options := Options} = Beginning,
+    Whole = try Chain =:= none andalso not is_map_key(timers, Options)
+                andalso read_copy(Beginning#{chain => none}) of
+                {_, Read} -> Read;
+                false -> Chain
+            catch
+                throw:unsupported -> none
+            end,
+    Timers = quorate_chain_copy:timers(Whole),
+    Needed = [timers || map_size(Timers) > 0]
+             ++ [periodic_timers || quorate_timers:has_periodic(Timers)],
+    case Needed -- maps:keys(Options) of
+        [] ->
+            {Chain, Beginning};
+        Lacking ->
+            Wanted = maps:from_keys(Lacking, true),
+            Load = fun(Ms) -> quorate_chain_store:load(Id, Epoch, Wanted, Ms) end,
+            {ok, Store, _} = carry(Load, until(?RESTORE_MS)),
+            {Whole, Beginning#{chain => Store}}
+    end;
+allow_timers(_, Chain, Beginning) ->
+    {Chain, Beginning}.
 
 record(Id, Copy, Until) ->
     Rows = again(copies, [Id], Until),
@@ -327,8 +363,7 @@ write(Kept, {Chain, Record, Given}, #{chain := Store, how := How}) ->
                  orelse (How =:= take andalso quorate_chain_store:version(Store) =:= undefined)),
     Put = case {IsTaken, Kept} of
               {true, _} -> quorate_chain_copy:take(Chain, maps:get(about, Record), Store);
-              {_, {value, {ok, State}}} ->
-                  quorate_chain_store:put(#{state => quorate_chain_store:encode(State)}, Store);
+              {_, {value, {ok, State}}} -> quorate_chain_copy:merge(State, Chain, Store);
               {_, registered} -> {ok, Store}
           end,
     {chain, flush(Put, ?CALL_MS)};

@@ -31,6 +31,7 @@
 -type order() :: #{spec := binary(), options := binary(),
                    state := none | {quorate:version(), binary()},
                    state_lost => true, restore => none | {pos_integer(), take | resolve},
+                   restored_at => pos_integer(), % Unix time of the cluster's restore or adoption
                    deployment => quorate_deployments:order(), traceparent => binary(),
                    has_crashed => true}.
 
@@ -260,10 +261,10 @@ handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State
 
 %% Internals: the child
 
-read(#{spec := Spec, options := Bytes, state := Stored} = Order, #state{id = Id, epoch = Epoch}) ->
+read(#{spec := Spec, options := Bytes} = Order, #state{id = Id, epoch = Epoch}) ->
     Options = quorate_etf:decode(Bytes),
     ok = quorate_deployments:grant(Id, Options, maps:get(deployment, Order, none)),
-    {quorate_etf:decode(Spec), Options, quorate_storage:open(Id, Epoch, Options, Stored),
+    {quorate_etf:decode(Spec), Options, quorate_storage:open(Id, Epoch, Options, Order),
      maps:get(restore, Order, none)}.
 
 start(Spec, Options, From, State) ->

@@ -19,10 +19,12 @@
 
 %% @doc Reads the state in a start order. Raises `badarg' if this node can't, and throws
 %% `{failed, Reason}' if the child must not get it.
--spec open(quorate:id(), quorate:epoch(), map(), quorate_history:stored()) -> start().
-open(Id, Epoch, Options, Stored) ->
+-spec open(quorate:id(), quorate:epoch(), map(), Order :: map()) -> start().
+open(Id, Epoch, Options, #{state := Stored} = Order) ->
     case {Epoch > 0 andalso quorate_chain:is_chained(Options), Stored} of
-        {true, _} -> {chain, admit(quorate_chain_store:open(Id, Epoch, Options, Stored))};
+        {true, _} ->
+            Store = quorate_chain_store:open(Id, Epoch, Options, Stored),
+            {chain, admit(quorate_chain_store:restored(maps:get(restored_at, Order, 0), Store))};
         {false, none} -> {undefined, undefined};
         {false, {Version, Value}} -> {{ok, quorate_etf:decode(Value)}, Version}
     end.
@@ -117,7 +119,7 @@ close(Id, Epoch) ->
 
 %% Internals
 
-%% A state that goes back after a rollback is written before the child sees it.
+%% A state that returns after a rollback or a restore is written before the child sees it.
 admit(Opened) ->
     case quorate_chain_store:flush(?REVERT_MS, Opened) of
         {ok, Store} ->

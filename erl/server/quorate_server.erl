@@ -167,8 +167,9 @@ revert(Server, At) -> revert(Server, At, #{}).
 
 %% @doc Restarts a server with an earlier state and its timers; see {@link quorate:revert_state/3}.
 %% The timeout is for the restart. It is 60,000 ms by default, since an isolated server has to boot
-%% a virtual machine.
--spec revert(server(), quorate:at(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+%% a virtual machine. `exact' refuses a time whose version may have been dropped.
+-spec revert(server(), quorate:at(),
+             timeout() | quorate:opts(#{timeout => timeout(), exact => boolean()})) ->
           ok | {error, reason()}.
 revert(Server, At, Timeout) when is_integer(Timeout); Timeout =:= infinity ->
     revert(Server, At, #{timeout => Timeout});
@@ -178,11 +179,16 @@ revert(Server, At, Given) ->
         _ -> {error, {badarg, options}}
     end.
 
-revert_to(Server, At, Options) ->
+revert_to(Server, At, Given) ->
+    case with_id(Server, fun(Id) -> quorate_history_client:check_revert(Id, At, Given) end) of
+        {ok, Checked, Options} -> revert_to_version(Server, Checked, Options);
+        {error, Reason} -> {error, Reason}
+    end.
+
+revert_to_version(Server, At, Options) ->
     %% A server without a state would be removed with its history.
     case state_at(Server, At) of
-        {ok, _, #{version := Found, exact := false}}
-          when is_integer(element(1, At)); is_map_key(version, At) ->
+        {ok, _, #{version := Found, exact := false}} when is_integer(element(1, At)) ->
             {error, {thinned, Found}};
         {ok, _, #{version := Version}} ->
             case quorate:revert_state(id(Server), Version, Options) of

@@ -7,7 +7,7 @@
 %% (quorate_chain_store).
 -module(quorate_server_storage).
 
--export([new/1, timers/1, has_pins/1, configure/2, write/4]).
+-export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
 -export([state/1, write_timers/2]).
 
 -export_type([storage/0]).
@@ -17,6 +17,7 @@
                   chain :: quorate_chain_store:store() | none,
                   history = #{} :: #{history => quorate:history_limits()}, % of the code
                   may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
+                  change = #{} :: #{deleted => true},                    % of the next write
                   may_patch = true :: boolean()}). % false: the cluster or its worker is too old
 
 -opaque storage() :: #storage{}.
@@ -52,6 +53,10 @@ has_pins(#storage{chain = Chain}) -> quorate_chain_store:has_pins(Chain).
 -spec configure(quorate_server_options:options(), storage()) -> storage().
 configure(Options, Storage) ->
     with_history(Storage#storage{history = maps:with([history], Options)}).
+
+%% @doc The next write drops the earlier versions.
+-spec delete_history(storage()) -> storage().
+delete_history(Storage) -> Storage#storage{change = #{deleted => true}}.
 
 %% @doc `refused': nothing was written. `unknown': the write may still take effect.
 -spec write(term(), Size :: pos_integer(), quorate_timers:timers(), storage()) ->
@@ -130,7 +135,7 @@ with_history(Storage) ->
 send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none} = Storage) ->
     case plain(Id, Epoch, Value, Until) of
         {ok, _} ->
-            {ok, Storage};
+            {ok, Storage#storage{change = #{}}};
         {error, {badarg, Reason}} ->
             {refused, Reason};
         {error, not_owner} -> % the options have changed
@@ -141,10 +146,10 @@ send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none}
         {error, Reason} ->
             {unknown, Reason}
     end;
-send({Value, Timers}, Until, #storage{chain = Chain} = Storage) ->
-    Change = #{state => quorate_chain_store:encode(Value), timers => Timers},
+send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) ->
+    Change = Given#{state => quorate_chain_store:encode(Value), timers => Timers},
     case quorate_chain_store:put(Change, Chain) of
-        {ok, Next} -> flush(Until, Storage#storage{chain = Next});
+        {ok, Next} -> flush(Until, Storage#storage{chain = Next, change = #{}});
         {error, {badarg, state}} -> {refused, {limit, size}};
         {error, {badarg, Reason}} -> {refused, Reason}
     end.

@@ -98,12 +98,13 @@ load(Module, Key, _, _, Store) ->
         Other -> error({bad_return, {Module, init, Other}})
     end.
 
-%% @doc Drops the state and the timers. The next write makes that durable.
+%% @doc Drops the state, the timers and the history. The next write makes that durable.
 -spec clear(store()) -> store().
-clear(#store{value = #{} = Value} = Store) ->
-    Store#store{value = maps:without([vsn, state], Value), baseline = none, timers = #{}};
+clear(#store{value = #{} = Value, storage = Storage} = Store) ->
+    Store#store{value = maps:without([vsn, state], Value), baseline = none, timers = #{},
+                storage = quorate_server_storage:delete_history(Storage)};
 clear(Store) ->
-    Store#store{value = #{}, baseline = none, timers = #{}}.
+    clear(Store#store{value = #{}}).
 
 %% @doc Writes the state and the request ids, unless they are stored already and `How' is
 %% `if_changed'. `refused': nothing was written. `unknown': the write may still take effect.

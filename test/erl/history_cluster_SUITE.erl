@@ -166,12 +166,11 @@ from_a_backup(Config) ->
     ok = quorate_ct:call(W, quorate, stop_sandbox, [Id]),
     Backup(["restore", Url, "--sandbox", "restored"]),
     on(W, fun() ->
-        quorate_ct:await(woken, fun() ->
-            {ok, #{status := Status, epoch := Next}} = quorate:sandbox(Id),
-            Status =:= running andalso Next > Epoch
-        end),
         ?assertEqual([a], history_SUITE:timers(Id)),
-        ?assert(text(4) =:= read(Id))
+        ?assertMatch({ok, #{status := sleeping}}, quorate:sandbox(Id)),
+        ?assert(text(4) =:= read(Id)),
+        ?assertMatch({ok, #{status := running, epoch := Next}} when Next > Epoch,
+                     quorate:sandbox(Id))
     end),
     check_texts(W, Id, Written ++ write_texts(W, Id, [5])).
 

@@ -5,12 +5,15 @@
  *   status.c   the status, metrics, and the steps that are one log command
  *   listing.c  the records of all sandboxes and conflict copies
  *   export.c   reads states
- *   import.c   creates sandboxes and copies, and writes their states */
+ *   import.c   creates sandboxes and copies, and writes their states
+ *   alarms.c   reads when restored sandboxes have to wake */
 #ifndef QUORATE_NODE_BACKUPS_BACKUPS_H
 #define QUORATE_NODE_BACKUPS_BACKUPS_H
 
 #include "node/shared/parts.h"
 
 extern const struct part backups_part;
+
+void backups_turn(struct node *node);
 
 #endif

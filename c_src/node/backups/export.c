@@ -124,8 +124,7 @@ static bool find_source(const struct node *node, const struct api_request *api,
     } else if (sandbox == NULL || sandbox->birth != api->backup.birth) {
         return false;
     } else {
-        copy = registry_restoring(registry, sandbox);
-        copy = copy != NULL && copy->kind == COPY_MOVES ? copy : NULL;
+        copy = registry_copy_with_state(registry, sandbox);
     }
     *ret_copy = copy == NULL ? 0 : copy->number;
     return backups_find_state(

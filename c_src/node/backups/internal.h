@@ -14,6 +14,8 @@ struct backups_part {
     size_t recent_size;  /* the largest of the recent values */
     uint64_t exported;   /* states, since the start */
     uint64_t imported;
+    struct list alarm_reads;   /* alarms.c */
+    size_t alarms_reserved;    /* bytes of their states */
     uint64_t hand_back_ms;     /* next request to the workers */
     enum backups_phase logged; /* the phase in the last log line */
 };
@@ -33,6 +35,9 @@ bool backups_find_state(const struct node *node, struct bytes key,
 
 /* Writes the size of what follows `start` into the four bytes before it. */
 void backups_end_block(struct buf *result, size_t start);
+
+/* alarms.c */
+void alarm_reads_close(struct node *node);
 
 /* export.c */
 void exports_open(struct node *node);

@@ -229,6 +229,18 @@ static void tick(struct node *node)
     }
 }
 
+static void open_part(struct node *node)
+{
+    exports_open(node);
+    list_init(&node->backups->alarm_reads);
+}
+
+static void close_part(struct node *node)
+{
+    exports_close(node);
+    alarm_reads_close(node);
+}
+
 const struct part backups_part = {
     .name = "backups",
     .size = sizeof(struct backups_part),
@@ -236,6 +248,6 @@ const struct part backups_part = {
     .handlers = PART_HANDLERS(status_handlers, backups_listing_handlers,
                               backups_export_handlers, backups_import_handlers),
     .metrics = metrics,
-    .open = exports_open,
-    .close = exports_close,
+    .open = open_part,
+    .close = close_part,
     .tick = tick};

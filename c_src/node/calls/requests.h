@@ -69,6 +69,7 @@ struct request {
     struct consensus_read read; /* used while it waits for a read */
     uint64_t epoch;             /* ownership that it waits for */
     uint64_t sealed_epoch;      /* a read of a state: sealed before it began */
+    bool reads_copy;            /* ... in the copy that came with a merge */
     uint32_t attempts;          /* to claim a worker */
     struct request_id id;       /* for its commands; number 0: none */
     uint64_t passed_to;         /* id of the leader; 0: not forwarded */

@@ -200,7 +200,7 @@ static void put_history(const struct registry *registry,
     buf_printf(body, ",\"history\":%s,\"timers\":%s,\"next_timer\":",
                name_of(options_have_history(sandbox->options)),
                name_of(sandbox->has_timers));
-    if (alarm_ms == 0) {
+    if (alarm_ms == 0 || alarm_ms == ALARM_UNREAD) {
         buf_printf(body, "null");
     } else {
         buf_printf(body, "%llu", (unsigned long long)alarm_ms);

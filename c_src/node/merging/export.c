@@ -118,17 +118,6 @@ static void start_taking(struct node *node, struct request *request,
     }
 }
 
-/* Returns the copy with the state of a sandbox that came from another cluster,
- * and has not started since; else NULL. */
-static const struct copy *copy_with_state(const struct node *node,
-                                          const struct sandbox *sandbox)
-{
-    const struct copy *copy =
-        registry_restoring(&node->machine.registry, sandbox);
-
-    return copy != NULL && copy->kind == COPY_MOVES ? copy : NULL;
-}
-
 static void fill_home(const struct sandbox *sandbox,
                       struct state_request *operation)
 {
@@ -165,7 +154,7 @@ static void take(struct node *node, struct request *request)
         request_fail(node, request, sandbox == NULL ? ERR_NOT_FOUND : ERR_BUSY);
         return;
     }
-    copy = copy_with_state(node, sandbox);
+    copy = registry_copy_with_state(&node->machine.registry, sandbox);
     if (copy == NULL) {
         fill_home(sandbox, &seal);
         seal.epoch = command_epoch(&node->machine, node->machine.applied_index);

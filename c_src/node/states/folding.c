@@ -10,10 +10,7 @@
 #include "node/states/internal.h"
 #include "registry/releases.h"
 
-enum {
-    WORK_IN_LOOP_MAX = 64 * 1024, /* bytes */
-    SINGLE_HEAD_MAX = 128 * 1024, /* bytes before the content */
-};
+enum { WORK_IN_LOOP_MAX = 64 * 1024 }; /* bytes */
 
 struct fold {
     struct list link;  /* in states->folds, while it waits */
@@ -73,7 +70,7 @@ static void work(void *arg)
     struct fold *fold = (struct fold *)arg;
     struct buf single;
 
-    buf_init(&single, CHAIN_SIZE_MAX + SINGLE_HEAD_MAX);
+    buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
     fold->rv = chain_extract(&fold->chain, fold->index, &single);
     if (fold->rv == 0) {
         fold->folded.single = blob_take(&single);

@@ -9,6 +9,7 @@
 #include "node/states/internal.h"
 #include "registry/conflict_copies.h"
 #include "registry/options.h"
+#include "state/timers.h"
 
 static void fail_badarg(struct node *node, struct request *request,
                         const char *what)
@@ -101,10 +102,15 @@ static void answer_timers(struct node *node, struct request *request,
                           const struct states_folded *folded)
 {
     struct buf *result = result_begin(node);
+    struct returned_timers read;
 
     results_put_ok_tuple(result, 2);
     if (folded->timers.size == 0) {
         etf_put_map(result, 0);
+    } else if (timers_read(folded->timers, node->machine.backups.restored_ms,
+                           &read) == 0 &&
+               read.outdated.size > 0) {
+        timers_put(result, folded->timers, &read);
     } else {
         states_put_bytes(node, folded->timers, folded->single);
     }

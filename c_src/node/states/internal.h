@@ -250,4 +250,12 @@ void sizes_close(struct node *node);
 void store_watch(struct node *node);
 void store_tick(struct node *node); /* notices that values find no room */
 
+/* merged.c. merged_find() points a read to the copy that has the sandbox's
+ * state, if there is one. merged_take() turns the result into that of the
+ * sandbox; false: the copy was dropped, and the request is repeated. */
+bool merged_find(const struct node *node, struct request *request,
+                 const struct sandbox *sandbox, struct state_request *read);
+bool merged_take(struct node *node, struct request *request,
+                 struct state_completion *done);
+
 #endif

@@ -187,9 +187,16 @@ static void answer_overtaken(struct node *node, struct request *request)
 static void completed(struct node *node, const struct state_completion *done)
 {
     struct request *request = requests_find(node, done->user);
+    struct state_completion of_copy = *done;
 
     if (request == NULL) {
         return;
+    }
+    if (request->reads_copy) {
+        if (!merged_take(node, request, &of_copy)) {
+            return;
+        }
+        done = &of_copy;
     }
     if (handler_of(node, &request->api)->stored != NULL) {
         (void)result_begin(node);
@@ -486,7 +493,9 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         return;
     }
     read.birth = sandbox->birth;
-    if (!is_own || postgres_stores(sandbox)) {
+    if (merged_find(node, request, sandbox, &read)) {
+        ensure(states_find_home(node, &read));
+    } else if (!is_own || postgres_stores(sandbox)) {
         bool is_sealed = sandbox->status == SANDBOX_RUNNING ||
                          sandbox->status == SANDBOX_SLEEPING;
 
@@ -526,7 +535,7 @@ static bool answer_own(struct node *node, const struct api_request *api,
         results_put_error_code(result, ERR_NOT_FOUND);
         return true;
     }
-    if (postgres_stores(sandbox)) {
+    if (postgres_stores(sandbox) || sandbox->is_restoring) {
         return false;
     }
     buf_init(&value, STATE_SHARED_MIN);

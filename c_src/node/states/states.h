@@ -4,6 +4,7 @@
  *   states.c     reads and writes states through their replicas
  *   appends.c    writes of chains, and replicas that have missed an append
  *   history.c    calls about earlier versions and timers
+ *   merged.c     reads of states that are still in the copy of a merge
  *   folding.c    makes a state of a chain
  *   replica.c    requests to the replicas on this member
  *   store.c      the replicas on this member
@@ -79,6 +80,10 @@ struct states_task {
 /* Reads the state for a request with the argument At (api/stored.h), or fails
  * it if the sandbox has no history. */
 void states_read_history(struct node *node, struct request *request);
+
+/* Calls the request's start() or at_read() again, once more of the log is
+ * applied, or at the next tick. */
+void states_repeat_later(struct node *node, struct request *request);
 
 /* Returns whether a chain must not begin with what a read or a seal has found,
  * since a plain write may have been acknowledged afterwards, or still may. */

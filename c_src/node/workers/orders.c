@@ -104,6 +104,8 @@ static void send_start(struct node *node, const struct agent *agent,
     const struct audit_run run = agent_run(agent);
     bool has_bulk = is_bulk(node, sandbox);
     bool has_app = sandbox->has_app && node->machine.registry.releases != NULL;
+    uint64_t restored_ms =
+        sandbox->has_timers ? node->machine.backups.restored_ms : 0;
     bool is_lost = recovered != NULL && recovered->rv != 0;
     bool has_crashed =
         registry_facts(&node->machine.registry, sandbox).crashes > 0;
@@ -111,11 +113,15 @@ static void send_start(struct node *node, const struct agent *agent,
     bool is_traced = ownership_start_context(node, sandbox, &context);
     struct buf *body = result_begin(node);
 
-    etf_put_map(body,
-                8U + has_bulk + is_traced + has_app + is_lost + has_crashed);
+    etf_put_map(body, 8U + has_bulk + is_traced + has_app + is_lost +
+                          has_crashed + (restored_ms != 0));
     if (has_crashed) {
         put_key(body, "has_crashed");
         etf_put_bool(body, true);
+    }
+    if (restored_ms != 0) {
+        put_key(body, "restored_at");
+        etf_put_u64(body, restored_ms);
     }
     if (is_lost) {
         put_key(body, "state_lost");

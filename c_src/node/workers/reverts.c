@@ -17,7 +17,10 @@
 #include "registry/conflict_copies.h"
 #include "registry/releases.h"
 
-enum { ABOUT_SIZE_MAX = 64 };
+enum {
+    ABOUT_SIZE_MAX = 64,
+    AHEAD_MS = 30000, /* of a caller's clock; clients check by their own */
+};
 
 /* Lives as long as its request. */
 struct revert {
@@ -173,6 +176,14 @@ static void stored(struct node *node, struct request *request,
     }
 }
 
+static bool is_in_future(const struct api_request *api)
+{
+    struct chain_at at;
+
+    return stored_read_at(api->meta, &at) == 0 && at.by == CHAIN_TIME &&
+           at.time_ms > sys_wall_ms() + AHEAD_MS;
+}
+
 static void begin(struct node *node, struct request *request)
 {
     const struct sandbox *sandbox =
@@ -180,6 +191,17 @@ static void begin(struct node *node, struct request *request)
     struct revert *revert;
 
     forget(node, request); /* of an earlier attempt */
+    if (is_in_future(&request->api)) {
+        results_put_badarg_atom(result_begin(node), "future_time");
+        request_finish(node, request);
+        return;
+    }
+    /* Its history is in a copy that the revert would replace. */
+    if (sandbox != NULL &&
+        registry_copy_with_state(&node->machine.registry, sandbox) != NULL) {
+        states_repeat_later(node, request);
+        return;
+    }
     revert = sandbox == NULL ? NULL : mem_alloc(sizeof(*revert));
     if (revert == NULL) {
         request_fail(node, request,

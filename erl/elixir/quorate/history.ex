@@ -47,7 +47,9 @@ defmodule Quorate.History do
 
   @doc """
   Restarts a sandbox with an earlier state and the timers of that state. This is a new version, so
-  it can be undone. A version that was dropped is refused with `{:thinned, nearest}`.
+  it can be undone. A version that was dropped is refused with `{:thinned, nearest}`. For a time
+  whose version may have been dropped, it takes the last kept state before that time and logs a
+  warning; `exact: true` refuses instead. A time in the future is refused.
   """
   @spec revert(Quorate.id(), at(), Quorate.options()) ::
           {:ok, Quorate.sandbox()} | {:error, Quorate.reason()}

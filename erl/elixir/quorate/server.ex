@@ -281,8 +281,8 @@ defmodule Quorate.Server do
     do: server |> check_key() |> :quorate_server.state_at(at) |> checked(server)
 
   @doc """
-  Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`. The option
-  is `:timeout`, for the restart (60,000 ms).
+  Restarts a server with an earlier state and its timers; see `Quorate.History.revert/3`. The options
+  are `:exact`, and `:timeout` for the restart (60,000 ms).
   """
   @spec revert(server(), Quorate.History.at(), timeout() | keyword()) :: :ok | {:error, reason()}
   def revert(server, at, options \\ []),

@@ -2,6 +2,7 @@
  * Final backups and restores in the log. The machine goes through a snapshot
  * after every command. */
 #include "command/backup_record.h"
+#include "registry/alarms.h"
 #include "registry/troubles.h"
 #include "stepping.h"
 
@@ -117,6 +118,50 @@ static void a_sleeping_sandbox_with_timers_wakes(void **state)
     assert_ok(begin(f, RUN, "one"));
     import(f, RUN, record);
     assert_int_equal(sandbox_of(f, "reminder")->status, SANDBOX_UNPLACED);
+}
+
+static int set_alarm(struct fixture *f, const char *id, uint64_t epoch,
+                     uint64_t at_ms)
+{
+    return step(f, (struct command){.type = COMMAND_SET_ALARM,
+                                    .id = text(id),
+                                    .epoch = epoch,
+                                    .backup.time_ms = at_ms});
+}
+
+static void since_version_5_it_sleeps_until_its_alarm_is_read(void **state)
+{
+    static const char options[] = "t\0\0\0\1w\6timersw\4true";
+    static const char *const ids[] = {"due", "idle", "called"};
+    struct fixture *f = *state;
+    const struct registry *registry = &f->machine.registry;
+    uint64_t epochs[3];
+
+    assert_ok(step(f, (struct command){.type = COMMAND_RAISE,
+                                       .cluster.version = COMMAND_VERSION_5}));
+    for (size_t i = 0; i < 3; i++) {
+        struct backup_record record = record_of(ids[i], BACKUP_SLEEPING);
+
+        record.sandbox.options = bytes_of(options, sizeof(options) - 1);
+        import(f, 0, record);
+        epochs[i] = sandbox_of(f, ids[i])->epoch;
+    }
+    assert_int_equal(registry->sleeping_count, 3);
+    assert_null(registry_next_alarm(registry));
+    assert_non_null(registry_next_unread_alarm(registry));
+
+    assert_err(set_alarm(f, "due", epochs[0] - 1, 0), ERR_STALE_EPOCH);
+    assert_ok(set_alarm(f, "due", epochs[0], 99));
+    assert_err(set_alarm(f, "due", epochs[0], 0), ERR_STALE_EPOCH);
+    assert_ok(set_alarm(f, "idle", epochs[1], 0));
+    assert_ok(
+        step(f, (struct command){.type = COMMAND_WAKE, .id = text("called")}));
+    assert_err(set_alarm(f, "called", epochs[2], 99), ERR_STALE_EPOCH);
+
+    assert_int_equal(registry->sleeping_count, 2);
+    assert_int_equal(registry->alarms.count, 1);
+    assert_int_equal(registry_next_alarm(registry)->at_ms, 99);
+    assert_null(registry_next_unread_alarm(registry));
 }
 
 static void nothing_runs_before_the_restore_is_complete(void **state)
@@ -322,6 +367,7 @@ int main(void)
         TEST(revocations_are_kept_also_by_a_stopped_cluster),
         TEST(a_restored_sandbox_has_the_record_of_the_backup),
         TEST(a_sleeping_sandbox_with_timers_wakes),
+        TEST(since_version_5_it_sleeps_until_its_alarm_is_read),
         TEST(nothing_runs_before_the_restore_is_complete),
         TEST(sandboxes_of_another_backup_do_not_count),
         TEST(copies_keep_their_numbers),

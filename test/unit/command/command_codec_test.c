@@ -131,7 +131,7 @@ static struct command full_command(enum command_type t)
                                              .epoch_base = EPOCH,
                                              .paused_until = CLOCK};
     } else if (is_one_of(t, " backup_note backup_stop import_begin import "
-                            "imported import_end adopt ")) {
+                            "imported import_end adopt set_alarm ")) {
         c.backup = (struct command_backup){.run = INSTANCE,
                                            .time_ms = CLOCK,
                                            .duration_ms = 1000,

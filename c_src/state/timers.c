@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/timers.h"
+
+#include "base/err.h"
+#include "base/mem.h"
+#include "etf/reader.h"
+#include "etf/writer.h"
+
+static int read_timer(struct etf_reader *pairs, uint64_t returned_ms,
+                      struct returned_timers *read)
+{
+    bool is_deletion = etf_take_atom(pairs, "$delete_after");
+    struct etf_reader fields;
+    struct etf_reader number;
+    struct bytes timer;
+    struct bytes time;
+    uint64_t period_ms;
+    uint64_t at_ms;
+    uint32_t arity;
+
+    if ((!is_deletion && etf_skip(pairs) != 0) ||
+        etf_read_raw(pairs, &timer) != 0) {
+        return ERR_CORRUPT;
+    }
+    fields = etf_reader_of(timer);
+    if (etf_read_tuple(&fields, &arity) != 0 ||
+        etf_read_raw(&fields, &time) != 0) {
+        return ERR_CORRUPT;
+    }
+    number = etf_reader_of(time);
+    if (etf_read_u64(&number, &at_ms) != 0 || at_ms == 0 || at_ms > INT64_MAX) {
+        return ERR_CORRUPT;
+    }
+    if (is_deletion && etf_read_u64(&fields, &period_ms) == 0 &&
+        period_ms <= INT64_MAX - returned_ms &&
+        at_ms < returned_ms + period_ms) {
+        at_ms = returned_ms + period_ms;
+        read->outdated = time;
+        read->deletion_ms = at_ms;
+    }
+    if (read->earliest_ms == 0 || at_ms < read->earliest_ms) {
+        read->earliest_ms = at_ms;
+    }
+    return 0;
+}
+
+int timers_read(struct bytes timers, uint64_t returned_ms,
+                struct returned_timers *ret_read)
+{
+    struct etf_reader pairs = etf_reader_of(timers);
+    uint32_t count = 0;
+    int rv =
+        timers.size == 0 || etf_read_map(&pairs, &count) == 0 ? 0 : ERR_CORRUPT;
+
+    *ret_read = (struct returned_timers){.earliest_ms = 0};
+    for (uint32_t i = 0; rv == 0 && i < count; i++) {
+        rv = read_timer(&pairs, returned_ms, ret_read);
+    }
+    return rv;
+}
+
+int timers_read_newest(const struct chain *chain, uint64_t returned_ms,
+                       struct buf *single, struct bytes *ret_timers,
+                       struct returned_timers *ret_read)
+{
+    size_t size = chain->records[chain->count - 1].timers_size;
+    const struct etf_limits limits = etf_limits_default(size);
+    size_t valid_size = 0;
+    int rv = size == 0 ? 0 : chain_extract(chain, chain->count - 1, single);
+
+    *ret_timers = bytes_of(NULL, 0);
+    if (rv == 0 && size > 0) {
+        /* Without the version byte. */
+        *ret_timers =
+            bytes_of(single->data + single->size - size + 1, size - 1);
+        rv = etf_validate(*ret_timers, &limits, &valid_size) == 0 &&
+                     valid_size == ret_timers->size
+                 ? 0
+                 : ERR_CORRUPT;
+    }
+    return rv != 0 ? rv : timers_read(*ret_timers, returned_ms, ret_read);
+}
+
+void timers_put(struct buf *out, struct bytes timers,
+                const struct returned_timers *read)
+{
+    size_t before;
+    size_t after;
+
+    if (read->outdated.size == 0) {
+        buf_put_bytes(out, timers);
+        return;
+    }
+    before = (size_t)(read->outdated.data - timers.data);
+    after = before + read->outdated.size;
+    buf_put(out, timers.data, before);
+    etf_put_u64(out, read->deletion_ms);
+    buf_put(out, timers.data + after, timers.size - after);
+}
+
+static int append(struct buf *value, const struct chain *chain,
+                  struct bytes timers, const struct returned_timers *read)
+{
+    struct buf changed;
+    int rv;
+
+    buf_init(&changed, CHAIN_SIZE_MAX);
+    etf_put_version(&changed);
+    timers_put(&changed, timers, read);
+    rv = chain->count == CHAIN_RECORDS_MAX ? ERR_LIMIT : buf_error(&changed);
+    if (rv == 0) {
+        chain_put_timers(value, &chain->records[chain->count - 1],
+                         buf_bytes(&changed), read->earliest_ms);
+        rv = buf_error(value);
+    }
+    buf_close(&changed);
+    return rv;
+}
+
+int timers_return(struct buf *value, uint64_t returned_ms)
+{
+    struct chain *chain = mem_alloc(sizeof(*chain));
+    struct returned_timers read;
+    struct bytes timers;
+    struct buf single;
+    int rv = chain == NULL ? ERR_NOMEM : chain_read(buf_bytes(value), chain);
+
+    buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
+    rv = rv != 0
+             ? rv
+             : timers_read_newest(chain, returned_ms, &single, &timers, &read);
+    if (rv == 0 && read.outdated.size > 0) {
+        rv = append(value, chain, timers, &read);
+    }
+    buf_close(&single);
+    mem_free(chain);
+    return rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED ? 0 : rv;
+}
