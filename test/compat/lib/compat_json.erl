@@ -25,7 +25,9 @@ value(Text) ->
     {match, [{0, Size}]} = re:run(Text, "^-?[0-9]+(\\.[0-9]+)?([eE][-+]?[0-9]+)?",
                                   [{capture, first}]),
     <<Digits:Size/binary, Rest/binary>> = Text,
-    {try binary_to_integer(Digits) catch _:_ -> binary_to_float(Digits) end, Rest}.
+    %% Erlang's floats need a fraction: 8e-06 is 8.0e-06.
+    Float = re:replace(Digits, "^-?[0-9]+(?=[eE])", "&.0", [{return, binary}]),
+    {try binary_to_integer(Digits) catch _:_ -> binary_to_float(Float) end, Rest}.
 
 object(<<"}", Rest/binary>>, Map) -> {Map, Rest};
 object(<<",", Rest/binary>>, Map) -> object(skip(Rest), Map);
