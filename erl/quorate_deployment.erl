@@ -37,6 +37,7 @@
                     status := moving | observing | healthy | open | paused | rolling_back
                             | rolled_back | finished,
                     rollback := keeps_state | drops_writes, reason := binary() | undefined,
+                    warning => binary() | undefined,
                     atom() => term()}.
 -type reason() :: quorate:reason() | unknown_app | {in_progress, non_neg_integer()}
                 | {no_new_release | ambiguous_release, [release()]} | schema_goes_down

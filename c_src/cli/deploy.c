@@ -336,11 +336,11 @@ static enum cli_exit await_result(const struct options *options,
 /* Pipelines look only at the exit code and at standard error. */
 static void tell_untested(struct bytes status)
 {
-    struct etf_reader reader = etf_reader_of(deploy_field(status, "reason"));
-    struct bytes reason;
+    struct etf_reader reader = etf_reader_of(deploy_field(status, "warning"));
+    struct bytes warning;
 
-    if (etf_read_binary(&reader, &reason) == 0 &&
-        bytes_is(reason, RELEASE_UNTESTED)) {
+    if (etf_read_binary(&reader, &warning) == 0 &&
+        bytes_is(warning, RELEASE_UNTESTED)) {
         (void)fprintf(stderr,
                       "quorate: warning: nothing was tested: no sandbox has "
                       "written its state on the new release. Send it traffic, "

@@ -500,13 +500,15 @@ little_traffic(Config) ->
                 Now =:= Status
             end)
         end,
-        ?assertMatch(<<"untested: ", _/binary>>, reason(checked)),
+        ?assertMatch({ok, #{reason := undefined, warning := <<"untested: ", _/binary>>}},
+                     quorate_deployment:status(checked)),
         %% One failure is no verdict, but nothing speaks for the release either.
         ok = erpc:call(New, quorate_deployments, count, [First, failed_calls]),
         Is(observing),
         {"2", 2} = call(First, add),
         Is(healthy),
-        ?assertEqual(undefined, reason(checked)),
+        ?assertMatch({ok, #{reason := undefined, warning := undefined}},
+                     quorate_deployment:status(checked)),
         roll_back(checked, #{}),
         _ = [ok = quorate:stop_sandbox(Id) || Id <- Ids]
     end).

@@ -11,7 +11,7 @@
 enum {
     DIGEST_SHOWN = 6, /* bytes */
     SUBJECT_KEYS = 6,
-    SUMMARY_KEYS = SUBJECT_KEYS + 7,
+    SUMMARY_KEYS = SUBJECT_KEYS + 8,
     OFFERED_MAX = 32,
 };
 
@@ -165,18 +165,23 @@ static void put_dropped(const struct deployment *deployment, struct buf *result)
     etf_put_bool(result, !deployment->is_discarded);
 }
 
+/* The log stores the warning of the last step as its reason. */
+static bool has_warning(const struct deployment *deployment)
+{
+    return strcmp(deployment->reason, RELEASE_UNTESTED) == 0;
+}
+
 /* The warning of the last step holds only until a sandbox writes. */
-static const char *reason_of(const struct node *node,
-                             const struct deployment *deployment)
+static const char *warning_of(const struct node *node,
+                              const struct deployment *deployment)
 {
     const struct rollout *rollout = rollout_of(node, deployment->number);
 
-    return deployment->phase == DEPLOYMENT_OPEN && rollout != NULL &&
-                   (deployment->reason[0] == '\0'
-                        ? rollout->stage.is_healthy
-                        : strcmp(deployment->reason, RELEASE_UNTESTED) == 0)
-               ? rollout_caveat(rollout)
-               : deployment->reason;
+    if (deployment->phase == DEPLOYMENT_OPEN && rollout != NULL &&
+        (has_warning(deployment) || rollout->stage.is_healthy)) {
+        return rollout_caveat(rollout);
+    }
+    return has_warning(deployment) ? RELEASE_UNTESTED : "";
 }
 
 /* Appends what every member knows. */
@@ -189,7 +194,9 @@ static void put_summary(const struct node *node,
     put_number(result, "deployment", deployment->number);
     etf_put_atom(result, "status");
     etf_put_atom(result, report_status_name(node, deployment));
-    put_text(result, "reason", reason_of(node, deployment));
+    put_text(result, "reason",
+             has_warning(deployment) ? "" : deployment->reason);
+    put_text(result, "warning", warning_of(node, deployment));
     put_number(result, "started_ms", deployment->started_ms);
     put_number(result, "changed_ms", deployment->changed_ms);
     put_number(result, "moved", deployment->sandboxes);
