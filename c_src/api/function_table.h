@@ -296,7 +296,8 @@
     ONE(BACKUP_RELEASES, 4, BACKUPS, "releases", 0, READ, READ, A(0), 0)       \
     ONE(BACKUP_IMPORT_RELEASES, 4, BACKUPS, "import_releases", 1, LEADER,      \
         MANAGE, A(BACKUP), 0)                                                  \
-    ONE(BACKUP_POLICIES, 1, BACKUPS, "policies", 0, READ, READ, A(0), 0)       \
+    /* LOCAL: a cluster that still waits for members must be able to merge. */ \
+    ONE(BACKUP_POLICIES, 1, BACKUPS, "policies", 0, LOCAL, READ, A(0), 0)      \
     ONE(BACKUP_IMPORT_POLICIES, 5, BACKUPS, "import_policies", 1, LEADER,      \
         MANAGE, A(BACKUP), 0)                                                  \
     BOTH(DEPLOY_LIST, 1, DEPLOYMENT, "list", 0, READ, READ, A(0),              \
