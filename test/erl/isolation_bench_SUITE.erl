@@ -143,9 +143,9 @@ trees(Ids) ->
                     Port <- element(2, process_info(Proxy, links)), is_port(Port),
                     {os_pid, OsPid} <- [erlang:port_info(Port, os_pid)], is_integer(OsPid)].
 
-tenant(Key, Request) -> quorate_server:call({ct_tenant, Key}, Request, 120000).
+tenant(Key, Request) -> quorate_server:call({ct_tenant_server, Key}, Request, 120000).
 
-tenant_id(Key) -> quorate_server:id({ct_tenant, Key}).
+tenant_id(Key) -> quorate_server:id({ct_tenant_server, Key}).
 
 idle_servers() ->
     [{ok, ok} = tenant(Key, {add, 1}) || Key <- lists:seq(1, 5)],
@@ -250,7 +250,7 @@ first_calls(Config) ->
     Own = [OsPid],
     Keys = lists:seq(1, list_to_integer(os:getenv("CALLERS", "100"))),
     {Times, CpuMs, Cores} = on(Worker, fun() ->
-        ok = persistent_term:put(ct_tenant, #{isolation => #{}}),
+        ok = persistent_term:put(ct_tenant_server, #{isolation => #{}}),
         {ok, ok} = quorate_ct:retry(warm, [no_quorum, unsupported],
                                     fun() -> tenant(0, {add, 1}) end),
         Before = cpu_ms(Own),

@@ -31,7 +31,7 @@ end_per_suite(Config) ->
 
 end_per_testcase(_, Config) ->
     there(Config, fun() ->
-        _ = persistent_term:erase(ct_tenant),
+        _ = persistent_term:erase(ct_tenant_server),
         lists:foreach(fun(#{id := Id}) -> quorate:stop_sandbox(Id) end, quorate:sandboxes())
     end).
 
@@ -41,9 +41,9 @@ cli(Config, Args) -> isolation_SUITE:cli(Config, Args).
 
 call(Key, Request) ->
     quorate_ct:retry(Request, [no_quorum, unsupported],
-                     fun() -> quorate_server:call({ct_tenant, Key}, Request, ?WAIT_MS) end).
+                     fun() -> quorate_server:call({ct_tenant_server, Key}, Request, ?WAIT_MS) end).
 
-id(Key) -> quorate_server:id({ct_tenant, Key}).
+id(Key) -> quorate_server:id({ct_tenant_server, Key}).
 
 %% Programs and states
 
@@ -114,7 +114,7 @@ a_timer_ends_the_machine(Config) ->
 
 a_timer_ends_the_process(Config) ->
     there(Config, fun() ->
-        ok = persistent_term:put(ct_tenant, #{}),
+        ok = persistent_term:put(ct_tenant_server, #{}),
         fatal_timer("process", fun() -> exit(self(), kill), timer:sleep(infinity) end)
     end).
 
@@ -123,12 +123,12 @@ fatal_timer(Key, Fatal) ->
     Fine = fun() -> rang end,
     {ok, ok} = call(Key, {timers, [{a, Fine}, {b, Fatal}, {c, Fine}]}),
     true = await(only_it_is_left, fun() ->
-        case quorate_server:timers({ct_tenant, Key}) of
+        case quorate_server:timers({ct_tenant_server, Key}) of
             {ok, [#{failures := Failures}]} -> Failures > 0;
             _ -> false
         end
     end),
-    {ok, Saved, _} = quorate_server:state_at({ct_tenant, Key}, latest),
+    {ok, Saved, _} = quorate_server:state_at({ct_tenant_server, Key}, latest),
     ?assertEqual({ok, [{c, rang}, {a, rang}]}, quorate:decode_isolated(Saved)).
 
 %% Servers that don't return
@@ -137,7 +137,7 @@ stick(Key) -> {ok, ok} = call(Key, {then, fun() -> receive {quorate_test, releas
 
 casts_are_limited(Config) ->
     there(Config, fun() ->
-        Cast = fun(N) -> quorate_server:cast({ct_tenant, "casts"}, {add, N}, ?WAIT_MS) end,
+        Cast = fun(N) -> quorate_server:cast({ct_tenant_server, "casts"}, {add, N}, ?WAIT_MS) end,
         _ = stick("casts"),
         ?assertEqual(lists:duplicate(20, ok) ++ lists:duplicate(10, {error, busy}),
                      lists:map(Cast, lists:seq(1, 30))),
@@ -153,7 +153,7 @@ a_stuck_server_is_deleted(Config) ->
         _ = stick("stuck"),
         Machine = ct_inmate:os_pid(id("stuck")),
         Waiting = gen_server:send_request(element(2, running(id("stuck"))), get),
-        ?assertEqual(ok, quorate_server:delete({ct_tenant, "stuck"}, 8000)),
+        ?assertEqual(ok, quorate_server:delete({ct_tenant_server, "stuck"}, 8000)),
         ?assertEqual({reply, {error, {ended, deleted}}},
                      gen_server:receive_response(Waiting, ?WAIT_MS)),
         true = await(removed, fun() -> quorate:sandbox(id("stuck")) =:= {error, not_found} end),
@@ -163,7 +163,7 @@ a_stuck_server_is_deleted(Config) ->
 
 a_stuck_server_keeps_request_ids(Config) ->
     there(Config, fun() ->
-        Server = {ct_tenant, "ids"},
+        Server = {ct_tenant_server, "ids"},
         Once = #{request_id => quorate_server:request_id(), timeout => ?WAIT_MS},
         {ok, ok} = quorate_server:call(Server, {add, once}, Once),
         _ = stick("ids"),
