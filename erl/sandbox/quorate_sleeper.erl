@@ -26,11 +26,11 @@ start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [],
                           [{spawn_opt, [{message_queue_data, off_heap}]}]).
 
-%% @doc Puts the calling server to sleep. In an isolated virtual machine its proxy does that.
--spec sleep(quorate:id()) -> ok.
+%% @doc Puts the calling server to sleep. An isolated virtual machine has no sleeper.
+-spec sleep(quorate:id()) -> ok | not_running.
 sleep(Id) ->
     case whereis(?MODULE) of
-        undefined -> _ = spawn(quorate_client, sleep, [Id]), ok;
+        undefined -> not_running;
         Pid -> gen_server:cast(Pid, {sleep, {Id, self(), quorate_server_use:own(), now_ms()}})
     end.
 

@@ -367,7 +367,8 @@ run_effect({{async, Name, Fun}, Meta}, Server) ->
 run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->
-    ok = quorate_sleeper:sleep(Id),
+    %% In an isolated virtual machine only the module `quorate' reaches the worker.
+    _ = quorate_sleeper:sleep(Id) =:= ok orelse spawn(quorate, sleep, [Id]),
     Server;
 run_effect({deleted, _}, Server) ->
     Deleted = Server#server{is_deleted = true},
