@@ -209,7 +209,7 @@ one_expired_server(Config) ->
     Server = {ct_reminder, 1},
     Id = with(#{name => "expired", delete_after => ?SHORT_MS}, Config, fun() ->
         {ok, ok} = quorate_server:call({?MODULE, "one"}, {add, pears, []}, ?SLOW),
-        ok = sleep(quorate_server:id({?MODULE, "one"})),
+        ok = sleep_and_wait(quorate_server:id({?MODULE, "one"})),
         {ok, ok} = quorate_server:call(Server, {add, apples, []}, ?SLOW),
         ct_reminder:id(1)
     end),
@@ -345,7 +345,7 @@ fill() ->
     ok = ct_reminder:configure(short()),
     Put = fun(Server, Actions) ->
         {ok, ok} = quorate_server:call(Server, {add, saved, Actions}, ?SLOW),
-        ok = sleep(quorate_server:id(Server))
+        ok = sleep_and_wait(quorate_server:id(Server))
     end,
     _ = test_release:each(fun(Key) -> Put({?MODULE, Key}, []) end, lists:seq(1, ?SLEEPERS)),
     Put({?MODULE, "later"}, [{timer, later, {in, ?HOUR_MS div 2}, x}]),
@@ -403,6 +403,17 @@ deletion(Server) ->
     hd([At || #{key := ?DELETE, at := At} <- Timers]).
 
 sleep(Id) -> quorate_ct:retry({asleep, Id}, [busy, timeout], fun() -> quorate:sleep(Id) end).
+
+%% quorate:sleep/1 returns before the sandbox has stopped.
+sleep_and_wait(Id) ->
+    ok = sleep(Id),
+    true = quorate_ct:await({sleeping, Id}, fun() ->
+        case quorate:sandbox(Id) of
+            {ok, #{status := sleeping}} -> true;
+            _ -> false
+        end
+    end),
+    ok.
 
 await_removed(Id) ->
     quorate_ct:await({removed, Id}, fun() -> quorate:sandbox(Id) =:= {error, not_found} end, 30000).
