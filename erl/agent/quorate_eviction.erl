@@ -81,7 +81,7 @@ handle_info({timeout, Timer, pass}, #state{timer = Timer} = State) ->
 handle_info({'DOWN', Ref, process, _, Outcome}, #state{helpers = Helpers} = State) ->
     {noreply, evict(done(Outcome, State#state{helpers = maps:remove(Ref, Helpers)}))};
 handle_info({revisit, Id}, State) ->
-    _ = catch spawn(fun() -> revisit(Id) end),
+    _ = try spawn(fun() -> revisit(Id) end) catch error:system_limit -> none end,
     {noreply, State};
 handle_info(_, State) ->
     {noreply, State}.

@@ -6,13 +6,13 @@
 
 -export([rollback/3, restore/2]).
 
--export_type([record/0]).
+-export_type([stored/0]).
 
--type record() :: {quorate_history:content(), Extras :: binary()}.
+-type stored() :: {quorate_history:content(), Extras :: binary()}.
 
 %% @doc If the newest record is reverted, returns that of its base. It belongs to no deployment.
 -spec rollback(Now :: integer(), quorate_history:history(),
-               quorate_chain_release:release() | none) -> record() | none.
+               quorate_chain_release:release() | none) -> stored() | none.
 rollback(Now, History, Release) ->
     case Release =/= none andalso quorate_chain_release:base(History, Release) of
         {#{version := Version} = Head, Content} ->
@@ -23,7 +23,7 @@ rollback(Now, History, Release) ->
 
 %% @doc For a cluster that was restored or adopted at that time. Returns `none' unless the timers
 %% have to change, so only the first owner of a state adds a record.
--spec restore(At :: integer(), quorate_history:history()) -> record() | none.
+-spec restore(At :: integer(), quorate_history:history()) -> stored() | none.
 restore(At, History) ->
     case quorate_history:newest(History) of
         {_, {_, Bytes} = Content} ->
