@@ -47,7 +47,8 @@ int apply_raise(struct apply *apply)
     if (machine->version < COMMAND_VERSION_2) {
         machine->raised_epoch = apply->index;
     }
-    if (machine->version < COMMAND_VERSION_5 && version >= COMMAND_VERSION_5 &&
+    /* No earlier version can enforce a policy. */
+    if (machine->version == COMMAND_VERSION_4 &&
         apply_record_earlier_policies(apply) != 0) {
         return ERR_NOMEM;
     }
