@@ -161,7 +161,6 @@ static int dial(const struct fixture *fixture, int room)
         .sin_family = AF_INET,
         .sin_port = htons(http_server_port(fixture->server)),
         .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    const struct timeval patience = {.tv_sec = PATIENCE_MS / 1000};
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
     assert_true(fd >= 0);
@@ -169,9 +168,7 @@ static int dial(const struct fixture *fixture, int room)
         assert_int_equal(
             setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &room, sizeof(room)), 0);
     }
-    assert_int_equal(
-        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof(patience)),
-        0);
+    /* No SO_RCVTIMEO: with it, a pause interrupts each read (signal(7)). */
     assert_int_equal(connect(fd,
                              (const struct sockaddr *)(const void *)&address,
                              sizeof(address)),
