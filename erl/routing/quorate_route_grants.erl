@@ -106,16 +106,16 @@ grants(Id) ->
         error:badarg -> [] % the application is stopping
     end.
 
-%% The row comes first: a revocation that has not found it has already hidden the child.
+%% The row comes first: a revocation that has not found it has already hidden the child. A child
+%% that is exiting is still in the table, and may answer the holder's monitor only after the grant.
 grant(Id, Pid) ->
     IsNew = ets:insert_new(?GRANTS, {{Id, self(), Pid}}),
-    case quorate_node_table:child(Id) of
-        {ok, Pid, _} ->
-            true;
-        _ ->
-            _ = IsNew andalso ets:delete(?GRANTS, {Id, self(), Pid}),
-            false
-    end.
+    IsGranted = case quorate_node_table:child(Id) of
+                    {ok, Pid, _} -> is_process_alive(Pid);
+                    _ -> false
+                end,
+    _ = IsNew andalso not IsGranted andalso ets:delete(?GRANTS, {Id, self(), Pid}),
+    IsGranted.
 
 %% An available sandbox outlives the lease, and may have another owner by the next lease.
 renew(SentAt, #state{lease = Before, until = Until} = State) ->

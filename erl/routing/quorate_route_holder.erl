@@ -80,11 +80,12 @@ handle_call(renew, From, State) ->
 handle_call(sync, _, State) ->
     {reply, true, State};
 handle_call({was_dead, Pid}, From, #state{entries = Entries, exits = {New, Old}} = State) ->
-    case Entries of
-        #{Pid := #entry{awaiting_exit = Callers} = Entry} ->
+    %% Another caller may be fetching a route to a process whose exit is known.
+    case {is_map_key(Pid, New) orelse is_map_key(Pid, Old), Entries} of
+        {false, #{Pid := #entry{awaiting_exit = Callers} = Entry}} ->
             {noreply, put_entry(Pid, Entry#entry{awaiting_exit = [From | Callers]}, State)};
-        #{} ->
-            {reply, is_map_key(Pid, New) orelse is_map_key(Pid, Old), State}
+        {WasDead, _} ->
+            {reply, WasDead, State}
     end.
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.

@@ -13,7 +13,8 @@ suite() ->
 
 all() ->
     [calls_ask_no_member, an_undelivered_call_is_sent_again, exit_reason_noproc_is_no_proof,
-     a_move_waits_for_a_cached_caller, moves_and_sleep_lose_no_call, via_follows_every_change,
+     no_route_to_a_dead_child, a_move_waits_for_a_cached_caller, moves_and_sleep_lose_no_call,
+     via_follows_every_change,
      the_cache_is_bounded, listed_by_prefix_shown_and_stopped, a_wake_up_keeps_the_state,
      placed_close_to_a_node, a_frozen_caller_blocks_no_move,
      calls_reach_the_successor_of_a_frozen_owner].
@@ -89,6 +90,25 @@ exit_reason_noproc_is_no_proof(Config) ->
             Answer =/= {error, {ended, noproc}} andalso {true, Answer}
         end)),
         ?assertEqual({messages, [delivered]}, process_info(self(), messages))
+    end).
+
+%% The case is the holder. The sandbox is suspended, so its child stays in the table of the node.
+no_route_to_a_dead_child(Config) ->
+    on_caller(Config, fun(Id, [Owner, _]) ->
+        {Pid, _} = cached(Id),
+        {links, [Sandbox]} = erpc:call(Owner, erlang, process_info, [Pid, links]),
+        {ok, Grants} = erpc:call(Owner, quorate_route_grants, start, [self()]),
+        IsGranted = fun() ->
+            Grants ! {grant, Id, Pid, 0},
+            receive {granted, Id, Pid, Answer} -> Answer end
+        end,
+        ?assert(IsGranted()),
+        ok = sys:suspend(Sandbox),
+        Monitor = monitor(process, Pid),
+        true = exit(Pid, kill),
+        receive {'DOWN', Monitor, _, _, killed} -> ok end,
+        ?assertNot(IsGranted()),
+        ok = sys:resume(Sandbox)
     end).
 
 a_move_waits_for_a_cached_caller(Config) ->
