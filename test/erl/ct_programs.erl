@@ -54,7 +54,8 @@ log(_, _) ->
     ok.
 
 serve() ->
-    Key = [{key, {namedCurve, secp256r1}}, {digest, sha256}],
+    Key = [{key, {namedCurve, secp256r1}}, {digest, sha256},
+           {validity, {{2000, 1, 1}, {9999, 1, 1}}}],
     Chain = #{root => Key, peer => Key},
     #{server_config := Server, client_config := Client} =
         public_key:pkix_test_data(#{server_chain => Chain, client_chain => Chain}),

@@ -152,18 +152,14 @@ a_member_tells_of_its_disk(Config) ->
     await_just(Client, M, []).
 
 versions_and_clocks(Config) ->
-    #{env := Env, work := Work} = Context = ?config(context, Config),
-    Clock = filename:join(Work, "wrong_clock.so"),
-    {0, _, <<>>} = quorate_ct:run(Context, os:find_executable("cc"),
-                                  ["-shared", "-fPIC", "-o", Clock,
-                                   filename:join(quorate_ct:top(), "test/erl/wrong_clock.c")]),
+    Context = ?config(context, Config),
     Voters = lists:zip(["e1", "e2", "e3"], quorate_ct:free_ports(3)),
     [M1, #{node := Node, dir := Dir} = M2, M3] = [quorate_ct:member(Context, Name, Voters, [])
                                       || {Name, _} <- Voters],
     ok = filelib:ensure_dir(filename:join(Dir, "x")),
     ok = file:write_file(filename:join(Dir, "hold_version"), ""),
     _ = [quorate_ct:start_member(Context, M) || M <- [M1, M3]],
-    _ = quorate_ct:start_member(Context#{env := [{"LD_PRELOAD", Clock} | Env]}, M2),
+    _ = quorate_ct:start_member(ct_clock:ahead(Context, 100), M2),
     Client = quorate_ct:node(Context, "client"),
     _ = quorate_ct:await_leader(Client, [M1, M2, M3]),
     await_just(Client, M1, [{clock_differs, Node}, {version_held, Node}]),

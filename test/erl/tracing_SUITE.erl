@@ -33,12 +33,8 @@ end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
 init_per_group(cluster, Config) ->
-    #{work := Work, env := Env} = Context = ?config(context, Config),
-    Clock = filename:join(Work, "wrong_clock.so"),
-    {0, _, <<>>} = quorate_ct:run(Context, os:find_executable("cc"),
-                                  ["-shared", "-fPIC", "-o", Clock,
-                                   filename:join(quorate_ct:top(), "test/erl/wrong_clock.c")]),
-    Ahead = Context#{env := [{"LD_PRELOAD", Clock} | Env]},
+    Context = ?config(context, Config),
+    Ahead = ct_clock:ahead(Context, 100),
     Voters = lists:zip(["q1", "q2", "q3"], quorate_ct:free_ports(3)),
     [HttpPort] = quorate_ct:free_ports(1),
     Args = ["--trace-slow-ms", "1500ms"],
