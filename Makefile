@@ -26,7 +26,7 @@ make demo-restore  a cluster loses all of its disks, and is restored from a back
 make demo-release  a canary, its automatic rollback with the states, and blue-green
 make test       unit tests, Erlang and Elixir suites, the manual's examples and
                 compatibility; ONLY=, SUITE= and CASE= select some of them;
-                PAUSES=1: with pauses of a second, which find fragile tests
+                PAUSES=1 or PAUSES=short: with pauses, which find fragile tests
 make test STORE=postgres  the suites about states, with states in PostgreSQL
 make test-all   also packages, upgrades, other OTP releases, load and chaos
 make unit       the unit tests alone

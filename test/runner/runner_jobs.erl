@@ -130,8 +130,10 @@ suite(Source, #{suite := Suite} = Job) ->
         ++ Only(Default -- Long, ":default", #{timeouts => default})
         ++ Only(Long -- Default, ":long", #{tier => long})
         ++ Only(Long -- (Long -- Default), ":long:default", #{tier => long, timeouts => default})
-        ++ [Job#{name => Suite ++ ":postgres", kind => "postgres", tier => long,
-                 part => [list(only, Postgres), "store=postgres"]} || Postgres =/= []]
+        ++ [maps:merge(Job#{name => Suite ++ ":postgres", kind => "postgres", tier => long,
+                            part => [list(only, Postgres), "store=postgres"]},
+                       maps:from_list([{timeouts, default} || Postgres -- Default =/= Postgres]))
+            || Postgres =/= []]
         ++ [merge(Job, #{name => Suite ++ ":" ++ R, tier => long, needs => [R],
                          part => [list(only, [R])]}) || R <- Releases].
 

@@ -9,7 +9,7 @@
 
 %% `unshare': the flags that give namespaces here, or `none'.
 -type host() :: #{unshare := [string()] | none, tmp := string(), logs := string(),
-                  seed := string(), pauses := boolean()}.
+                  seed := string(), pauses := string()}.
 -type exit() :: #{status := integer(), wall := float(), cpu := float(), log := string()}.
 
 -define(NAMESPACES, ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]).
@@ -33,7 +33,7 @@ open() ->
     Logs = filename:absname(os:getenv("LOGS", "_build/test-logs")),
     ok = filelib:ensure_path(Logs),
     #{unshare => unshare(), tmp => Tmp, logs => Logs, seed => os:getenv("SEED", "1"),
-      pauses => os:getenv("PAUSES") =:= "1"}.
+      pauses => os:getenv("PAUSES", "")}.
 
 unshare() ->
     Works = fun(Flags) ->
@@ -70,10 +70,10 @@ run(#{namespaces := required}, #{unshare := none}) ->
         "1" -> {failed, "it needs namespaces, which QUORATE_REQUIRE_NETNS=1 requires"};
         _ -> {skipped, "it needs namespaces"}
     end;
-run(#{timeouts := default}, #{pauses := true}) ->
+run(#{timeouts := default}, #{pauses := "1"}) ->
     {skipped, "PAUSES=1: it keeps the default timeouts"};
-run(_, #{pauses := true, unshare := none}) ->
-    {failed, "PAUSES=1 needs namespaces, to find the processes of a job"};
+run(_, #{pauses := [_ | _], unshare := none}) ->
+    {failed, "PAUSES needs namespaces, to find the processes of a job"};
 run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
     #{tmp := Base, logs := Logs, seed := Seed} = Host,
     Log = filename:join(Logs, re:replace(Name, "[/: ]", ".", [global, {return, list}]) ++ ".log"),
@@ -106,12 +106,12 @@ run(#{name := Name, command := Command, limit := Limit} = Job, Host) ->
 timeouts(#{timeouts := long}) -> ?LONG_TIMEOUTS;
 timeouts(_) -> [{Variable, false} || {Variable, _} <- ?LONG_TIMEOUTS].
 
-pauses(#{name := Name, counts := Counts}, #{pauses := true, seed := Seed}, Tmp)
-  when Counts =/= nothing ->
-    [{"JOB_PAUSES", integer_to_list(erlang:phash2({Seed, Name}))},
+pauses(#{name := Name, counts := Counts}, #{pauses := Kind, seed := Seed}, Tmp)
+  when Counts =/= nothing, Kind =:= "1" orelse Kind =:= "short" ->
+    [{"JOB_PAUSES", integer_to_list(erlang:phash2({Seed, Name}))}, {"PAUSE_KIND", Kind},
      {"PAUSE_LOCK", filename:join(Tmp, "pause.lock")}];
 pauses(_, _, _) ->
-    [{"PAUSE_LOCK", false}].
+    [{"PAUSE_KIND", false}, {"PAUSE_LOCK", false}].
 
 %% With these, the members of a test would export to the developer's collector.
 opentelemetry_variables() ->

@@ -91,7 +91,7 @@ has(Cases, Entry, _) ->
 pre_init_per_testcase(Suite, Case, Config, State) ->
     _ = rand:seed(exsss, erlang:phash2({os:getenv("SEED"), Suite, Case})),
     ok = test_time:watch(),
-    IsTimed = os:getenv("PAUSE_LOCK") =/= false andalso runner_durations:asserts(Suite, Case),
+    IsTimed = os:getenv("PAUSE_KIND") =:= "1" andalso runner_durations:asserts(Suite, Case),
     case not_for_store(Suite, os:getenv("QUORATE_TEST_STORE")) of
         #{Case := Why} -> {{skip, "not with states in PostgreSQL: " ++ Why}, State};
         #{} when IsTimed -> {{skip, "PAUSES=1: it asserts a duration"}, State};
@@ -107,9 +107,10 @@ not_for_store(Suite, Store) ->
 
 -spec post_end_per_testcase(module(), atom(), term(), term(), []) -> {term(), []}.
 post_end_per_testcase(_, _, Config, Return, State) ->
-    case {test_time:overruns(), proplists:get_value(tc_status, Config), Return} of
+    Overruns = [Overrun || Overrun <- test_time:overruns(), os:getenv("PAUSE_KIND") =/= "short"],
+    case {Overruns, proplists:get_value(tc_status, Config), Return} of
         {_, _, {failed, {_, end_per_testcase, _}}} -> {Return, State};
-        {[_ | _] = Overruns, ok, _} -> {{fail, {too_slow, Overruns}}, State};
+        {[_ | _], ok, _} -> {{fail, {too_slow, Overruns}}, State};
         _ -> {Return, State}
     end.
 
