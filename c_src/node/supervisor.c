@@ -4,6 +4,8 @@
  * don't know.
  *
  *   in    worker WORD    enum own_worker, every second
+ *         peers WORD     enum peer_search, before `worker`; then ` waits` until
+ *                        the node has joined or bootstrapped a cluster
  *         stopping MS    the node has begun to stop, and has this much time
  *         stop           it needs the member no longer; as the end of the input
  *         cookies A\tB   its cookie, and the alternate cookie or nothing
@@ -35,10 +37,30 @@ static void take_cookies(struct node *node, const char *text)
     }
 }
 
+static void take_peers(struct node *node, const char *text)
+{
+    static const char *const words[] = {
+        [PEER_SEARCH_NONE] = "none",
+        [PEER_SEARCH_UNFINISHED] = "searching",
+        [PEER_SEARCH_UNANSWERED] = "unanswered",
+        [PEER_SEARCH_REFUSED] = "refused",
+        [PEER_SEARCH_OTHER_CLUSTER] = "other_cluster"};
+    size_t size = strcspn(text, " ");
+
+    node->peer_search = PEER_SEARCH_UNFINISHED;
+    node->awaits_peers = strcmp(text + size, " waits") == 0;
+    for (int i = PEER_SEARCH_NONE; i <= PEER_SEARCH_OTHER_CLUSTER; i++) {
+        if (bytes_is(bytes_of(text, size), words[i])) {
+            node->peer_search = (enum peer_search)i;
+        }
+    }
+}
+
 static void take_line(struct node *node, const char *line)
 {
     static const char stopping[] = "stopping ";
     static const char cookies[] = "cookies ";
+    static const char peers[] = "peers ";
     static const char *const workers[] = {
         [OWN_WORKER_STARTING] = "worker starting",
         [OWN_WORKER_DETACHED] = "worker detached",
@@ -49,6 +71,8 @@ static void take_line(struct node *node, const char *line)
         shutdown_announce(node, strtoul(line + sizeof(stopping) - 1, NULL, 10));
     } else if (strncmp(line, cookies, sizeof(cookies) - 1) == 0) {
         take_cookies(node, line + sizeof(cookies) - 1);
+    } else if (strncmp(line, peers, sizeof(peers) - 1) == 0) {
+        take_peers(node, line + sizeof(peers) - 1);
     } else if (strcmp(line, "stop") == 0) {
         say("stops");
         shutdown_begin(node, true);

@@ -61,6 +61,15 @@ enum own_worker {
     OWN_WORKER_HERE
 };
 
+/* What that node's search for other clusters (`peers`) has last found. */
+enum peer_search {
+    PEER_SEARCH_NONE, /* no other cluster, or there is no such node */
+    PEER_SEARCH_UNFINISHED,
+    PEER_SEARCH_UNANSWERED,
+    PEER_SEARCH_REFUSED,
+    PEER_SEARCH_OTHER_CLUSTER
+};
+
 struct node {
     const struct settings *settings;
     struct cluster_settings cluster_settings; /* see NODE_SETTING() */
@@ -77,6 +86,8 @@ struct node {
     int exit_code;
     enum own_worker own_worker;
     uint64_t own_worker_ms; /* when it was said */
+    enum peer_search peer_search;
+    bool awaits_peers; /* that node has neither joined nor bootstrapped */
 
     struct members members;
     struct member *self;
@@ -153,6 +164,31 @@ static inline bool node_awaits_restore(const struct node *node)
            node->machine.backups.restored_ms == 0 &&
            node->machine.backups.last[BACKUPS_CREATE].time_ms == 0 &&
            node->machine.registry.sandboxes.count == 0;
+}
+
+/* Returns whether the search for peers is complete, and has found no other
+ * cluster of this name. A standalone member doesn't search. */
+static inline bool node_has_no_other_cluster(const struct node *node)
+{
+    const uint64_t valid_ms = 5000; /* the node repeats it every second */
+
+    return node->peer_search == PEER_SEARCH_NONE &&
+           (!node->settings->supervised ||
+            (node->own_worker != OWN_WORKER_UNKNOWN &&
+             node->now_ms - node->own_worker_ms < valid_ms));
+}
+
+/* Says why there may be another cluster. */
+static inline const char *node_peers_text(const struct node *node)
+{
+    static const char *const texts[] = {
+        [PEER_SEARCH_NONE] = "the node is looking for peers",
+        [PEER_SEARCH_UNFINISHED] = "the node is looking for peers",
+        [PEER_SEARCH_UNANSWERED] = "a name or host in `peers` doesn't answer",
+        [PEER_SEARCH_REFUSED] = "a member in `peers` refuses this node",
+        [PEER_SEARCH_OTHER_CLUSTER] = "a peer has a cluster to join"};
+
+    return texts[node->peer_search];
 }
 
 /* Logs an error, and ends the member with an exit code after this callback. */
