@@ -269,11 +269,13 @@ started({error, {shutdown, {failed_to_start_child, ?MODULE, Reason}}}) -> {error
 started({error, Reason}) -> {error, Reason};
 started(ignore) -> {error, ignore}.
 
-%% No policy may expose the cookies, or the files of the embedded member.
+%% No policy may expose the files of this node or of its embedded member (quorate_secrets).
 isolation(#{own := Own} = Config) ->
-    Secrets = [File || #{cookie_file := File} <- [Config]] ++ [Dir || #{data_dir := Dir} <- [Own]]
-        ++ [File || #{tls := #{key_file := File}} <- [Own]],
-    (maps:get(isolation, Config, #{}))#{secrets => Secrets}.
+    Secrets = [File || #{cookie_file := File} <- [Config]]
+        ++ [Dir || #{journal := #{dir := Dir}} <- [Config]],
+    Member = [{member, {Program, quorate_config:arguments(Own)}}
+              || #{daemon_path := Program} <- [Own]],
+    maps:merge(maps:get(isolation, Config, #{}), maps:from_list([{secrets, Secrets} | Member])).
 
 neighbours(Own, Cluster, WaitMs) ->
     #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own), wait_ms => WaitMs}.

@@ -230,16 +230,10 @@ real([Name | Names], Real, Links) ->
     end.
 
 check_secrets(Readable, Settings) ->
-    Cookies = [filename:join(Home, Name) || {ok, [[Home] | _]} <- [init:get_argument(home)],
-                                            Name <- [".erlang.cookie",
-                                                     ".config/erlang/.erlang.cookie"]],
-    Releases = [filename:join(Root, "releases/COOKIE")
-                || [_ | _] = Root <- [code:root_dir(), os:getenv("RELEASE_ROOT")]],
-    Config = [File || Flag <- [config, args_file], {ok, Lists} <- [init:get_argument(Flag)],
-                      Files <- Lists, Name <- Files, File <- [Name, Name ++ ".config"]],
-    Own = [Name || Path <- maps:get(secrets, Settings, []), File <- [to_binary(Path)],
-                   Name <- [File, <<File/binary, ".alt">>]],
-    case [{Path, Secret} || Secret <- existing(Own ++ Cookies ++ Releases ++ Config),
+    Paths = maps:get(secrets, Settings, []) ++ quorate_secrets:of_node() ++ of_member(Settings),
+    Secrets = [Name || Path <- Paths, File <- [to_binary(Path)],
+                       Name <- [File, <<File/binary, ".alt">>]],
+    case [{Path, Secret} || Secret <- existing(Secrets),
                             Path <- Readable,
                             binary:longest_common_prefix([Path, Secret]) =:=
                                 min(byte_size(Path), byte_size(Secret)),
@@ -247,6 +241,16 @@ check_secrets(Readable, Settings) ->
         [] -> ok;
         [{Path, Secret} | _] -> cannot("reading ~ts would expose ~ts", [Path, Secret])
     end.
+
+of_member(#{member := Command}) ->
+    cached(secrets, {Command, whereis(quorate_member)}, fun() ->
+        case quorate_secrets:of_member(Command) of
+            {ok, Paths} -> Paths;
+            error -> cannot("the member's secrets are unknown, since `quorate settings` fails", [])
+        end
+    end);
+of_member(#{}) ->
+    [].
 
 %% Internals: bubblewrap
 

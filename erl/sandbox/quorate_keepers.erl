@@ -12,9 +12,10 @@
 
 -export_type([settings/0]).
 
-%% The setting `isolation', and the files that must stay unreadable.
+%% The setting `isolation', the files that must stay unreadable, and the embedded member's command.
 -type settings() :: #{keeper => file:filename_all(), cgroup => [file:filename_all()],
-                      bubblewrap => auto | required | off, secrets => [file:filename_all()]}.
+                      bubblewrap => auto | required | off, secrets => [file:filename_all()],
+                      member => {Program :: file:filename_all(), [file:filename_all()]}}.
 
 -record(state, {settings :: settings(),
                 until = infinity :: non_neg_integer() | infinity, % on the clock of leases

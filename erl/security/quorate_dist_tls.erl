@@ -9,7 +9,7 @@
 -module(quorate_dist_tls).
 
 -export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, note_own_guard/0]).
--export([peer_certificate/1, is_own_revoked/1]).
+-export([peer_certificate/1, is_own_revoked/1, history/1, serial_text/1, key_files/0]).
 
 -export_type([files/0]).
 
@@ -29,6 +29,7 @@
          tried :: term(), % the contents that were last loaded, or refused
          retry_at = infinity :: integer() | infinity,
          loaded = #{} :: #{server | client => quorate_certificate:credentials()},
+         history = [] :: [{Serial :: non_neg_integer(), Expiry :: integer()}],
          error :: string() | undefined}).
 
 -opaque files() :: #files{}.
@@ -63,8 +64,7 @@ poll(#files{seen = Seen, tried = Tried, load_at = LoadAt, retry_at = RetryAt} = 
 facts(#files{loaded = Loaded, error = Error} = Files) ->
     Own = case Loaded of
               #{server := #{chain := [Certificate | _] = Chain, signer := Signer}} ->
-                  Serial = binary:encode_unsigned(quorate_certificate:serial(Certificate)),
-                  #{serial => string:lowercase(binary:encode_hex(Serial)),
+                  #{serial => serial_text(quorate_certificate:serial(Certificate)),
                     expires => lists:min([quorate_certificate:expiry(C) || C <- [Signer | Chain]]),
                     authority => quorate_certificate:authority(Signer),
                     trusts => [quorate_certificate:authority(C) || C <- authorities(Files)]};
@@ -91,6 +91,23 @@ is_own_revoked(#files{loaded = Loaded}) ->
     lists:any(fun(#{chain := [Certificate | _]}) ->
                       quorate_revocations:is_revoked(quorate_certificate:serial(Certificate))
               end, maps:values(Loaded)).
+
+%% @doc Returns the certificates that were loaded since the start, without those that had expired
+%% at the last reload.
+-spec history(files()) -> [{Serial :: non_neg_integer(), Expiry :: integer()}].
+history(#files{history = History}) -> History.
+
+%% @doc Writes a serial number as `quorate pki show' does.
+-spec serial_text(non_neg_integer()) -> unicode:chardata().
+serial_text(Serial) -> string:lowercase(binary:encode_hex(binary:encode_unsigned(Serial))).
+
+%% @doc Returns the files with this node's private keys. A key may be in its certificate's file.
+-spec key_files() -> [file:filename_all()].
+key_files() ->
+    Given = [maps:from_list([Pair || {_, _} = Pair <- options(Role)]) || Role <- ?ROLES],
+    Pairs = Given ++ [Pair || #{certs_keys := More} <- Given, Pair <- More],
+    [Key || Role <- ?ROLES, {_, Key, _} <- paths(Role)] ++ [Key || #{keyfile := Key} <- Pairs]
+        ++ [File || #{certfile := File} = Pair <- Pairs, not is_map_key(keyfile, Pair)].
 
 %% @doc Makes handshakes refuse revoked certificates.
 -spec guard() -> ok.
@@ -232,10 +249,16 @@ load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
             _ = map_size(Before) > 0 andalso logger:notice("quorate: reloaded the TLS files"),
             Files1#files{loaded = maps:from_list([{Role, Credentials}
                                                   || {Role, {ok, Credentials}} <- Results]),
-                         error = undefined};
+                         history = with_loaded(Results, Files#files.history), error = undefined};
         [Why | _] ->
             refuse(Why, Files1#files{retry_at = erlang:monotonic_time(millisecond) + ?RETRY_MS})
     end.
+
+with_loaded(Results, History) ->
+    Now = os:system_time(second),
+    lists:usort([{quorate_certificate:serial(Own), quorate_certificate:expiry(Own)}
+                 || {_, {ok, #{chain := [Own | _]}}} <- Results]
+                ++ [Entry || {_, Expiry} = Entry <- History, Expiry >= Now]).
 
 %% Files that have never passed stay with OTP, which may understand more of them.
 refuse(Why, Files) ->

@@ -75,6 +75,13 @@ static void table_has_each_name_once_and_a_help_of_one_line(void **state)
         assert_true(strlen(schema[i].help) > 0);
         assert_true(strlen(schema[i].help) < 80);
         assert_null(strchr(schema[i].help, '\n'));
+        if (schema[i].type == SETTING_PATH) {
+            /* By these ends quorate_secrets.erl hides it from isolated code. */
+            const char *end = strrchr(schema[i].name, '_');
+
+            assert_true(end != NULL && (strcmp(end, "_file") == 0 ||
+                                        strcmp(end, "_dir") == 0));
+        }
     }
     assert_null(settings_find(bytes_of_string("nonesuch")));
 }

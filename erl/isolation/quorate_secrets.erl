@@ -1,0 +1,83 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The files and directories that no isolation policy may expose.
+%%
+%% Every setting whose name ends with `_file' or `_dir' counts, except for certificates. So a new
+%% setting is covered without a change here. The embedded member's program prints its settings,
+%% since they can come from options, the environment and a file.
+-module(quorate_secrets).
+
+-export([of_node/0, of_member/1]).
+
+-define(OUTPUT_MS, 60000).
+
+%% @doc Returns the secrets of this virtual machine, and of a standalone member on its host.
+-spec of_node() -> [file:filename_all()].
+of_node() ->
+    Homes = [filename:join(Home, Name)
+             || Home <- argument(home),
+                Name <- [".erlang.cookie", ".config/erlang/.erlang.cookie", ".pgpass",
+                         ".postgresql/postgresql.key"]],
+    Releases = [filename:join(Root, "releases/COOKIE")
+                || [_ | _] = Root <- [code:root_dir(), os:getenv("RELEASE_ROOT")]],
+    Config = [File || Flag <- [config, args_file, ssl_dist_optfile], Name <- argument(Flag),
+                      File <- [Name, Name ++ ".config"]],
+    Named = [Path || {"QUORATE_" ++ Name, Value} <- os:env(),
+                     Path <- paths(string:lowercase(Name), Value)],
+    Postgres = [Path || Name <- ["PGPASSFILE", "PGSSLKEY"], [_ | _] = Path <- [os:getenv(Name)]],
+    Homes ++ Releases ++ Config ++ Named ++ Postgres ++ quorate_dist_tls:key_files()
+        ++ ["/etc/quorate", "/var/lib/quorate"].
+
+%% @doc Returns the secrets of the member that this command starts.
+-spec of_member({file:filename_all(), [file:filename_all()]}) ->
+          {ok, [file:filename_all()]} | error.
+of_member({Program, ["start" | Options]}) ->
+    Port = open_port({spawn_executable, Program},
+                     [binary, exit_status, stderr_to_stdout, in, hide,
+                      {args, ["settings", "--output", "json" | Options]}]),
+    Row = "{\"name\":\"(\\w+)\",\"value\":\"((?:[^\"\\\\]|\\\\.)*)\"",
+    case re:run(output(Port, <<>>), Row, [global, {capture, all_but_first, binary}]) of
+        {match, Rows} ->
+            {ok, [File || {"--config", File} <- lists:zip(["start" | Options], Options ++ [""])]
+                 ++ [Path || [Name, Value] <- Rows,
+                             Path <- paths(binary_to_list(Name), unescape(Value))]};
+        nomatch ->
+            error
+    end.
+
+%% Internals
+
+argument(Flag) ->
+    [Word || {ok, Lists} <- [init:get_argument(Flag)], Words <- Lists, Word <- Words].
+
+paths(_, "") ->
+    [];
+paths("config", Path) ->
+    [Path];
+paths("peer_cookie", Rules) ->
+    [string:trim(Path) || Rule <- string:split(Rules, ",", all),
+                          [_, Path] <- [string:split(Rule, "=")]];
+paths(Name, Path) ->
+    [Path || re:run(Name, "(?<!_ca|_cert)_(file|dir)$") =/= nomatch].
+
+%% Control characters are escaped, and so are the bytes of a path that is not UTF-8.
+unescape(<<"\\u00", Hex:2/binary, Rest/binary>>) ->
+    <<(binary_to_integer(Hex, 16)), (unescape(Rest))/binary>>;
+unescape(<<"\\u", Hex:4/binary, Rest/binary>>) ->
+    <<(binary_to_integer(Hex, 16))/utf8, (unescape(Rest))/binary>>;
+unescape(<<"\\", Byte, Rest/binary>>) ->
+    <<Byte, (unescape(Rest))/binary>>;
+unescape(<<Byte, Rest/binary>>) ->
+    <<Byte, (unescape(Rest))/binary>>;
+unescape(<<>>) ->
+    <<>>.
+
+%% Exit code 78 follows the whole list, if a file is unusable at the moment.
+output(Port, Output) ->
+    receive
+        {Port, {data, More}} -> output(Port, <<Output/binary, More/binary>>);
+        {Port, {exit_status, Status}} when Status =:= 0; Status =:= 78 -> Output;
+        {Port, {exit_status, _}} -> <<>>
+    after ?OUTPUT_MS ->
+        <<>>
+    end.
