@@ -126,6 +126,8 @@
     BOTH(SECURITY_REVOKE, 4, SECURITY, "revoke", 1, LEADER, MANAGE,            \
          A(SERIALS), API_OPTION_TIMEOUT, A(SERIALS, OPTIONS))                  \
     ONE(SECURITY_REVOKED, 1, SECURITY, "revoked", 0, LOCAL, READ, A(0), 0)     \
+    ONE(SECURITY_LINKS, 1, SECURITY, "links", 2, STATE, READ,                  \
+        A(META, OPTIONS), API_OPTION_TIMEOUT)                                  \
     BOTH(SECURITY_DISCONNECT, 1, SECURITY, "disconnect_stale", 0, STATE,       \
          MANAGE, A(0), API_OPTION_TIMEOUT, A(OPTIONS))                         \
     /* For workers, during a rotation. */                                      \

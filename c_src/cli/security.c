@@ -7,6 +7,7 @@
 #include "cli/commands.h"
 #include "cli/fields.h"
 #include "cli/render.h"
+#include "cli/revoke_report.h"
 #include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
@@ -17,7 +18,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { INDENT = 4, HOLDERS_MS = 1000, HOLDERS_SIZE_MAX = 64 * 1024 * 1024 };
+enum { INDENT = 4 };
 
 /* Appends {security, Function, [ ; put_options() ends it. */
 static void put_function(struct buf *out, const char *function, uint32_t arity)
@@ -29,17 +30,12 @@ static void put_function(struct buf *out, const char *function, uint32_t arity)
 }
 
 /* The timeout is shorter than our own, so that the member can answer. */
-static void put_timeout(struct buf *out, uint32_t timeout_ms)
+static void put_options(struct buf *out, const struct options *options)
 {
     etf_put_map(out, 1);
     etf_put_atom(out, "timeout");
-    etf_put_u64(out, timeout_ms - timeout_ms / 10);
+    etf_put_u64(out, options->timeout_ms - options->timeout_ms / 10);
     etf_put_nil(out);
-}
-
-static void put_options(struct buf *out, const struct options *options)
-{
-    put_timeout(out, options->timeout_ms);
 }
 
 /* Appends a value, or the elements of a list with commas between them. */
@@ -321,96 +317,18 @@ const struct question security_revoke_question = {.put_call = put_revoke,
                                                       check_certificates,
                                                   .render = render_nothing};
 
-/* A silent node must not delay the revocation for long. */
-static void ask_holders(void *arg, struct buf *out)
-{
-    (void)arg;
-    put_function(out, "credentials", 1);
-    put_timeout(out, HOLDERS_MS);
-}
-
-static uint32_t take_holders(void *arg, struct bytes answer)
-{
-    buf_put_bytes(arg, answer);
-    return ASK_TALK_ENDS;
-}
-
-static struct bytes text_of(struct bytes map, const char *key)
-{
-    struct bytes value = bytes_of(NULL, 0);
-    int rv = fields_find(map, key, &value);
-    struct etf_reader reader = etf_reader_of(value);
-
-    return rv == 0 && (etf_read_binary(&reader, &value) == 0 ||
-                       etf_read_atom(&reader, &value) == 0)
-               ? value
-               : bytes_of(NULL, 0);
-}
-
-static void tell_holders(const struct serial *serial, struct bytes rows)
-{
-    struct etf_reader reader = etf_reader_of(rows);
-    char text[SERIAL_TEXT_SIZE];
-    struct etf_list list;
-    struct bytes row;
-    bool has_more = false;
-    bool is_found = false;
-    bool is_list = rows.size > 0 && etf_list_begin(&reader, &list) == 0;
-
-    serial_format(serial, text);
-    while (is_list && etf_list_next(&list, &has_more) == 0 && has_more &&
-           etf_read_raw(&list.element, &row) == 0) {
-        struct bytes name = text_of(row, "node");
-        struct serial loaded;
-
-        if (serial_parse(text_of(row, "serial"), &loaded) &&
-            memcmp(loaded.bytes, serial->bytes, sizeof(loaded.bytes)) == 0) {
-            (void)fprintf(stderr, "quorate: revoked %s of %.*s\n", text,
-                          (int)name.size, (const char *)name.data);
-            is_found = true;
-        }
-    }
-    if (!is_found) {
-        (void)fprintf(stderr,
-                      "quorate: revoked %s, which no member or worker has "
-                      "reported as its certificate; unless that is expected, "
-                      "compare the number with `quorate pki show`\n",
-                      text);
-    }
-}
-
-/* Any number can be revoked, so it says whose certificate a number was. */
 int security_revoke(const struct options *options)
 {
-    const struct options_local *local = &options->local;
-    struct ask_reply reply;
-    struct serial serial;
-    struct buf rows;
-    const struct ask_talk talk = {
-        .put_call = ask_holders, .take = take_holders, .arg = &rows};
-    enum cli_exit code = CLI_EXIT_OK;
-    bool has_numbers = false;
+    struct buf entries;
+    struct buf nowhere;
+    int code;
 
-    for (size_t i = 0; i < local->word_count; i++) {
-        has_numbers = has_numbers || access(local->words[i], F_OK) != 0;
-    }
-    ask_reply_init(&reply);
-    buf_init(&rows, HOLDERS_SIZE_MAX);
-    code = has_numbers ? ask_talk(options, &talk, &reply) : code;
-    if (code == CLI_EXIT_OK) {
-        code = (enum cli_exit)client_run(options);
-    } else {
-        client_tell_failure(options, code, buf_bytes(&reply.why));
-    }
-    for (size_t i = 0; code == CLI_EXIT_OK && i < local->word_count; i++) {
-        if (access(local->words[i], F_OK) != 0 &&
-            serial_parse(bytes_of_string(local->words[i]), &serial)) {
-            tell_holders(&serial, buf_bytes(&rows));
-        }
-    }
-    buf_close(&rows);
-    ask_reply_close(&reply);
-    return (int)code;
+    buf_init(&nowhere, 0);
+    code = read_certificates(&options->local, &entries, &nowhere) == 0
+               ? (int)revoke_with_report(options, buf_bytes(&entries))
+               : client_run(options); /* it reports the refusal */
+    buf_close(&entries);
+    return code;
 }
 
 static const struct ask_column revoked_columns[] = {

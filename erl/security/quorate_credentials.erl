@@ -102,6 +102,8 @@ handle_call({asked, cookies, {Node, News}}, _, #state{peers = Peers} = State) ->
     {reply, news(State), learn([{Node, News}], State#state{peers = maps:remove(Node, Peers)})};
 handle_call({asked, facts, _}, _, State) ->
     {reply, facts(State), State};
+handle_call({asked, links, Wanted}, _, State) when length(Wanted) >= 0 ->
+    {reply, wanted_links(Wanted, State), State};
 handle_call({asked, disconnect, _}, _, State) ->
     _ = erlang:send_after(?DISCONNECT_MS, self(), disconnect),
     {reply, map_size(stale_links(State)), State};
@@ -335,6 +337,17 @@ cut(Links, Why) ->
                          true = exit(Controller, kill),
                          logger:warning("quorate: cut the link to ~ts: ~ts", [Node, Why])
                  end, Links).
+
+%% For c_src/node/security/certificates.c.
+wanted_links(Wanted, #state{links = Links, tls = Tls}) ->
+    All = [{Node, Serial, Expiry}
+           || {Node, #link{serial = Serial, expiry = Expiry}} <- maps:to_list(Links),
+              is_integer(Serial)]
+        ++ [{node(), Serial, Expiry} || {Serial, Expiry} <- quorate_dist_tls:history(Tls)],
+    [#{peer => Peer, serial => Text, expires => Expiry}
+     || {Node, Serial, Expiry} <- All, Peer <- [atom_to_binary(Node)],
+        Text <- [quorate_dist_tls:serial_text(Serial)],
+        lists:member(Peer, Wanted) orelse lists:member(Text, Wanted)].
 
 stale_links(#state{links = Links, tls = Tls}) ->
     Ids = quorate_cookies:ids(quorate_cookies:get()),

@@ -154,15 +154,18 @@ static void answer(struct node *node, struct bytes asker, struct bytes question,
 {
     struct etf_reader reader = etf_reader_of(question);
     bool is_pair = etf_read_tuple_of(&reader, 2) == 0;
-    struct bytes name;
+    struct bytes argument;
 
     if (is_pair && etf_take_atom(&reader, "facts")) {
         facts_put(node, asker, term);
     } else if (is_pair && etf_take_atom(&reader, "disconnect")) {
         revoke_plan_disconnect(node, term);
     } else if (is_pair && etf_take_atom(&reader, "identity") &&
-               etf_read_binary(&reader, &name) == 0) {
-        proofs_put(node, name, term);
+               etf_read_binary(&reader, &argument) == 0) {
+        proofs_put(node, argument, term);
+    } else if (is_pair && etf_take_atom(&reader, "links") &&
+               etf_read_raw(&reader, &argument) == 0) {
+        certificates_put(node, argument, term);
     } else {
         etf_put_atom(term, "no_answer");
     }

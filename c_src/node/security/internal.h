@@ -15,8 +15,9 @@ struct security_part {
     /* The last revocation that this member has proposed. */
     uint64_t proposed_index;
     uint64_t proposed_term;
-    uint64_t disconnect_ms; /* when to cut the stale links; 0: never */
-    uint64_t leave_ms;      /* when to cut all links; 0: never */
+    uint64_t disconnect_ms;    /* when to cut the stale links; 0: never */
+    uint64_t leave_ms;         /* when to cut all links; 0: never */
+    struct revocations loaded; /* this member's certificates since its start */
     bool had_news; /* agents.c: there was something to tell at the last tick */
 };
 
@@ -86,6 +87,12 @@ extern const struct handler security_check_handlers[];
 /* Appends what the node of that name has proved to this member. */
 void proofs_put(const struct node *node, struct bytes name, struct buf *term);
 extern const struct handler proofs_handlers[];
+
+void certificates_note_loaded(struct node *node);
+/* Appends the links to the nodes or serial numbers in a raw list. */
+void certificates_put(const struct node *node, struct bytes wanted,
+                      struct buf *term);
+extern const struct handler certificates_handlers[];
 
 /* Enforces new revocations of the log, and cuts stale links when it is due. */
 void revoke_enforce(struct node *node);

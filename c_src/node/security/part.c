@@ -7,8 +7,15 @@ static void open_security(struct node *node)
     list_init(&node->security->inquiries);
 }
 
+static void close_security(struct node *node)
+{
+    inquiries_close(node);
+    revocations_close(&node->security->loaded);
+}
+
 static void tick(struct node *node)
 {
+    certificates_note_loaded(node);
     revoke_enforce(node);
     security_tell_agents(node);
     inquiries_tick(node);
@@ -18,11 +25,11 @@ const struct part security_part = {
     .name = "security",
     .size = sizeof(struct security_part),
     .place = offsetof(struct node, security),
-    .handlers =
-        PART_HANDLERS(facts_handlers, security_check_handlers, proofs_handlers,
-                      revoke_handlers, security_agent_handlers),
+    .handlers = PART_HANDLERS(facts_handlers, security_check_handlers,
+                              proofs_handlers, certificates_handlers,
+                              revoke_handlers, security_agent_handlers),
     .messages = inquiry_messages,
     .open = open_security,
-    .close = inquiries_close,
+    .close = close_security,
     .tick = tick,
     .event = security_event};

@@ -31,6 +31,7 @@ static const struct {
     {"security", "revoke", 1, API_SECURITY_REVOKE, API_LEADER},
     {"security", "revoke", 2, API_SECURITY_REVOKE, API_LEADER},
     {"security", "revoked", 0, API_SECURITY_REVOKED, API_LOCAL},
+    {"security", "links", 2, API_SECURITY_LINKS, API_STATE},
     {"security", "disconnect_stale", 0, API_SECURITY_DISCONNECT, API_STATE},
     {"security", "disconnect_stale", 1, API_SECURITY_DISCONNECT, API_STATE},
     {"security", "exchange_cookie_ids", 1, API_SECURITY_COOKIES, API_STATE},
