@@ -327,6 +327,9 @@
     ONE(STORE_MIGRATE, 4, STORE, "migrate", 1, LEADER, MANAGE, A(META), 0)     \
     ONE(STORE_ACCEPT, 4, STORE, "accept", 0, LEADER, MANAGE, A(0), 0)          \
     ONE(STORE_ADOPT, 4, STORE, "adopt", 1, LEADER, MANAGE, A(META), 0)         \
+    ONE(STORE_START_EMPTY, 4, STORE, "start_empty", 0, LEADER, MANAGE, A(0),   \
+        0)                                                                     \
+    ONE(STORE_DISMISS, 4, STORE, "dismiss", 1, LEADER, MANAGE, A(ID), 0)       \
     ONE(CLUSTER_HEALTH, 1, HEALTH, "perform_health_check", 0, LOCAL, READ,     \
         A(0), 0)                                                               \
     ONE(MEMBER_HEALTH, 1, HEALTH, "node_health_check", 0, LOCAL, READ, A(0),   \

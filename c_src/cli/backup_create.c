@@ -275,8 +275,9 @@ static int check_cluster(struct backup_job *job,
                            "upgrade, and see `quorate cluster version`");
     }
     if (view->phase == BACKUPS_RESTORING || view->awaits_restore) {
-        return backup_fail(job, ERR_REFUSED,
-                           "the cluster waits for the end of a restore");
+        return backup_fail(
+            job, ERR_REFUSED,
+            "the cluster waits for the end of a restore or an adoption");
     }
     return view->is_merging
                ? backup_fail(job, ERR_TIMEOUT,

@@ -231,6 +231,13 @@
         NULL, 0, ASKS TAKES(CLUSTER) TAKES(FORCE),                             \
         "take over the sandboxes of a lost cluster",                           \
         "quorate store adopt --cluster 0123456789abcdef -t q1@10.0.0.1")       \
+    ASK(STORE_START_EMPTY, "store start-empty", client_run,                    \
+        store_start_empty_question, NULL, 0, ASKS,                             \
+        "start without an earlier cluster's states",                           \
+        "quorate store start-empty -t q1@10.0.0.1")                            \
+    ASK(STORE_DISMISS, "store dismiss", client_run, store_dismiss_question,    \
+        "CLUSTER", 1, ASKS, "ignore the states of one earlier cluster",        \
+        "quorate store dismiss 0123456789abcdef -t q1@10.0.0.1")               \
     ASK(CONFIG_GET, "config get", config_run, config_get_question, "KEY", 1,   \
         ASKS TAKES(LABEL), "print the value of a key",                         \
         "quorate config get shop.max_items -t q1@10.0.0.1")                    \

@@ -221,6 +221,12 @@ static const struct advice {
      "this member doesn't reach PostgreSQL; run `quorate store status` on it"},
     {"not_suspect", NULL, CLI_EXIT_CONFIG,
      "there is nothing to accept; see `quorate store status`"},
+    {"not_held", NULL, CLI_EXIT_CONFIG,
+     "no earlier cluster's states hold this cluster; see `quorate store "
+     "status`"},
+    {"held", NULL, CLI_EXIT_CONFIG,
+     "PostgreSQL has the states of an earlier cluster; run `quorate store "
+     "adopt` or `quorate store start-empty` first"},
     {"not_empty", NULL, CLI_EXIT_CONFIG,
      "this cluster has sandboxes; adopt into a new cluster, whose members have "
      "the setting `await_restore`"},

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate store status`, `migrate`, `accept` and `adopt`. The leader does the
+ * The commands `quorate store ...`. The leader does the
  * work of a migration and of an adoption; these commands only repeat their call
  * until it says that it is done, so they can be interrupted and repeated. */
 #include "base/err.h"
@@ -67,6 +67,38 @@ static int render_accepted(struct buf *text, enum options_output output,
 
 const struct question store_accept_question = {
     .module = "store_manager", .function = "accept", .render = render_accepted};
+
+/* --- start-empty and dismiss ---------------------------------------------- */
+
+static int render_dismissed(struct buf *text, enum options_output output,
+                            struct bytes answer)
+{
+    (void)answer;
+    buf_printf(
+        text, "%s\n",
+        output == OPTIONS_JSON
+            ? "{\"schema\":\"quorate.store_dismiss/1\",\"dismissed\":true}"
+            : "The earlier states stay in the database, and hold no cluster of "
+              "this name unless their own cluster runs.");
+    return buf_error(text);
+}
+
+static void put_dismissal(struct buf *out, const struct options *options)
+{
+    etf_put_tuple(out, 3);
+    etf_put_atom(out, "store_manager");
+    etf_put_atom(out, "dismiss");
+    etf_put_list(out, 1);
+    etf_put_string_binary(out, options->local.words[0]);
+    etf_put_nil(out);
+}
+
+const struct question store_start_empty_question = {.module = "store_manager",
+                                                    .function = "start_empty",
+                                                    .render = render_dismissed};
+
+const struct question store_dismiss_question = {.put_call = put_dismissal,
+                                                .render = render_dismissed};
 
 /* --- Calls that are repeated until they are done -------------------------- */
 
@@ -171,10 +203,10 @@ const struct question store_migrate_question = {
 
 static void describe_cluster(struct backup_job *job, struct bytes row)
 {
-    struct bytes texts[2] = {{NULL, 0}, {NULL, 0}};
-    static const char *const keys[] = {"cluster", "key"};
+    struct bytes texts[3] = {{NULL, 0}};
+    static const char *const keys[] = {"cluster", "key", "name"};
 
-    for (size_t i = 0; i < 2; i++) {
+    for (size_t i = 0; i < 3; i++) {
         struct bytes raw = bytes_of(NULL, 0);
         struct etf_reader reader;
 
@@ -184,12 +216,14 @@ static void describe_cluster(struct backup_job *job, struct bytes row)
             texts[i] = bytes_of_string("-");
         }
     }
-    buf_printf(
-        &job->error,
-        "\n  %.*s (key %.*s): %" PRIu64 " states, silent for %" PRIu64 " s",
-        (int)texts[0].size, (const char *)texts[0].data, (int)texts[1].size,
-        (const char *)texts[1].data, fields_number(row, "states"),
-        fields_number(row, "silent_ms") / 1000);
+    buf_printf(&job->error,
+               "\n  %.*s (key %.*s): %" PRIu64 " states, silent for %" PRIu64
+               " s, name %.*s",
+               (int)texts[0].size, (const char *)texts[0].data,
+               (int)texts[1].size, (const char *)texts[1].data,
+               fields_number(row, "states"),
+               fields_number(row, "silent_ms") / 1000, (int)texts[2].size,
+               (const char *)texts[2].data);
 }
 
 /* Without --cluster: lists the clusters that the database has. */

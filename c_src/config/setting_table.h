@@ -259,6 +259,27 @@
           "where new sandboxes keep their states: `members` or "               \
           "[`postgres`](postgres.md); after `quorate store migrate`, its "     \
           "target counts instead")                                             \
+    WORDS(postgres_durability, START, "server", "server|service",              \
+          "is no source of durability",                                        \
+          WORD(DURABILITY_SERVER, "server")                                    \
+              WORD(DURABILITY_SERVICE, "service"),                             \
+          "what keeps the commits of PostgreSQL",                              \
+          "`server`: members check that PostgreSQL keeps commits; `service`: " \
+          "a [managed service](postgres-services.md) guarantees that")         \
+    VALUE(TEXT, postgres_cluster, START, "default", 0, 0,                      \
+          "the cluster's name in PostgreSQL",                                  \
+          "the cluster's [name in the database](postgres-new-cluster.md); "    \
+          "for an embedded member, the application's `cluster`")               \
+    VALUE(BOOL, postgres_hold, START, "true", 0, 0,                            \
+          "earlier states hold a new cluster",                                 \
+          "whether the states of an earlier cluster [hold a new "              \
+          "cluster](postgres-new-cluster.md); false with a temporary data "    \
+          "directory")                                                         \
+    VALUE(NUMBER, adopt_after_ms, START, "0", 0, 86400000,                     \
+          "adopt a cluster this long silent; 0: never",                        \
+          "a held cluster [adopts the states](postgres-new-cluster.md) once "  \
+          "it has seen no heartbeat of the earlier cluster for this time; 0: " \
+          "never")                                                             \
     VALUE(SIZE, state_map_size, START, "64GiB", 16 * SETTING_MIB,              \
           16 * SETTING_TIB, "the size limit of all states on disk",            \
           "size limit of all states on disk; a multiple of 4 KiB")             \

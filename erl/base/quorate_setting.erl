@@ -56,6 +56,8 @@ kind(bootstrap_wait) -> integer;
 kind(size) -> size;
 kind(on_stop) -> {word, [auto, stay, leave]};
 kind(stop_timeout) -> milliseconds;
+kind(adopt_after) -> milliseconds;
+kind(postgres_durability) -> {word, [server, service]};
 kind(state_store) -> {word, [members, postgres]};
 kind(lookups) -> {word, [memory, cluster]};
 kind(verify_name) -> {word, [strict, off]};

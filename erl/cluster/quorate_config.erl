@@ -25,6 +25,8 @@
 %%                options; Value is a word, a number, a text, or a list of these
 %%   postgres_url  URL of the database for states; the member gets it in its environment
 %%   state_store  members or postgres: where new sandboxes keep their states
+%%   postgres_durability  server, or service: a managed service keeps all commits
+%%   adopt_after  ms without a heartbeat, after which a new cluster adopts an earlier one's states
 %%   cluster      its name: only clusters with the same name merge
 %%   cluster_size  a new cluster creates nothing before it has this many nodes
 %%   found        false: the embedded member joins a cluster, and never bootstraps
@@ -51,7 +53,7 @@
 
 -define(SETTINGS,
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
-         cookie_file,
+         cookie_file, adopt_after, postgres_durability,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
          bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store, releases]).
 -define(JOURNAL_SETTINGS, [dir, size]).
@@ -59,7 +61,7 @@
 -define(JOURNAL_SIZE_MIN, 262144).
 -define(MEMBER_SETTINGS,
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
-         on_stop, vote, postgres_url, state_store]).
+         on_stop, vote, postgres_url, state_store, adopt_after, postgres_durability]).
 -define(SIZE_MAX, 1000).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name, optional]).
 
@@ -70,6 +72,7 @@
                     join := [{node(), address()}],
                     daemon_path := file:filename_all() | undefined,
                     tls := tls() | none, postgres_url => fun(() -> string()),
+                    environment => [{string(), string()}],
                     settings => [{Option :: string(), string()}]}.
 -type tls() :: #{cert_file := file:filename_all(), key_file := file:filename_all(),
                  ca_file := file:filename_all(), verify_name => strict | off,
@@ -186,9 +189,10 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             daemon_path => path(daemon_path, Settings, fun() -> undefined end),
             tls => tls(maps:get(tls, Settings, none)),
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
+    Named = with_environment(Settings, Defaults, Own),
     #{own => with_options(maps:get(settings, Settings, #{}),
                           with_store(Settings, with_vote(Settings, Defaults,
-                                                         formed(Settings, Own)))),
+                                                         formed(Settings, Named)))),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
 
 %% Without a list of members, the cluster forms and grows automatically.
@@ -245,19 +249,43 @@ with_store(#{postgres_url := Given} = Settings, Own) ->
     catch
         error:badarg -> invalid("postgres_url is a text that is not empty", [])
     end;
+with_store(#{adopt_after := Ms} = Settings, Own) when is_integer(Ms), Ms >= 0, Ms =< 86400000 ->
+    with_store(maps:remove(adopt_after, Settings), add_option(adopt_after_ms, Ms, Own));
+with_store(#{adopt_after := Other}, _) ->
+    invalid("adopt_after is a number of milliseconds up to 86400000, not ~0tp", [Other]);
+with_store(#{postgres_durability := By} = Settings, Own) when By =:= server; By =:= service ->
+    with_store(maps:remove(postgres_durability, Settings),
+               add_option(postgres_durability, By, Own));
+with_store(#{postgres_durability := Other}, _) ->
+    invalid("postgres_durability is server or service, not ~0tp", [Other]);
 with_store(#{state_store := Store}, Own) when Store =:= members; Store =:= postgres ->
-    Own#{settings => maps:get(settings, Own, []) ++ [{"--state-store", atom_to_list(Store)}]};
+    add_option(state_store, Store, Own);
 with_store(#{state_store := Other}, _) ->
     invalid("state_store is members or postgres, not ~0tp", [Other]);
 with_store(#{}, Own) ->
     Own.
+
+add_option(Key, Value, Own) ->
+    Own#{settings => maps:get(settings, Own, []) ++ [option(Key, Value)]}.
+
+%% Not as options, which the program of an earlier release would refuse.
+with_environment(Settings, Defaults, #{data_dir := Dir} = Own) ->
+    Name = uri_string:quote(cluster(maps:get(cluster, Settings, default))),
+    case [{"QUORATE_POSTGRES_CLUSTER", unicode:characters_to_list(Name)} || Name =/= <<"default">>]
+        ++ [{"QUORATE_POSTGRES_HOLD", "false"} || is_temporary(Dir, Defaults)] of
+        [] -> Own;
+        Variables -> Own#{environment => Variables}
+    end.
+
+is_temporary(Dir, Defaults) ->
+    try (maps:get(temporary, Defaults))() =:= Dir catch error:_ -> false end.
 
 %% Such a node is likely to halt, and to take its vote along.
 is_short_lived(_, #{is_runner := true}, _) ->
     true;
 is_short_lived(Settings, Defaults, #{data_dir := Dir}) ->
     maps:get(sandboxes, capacity(maps:get(capacity, Settings, #{})), any) =:= 0
-        orelse try (maps:get(temporary, Defaults))() =:= Dir catch error:_ -> false end.
+        orelse is_temporary(Dir, Defaults).
 
 %% Settings that the member alone understands, as its options. It knows their names, and
 %% says what is wrong with them.

@@ -253,7 +253,8 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     Secrets = [{"QUORATE_POSTGRES_URL", Url()} || #{postgres_url := Url} <- [Member]],
     Port = erlang:open_port({spawn_executable, Program},
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
-                             {env, Secrets ++ quorate_member_log:environment()},
+                             {env, Secrets ++ maps:get(environment, Member, [])
+                                   ++ quorate_member_log:environment()},
                              {args, quorate_config:arguments(Member)}]),
     {Cookie, Alternate} = Cookies = quorate_cookies:get(),
     try

@@ -224,7 +224,7 @@ wrong_urls(Config) ->
          await_why(Config, A, Why)
      end || {From, To, Why} <- [{?PASSWORD, "secret-0815", "password authentication failed"},
                                 {"/quorate", "/missing", "database 'missing' does not exist"},
-                                {"/quorate", "/foreign_one", "permission denied for database"}]],
+                                {"/quorate", "/foreign_one", "has no schema quorate"}]],
     %% It doesn't stay the leader.
     transfer(Config, A),
     await(started, fun() ->
@@ -430,8 +430,11 @@ an_asynchronous_failover(Config) ->
 embedded_members_merge(Config) ->
     Context = (?config(context, Config))#{env := without_postgres(Config)},
     Settings = [{postgres_url, list_to_binary(test_postgres:url(server()))},
-                {state_store, postgres}],
+                {state_store, postgres}, {cluster, pair}],
     Nodes = [ct_nodes:start(Context, Name, Settings) || Name <- ["left", "right"]],
+    %% Both have read the database before either has a state that would hold the other cluster.
+    _ = [await_status([{members, [#{node => ct_nodes:own_member(Node)}]} | Config], ready)
+         || #{node := Node} <- Nodes],
     [{Id, _} | _] = Kept = [ct_nodes:create(Node, Name) || #{name := Name} = Node <- Nodes],
     #{epoch := Epoch} = create(Config, Id, #{}),
     {ok, _} = save(Config, Id, Epoch, own),

@@ -56,7 +56,10 @@ start(Suite) ->
                         {"ERL_EPMD_ADDRESS", "127.0.0.1"}, {"HOME", Work}]},
     _ = start_epmd(Context),
     case test_postgres:is_chosen() of
-        true -> with_postgres(Context);
+        true ->
+            %% The cases of these suites start one new cluster after another.
+            #{env := Env} = Stored = with_postgres(Context),
+            Stored#{env := [{"QUORATE_POSTGRES_HOLD", "false"} | Env]};
         false -> Context
     end.
 

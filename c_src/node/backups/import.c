@@ -10,6 +10,7 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
+#include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
 
 enum { STATE_SEQ = 1 }; /* each birth gets one write */
@@ -80,6 +81,12 @@ static void import(struct node *node, struct request *request)
     struct backup_record record;
 
     if (!take_record(node, request, &record)) {
+        return;
+    }
+    /* One sandbox would end the hold, and all others would start empty. */
+    if (postgres_is_held(node)) {
+        results_put_error(result_begin(node), "held");
+        request_finish(node, request);
         return;
     }
     if (record.kind == BACKUP_COPY && record.birth == 0) {

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "etf/writer.h"
 #include "node/backups/internal.h"
+#include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
 #include "node/workers/workers.h"
 
@@ -84,7 +85,7 @@ static void put_status(struct node *node, const struct api_request *api,
     etf_put_atom(result, "phase");
     etf_put_atom(result, phase_name(backups->phase));
     etf_put_atom(result, "awaits_restore");
-    etf_put_bool(result, node_awaits_restore(node));
+    etf_put_bool(result, node_awaits_restore(node) || postgres_is_held(node));
     put_last(result, "last_backup", &backups->last[BACKUPS_CREATE]);
     put_last(result, "last_drill", &backups->last[BACKUPS_DRILL]);
     put_time(result, "backup_failed_ms",

@@ -9,6 +9,7 @@
 #include "node/membership/membership.h"
 #include "node/merging/internal.h"
 #include "node/partitions/partitions.h"
+#include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
 
 enum { INFO_KEYS = 26 };
@@ -140,7 +141,7 @@ static void put_info(struct node *node, const struct api_request *api,
     etf_put_atom(result, "voters");
     etf_put_u64(result, now->voter_count);
     etf_put_atom(result, "has_grown");
-    etf_put_atom(result, merging_has_grown(node) ? "true" : "false");
+    etf_put_bool(result, merging_has_grown(node) && !postgres_is_held(node));
     /* Until the log is applied after a start, every cluster looks empty. */
     etf_put_atom(result, "has_data");
     etf_put_bool(result,

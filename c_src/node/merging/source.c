@@ -7,6 +7,7 @@
 #include "node/membership/membership.h"
 #include "node/membership/rejoin.h"
 #include "node/merging/internal.h"
+#include "node/postgres/postgres.h"
 
 enum {
     /* This long after the last step the merge counts as abandoned, and the
@@ -39,7 +40,14 @@ static void propose(struct node *node, struct request *request,
 
 static void suspend(struct node *node, struct request *request)
 {
-    if ((!merging_has_grown(node) ||
+    /* A held cluster has nothing to lose, so it needs no operator. */
+    if (postgres_is_held(node) && merging_has_grown(node)) {
+        consensus_submit(
+            node, &(struct command){.type = COMMAND_AGREE,
+                                    .merge.cluster = request->api.merge.target,
+                                    .merge.attempt = 1});
+    }
+    if ((!merging_has_grown(node) || postgres_is_held(node) ||
          node->machine.outgoing.agreed == request->api.merge.target) &&
         !membership_is_joint(consensus_membership(node))) {
         propose(node, request, COMMAND_SUSPEND);

@@ -17,6 +17,13 @@ void check_postgres_unavailable(const struct node *node,
     }
 }
 
+void check_postgres_held(const struct node *node, struct findings *findings)
+{
+    if (postgres_is_held(node)) {
+        findings_add(findings, CLUSTER, "%s", postgres_why(node));
+    }
+}
+
 void check_postgres_suspect(const struct node *node, struct findings *findings)
 {
     if (node->machine.database.is_suspect) {

@@ -44,6 +44,13 @@
           "No worker gets a lease, so no sandbox runs.",                       \
           "Restore the backup into the new cluster, or run `quorate backup "   \
           "resume`.")                                                          \
+    CHECK(postgres_held, CLUSTER, CRITICAL, 0,                                 \
+          "This cluster is new, and PostgreSQL has the states of an earlier "  \
+          "cluster of the same name.",                                         \
+          "It is not ready, and calls that create a sandbox return `busy`.",   \
+          "If the earlier cluster runs, connect the nodes. If it is gone, "    \
+          "run `quorate store adopt`. To leave its states unused, run "        \
+          "`quorate store start-empty`.")                                      \
     CHECK(postgres_suspect, CLUSTER, CRITICAL, 0,                              \
           "PostgreSQL has failed over or was restored, and may lack "          \
           "acknowledged states.",                                              \
@@ -53,7 +60,8 @@
           "`quorate store accept`.")                                           \
     CHECK(postgres_fenced, CLUSTER, CRITICAL, 0,                               \
           "Another cluster has adopted this cluster's states in PostgreSQL.",  \
-          "The database refuses all reads and writes of this cluster.",        \
+          "The database refuses all reads and writes of this cluster, which "  \
+          "stops the sandboxes with states there.",                            \
           "Stop all members and workers of this cluster, and delete their "    \
           "data directories.")                                                 \
     CHECK(postgres_unavailable, MEMBER, CRITICAL, 2000,                        \

@@ -7,6 +7,7 @@
 #include "node/consensus/consensus.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
+#include "node/postgres/postgres.h"
 #include "node/states/states.h"
 
 #include <string.h>
@@ -125,6 +126,7 @@ const struct health_check monitoring_ready[] = {
     {"leader", .is_well = has_leader},
     {"stopping", .is_well = stays},
     {"log", .is_well = has_log},
+    {"postgres", .is_well = postgres_is_ready},
     {"states", .is_well = has_store},
     {"worker", .is_well = has_worker},
     {0},

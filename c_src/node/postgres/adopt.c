@@ -21,10 +21,7 @@
 #include <stdio.h>
 #include <strings.h>
 
-enum {
-    ACTIVE_MS = 5000, /* a cluster with a younger beat is running */
-    ID_TEXT_SIZE = 16,
-};
+enum { ID_TEXT_SIZE = 16 };
 
 /* The term `state_in_doubt`. */
 static const char in_doubt[] = "w\016state_in_doubt";
@@ -343,9 +340,8 @@ static bool is_named(struct bytes text, uint64_t id)
            strncasecmp((const char *)text.data, digits, ID_TEXT_SIZE) == 0;
 }
 
-/* Returns the atom of an error, or NULL. */
-static const char *find_row(const struct node *node, struct bytes name,
-                            const struct pg_cluster **ret_row)
+const char *adopt_find_row(const struct node *node, struct bytes name,
+                           const struct pg_cluster **ret_row)
 {
     const struct pg_probe *look = &node->postgres->watch.look;
     uint32_t count = 0;
@@ -363,8 +359,7 @@ static const char *find_row(const struct node *node, struct bytes name,
     return count == 0 ? "unknown_cluster" : "ambiguous_cluster";
 }
 
-static void begin(struct node *node, struct request *request,
-                  const struct pg_cluster *row)
+struct command adopt_beginning(struct node *node, const struct pg_cluster *row)
 {
     struct command command = watch_step(node, DATABASE_BIND);
     uint64_t clock = sys_wall_s() << 20;
@@ -377,7 +372,7 @@ static void begin(struct node *node, struct request *request,
     command.database.number = row->owner;
     command.database.ancestor =
         row->cluster != node->postgres->cluster ? row->cluster : 0;
-    request_propose(node, request, &command, begun);
+    return command;
 }
 
 /* Returns whether this cluster has begun to adopt the cluster of that name. */
@@ -424,7 +419,7 @@ static void adopt(struct node *node, struct request *request)
     }
     refusal = registry->sandboxes.count + registry->copy_count > 0
                   ? "not_empty"
-                  : find_row(node, name, &row);
+                  : adopt_find_row(node, name, &row);
     if (refusal == NULL && row->merges_into != 0 && !is_forced) {
         refusal = "was_merged";
     }
@@ -435,7 +430,9 @@ static void adopt(struct node *node, struct request *request)
         results_put_error(result_begin(node), refusal);
         request_finish(node, request);
     } else {
-        begin(node, request, row);
+        const struct command command = adopt_beginning(node, row);
+
+        request_propose(node, request, &command, begun);
     }
 }
 

@@ -34,7 +34,15 @@ static void put_others(const struct node *node, struct buf *result)
         const struct pg_cluster *row = &look->clusters[i];
 
         etf_put_list(result, 1);
-        etf_put_map(result, 4);
+        etf_put_map(result, 6);
+        etf_put_atom(result, "name");
+        if (row->name[0] == '\0') {
+            etf_put_atom(result, "undefined");
+        } else {
+            etf_put_string_binary(result, row->name);
+        }
+        etf_put_atom(result, "predecessor");
+        etf_put_bool(result, row->is_predecessor);
         put_id(result, "cluster", row->cluster);
         put_id(result, "key", row->key);
         calls_put_number(result, "states", row->states);
@@ -68,7 +76,13 @@ static void put_status(struct node *node, const struct api_request *api,
     (void)api;
     etf_put_map(result, 10);
     etf_put_atom(result, "postgres");
-    etf_put_atom(result, statuses[postgres_status(node)]);
+    if (postgres_status(node) == POSTGRES_STARTING && postgres_is_held(node) &&
+        node->machine.version >= COMMAND_VERSION_4) {
+        /* Scripts wait for `ready` before they restore or adopt. */
+        etf_put_atom(result, node->settings->await_restore ? "ready" : "held");
+    } else {
+        etf_put_atom(result, statuses[postgres_status(node)]);
+    }
     etf_put_atom(result, "why");
     etf_put_string_binary(result, postgres_why(node));
     etf_put_atom(result, "default");
@@ -177,13 +191,34 @@ static void accept_server(struct node *node, struct request *request)
                      watch->look.server.system == was->system &&
                      watch->look.server.timeline < was->timeline;
 
-    if (!node->machine.database.is_suspect && !is_former) {
+    if (watch->lacks_schema && watch->status == POSTGRES_UNAVAILABLE) {
+        list_append(&node->postgres->accepting, &request->queue);
+    } else if (!node->machine.database.is_suspect &&
+               watch->status != POSTGRES_SUSPECT && !is_former) {
         results_put_error(result_begin(node), "not_suspect");
         request_finish(node, request);
     } else if (!watch->has_look) {
         request_fail(node, request, ERR_STORE);
     } else {
         request_propose(node, request, &command, accepted);
+    }
+}
+
+void calls_continue_accepting(struct node *node)
+{
+    struct list *first;
+    struct list again;
+
+    list_init(&again);
+    list_append_all(&again, &node->postgres->accepting);
+    while ((first = list_take_first(&again)) != NULL) {
+        struct request *request = LIST_ENTRY(first, struct request, queue);
+
+        if (node->postgres->watch.has_look) {
+            request_read(node, request);
+        } else {
+            request_fail(node, request, ERR_STORE);
+        }
     }
 }
 

@@ -67,13 +67,16 @@ bool postgres_is_lacking(const struct node *node, struct bytes options)
 
 bool postgres_holds_creation(struct node *node, struct request *request)
 {
-    if (!choice_is_wanted(node, request->api.options) ||
-        postgres_is_available(node)) {
+    if (!postgres_may_be_held(node) &&
+        (!choice_is_wanted(node, request->api.options) ||
+         postgres_is_available(node))) {
         return false;
     }
     if (node->postgres->store == NULL && node->machine.database.key == 0) {
         results_put_badarg_atom(result_begin(node), "no_postgres");
         request_finish(node, request);
+    } else if (postgres_is_held(node)) {
+        request_fail(node, request, ERR_BUSY);
     } else if (watch_is_down(node)) {
         request_fail(node, request, ERR_STORE);
     } else {
@@ -88,7 +91,7 @@ void choice_tick(struct node *node)
     struct list again;
 
     if (consensus_is_leader(node) && !postgres_is_available(node) &&
-        !watch_is_down(node)) {
+        !watch_is_down(node) && !postgres_is_held(node)) {
         return;
     }
     list_init(&again);

@@ -11,10 +11,14 @@
  * look like an outage of the database. */
 enum { TICKS_A_SECOND = 20 };
 
+enum { ACTIVE_MS = 5000 }; /* a cluster with a younger beat is running */
+
 struct watch {
     enum postgres_status status;
     char why[PG_WHY_SIZE_MAX];
     bool is_probing;
+    bool lacks_schema;      /* at the last probe */
+    bool was_adopted;       /* by another cluster, as any member has seen */
     uint32_t wait_ticks;    /* until the next probe */
     uint32_t bad_ticks;     /* since the database has last done any work */
     bool has_look;          /* the last probe has succeeded: */
@@ -30,6 +34,18 @@ struct watch {
     uint64_t horizon_ms;
     uint64_t refused_ms; /* the last write that the server refused, and why */
     char refusal[PG_WHY_SIZE_MAX];
+};
+
+struct hold {
+    bool has_read;           /* the database, since this member started */
+    bool has_own_row;        /* a row has this cluster's id */
+    bool starts_empty;       /* an operator has said so */
+    uint32_t count;          /* of predecessors */
+    struct pg_cluster first; /* of these */
+    uint64_t still_ms; /* for which its heartbeat was seen to stand still */
+    uint64_t read_ms;  /* the last probe; 0: it has failed */
+    uint64_t log_ms;   /* when the hold is logged next */
+    char why[PG_WHY_SIZE_MAX];
 };
 
 /* A pass over the rows, in the order of their ids. */
@@ -92,12 +108,17 @@ struct connected {
 struct postgres {
     struct pg_store *store; /* NULL: no URL is given */
     uint64_t cluster;
-    bool is_leading;      /* and caught up; as of the last tick */
-    struct map requests;  /* jobs at the store, by ticket */
-    size_t request_size;  /* of their values */
-    struct list answers;  /* jobs with an answer for the coordinator */
-    struct list waiting;  /* of struct request: creations */
-    struct list deferred; /* answers.c */
+    bool is_leading;        /* and caught up; as of the last tick */
+    struct map requests;    /* jobs at the store, by ticket */
+    size_t request_size;    /* of their values */
+    struct list answers;    /* jobs with an answer for the coordinator */
+    struct list waiting;    /* of struct request: creations */
+    struct list deferred;   /* answers.c */
+    struct list accepting;  /* of struct request: they wait for a new schema */
+    struct list dismissing; /* of struct request */
+    uint64_t dismissal;     /* number of the request that the probe acts for */
+    char warning[PG_WHY_SIZE_MAX]; /* of the server; the last that was logged */
+    struct hold hold;
     struct watch watch;
     struct entries entries;
     struct adoption adoption;
@@ -119,6 +140,18 @@ static inline bool postgres_leads(const struct node *node)
     return node->is_ready && consensus_is_leader(node) &&
            consensus_is_caught_up(node);
 }
+
+static inline bool postgres_trusts_service(const struct node *node)
+{
+    return node->settings->postgres_durability == SETTINGS_DURABILITY_SERVICE;
+}
+
+/* hold.c and dismiss.c: they may give the next probe an action. */
+void hold_plan(struct node *node, struct pg_probe *probe);
+void hold_probed(struct node *node, const struct pg_probe *look); /* or NULL */
+extern const struct handler dismiss_handlers[];
+void dismiss_plan(struct node *node, struct pg_probe *probe);
+void dismiss_probed(struct node *node, const struct pg_probe *probe);
 
 /* watch.c */
 void watch_tick(struct node *node);
@@ -188,6 +221,11 @@ void choice_reconsider(struct node *node); /* states may have to move */
 
 /* adopt.c */
 extern const struct handler adopt_handlers[];
+/* Finds another cluster by its id or key. Returns the atom of an error, or
+ * NULL. */
+const char *adopt_find_row(const struct node *node, struct bytes name,
+                           const struct pg_cluster **ret_row);
+struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
 void adopt_continue(struct node *node);
 void adopt_done(struct node *node, struct pg_job *job); /* takes the job */
 /* Checks a term from the database, which members pass on to other nodes. */
@@ -198,10 +236,14 @@ int others_receive(struct node *node, struct link *link, struct bytes message,
                    struct blob *shared) MUST_USE;
 /* Returns a running member that doesn't reach the database, or NULL. */
 const struct member *others_find_unconnected(const struct node *node);
+int others_receive_fenced(struct node *node, struct link *link,
+                          struct bytes message, struct blob *shared) MUST_USE;
+void others_tell(struct node *node); /* the result of a probe */
 void others_tick(struct node *node);
 
 /* calls.c */
 extern const struct handler store_handlers[];
+void calls_continue_accepting(struct node *node);
 void calls_put_number(struct buf *result, const char *key, uint64_t number);
 
 extern const struct metric postgres_metrics[];

@@ -30,6 +30,44 @@ int others_receive(struct node *node, struct link *link, struct bytes message,
     return 0;
 }
 
+/* A member that is cut off from the database has to stop sandboxes too. */
+int others_receive_fenced(struct node *node, struct link *link,
+                          struct bytes message, struct blob *shared)
+{
+    (void)link;
+    (void)message;
+    (void)shared;
+    node->postgres->watch.was_adopted |=
+        node->postgres->watch.status == POSTGRES_UNAVAILABLE;
+    return 0;
+}
+
+bool postgres_was_adopted(const struct node *node)
+{
+    return node->postgres->watch.was_adopted;
+}
+
+void others_tell(struct node *node)
+{
+    const struct watch *watch = &node->postgres->watch;
+
+    if (postgres_is_available(node) && !consensus_is_leader(node)) {
+        links_send_member(node, consensus_leader(node), "postgres",
+                          bytes_of_string("+"));
+    }
+    if (!watch->was_adopted || watch->status != POSTGRES_FENCED) {
+        return;
+    }
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        if (member != node->self) {
+            links_send_member(node, member->id, "postgres_fenced",
+                              bytes_of_string("+"));
+        }
+    }
+}
+
 static bool has_reported(const struct node *node, uint64_t id,
                          uint64_t within_ms)
 {

@@ -46,13 +46,26 @@ void postgres_set_cluster(struct node *node, uint64_t cluster)
     node->postgres->cluster = cluster;
 }
 
+/* A warning at the login comes again with each connection. */
+static void log_warning(struct node *node)
+{
+    char text[PG_WHY_SIZE_MAX];
+
+    pg_store_warning(node->postgres->store, text);
+    if (strcmp(text, node->postgres->warning) != 0) {
+        memcpy(node->postgres->warning, text, sizeof(text));
+        log_line(LOG_WARN, "postgres_warning", "text=\"%s\"", text);
+    }
+}
+
 static void take_job(struct node *node, struct pg_job *job)
 {
     if (job->type == PG_PROBE) {
         watch_probed(node, job);
-        if (postgres_is_available(node) && !consensus_is_leader(node)) {
-            links_send_member(node, consensus_leader(node), "postgres",
-                              bytes_of_string("+"));
+        others_tell(node);
+        log_warning(node);
+        if (job->probe->may_create) {
+            calls_continue_accepting(node);
         }
         pg_job_free(job);
         return;
@@ -160,6 +173,8 @@ static void open_postgres(struct node *node)
     map_init(&postgres->entries.newest, SIZE_MAX / 1024, rng_next(&node->rng));
     list_init(&postgres->answers);
     list_init(&postgres->waiting);
+    list_init(&postgres->accepting);
+    list_init(&postgres->dismissing);
     list_init(&postgres->deferred);
     list_init(&postgres->entries.marks);
     postgres->watch.status = POSTGRES_STARTING;
@@ -184,6 +199,9 @@ static void close_postgres(struct node *node)
 
 static const struct member_message messages[] = {
     {.kind = "postgres", .is_binary = true, .receive = others_receive},
+    {.kind = "postgres_fenced",
+     .is_binary = true,
+     .receive = others_receive_fenced},
     {.kind = NULL},
 };
 
@@ -192,7 +210,7 @@ const struct part postgres_part = {
     .size = sizeof(struct postgres),
     .place = offsetof(struct node, postgres),
     .metrics = postgres_metrics,
-    .handlers = PART_HANDLERS(store_handlers, adopt_handlers),
+    .handlers = PART_HANDLERS(store_handlers, adopt_handlers, dismiss_handlers),
     .messages = messages,
     .open = open_postgres,
     .close = close_postgres,

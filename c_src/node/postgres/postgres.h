@@ -8,6 +8,8 @@
  *   answers.c   acknowledges a change once the database has it
  *   choice.c    which store a state belongs in
  *   adopt.c     takes over the rows of a lost cluster
+ *   hold.c      keeps a new cluster from starting without earlier states
+ *   dismiss.c   lets it start without them
  *   calls.c     status, migrate and accept */
 #ifndef QUORATE_NODE_POSTGRES_POSTGRES_H
 #define QUORATE_NODE_POSTGRES_POSTGRES_H
@@ -66,6 +68,19 @@ const char *postgres_refusal(const struct node *node);
 
 /* Returns the number of states in the database. */
 uint64_t postgres_count(const struct node *node);
+
+/* Returns whether another cluster has adopted this cluster's states. */
+bool postgres_was_adopted(const struct node *node);
+
+/* --- New clusters --------------------------------------------------------- */
+
+/* Return whether the states of an earlier cluster hold this cluster; and
+ * whether they do, or it has not read the database yet. */
+bool postgres_is_held(const struct node *node);
+bool postgres_may_be_held(const struct node *node);
+
+/* The check of readiness; `source` is the node. */
+bool postgres_is_ready(const void *source, struct buf *why);
 
 /* --- The choice of the store; on the leader ------------------------------- */
 

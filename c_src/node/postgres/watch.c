@@ -118,11 +118,13 @@ void watch_submit(struct node *node, struct pg_job *job)
 {
     const struct database *database = &node->machine.database;
 
-    job->binding = (struct pg_binding){.key = database->key,
-                                       .owner = database->owner,
-                                       .generation = database->generation,
-                                       .server = database->server,
-                                       .beat = known_beat(node)};
+    job->binding =
+        (struct pg_binding){.key = database->key,
+                            .owner = database->owner,
+                            .generation = database->generation,
+                            .server = database->server,
+                            .beat = known_beat(node),
+                            .trusts_service = postgres_trusts_service(node)};
     pg_store_submit(node->postgres->store, job);
 }
 
@@ -165,6 +167,7 @@ static void set_status(struct node *node, enum postgres_status status,
         log_line(LOG_ERROR, "postgres_fenced", "why=\"%s\"", why);
     }
     watch->status = status;
+    watch->was_adopted &= status != POSTGRES_READY;
     if (status == POSTGRES_READY || status == POSTGRES_STARTING) {
         watch->bad_ticks = 0;
     }
@@ -193,12 +196,16 @@ static void bind(struct node *node)
     set_status(node, POSTGRES_STARTING, "the log doesn't name the server yet");
 }
 
+static bool has_states(const struct node *node)
+{
+    return postgres_count(node) > 0 || node->machine.database.is_adopting;
+}
+
 static void suspect(struct node *node, const char *why)
 {
     const struct command command = watch_step(node, DATABASE_SUSPECT);
 
-    /* Without states there is nothing to lose. */
-    if (postgres_count(node) == 0 && !node->machine.database.is_adopting) {
+    if (!has_states(node)) {
         bind(node);
         return;
     }
@@ -223,7 +230,7 @@ static void judge_other_server(struct node *node)
     } else if (now->timeline < was->timeline) {
         set_status(node, POSTGRES_UNAVAILABLE,
                    "the server is a former primary");
-    } else if (!was->is_synchronous) {
+    } else if (!was->is_synchronous && !postgres_trusts_service(node)) {
         suspect(node, "a standby was promoted that was not synchronous");
     } else {
         log_line(LOG_WARN, "postgres_failover", "timeline=%u",
@@ -281,6 +288,7 @@ static void judge(struct node *node, const struct pg_binding *binding)
                      server->timeline < database->server.timeline;
 
     if (row != NULL && !is_ours && row->owner != database->former_owner) {
+        watch->was_adopted = true;
         set_status(node, POSTGRES_FENCED,
                    "another cluster has adopted the states");
     } else if (is_ours && row->generation > database->generation) {
@@ -309,6 +317,23 @@ static void judge(struct node *node, const struct pg_binding *binding)
 
 /* --- Probes --------------------------------------------------------------- */
 
+static void judge_failure(struct node *node)
+{
+    char why[PG_WHY_SIZE_MAX];
+
+    if (!node->postgres->watch.lacks_schema) {
+        pg_store_why(node->postgres->store, PG_PROBE, why);
+        set_status(node, POSTGRES_UNAVAILABLE, why);
+    } else if (has_states(node)) {
+        set_status(
+            node, POSTGRES_UNAVAILABLE,
+            "the database has no schema quorate; check the URL, restore the "
+            "database, or give up its states with `quorate store accept`");
+    } else {
+        set_status(node, POSTGRES_STARTING, "the database has no schema yet");
+    }
+}
+
 void watch_probed(struct node *node, const struct pg_job *job)
 {
     const struct database *database = &node->machine.database;
@@ -317,6 +342,7 @@ void watch_probed(struct node *node, const struct pg_job *job)
     watch->is_probing = false;
     watch->action = PG_ACTION_NONE;
     watch->wait_ticks = 0;
+    dismiss_probed(node, job->probe);
     if (job->binding.generation != database->generation) {
         return;
     }
@@ -328,18 +354,21 @@ void watch_probed(struct node *node, const struct pg_job *job)
     watch->was_synchronous =
         watch->has_look && watch->look.server.is_synchronous;
     watch->has_look = job->rv == 0;
+    watch->lacks_schema = job->rv == ERR_NOT_FOUND;
+    if (watch->has_look) {
+        watch->look = *job->probe;
+    }
+    hold_probed(node, watch->has_look ? &watch->look : NULL);
     if (job->rv != 0) {
-        char why[PG_WHY_SIZE_MAX];
-
-        pg_store_why(node->postgres->store, PG_PROBE, why);
-        set_status(node, POSTGRES_UNAVAILABLE, why);
+        judge_failure(node);
         watch->wait_ticks = RETRY_TICKS;
         return;
     }
-    watch->look = *job->probe;
     if (watch->look.is_stalled) {
         set_status(node, POSTGRES_UNAVAILABLE,
                    "commits wait for a synchronous standby");
+    } else if (postgres_is_held(node)) {
+        set_status(node, POSTGRES_STARTING, node->postgres->hold.why);
     } else if (database->key == 0 || !node->is_ready) {
         bind(node);
     } else {
@@ -431,6 +460,12 @@ static void probe(struct node *node)
     if (job->probe->action == PG_ACTION_BEAT) {
         plan_beat(node, job->probe);
     }
+    hold_plan(node, job->probe);
+    dismiss_plan(node, job->probe);
+    job->probe->name = node->settings->postgres_cluster;
+    /* A new schema would be in the way of the restore of a dump. */
+    job->probe->may_create = (node->is_ready && !has_states(node)) ||
+                             !list_is_empty(&node->postgres->accepting);
     watch->is_probing = true;
     watch_submit(node, job);
 }

@@ -303,6 +303,11 @@ static void sandboxes_stop(struct node *node, struct request *request)
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
+    /* After `not_found`, an adoption would bring the sandbox back. */
+    if (postgres_is_held(node)) {
+        request_fail(node, request, ERR_BUSY);
+        return;
+    }
     /* Afterwards nothing shows that the database had no part in it. */
     request->is_settled = !node->has_database && consensus_is_caught_up(node) &&
                           sandbox != NULL && !postgres_stores(sandbox) &&

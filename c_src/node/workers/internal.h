@@ -33,6 +33,8 @@ struct workers {
     struct list seals;         /* seals.c: under way */
     struct list seals_waiting; /* the oldest first */
     struct list seals_bulk;    /* the same, of those that nobody waits for */
+    size_t fenced_position;    /* fenced.c: of its pass over the sandboxes */
+    uint64_t fenced_ms;        /* when the next pass begins */
     uint64_t seal_count;       /* under way */
     uint64_t seal_bulk_count;  /* of these, in the window of bulk recoveries */
     uint64_t seal_size;        /* of a state, bytes: a mean of the last ones */
@@ -222,6 +224,9 @@ void orders_event(struct node *node, const struct command_event *event);
  * until the log has the effect. */
 void orders_start(struct node *node, struct sandbox *sandbox);
 void orders_stop(struct node *node, struct sandbox *sandbox);
+void orders_send_stop(struct node *node, const struct agent *agent,
+                      const struct sandbox *sandbox, const char *reason,
+                      bool moves);
 void orders_yield(struct node *node, struct sandbox *sandbox);
 void orders_options(struct node *node, const struct sandbox *sandbox);
 /* Returns whether the owner has to end the sandbox, which then goes on. */
@@ -254,6 +259,9 @@ void seals_close(struct node *node);
 void seals_add(struct node *node, const struct sandbox *sandbox);
 /* Begins those that there is room for; once a turn, at its end. */
 void seals_turn(struct node *node);
+
+/* fenced.c */
+void fenced_tick(struct node *node);
 
 /* servers.c */
 /* Reads {Count, [{Id, Reason}]}. Another term is ignored. */

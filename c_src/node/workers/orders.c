@@ -187,7 +187,7 @@ static void put_target(const struct node *node, struct buf *body,
 
 /* `moves`: it goes on elsewhere, or later. Older agents know only the reason,
  * and do nearly the same. */
-static void send_stop(struct node *node, const struct agent *agent,
+void orders_send_stop(struct node *node, const struct agent *agent,
                       const struct sandbox *sandbox, const char *reason,
                       bool moves)
 {
@@ -275,8 +275,8 @@ void orders_yield(struct node *node, struct sandbox *sandbox)
                                                       sandbox->deployment);
 
         await_effect(node, note);
-        send_stop(node, agent, sandbox, reverts ? "rollback" : "restore",
-                  !forces);
+        orders_send_stop(node, agent, sandbox, reverts ? "rollback" : "restore",
+                         !forces);
     }
 }
 
@@ -333,7 +333,7 @@ void orders_stop(struct node *node, struct sandbox *sandbox)
 
     if (agent != NULL && note != NULL) {
         await_effect(node, note);
-        send_stop(node, agent, sandbox, "stopped", false);
+        orders_send_stop(node, agent, sandbox, "stopped", false);
     }
 }
 

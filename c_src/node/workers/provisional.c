@@ -27,6 +27,7 @@
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/links/access.h"
+#include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
 #include "registry/options.h"
 
@@ -236,7 +237,9 @@ static void send_start(struct node *node, const struct stray *stray,
 bool provisional_begin(struct node *node, struct request *request)
 {
     const struct stray *stray =
-        may_start(node, request) ? choose(node, request->api.id) : NULL;
+        may_start(node, request) && !postgres_may_be_held(node)
+            ? choose(node, request->api.id)
+            : NULL;
 
     if (stray == NULL) {
         return false;

@@ -46,6 +46,7 @@ static void tick(struct node *node)
     agents_tick(node);
     loads_tick(node);
     orders_tick(node);
+    fenced_tick(node);
     readoption_tick(node);
     release_news_tick(node);
     surveys_tick(node);

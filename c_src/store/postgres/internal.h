@@ -51,6 +51,7 @@ struct pg_store {
     struct map rows;   /* pg_cache.c: by id */
     struct list aging; /* the same, the least recently written first */
     char why[PG_LOSSES + 1][PG_WHY_SIZE_MAX];
+    char warning[PG_WHY_SIZE_MAX];
     struct pg_figures figures;
 };
 

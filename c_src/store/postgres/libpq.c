@@ -8,7 +8,8 @@ struct libpq libpq;
 static const struct library_function functions[] = {
     {"PQconninfoParse", &libpq.parse_url},
     {"PQconninfoFree", &libpq.free_url},
-    {"PQconnectdbParams", &libpq.connect},
+    {"PQconnectStartParams", &libpq.connect_start},
+    {"PQreset", &libpq.reset},
     {"PQfinish", &libpq.finish},
     {"PQstatus", &libpq.status},
     {"PQerrorMessage", &libpq.error_message},

@@ -16,11 +16,13 @@ struct pg_result;
 
 enum {
     LIBPQ_CONNECTION_OK = 0,
+    LIBPQ_CONNECTION_BAD = 1,
     LIBPQ_COMMAND_OK = 1,
     LIBPQ_TUPLES_OK = 2,
     LIBPQ_DIAG_SEVERITY = 'V', /* not translated */
     LIBPQ_DIAG_SQLSTATE = 'C',
     LIBPQ_DIAG_MESSAGE = 'M',
+    LIBPQ_DIAG_SOURCE_FILE = 'F',
 };
 
 /* A parameter of a connection; the last one of a list has no keyword. */
@@ -39,8 +41,9 @@ typedef void libpq_notice_fn(void *arg, const struct pg_result *notice);
 struct libpq {
     struct libpq_option *(*parse_url)(const char *url, char **ret_error);
     void (*free_url)(struct libpq_option *options);
-    struct pg_conn *(*connect)(const char *const *keys,
-                               const char *const *values, int expands);
+    struct pg_conn *(*connect_start)(const char *const *keys,
+                                     const char *const *values, int expands);
+    void (*reset)(struct pg_conn *conn);
     void (*finish)(struct pg_conn *conn);
     int (*status)(const struct pg_conn *conn);
     char *(*error_message)(const struct pg_conn *conn);

@@ -19,9 +19,13 @@ static const char look_sql[] =
     "  AND query_start < now() - interval '3 s'),"
     " c.key, c.cluster, c.owner, c.generation, c.beat, c.epoch, c.states,"
     " c.elsewhere, c.merges_into,"
-    " greatest(0, extract(epoch FROM now() - c.seen) * 1000)::bigint"
+    " greatest(0, extract(epoch FROM now() - c.seen) * 1000)::bigint,"
+    " c.system_id, c.timeline, c.key <> $2 AND quorate.precedes(c, $4) AS "
+    "holds,"
+    " n.name"
     " FROM quorate.server($1) s LEFT JOIN quorate.clusters c ON true"
-    " ORDER BY c.key = $2 DESC, c.states DESC, c.seen LIMIT $3";
+    " LEFT JOIN quorate.names n USING (key, owner)"
+    " ORDER BY c.key = $2 DESC, holds DESC, c.states DESC, c.seen LIMIT $3";
 
 int pg_run_locking(struct pg_link *link, const char *sql,
                    const struct pg_parameters *parameters, uint64_t key,
@@ -50,29 +54,45 @@ static int act(struct pg_link *link, const struct pg_job *job)
     const struct pg_probe *probe = job->probe;
     const struct pg_cluster *subject = &probe->subject;
     struct pg_parameters parameters;
+    uint64_t key = job->binding.key;
     const char *sql;
     int rv;
 
     pg_parameters_init(&parameters);
     pg_add_binding(&parameters, &job->binding);
     if (probe->action == PG_ACTION_CLAIM) {
-        sql = "SELECT quorate.claim($1, $2, $3, $4)";
+        sql = "SELECT quorate.claim($1, $2, $3, $4), quorate.put_name($1, $5)";
         pg_add_number(&parameters, subject->cluster);
         pg_add_number(&parameters, probe->former_owner);
         pg_add_number(&parameters, subject->epoch);
+        (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
     } else if (probe->action == PG_ACTION_BEAT) {
-        sql = "SELECT quorate.beat($1, $2, $3, $4, $5, $6)";
+        sql = "SELECT quorate.beat($1, $2, $3, $4, $5, $6),"
+              " quorate.put_name($1, $7)";
         pg_add_number(&parameters, subject->epoch);
         pg_add_number(&parameters, subject->states);
         pg_add_number(&parameters, subject->elsewhere);
         pg_add_number(&parameters, subject->merges_into);
         pg_add_number(&parameters, probe->horizon);
+        (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
+    } else if (probe->action == PG_ACTION_DISMISS) {
+        sql = "SELECT quorate.dismiss($1, $2, $3)";
+        pg_add_number(&parameters, probe->dismissed);
+        (void)pg_add_bytes(&parameters, bytes_of_string(probe->name));
+    } else if (probe->action == PG_ACTION_FENCE) {
+        sql = "SELECT quorate.fence($1, $2, $3, $4, $5, $6)";
+        key = subject->key;
+        pg_add_number(&parameters, subject->key);
+        pg_add_number(&parameters, subject->owner);
+        pg_add_number(&parameters, subject->generation);
+        pg_add_number(&parameters, subject->beat);
+        pg_add_number(&parameters, probe->former_owner);
     } else {
         sql = "SELECT quorate.drop($1, $2, $3)";
         pg_add_number(&parameters, subject->key);
         pg_add_number(&parameters, subject->owner);
     }
-    rv = pg_run_locking(link, sql, &parameters, job->binding.key, NULL);
+    rv = pg_run_locking(link, sql, &parameters, key, NULL);
     pg_parameters_close(&parameters);
     return rv;
 }
@@ -85,17 +105,22 @@ static void take_look(const struct pg_result *result, struct pg_probe *probe)
         .is_synchronous = pg_number(result, 0, 2) != 0};
     probe->is_stalled = pg_number(result, 0, 3) != 0;
     for (int i = 0; i < PG_CLUSTERS_MAX && pg_number(result, i, 4) != 0; i++) {
-        probe->clusters[probe->count++] =
-            (struct pg_cluster){.key = pg_number(result, i, 4),
-                                .cluster = pg_number(result, i, 5),
-                                .owner = pg_number(result, i, 6),
-                                .generation = pg_number(result, i, 7),
-                                .beat = pg_number(result, i, 8),
-                                .epoch = pg_number(result, i, 9),
-                                .states = pg_number(result, i, 10),
-                                .elsewhere = pg_number(result, i, 11),
-                                .merges_into = pg_number(result, i, 12),
-                                .silent_ms = pg_number(result, i, 13)};
+        probe->clusters[probe->count++] = (struct pg_cluster){
+            .key = pg_number(result, i, 4),
+            .cluster = pg_number(result, i, 5),
+            .owner = pg_number(result, i, 6),
+            .generation = pg_number(result, i, 7),
+            .beat = pg_number(result, i, 8),
+            .epoch = pg_number(result, i, 9),
+            .states = pg_number(result, i, 10),
+            .elsewhere = pg_number(result, i, 11),
+            .merges_into = pg_number(result, i, 12),
+            .silent_ms = pg_number(result, i, 13),
+            .server = {.system = pg_number(result, i, 14),
+                       .timeline = (uint32_t)pg_number(result, i, 15)},
+            .is_predecessor = pg_number(result, i, 16) != 0};
+        pg_copy_line(pg_bytes(result, i, 17), probe->clusters[i].name,
+                     PG_NAME_SIZE_MAX);
     }
 }
 
@@ -112,12 +137,13 @@ static int look(struct pg_link *link, const struct pg_job *job)
     int rv;
 
     pg_parameters_init(&parameters);
-    pg_add_number(&parameters, PG_SCHEMA_VERSION);
+    pg_add_number(&parameters, pg_known_version(&job->binding));
     pg_add_number(&parameters, job->binding.key);
     pg_add_number(&parameters, PG_CLUSTERS_MAX);
+    (void)pg_add_bytes(&parameters, bytes_of_string(job->probe->name));
     rv = pg_run(link, look_sql, &parameters, 0, &result);
     if (lacks_schema(link)) {
-        rv = pg_schema_migrate(link);
+        rv = pg_schema_migrate(link, job->probe->may_create);
         rv = rv != 0 ? rv : pg_run(link, look_sql, &parameters, 0, &result);
     }
     pg_parameters_close(&parameters);

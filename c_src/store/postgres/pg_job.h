@@ -12,6 +12,7 @@
 
 enum {
     PG_WHY_SIZE_MAX = 240,
+    PG_NAME_SIZE_MAX = 64, /* of a name as it is shown */
     PG_CLUSTERS_MAX = 64,
     PG_LOSSES_MAX = 1000, /* ids in an answer */
     PG_ENTRY_SIZE_MAX = 1024 * 1024,
@@ -24,7 +25,8 @@ struct pg_binding {
     uint64_t owner;
     uint64_t generation;
     struct database_server server;
-    uint64_t beat; /* the greatest that it has seen in this generation */
+    uint64_t beat;       /* the greatest that it has seen in this generation */
+    bool trusts_service; /* to keep commits, whatever the server says */
 };
 
 /* A row of quorate.clusters. */
@@ -39,19 +41,27 @@ struct pg_cluster {
     uint64_t elsewhere;   /* states on its members */
     uint64_t merges_into; /* id of a cluster, or 0 */
     uint64_t silent_ms;   /* since its last beat, by the server's clock */
+    struct database_server server; /* that it has used last */
+    bool is_predecessor; /* its states hold a new cluster of the probe's name */
+    char name[PG_NAME_SIZE_MAX]; /* "": none */
 };
 
 enum pg_action {
     PG_ACTION_NONE,
     PG_ACTION_CLAIM, /* makes the cluster's row that of the binding */
     PG_ACTION_BEAT,
-    PG_ACTION_DROP, /* deletes some rows of a cluster that has ended */
+    PG_ACTION_DROP,  /* deletes some rows of a cluster that has ended */
+    PG_ACTION_FENCE, /* replaces a predecessor's owner, unless it has beaten */
+    PG_ACTION_DISMISS, /* records that states hold no cluster of this name */
 };
 
 struct pg_probe {
     enum pg_action action;
-    struct pg_cluster subject; /* BEAT: its numbers; DROP: which one */
-    uint64_t former_owner;     /* CLAIM */
+    struct pg_cluster subject; /* BEAT: its numbers; DROP, FENCE: which */
+    uint64_t former_owner;     /* CLAIM; FENCE: the owner until that claim */
+    uint64_t dismissed;        /* DISMISS: a key; 0: all predecessors */
+    const char *name;          /* of this cluster; borrowed */
+    bool may_create;           /* the schema; else ERR_NOT_FOUND without it */
     uint64_t horizon;          /* BEAT: see pg_row.h; 0: unchanged */
     bool reconnects;           /* the URL may lead to another server by now */
     /* Results. */

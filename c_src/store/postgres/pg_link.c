@@ -82,11 +82,17 @@ void pg_put_number(struct buf *array, uint64_t number)
     buf_put_u64(array, number);
 }
 
+uint64_t pg_known_version(const struct pg_binding *binding)
+{
+    return PG_SCHEMA_VERSION +
+           (binding->trusts_service ? PG_TRUSTS_SERVICE : 0);
+}
+
 /* In the order that quorate.enter() expects. */
 void pg_add_binding(struct pg_parameters *parameters,
                     const struct pg_binding *binding)
 {
-    const uint64_t numbers[] = {PG_SCHEMA_VERSION,
+    const uint64_t numbers[] = {pg_known_version(binding),
                                 binding->key,
                                 binding->owner,
                                 binding->generation,
@@ -124,20 +130,23 @@ uint64_t pg_number(const struct pg_result *result, int row, int column)
 
 /* --- Errors --------------------------------------------------------------- */
 
-/* Keeps the first line, in characters that are safe in a log line. */
-static int fail(struct pg_link *link, int rv, struct bytes text)
+void pg_copy_line(struct bytes text, char *ret_line, size_t capacity)
 {
     size_t size = 0;
 
-    while (size < text.size && size + 1 < sizeof(link->why) &&
-           text.data[size] != '\n') {
+    while (size < text.size && size + 1 < capacity && text.data[size] != '\n') {
         uint8_t byte = text.data[size];
 
-        link->why[size++] =
+        ret_line[size++] =
             (char)(byte == '"' ? '\''
                                : (byte < ' ' || byte > '~' ? '?' : byte));
     }
-    link->why[size] = '\0';
+    ret_line[size] = '\0';
+}
+
+static int fail(struct pg_link *link, int rv, struct bytes text)
+{
+    pg_copy_line(text, link->why, sizeof(link->why));
     return rv;
 }
 
@@ -191,15 +200,26 @@ static int refuse(struct pg_link *link, const struct pg_result *result)
         bytes_of_string(text != NULL ? text : libpq.error_message(link->conn)));
 }
 
-/* A commit whose wait for the standby is cancelled succeeds with a warning. */
+/* A commit whose wait for the standby is cancelled succeeds with a warning. Its
+ * code is that of any warning, and its text is translated, so only its source
+ * tells. A proxy may leave that out. */
 static void receive_notice(void *arg, const struct pg_result *notice)
 {
+    struct pg_link *link = arg;
     const char *severity = libpq.error_field(notice, LIBPQ_DIAG_SEVERITY);
     const char *code = libpq.error_field(notice, LIBPQ_DIAG_SQLSTATE);
+    const char *file = libpq.error_field(notice, LIBPQ_DIAG_SOURCE_FILE);
+    const char *text = libpq.error_field(notice, LIBPQ_DIAG_MESSAGE);
 
-    if (severity != NULL && strcmp(severity, "WARNING") == 0 && code != NULL &&
-        (strcmp(code, "01000") == 0 || strncmp(code, "57", 2) == 0)) {
-        ((struct pg_link *)arg)->was_warned = true;
+    if (severity == NULL || strcmp(severity, "WARNING") != 0 || code == NULL) {
+        return;
+    }
+    link->is_unconfirmed |= strncmp(code, "57", 2) == 0 ||
+                            (file != NULL ? strstr(file, "syncrep") != NULL
+                                          : strcmp(code, "01000") == 0);
+    if (text != NULL) {
+        pg_copy_line(bytes_of_string(text), link->warning,
+                     sizeof(link->warning));
     }
 }
 
@@ -245,16 +265,22 @@ static int connect_link(struct pg_link *link)
                                       pg_url_roots((const char *)url.data),
                                       NULL};
 
-        link->conn = libpq.connect(keys, values, 1);
+        link->conn = libpq.connect_start(keys, values, 1);
     }
     buf_wipe(&url);
+    /* libpq prints the warnings of a login unless it has a receiver by then.
+     * Only its blocking calls go to the next host after `connect_timeout`, so
+     * the attempt that has just begun is replaced. */
+    if (link->conn != NULL &&
+        libpq.status(link->conn) != LIBPQ_CONNECTION_BAD) {
+        (void)libpq.set_notice_receiver(link->conn, receive_notice, link);
+        libpq.reset(link->conn);
+    }
     if (link->conn == NULL) {
         rv = fail(link, ERR_CLOSED, buf_bytes(&error));
     } else if (libpq.status(link->conn) != LIBPQ_CONNECTION_OK ||
                libpq.set_nonblocking(link->conn, 1) != 0) {
         rv = fail_to_connect(link);
-    } else {
-        (void)libpq.set_notice_receiver(link->conn, receive_notice, link);
     }
     buf_close(&error);
     return rv;
@@ -321,7 +347,7 @@ static int receive(struct pg_link *link, size_t size, struct pg_result **kept)
         int status;
 
         if (result == NULL) {
-            return rv == 0 && (link->was_warned || *kept == NULL)
+            return rv == 0 && (link->is_unconfirmed || *kept == NULL)
                        ? lose(link, "the server has not confirmed the commit")
                        : rv;
         }
@@ -343,7 +369,7 @@ int pg_run(struct pg_link *link, const char *sql,
     int rv = link->conn == NULL ? connect_link(link) : 0;
 
     link->code[0] = '\0';
-    link->was_warned = false;
+    link->is_unconfirmed = false;
     rv = rv != 0 ? rv : send_statement(link, sql, parameters, &size);
     rv = rv != 0 ? rv : receive(link, size, &result);
     if (rv == 0 && ret_result != NULL) {

@@ -18,7 +18,8 @@ struct pg_link {
     const char *url_file;
     const atomic_bool *is_closing; /* ends a wait */
     struct pg_conn *conn;          /* NULL: not connected */
-    bool was_warned;               /* during this statement */
+    bool is_unconfirmed;           /* the commit of this statement */
+    char warning[PG_WHY_SIZE_MAX]; /* the last, until it is taken */
     char code[6];                  /* SQLSTATE of the last error; or "" */
     char why[PG_WHY_SIZE_MAX];     /* its text */
 };
@@ -41,6 +42,9 @@ void pg_add_binding(struct pg_parameters *parameters,
                     const struct pg_binding *binding);
 void pg_put_number(struct buf *array, uint64_t number);
 
+/* Returns the argument of quorate.server(). */
+uint64_t pg_known_version(const struct pg_binding *binding);
+
 /* Runs a statement, and connects first if need be. `size`: of the expected
  * result; big statements get more time. `parameters` and `ret_result` may be
  * NULL; the caller clears the result. Errors set `code` and `why`:
@@ -59,5 +63,8 @@ void pg_disconnect(struct pg_link *link);
 /* Read a cell. NULL is empty, or 0. */
 struct bytes pg_bytes(const struct pg_result *result, int row, int column);
 uint64_t pg_number(const struct pg_result *result, int row, int column);
+
+/* Copies the first line, in characters that are safe in a log line. */
+void pg_copy_line(struct bytes text, char *ret_line, size_t capacity);
 
 #endif

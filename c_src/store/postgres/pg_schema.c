@@ -65,37 +65,6 @@ static const char *const version_1[] = {
     " record bytea NOT NULL, entry bytea NOT NULL, value bytea NOT NULL,"
     " PRIMARY KEY (key, owner, id));",
 
-    /* Refuses a server that could lose a commit, and describes it. */
-    "CREATE FUNCTION quorate.server(known bigint, OUT system_id bigint,"
-    " OUT timeline bigint, OUT synchronous bigint)" FUNCTION
-    "DECLARE why text; have bigint := (SELECT max(version) FROM"
-    " quorate.version);"
-    "BEGIN"
-    " why := CASE WHEN have > known THEN"
-    "  format('the schema has version %s, and this release knows %s;"
-    " upgrade Quorate', have, known)"
-    " WHEN pg_is_in_recovery() OR"
-    "  current_setting('transaction_read_only')::boolean THEN"
-    "  'the server is read-only; connect to the primary'"
-    " WHEN NOT current_setting('fsync')::boolean THEN"
-    "  'the server has fsync = off, and can lose commits; turn it on'"
-    " WHEN current_setting('transaction_isolation') <> 'read committed' THEN"
-    "  'set default_transaction_isolation to read committed for this role'"
-    " END;"
-    " IF why IS NOT NULL THEN"
-    "  RAISE '%', why USING ERRCODE = '" PG_UNSAFE_SERVER "';"
-    " END IF;"
-    " IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply')"
-    " THEN PERFORM set_config('synchronous_commit', 'on', true); END IF;"
-    /* A commit that the standby lacks is reported by a warning. */
-    " IF current_setting('client_min_messages') = 'error'"
-    " THEN PERFORM set_config('client_min_messages', 'warning', true); END IF;"
-    " system_id := (pg_control_system()).system_identifier;"
-    " timeline := ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
-    "  ::bit(32)::bigint;"
-    " synchronous := (current_setting('synchronous_standby_names') <> '')::int;"
-    "END $f$;",
-
     /* Checks a binding (pg_add_binding()), and returns the horizon. A writer
      * holds the shared lock, so that no write commits after a claim. */
     "CREATE FUNCTION quorate.enter(b bigint[], writes boolean)"
@@ -279,26 +248,144 @@ static const char *const version_1[] = {
     NULL,
 };
 
-/* Members start together, so the lock lets one of them do it. */
-int pg_schema_migrate(struct pg_link *link)
+#define SERVICE \
+    "set postgres_durability = service if the service keeps all commits"
+
+/* Members that know only version 1 refuse a higher number, and work with these
+ * additions. So the table `names` shows that a schema has them. */
+static const char *const additions[] = {
+    /* A name ends with its owner, since an older adopter stores no name. */
+    "CREATE TABLE quorate.names ("
+    " key bigint PRIMARY KEY REFERENCES quorate.clusters ON DELETE CASCADE,"
+    " owner bigint NOT NULL, name bytea NOT NULL);"
+
+    /* A dismissal ends with the next heartbeat of the dismissed cluster. */
+    "CREATE TABLE quorate.dismissals ("
+    " key bigint REFERENCES quorate.clusters ON DELETE CASCADE, name bytea,"
+    " seen timestamptz NOT NULL, dismissed timestamptz NOT NULL DEFAULT now(),"
+    " PRIMARY KEY (key, name));",
+
+    /* Refuses a server that could lose a commit, and describes it. */
+    "CREATE OR REPLACE FUNCTION quorate.server(known bigint, OUT system_id "
+    "bigint,"
+    " OUT timeline bigint, OUT synchronous bigint)" FUNCTION
+    "DECLARE why text; have bigint := (SELECT max(version) FROM"
+    " quorate.version);"
+    " trusts boolean := known >> 32 > 0;"
+    "BEGIN"
+    " known := known & 65535;"
+    " why := CASE WHEN have > known THEN"
+    "  format('the schema has version %s, and this release knows %s;"
+    " upgrade Quorate', have, known)"
+    " WHEN pg_is_in_recovery() OR"
+    "  current_setting('transaction_read_only')::boolean THEN"
+    "  'the server is read-only; connect to the primary'"
+    " WHEN NOT trusts AND NOT current_setting('fsync')::boolean THEN"
+    "  'the server has fsync = off, and can lose commits; turn it on,"
+    " or " SERVICE "'"
+    " WHEN current_setting('transaction_isolation') <> 'read committed' THEN"
+    "  'set default_transaction_isolation to read committed for this role'"
+    " END;"
+    " IF why IS NOT NULL THEN"
+    "  RAISE '%', why USING ERRCODE = '" PG_UNSAFE_SERVER "';"
+    " END IF;"
+    " IF current_setting('synchronous_commit') NOT IN ('on', 'remote_apply')"
+    " THEN PERFORM set_config('synchronous_commit', 'on', true); END IF;"
+    /* A commit that the standby lacks is reported by a warning. */
+    " IF current_setting('client_min_messages') = 'error'"
+    " THEN PERFORM set_config('client_min_messages', 'warning', true); END IF;"
+    " system_id := 1; timeline := 1;"
+    " BEGIN"
+    "  system_id := (pg_control_system()).system_identifier;"
+    "  timeline := ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))"
+    "   ::bit(32)::bigint;"
+    " EXCEPTION WHEN OTHERS THEN"
+    "  IF NOT trusts THEN"
+    "   RAISE 'failovers would go unnoticed (%); " SERVICE "', SQLERRM"
+    "   USING ERRCODE = '" PG_UNSAFE_SERVER "';"
+    "  END IF;"
+    " END;"
+    " synchronous := (current_setting('synchronous_standby_names') <> '')::int;"
+    "END $f$;",
+
+    "CREATE OR REPLACE FUNCTION quorate.put_name(b bigint[], n bytea)"
+    " RETURNS void" FUNCTION "BEGIN"
+    " INSERT INTO quorate.names SELECT key, owner, n FROM quorate.clusters"
+    "  WHERE key = b[2] AND owner = b[3] AND NOT EXISTS (SELECT"
+    "   FROM quorate.names WHERE key = b[2] AND owner = b[3] AND name = n)"
+    "  ON CONFLICT (key) DO UPDATE SET owner = b[3], name = n;"
+    "END $f$;"
+
+    /* Whether a cluster's states hold a new cluster of this name. Its count of
+     * states may be older than its first state. */
+    "CREATE OR REPLACE FUNCTION quorate.precedes(c quorate.clusters, n bytea)"
+    " RETURNS boolean" FUNCTION "BEGIN"
+    " RETURN NOT EXISTS (SELECT FROM quorate.names"
+    "   WHERE key = c.key AND owner = c.owner AND name <> n)"
+    "  AND NOT EXISTS (SELECT FROM quorate.dismissals"
+    "   WHERE key = c.key AND name = n AND seen = c.seen)"
+    "  AND EXISTS (SELECT FROM quorate.states"
+    "   WHERE key = c.key AND birth > 1);"
+    "END $f$;",
+
+    "CREATE OR REPLACE FUNCTION quorate.dismiss(b bigint[], k bigint, n bytea)"
+    " RETURNS void" FUNCTION "BEGIN"
+    " PERFORM quorate.server(b[1]);"
+    " INSERT INTO quorate.dismissals SELECT key, n, seen"
+    "  FROM quorate.clusters c"
+    "  WHERE key = k OR (k = 0 AND quorate.precedes(c, n))"
+    "  ON CONFLICT (key, name)"
+    "  DO UPDATE SET seen = excluded.seen, dismissed = now();"
+    "END $f$;"
+
+    "CREATE OR REPLACE FUNCTION quorate.fence(b bigint[], k bigint, o bigint,"
+    " g bigint, watched bigint, fresh bigint) RETURNS void" FUNCTION "BEGIN"
+    " PERFORM quorate.server(b[1]);"
+    " PERFORM pg_advisory_xact_lock(k);"
+    " UPDATE quorate.clusters SET owner = fresh, seen = now()"
+    "  WHERE key = k AND owner = o AND generation = g AND beat = watched;"
+    " IF FOUND THEN UPDATE quorate.names SET owner = fresh WHERE key = k;"
+    " END IF;"
+    "END $f$;",
+
+    NULL,
+};
+
+static void put_step(struct buf *sql, const char *table,
+                     const char *const *parts)
 {
+    buf_printf(sql,
+               "IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname ="
+               " 'quorate' AND tablename = '%s') THEN ",
+               table);
+    for (; *parts != NULL; parts++) {
+        buf_put_bytes(sql, bytes_of_string(*parts));
+    }
+    buf_printf(sql, "END IF;");
+}
+
+/* Members start together, so the lock lets one of them do it. */
+int pg_schema_migrate(struct pg_link *link, bool may_create)
+{
+    static const char *const refusal[] = {
+        "RAISE 'no schema' USING ERRCODE = '" PG_NO_SCHEMA "';", NULL};
     struct buf sql;
     int rv;
 
     buf_init(&sql, SQL_SIZE_MAX);
-    buf_printf(&sql, "DO $m$ BEGIN PERFORM pg_advisory_xact_lock(7369, 1);"
-                     "IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname ="
-                     " 'quorate') THEN CREATE SCHEMA quorate; END IF;"
-                     "IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname ="
-                     " 'quorate' AND tablename = 'version') THEN ");
-    for (const char *const *part = version_1; *part != NULL; part++) {
-        buf_put_bytes(&sql, bytes_of_string(*part));
+    buf_printf(&sql, "DO $m$ BEGIN PERFORM pg_advisory_xact_lock(7369, 1);");
+    if (!may_create) {
+        put_step(&sql, "version", refusal);
     }
-    buf_printf(&sql, "END IF; END $m$");
+    buf_printf(&sql, "IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname ="
+                     " 'quorate') THEN CREATE SCHEMA quorate; END IF;");
+    put_step(&sql, "version", version_1);
+    put_step(&sql, "names", additions);
+    buf_printf(&sql, "END $m$");
     buf_put_u8(&sql, 0);
     rv = buf_error(&sql) != 0
              ? ERR_NOMEM
              : pg_run(link, (const char *)sql.data, NULL, MIGRATION_SIZE, NULL);
     buf_close(&sql);
-    return rv;
+    return strcmp(link->code, PG_NO_SCHEMA) == 0 ? ERR_NOT_FOUND : rv;
 }

@@ -5,7 +5,13 @@
 
 #include "base/attr.h"
 
+#include <stdbool.h>
+#include <stdint.h>
+
 enum { PG_SCHEMA_VERSION = 1 };
+
+/* Added to the version that quorate.server() gets. */
+#define PG_TRUSTS_SERVICE (UINT64_C(1) << 32)
 
 /* Flags of a row for quorate.write(). */
 enum {
@@ -20,11 +26,13 @@ enum {
 #define PG_LOCK_TIMEOUT     "55P03"
 #define PG_OUTDATED_BINDING "QU001"
 #define PG_UNSAFE_SERVER    "QU002"
+#define PG_NO_SCHEMA        "QU003"
 
 struct pg_link;
 
 /* Creates the schema, or brings it to PG_SCHEMA_VERSION, in one transaction.
- * Errors as of pg_run(). */
-int pg_schema_migrate(struct pg_link *link) MUST_USE;
+ * Errors as of pg_run(); ERR_NOT_FOUND: there is none, and it may not be
+ * created. */
+int pg_schema_migrate(struct pg_link *link, bool may_create) MUST_USE;
 
 #endif

@@ -101,6 +101,10 @@ static void hand_back(struct pg_lane *lane, int rv)
     struct pg_store *store = lane->store;
     struct list *first;
 
+    if (lane->link.warning[0] != '\0') {
+        memcpy(store->warning, lane->link.warning, PG_WHY_SIZE_MAX);
+        lane->link.warning[0] = '\0';
+    }
     if (rv != 0) {
         store->figures.errors++;
         memcpy(store->why[lane->slots[0].job->type], lane->link.why,
@@ -308,6 +312,13 @@ void pg_store_why(struct pg_store *store, enum pg_job_type type,
 {
     (void)pthread_mutex_lock(&store->lock);
     memcpy(ret_why, store->why[type], PG_WHY_SIZE_MAX);
+    (void)pthread_mutex_unlock(&store->lock);
+}
+
+void pg_store_warning(struct pg_store *store, char ret_text[PG_WHY_SIZE_MAX])
+{
+    (void)pthread_mutex_lock(&store->lock);
+    memcpy(ret_text, store->warning, PG_WHY_SIZE_MAX);
     (void)pthread_mutex_unlock(&store->lock);
 }
 

@@ -37,6 +37,9 @@ void pg_store_take(struct pg_store *store, struct list *done);
 void pg_store_why(struct pg_store *store, enum pg_job_type type,
                   char ret_why[PG_WHY_SIZE_MAX]);
 
+/* Copies the last warning of the server; "": none. */
+void pg_store_warning(struct pg_store *store, char ret_text[PG_WHY_SIZE_MAX]);
+
 struct pg_figures {
     struct histogram commits;   /* of batches that wrote */
     _Atomic uint64_t written;   /* rows */

@@ -92,6 +92,12 @@ static bool is_for_others(struct bytes key)
                                        "pgbouncer",
                                        "connection_limit",
                                        "statement_cache_size",
+                                       "schema",
+                                       "socket_timeout",
+                                       "max_lifetime",
+                                       "idle_limit",
+                                       "backoff_min",
+                                       "backoff_max",
                                        "supa"};
 
     for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
@@ -130,10 +136,17 @@ static void put_query(struct bytes query, struct buf *url)
         struct bytes key = take_until(&value, '=');
 
         has_mode |= bytes_is(key, "sslmode");
+        if (bytes_is(pair, "sslrootcert=system")) {
+            mode = "verify-full"; /* as from libpq 16 */
+        }
         if (bytes_is(pair, "ssl=true") || bytes_is(pair, "ssl=false")) {
             mode = bytes_is(value, "true") ? "verify-full" : "disable";
         } else if (pair.size > 0 && !is_for_others(key)) {
             buf_put_u8(url, (uint8_t)separator);
+            if (bytes_is(key, "socket_dir")) {
+                buf_printf(url, "host=");
+                pair = value;
+            }
             buf_put_bytes(url, pair);
             separator = '&';
         }

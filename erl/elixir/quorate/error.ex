@@ -93,7 +93,11 @@ defmodule Quorate.Error do
   defp explain({:unsafe_reply, why}),
     do: "the reply can't leave the isolated server: #{inspect(why)}"
 
-  defp explain(:busy), do: "too many waiting messages or kept request ids; try again later"
+  defp explain(:busy) do
+    "too many waiting messages or kept request ids, or the cluster waits for its states " <>
+      "(see `quorate health`); try again later"
+  end
+
   defp explain(:not_found), do: "the key has no saved state"
 
   defp explain({:deadlock, ids}),

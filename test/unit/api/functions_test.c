@@ -232,6 +232,8 @@ static const struct {
     {"store_manager", "migrate", 1, API_STORE_MIGRATE, API_LEADER},
     {"store_manager", "accept", 0, API_STORE_ACCEPT, API_LEADER},
     {"store_manager", "adopt", 1, API_STORE_ADOPT, API_LEADER},
+    {"store_manager", "start_empty", 0, API_STORE_START_EMPTY, API_LEADER},
+    {"store_manager", "dismiss", 1, API_STORE_DISMISS, API_LEADER},
     {"config_sync", "get", 1, API_CONFIG_GET, API_READ},
     {"config_sync", "get", 2, API_CONFIG_GET, API_READ},
     {"config_sync", "list", 0, API_CONFIG_LIST, API_READ},
@@ -349,6 +351,7 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "migrate",
                                          "accept",
                                          "adopt",
+                                         "start_empty",
                                          "write_chain"};
 
     (void)state;

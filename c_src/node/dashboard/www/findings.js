@@ -49,6 +49,7 @@ const CHECKS = {
   postgres_refuses: ['PostgreSQL refuses requests', 'operations'],
   postgres_suspect: ['PostgreSQL may have lost states', 'operations', 'quorate store status'],
   postgres_fenced: ['Another cluster has adopted the states', 'operations'],
+  postgres_held: ['The database has states of an earlier cluster', 'operations'],
   restore_incomplete: ['The restore has not finished', 'operations'],
   cluster_stopped: ['The cluster is stopped for a final backup', 'operations'],
   backup_failed: ['The last backup failed', 'operations'],

@@ -16,6 +16,8 @@ static void declarations_match_the_header(void **state)
 {
     (void)state;
     assert_int_equal(LIBPQ_CONNECTION_OK, CONNECTION_OK);
+    assert_int_equal(LIBPQ_CONNECTION_BAD, CONNECTION_BAD);
+    assert_int_equal(LIBPQ_DIAG_SOURCE_FILE, PG_DIAG_SOURCE_FILE);
     assert_int_equal(LIBPQ_COMMAND_OK, PGRES_COMMAND_OK);
     assert_int_equal(LIBPQ_TUPLES_OK, PGRES_TUPLES_OK);
     assert_int_equal(LIBPQ_DIAG_SEVERITY, PG_DIAG_SEVERITY_NONLOCALIZED);
@@ -28,7 +30,8 @@ static void declarations_match_the_header(void **state)
                      offsetof(PQconninfoOption, envvar));
     assert_int_equal(offsetof(struct libpq_option, value),
                      offsetof(PQconninfoOption, val));
-    ASSERT_TYPE(connect, PQconnectdbParams);
+    ASSERT_TYPE(connect_start, PQconnectStartParams);
+    ASSERT_TYPE(reset, PQreset);
     ASSERT_TYPE(finish, PQfinish);
     ASSERT_TYPE(error_message, PQerrorMessage);
     ASSERT_TYPE(socket, PQsocket);
@@ -61,6 +64,10 @@ static void urls_are_cleaned_or_refused_without_quoting_them(void **state)
         {"ecto://u:h?ush@h/d?timeout=1&ssl=false&&pgbouncer=true&port=2",
          "postgresql://u:h?ush@h/d?port=2&sslmode=disable"},
         {"postgres://u:hush@h/d?pool_size=3", "postgresql://u:hush@h/d"},
+        {"ecto://u:hush@h/d?socket_dir=/run/pg&schema=public",
+         "postgresql://u:hush@h/d?host=/run/pg"},
+        {"postgres://h/d?sslrootcert=system",
+         "postgresql://h/d?sslrootcert=system&sslmode=verify-full"},
         {"postgres://u:hush@h/d?ssl=yes", NULL},
         {"host=h password=hu@sh", "host=h password=hu@sh"},
         {"postgres://u:a@hush@h/d", NULL},

@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A database with the states of an earlier cluster, a predecessor, holds a new
+ * and empty cluster (test/models/adoption.py).
+ *
+ * The log has no record of the hold. A held leader only doesn't bind the
+ * database, so each member sees that the cluster is new, also after a restart.
+ *
+ * With `adopt_after_ms` the leader fences the predecessor in the database
+ * before its log changes. So the loser of two adopters is still a held cluster,
+ * and can join the winner. */
+#include "node/postgres/internal.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum {
+    STEP_MS = 1000, /* one probe vouches for no more time than this */
+    /* A new node usually joins its cluster sooner. */
+    FIRST_LOG_MS = 5000,
+    LOG_MS = 60000,
+};
+
+static bool is_new(const struct node *node)
+{
+    const struct command_machine *machine = &node->machine;
+
+    return node->postgres->store != NULL && node->settings->postgres_hold &&
+           machine->database.key == 0 &&
+           machine->registry.sandboxes.count == 0 &&
+           machine->registry.copy_count == 0 &&
+           machine->sources.sandbox_count == 0 &&
+           machine->backups.phase != BACKUPS_RESTORING;
+}
+
+bool postgres_may_be_held(const struct node *node)
+{
+    const struct hold *hold = &node->postgres->hold;
+
+    return is_new(node) && (!hold->has_read || hold->count > 0);
+}
+
+bool postgres_is_held(const struct node *node)
+{
+    return node->is_ready && is_new(node) && node->postgres->hold.count > 0;
+}
+
+/* --- Automatic adoption --------------------------------------------------- */
+
+/* A predecessor without a leader has no heartbeat, but may have leases. */
+static uint64_t needed_ms(const struct node *node)
+{
+    uint64_t ms = node->settings->adopt_after_ms;
+
+    ms = ms > ACTIVE_MS ? ms : ACTIVE_MS;
+    return ms > node->settings->ttl_leader_ms ? ms
+                                              : node->settings->ttl_leader_ms;
+}
+
+/* Returns why `adopt_after_ms` doesn't adopt now, or NULL. */
+static const char *find_obstacle(const struct node *node)
+{
+    const struct hold *hold = &node->postgres->hold;
+    const struct database_server *now = &node->postgres->watch.look.server;
+
+    if (node->settings->await_restore) {
+        return "await_restore is set";
+    }
+    if (hold->count > 1) {
+        return "there are several such clusters";
+    }
+    if (hold->first.name[0] == '\0') {
+        return "that cluster has no name";
+    }
+    if (hold->first.merges_into != 0) {
+        return "that cluster was merging";
+    }
+    /* The predecessor may be running, and waiting for `store accept`. */
+    if (hold->first.server.system != now->system ||
+        (hold->first.server.timeline != now->timeline &&
+         !postgres_trusts_service(node))) {
+        return "the server has changed, and may lack commits";
+    }
+    if (node_awaits_members(node)) {
+        return "cluster_size is not met";
+    }
+    if (node->machine.version < COMMAND_VERSION_5) {
+        return "the cluster version is below 5";
+    }
+    if (node->machine.outgoing.phase != MERGE_NONE || node->is_leaving) {
+        return "this member is merging or stopping";
+    }
+    if (!node_has_no_other_cluster(node)) {
+        return node_peers_text(node);
+    }
+    return hold->still_ms < needed_ms(node)
+               ? "its heartbeat has not stood still for that long"
+               : NULL;
+}
+
+void hold_plan(struct node *node, struct pg_probe *probe)
+{
+    if (node->settings->adopt_after_ms > 0 && postgres_is_held(node) &&
+        postgres_leads(node) && consensus_has_quorum(node) &&
+        find_obstacle(node) == NULL) {
+        probe->action = PG_ACTION_FENCE;
+        probe->subject = node->postgres->hold.first;
+        probe->former_owner = rng_next(&node->rng) | 1;
+    }
+}
+
+/* If the command gets lost, the heartbeat stands still once more. */
+static void adopt(struct node *node, const struct pg_cluster *row)
+{
+    const struct command command = adopt_beginning(node, row);
+
+    log_line(LOG_WARN, "postgres_adopting",
+             "cluster=%016llx key=%016llx lost_on_members=%llu",
+             (unsigned long long)row->cluster, (unsigned long long)row->key,
+             (unsigned long long)row->elsewhere);
+    consensus_submit(node, &command);
+}
+
+/* --- What the probes show ------------------------------------------------- */
+
+static bool stands_still(const struct pg_cluster *was,
+                         const struct pg_cluster *now)
+{
+    return was->key == now->key && was->owner == now->owner &&
+           was->generation == now->generation && was->beat == now->beat;
+}
+
+static void describe(struct node *node)
+{
+    struct hold *hold = &node->postgres->hold;
+    const char *obstacle = node->settings->adopt_after_ms > 0 && node->is_ready
+                               ? find_obstacle(node)
+                               : NULL;
+
+    (void)snprintf(
+        hold->why, sizeof(hold->why),
+        "PostgreSQL has states of the earlier cluster %016" PRIx64 "; %s%.150s",
+        hold->first.cluster, obstacle != NULL ? "adopt_after waits: " : "",
+        obstacle != NULL ? obstacle
+                         : "connect to it, or run `quorate store adopt` or "
+                           "`quorate store start-empty`");
+}
+
+static void log_hold(struct node *node)
+{
+    struct hold *hold = &node->postgres->hold;
+
+    if (!postgres_is_held(node) || hold->log_ms == 0) {
+        hold->log_ms = node->now_ms + FIRST_LOG_MS;
+    }
+    if (node->now_ms >= hold->log_ms) {
+        hold->log_ms = node->now_ms + LOG_MS;
+        log_line(LOG_WARN, "postgres_held", "why=\"%s\"", hold->why);
+    }
+}
+
+void hold_probed(struct node *node, const struct pg_probe *look)
+{
+    struct hold *hold = &node->postgres->hold;
+    const struct pg_cluster was = hold->first;
+
+    if (look == NULL || look->is_stalled) {
+        hold->still_ms = 0;
+        hold->read_ms = 0;
+        return;
+    }
+    hold->has_read = true;
+    hold->count = 0;
+    hold->has_own_row = false;
+    for (uint32_t i = 0; i < look->count; i++) {
+        const struct pg_cluster *row = &look->clusters[i];
+
+        hold->has_own_row |= row->cluster == node->postgres->cluster;
+        if (row->is_predecessor && !hold->starts_empty && hold->count++ == 0) {
+            hold->first = *row;
+        }
+    }
+    hold->still_ms =
+        hold->count > 0 && hold->read_ms != 0 &&
+                stands_still(&was, &hold->first)
+            ? hold->still_ms + size_min(node->now_ms - hold->read_ms, STEP_MS)
+            : 0;
+    hold->read_ms = node->now_ms;
+    describe(node);
+    if (look->action == PG_ACTION_FENCE && postgres_is_held(node) &&
+        hold->first.owner == look->former_owner) {
+        adopt(node, &hold->first);
+    } else {
+        log_hold(node);
+    }
+}
+
+bool postgres_is_ready(const void *source, struct buf *why)
+{
+    const struct node *node = (const struct node *)source;
+    const struct hold *hold = &node->postgres->hold;
+
+    /* A spare member has no log, but a cluster with a row is not held. */
+    if (is_new(node) && hold->count > 0 &&
+        (node->is_ready || !hold->has_own_row)) {
+        buf_printf(why, "%s", hold->why);
+    } else if (node->is_ready && postgres_may_be_held(node)) {
+        buf_printf(why, "this new cluster has not read PostgreSQL yet; see "
+                        "`quorate store status`");
+    } else if (postgres_was_adopted(node)) {
+        buf_printf(why, "another cluster has adopted its states in PostgreSQL");
+    } else if (node->machine.database.is_adopting) {
+        buf_printf(why, "it is adopting the states in PostgreSQL");
+    } else {
+        return true;
+    }
+    return false;
+}
