@@ -57,7 +57,7 @@ install(Host) ->
             Vsn = Current + (Current + Parity) rem 2,
             persistent_term:put(?MODULE, filename:join(work(), "releases" ++ Host)),
             test_release:install(#{?APP => #{vsn => integer_to_list(Vsn), schema => Vsn,
-                                             modules => [?MODULE]}})
+                                             modules => [?MODULE, chaos_timers, chaos_expiring]}})
     end.
 
 work() -> filename:dirname(os:getenv("CHAOS_CALLS")).

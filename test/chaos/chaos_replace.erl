@@ -11,7 +11,6 @@
 -type context() :: #{client := pid(), net := test_net:net(), program := string(),
                      work := file:filename(), voters := pos_integer(), _ => _}.
 
--define(CONTROLLER, 9).
 -define(LOOK_MS, 500).
 -define(PAUSE_MS, 3000).
 -define(DOWN_MS, 4000).
@@ -127,15 +126,8 @@ voters(#{client := Client}) ->
     end.
 
 %% As a person asks it, at any member.
-replicas(#{net := Net, program := Program, work := Work}) ->
-    Hosts = chaos_plan:hosts(),
-    Host = lists:nth(rand:uniform(length(Hosts)), Hosts),
-    Text = os:cmd(lists:flatten(
-             ["ip netns exec ", test_net:ns(Net, ?CONTROLLER), " ", Program,
-              " wait --for replicas --timeout 2 --cookie-file ", filename:join(Work, "cookie"),
-              " --target ", atom_to_list(chaos_api:member(Host)), "=", chaos_api:address(Host),
-              " 2>&1 && echo done"])),
-    case string:trim(Text) of
-        "done" -> ok;
-        Why -> {error, {replicas, Why}}
+replicas(Context) ->
+    case chaos_cli:run(["wait", "--for", "replicas", "--timeout", "2"], Context) of
+        {ok, _} -> ok;
+        {error, Why} -> {error, {replicas, Why}}
     end.

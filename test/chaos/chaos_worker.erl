@@ -29,6 +29,7 @@ main([Host, Calls, Sink, Journal | Members]) ->
     ok = logger:add_handler(chaos, ?MODULE, #{level => info, config => #{}}),
     _ = chaos_isolated:start_forwarder(Sink),
     ok = application:set_env([{quorate, Settings ++ journal(Journal)}]),
+    ok = chaos_timers:install(Host),
     ok = chaos_release:install(Host),
     {ok, _} = application:ensure_all_started(quorate),
     chaos_gaps = ets:new(chaos_gaps, [named_table, public, ordered_set]),
@@ -38,7 +39,8 @@ main([Host, Calls, Sink, Journal | Members]) ->
     true = register(?MODULE, self()),
     Config = spawn_link(chaos_config, client, [Host]),
     Releases = spawn_link(chaos_release, client, []),
-    rest([Config, Releases, spawn_link(chaos_server, client, [Host]) | Clients]).
+    Timers = spawn_link(chaos_timers, client, []),
+    rest([Config, Releases, Timers, spawn_link(chaos_server, client, [Host]) | Clients]).
 
 rest(Clients) ->
     receive

@@ -1,0 +1,70 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% An operator who takes backups under the faults, and restores single servers of chaos_timers from
+%% them. Any of these commands may fail, except the first backup and a last restore from it.
+-module(chaos_backup).
+
+-export([start/2, stop/2]).
+
+-export_type([operator/0]).
+
+-opaque operator() :: {pid(), FirstBackup :: string()}.
+
+-define(EVERY_MS, 1000).
+-define(WAIT_MS, 60000).
+
+%% All must be well.
+-spec start(integer(), chaos_cli:context()) -> operator().
+start(Seed, Context) ->
+    First = until_ok("the first backup", fun() -> create(Context) end),
+    {spawn_link(fun() -> _ = rand:seed(exsss, {Seed, 0, 1}), operate([First], Context) end), First}.
+
+%% When all is mended.
+-spec stop(operator(), chaos_cli:context()) -> ok.
+stop({Pid, First}, Context) ->
+    Ref = monitor(process, Pid),
+    Pid ! stop,
+    receive {'DOWN', Ref, process, _, _} -> ok
+    after ?WAIT_MS -> error(a_backup_command_hangs)
+    end,
+    Id = lists:nth(5, chaos_timers:ids()),
+    _ = until_ok("the last restore", fun() -> restore(Id, First, Context) end),
+    ok.
+
+operate(Backups, Context) ->
+    receive
+        stop -> ok
+    after rand:uniform(2 * ?EVERY_MS) ->
+        case rand:uniform(3) of
+            1 ->
+                operate([Name || {ok, Name} <- [create(Context)]] ++ Backups, Context);
+            _ ->
+                _ = restore(one_of(chaos_timers:ids()), one_of(Backups), Context),
+                operate(Backups, Context)
+        end
+    end.
+
+one_of(List) -> lists:nth(rand:uniform(length(List)), List).
+
+until_ok(What, Fun) ->
+    test_cluster:await(What, fun() -> case Fun() of {ok, Value} -> {true, Value}; E -> E end end,
+                       ?WAIT_MS).
+
+create(Context) ->
+    case run(create, [], Context) of
+        {ok, Text} ->
+            {match, [Name]} = re:run(Text, "\"backup\": *\"([^\"]+)\"", [{capture, [1], list}]),
+            {ok, Name};
+        {error, Text} ->
+            {error, Text}
+    end.
+
+restore(Id, Backup, Context) ->
+    run(restore, ["--sandbox", binary_to_list(Id), "--backup", Backup], Context).
+
+run(Command, Args, #{work := Work} = Context) ->
+    {Outcome, Text} = chaos_cli:run(["backup", atom_to_list(Command),
+                                     filename:join(Work, "backups"), "--timeout", "3s", "-o", "json"
+                                     | Args], Context),
+    ok = chaos_log:event("backup ~s ~0p: ~0p", [Command, Args, Text]),
+    ok = chaos_log:count({backup, {Command, Outcome}}),
+    {Outcome, Text}.
