@@ -189,8 +189,8 @@ saved(State, _) ->
 
 %% A server adds the options `timers' and `periodic_timers' when it needs them, also for the timers
 %% of a copy. A sandbox that has just come with a merge has the options of its copy.
-allow_timers(_, Chain, #{how := take, recovered := {undefined, _}} = Beginning) ->
-    {Chain, Beginning};
+allow_timers(_, none, #{how := take, recovered := {undefined, _}} = Beginning) ->
+    {none, Beginning};
 allow_timers({value, {ok, {quorate_server, _, _}}}, Chain, Beginning) ->
     #{id := Id, epoch := Epoch, options := Options} = Beginning,
     Whole = try Chain =:= none andalso not is_map_key(timers, Options)

@@ -31,6 +31,7 @@
 
 -define(BATCH_MS, 10).
 -define(TIMERS_MAX, 64).
+-define(TIMERS_MS, 100).
 -define(TICK_MAX_MS, 5000).
 -define(HIBERNATE_MS, 5000).
 %% gen_server:call/3 doesn't say how long it waits.
@@ -229,7 +230,15 @@ call(Request, Caller, Meta, Before) ->
             answer(Caller, {error, not_found}, Before)
     end.
 
+%% The time of `delete_after' also begins if a task or a message causes the first write.
 notify(Callback, Args, Meta, Before) ->
+    Server = deliver(Callback, Args, Meta, Before),
+    case has_state(Before) of
+        true -> Server;
+        false -> touch(Server)
+    end.
+
+deliver(Callback, Args, Meta, Before) ->
     {Loaded, Server} = load(Meta, Before#server{is_used = true}),
     #server{id = Id, module = Module} = Server,
     case Loaded =:= ok andalso erlang:function_exported(Module, Callback, length(Args) + 1) of
@@ -261,25 +270,33 @@ task_done(Task, Result, Before) ->
 ring(#server{alarm = {paused, _, _}} = Server) ->
     arm(fire_singly(?TIMERS_MAX, settle(Server#server{alarm = none})));
 ring(Server) ->
-    arm(fire(?TIMERS_MAX, Server#server{alarm = none})).
+    arm(fire_due(?TIMERS_MAX, now_ms() + ?TIMERS_MS, Server#server{alarm = none})).
 
-fire(Left, Server) ->
-    case Left > 0 andalso quorate_server_timers:next_due(Server) of
+%% Slow timers take turns with calls. The failure of a timer that has ended the previous process is
+%% saved at once, since the next timer may end this process.
+fire_due(Left, Until, Before) ->
+    case Left > 0 andalso quorate_server_timers:next_due(Before) of
         {Name, Timer} ->
-            Began = quorate_server_code:begin_timer(Server#server.id, Name, Timer),
-            fire(Left - 1, fire(Name, Timer, case Began of
-                                                 ok -> load(#{}, Server#server{is_used = true});
-                                                 crashed -> {{error, crashed}, Server}
-                                             end));
+            {Began, Server} = begin_timer(Name, Timer, Before),
+            case Began =:= ok andalso now_ms() < Until of
+                true -> fire_due(Left - 1, Until, Server);
+                false -> settle(Server)
+            end;
         _ ->
-            Server
+            Before
+    end.
+
+begin_timer(Name, Timer, #server{id = Id} = Server) ->
+    case quorate_server_code:begin_timer(Id, Name, Timer) of
+        ok -> {ok, fire(Name, Timer, load(#{}, Server#server{is_used = true}))};
+        crashed -> {crashed, failed(Name, Timer, crashed, Server)}
     end.
 
 %% After a refused write: a timer whose result can't be saved must not undo the other timers again.
 fire_singly(Left, Before) ->
     case Left > 0 andalso quorate_server_timers:next_due(Before) of
         {Name, Timer} ->
-            case commit(fire(1, Before)) of
+            case commit(element(2, begin_timer(Name, Timer, Before))) of
                 {ok, Server} ->
                     fire_singly(Left - 1, run_effects(Server));
                 {{error, Reason}, Server} ->
@@ -376,8 +393,8 @@ run_effect({deleted, _}, Server) ->
 
 %% Internals: sleeping and removal
 
-%% Ticks count as use. They keep a server awake that has tasks or waiting callers, and one
-%% without a saved state, which is removed instead.
+%% Ticks count as use. They keep a server awake that has tasks, waiting callers or paused timers,
+%% and one without a saved state, which is removed instead.
 keep_awake(#server{tick = undefined, options = #{sleep_after := SleepAfter}} = Server) ->
     case is_working(Server) orelse is_removable(Server) of
         true ->
@@ -389,6 +406,7 @@ keep_awake(#server{tick = undefined, options = #{sleep_after := SleepAfter}} = S
 keep_awake(Server) ->
     Server.
 
+is_working(#server{alarm = {paused, _, _}}) -> true;
 is_working(#server{tasks = Tasks, waiting = Waiting}) -> map_size(Tasks) + map_size(Waiting) > 0.
 
 is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Server) ->

@@ -14,6 +14,8 @@
 -define(DELETE, '$delete_after').
 %% The leader wakes a server by its own clock, which may be this far ahead.
 -define(EARLY_MS, 1000).
+%% Between reading the clock in resume/2 and its result.
+-define(SAME_MS, 10).
 -define(PAUSE_MS, 5000).
 %% The wall clock may be set. Looking at it counts as use, so it must not keep a server awake.
 -define(LOOK_MS, 60000).
@@ -26,17 +28,18 @@ action(Action, #server{data = #data{renewals = Renewals} = Data} = Server) ->
     Next#server{data = Changed#data{renewals = maps:remove(Name, Renewals)}}.
 
 %% @doc Takes the actions out of those of resume/2 that would replace a timer that is due: it may
-%% be the reason why the server was woken. They follow once that timer is handled.
+%% be the reason why the server was woken. They follow once that timer is handled, unless they only
+%% set the same timer again.
 -spec resumed([quorate_server:action()], #server{}) -> {[quorate_server:action()], #server{}}.
 resumed(Actions, #server{data = Data} = Server) ->
     Soon = unix_ms() + ?EARLY_MS,
     Due = maps:filter(fun(_, Timer) -> element(1, Timer) =< Soon orelse element(3, Timer) > 0 end,
                       timers(Server)),
     Last = maps:from_list([{element(2, Action), Action} || Action <- Actions, is_timer(Action)]),
-    Renewals = maps:filter(fun(Name, Action) -> is_map_key(Name, Due) andalso sets(Action) end,
-                           Last),
+    Held = maps:filter(fun(Name, Action) -> is_map_key(Name, Due) andalso sets(Action) end, Last),
+    Renewals = maps:filter(fun(Name, Action) -> not is_same(Action, map_get(Name, Due)) end, Held),
     {[Action || Action <- Actions,
-                not (is_timer(Action) andalso is_map_key(element(2, Action), Renewals))],
+                not (is_timer(Action) andalso is_map_key(element(2, Action), Held))],
      Server#server{data = Data#data{renewals = Renewals}}}.
 
 %% @doc Has the process get `{timeout, Ref, ?ALARM}' no later than its earliest timer is due.
@@ -119,6 +122,17 @@ timers(#server{data = #data{store = Store}}) -> quorate_server_store:timers(Stor
 is_timer(Action) -> element(1, Action) =:= cancel orelse sets(Action).
 
 sets(Action) -> element(1, Action) =:= timer.
+
+%% resume/2 may derive a deadline from the state, as a time or as the delay that is left. A timer
+%% with failures has the time of its next attempt.
+is_same({timer, _, {every, _}, _}, _) ->
+    false;
+is_same({timer, _, Time, Payload}, {At, Payload, Failures}) ->
+    Now = unix_ms(),
+    New = quorate_timers:time(Time, Now),
+    New =< Now orelse (Failures =:= 0 andalso New =< At + ?SAME_MS);
+is_same(_, _) ->
+    false.
 
 %% A periodic timer that is set again unchanged keeps its phase.
 timer({timer, Name, {every, Ms}, Payload}, #data{store = Store}) ->

@@ -5,12 +5,13 @@
 -compile([export_all, nowarn_export_all]).
 
 -define(STATES, 10000).
+-define(TASKS, 180).
 
 suite() ->
     [{timetrap, {minutes, 9}}].
 
 all() ->
-    [handover, restarts_of_25_nodes].
+    [handover, tasks_at_sigterm, restarts_of_25_nodes].
 
 init_per_suite(Config) ->
     [{context, quorate_ct:start(leaving_bench)} | Config].
@@ -37,6 +38,26 @@ handover(Config) ->
              end || Voter <- Voters],
     #{states_complete := ?STATES} = quorate_ct:call(Worker, quorate, status, []),
     ct:print("~b states of 4 KiB, from SIGTERM to the exit: ~w ms", [?STATES, Times]).
+
+%% One of three nodes stops while all servers run a task of 3 s.
+tasks_at_sigterm(Config) ->
+    [Caller, _, #{node := Name} = Stopped] =
+        ct_fleet:form(?config(context, Config), ["t1", "t2", "t3"], []),
+    Each = fun(Request) ->
+        quorate_ct:on(Caller, fun() ->
+            test_release:each(fun(Key) -> {ok, _} = ct_server:call(Key, Request) end,
+                              lists:seq(1, ?TASKS))
+        end)
+    end,
+    _ = Each({add, saved}),
+    Task = {async, task, fun() -> timer:sleep(3000) end},
+    Places = Each({run, fun(_, Items) -> {reply, node(), Items, [Task]} end}),
+    {Ms, ok} = quorate_ct:take_time(fun() -> ct_fleet:stop([Stopped]) end),
+    ok = timer:sleep(3000),
+    Killed = length([killed || {ok, [saved]} <- Each(items)]),
+    ct:print("~b tasks of 3 s, ~b on the node that stops: ~b killed, exit after ~b ms",
+             [?TASKS, length([Node || {ok, Node} <- Places, Node =:= Name]), Killed, Ms]),
+    0 = Killed.
 
 restarts_of_25_nodes(Config) ->
     Context = ?config(context, Config),

@@ -21,7 +21,8 @@ suite() -> [{timetrap, {seconds, 120}}].
 all() ->
     [a_delete_drops_the_history, an_isolated_delete_drops_the_history, a_revert_to_a_time,
      the_state_is_shown, a_rollback, a_delete_keeps_only_the_base, one_expired_server,
-     timers_for_a_server_without_them, a_merge, an_adoption, a_restored_cluster].
+     timers_for_a_server_without_them, a_periodic_timer_for_an_empty_server, a_merge, an_adoption,
+     a_restored_cluster].
 
 init_per_suite(Given) ->
     Context = quorate_ct:start(returning),
@@ -250,6 +251,25 @@ timers_for_a_server_without_them(Config) ->
         {ok, _, Options} = quorate_chain_store:read(Id, 0, 30000),
         ?assertMatch(#{timers := true, periodic_timers := true}, Options),
         ?assertEqual([apples], ct_server:saved(1))
+    end).
+
+%% A read has created the server again. The option keeps it from workers without periodic timers.
+a_periodic_timer_for_an_empty_server(Config) ->
+    Server = {?MODULE, "empty"},
+    Id = quorate_server:id(Server),
+    Call = fun(Request) -> {ok, _} = quorate_server:call(Server, Request, ?SLOW) end,
+    on(?config(old, Config), fun() -> Call({add, apples, [{timer, a, {every, ?HOUR_MS}, x}]}) end),
+    _ = backup(["create"], Config),
+    on(?config(old, Config), fun() ->
+        ok = quorate:stop_sandbox(Id),
+        await_removed(Id),
+        Call(items)
+    end),
+    #{<<"outcome">> := <<"replaced">>} = backup(["restore", "--sandbox", Id], Config),
+    on(?config(old, Config), fun() ->
+        ?assertMatch({ok, _, #{periodic_timers := true}}, quorate_chain_store:read(Id, 0, 30000)),
+        ?assertEqual([apples], saved(Server)),
+        ok = quorate:stop_sandbox(Id)
     end).
 
 %% Whole clusters

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Timers of servers that meet nested calls, resume/2 and refused writes, and periodic timers.
-%% No case calls a server while it waits for a timer.
+%% No timer is helped by a call.
 -module(server_timers_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -18,8 +18,11 @@ all() ->
 
 groups() ->
     Cases = [before_a_nested_call, set_by_resume, cancelled_by_resume, a_callback_takes_the_alarm,
+             a_deadline_set_again_by_resume, two_timers_end_the_process, slow_timers_and_calls,
+             first_saved_by_a_task,
              periodic, periodic_wakes_the_server, periodic_after_a_failure, invalid_periods],
-    [{member, [], Cases ++ [beside_a_timer_that_cannot_be_saved, periodic_and_isolated]},
+    [{member, [], Cases ++ [beside_a_timer_that_cannot_be_saved, a_refused_write_and_sleep,
+                            periodic_and_isolated]},
      {local, [], Cases}].
 
 init_per_group(Mode, Config) ->
@@ -61,6 +64,8 @@ handle_call(Actions, _, Fired) -> {reply, ok, Fired, Actions}.
 
 handle_timer(_, Fun, Fired) when is_function(Fun) -> {noreply, [Fun() | Fired]};
 handle_timer(_, Payload, Fired) -> {noreply, [Payload | Fired]}.
+
+handle_async(_, {ok, Result}, Fired) -> {noreply, [Result | Fired]}.
 
 save(Fired) -> false = lists:member(unsavable, Fired), Fired.
 
@@ -131,6 +136,47 @@ set_by_resume(Config) -> on_node(Config, fun() ->
     await_fired([early, old])
 end).
 
+%% resume/2 derives the timer from the state: as a time, or as the delay that is left.
+a_deadline_set_again_by_resume(Config) -> on_node(Config, fun() ->
+    lists:foldl(fun({Again, Late}, Before) ->
+        At = quorate_server:now() + ?HOUR,
+        set({at, At}, At),
+        persistent_term:put(?MODULE, #{resume => [{timer, name, Again(At), At}]}),
+        outage(At - quorate_server:now() + Late),
+        true = await(fired, fun() -> timers() =:= [] end),
+        ?assertEqual([At | Before], fired()),
+        [At | Before]
+    end, [], [{fun(At) -> {at, At} end, 1}, {fun(At) -> {at, At} end, -300},
+              {fun(_) -> {in, 0} end, ?HOUR}])
+end).
+
+two_timers_end_the_process(Config) -> on_node(Config, fun() ->
+    Kill = fun() -> exit(self(), kill), timer:sleep(infinity) end,
+    {ok, ok} = call([{timer, a, {at, 1}, Kill}, {timer, b, {at, 2}, Kill},
+                     {timer, c, {at, 3}, rang}]),
+    await_fired([rang]),
+    ?assertEqual([a, b], lists:sort([Key || #{key := Key, failures := N} <- timers(), N > 0]))
+end).
+
+%% A call that arrives during the first timer doesn't wait for the other timers.
+slow_timers_and_calls(Config) -> on_node(Config, fun() ->
+    {Test, Tag} = {self(), make_ref()},
+    Slow = fun() ->
+        self() ! {'$gen_call', {Test, Tag}, fun() -> length(fired()) end},
+        timer:sleep(110)
+    end,
+    {ok, ok} = call([{timer, N, {at, N}, Slow} || N <- [1, 2, 3]]),
+    ?assertEqual([1, 2, 3], [receive {Tag, Saved} -> Saved end || _ <- [1, 2, 3]])
+end).
+
+first_saved_by_a_task(Config) -> on_node(Config, fun() ->
+    persistent_term:put(?MODULE, #{options => #{delete_after => ?HOUR}}),
+    {ok, ok} = call([{async, task, fun() -> done end}]),
+    true = await(saved, fun() -> element(1, quorate_server:state_at({?MODULE, 1}, latest)) =:= ok
+                        end),
+    ?assertMatch([#{key := '$delete_after'}], timers())
+end).
+
 cancelled_by_resume(Config) -> on_node(Config, fun() ->
     set({in, ?HOUR}, old),
     persistent_term:put(?MODULE, #{resume => [{cancel, name}]}),
@@ -149,6 +195,13 @@ beside_a_timer_that_cannot_be_saved(Config) -> on_node(Config, fun() ->
     {ok, ok} = call([{timer, a, {at, 1}, unsavable}, {timer, b, {at, 2}, rang}]),
     await_fired([rang]),
     ?assertMatch([#{key := a, failures := Failures}] when Failures > 0, timers())
+end).
+
+%% The timers pause for longer than `sleep_after'.
+a_refused_write_and_sleep(Config) -> on_node(Config, fun() ->
+    persistent_term:put(?MODULE, #{options => #{sleep_after => 200}}),
+    {ok, ok} = call([{timer, a, {at, 1}, unsavable}, {timer, b, {at, 2}, rang}]),
+    await_fired([rang])
 end).
 
 periodic(Config) -> on_node(Config, fun() ->
