@@ -68,9 +68,9 @@ story(Net, Top, Work, Secs, Seed) ->
     chaos_log:say("all mended, ~b members were replaced for good; looking at what has been",
                   [Replaced]),
     ok = await_settled(Context, "the end"),
-    ok = chaos_backup:stop(Backups, Context),
+    FirstBackup = chaos_backup:stop(Backups),
     ok = chaos_database:check(fun() -> call(Context, store_status, []) end),
-    ok = check(Context, Times),
+    ok = check(Context, FirstBackup, Times),
     _ = is_short() orelse replaced(Top, Work, Seed),
     conclude(Seed).
 
@@ -263,8 +263,10 @@ round(Number, Seed, Options, EndMs, #{work := Work} = Context) ->
     ok = await_well(Context, io_lib:format("round ~b", [Number]), ?RECOVER_MS),
     now_ms() - Mended.
 
-await_well(Context, What, TimeoutMs) ->
-    await_well(Context, What, TimeoutMs, now_ms()).
+await_well(#{work := Work} = Context, What, TimeoutMs) ->
+    chaos_worker:without_restarts(Work, fun() ->
+        await_well(Context, What, TimeoutMs, now_ms())
+    end).
 
 await_well(Context, What, TimeoutMs, Begin) ->
     Wrong = chaos_check:picture(call(Context, picture, [])),
@@ -292,7 +294,7 @@ progress(#{record := Record} = Context) ->
 
 %% The end
 
-check(#{work := Work, record := Record} = Context, Times) ->
+check(#{work := Work, record := Record} = Context, FirstBackup, Times) ->
     chaos_log:say("well again after each round: worst ~b ms, of ~w",
                   [lists:max([0 | Times]), lists:reverse(Times)]),
     _ = [chaos_log:violation("the clients of ~s do not end: ~0p", [W, Why])
@@ -312,7 +314,8 @@ check(#{work := Work, record := Record} = Context, Times) ->
     ok = chaos_ledger:check(Work),
     ok = chaos_config:check(Work, maps:get(client, Context)),
     ok = chaos_release:check(Work, maps:get(client, Context)),
-    ok = chaos_timers:check(Work, maps:get(client, Context)),
+    ok = chaos_timers:check(Work, maps:get(client, Context),
+                            fun(Id) -> chaos_backup:must_restore(Id, FirstBackup, Context) end),
     [recovers(Id, Ids, Context) || #{id := Id} <- Rows],
     #{stale := Stale} = Late = chaos_check:state(Sink, Work, chaos_log:faults()),
     chaos_log:say("sink: ~b writes accepted, ~b refused as stale; ~0p", [Accepted, Stale, Late]),

@@ -3,7 +3,7 @@
 %% them. Any of these commands may fail, except the first backup and a last restore from it.
 -module(chaos_backup).
 
--export([start/2, stop/2]).
+-export([start/2, stop/1, must_restore/3]).
 
 -export_type([operator/0]).
 
@@ -18,16 +18,18 @@ start(Seed, Context) ->
     First = until_ok("the first backup", fun() -> create(Context) end),
     {spawn_link(fun() -> _ = rand:seed(exsss, {Seed, 0, 1}), operate([First], Context) end), First}.
 
-%% When all is mended.
--spec stop(operator(), chaos_cli:context()) -> ok.
-stop({Pid, First}, Context) ->
+-spec stop(operator()) -> FirstBackup :: string().
+stop({Pid, First}) ->
     Ref = monitor(process, Pid),
     Pid ! stop,
-    receive {'DOWN', Ref, process, _, _} -> ok
+    receive {'DOWN', Ref, process, _, _} -> First
     after ?WAIT_MS -> error(a_backup_command_hangs)
-    end,
-    Id = lists:nth(5, chaos_timers:ids()),
-    _ = until_ok("the last restore", fun() -> restore(Id, First, Context) end),
+    end.
+
+%% When all is mended.
+-spec must_restore(quorate:id(), Backup :: string(), chaos_cli:context()) -> ok.
+must_restore(Id, Backup, Context) ->
+    _ = until_ok("the last restore", fun() -> restore(Id, Backup, Context) end),
     ok.
 
 operate(Backups, Context) ->
@@ -63,8 +65,8 @@ restore(Id, Backup, Context) ->
 
 run(Command, Args, #{work := Work} = Context) ->
     {Outcome, Text} = chaos_cli:run(["backup", atom_to_list(Command),
-                                     filename:join(Work, "backups"), "--timeout", "3s", "-o", "json"
-                                     | Args], Context),
+                                     filename:join(Work, "backups"), "-o", "json",
+                                     "--timeout", "3s" | Args], Context),
     ok = chaos_log:event("backup ~s ~0p: ~0p", [Command, Args, Text]),
     ok = chaos_log:count({backup, {Command, Outcome}}),
     {Outcome, Text}.

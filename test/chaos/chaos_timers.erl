@@ -14,8 +14,8 @@
 -module(chaos_timers).
 -behaviour(quorate_server).
 
--export([install/1, client/0, ids/0, start/1, check/2]).
--export([first/0, revert_one/0, last/0, init/2]).
+-export([install/1, client/0, ids/0, start/1, check/3]).
+-export([first/0, revert_one/0, last/0, deletions/0, init/2]).
 -export([options/0, init/1, handle_call/3, handle_timer/3]).
 
 -type event() :: {set, Name :: integer(), UnixMs :: integer(), {in | every, Ms :: integer()}}
@@ -28,6 +28,9 @@
 -define(TIMER_MS, 3000).
 %% A periodic timer cancels itself after this many times.
 -define(REPEATS, 3).
+%% Under the faults all reverts and restores may fail, so these servers get one more in the end.
+-define(REVERTED, {?MODULE, 2}).
+-define(RESTORED, {?MODULE, 3}).
 
 %% The server
 
@@ -75,7 +78,7 @@ client() ->
     after rand:uniform(2 * ?CALL_EVERY_MS) ->
         Server = lists:nth(rand:uniform(rand:uniform(length(servers()))), servers()),
         _ = case rand:uniform(12) of
-                1 -> revert(one_of(servers()), fun one_of/1);
+                1 -> revert(one_of(servers()));
                 2 -> set(Server, {every, rand:uniform(?TIMER_MS div ?REPEATS)});
                 _ -> set(Server, {in, rand:uniform(?TIMER_MS)})
             end,
@@ -94,13 +97,13 @@ set(Server, Time) ->
     end.
 
 %% To a version with a timer besides that of `delete_after'.
-revert(Server, Choose) ->
+revert(Server) ->
     case [Row || {ok, Rows} <- [quorate_server:history(Server)], #{timers := Count} = Row <- Rows,
                  Count > 1] of
         [] ->
             {error, no_version};
         Versions ->
-            case quorate_server:revert(Server, Choose(Versions), ?CALL_MS) of
+            case quorate_server:revert(Server, one_of(Versions), ?CALL_MS) of
                 ok -> note({reverted, Server});
                 {error, Reason} -> {error, Reason}
             end
@@ -120,14 +123,19 @@ first() ->
     end, servers()),
     ok.
 
-%% Under the faults all reverts may have failed.
 -spec revert_one() -> ok.
 revert_one() ->
-    Server = {?MODULE, 2},
-    until_ok("a revert", fun() ->
-        _ = set(Server, {in, 1}),
-        revert(Server, fun one_of/1)
-    end).
+    until_ok("a revert", fun() -> _ = set(?REVERTED, {in, 1}), revert(?REVERTED) end).
+
+%% Returns from when `delete_after' counts for these two servers.
+-spec deletions() -> [{quorate_server:server(), UnixMs :: integer()}].
+deletions() ->
+    [test_cluster:await("the time of a deletion", fun() ->
+         case quorate_server:timers(Server) of
+             {ok, [#{at := At, message := Ms}]} -> {true, {Server, At - Ms}};
+             Other -> Other
+         end
+     end, ?WAIT_MS) || Server <- [?REVERTED, ?RESTORED]].
 
 %% Returns the states once they have no timers left. No server is called or woken for that.
 -spec last() -> [{quorate_server:server(), [event()] | deleted | {stuck, term()}}].
@@ -156,10 +164,13 @@ on_worker(Client, Function) ->
     peer:call(Client, erpc, call, [chaos_api:worker(1), ?MODULE, Function, []], 3 * ?WAIT_MS).
 
 %% When the clients, the restores and the deployments have ended.
--spec check(file:filename(), Client :: pid()) -> ok.
-check(Work, Client) ->
+-spec check(file:filename(), Client :: pid(), Restore :: fun((quorate:id()) -> ok)) -> ok.
+check(Work, Client, Restore) ->
+    Survivors = on_worker(Client, last),
+    Since = os:system_time(millisecond),
+    ok = Restore(quorate_server:id(?RESTORED)),
     ok = on_worker(Client, revert_one),
-    Final = on_worker(Client, last),
+    Final = Survivors ++ (on_worker(Client, last) -- Survivors),
     Notes = lists:append([element(2, {ok, _} = file:consult(File))
                           || File <- filelib:wildcard(filename:join(Work, "timers?"))]),
     chaos_log:say("timers: ~b acknowledged, ~b reverts; ~b firings in the surviving states",
@@ -167,8 +178,12 @@ check(Work, Client) ->
                    length([reverted || {reverted, _} <- Notes]),
                    length([fired || {_, [_ | _] = Events} <- Final, {fired, _, _} <- Events])]),
     case faults(Notes, Final) of
-        [] -> prove(Notes, Final);
-        Faults -> chaos_log:violation("timers: ~0p", [lists:sublist(Faults, 10)])
+        [] ->
+            _ = [chaos_log:violation("timers: delete_after of ~0p has not started again", [Server])
+                 || {Server, From} <- on_worker(Client, deletions), From < Since],
+            prove(Notes, Final);
+        Faults ->
+            chaos_log:violation("timers: ~0p", [lists:sublist(Faults, 10)])
     end.
 
 faults(Notes, Final) ->

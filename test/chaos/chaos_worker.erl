@@ -12,10 +12,11 @@
 -module(chaos_worker).
 
 -export([main/1, start_link/2, spec/1, start_free/1, free_spec/0, is_free/1, log/2, local/0,
-         quiet/0, note_owner/1]).
+         quiet/0, note_owner/1, without_restarts/2]).
 
 -define(CALL_EVERY_MS, 60).
 -define(OWN_MAX, 3).
+-define(NO_RESTARTS, "no-restarts").
 -define(PULSE_MS, 50).
 -define(STILL_MS, 150).
 
@@ -56,6 +57,17 @@ rest(Clients) ->
 quiet() ->
     ?MODULE ! {quiet, self()},
     receive {?MODULE, quiet} -> ok end.
+
+%% In the controller: the clients crash and move nothing while the function runs. An isolated
+%% sandbox may need longer to start than they pause, and would then never be seen running.
+-spec without_restarts(file:filename(), fun(() -> Result)) -> Result.
+without_restarts(Work, Fun) ->
+    Flag = filename:join(Work, ?NO_RESTARTS),
+    ok = file:write_file(Flag, <<>>),
+    try Fun() after ok = file:delete(Flag) end.
+
+may_restart() ->
+    not filelib:is_file(filename:join(filename:dirname(os:getenv("CHAOS_CALLS")), ?NO_RESTARTS)).
 
 journal("off") -> [];
 journal(Dir) -> [{ownership_journal, #{dir => Dir, size => 256 * 1024 * 1024}}].
@@ -163,7 +175,7 @@ work_on(#{own := Own} = State) ->
     Next = case rand:uniform(100) of
                Low when Low =< 10, length(Own) < ?OWN_MAX -> create(State);
                Low when Low =< 2, Own =/= [] -> stop(one_of(Own), State);
-               Low when Low =< 6 -> crash(), State;
+               Low when Low =< 6 -> _ = may_restart() andalso crash(), State;
                Low when Low =< 10 -> name(State), State;
                Low when Low =< 14 -> move(one_of([<<"base-1">>, <<"base-2">> | Own]), State), State;
                _ -> read(one_of([<<"base-1">>, <<"none">> | Own]), State), State
@@ -225,7 +237,7 @@ name(State) ->
 %% To wherever it may be, which may be lost meanwhile.
 move(Id, State) ->
     Worker = one_of(chaos_api:workers()),
-    call(move, Id, fun() -> quorate:move_sandbox(Id, Worker) end, State).
+    may_restart() andalso call(move, Id, fun() -> quorate:move_sandbox(Id, Worker) end, State).
 
 read(Id, State) ->
     {Op, Fun} = one_of([{sandbox, fun() -> quorate:sandbox(Id) end},

@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . test/lib/mutations.sh
 
-export QUORATE_PROGRAM=$PWD/priv/quorate
+export QUORATE_PROGRAM=$PWD/priv/quorate QUORATE_CHAOS_PROGRAMS=$PWD/_build/c/plain/chaos
 cp -a erl test packaging priv mix.exs "$copy"
 mkdir "$copy/_build"
 cp -a _build/prod "$copy/_build"
@@ -101,4 +101,11 @@ try resume_replaces_a_due_timer erl/server/quorate_server_loader.erl \
 try saved_under_the_old_version erl/server/quorate_server_version.erl \
     's/get_module_info(Module, md5)/get_module_info(Module, module)/' \
     server_property_SUITE in_local_mode
+
+# States that return. A short chaos run has to find each of these.
+try timers_do_not_return erl/sandbox/quorate_chain_copy.erl \
+    "s/quorate_timers:decode(Bytes)/maps:with(['\$delete_after'], &)/" \
+    chaos_SUITE some_seconds_of_faults
+try delete_after_returns_unchanged erl/base/quorate_timers.erl 's/{Now + Ms, Ms, 0}/{At, Ms, 0}/' \
+    chaos_SUITE some_seconds_of_faults
 conclude
