@@ -478,6 +478,7 @@ $B/turns/turns.so: test/turns/turns.c $B/flags
 # --- Chaos ---------------------------------------------------------------------
 
 CHAOS_PROGRAMS := $B/chaos/preload.so $B/chaos/delay
+erl-mutations: $(CHAOS_PROGRAMS)
 $B/chaos/preload.so: test/chaos/preload.c $B/flags
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CPPFLAGS) -std=c11 -O2 $(WARNINGS) -fPIC -shared -o $@ $< -ldl

@@ -16,8 +16,10 @@
 -spec start(integer(), chaos_cli:context()) -> operator().
 start(Seed, Context) ->
     First = until_ok("the first backup", fun() -> create(Context) end),
-    {spawn_link(fun() -> _ = rand:seed(exsss, {Seed, 0, 1}), operate([First], Context) end), First}.
+    Operate = fun() -> _ = rand:seed(exsss, {Seed, 0, 1}), operate([First], [], Context) end,
+    {spawn_link(Operate), First}.
 
+%% When all is mended.
 -spec stop(operator()) -> FirstBackup :: string().
 stop({Pid, First}) ->
     Ref = monitor(process, Pid),
@@ -32,17 +34,32 @@ must_restore(Id, Backup, Context) ->
     _ = until_ok("the last restore", fun() -> restore(Id, Backup, Context) end),
     ok.
 
-operate(Backups, Context) ->
+operate(Backups, Failed, Context) ->
     receive
-        stop -> ok
+        stop -> until_ok("interrupted restores", fun() -> repeat(Failed, Context) end)
     after rand:uniform(2 * ?EVERY_MS) ->
         case rand:uniform(3) of
             1 ->
-                operate([Name || {ok, Name} <- [create(Context)]] ++ Backups, Context);
+                operate([Name || {ok, Name} <- [create(Context)]] ++ Backups, Failed, Context);
             _ ->
-                _ = restore(one_of(chaos_timers:ids()), one_of(Backups), Context),
-                operate(Backups, Context)
+                {Id, Backup} = {one_of(chaos_timers:ids()), one_of(Backups)},
+                {Outcome, _} = restore(Id, Backup, Context),
+                operate(Backups, [{Id, Backup} || Outcome =:= error] ++ Failed, Context)
         end
+    end.
+
+%% An interrupted restore of a deleted server leaves it `{failed, importing}' until it is repeated.
+repeat(Failed, #{client := Client} = Context) ->
+    case peer:call(Client, chaos_api, ask, [quorate, sandboxes, []], ?WAIT_MS) of
+        Rows when is_list(Rows) ->
+            case [restore(Id, Backup, Context)
+                  || #{id := Id, status := {failed, importing}} <- Rows,
+                     Backup <- proplists:get_all_values(Id, Failed)] of
+                [] -> {ok, done};
+                Repeated -> Repeated
+            end;
+        Error ->
+            Error
     end.
 
 one_of(List) -> lists:nth(rand:uniform(length(List)), List).
