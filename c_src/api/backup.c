@@ -32,6 +32,8 @@ static const struct key {
     {"name", KEY_BINARY, AT(backup.name), BACKUPS_NAME_SIZE_MAX},
     {"ancestors", KEY_BINARY, AT(backup.ancestors),
      BACKUPS_ANCESTORS_MAX * sizeof(uint64_t)},
+    {"location", KEY_BINARY, AT(backup.location), BACKUPS_LOCATION_SIZE_MAX},
+    {"place", KEY_NUMBER, AT(backup.place), UINT64_MAX},
     {"record", KEY_BINARY, AT(backup.record), API_STATE_SIZE_MAX},
     {"bytes", KEY_BINARY, AT(backup.bytes), API_STATE_SIZE_MAX},
     {"seal", KEY_BOOL, AT(backup.seals), 0},

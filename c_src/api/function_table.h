@@ -282,6 +282,8 @@
     ONE(BACKUP_EXPORT, 4, BACKUPS, "export", 1, STATE, MANAGE, A(BACKUP), 0)   \
     ONE(BACKUP_STORED, 4, BACKUPS, "stored", 1, STATE, MANAGE, A(BACKUP), 0)   \
     ONE(BACKUP_NOTE, 4, BACKUPS, "note", 1, LEADER, MANAGE, A(BACKUP), 0)      \
+    ONE(BACKUP_NOTE_REPOSITORY, 5, BACKUPS, "note_repository", 1, LEADER,      \
+        MANAGE, A(BACKUP), 0)                                                  \
     ONE(BACKUP_STOP, 4, BACKUPS, "stop_cluster", 1, LEADER, MANAGE, A(BACKUP), \
         0)                                                                     \
     ONE(BACKUP_RESUME, 4, BACKUPS, "resume_cluster", 1, LEADER, MANAGE,        \

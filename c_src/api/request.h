@@ -52,6 +52,8 @@ struct api_backup {
     uint64_t duration_ms;
     struct bytes name;
     struct bytes ancestors;
+    struct bytes location;
+    uint64_t place;
     struct bytes record;
     struct bytes bytes; /* a stored value that is no term */
     bool seals;

@@ -390,19 +390,19 @@ static int write_description(struct repository *repository)
 
 /* Without a description the newest backup shows whether the key is right. */
 static int do_without_description(struct repository *repository,
-                                  bool may_create)
+                                  bool may_be_new)
 {
     struct backup_summary newest;
     int rv = 0;
 
     if (repository_find_before(repository, NULL, &newest)) {
         rv = repository_read_summary(repository, &newest);
-    } else if (!may_create) {
+    } else if (!may_be_new) {
         buf_printf(repository->error, "there is no backup repository at %s",
                    repository->url);
         rv = ERR_NOT_FOUND;
     }
-    return rv == 0 && may_create ? write_description(repository) : rv;
+    return rv;
 }
 
 int repository_open(struct repository *repository,
@@ -422,8 +422,13 @@ int repository_open(struct repository *repository,
                  : repository_list(repository, BACKUPS, &repository->backups);
     rv = rv != 0 ? rv : read_description(repository);
     return rv == 0 && repository->id == 0
-               ? do_without_description(repository, config->may_create)
+               ? do_without_description(repository, config->may_be_new)
                : rv;
+}
+
+int repository_create(struct repository *repository)
+{
+    return repository->id != 0 ? 0 : write_description(repository);
 }
 
 void repository_close(struct repository *repository)

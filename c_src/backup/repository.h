@@ -52,7 +52,7 @@ struct repository_config {
     const char *url;
     const char *key_file; /* NULL: no encryption */
     uint32_t timeout_ms;
-    bool may_create; /* else ERR_NOT_FOUND if there is none */
+    bool may_be_new; /* else ERR_NOT_FOUND if there is none */
 };
 
 /* The caller closes it, also after an error. */
@@ -60,6 +60,9 @@ int repository_open(struct repository *repository,
                     const struct repository_config *config,
                     struct buf *error) MUST_USE;
 void repository_close(struct repository *repository);
+
+/* Writes the object `repository`, unless the open repository has it. */
+int repository_create(struct repository *repository) MUST_USE;
 
 /* --- Objects -------------------------------------------------------------- */
 

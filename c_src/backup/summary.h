@@ -37,6 +37,12 @@ static inline bool backup_cluster_is(const struct backup_cluster *a,
     return a->id == b->id && a->born == b->born;
 }
 
+static inline bool backup_cluster_is_copy(const struct backup_cluster *cluster)
+{
+    return backups_count_replaced(cluster->ancestors, cluster->ancestor_count) <
+           cluster->ancestor_count;
+}
+
 struct backup_summary {
     /* These two are in the name of the object. */
     struct backup_name series; /* the name of its full backup */

@@ -266,6 +266,9 @@ int arguments_set_option(struct options *options, enum cli_option_id id,
         return set_field(local, option, text, error);
     case CLI_KIND_NODE:
         return add_node(local, text, error);
+    case CLI_KIND_IDS:
+        return add_text(text, local->sandbox_ids, OPTIONS_WORDS_MAX,
+                        &local->sandbox_count, error);
     case CLI_KIND_SAN:
         return add_text(text, local->sans, OPTIONS_SANS_MAX, &local->san_count,
                         error);

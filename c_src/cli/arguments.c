@@ -22,6 +22,8 @@ struct reader {
     struct arguments *arguments;
     const struct setting *misplaced; /* a setting that only `start` takes */
     const struct setting *shared;    /* a setting that clients take, too */
+    struct bytes option_values[CLI_OPTION_COUNT]; /* the last ones given */
+    struct bytes setting_values[SETTINGS_COUNT];
     struct buf *error;
 };
 
@@ -133,6 +135,48 @@ static int need_value(struct reader *reader, struct flag *flag,
     return 0;
 }
 
+/* Returns whether a value replaces a different value. */
+static bool replaces(struct bytes *last, struct bytes value)
+{
+    bool differs = last->size > 0 && !bytes_equal(*last, value);
+
+    *last = value;
+    return differs;
+}
+
+static void note_overridden(struct options *options, struct bytes name)
+{
+    size_t size = strlen(options->overridden);
+
+    (void)snprintf(options->overridden + size,
+                   sizeof(options->overridden) - size, "%s--%.*s",
+                   size > 0 ? ", " : "", (int)name.size, name.data);
+}
+
+/* Wrapper scripts give defaults for the options that all commands have, which
+ * are those with a variable. Any other option says what the command is to do.
+ */
+static int check_repeated(struct reader *reader, enum cli_option_id id,
+                          struct bytes value)
+{
+    const struct cli_option *option = cli_option(id);
+
+    if (option->kind == CLI_KIND_NODE || option->kind == CLI_KIND_SAN ||
+        option->kind == CLI_KIND_IDS ||
+        !replaces(&reader->option_values[id], value)) {
+        return 0;
+    }
+    if (option->variable != NULL) {
+        note_overridden(reader->options, bytes_of_string(option->name));
+        return 0;
+    }
+    buf_printf(reader->error,
+               "--%s takes one value, and is given twice; run the command once "
+               "for each value",
+               option->name);
+    return ERR_BADARG;
+}
+
 static int read_option(struct reader *reader, struct flag *flag,
                        enum cli_option_id id)
 {
@@ -149,6 +193,7 @@ static int read_option(struct reader *reader, struct flag *flag,
         return arguments_set_option(reader->options, id, "", reader->error);
     }
     rv = need_value(reader, flag, option->argument);
+    rv = rv != 0 ? rv : check_repeated(reader, id, flag->value);
     if (rv != 0) {
         return rv;
     }
@@ -200,6 +245,9 @@ static bool is_bool(const struct reader *reader, const char *next)
 static int read_setting(struct reader *reader, struct flag *flag,
                         const struct setting *setting)
 {
+    size_t count;
+    struct bytes *last =
+        &reader->setting_values[setting - settings_schema(&count)];
     int rv;
 
     if (setting->is_shared) {
@@ -221,6 +269,9 @@ static int read_setting(struct reader *reader, struct flag *flag,
     /* A misplaced setting is reported before an error in its value. */
     if (reader->has_command && check_settings(reader) != 0) {
         return ERR_BADARG;
+    }
+    if (!setting_is_list(setting) && replaces(last, flag->value)) {
+        note_overridden(reader->options, flag->name);
     }
     return settings_set(&reader->options->settings, SETTINGS_FLAG,
                         bytes_of_string(setting->name), flag->value,

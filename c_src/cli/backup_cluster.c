@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "cli/backup_policies.h"
 #include "cli/fields.h"
+#include "command/command.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "security/revocations.h"
@@ -12,6 +13,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+
+enum { POLL_MS = 50, SETTLE_MS = 1000 };
 
 struct cluster_text cluster_text(uint64_t id)
 {
@@ -103,13 +106,37 @@ static int ask_look(struct member_session *session, struct cluster_view *view)
         read_clusters(reader_of(map, "wards"), view->merged, MERGE_SOURCES_MAX);
     view->version = (uint32_t)fields_number(map, "version");
     view->is_merging = !is_atom(map, "phase", "works");
+    view->applied_epoch = fields_number(map, "epoch");
     view->leases = fields_number(map, "leases");
+    return 0;
+}
+
+static void take_text(struct bytes map, const char *key, char *text,
+                      size_t size)
+{
+    struct bytes value = fields_bytes(map, key);
+
+    (void)snprintf(text, size, "%.*s", (int)value.size, value.data);
+}
+
+static int take_repository(void *arg, struct bytes row)
+{
+    struct backups_repositories *used = (struct backups_repositories *)arg;
+
+    if (used->count < BACKUPS_REPOSITORIES_MAX) {
+        struct backups_repository *entry = &used->entries[used->count++];
+
+        entry->id = fields_number(row, "id");
+        entry->place = fields_number(row, "place");
+        take_text(row, "location", entry->location, sizeof(entry->location));
+        take_text(row, "name", entry->name, sizeof(entry->name));
+    }
     return 0;
 }
 
 static void take_status(struct bytes map, struct cluster_view *view)
 {
-    struct bytes restore;
+    struct bytes value;
 
     view->phase = is_atom(map, "phase", "stopped")     ? BACKUPS_STOPPED
                   : is_atom(map, "phase", "restoring") ? BACKUPS_RESTORING
@@ -120,16 +147,21 @@ static void take_status(struct bytes map, struct cluster_view *view)
     view->epoch = fields_number(map, "epoch");
     view->sandboxes = fields_number(map, "sandboxes");
     view->copies = fields_number(map, "copies");
-    if (fields_find(map, "restore", &restore) == 0) {
-        struct bytes name = binary_of(reader_of(restore, "name"));
-
-        (void)snprintf(view->restored_name, sizeof(view->restored_name), "%.*s",
-                       (int)name.size, name.data);
+    if (fields_find(map, "restore", &value) == 0) {
+        take_text(value, "name", view->restored_name,
+                  sizeof(view->restored_name));
+    }
+    if (fields_find(map, "last_backup", &value) == 0) {
+        take_text(value, "name", view->last_name, sizeof(view->last_name));
+    }
+    if (fields_find(map, "repositories", &value) != 0 ||
+        fields_each(value, take_repository, &view->used) != 0) {
+        view->used.count = 0; /* a member of an earlier release */
     }
 }
 
-int cluster_view_ask(struct member_session *session,
-                     struct cluster_view *ret_view)
+static int ask_once(struct member_session *session,
+                    struct cluster_view *ret_view)
 {
     struct buf *call = session_begin_backup(session, "status", 1, 1);
     struct session_answer answer;
@@ -145,6 +177,65 @@ int cluster_view_ask(struct member_session *session,
     take_status(answer.term, ret_view);
     return ret_view->epoch == 0 ? session_unexpected(session, &answer)
                                 : ask_look(session, ret_view);
+}
+
+/* A member that restarts between the two calls answers the second call before
+ * it has applied its log. */
+int cluster_view_ask(struct member_session *session,
+                     struct cluster_view *ret_view)
+{
+    int rv = ask_once(session, ret_view);
+
+    return rv == 0 && ret_view->applied_epoch < ret_view->epoch
+               ? ask_once(session, ret_view)
+               : rv;
+}
+
+/* Returns false if the version is held, or a member is too old for backups. */
+static bool may_rise(struct bytes versions)
+{
+    struct etf_reader members = reader_of(versions, "members");
+    uint32_t count = 0;
+    uint64_t known;
+    bool may = !fields_is_true(versions, "held") &&
+               etf_read_map(&members, &count) == 0;
+
+    for (; may && count > 0; count--) {
+        may =
+            etf_skip(&members) == 0 && (etf_take_atom(&members, "undefined") ||
+                                        (etf_read_u64(&members, &known) == 0 &&
+                                         known >= COMMAND_VERSION_4));
+    }
+    return may;
+}
+
+int cluster_view_await(struct member_session *session, uint32_t timeout_ms,
+                       struct cluster_view *ret_view)
+{
+    struct session_answer answer;
+    uint32_t refused_ms = 0; /* a new link shows version 1 for a moment */
+    int rv = cluster_view_ask(session, ret_view);
+
+    for (uint32_t ms = 0; rv == 0 && ret_view->version < COMMAND_VERSION_4 &&
+                          ms < timeout_ms && refused_ms < SETTLE_MS;
+         ms += POLL_MS) {
+        (void)session_begin(session, "quorum_manager", "cluster_version", 0);
+        rv = session_call(session, &answer);
+        refused_ms =
+            rv == 0 && may_rise(answer.term) ? 0 : refused_ms + POLL_MS;
+        rv = rv != 0 ? rv : session_pause(session, POLL_MS);
+        rv = rv != 0 ? rv : cluster_view_ask(session, ret_view);
+    }
+    /* The first epoch, which identifies a cluster, follows the version.
+     * Clusters of early releases have none. */
+    for (uint32_t ms = 0; rv == 0 && ret_view->version >= COMMAND_VERSION_4 &&
+                          ret_view->cluster.born == 0 &&
+                          ret_view->sandboxes == 0 && ms < SETTLE_MS;
+         ms += POLL_MS) {
+        rv = session_pause(session, POLL_MS);
+        rv = rv != 0 ? rv : cluster_view_ask(session, ret_view);
+    }
+    return rv;
 }
 
 int cluster_view_ask_local(struct member_session *session,

@@ -17,6 +17,7 @@ struct cluster_view {
     uint64_t merged[MERGE_SOURCES_MAX]; /* clusters that have merged into it */
     size_t merged_count;
     uint64_t leases;
+    uint64_t applied_epoch; /* when it said that */
     /* backup_manager:status() */
     enum backups_phase phase;
     bool awaits_restore;
@@ -26,11 +27,19 @@ struct cluster_view {
     uint64_t epoch;
     uint64_t sandboxes;
     uint64_t copies;
+    char last_name[BACKUPS_NAME_SIZE_MAX + 1]; /* of its last backup */
+    struct backups_repositories used;
 };
 
 /* Asks the member, after a linearizable read. */
 int cluster_view_ask(struct member_session *session,
                      struct cluster_view *ret_view) MUST_USE;
+
+/* As cluster_view_ask(), but waits up to `timeout_ms` for a cluster version
+ * that is about to be raised to 4 or more. A new cluster begins with version 1,
+ * and keeps it while a member is missing or is being added. */
+int cluster_view_await(struct member_session *session, uint32_t timeout_ms,
+                       struct cluster_view *ret_view) MUST_USE;
 
 /* Asks the member what it has in memory, also without a majority. A member of
  * an earlier release has no status. */

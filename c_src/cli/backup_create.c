@@ -5,8 +5,10 @@
 #include "backup/writer.h"
 #include "base/err.h"
 #include "cli/backup_cluster.h"
+#include "cli/backup_copy.h"
 #include "cli/backup_export.h"
 #include "cli/backup_job.h"
+#include "cli/backup_location.h"
 #include "command/command.h"
 #include "etf/writer.h"
 #include "io/sys.h"
@@ -34,7 +36,10 @@ struct creation {
 static bool continues(const struct cluster_view *view,
                       const struct backup_cluster *cluster)
 {
-    for (uint8_t i = 0; i < view->cluster.ancestor_count; i++) {
+    uint8_t count = backups_count_replaced(view->cluster.ancestors,
+                                           view->cluster.ancestor_count);
+
+    for (uint8_t i = 0; i < count; i++) {
         if (view->cluster.ancestors[i] == cluster->id) {
             return true;
         }
@@ -252,7 +257,7 @@ static int write_backup(struct creation *creation)
                                       .take = take,
                                       .arg = creation,
                                       .seals = creation->is_final};
-    int rv = backup_job_open(job, job->options->local.words[0], true);
+    int rv = location_open(job, &creation->view);
 
     if (rv != 0) {
         return rv;
@@ -270,9 +275,10 @@ static int check_cluster(struct backup_job *job,
                          const struct cluster_view *view)
 {
     if (view->version < COMMAND_VERSION_4) {
-        return backup_fail(job, ERR_REFUSED,
-                           "backups need cluster version 4; finish the "
-                           "upgrade, and see `quorate cluster version`");
+        return backup_fail(
+            job, ERR_REFUSED,
+            "backups need cluster version 4; start all members, finish the "
+            "upgrade, and see `quorate cluster version`");
     }
     if (view->phase == BACKUPS_RESTORING || view->awaits_restore) {
         return backup_fail(
@@ -292,7 +298,9 @@ static int create(struct backup_job *job)
                                 .is_final = job->options->local.final != 0};
     int rv = backup_job_connect(job);
 
-    rv = rv != 0 ? rv : cluster_view_ask(job->session, &creation.view);
+    rv = rv != 0 ? rv
+                 : cluster_view_await(job->session, job->options->timeout_ms,
+                                      &creation.view);
     rv = rv != 0 ? rv : check_cluster(job, &creation.view);
     if (rv != 0) {
         return rv;
@@ -302,6 +310,7 @@ static int create(struct backup_job *job)
     rv = write_backup(&creation);
     if (rv == 0) {
         put_result(&creation);
+        location_note(job, &creation.view, &creation.writer.summary.name);
     }
     if (rv != ERR_BADARG) {
         backup_note(job, false,
@@ -371,6 +380,7 @@ static int mark_resumed(struct backup_job *job, const struct cluster_view *view)
                            "repository; name that, or give --force if it is "
                            "lost and was never restored");
     }
+    rv = rv != 0 ? rv : copy_check_repository(job, view);
     rv = rv != 0 ? rv : check_not_restored(job, view);
     rv = rv != 0 ? rv
                  : repository_put(&job->repository, name.text,

@@ -13,8 +13,6 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-enum { VERSION_POLL_MS = 50 };
-
 struct drill {
     struct backup_job *job;
     struct backup_summary summary;
@@ -23,12 +21,14 @@ struct drill {
     uint64_t compared;
 };
 
-static enum backup_status restored_status(const struct backup_record *record)
+/* A timer may have woken the sandbox. */
+static bool may_have_status(const struct backup_record *record,
+                            enum backup_status status)
 {
-    return record->sandbox.status == BACKUP_SLEEPING &&
-                   options_have(record->sandbox.options, "timers")
-               ? BACKUP_ACTIVE
-               : record->sandbox.status;
+    return status == record->sandbox.status ||
+           (status == BACKUP_ACTIVE &&
+            record->sandbox.status == BACKUP_SLEEPING &&
+            options_have(record->sandbox.options, "timers"));
 }
 
 static bool is_same_record(const struct backup_record *a,
@@ -40,7 +40,7 @@ static bool is_same_record(const struct backup_record *a,
     }
     return bytes_equal(a->sandbox.spec, b->sandbox.spec) &&
            bytes_equal(a->sandbox.options, b->sandbox.options) &&
-           restored_status(a) == b->sandbox.status &&
+           may_have_status(a, b->sandbox.status) &&
            a->sandbox.is_pinned == b->sandbox.is_pinned;
 }
 
@@ -71,28 +71,14 @@ static int compare(void *arg, const struct exported *exported)
                        backup_label(found->id).text, drill->summary.name.text);
 }
 
-/* A new cluster raises its version a moment after its start. */
-static int await_version(struct drill *drill, struct member_session *session)
-{
-    uint64_t until_ms =
-        backup_job_ms(drill->job) + drill->job->options->timeout_ms;
-    struct cluster_view view;
-    int rv = cluster_view_ask(session, &view);
-
-    while (rv == 0 && view.version < COMMAND_VERSION_4 &&
-           backup_job_ms(drill->job) < until_ms) {
-        rv = session_pause(session, VERSION_POLL_MS);
-        rv = rv != 0 ? rv : cluster_view_ask(session, &view);
-    }
-    return rv;
-}
-
 static int restore_and_compare(struct drill *drill,
                                struct member_session *session)
 {
     const struct exporter exporter = {.take = compare, .arg = drill};
     struct import *import = &drill->import;
-    int rv = await_version(drill, session);
+    struct cluster_view view;
+    int rv =
+        cluster_view_await(session, drill->job->options->timeout_ms, &view);
 
     rv = rv != 0 ? rv
                  : import_cluster(import, session,

@@ -1,6 +1,4 @@
-/* SPDX-License-Identifier: Apache-2.0
- * Each entry of the manifest takes two calls: its record, then its state. Many
- * entries are under way at a time, in the order of the packs. */
+/* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/backup_import.h"
 
 #include "backup/notes.h"
@@ -9,44 +7,15 @@
 #include "cli/backup_cluster.h"
 #include "cli/backup_export.h"
 #include "cli/backup_policies.h"
-#include "etf/reader.h"
+#include "cli/backup_transfer.h"
 #include "etf/writer.h"
 #include "io/sys.h"
-#include "state/coordinator.h"
 #include "state/timers.h"
-
-enum {
-    WINDOW = SESSION_CALLS_MAX - 1,
-    WINDOW_SIZE = 8 * 1024 * 1024, /* of states under way, besides one more */
-    KEPT_SIZE_MAX = 64 * 1024,
-    ABOUT_SIZE_MAX = 128,
-};
-
-enum progress { TO_IMPORT, IMPORTED, LEFT_OUT };
-
-/* An entry that is under way. */
-struct transfer {
-    struct backup_record record;
-    struct buf state;
-    bool has_birth; /* the record has that of the target */
-};
-
-struct pipeline {
-    struct import *import;
-    struct member_session *session;
-    struct transfer transfers[WINDOW];
-    uint32_t free[WINDOW]; /* positions in `transfers` */
-    size_t free_count;
-    size_t size; /* of their states */
-    uint64_t done;
-    uint64_t birth; /* of the last entry that was created */
-    struct buf record;
-};
 
 /* --- The manifest --------------------------------------------------------- */
 
-static struct manifest_entry entry_at(const struct import *import, size_t index,
-                                      struct backup_record *ret_record)
+struct manifest_entry import_entry(const struct import *import, size_t index,
+                                   struct backup_record *ret_record)
 {
     const struct manifest *manifest = &import->reader.manifest;
 
@@ -85,7 +54,7 @@ int import_open(struct import *import, struct backup_job *job,
     rv = import->progress == NULL ? ERR_NOMEM : 0;
     for (size_t i = 0; rv == 0 && i < manifest->entry_count; i++) {
         struct backup_record record;
-        struct bytes bytes = entry_at(import, i, &record).record;
+        struct bytes bytes = import_entry(import, i, &record).record;
         bool is_copy = record.kind == BACKUP_COPY;
 
         /* The number of a copy follows its kind. */
@@ -105,210 +74,119 @@ void import_close(struct import *import)
     backup_reader_close(&import->reader);
 }
 
-/* --- Transfers ------------------------------------------------------------ */
+/* --- Selecting entries ---------------------------------------------------- */
 
-static struct buf *begin_call(struct pipeline *pipeline, const char *function,
-                              const struct backup_record *record,
-                              uint32_t arity, uint32_t pairs)
+int import_find_id(struct import *import, struct bytes id, size_t *ret_index)
 {
-    struct buf *call =
-        session_begin_backup(pipeline->session, function, arity, 2 + pairs);
+    const struct manifest *manifest = &import->reader.manifest;
+    struct backup_job *job = import->job;
+    struct backup_record record = {.kind = BACKUP_SANDBOX, .id = id};
+    const struct manifest_place *place = import_find(import, &record);
 
-    buf_clear(&pipeline->record);
-    backup_record_encode(&pipeline->record, record);
-    call->error = call->error != 0 ? call->error : buf_error(&pipeline->record);
-    session_put_number(call, "run", pipeline->import->run);
-    session_put_binary(call, "record", buf_bytes(&pipeline->record));
-    return call;
+    if (place == NULL ||
+        manifest_entry(manifest, place, &record).is_unreadable) {
+        return backup_fail(
+            job, ERR_NOT_FOUND,
+            "backup %s has no %s %s; --backup names another backup, and "
+            "`quorate backup find` lists those that have it",
+            import->reader.summary.name.text,
+            place == NULL ? "sandbox" : "readable state of",
+            backup_label(id).text);
+    }
+    *ret_index = (size_t)(place - manifest->places);
+    return notes_is_erased(&job->repository, &import->erasures, &record)
+               ? backup_fail(job, ERR_REFUSED,
+                             "%s was erased after this backup",
+                             backup_label(id).text)
+               : 0;
 }
 
-static int send_record(struct pipeline *pipeline,
-                       const struct backup_record *record, struct bytes state)
+int import_select(struct import *import)
 {
-    uint32_t position = pipeline->free[--pipeline->free_count];
-    struct transfer *transfer = &pipeline->transfers[position];
-    int rv;
+    struct backup_job *job = import->job;
+    const struct options_local *local = &job->options->local;
+    bool lacks_prefix = local->prefix != NULL;
+    size_t index;
+    int rv =
+        repository_list(&job->repository, NOTES_ERASURES, &import->erasures);
 
-    transfer->record = *record;
-    transfer->has_birth = false;
-    buf_clear(&transfer->state);
-    buf_put_bytes(&transfer->state, state);
-    rv = buf_error(&transfer->state);
-    /* The log has the time of a restore only for a whole cluster. The state in
-     * a conflict copy returns through its next owner. */
-    if (rv == 0 && pipeline->import->run == 0 &&
-        record->kind == BACKUP_SANDBOX) {
-        rv = timers_return(&transfer->state, sys_wall_ms());
+    for (size_t i = 0; rv == 0 && i < local->sandbox_count; i++) {
+        rv = import_find_id(import, bytes_of_string(local->sandbox_ids[i]),
+                            &index);
     }
-    if (rv != 0) {
-        return rv;
+    import->sandboxes = import->copies = import->erased = 0;
+    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
+         i++) {
+        struct backup_record record;
+        const struct manifest_entry entry = import_entry(import, i, &record);
+        bool is_copy = record.kind == BACKUP_COPY;
+
+        import->progress[i] = IMPORT_LEFT_OUT;
+        if (!backup_selects(job, record.id)) {
+            continue;
+        }
+        if (notes_is_erased(&job->repository, &import->erasures, &record)) {
+            import->erased++;
+        } else if (!is_copy || !entry.is_unreadable) {
+            import->progress[i] = IMPORT_DUE;
+            import->sandboxes += !is_copy;
+            import->copies += is_copy;
+            lacks_prefix &= is_copy || !backup_has_prefix(job, record.id);
+        }
     }
-    pipeline->size += transfer->state.size;
-    (void)begin_call(pipeline, "import", record, 1, 0);
-    return session_send(pipeline->session, position);
+    return rv == 0 && lacks_prefix
+               ? backup_fail(job, ERR_NOT_FOUND,
+                             "backup %s has no sandbox whose id begins with %s",
+                             import->reader.summary.name.text,
+                             backup_label(bytes_of_string(local->prefix)).text)
+               : rv;
 }
 
-/* A value that is a term goes as a term, so that the member validates it. */
-static int send_state(struct pipeline *pipeline, uint32_t position)
+void import_skip(struct import *import, size_t index, const char *why)
 {
-    struct transfer *transfer = &pipeline->transfers[position];
-    struct bytes state = buf_bytes(&transfer->state);
-    enum etf_type type;
+    struct backup_record record;
 
-    transfer->has_birth = true;
-    transfer->record.sandbox.spec = bytes_of(NULL, 0);
-    transfer->record.sandbox.options = bytes_of(NULL, 0);
-    if (etf_type_of(state, &type) == 0) {
-        etf_put_raw(
-            begin_call(pipeline, "import_state", &transfer->record, 2, 0),
-            state);
-    } else {
-        session_put_binary(
-            begin_call(pipeline, "import_bytes", &transfer->record, 1, 1),
-            "bytes", state);
-    }
-    return session_send(pipeline->session, position);
+    (void)import_entry(import, index, &record);
+    backup_tell(import->job, "%s is left out: %s", backup_label(record.id).text,
+                why);
+    import->job->has_warning = true;
+    import->progress[index] = IMPORT_LEFT_OUT;
+    import->sandboxes--;
+    import->skipped++;
 }
 
-static int tell_refusal(struct pipeline *pipeline,
-                        const struct transfer *transfer,
-                        const struct session_answer *answer)
+int import_select_states(struct import *import)
 {
-    struct backup_job *job = pipeline->import->job;
+    int rv = import_select(import);
 
-    if (bytes_is(answer->error, "in_use")) {
-        return backup_fail(job, ERR_REFUSED,
-                           "another restore has begun in this cluster");
-    }
-    if (bytes_is(answer->error, "already_exists") &&
-        pipeline->import->run == 0) {
-        return ERR_EXISTS;
-    }
-    (void)backup_fail(
-        job, 0, "cannot restore %s: ", backup_label(transfer->record.id).text);
-    return session_unexpected(pipeline->session, answer);
-}
+    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
+         i++) {
+        struct backup_record record;
+        const struct manifest_entry entry = import_entry(import, i, &record);
 
-static int take_answer(struct pipeline *pipeline)
-{
-    struct session_answer answer;
-    struct transfer *transfer;
-    struct etf_reader reader;
-    int rv = session_take(pipeline->session, &answer);
-
-    if (rv != 0) {
-        return rv;
+        if (record.kind == BACKUP_COPY) {
+            import->progress[i] = IMPORT_LEFT_OUT;
+        } else if (import->progress[i] == IMPORT_DUE && entry.is_unreadable) {
+            import_skip(import, i, "this partial backup lacks its state");
+        }
     }
-    transfer = &pipeline->transfers[answer.user];
-    reader = etf_reader_of(answer.term);
-    if (!transfer->has_birth && etf_read_tuple_of(&reader, 2) == 0 &&
-        etf_take_atom(&reader, "ok") &&
-        etf_read_u64(&reader, &transfer->record.birth) == 0) {
-        pipeline->birth = transfer->record.birth;
-        return send_state(pipeline, (uint32_t)answer.user);
-    }
-    pipeline->size -= transfer->state.size;
-    pipeline->free[pipeline->free_count++] = (uint32_t)answer.user;
-    if (transfer->state.capacity > KEPT_SIZE_MAX) {
-        buf_close(&transfer->state);
-    }
-    pipeline->done++;
-    return transfer->has_birth && etf_take_atom(&reader, "ok")
-               ? 0
-               : tell_refusal(pipeline, transfer, &answer);
-}
-
-static int drain(struct pipeline *pipeline)
-{
-    int rv = 0;
-
-    while (rv == 0 && pipeline->free_count < WINDOW) {
-        rv = take_answer(pipeline);
-    }
+    import->copies = 0;
     return rv;
 }
 
-static struct pipeline *pipeline_new(struct import *import,
-                                     struct member_session *session)
+int import_drop_timers(struct import *import, struct bytes id,
+                       struct buf *value)
 {
-    struct pipeline *pipeline = mem_alloc(sizeof(*pipeline));
+    int rv =
+        import->job->options->local.no_timers != 0 ? timers_remove(value) : 0;
 
-    if (pipeline == NULL) {
-        return NULL;
-    }
-    pipeline->import = import;
-    pipeline->session = session;
-    buf_init(&pipeline->record, BACKUP_RECORD_SIZE_MAX);
-    for (uint32_t i = 0; i < WINDOW; i++) {
-        buf_init(&pipeline->transfers[i].state, STATE_SIZE_MAX);
-        pipeline->free[pipeline->free_count++] = i;
-    }
-    return pipeline;
-}
-
-static void pipeline_free(struct pipeline *pipeline)
-{
-    for (size_t i = 0; i < WINDOW; i++) {
-        buf_close(&pipeline->transfers[i].state);
-    }
-    buf_close(&pipeline->record);
-    mem_free(pipeline);
+    return rv == 0 ? 0
+                   : backup_fail(import->job, rv,
+                                 "cannot remove the timers of %s: %s",
+                                 backup_label(id).text, err_text(rv));
 }
 
 /* --- A whole cluster ------------------------------------------------------ */
-
-/* A sandbox must not start as if it never had a state. `recover` gives this
- * reason, too. */
-static void mark_state_lost(struct backup_record *record)
-{
-    static const uint8_t state_lost[] = {119, 10,  's', 't', 'a', 't',
-                                         'e', '_', 'l', 'o', 's', 't'};
-
-    record->sandbox.status = BACKUP_FAILED;
-    record->sandbox.reason = bytes_of(state_lost, sizeof(state_lost));
-}
-
-static int import_entry(struct pipeline *pipeline, size_t index)
-{
-    struct import *import = pipeline->import;
-    struct backup_record record;
-    const struct manifest_entry entry = entry_at(import, index, &record);
-    struct bytes state;
-    int rv = 0;
-
-    while (rv == 0 &&
-           (pipeline->free_count == 0 || pipeline->size > WINDOW_SIZE)) {
-        rv = take_answer(pipeline);
-        backup_progress(import->job, "restored",
-                        import->earlier + pipeline->done,
-                        import->sandboxes + import->copies);
-    }
-    if (entry.is_unreadable) {
-        mark_state_lost(&record);
-    }
-    rv = rv != 0 ? rv : backup_reader_state(&import->reader, &entry, &state);
-    return rv != 0 ? rv : send_record(pipeline, &record, state);
-}
-
-static void choose_entries(struct import *import)
-{
-    for (size_t i = 0; i < import->reader.manifest.entry_count; i++) {
-        struct backup_record record;
-        const struct manifest_entry entry = entry_at(import, i, &record);
-        bool is_copy = record.kind == BACKUP_COPY;
-
-        if (notes_is_erased(&import->job->repository, &import->erasures,
-                            &record)) {
-            import->progress[i] = LEFT_OUT;
-            import->erased++;
-        } else if (is_copy && entry.is_unreadable) {
-            import->progress[i] = LEFT_OUT;
-        } else {
-            import->sandboxes += !is_copy;
-            import->copies += is_copy;
-        }
-    }
-}
 
 struct comparison {
     struct import *import;
@@ -318,7 +196,8 @@ struct comparison {
 
 /* Keeps what an interrupted restore of this backup has completed, and removes
  * what doesn't belong here. Nothing tells whether a copy has its state, so
- * copies are imported again. */
+ * copies are imported again. Nor does anything tell whether a sandbox was
+ * imported with its timers, so --no-timers begins again. */
 static int compare(void *arg, const struct listed_record *listed)
 {
     const struct comparison *comparison = (const struct comparison *)arg;
@@ -334,10 +213,11 @@ static int compare(void *arg, const struct listed_record *listed)
     struct buf *call;
     int rv;
 
-    if (progress != NULL && *progress != LEFT_OUT &&
-        (is_copy || record->birth >= comparison->since)) {
+    if (progress != NULL && *progress != IMPORT_LEFT_OUT &&
+        (is_copy || (record->birth >= comparison->since &&
+                     import->job->options->local.no_timers == 0))) {
         if (!is_copy && record->sandbox.status != BACKUP_IMPORTING) {
-            *progress = IMPORTED;
+            *progress = IMPORT_DONE;
             import->earlier++;
         }
         return 0;
@@ -352,7 +232,8 @@ static int compare(void *arg, const struct listed_record *listed)
     }
     rv = session_send(comparison->session, 0);
     /* If a removal fails, the cluster refuses the end of the restore. */
-    return rv == 0 && session_pending(comparison->session) == WINDOW
+    return rv == 0 &&
+                   session_pending(comparison->session) == SESSION_CALLS_MAX - 1
                ? session_take(comparison->session, &answer)
                : rv;
 }
@@ -403,23 +284,6 @@ static int end_restore(struct import *import, struct member_session *session)
                : rv;
 }
 
-static int import_entries(struct import *import, struct member_session *session)
-{
-    struct pipeline *pipeline = pipeline_new(import, session);
-    int rv = 0;
-
-    if (pipeline == NULL) {
-        return ERR_NOMEM;
-    }
-    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
-         i++) {
-        rv = import->progress[i] == TO_IMPORT ? import_entry(pipeline, i) : 0;
-    }
-    rv = rv != 0 ? rv : drain(pipeline);
-    pipeline_free(pipeline);
-    return rv;
-}
-
 /* The erasures are read once the cluster refuses new ones. */
 int import_cluster(struct import *import, struct member_session *session,
                    uint64_t epoch, struct bytes ancestors)
@@ -430,19 +294,15 @@ int import_cluster(struct import *import, struct member_session *session,
 
     rv = rv != 0 ? rv : begin_restore(import, session, epoch, ancestors);
     rv = rv != 0 ? rv
-                 : policies_restore(session, &import->reader.manifest,
-                                    bytes_of(NULL, 0));
+                 : policies_restore(session, &import->reader.manifest, NULL);
     rv = rv != 0 ? rv : cluster_view_ask(session, &view);
-    rv = rv != 0 ? rv
-                 : repository_list(&import->job->repository, NOTES_ERASURES,
-                                   &import->erasures);
+    rv = rv != 0 ? rv : import_select(import);
     if (rv != 0) {
         return rv;
     }
-    choose_entries(import);
     comparison.since = view.since;
     rv = backup_list_records(session, compare, &comparison);
-    rv = rv != 0 ? rv : import_entries(import, session);
+    rv = rv != 0 ? rv : transfer_entries(import, session);
     rv = rv != 0 ? rv
                  : cluster_restore_labels(session, &import->reader.manifest,
                                           &import->labels_skipped);
@@ -452,104 +312,4 @@ int import_cluster(struct import *import, struct member_session *session,
                  : cluster_restore_releases(session, &import->reader.manifest,
                                             import->run);
     return rv != 0 ? rv : end_restore(import, session);
-}
-
-/* --- One sandbox ---------------------------------------------------------- */
-
-static int call_with_copy(struct pipeline *pipeline, const char *function,
-                          struct bytes id, bool has_timeout)
-{
-    struct buf *call = session_begin(pipeline->session, "conflict_resolver",
-                                     function, has_timeout ? 3 : 2);
-    struct session_answer answer;
-    int rv;
-
-    etf_put_binary(call, id);
-    etf_put_u64(call, pipeline->birth);
-    if (has_timeout) {
-        etf_put_map(call, 1);
-        session_put_number(call, "timeout",
-                           pipeline->import->job->options->timeout_ms);
-    }
-    rv = session_call(pipeline->session, &answer);
-    return rv == 0 && answer.error.size > 0
-               ? session_unexpected(pipeline->session, &answer)
-               : rv;
-}
-
-/* Restarts the sandbox with the state, by way of a conflict copy. Its next
- * owner keeps the state that it replaces as another copy. */
-static int replace_state(struct pipeline *pipeline, struct bytes id,
-                         struct bytes state)
-{
-    struct backup_job *job = pipeline->import->job;
-    struct backup_record copy = {
-        .kind = BACKUP_COPY, .id = id, .copy.size = state.size};
-    struct buf about;
-    int rv;
-
-    if (state.size == 0) {
-        return backup_fail(job, ERR_REFUSED,
-                           "%s exists, and had saved no state in this backup",
-                           backup_label(id).text);
-    }
-    buf_init(&about, ABOUT_SIZE_MAX);
-    etf_put_map(&about, 1);
-    session_put_binary(
-        &about, "backup",
-        bytes_of_string(pipeline->import->reader.summary.name.text));
-    copy.copy.about = buf_bytes(&about);
-    rv = buf_error(&about);
-    rv = rv != 0 ? rv : send_record(pipeline, &copy, state);
-    rv = rv != 0 ? rv : drain(pipeline);
-    buf_close(&about);
-    rv = rv != 0 ? rv : call_with_copy(pipeline, "restore_copy", id, true);
-    if (rv == 0 && call_with_copy(pipeline, "discard_copy", id, false) != 0) {
-        backup_tell_error(job, "; the restored state stays as a conflict copy");
-    }
-    return rv;
-}
-
-int import_sandbox(struct import *import, struct member_session *session,
-                   struct bytes id, bool *ret_has_replaced)
-{
-    struct backup_job *job = import->job;
-    struct backup_record record = {.kind = BACKUP_SANDBOX, .id = id};
-    const struct manifest_place *place = import_find(import, &record);
-    struct manifest_entry entry = {.is_unreadable = true};
-    struct pipeline *pipeline;
-    struct bytes state;
-    int rv =
-        repository_list(&job->repository, NOTES_ERASURES, &import->erasures);
-
-    if (rv != 0) {
-        return rv;
-    }
-    if (place != NULL) {
-        entry = manifest_entry(&import->reader.manifest, place, &record);
-    }
-    if (entry.is_unreadable) {
-        return backup_fail(job, ERR_NOT_FOUND,
-                           "backup %s has no %s %s; --backup names another "
-                           "backup",
-                           import->reader.summary.name.text,
-                           place == NULL ? "sandbox" : "readable state of",
-                           backup_label(id).text);
-    }
-    if (notes_is_erased(&job->repository, &import->erasures, &record)) {
-        return backup_fail(job, ERR_REFUSED, "%s was erased after this backup",
-                           backup_label(id).text);
-    }
-    rv = backup_reader_state(&import->reader, &entry, &state);
-    rv = rv != 0 ? rv : policies_restore(session, &import->reader.manifest, id);
-    pipeline = rv == 0 ? pipeline_new(import, session) : NULL;
-    if (pipeline == NULL) {
-        return rv != 0 ? rv : ERR_NOMEM;
-    }
-    rv = send_record(pipeline, &record, state);
-    rv = rv != 0 ? rv : drain(pipeline);
-    *ret_has_replaced = rv == ERR_EXISTS;
-    rv = rv == ERR_EXISTS ? replace_state(pipeline, id, state) : rv;
-    pipeline_free(pipeline);
-    return rv;
 }

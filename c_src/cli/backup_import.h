@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Writes a backup into a cluster (docs/internals/backup-protocol.md). Private
- * to cli/. */
+ * Selects entries of a backup, and writes them into a cluster
+ * (docs/internals/backup-protocol.md). Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_IMPORT_H
 #define QUORATE_CLI_BACKUP_IMPORT_H
 
 #include "backup/reader.h"
 #include "base/map.h"
 #include "cli/backup_job.h"
+
+enum import_progress { IMPORT_DUE, IMPORT_DONE, IMPORT_LEFT_OUT };
 
 struct import {
     struct backup_job *job;
@@ -21,6 +23,7 @@ struct import {
     uint64_t copies;
     uint64_t erased;  /* of both, left out */
     uint64_t earlier; /* of both, imported by an interrupted restore */
+    uint64_t skipped; /* import_skip() */
     uint64_t labels_skipped;
 };
 
@@ -35,14 +38,30 @@ void import_close(struct import *import);
 const struct manifest_place *import_find(const struct import *import,
                                          const struct backup_record *record);
 
+struct manifest_entry import_entry(const struct import *import, size_t index,
+                                   struct backup_record *ret_record);
+
+/* Reads the erasures, and sets `progress` and the counts by them and by the
+ * options --sandbox and --prefix. Fails if an option selects nothing. */
+int import_select(struct import *import) MUST_USE;
+
+/* The same without conflict copies, and skips unreadable states. */
+int import_select_states(struct import *import) MUST_USE;
+
+/* After import_select(): finds a sandbox that is readable and not erased. */
+int import_find_id(struct import *import, struct bytes id,
+                   size_t *ret_index) MUST_USE;
+
+/* Leaves out a selected sandbox, with a warning and the exit code 1. */
+void import_skip(struct import *import, size_t index, const char *why);
+
+/* Applies the option --no-timers to a stored value. */
+int import_drop_timers(struct import *import, struct bytes id,
+                       struct buf *value) MUST_USE;
+
 /* Restores the backup into an empty cluster, or continues that. Its epochs
  * continue above `epoch`. `ancestors`: ids of clusters, 64 bits each. */
 int import_cluster(struct import *import, struct member_session *session,
                    uint64_t epoch, struct bytes ancestors) MUST_USE;
-
-/* Restores one sandbox into a running cluster. If it exists, it restarts with
- * the state in the backup, and `*ret_has_replaced` is set. */
-int import_sandbox(struct import *import, struct member_session *session,
-                   struct bytes id, bool *ret_has_replaced) MUST_USE;
 
 #endif

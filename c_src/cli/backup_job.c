@@ -189,13 +189,13 @@ void backup_note(struct backup_job *job, bool is_drill,
 
 /* --- The job -------------------------------------------------------------- */
 
-int backup_job_open(struct backup_job *job, const char *url, bool may_create)
+int backup_job_open(struct backup_job *job, const char *url, bool may_be_new)
 {
     const struct repository_config config = {
         .url = url,
         .key_file = job->options->local.key_file,
         .timeout_ms = job->options->timeout_ms,
-        .may_create = may_create};
+        .may_be_new = may_be_new};
 
     return repository_open(&job->repository, &config, &job->error);
 }
@@ -204,6 +204,33 @@ int backup_job_connect(struct backup_job *job)
 {
     return session_new(job->options, &job->options->target,
                        job->options->timeout_ms, &job->error, &job->session);
+}
+
+bool backup_has_selection(const struct backup_job *job)
+{
+    return job->options->local.sandbox_count > 0 ||
+           job->options->local.prefix != NULL;
+}
+
+bool backup_selects(const struct backup_job *job, struct bytes id)
+{
+    const struct options_local *local = &job->options->local;
+
+    for (size_t i = 0; i < local->sandbox_count; i++) {
+        if (bytes_is(id, local->sandbox_ids[i])) {
+            return true;
+        }
+    }
+    return !backup_has_selection(job) || backup_has_prefix(job, id);
+}
+
+bool backup_has_prefix(const struct backup_job *job, struct bytes id)
+{
+    const char *prefix = job->options->local.prefix;
+
+    return prefix != NULL && prefix[0] != '\0' &&
+           bytes_is(bytes_of(id.data, size_min(id.size, strlen(prefix))),
+                    prefix);
 }
 
 uint64_t backup_job_ms(const struct backup_job *job)

@@ -3,11 +3,6 @@
  * their repository, their session, errors, progress and output. Private to
  * cli/.
  *
- *   backup_create.c   create, resume      backup_cluster.c  asks about a
- * cluster backup_restore.c  restore             backup_export.c   reads its
- * states backup_drill.c    drill               backup_import.c   writes them
- *   backup_upkeep.c   list, verify, prune backup_scratch.c  a drill's member
- *
  * Functions that fail append a sentence to `error`. */
 #ifndef QUORATE_CLI_BACKUP_JOB_H
 #define QUORATE_CLI_BACKUP_JOB_H
@@ -34,8 +29,17 @@ int backup_job_run(const struct options *options,
                    int (*work)(struct backup_job *job));
 
 int backup_job_open(struct backup_job *job, const char *url,
-                    bool may_create) MUST_USE;
+                    bool may_be_new) MUST_USE;
 int backup_job_connect(struct backup_job *job) MUST_USE;
+
+/* Returns whether the command has --sandbox or --prefix. */
+bool backup_has_selection(const struct backup_job *job);
+
+/* Returns whether they include an id; without them all ids are included. */
+bool backup_selects(const struct backup_job *job, struct bytes id);
+
+/* Returns whether the command has --prefix, and an id begins with it. */
+bool backup_has_prefix(const struct backup_job *job, struct bytes id);
 
 uint64_t backup_job_ms(const struct backup_job *job);
 

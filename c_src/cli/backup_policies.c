@@ -3,7 +3,6 @@
 
 #include "base/err.h"
 #include "etf/reader.h"
-#include "registry/enforced.h"
 
 int policies_save(struct member_session *session, struct buf *manifest)
 {
@@ -29,48 +28,49 @@ int policies_save(struct member_session *session, struct buf *manifest)
     return 0;
 }
 
-/* Leaves `ret_one` empty if the table lacks the id. */
-static int select_one(struct bytes table, struct bytes id,
-                      struct enforced *ret_one)
+int policies_read(const struct manifest *manifest, struct enforced *ret_all)
 {
-    struct enforced_record record = {.id = id};
-    struct enforced none;
-    struct enforced all;
-    int rv;
-
-    enforced_init(&none);
-    enforced_init(&all);
-    buf_put_bytes(&all.table, table);
-    rv = enforced_read(&all);
-    if (rv == 0 && enforced_find(&all, id, &record.policy)) {
-        rv = enforced_with(&none, ENFORCED_REPLACE, &record, 1, ret_one);
-    }
-    enforced_close(&all);
-    return rv == ERR_MALFORMED ? ERR_CORRUPT : rv;
-}
-
-int policies_restore(struct member_session *session,
-                     const struct manifest *manifest, struct bytes id)
-{
-    struct enforced one;
     struct bytes table;
     size_t position = 0;
     int rv = 0;
 
-    if (!manifest_next(manifest, MANIFEST_POLICIES, &position, &table)) {
-        return 0;
+    enforced_init(ret_all);
+    if (manifest_next(manifest, MANIFEST_POLICIES, &position, &table)) {
+        buf_put_bytes(&ret_all->table, table);
+        rv = buf_error(&ret_all->table);
+        rv = rv != 0 ? rv : enforced_read(ret_all);
     }
-    enforced_init(&one);
-    if (id.size > 0) {
-        rv = select_one(table, id, &one);
-        table = buf_bytes(&one.table);
+    return rv == ERR_MALFORMED ? ERR_CORRUPT : rv;
+}
+
+int policies_restore(struct member_session *session,
+                     const struct manifest *manifest,
+                     const struct backup_job *selecting)
+{
+    struct enforced selected;
+    struct enforced none;
+    struct enforced all;
+    size_t count = 0;
+    int rv = policies_read(manifest, &all);
+
+    enforced_init(&none);
+    enforced_init(&selected);
+    for (size_t i = 0; rv == 0 && i < all.count; i++) {
+        if (selecting == NULL || backup_selects(selecting, all.records[i].id)) {
+            all.records[count++] = all.records[i];
+        }
     }
-    if (rv == 0 && table.size > 0) {
+    if (count > 0) {
+        rv = enforced_with(&none, ENFORCED_REPLACE, all.records, count,
+                           &selected);
+    }
+    if (rv == 0 && count > 0) {
         session_put_binary(
             session_begin_backup(session, "import_policies", 1, 1), "bytes",
-            table);
+            buf_bytes(&selected.table));
         rv = session_call_ok(session);
     }
-    enforced_close(&one);
+    enforced_close(&selected);
+    enforced_close(&all);
     return rv;
 }

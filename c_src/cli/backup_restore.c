@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate backup restore`: decides whether a restore is safe, and chooses its
  * epochs (test/models/backup.py). Nothing can end the owners of the old
- * cluster, so it must be stopped or gone. */
+ * cluster, so it must be stopped or gone, unless the new cluster is only a
+ * copy. */
 #include "backup/notes.h"
 #include "base/err.h"
 #include "cli/backup_cluster.h"
+#include "cli/backup_copy.h"
 #include "cli/backup_import.h"
+#include "cli/backup_location.h"
+#include "cli/backup_sandboxes.h"
 #include "command/command.h"
 #include "config/value.h"
 #include "etf/writer.h"
@@ -259,6 +263,41 @@ static int prepare(struct restoration *restoration, uint64_t *ret_epoch)
     return rv != 0 ? rv : mark_restored(restoration, is_final, ret_epoch);
 }
 
+/* The epochs of a copy stay below those of a later restore of its source. */
+static int prepare_copy(struct restoration *restoration, uint64_t *ret_epoch)
+{
+    int rv = check_confirmed(restoration, false);
+
+    *ret_epoch = restoration->summary->epoch + COMMAND_EPOCH_JUMP;
+    return rv != 0 ? rv
+                   : copy_check_target(restoration->job, &restoration->target,
+                                       &restoration->summary->cluster);
+}
+
+static bool is_continued(const struct restoration *restoration)
+{
+    return restoration->target.phase == BACKUPS_RESTORING &&
+           strcmp(restoration->target.restored_name,
+                  restoration->summary->name.text) == 0;
+}
+
+/* A copy has skipped the checks of the old cluster, so it stays a copy. */
+static int check_continuation(struct restoration *restoration)
+{
+    const struct backup_cluster *target = &restoration->target.cluster;
+    bool was_copy = target->ancestor_count > 0 &&
+                    target->ancestors[0] == ~restoration->summary->cluster.id;
+
+    if (!is_continued(restoration) ||
+        was_copy == (restoration->job->options->local.copy != 0)) {
+        return 0;
+    }
+    return backup_fail(restoration->job, ERR_REFUSED,
+                       "the restore of this backup began %s --copy; continue "
+                       "it that way, or restore into a new cluster",
+                       was_copy ? "with" : "without");
+}
+
 static int check_empty(struct restoration *restoration)
 {
     const struct cluster_view *target = &restoration->target;
@@ -276,7 +315,8 @@ static int check_empty(struct restoration *restoration)
         restoration->job, ERR_REFUSED,
         "the cluster is not empty: it has %" PRIu64 " sandboxes and %" PRIu64
         " conflict copies%s. Restore into a new cluster, whose members have "
-        "the setting `await_restore`, or one sandbox with --sandbox",
+        "the setting `await_restore`, or single sandboxes with --sandbox or "
+        "--prefix, and without --copy",
         target->sandboxes, target->copies,
         strcmp(target->restored_name, restoration->summary->name.text) == 0
             ? ", and its restore of this backup was complete"
@@ -291,6 +331,9 @@ static void put_ancestors(const struct restoration *restoration,
     const struct backup_cluster *old = &restoration->summary->cluster;
 
     buf_init(ids, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t));
+    if (restoration->job->options->local.copy != 0) {
+        buf_put_u64(ids, ~old->id); /* see backups_count_replaced() */
+    }
     if (!cluster_view_contains(&restoration->target, old)) {
         buf_put_u64(ids, old->id);
         if (old->born != 0) {
@@ -345,15 +388,17 @@ static int restore_cluster(struct restoration *restoration)
     struct backup_job *job = restoration->job;
     const struct cluster_view *target = &restoration->target;
     uint64_t epoch = target->since - 1;
+    bool is_copy = job->options->local.copy != 0;
     struct buf ancestors;
     int rv = check_empty(restoration);
 
     rv = rv != 0 ? rv : check_backup(restoration);
+    rv = rv == 0 && is_copy ? import_select(&restoration->import) : rv;
+    rv = rv != 0 ? rv : check_continuation(restoration);
     /* An interrupted restore has passed the checks, and has its epochs. */
-    if (rv == 0 &&
-        (target->phase != BACKUPS_RESTORING ||
-         strcmp(target->restored_name, restoration->summary->name.text) != 0)) {
-        rv = prepare(restoration, &epoch);
+    if (rv == 0 && !is_continued(restoration)) {
+        rv = is_copy ? prepare_copy(restoration, &epoch)
+                     : prepare(restoration, &epoch);
     }
     if (rv != 0) {
         return rv;
@@ -364,6 +409,9 @@ static int restore_cluster(struct restoration *restoration)
                  : import_cluster(&restoration->import, job->session, epoch,
                                   buf_bytes(&ancestors));
     buf_close(&ancestors);
+    if (rv == 0 && !is_copy) {
+        location_note(job, target, &restoration->summary->name);
+    }
     if (rv == 0) {
         put_result(restoration, epoch);
         return 0;
@@ -377,25 +425,16 @@ static int restore_cluster(struct restoration *restoration)
 
 /* --- The command ---------------------------------------------------------- */
 
-static int restore_sandbox(struct restoration *restoration, const char *id)
+static int check_options(struct options *options, struct buf *error)
 {
-    struct backup_job *job = restoration->job;
-    bool has_replaced = false;
-    int rv;
+    const struct options_local *local = &options->local;
 
-    if (restoration->target.phase != BACKUPS_RUNNING) {
-        return backup_fail(job, ERR_REFUSED,
-                           "the cluster is stopped for a final backup or a "
-                           "restore");
+    if (local->no_timers != 0 && local->copy == 0 &&
+        local->sandbox_count == 0 && local->prefix == NULL) {
+        buf_printf(error, "--no-timers needs --copy, --sandbox or --prefix");
+        return ERR_BADARG;
     }
-    rv = import_sandbox(&restoration->import, job->session, bytes_of_string(id),
-                        &has_replaced);
-    if (rv == 0) {
-        backup_put_text(job, "backup", restoration->summary->name.text);
-        backup_put_text(job, "sandbox", id);
-        backup_put_text(job, "outcome", has_replaced ? "replaced" : "created");
-    }
-    return rv;
+    return 0;
 }
 
 static int restore(struct backup_job *job)
@@ -409,10 +448,12 @@ static int restore(struct backup_job *job)
                  : repository_choose(&job->repository, local->backup, &summary);
     rv = rv != 0 ? rv : import_open(&restoration.import, job, &summary);
     rv = rv != 0 ? rv : backup_job_connect(job);
-    rv = rv != 0 ? rv : cluster_view_ask(job->session, &restoration.target);
+    rv = rv != 0 ? rv
+                 : cluster_view_await(job->session, job->options->timeout_ms,
+                                      &restoration.target);
     if (rv == 0) {
-        rv = local->sandbox != NULL
-                 ? restore_sandbox(&restoration, local->sandbox)
+        rv = backup_has_selection(job) && local->copy == 0
+                 ? sandboxes_restore(&restoration.import, &restoration.target)
                  : restore_cluster(&restoration);
     }
     import_close(&restoration.import);
@@ -425,5 +466,5 @@ int backup_restore_run(const struct options *options)
     return backup_job_run(options, restore);
 }
 
-const struct question backup_restore_question = {.name = "restore",
-                                                 .is_slow = true};
+const struct question backup_restore_question = {
+    .name = "restore", .read_words = check_options, .is_slow = true};

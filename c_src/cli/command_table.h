@@ -20,6 +20,8 @@
 #define ASKS    TAKES(TARGET) TAKES(OUTPUT) TAKES(TIMEOUT) TAKES(CONFIG)
 /* Commands that open a backup repository, but ask no member. */
 #define OPENS   TAKES(KEY_FILE) TAKES(OUTPUT) TAKES(TIMEOUT)
+/* Which backup, and which of its sandboxes. */
+#define SELECTS TAKES(BACKUP) TAKES(SANDBOX) TAKES(PREFIX)
 /* What to deploy, and to which sandboxes. */
 #define DEPLOYS TAKES(TO) TAKES(CANARY) TAKES(BLUE_GREEN)
 
@@ -129,6 +131,13 @@
         "ID VERSION|TIME|AGE", 2, ASKS TAKES(EXACT),                           \
         "restart with an earlier state",                                       \
         "quorate state revert user-42 10m -t q1@10.0.0.1")                     \
+    ASK(CONFLICT_LIST, "conflict list", conflict_list_run,                     \
+        conflict_list_question, "[ID]", 1, ASKS TAKES(PREFIX) TAKES(BACKUP),   \
+        "list the conflict copies", "quorate conflict list -t q1@10.0.0.1")    \
+    ASK(CONFLICT_DISCARD, "conflict discard", conflict_discard_run,            \
+        conflict_discard_question, "[ID [COPY]]", 2,                           \
+        ASKS TAKES(PREFIX) TAKES(BACKUP), "delete conflict copies",            \
+        "quorate conflict discard user-42 -t q1@10.0.0.1")                     \
     ASK(DEPLOY_PLAN, "deploy plan", deploy_run, deploy_plan_question, "APP",   \
         1, ASKS DEPLOYS TAKES(LIMIT), "show what a deployment would do",       \
         "quorate deploy plan shop --canary 5% -t q1@10.0.0.1")                 \
@@ -286,11 +295,26 @@
         "read and check all backups", "quorate backup verify /backups")        \
     ASK(BACKUP_RESTORE, "backup restore", backup_restore_run,                  \
         backup_restore_question, "URL", 1,                                     \
-        ASKS TAKES(KEY_FILE) TAKES(BACKUP) TAKES(SANDBOX) TAKES(CLUSTER)       \
-            TAKES(FORCE),                                                      \
-        "restore an empty cluster, or one sandbox",                            \
+        ASKS SELECTS TAKES(KEY_FILE) TAKES(COPY) TAKES(NO_TIMERS)              \
+            TAKES(CLUSTER) TAKES(FORCE),                                       \
+        "restore a cluster, a copy or sandboxes",                              \
         "quorate backup restore /backups --cluster 0123456789abcdef "          \
         "-t q1@10.0.0.1")                                                      \
+    ASK(BACKUP_FIND, "backup find", backup_find_run, backup_find_question,     \
+        "URL ID", 2, OPENS, "list the backups that have a sandbox",            \
+        "quorate backup find /backups user-42")                                \
+    ASK(BACKUP_SHOW, "backup show", backup_show_run, backup_show_question,     \
+        "URL ID", 2, OPENS TAKES(BACKUP) TAKES(ETF),                           \
+        "print a state from a backup", "quorate backup show /backups user-42") \
+    ASK(BACKUP_EXPORT, "backup export", backup_export_run,                     \
+        backup_export_question, "URL", 1,                                      \
+        SELECTS TAKES(KEY_FILE) TAKES(TIMEOUT) TAKES(ETF),                     \
+        "print all states as lines of JSON",                                   \
+        "quorate backup export /backups --prefix Shop.Cart/")                  \
+    ASK(BACKUP_LOAD, "backup load", backup_load_run, backup_load_question,     \
+        "URL", 1, OPENS SELECTS NEEDS(DIR) TAKES(NO_TIMERS),                   \
+        "make a data directory for local mode",                                \
+        "quorate backup load /backups --dir tmp/quorate --no-timers")          \
     ASK(BACKUP_DRILL, "backup drill", backup_drill_run, backup_drill_question, \
         "URL", 1, ASKS TAKES(KEY_FILE) TAKES(BACKUP) TAKES(DIR),               \
         "restore a backup into a scratch member",                              \
@@ -384,6 +408,7 @@
     GROUP("cluster", "cluster version and merging")                   \
     GROUP("sandbox", "one sandbox")                                   \
     GROUP("state", "earlier versions of the state of a sandbox")      \
+    GROUP("conflict", "the states that conflicts and restores left")  \
     GROUP("worker", "cordon, drain and label a worker")               \
     GROUP("config", "the configuration that all nodes share")         \
     GROUP("deploy", "canary and blue-green releases")                 \
@@ -406,9 +431,9 @@
 #define CLI_OPTIONS(OPTION)                                                    \
     OPTION(                                                                    \
         DIR, dir, 0, PATH, "DIR", NULL, 0,                                     \
-        "the directory of the CA; for a drill, its data",                      \
+        "the directory of the CA, a drill or local mode",                      \
         "`pki`: the directory of the CA. `backup drill`: where the scratch "   \
-        "member keeps its data")                                               \
+        "member keeps its data. `backup load`: the `data_dir` for local mode") \
     OPTION(NAME, name, 0, NODE, "NAME@HOST", NULL, 0,                          \
            "a node; can be repeated",                                          \
            "`pki issue`: a node, NAME@HOST; can be repeated; `--name` can be " \
@@ -440,8 +465,10 @@
            "renew a certificate; override a refusal",                          \
            "`pki issue`: replace an existing key and certificate. "            \
            "`config`: skip the validation on the workers. "                    \
-           "`backup create`: use a repository of another cluster. "            \
-           "`backup restore`: accept a partial backup. "                       \
+           "`backup create`: use a repository of another cluster, or replace " \
+           "a lost repository. "                                               \
+           "`backup restore`: accept a partial backup, the loss of conflict "  \
+           "copies, or the database of the source of a copy. "                 \
            "`store adopt`: the old cluster still reaches the database. "       \
            "`backup resume`: the repository is lost. "                         \
            "`deploy rollback`: no worker has the old release")                 \
@@ -491,7 +518,8 @@
            "`log level`: only this [subsystem](log-events.md)")                \
     OPTION(PREFIX, prefix, 0, TEXT, "TEXT", NULL, 0,                           \
            "only ids or keys that begin with this text",                       \
-           "`sandboxes`, `config list`: only ids or keys that begin with "     \
+           "`sandboxes`, `config list`, `backup`, `conflict`: only ids or "    \
+           "keys that begin with "                                             \
            "this text")                                                        \
     OPTION(KEY_FILE, key_file, 0, PATH, "FILE", NULL, 0,                       \
            "the key of an encrypted repository",                               \
@@ -505,11 +533,23 @@
            "`backup create`: stop the cluster first, until `backup resume`")   \
     OPTION(BACKUP, backup, 0, TEXT, "NAME", NULL, 0,                           \
            "this backup, as `backup list` names it",                           \
-           "`backup restore`, `drill`: this backup instead of the newest; "    \
-           "`backup verify`: only this backup")                                \
-    OPTION(SANDBOX, sandbox, 0, TEXT, "ID", NULL, 0,                           \
-           "only this sandbox, into a running cluster",                        \
-           "`backup restore`: only this sandbox, into a running cluster")      \
+           "`backup`: this backup instead of the newest; "                     \
+           "`backup verify`: only this backup; `conflict`: only the states "   \
+           "that a restore of this backup has replaced")                       \
+    OPTION(SANDBOX, sandbox, 0, IDS, "ID", NULL, 0,                            \
+           "only this sandbox; can be repeated",                               \
+           "`backup restore`, `export`, `load`: only this sandbox; can be "    \
+           "repeated")                                                         \
+    OPTION(COPY, copy, 0, FLAG, NULL, NULL, 0,                                 \
+           "as a copy, while its source keeps running",                        \
+           "`backup restore`: as a copy for staging, while its source keeps "  \
+           "running")                                                          \
+    OPTION(NO_TIMERS, no_timers, 0, FLAG, NULL, NULL, 0,                       \
+           "leave out the durable timers",                                     \
+           "`backup restore`, `load`: leave out the durable timers")           \
+    OPTION(ETF, etf, 0, FLAG, NULL, NULL, 0, "exact Erlang terms, in Base64",  \
+           "`backup show`, `export`: print each state in the External Term "   \
+           "Format, in Base64")                                                \
     OPTION(                                                                    \
         EXACT, exact, 0, FLAG, NULL, NULL, 0,                                  \
         "refuse a time whose version was dropped",                             \

@@ -20,4 +20,13 @@ bool fields_is_true(struct bytes map, const char *key);
 /* Returns the number of a key, or 0. */
 uint64_t fields_number(struct bytes map, const char *key);
 
+/* Returns the binary of a key; empty if it has none. */
+struct bytes fields_bytes(struct bytes map, const char *key);
+
+/* Visits the raw elements of a list, until `visit` returns an error.
+ * ERR_MALFORMED: it is no list. */
+int fields_each(struct bytes list,
+                int (*visit)(void *arg, struct bytes element),
+                void *arg) MUST_USE;
+
 #endif

@@ -44,5 +44,11 @@ int main(int argc, char *argv[])
         return (int)code;
     }
     warn_of_variables(&options);
+    if (options.overridden[0] != '\0' && options.command != OPTIONS_START) {
+        (void)fprintf(stderr,
+                      "quorate: given more than once, so only the last value "
+                      "counts: %s\n",
+                      options.overridden);
+    }
     return cli_command(options.command)->run(&options);
 }

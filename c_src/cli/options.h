@@ -77,6 +77,9 @@ enum {
 #define OPTIONS_FIELD_SAN(name)            \
     const char *name##s[OPTIONS_SANS_MAX]; \
     size_t name##_count;
+#define OPTIONS_FIELD_IDS(name)                \
+    const char *name##_ids[OPTIONS_WORDS_MAX]; \
+    size_t name##_count;
 #define OPTIONS_FIELD_NODE(name) /* added to the words */
 #define OPTIONS_FIELD_TARGET(name)
 #define OPTIONS_FIELD_OUTPUT(name)
@@ -112,6 +115,8 @@ struct options {
     const char *cookie; /* of a release, instead of a file; borrowed; or NULL */
     struct settings_member subject;               /* of `member ...` */
     char config_file[SETTINGS_PATH_SIZE_MAX + 1]; /* "": none */
+    /* The options and settings of which only the last value counts. */
+    char overridden[256];
     struct settings settings;   /* settings that the command uses */
     struct options_local local; /* options of single commands */
 };

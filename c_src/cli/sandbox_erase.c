@@ -7,6 +7,7 @@
 #include "backup/upkeep.h"
 #include "base/err.h"
 #include "cli/backup_cluster.h"
+#include "cli/backup_copy.h"
 #include "cli/backup_job.h"
 #include "cli/fields.h"
 #include "etf/reader.h"
@@ -238,6 +239,8 @@ static int run(struct erasure *erasure)
     }
     rv = rv != 0 ? rv : backup_job_connect(job);
     rv = rv != 0 ? rv : check_running(erasure);
+    rv = rv == 0 && url != NULL ? copy_check_repository(job, &erasure->view)
+                                : rv;
     rv = rv != 0 ? rv : remove_from_cluster(erasure);
     if (rv == 0 && url != NULL) {
         rv = notes_put_erasure(&job->repository, erasure->id,

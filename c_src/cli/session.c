@@ -452,8 +452,9 @@ int session_unexpected(struct member_session *session,
     if (bytes_is(answer->error, "undef") ||
         bytes_is(answer->error, "unsupported")) {
         code = CLI_EXIT_CONFIG;
-        advice = "this needs cluster version 4; finish the upgrade, and see "
-                 "`quorate cluster version`";
+        advice =
+            "this needs a newer cluster version; finish the upgrade, and see "
+            "`quorate cluster version`";
     } else if (bytes_is(answer->error, "no_space")) {
         advice = "free space on the members' disks, or raise state_map_size";
     }

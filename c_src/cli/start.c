@@ -40,5 +40,10 @@ int start_run(const struct options *options)
     buf_close(&error);
     log_configure(&settings);
     warn_of_variables();
+    /* The application overrides its own defaults in this way. */
+    if (options->overridden[0] != '\0' && !options->settings.supervised) {
+        log_line(LOG_WARN, "option_repeated", "options=\"%s\"",
+                 options->overridden);
+    }
     return member_run(&settings);
 }

@@ -8,6 +8,7 @@
 #include "cli/fields.h"
 #include "cli/render.h"
 #include "cli/state_at.h"
+#include "cli/state_value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "io/sys.h"
@@ -245,49 +246,6 @@ static int read_state(struct bytes answer, struct bytes *ret_state,
                : ERR_MALFORMED;
 }
 
-/* Replaces the stored value of a server by its state, which is empty if it has
- * none. Returns the `vsn` of that state as a raw term, or nothing. */
-static struct bytes unwrap_server(struct bytes *state)
-{
-    struct etf_reader reader = etf_reader_of(*state);
-    struct bytes vsn = bytes_of(NULL, 0);
-    struct bytes value;
-    uint64_t format;
-
-    if (etf_read_tuple_of(&reader, 3) != 0 ||
-        !etf_take_atom(&reader, "quorate_server") ||
-        etf_read_u64(&reader, &format) != 0 || format != 1 ||
-        etf_read_raw(&reader, &value) != 0) {
-        return vsn;
-    }
-    if (fields_find(value, "state", state) != 0 ||
-        fields_find(value, "vsn", &vsn) != 0) {
-        *state = bytes_of(NULL, 0);
-    }
-    return vsn;
-}
-
-/* The state of an isolated sandbox is stored as bytes, which no member has
- * checked. Those that are no term are shown as they are. */
-static struct bytes unwrap_isolated(struct bytes state)
-{
-    const struct etf_limits limits = etf_limits_default(state.size);
-    struct etf_reader reader = etf_reader_of(state);
-    struct bytes bytes;
-    size_t size = 0;
-
-    if (etf_read_tuple_of(&reader, 2) != 0 ||
-        !etf_take_atom(&reader, "$quorate_isolated") ||
-        etf_read_binary(&reader, &bytes) != 0 || bytes.size < 2 ||
-        bytes.data[0] != ETF_VERSION) {
-        return state;
-    }
-    bytes = bytes_of(bytes.data + 1, bytes.size - 1);
-    return etf_validate(bytes, &limits, &size) == 0 && size == bytes.size
-               ? bytes
-               : state;
-}
-
 /* People get the state as JSON, too, under a line about its version. */
 static int render_state(struct buf *text, enum options_output output,
                         struct bytes answer)
@@ -300,7 +258,7 @@ static int render_state(struct buf *text, enum options_output output,
     if (rv != 0) {
         return rv;
     }
-    vsn = unwrap_server(&state);
+    vsn = state_unwrap_server(&state);
     if (output == OPTIONS_JSON) {
         buf_printf(text, "{\"schema\":\"quorate.state/1\",\"about\":");
         rv = json_put_term(text, about);
@@ -323,7 +281,7 @@ static int render_state(struct buf *text, enum options_output output,
     if (state.size == 0) {
         buf_printf(text, output == OPTIONS_JSON ? "null" : "no saved state");
     } else if (rv == 0) {
-        rv = json_put_data(text, unwrap_isolated(state));
+        rv = json_put_data(text, state_unwrap_isolated(state));
     }
     buf_printf(text, output == OPTIONS_JSON ? "}\n" : "\n");
     return rv == 0 ? buf_error(text) : rv;

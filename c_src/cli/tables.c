@@ -44,6 +44,7 @@ static const struct cli_group groups[] = {CLI_GROUPS(GROUP)};
 #define PLACE_NUMBER(name)  FIELD(name)
 #define PLACE_INDEX(name)   FIELD(name)
 #define PLACE_FLAG(name)    FIELD(name)
+#define PLACE_IDS(name)     0
 #define PLACE_SAN(name)     0
 #define PLACE_NODE(name)    0
 #define PLACE_TARGET(name)  0

@@ -62,6 +62,7 @@ enum cli_kind {
     CLI_KIND_TIMEOUT,
     CLI_KIND_CONFIG,
     CLI_KIND_WAIT,
+    CLI_KIND_IDS,
     CLI_KIND_SAN
 };
 

@@ -80,3 +80,46 @@ int backups_extra_take(struct command_machine *machine, struct fields *fields,
     machine->backups = backups;
     return 0;
 }
+
+/* count:8, and for each repository id:64 place:64 name location */
+void repositories_extra_put(const struct command_machine *machine,
+                            struct buf *bytes, const void *item)
+{
+    const struct backups_repositories *used = &machine->repositories;
+
+    (void)item;
+    if (used->count > 0) {
+        buf_put_u8(bytes, used->count);
+    }
+    for (uint8_t i = 0; i < used->count; i++) {
+        buf_put_u64(bytes, used->entries[i].id);
+        buf_put_u64(bytes, used->entries[i].place);
+        buf_put_block(bytes, bytes_of_string(used->entries[i].name));
+        buf_put_block(bytes, bytes_of_string(used->entries[i].location));
+    }
+}
+
+int repositories_extra_take(struct command_machine *machine,
+                            struct fields *fields, void *item)
+{
+    uint8_t count = take_u8(fields);
+
+    (void)item;
+    if (count == 0 || count > BACKUPS_REPOSITORIES_MAX) {
+        return ERR_MALFORMED;
+    }
+    for (uint8_t i = 0; i < count; i++) {
+        struct backups_repository entry = {.id = take_u64(fields)};
+        struct bytes location;
+
+        entry.place = take_u64(fields);
+        take_name(fields, entry.name);
+        location = take_block(fields, 0, BACKUPS_LOCATION_SIZE_MAX);
+        if (fields->rv == 0 && location.size > 0) {
+            memcpy(entry.location, location.data, location.size);
+        }
+        machine->repositories.entries[i] = entry;
+    }
+    machine->repositories.count = count;
+    return 0;
+}

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `struct backups` in snapshots: a row of snapshot_extras.c. Private to
+ * registry/backups.h in snapshots: rows of snapshot_extras.c. Private to
  * command/. */
 #ifndef QUORATE_COMMAND_BACKUPS_EXTRA_H
 #define QUORATE_COMMAND_BACKUPS_EXTRA_H
@@ -11,5 +11,10 @@ void backups_extra_put(const struct command_machine *machine, struct buf *bytes,
                        const void *item);
 int backups_extra_take(struct command_machine *machine, struct fields *fields,
                        void *item) MUST_USE;
+
+void repositories_extra_put(const struct command_machine *machine,
+                            struct buf *bytes, const void *item);
+int repositories_extra_take(struct command_machine *machine,
+                            struct fields *fields, void *item) MUST_USE;
 
 #endif

@@ -227,6 +227,7 @@ struct command_machine {
     struct config_store config;
     struct enforced enforced; /* isolation policies */
     struct backups backups;
+    struct backups_repositories repositories;
     struct database database;
     /* The members that a new cluster must have before it creates anything; 0:
      * it has them, or needs no number. */

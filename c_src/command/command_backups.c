@@ -104,6 +104,29 @@ int apply_backup_note(struct apply *apply)
     return 0;
 }
 
+/* Replaces the entry of that location, or in a full table the oldest entry. */
+int apply_note_repository(struct apply *apply)
+{
+    const struct command_backup *note = &apply->command->backup;
+    struct backups_repositories *used = &apply->machine->repositories;
+    struct backups_repository *entries = used->entries;
+    uint8_t at = 0;
+
+    while (at < used->count && at < BACKUPS_REPOSITORIES_MAX - 1 &&
+           !bytes_is(note->location, entries[at].location)) {
+        at++;
+    }
+    if (at == used->count) {
+        used->count++;
+    }
+    memmove(entries + 1, entries, at * sizeof(*entries));
+    *entries =
+        (struct backups_repository){.id = note->run, .place = note->place};
+    memcpy(entries->location, note->location.data, note->location.size);
+    put_name(entries->name, note->name);
+    return 0;
+}
+
 int apply_backup_stop(struct apply *apply)
 {
     struct backups *backups = &apply->machine->backups;

@@ -152,6 +152,9 @@ struct field {
         BYTES(backup.record, 1, BACKUP_RECORD_SIZE_MAX)
 #define BACKUP_COUNTS \
     U64(backup.sandboxes, 0, UINT64_MAX), U64(backup.copies, 0, UINT64_MAX)
+#define REPOSITORY_USED                                               \
+    U64(backup.run, 0, UINT64_MAX), U64(backup.place, 0, UINT64_MAX), \
+        BYTES(backup.location, 1, BACKUPS_LOCATION_SIZE_MAX)
 #define POLICIES BYTES(backup.record, 1, ENFORCED_SIZE_MAX)
 #define ANCESTORS \
     BYTES(backup.ancestors, 0, BACKUPS_ANCESTORS_MAX * sizeof(uint64_t))

@@ -131,7 +131,7 @@ struct command_config {
 };
 
 /* BACKUP_NOTE BACKUP_STOP IMPORT_BEGIN IMPORT IMPORTED IMPORT_END ADOPT
- * IMPORT_POLICIES SET_ALARM */
+ * IMPORT_POLICIES SET_ALARM NOTE_REPOSITORY */
 struct command_backup {
     uint64_t run;     /* see struct backups */
     uint64_t time_ms; /* Unix time */
@@ -139,6 +139,8 @@ struct command_backup {
     uint64_t sandboxes;
     uint64_t copies;
     uint64_t size;
+    uint64_t place; /* see struct backups_repository */
+    struct bytes location;
     struct bytes name;      /* of a backup */
     struct bytes ancestors; /* ids of clusters, 64 bits each */
     struct bytes record;    /* backup_record.h; or registry/enforced.h */

@@ -180,6 +180,10 @@
     /* The records of a backup, a database or another cluster. */              \
     ROW(IMPORT_POLICIES, 73, 5, import_policies, (POLICIES), NOTHING, CHANGES) \
     /* The earliest timer of a sandbox that was restored asleep. */            \
-    ROW(SET_ALARM, 74, 5, set_alarm, (ID, EPOCH, ALARM_TIME), NOTHING, CHANGES)
+    ROW(SET_ALARM, 74, 5, set_alarm, (ID, EPOCH, ALARM_TIME), NOTHING,         \
+        CHANGES)                                                               \
+    /* The cluster has used this repository of backups. */                     \
+    ROW(NOTE_REPOSITORY, 75, 5, note_repository,                               \
+        (BACKUP_NAME, REPOSITORY_USED), NOTHING, ENDS)
 
 #endif

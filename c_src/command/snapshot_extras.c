@@ -104,14 +104,16 @@ static int take_loss_tags(struct command_machine *machine,
 
 /* The last column is the largest size of the value, in bytes. The encodings of
  * the two structures add at most the lengths of three names. */
-#define MACHINE_EXTRAS(ROW)                                                  \
-    ROW(10, put_first_epoch, take_first_epoch, 8)                            \
-    ROW(20, backups_extra_put, backups_extra_take,                           \
-        sizeof(struct backups) + 12)                                         \
-    ROW(30, put_loss_tags, take_loss_tags, sizeof(struct command_loss_tags)) \
-    ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)             \
-    ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX)     \
-    ROW(80, database_extra_put, database_extra_take, sizeof(struct database))
+#define MACHINE_EXTRAS(ROW)                                                   \
+    ROW(10, put_first_epoch, take_first_epoch, 8)                             \
+    ROW(20, backups_extra_put, backups_extra_take,                            \
+        sizeof(struct backups) + 12)                                          \
+    ROW(30, put_loss_tags, take_loss_tags, sizeof(struct command_loss_tags))  \
+    ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)              \
+    ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX)      \
+    ROW(80, database_extra_put, database_extra_take, sizeof(struct database)) \
+    ROW(115, repositories_extra_put, repositories_extra_take,                 \
+        sizeof(struct backups_repositories))
 
 #define AS_EXTRA(tag, put, take, size_max) {tag, put, take},
 const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};

@@ -16,6 +16,8 @@
 enum {
     BACKUPS_NAME_SIZE_MAX = 32,
     BACKUPS_ANCESTORS_MAX = 16,
+    BACKUPS_REPOSITORIES_MAX = 32,
+    BACKUPS_LOCATION_SIZE_MAX = 255,
 };
 
 enum backups_phase {
@@ -53,6 +55,38 @@ struct backups {
     uint64_t first_ms; /* the first backup or restore; 0: none */
     struct backups_result last[BACKUPS_JOBS];
 };
+
+/* The repositories that the cluster has used, the latest first. Since cluster
+ * version 5. cli/backup_location.c gives the fields their meaning. */
+struct backups_repositories {
+    struct backups_repository {
+        uint64_t id;
+        uint64_t place; /* a hash of the location, without symbolic links */
+        char location[BACKUPS_LOCATION_SIZE_MAX + 1];
+        char name[BACKUPS_NAME_SIZE_MAX + 1]; /* of the last backup there */
+    } entries[BACKUPS_REPOSITORIES_MAX];
+    uint8_t count;
+};
+
+/* A restore as a copy puts the complement of its source's id before that id.
+ * Returns how many ancestors precede it, whose place the cluster has taken: all
+ * of them, unless it is a copy or was restored from a backup of a copy. */
+static inline uint8_t backups_count_replaced(const uint64_t *ancestors,
+                                             uint8_t count)
+{
+    for (uint8_t i = 0; i + 1 < count; i++) {
+        if (ancestors[i] == ~ancestors[i + 1]) {
+            return i;
+        }
+    }
+    return count;
+}
+
+static inline bool backups_is_copy(const struct backups *backups)
+{
+    return backups_count_replaced(backups->ancestors, backups->ancestor_count) <
+           backups->ancestor_count;
+}
 
 static inline bool backups_has_ancestor(const struct backups *backups,
                                         uint64_t cluster)

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "registry/iterator.h"
+#include "registry/options.h"
 
 #define KEY_PREFIX "\0copy\0"
 
@@ -150,6 +151,19 @@ static void insert(struct registry *registry, struct copy *copy)
     if (copy->number > registry->copy_number_last) {
         registry->copy_number_last = copy->number;
     }
+}
+
+size_t registry_count_restore_copies(const struct registry *registry)
+{
+    size_t count = 0;
+
+    LIST_FOREACH (link, &registry->copies) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+
+        count += copy->kind == COPY_OF_DUPLICATE &&
+                 options_have(copy->about, "backup");
+    }
+    return count;
 }
 
 int registry_add_copy(struct registry *registry, const struct copy *values,

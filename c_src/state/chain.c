@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/chain.h"
 
+#include "base/ensure.h"
 #include "base/err.h"
 
 enum {
@@ -246,19 +247,24 @@ static int put_content(const struct chain_record *record, struct bytes base,
     return left == 0 ? buf_error(out) : ERR_CORRUPT;
 }
 
-static void put_head(const struct chain_record *record, struct buf *out)
+static void put_format(struct buf *out)
 {
     buf_put(out, magic, sizeof(magic));
     buf_put_u8(out, FORMAT);
-    buf_put_u8(out, CHAIN_WHOLE);
-    buf_put_u8(out, 0);
+}
+
+static void put_head(const struct chain_record *record, size_t body_size,
+                     struct buf *out)
+{
+    buf_put_u8(out, (uint8_t)record->kind);
+    buf_put_u8(out, record->follows_gap ? FLAG_GAP : 0);
     buf_put_u64(out, record->version.epoch);
     buf_put_u64(out, record->version.seq);
     buf_put_u64(out, record->time_ms);
     buf_put_u32(out, record->state_size);
     buf_put_u32(out, record->timers_size);
     buf_put_u16(out, (uint16_t)record->extras.size);
-    buf_put_u32(out, (uint32_t)content_size(record));
+    buf_put_u32(out, (uint32_t)body_size);
     buf_put_bytes(out, record->extras);
 }
 
@@ -277,7 +283,12 @@ int chain_extract(const struct chain *chain, uint32_t index, struct buf *single)
         base = buf_bytes(&turns[at % 2]);
     }
     if (rv == 0) {
-        put_head(&chain->records[index], single);
+        struct chain_record whole = chain->records[index];
+
+        whole.kind = CHAIN_WHOLE;
+        whole.follows_gap = false;
+        put_format(single);
+        put_head(&whole, content_size(&whole), single);
         rv = put_content(&chain->records[index], base, single);
     }
     buf_close(&turns[0]);
@@ -322,4 +333,101 @@ void chain_put_timers(struct buf *value, const struct chain_record *newest,
     }
     buf_put_u32(value, OPERATION_INSERT | (uint32_t)timers.size);
     buf_put_bytes(value, timers);
+}
+
+/* --- Leaving out timers --------------------------------------------------- */
+
+/* chain_read() has checked the extras. */
+static void put_other_extras(struct bytes extras, struct buf *out)
+{
+    for (size_t at = 0; at < extras.size; at += 2U + extras.data[at + 1]) {
+        if (extras.data[at] != EXTRA_TIMERS) {
+            buf_put(out, extras.data + at, 2U + extras.data[at + 1]);
+        }
+    }
+}
+
+/* Appends the operations that build the state of a record, whose content is
+ * known and valid. What they copied from the base's timers, they now insert. */
+static void put_state_patch(const struct chain_record *record,
+                            const uint8_t *content, uint32_t base_state_size,
+                            struct buf *out)
+{
+    struct cursor patch = cursor_of(record->body);
+    uint32_t word;
+
+    for (uint32_t at = 0;
+         at < record->state_size && cursor_u32(&patch, &word) == 0;) {
+        uint32_t size = (uint32_t)size_min(word & ~OPERATION_INSERT,
+                                           record->state_size - at);
+        uint32_t offset = base_state_size;
+        struct bytes inserted;
+
+        ensure(((word & OPERATION_INSERT) != 0
+                    ? cursor_take(&patch, size, &inserted)
+                    : cursor_u32(&patch, &offset)) == 0);
+        if (offset + size <= base_state_size) {
+            buf_put_u32(out, size);
+            buf_put_u32(out, offset);
+        } else {
+            buf_put_u32(out, OPERATION_INSERT | size);
+            buf_put(out, content + at, size);
+        }
+        at += size;
+    }
+}
+
+static int put_state_body(const struct chain *chain, uint32_t index,
+                          struct buf *body)
+{
+    const struct chain_record *record = &chain->records[index];
+    const struct chain_record *base;
+    struct buf single;
+    int rv;
+
+    if (record->kind == CHAIN_WHOLE) {
+        buf_put(body, record->body.data, record->state_size);
+        return buf_error(body);
+    }
+    base = record->kind == CHAIN_FROM_NEXT ? record + 1 : record - 1;
+    if (record->timers_size == 0 && base->timers_size == 0) {
+        buf_put_bytes(body, record->body);
+        return buf_error(body);
+    }
+    buf_init(&single, CHAIN_SINGLE_SIZE_MAX);
+    rv = chain_extract(chain, index, &single);
+    if (rv == 0) {
+        put_state_patch(record,
+                        single.data + single.size - content_size(record),
+                        base->state_size, body);
+    }
+    buf_close(&single);
+    return rv != 0 ? rv : buf_error(body);
+}
+
+int chain_without_timers(const struct chain *chain, struct buf *value)
+{
+    struct buf extras;
+    struct buf body;
+    int rv = 0;
+
+    buf_init(&extras, UINT16_MAX);
+    buf_init(&body, CHAIN_SINGLE_SIZE_MAX);
+    put_format(value);
+    for (uint32_t i = 0; rv == 0 && i < chain->count; i++) {
+        struct chain_record record = chain->records[i];
+
+        buf_clear(&extras);
+        buf_clear(&body);
+        put_other_extras(record.extras, &extras);
+        rv = buf_error(&extras);
+        rv = rv != 0 ? rv : put_state_body(chain, i, &body);
+        record.extras = buf_bytes(&extras);
+        record.timers_size = 0;
+        put_head(&record, body.size, value);
+        buf_put_bytes(value, buf_bytes(&body));
+    }
+    buf_close(&extras);
+    buf_close(&body);
+    return rv != 0 ? rv : buf_error(value);
 }

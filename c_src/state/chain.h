@@ -88,4 +88,8 @@ int chain_extract(const struct chain *chain, uint32_t index,
 void chain_put_timers(struct buf *value, const struct chain_record *newest,
                       struct bytes timers, uint64_t earliest_ms);
 
+/* Fills an empty buffer with the same records without any timer, so that no
+ * revert or rollback brings one back. Errors as of chain_extract(). */
+int chain_without_timers(const struct chain *chain, struct buf *value) MUST_USE;
+
 #endif

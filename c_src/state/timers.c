@@ -136,3 +136,26 @@ int timers_return(struct buf *value, uint64_t returned_ms)
     mem_free(chain);
     return rv == ERR_CORRUPT || rv == ERR_UNSUPPORTED ? 0 : rv;
 }
+
+int timers_remove(struct buf *value)
+{
+    struct chain *chain;
+    struct buf changed;
+    int rv;
+
+    if (!chain_is(buf_bytes(value))) {
+        return 0;
+    }
+    chain = mem_alloc(sizeof(*chain));
+    buf_init(&changed, value->size_max);
+    rv = chain == NULL ? ERR_NOMEM : chain_read(buf_bytes(value), chain);
+    rv = rv != 0 ? rv : chain_without_timers(chain, &changed);
+    if (rv == 0) {
+        buf_clear(value);
+        buf_put_bytes(value, buf_bytes(&changed));
+        rv = buf_error(value);
+    }
+    buf_close(&changed);
+    mem_free(chain);
+    return rv;
+}

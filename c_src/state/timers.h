@@ -39,6 +39,10 @@ int timers_read_newest(const struct chain *chain, uint64_t returned_ms,
  * report. ERR_NOMEM, ERR_LIMIT. */
 int timers_return(struct buf *value, uint64_t returned_ms) MUST_USE;
 
+/* Removes all timers from a stored value. Errors as of chain_read() and
+ * chain_extract(). */
+int timers_remove(struct buf *value) MUST_USE;
+
 /* Appends the timers with the times that timers_read() has found. */
 void timers_put(struct buf *out, struct bytes timers,
                 const struct returned_timers *read);

@@ -292,6 +292,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'quorate_conflict_copies{job="quorate-bad",instance="a"}', values: '1x90'}
+      - {series: 'quorate_conflict_copies{job="quorate-restored",instance="a"}', values: '1x90'}
+      - {series: 'quorate_conflict_copies_of_restores{job="quorate-restored",instance="a"}', values: '1x90'}
       - {series: 'quorate_conflict_copies{job="quorate-good",instance="a"}', values: '1x50 0x40'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="QuorateConflictCopies",alertstate="firing"}', eval_time: 59m}

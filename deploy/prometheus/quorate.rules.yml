@@ -177,7 +177,7 @@ groups:
           summary: "{{ $value }} sandboxes of {{ $labels.job }} do not start, and are not tried any more."
           runbook: docs/operations/runbook.md#quoratesandboxesfailed
       - alert: QuorateConflictCopies
-        expr: max by (job) (quorate_conflict_copies) > 0
+        expr: max by (job) (quorate_conflict_copies - quorate_conflict_copies_of_restores or quorate_conflict_copies) > 0
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -102,7 +102,7 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
                 ok -> {choose(Beginning, Owner, Other), Read};
                 Why -> {{registered, #{kept => registered, why => text(Why)}}, none}
             end,
-        _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner),
+        _ = is_revert(Record) orelse keep_registered(Kept, Beginning, Owner, Record),
         {Taken, Able} = allow_timers(Kept, Chain, Beginning),
         Begun = write(Kept, {Taken, Record, Given}, Able),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
@@ -338,13 +338,14 @@ is_revert(#{about := #{revert := _}}) -> true;
 is_revert(_) -> false.
 
 %% Keeps the acknowledged state of the owner as a copy if another state replaces it.
-keep_registered(registered, _, _) ->
+keep_registered(registered, _, _, _) ->
     ok;
-keep_registered(_, _, #{state := undefined}) ->
+keep_registered(_, _, #{state := undefined}, _) ->
     ok;
 keep_registered({value, _}, #{id := Id, copy := Copy} = Beginning,
-                #{epoch := Epoch, state := {ok, State}}) ->
-    About = #{worker => node(), decision => replaced, replaced_by => Copy},
+                #{epoch := Epoch, state := {ok, State}}, Record) ->
+    Cause = maps:from_list([{backup, Name} || #{about := #{backup := Name}} <- [Record]]),
+    About = Cause#{worker => node(), decision => replaced, replaced_by => Copy},
     {ok, _} = carry(keep_copy, [Id, Epoch, with_timers(State, Beginning), About],
                     until(?RESTORE_MS)),
     ok.

@@ -10,7 +10,7 @@
 #include "node/shared/metric_read.h"
 #include "node/workers/workers.h"
 
-enum { HAND_BACK_MS = 500, STATUS_KEYS = 12 };
+enum { HAND_BACK_MS = 500, STATUS_KEYS = 13 };
 
 static const char *phase_name(enum backups_phase phase)
 {
@@ -63,7 +63,9 @@ static void put_restore(struct buf *result, const struct backups *backups)
         etf_put_atom(result, "undefined");
         return;
     }
-    etf_put_map(result, 3);
+    etf_put_map(result, 4);
+    etf_put_atom(result, "copy");
+    etf_put_bool(result, backups_is_copy(backups));
     etf_put_atom(result, "name");
     etf_put_string_binary(result, backups->restored_name);
     put_time(result, "time_ms", backups->restored_ms);
@@ -71,6 +73,23 @@ static void put_restore(struct buf *result, const struct backups *backups)
     for (uint8_t i = 0; i < backups->ancestor_count; i++) {
         etf_put_list(result, 1);
         merge_put_cluster(result, backups->ancestors[i]);
+    }
+    etf_put_nil(result);
+}
+
+static void put_repositories(struct buf *result,
+                             const struct backups_repositories *used)
+{
+    etf_put_atom(result, "repositories");
+    for (uint8_t i = 0; i < used->count; i++) {
+        etf_put_list(result, 1);
+        etf_put_map(result, 4);
+        etf_put_atom(result, "location");
+        etf_put_string_binary(result, used->entries[i].location);
+        etf_put_atom(result, "name");
+        etf_put_string_binary(result, used->entries[i].name);
+        put_number(result, "id", used->entries[i].id);
+        put_number(result, "place", used->entries[i].place);
     }
     etf_put_nil(result);
 }
@@ -92,6 +111,7 @@ static void put_status(struct node *node, const struct api_request *api,
              backups->last[BACKUPS_CREATE].failed_ms);
     put_time(result, "drill_failed_ms", backups->last[BACKUPS_DRILL].failed_ms);
     put_restore(result, backups);
+    put_repositories(result, &node->machine.repositories);
     put_number(result, "since", backups->since);
     put_number(result, "repository",
                backups->phase == BACKUPS_STOPPED ? backups->run : 0);
@@ -129,6 +149,8 @@ static void propose(struct node *node, struct request *request)
                    .copies = given->copies,
                    .size = given->size,
                    .name = given->name,
+                   .place = given->place,
+                   .location = given->location,
                    .ancestors = given->ancestors,
                    .job = given->is_drill ? BACKUPS_DRILL : BACKUPS_CREATE,
                    .has_failed = given->has_failed}};
@@ -150,6 +172,7 @@ static void propose(struct node *node, struct request *request)
 static const struct handler status_handlers[] = {
     {.type = API_BACKUP_STATUS, .answer = put_status},
     STEP(BACKUP_NOTE, BACKUP_NOTE),
+    STEP(BACKUP_NOTE_REPOSITORY, NOTE_REPOSITORY),
     STEP(BACKUP_STOP, BACKUP_STOP),
     STEP(BACKUP_RESUME, BACKUP_RESUME),
     STEP(BACKUP_BEGIN_RESTORE, IMPORT_BEGIN),

@@ -246,7 +246,12 @@ static void caught_up(struct node *node, struct consensus_read *read, int rv)
 static void check_version(struct node *node, struct request *request)
 {
     if (request->call == NULL || !may_have_leader_soon(node)) {
-        request_fail(node, request, ERR_UNSUPPORTED);
+        /* It has not read the version yet. Older calls keep their answer. */
+        bool is_unknown =
+            !node->is_ready && request->api.since >= COMMAND_VERSION_4;
+
+        request_fail(node, request,
+                     is_unknown ? ERR_NO_QUORUM : ERR_UNSUPPORTED);
     } else if (consensus_is_leader(node) || leader_link(node) != NULL) {
         request->read.done = caught_up;
         consensus_read(node, &request->read);

@@ -16,6 +16,10 @@ static void add_overdue(const struct node *node, struct findings *findings,
     uint64_t now_ms = sys_wall_ms();
     unsigned long long minutes = (now_ms - since_ms) / MINUTE_MS;
 
+    if (backups_is_copy(backups) &&
+        backups->last[BACKUPS_CREATE].time_ms == 0) {
+        return; /* most copies need no backups */
+    }
     if (age_max_ms != 0 && since_ms != 0 && now_ms > since_ms + age_max_ms &&
         backups->phase == BACKUPS_RUNNING) {
         findings_add(findings, CLUSTER, "none for %llu h %llu min",

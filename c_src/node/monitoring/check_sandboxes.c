@@ -8,6 +8,7 @@
 #include "node/violations/violations.h"
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"
+#include "registry/conflict_copies.h"
 #include "registry/troubles.h"
 
 /* --- Workers -------------------------------------------------------------- */
@@ -232,5 +233,8 @@ void check_servers_not_loading(const struct node *node,
 
 void check_conflict_copies(const struct node *node, struct findings *findings)
 {
-    add_count(findings, node->machine.registry.copy_count);
+    const struct registry *registry = &node->machine.registry;
+
+    add_count(findings,
+              registry->copy_count - registry_count_restore_copies(registry));
 }

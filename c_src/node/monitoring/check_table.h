@@ -345,6 +345,7 @@
           "decision.",                                                         \
           "One state of each is in use. The others are kept for a "            \
           "while.",                                                            \
+          "See `quorate conflict list`. "                                      \
           "Compare the states, and restore or discard them: "                  \
           "docs/guides/conflicts.md.")                                         \
     CHECK(calls_failing, MEMBER, WARNING, 90000,                               \

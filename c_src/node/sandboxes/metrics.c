@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/sandboxes/internal.h"
 #include "node/shared/metric_read.h"
+#include "registry/conflict_copies.h"
 
 METRIC_READ(sandboxes, node->machine.registry.sandboxes.count)
 METRIC_READ(failed, sandboxes_count_failed(node))
 METRIC_READ(quarantined, node->machine.registry.quarantined_count)
 METRIC_READ(sleeping, node->machine.registry.sleeping_count)
 METRIC_READ(copies, node->machine.registry.copy_count)
+METRIC_READ(restore_copies,
+            registry_count_restore_copies(&node->machine.registry))
 METRIC_READ(names, node->machine.registry.names.count)
 
 const struct metric sandboxes_metrics[] = {
@@ -26,6 +29,9 @@ const struct metric sandboxes_metrics[] = {
     {"quorate_conflict_copies", METRIC_GAUGE, METRIC_COUNT,
      "States of sandboxes that ran twice, kept until someone decides.",
      .read = read_copies, .status = "conflict_copies"},
+    {"quorate_conflict_copies_of_restores", METRIC_GAUGE, METRIC_COUNT,
+     "Conflict copies that only allow undoing the restore of a sandbox.",
+     .read = read_restore_copies},
     {"quorate_names", METRIC_GAUGE, METRIC_COUNT, "Registered names.",
      .read = read_names, .status = "names"},
     {0},

@@ -287,15 +287,18 @@ void conflicts_tick(struct node *node)
 {
     const struct copy *oldest = oldest_duplicate(&node->machine.registry);
     struct command command = {.type = COMMAND_DISCARD};
+    uint64_t since_s = node->machine.backups.restored_ms / 1000;
     uint64_t now_s;
 
-    if (oldest == NULL) {
+    /* A restore counts its copies, and their time starts again at its end. */
+    if (oldest == NULL || node->machine.backups.phase == BACKUPS_RESTORING) {
         return;
     }
+    since_s = oldest->time_s > since_s ? oldest->time_s : since_s;
     now_s = sys_wall_s();
     /* A clock that was set back must not delete copies. */
-    if (oldest->restore_epoch == 0 && now_s > oldest->time_s &&
-        now_s - oldest->time_s > COPY_AGE_MAX_S) {
+    if (oldest->restore_epoch == 0 && now_s > since_s &&
+        now_s - since_s > COPY_AGE_MAX_S) {
         command.id = oldest->id;
         command.copy.number = oldest->number;
         consensus_submit(node, &command);

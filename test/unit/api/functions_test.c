@@ -165,6 +165,8 @@ static const struct {
      API_READ},
     {"isolation_enforcer", "remove_enforced_policy", 1, API_REMOVE_POLICY,
      API_LEADER},
+    {"backup_manager", "note_repository", 1, API_BACKUP_NOTE_REPOSITORY,
+     API_LEADER},
     {"backup_manager", "policies", 0, API_BACKUP_POLICIES, API_LOCAL},
     {"backup_manager", "import_policies", 1, API_BACKUP_IMPORT_POLICIES,
      API_LEADER},

@@ -73,11 +73,13 @@ static int reopen(struct fixture *f, bool may_create)
     const struct repository_config config = {
         .url = f->url,
         .key_file = f->has_key ? f->key_file : NULL,
-        .may_create = may_create};
+        .may_be_new = may_create};
+    int rv;
 
     repository_close(&f->repository);
     buf_clear(&f->error);
-    return repository_open(&f->repository, &config, &f->error);
+    rv = repository_open(&f->repository, &config, &f->error);
+    return rv == 0 && may_create ? repository_create(&f->repository) : rv;
 }
 
 static struct backup_record record_of(const char *id, uint64_t birth)

@@ -52,6 +52,30 @@ static int read_words(struct fixture *fixture, const char *const *argv)
 #define assert_error(fixture, text) \
     assert_bytes(buf_bytes(&(fixture)->error), (text), strlen(text))
 
+static void no_repeated_option_is_dropped_silently(void **state)
+{
+    struct fixture *fixture = *state;
+    const struct options *options = &fixture->options;
+
+    assert_ok(READ(fixture, "backup", "restore", "r", "--sandbox", "a",
+                   "--sandbox=b", "--backup", "same", "--backup=same"));
+    assert_int_equal(options->local.sandbox_count, 2);
+    assert_string_equal(options->local.sandbox_ids[1], "b");
+    assert_string_equal(options->overridden, "");
+    assert_err(READ(fixture, "sandbox", "erase", "a", "--repository", "r",
+                    "--repository", "s"),
+               ERR_BADARG);
+    assert_err(READ(fixture, "config", "set", "--file", "a", "--file", "b"),
+               ERR_BADARG);
+    assert_ok(READ(fixture, "-t", "a@h", "status", "--target", "b@h",
+                   "--cookie-file", "a", "--cookie-file", "b"));
+    assert_string_equal(options->target.name, "b@h");
+    assert_string_equal(options->overridden, "--target, --cookie-file");
+    assert_ok(
+        READ(fixture, "start", "--role", "a@*=worker", "--role", "b@*=client"));
+    assert_string_equal(options->overridden, "");
+}
+
 static void two_words_are_one_command(void **state)
 {
     struct fixture *fixture = *state;
@@ -241,6 +265,7 @@ int main(void)
         TEST(what_a_command_needs_is_asked_for),
         TEST(what_no_command_takes_is_refused),
         TEST(bad_values_are_refused),
+        TEST(no_repeated_option_is_dropped_silently),
         TEST(so_many_words_are_taken_and_no_more),
         TEST(help_has_topics_of_two_words_and_of_one),
     };

@@ -341,6 +341,39 @@ static void a_failure_keeps_the_last_success(void **state)
     assert_int_equal(f->machine.backups.first_ms, 10);
 }
 
+static void note_repository(struct fixture *f, char letter, uint64_t id)
+{
+    char location[BACKUPS_LOCATION_SIZE_MAX];
+
+    memset(location, letter, sizeof(location));
+    assert_ok(step(
+        f, (struct command){
+               .type = COMMAND_NOTE_REPOSITORY,
+               .backup = {.run = id,
+                          .place = id + 1,
+                          .name = text("12345678901234567890123456789012"),
+                          .location = bytes_of(location, sizeof(location))}}));
+}
+
+static void the_latest_repositories_are_kept(void **state)
+{
+    struct fixture *f = *state;
+    const struct backups_repositories *used = &f->machine.repositories;
+
+    assert_ok(step(f, (struct command){.type = COMMAND_RAISE,
+                                       .cluster.version = COMMAND_VERSION_5}));
+    for (uint64_t i = 0; i < 50; i++) {
+        note_repository(f, '/', 100 + i);
+        note_repository(f, (char)('A' + i), i);
+        assert_int_equal(used->count,
+                         size_min(i + 2, BACKUPS_REPOSITORIES_MAX));
+        assert_int_equal(used->entries[0].place, i + 1);
+        assert_int_equal(used->entries[1].id, 100 + i);
+    }
+    assert_int_equal(used->entries[used->count - 1].id,
+                     51 - BACKUPS_REPOSITORIES_MAX);
+}
+
 #define TEST(name) \
     cmocka_unit_test_setup_teardown(name, set_up, tear_down_machine)
 
@@ -371,6 +404,7 @@ int main(void)
         TEST(nothing_runs_before_the_restore_is_complete),
         TEST(sandboxes_of_another_backup_do_not_count),
         TEST(copies_keep_their_numbers),
+        TEST(the_latest_repositories_are_kept),
         TEST(a_restored_cluster_never_merges_with_its_ancestor),
         TEST(a_stopped_cluster_grants_nothing),
         TEST(a_stopped_cluster_answers_a_waiting_source),

@@ -130,7 +130,8 @@ static struct command full_command(enum command_type t)
                                              .unused = text("the wards"),
                                              .epoch_base = EPOCH,
                                              .paused_until = CLOCK};
-    } else if (is_one_of(t, " backup_note backup_stop import_begin import "
+    } else if (is_one_of(t, " note_repository backup_note backup_stop "
+                            "import_begin import "
                             "imported import_end adopt set_alarm ")) {
         c.backup = (struct command_backup){.run = INSTANCE,
                                            .time_ms = CLOCK,
@@ -140,6 +141,8 @@ static struct command full_command(enum command_type t)
                                            .size = 4000,
                                            .name = text("the name"),
                                            .ancestors = text("ancestor"),
+                                           .place = 5000,
+                                           .location = text("the location"),
                                            .record = text("the record"),
                                            .job = BACKUPS_DRILL,
                                            .has_failed = 1};

@@ -677,6 +677,7 @@ static inline int model_apply(struct model *m, uint64_t index,
     case COMMAND_ORDERED:
     case COMMAND_REVOKE:
     case COMMAND_BACKUP_NOTE:
+    case COMMAND_NOTE_REPOSITORY:
     case COMMAND_BACKUP_STOP:
     case COMMAND_BACKUP_RESUME:
     case COMMAND_IMPORT_BEGIN:

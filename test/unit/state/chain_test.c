@@ -152,11 +152,51 @@ static void bad_chains_are_refused(void **state)
     buf_close(&value);
 }
 
+/* With each split of the contents, some patches copy from timers to states. */
+static void states_stay_without_their_timers(void **state)
+{
+    static const char *const contents[] = {"heap", "hell", "hello", "shello",
+                                           "she"};
+    static struct chain bare;
+
+    (void)state;
+    for (uint32_t splits = 0; splits < 1 << 10; splits++) {
+        struct buf value;
+        struct buf changed;
+
+        given_chain(&value);
+        for (uint32_t i = 0; i < chain.count; i++) {
+            chain.records[i].timers_size = splits >> 2 * i & 3;
+            chain.records[i].state_size -= chain.records[i].timers_size;
+            chain.records[i].extras = TEXT("\4\0\1\014123456789012\177\1x");
+        }
+        buf_init(&changed, 1 << 16);
+        assert_ok(chain_without_timers(&chain, &changed));
+        assert_ok(chain_read(buf_bytes(&changed), &bare));
+        assert_int_equal(bare.count, chain.count);
+        for (uint32_t i = 0; i < bare.count; i++) {
+            uint32_t size = chain.records[i].state_size;
+
+            buf_clear(&value);
+            assert_ok(chain_extract(&bare, i, &value));
+            assert_int_equal(bare.records[i].state_size, size);
+            assert_int_equal(bare.records[i].timers_size, 0);
+            assert_int_equal(bare.records[i].follows_gap, i == 2);
+            assert_bytes(bare.records[i].extras, "\4\0\177\1x", 5);
+            assert_memory_equal(value.data + value.size - size, contents[i],
+                                size);
+        }
+        buf_close(&changed);
+        buf_close(&value);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(patches_apply_in_both_directions),
         cmocka_unit_test(records_are_found),
+        cmocka_unit_test(states_stay_without_their_timers),
         cmocka_unit_test(bad_patches_are_corrupt),
         cmocka_unit_test(bad_chains_are_refused),
     };

@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Keeps a cluster that is restored as a copy away from the repository and the
+ * database of its source. Errors as in backup_job.h. Private to cli/. */
+#ifndef QUORATE_CLI_BACKUP_COPY_H
+#define QUORATE_CLI_BACKUP_COPY_H
+
+#include "cli/backup_cluster.h"
+#include "cli/backup_job.h"
+
+/* Before the restore: refuses a target that is the source, or shares its
+ * database. */
+int copy_check_target(struct backup_job *job, const struct cluster_view *target,
+                      const struct backup_cluster *source) MUST_USE;
+
+/* Before a write to the open repository: a copy writes only where the newest
+ * backup is its own, or of another copy. */
+int copy_check_repository(struct backup_job *job,
+                          const struct cluster_view *view) MUST_USE;
+
+#endif

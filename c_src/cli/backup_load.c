@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate backup load`: writes a backup as the directory of local mode, in the
+ * format of erl/local/quorate_local_store.erl. The directory gets its name once
+ * it is complete. */
+#include "base/err.h"
+#include "cli/backup_policies.h"
+#include "cli/backup_states.h"
+#include "etf/writer.h"
+#include "io/sys.h"
+#include "registry/config_items.h"
+#include "registry/options.h"
+#include "state/timers.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+enum {
+    PATH_SIZE = SETTINGS_PATH_SIZE_MAX + 32,
+    CRC_AT = 4,
+    TERM_AT = 8,
+    FILE_SIZE_MAX = 2 * CHAIN_SIZE_MAX,
+};
+
+struct loading {
+    struct backup_job *job;
+    struct backup_states states;
+    struct enforced policies;
+    uint64_t epoch; /* above all versions in the backup */
+    char path[PATH_SIZE];
+    char temporary[PATH_SIZE];
+    DIR *dir; /* that temporary directory */
+    struct buf file;
+    struct buf value;
+};
+
+/* --- Files ---------------------------------------------------------------- */
+
+/* As erlang:crc32/1, whose polynomial is not that of base/crc32c.h. */
+static uint32_t checksum(struct bytes bytes)
+{
+    static uint32_t table[256];
+    uint32_t crc = UINT32_MAX;
+
+    for (uint32_t i = 0; i < 256 && table[255] == 0; i++) {
+        table[i] = i;
+        for (int bit = 0; bit < 8; bit++) {
+            table[i] = table[i] >> 1 ^ (table[i] & 1) * UINT32_C(0xEDB88320);
+        }
+    }
+    for (size_t i = 0; i < bytes.size; i++) {
+        crc = table[(crc ^ bytes.data[i]) & 0xFF] ^ crc >> 8;
+    }
+    return ~crc;
+}
+
+static int fail(struct loading *loading)
+{
+    return backup_fail(loading->job, ERR_IO, "cannot write %s: %s",
+                       loading->path, strerror(errno));
+}
+
+/* The caller appends one term. */
+static struct buf *begin_file(struct loading *loading)
+{
+    buf_clear(&loading->file);
+    buf_put(&loading->file, "QLM\1", CRC_AT);
+    buf_put_u32(&loading->file, 0);
+    etf_put_version(&loading->file);
+    return &loading->file;
+}
+
+static int end_file(struct loading *loading, const char *name)
+{
+    struct buf *file = &loading->file;
+    int rv = buf_error(file);
+    int fd;
+
+    if (rv != 0) {
+        return rv;
+    }
+    buf_patch_u32(
+        file, CRC_AT,
+        checksum(bytes_of(file->data + TERM_AT, file->size - TERM_AT)));
+    fd = openat(dirfd(loading->dir), name,
+                O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return fail(loading);
+    }
+    for (size_t at = 0; rv == 0 && at < file->size;) {
+        ssize_t size = write(fd, file->data + at, file->size - at);
+
+        rv = size < 0 ? fail(loading) : 0;
+        at += (size_t)size;
+    }
+    return close(fd) != 0 && rv == 0 ? fail(loading) : rv;
+}
+
+/* Appends a binary with the version byte and these bytes. */
+static void put_external(struct buf *file, struct bytes raw)
+{
+    etf_put_binary_head(file, raw.size + 1);
+    etf_put_version(file);
+    buf_put_bytes(file, raw);
+}
+
+/* --- Their contents ------------------------------------------------------- */
+
+/* Local mode stores no failures, so a failed sandbox sleeps until a call. */
+static int write_record(struct loading *loading, size_t number,
+                        const struct backup_record *record, uint64_t alarm_ms)
+{
+    bool has_alarm = alarm_ms != 0 && record->sandbox.status == BACKUP_SLEEPING;
+    struct buf *file = begin_file(loading);
+    char name[32];
+
+    etf_put_map(file, has_alarm ? 7 : 6);
+    session_put_binary(file, "id", record->id);
+    etf_put_atom(file, "spec");
+    put_external(file, record->sandbox.spec);
+    etf_put_atom(file, "options");
+    etf_put_raw(file, record->sandbox.options);
+    session_put_number(file, "epoch", loading->epoch);
+    session_put_bool(file, "pinned", record->sandbox.is_pinned);
+    session_put_bool(file, "sleeps", record->sandbox.status != BACKUP_ACTIVE);
+    if (has_alarm) {
+        session_put_number(file, "alarm", alarm_ms);
+    }
+    (void)snprintf(name, sizeof(name), "%zu.sandbox", number);
+    return end_file(loading, name);
+}
+
+static int write_value(struct loading *loading, size_t number)
+{
+    struct buf *file = begin_file(loading);
+    char name[32];
+
+    etf_put_tuple(file, 2);
+    etf_put_tuple(file, 2);
+    etf_put_u64(file, loading->epoch);
+    etf_put_u64(file, 0);
+    put_external(file, buf_bytes(&loading->value));
+    (void)snprintf(name, sizeof(name), "%zu.state", number);
+    return end_file(loading, name);
+}
+
+static int write_sandbox(struct loading *loading, size_t index)
+{
+    struct import *import = &loading->states.import;
+    struct returned_timers timers = {.earliest_ms = 0};
+    uint64_t now_ms = sys_wall_ms();
+    struct backup_state state;
+    struct bytes policy;
+    int rv = backup_states_read(&loading->states, index, &state);
+
+    if (rv != 0) {
+        return rv;
+    }
+    if (options_have(state.record.sandbox.options, "isolation") ||
+        enforced_find(&loading->policies, state.record.id, &policy)) {
+        import_skip(import, index, "local mode can't isolate it");
+        return 0;
+    }
+    buf_clear(&loading->value);
+    buf_put_bytes(&loading->value, state.value);
+    rv = buf_error(&loading->value);
+    rv = rv != 0 ? rv
+                 : import_drop_timers(import, state.record.id, &loading->value);
+    if (rv == 0 && loading->job->options->local.no_timers == 0) {
+        rv = timers_return(&loading->value, now_ms);
+        rv = rv != 0 ? rv : timers_read(state.timers, now_ms, &timers);
+    }
+    rv = rv != 0 ? rv
+                 : write_record(loading, index + 1, &state.record,
+                                timers.earliest_ms);
+    return rv != 0 || state.value.size == 0 ? rv
+                                            : write_value(loading, index + 1);
+}
+
+static int write_config(struct loading *loading)
+{
+    struct buf *file = begin_file(loading);
+    struct config_item item;
+    struct cursor items;
+    struct bytes table;
+    size_t position = 0;
+
+    if (!manifest_next(&loading->states.import.reader.manifest, MANIFEST_CONFIG,
+                       &position, &table)) {
+        return 0;
+    }
+    if (!config_is_table(table)) {
+        return backup_fail(loading->job, ERR_CORRUPT,
+                           "the configuration in the backup is damaged");
+    }
+    etf_put_map(file, 3);
+    session_put_number(file, "revision", loading->epoch);
+    etf_put_atom(file, "changes");
+    etf_put_nil(file);
+    etf_put_atom(file, "items");
+    etf_put_map(file, config_items_count(table));
+    for (items = cursor_of(table); config_item_next(&items, &item);) {
+        etf_put_tuple(file, 2);
+        etf_put_binary(file, item.key);
+        etf_put_binary(file, item.label);
+        etf_put_tuple(file, 3);
+        etf_put_binary(file, item.value);
+        etf_put_bool(file, item.is_hidden);
+        etf_put_u64(file, loading->epoch);
+    }
+    return end_file(loading, "config");
+}
+
+static int write_files(struct loading *loading)
+{
+    struct import *import = &loading->states.import;
+    uint64_t done = 0;
+    int rv;
+
+    loading->epoch = import->reader.summary.epoch + 1;
+    etf_put_u64(begin_file(loading), loading->epoch + 1);
+    rv = end_file(loading, "epoch");
+    rv = rv != 0 ? rv : write_config(loading);
+    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
+         i++) {
+        if (import->progress[i] == IMPORT_DUE) {
+            backup_progress(loading->job, "loaded", done++, import->sandboxes);
+            rv = write_sandbox(loading, i);
+        }
+    }
+    return rv;
+}
+
+/* --- The directory -------------------------------------------------------- */
+
+static void remove_temporary(struct loading *loading)
+{
+    const struct dirent *entry;
+
+    rewinddir(loading->dir);
+    while ((entry = readdir(loading->dir)) != NULL) {
+        (void)unlinkat(dirfd(loading->dir), entry->d_name, 0);
+    }
+    (void)rmdir(loading->temporary);
+}
+
+static int write_directory(struct loading *loading, const char *parent)
+{
+    int rv;
+
+    (void)snprintf(loading->path, PATH_SIZE, "%s/local", parent);
+    (void)snprintf(loading->temporary, PATH_SIZE, "%s/loading-XXXXXX", parent);
+    if (access(loading->path, F_OK) == 0) {
+        return backup_fail(
+            loading->job, ERR_REFUSED,
+            "%s exists; stop its node and delete it, or give another --dir",
+            loading->path);
+    }
+    if (sys_make_dirs(parent) != 0 || mkdtemp(loading->temporary) == NULL) {
+        return fail(loading);
+    }
+    loading->dir = opendir(loading->temporary);
+    if (loading->dir == NULL) {
+        return fail(loading);
+    }
+    rv = write_files(loading);
+    if (rv == 0 && (syncfs(dirfd(loading->dir)) != 0 ||
+                    rename(loading->temporary, loading->path) != 0)) {
+        rv = fail(loading);
+    }
+    if (rv != 0) {
+        remove_temporary(loading);
+    }
+    (void)closedir(loading->dir);
+    return rv == 0 && sys_sync_dir(parent) != 0 ? fail(loading) : rv;
+}
+
+static int load(struct backup_job *job)
+{
+    struct loading loading = {.job = job};
+    struct import *import = &loading.states.import;
+    int rv = backup_states_open(&loading.states, job);
+
+    enforced_init(&loading.policies);
+    buf_init(&loading.file, FILE_SIZE_MAX);
+    buf_init(&loading.value, CHAIN_SINGLE_SIZE_MAX);
+    rv = rv != 0 ? rv : import_select_states(import);
+    rv = rv != 0 ? rv
+                 : policies_read(&import->reader.manifest, &loading.policies);
+    rv = rv != 0 ? rv : write_directory(&loading, job->options->local.dir);
+    if (rv == 0) {
+        backup_put_text(job, "backup", import->reader.summary.name.text);
+        backup_put_text(job, "data_dir", job->options->local.dir);
+        backup_put_number(job, "sandboxes", import->sandboxes);
+        backup_put_number(job, "erased", import->erased);
+        backup_put_number(job, "left_out", import->skipped);
+    }
+    buf_close(&loading.file);
+    buf_close(&loading.value);
+    enforced_close(&loading.policies);
+    backup_states_close(&loading.states);
+    return rv;
+}
+
+int backup_load_run(const struct options *options)
+{
+    return backup_job_run(options, load);
+}
+
+const struct question backup_load_question = {.name = "load", .is_slow = true};

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate backup find`, `show` and `export`, which only read a repository. */
+#include "backup/notes.h"
+#include "base/err.h"
+#include "cli/backup_states.h"
+#include "cli/state_value.h"
+#include "etf/writer.h"
+
+#include "json/json.h"
+#include <inttypes.h>
+#include <stdio.h>
+
+static int need_id(struct options *options, struct buf *error)
+{
+    if (options->local.word_count != 2) {
+        buf_printf(error, "give the repository, and the id of the sandbox");
+        return ERR_BADARG;
+    }
+    return 0;
+}
+
+static const char *status_of(const struct backup_record *record)
+{
+    static const char *const names[] = {[BACKUP_ACTIVE] = "running",
+                                        [BACKUP_SLEEPING] = "sleeping",
+                                        [BACKUP_FAILED] = "failed",
+                                        [BACKUP_QUARANTINED] = "quarantined",
+                                        [BACKUP_IMPORTING] = "importing"};
+
+    return names[record->sandbox.status];
+}
+
+/* --- find ----------------------------------------------------------------- */
+
+static void put_found(struct buf *rows, const struct backup_summary *backup,
+                      const struct manifest_entry *entry, const char *status)
+{
+    char version[48];
+
+    (void)snprintf(version, sizeof(version), "%" PRIu64 ".%" PRIu64,
+                   entry->version.epoch, entry->version.seq);
+    etf_put_list(rows, 1);
+    etf_put_map(rows, 5);
+    session_put_binary(rows, "name", bytes_of_string(backup->name.text));
+    session_put_number(rows, "began_ms", backup->began_ms);
+    session_put_binary(
+        rows, "status",
+        bytes_of_string(entry->is_unreadable ? "unreadable" : status));
+    session_put_binary(rows, "version", bytes_of_string(version));
+    session_put_number(rows, "size", entry->size);
+}
+
+static int search(struct backup_job *job, struct backup_summary *backup,
+                  const struct listing *erasures, struct buf *rows)
+{
+    struct backup_reader reader = {.repository = NULL};
+    int rv = repository_read_summary(&job->repository, backup);
+
+    rv = rv != 0 ? rv : backup_reader_open(&reader, &job->repository, backup);
+    for (size_t i = 0; rv == 0 && i < reader.manifest.entry_count; i++) {
+        struct backup_record record;
+        const struct manifest_entry entry = manifest_entry(
+            &reader.manifest, &reader.manifest.places[i], &record);
+
+        if (record.kind == BACKUP_SANDBOX &&
+            bytes_is(record.id, job->options->local.words[1])) {
+            put_found(rows, backup, &entry,
+                      notes_is_erased(&job->repository, erasures, &record)
+                          ? "erased"
+                          : status_of(&record));
+        }
+    }
+    backup_reader_close(&reader);
+    if (rv == ERR_CORRUPT) {
+        backup_tell_error(job, "; that backup was not searched");
+        job->has_warning = true;
+    }
+    return rv == ERR_CORRUPT ? 0 : rv;
+}
+
+static int find(struct backup_job *job)
+{
+    const char *const *words = job->options->local.words;
+    struct backup_summary backup = {.epoch = 0};
+    const struct backup_name *before = NULL;
+    struct listing erasures = {0};
+    struct buf rows;
+    int rv = backup_job_open(job, words[0], false);
+
+    buf_init(&rows, ASK_RESULT_SIZE_MAX);
+    rv = rv != 0 ? rv
+                 : repository_list(&job->repository, NOTES_ERASURES, &erasures);
+    for (; rv == 0 && repository_find_before(&job->repository, before, &backup);
+         before = &backup.name) {
+        rv = search(job, &backup, &erasures, &rows);
+    }
+    if (rv == 0 && rows.size == 0) {
+        rv = backup_fail(job, ERR_NOT_FOUND, "no backup has the sandbox %s",
+                         backup_label(bytes_of_string(words[1])).text);
+    }
+    etf_put_nil(&rows);
+    rv = rv != 0 ? rv : buf_error(&rows);
+    rv = rv != 0 ? rv : backup_print(job, buf_bytes(&rows));
+    buf_close(&rows);
+    listing_close(&erasures);
+    return rv;
+}
+
+int backup_find_run(const struct options *options)
+{
+    return backup_job_run(options, find);
+}
+
+static const struct ask_column columns[] = {
+    {.title = "NAME", .key = "name"},
+    {.title = "STATUS", .key = "status"},
+    {.title = "VERSION", .key = "version"},
+    {.title = "BYTES", .key = "size"},
+};
+
+const struct question backup_find_question = {
+    .name = "found",
+    .read_words = need_id,
+    .is_slow = true,
+    .columns = columns,
+    .column_count = sizeof(columns) / sizeof(columns[0])};
+
+/* --- show and export ------------------------------------------------------ */
+
+/* Appends a raw term with its version byte, as a string in Base64. */
+static void put_base64(struct buf *text, struct bytes raw)
+{
+    static const uint8_t digits[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/=";
+
+    buf_put_u8(text, '"');
+    for (size_t at = 0; at <= raw.size; at += 3) {
+        size_t count = size_min(raw.size + 1 - at, 3);
+        uint32_t group = 0;
+
+        for (size_t i = 0; i < count; i++) {
+            group |=
+                (uint32_t)(at + i == 0 ? ETF_VERSION : raw.data[at + i - 1])
+                << (16 - 8 * i);
+        }
+        for (size_t i = 0; i < 4; i++) {
+            buf_put_u8(text,
+                       digits[i <= count ? group >> (18 - 6 * i) & 63 : 64]);
+        }
+    }
+    buf_put_u8(text, '"');
+}
+
+/* Appends nothing for an empty term. */
+static int put_term(struct buf *text, const char *before, struct bytes raw,
+                    bool is_exact)
+{
+    if (raw.size == 0) {
+        return 0;
+    }
+    buf_printf(text, "%s", before);
+    if (!is_exact) {
+        return json_put_data(text, raw);
+    }
+    put_base64(text, raw);
+    return 0;
+}
+
+static int put_state(struct buf *text, const struct import *import,
+                     const struct backup_state *state,
+                     enum options_output output)
+{
+    const char *name = import->reader.summary.name.text;
+    bool is_exact = import->job->options->local.etf != 0;
+    struct bytes term = state->term;
+    struct bytes vsn = state_unwrap_server(&term);
+    int rv;
+
+    term = state_unwrap_isolated(term);
+    if (output != OPTIONS_JSON) {
+        buf_printf(text, "version %" PRIu64 ".%" PRIu64 " in backup %s\n%s",
+                   state->version.epoch, state->version.seq, name,
+                   term.size == 0 ? "no saved state" : "");
+        return put_term(text, "", term, is_exact);
+    }
+    buf_printf(text, "{\"schema\":\"quorate.backup_state/1\",\"id\":");
+    json_put_string(text, state->record.id);
+    buf_printf(text,
+               ",\"backup\":\"%s\",\"status\":\"%s\",\"version\":\"%" PRIu64
+               ".%" PRIu64 "\"",
+               name, status_of(&state->record), state->version.epoch,
+               state->version.seq);
+    if (state->time_ms != 0) {
+        buf_printf(text, ",\"time_ms\":%" PRIu64, state->time_ms);
+    }
+    rv = put_term(text, ",\"vsn\":", vsn, false);
+    rv = rv != 0 ? rv : put_term(text, ",\"timers\":", state->timers, is_exact);
+    rv = rv != 0 ? rv : put_term(text, ",\"state\":", term, is_exact);
+    buf_put_u8(text, '}');
+    return rv;
+}
+
+static int print_state(struct backup_states *states, size_t index,
+                       enum options_output output)
+{
+    struct backup_state state;
+    struct buf text;
+    int rv = backup_states_read(states, index, &state);
+
+    if (rv != 0) {
+        return rv;
+    }
+    buf_init(&text, ASK_RESULT_SIZE_MAX);
+    rv = put_state(&text, &states->import, &state, output);
+    buf_put_u8(&text, '\n');
+    if (rv != 0 || buf_error(&text) != 0) {
+        import_skip(&states->import, index,
+                    "its state is too deep or too large for JSON; give --etf");
+        rv = 0;
+    } else if (fwrite(text.data, 1, text.size, stdout) != text.size ||
+               fflush(stdout) != 0) {
+        rv = backup_fail(states->import.job, ERR_IO,
+                         "cannot write to standard output");
+    }
+    buf_close(&text);
+    return rv;
+}
+
+static int show(struct backup_job *job)
+{
+    struct backup_states states;
+    size_t index = 0;
+    int rv = backup_states_open(&states, job);
+
+    rv = rv != 0 ? rv : import_select(&states.import);
+    rv = rv != 0 ? rv
+                 : import_find_id(&states.import,
+                                  bytes_of_string(job->options->local.words[1]),
+                                  &index);
+    rv = rv != 0 ? rv : print_state(&states, index, job->options->output);
+    backup_states_close(&states);
+    return rv;
+}
+
+int backup_show_run(const struct options *options)
+{
+    return backup_job_run(options, show);
+}
+
+const struct question backup_show_question = {
+    .name = "backup_state", .read_words = need_id, .is_slow = true};
+
+static int export_states(struct backup_job *job)
+{
+    struct backup_states states;
+    struct import *import = &states.import;
+    int rv = backup_states_open(&states, job);
+
+    rv = rv != 0 ? rv : import_select_states(import);
+    for (size_t i = 0; rv == 0 && i < import->reader.manifest.entry_count;
+         i++) {
+        rv = import->progress[i] == IMPORT_DUE
+                 ? print_state(&states, i, OPTIONS_JSON)
+                 : 0;
+    }
+    backup_states_close(&states);
+    return rv;
+}
+
+int backup_export_run(const struct options *options)
+{
+    return backup_job_run(options, export_states);
+}
+
+const struct question backup_export_question = {.name = "backup_state",
+                                                .is_slow = true};

@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * `quorate backup restore` with --sandbox or --prefix. Private to cli/. */
+#ifndef QUORATE_CLI_BACKUP_SANDBOXES_H
+#define QUORATE_CLI_BACKUP_SANDBOXES_H
+
+#include "cli/backup_cluster.h"
+#include "cli/backup_import.h"
+
+/* Creates the selected sandboxes in a running cluster. Those that exist restart
+ * with the state in the backup. */
+int sandboxes_restore(struct import *import,
+                      const struct cluster_view *target) MUST_USE;
+
+#endif
