@@ -96,8 +96,9 @@ static void set_deadline(struct keeper *keeper, uint64_t clock_ms)
         /* Zero would disarm the timer. */
         time.it_value = (struct timespec){ms / 1000, ms % 1000 * 1000000 + 1};
     }
-    if (timerfd_settime(keeper->descriptors[DEADLINE], TFD_TIMER_ABSTIME, &time,
-                        NULL) != 0) {
+    /* libfaketime's wrapper would shift this time as if it were a date. */
+    if (syscall(SYS_timerfd_settime, keeper->descriptors[DEADLINE],
+                TFD_TIMER_ABSTIME, &time, NULL) != 0) {
         keeper->end_reason = "deadline";
     }
 }
