@@ -32,7 +32,12 @@ enum member_flag {
     MEMBER_STOPPING = 1,   /* it is about to exit */
     MEMBER_LEAVING = 2,    /* before that it gives away vote and replicas ... */
     MEMBER_MAY_RETURN = 4, /* ... only to a successor, or to keep a majority */
-    MEMBER_NO_VOTE = 8     /* it must not get a vote */
+    MEMBER_NO_VOTE = 8,    /* it must not get a vote */
+    MEMBER_COPYING = 16,   /* it is the standby that copies the states ... */
+    MEMBER_HAS_COPY = 32,  /* ... and could take over within stop_timeout */
+    /* Whether any one voter could leave now; neither: it doesn't know. */
+    MEMBER_COVERED = 64,
+    MEMBER_UNCOVERED = 128
 };
 
 struct member {
@@ -61,6 +66,13 @@ static inline bool member_leaves(const struct member *member)
 {
     return member != NULL && member->is_up &&
            (member->flags & MEMBER_LEAVING) != 0;
+}
+
+/* Returns how far a member is with its copy of the states: 0, 1 or 2. */
+static inline uint8_t member_copy_rank(const struct member *member)
+{
+    return (uint8_t)(((member->flags & MEMBER_COPYING) != 0) +
+                     ((member->flags & MEMBER_HAS_COPY) != 0));
 }
 
 struct members {

@@ -107,8 +107,9 @@ static void take_vote(struct membership *membership, uint64_t id)
 
 /* --- New voters ----------------------------------------------------------- */
 
-/* Returns the learner that may get a vote and has been reachable for the
- * longest time, at least `well_ms`; NULL: none. */
+/* Returns the learner that may get a vote and has been reachable for at least
+ * `well_ms`: the one with a copy of the states, else the one that has been
+ * reachable for the longest time. NULL: none. */
 static const struct voter_plan_member *
 successor(const struct voter_plan_input *input,
           const struct membership *membership, uint32_t well_ms)
@@ -121,7 +122,9 @@ successor(const struct voter_plan_input *input,
         if (membership_roles(membership, member->id) == ROLE_LEARNER &&
             stays(member) && member->since_ms >= well_ms && member->has_log &&
             !member->is_unfit &&
-            (best == NULL || member->since_ms > best->since_ms)) {
+            (best == NULL || member->copy_rank > best->copy_rank ||
+             (member->copy_rank == best->copy_rank &&
+              member->since_ms > best->since_ms))) {
             best = member;
         }
     }
@@ -276,13 +279,30 @@ static struct voter_plan plan_fewer(const struct voter_plan_input *input,
     return none;
 }
 
+/* Returns whether the standby with the copy is behind with the log. */
+static bool is_copy_behind(const struct voter_plan_input *input)
+{
+    for (uint32_t i = 0; i < input->count; i++) {
+        const struct voter_plan_member *member = &input->members[i];
+
+        if (member->copy_rank > 0 && !member->has_log && stays(member) &&
+            !votes(input->now, member)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static struct voter_plan plan_leaving(const struct voter_plan_input *input)
 {
     const struct voter_plan_member *first = leaver(input, input->now, true);
     struct voter_plan plan = {.type = VOTER_PLAN_LEAVE, .target = *input->now};
     const struct voter_plan_member *next;
 
-    if (first != NULL && first->stopping_ms < input->settings.settle_ms) {
+    if (first != NULL &&
+        first->stopping_ms < (is_copy_behind(input)
+                                  ? input->settings.patience_ms
+                                  : input->settings.settle_ms)) {
         return none;
     }
     /* A leaver can't wait until its successor has been well for long. */

@@ -36,6 +36,7 @@ struct voter_plan_member {
     bool is_heard;     /* by one of the voters that decide */
     uint32_t since_ms; /* how long it has been reachable, or not */
     bool has_log;      /* learner: it has what is committed */
+    uint8_t copy_rank; /* learner: member_copy_rank() */
     bool is_named;     /* a state has a replica there */
     bool is_unfit;     /* must not get a vote */
     bool is_stopping;  /* it is about to exit, or has exited gracefully */

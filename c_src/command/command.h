@@ -27,6 +27,7 @@
 #include "registry/enforced.h"
 #include "registry/merges.h"
 #include "registry/registry.h"
+#include "registry/takeover.h"
 #include "security/revocations.h"
 
 #include <stdbool.h>
@@ -84,6 +85,7 @@ struct command {
         struct command_name name;
         struct command_copy copy;
         struct command_home home;
+        struct command_takeover takeover;
         struct command_member member;
         struct command_cluster cluster;
         struct command_revocation revocation;
@@ -226,6 +228,7 @@ struct command_machine {
     struct outgoing_merge outgoing; /* this cluster merges into another one */
     struct config_store config;
     struct enforced enforced; /* isolation policies */
+    struct takeover takeover;
     struct backups backups;
     struct backups_repositories repositories;
     struct database database;
@@ -274,6 +277,12 @@ void command_machine_close(struct command_machine *machine);
 /* Returns the epoch of a grant in the entry at `index`. For the last applied
  * entry that is the greatest possible epoch so far. */
 uint64_t command_epoch(const struct command_machine *machine, uint64_t index);
+
+/* Returns whether a long command is partly applied. */
+static inline bool command_is_unfinished(const struct command_machine *machine)
+{
+    return machine->ending != NULL || machine->takeover.is_finishing;
+}
 
 /* Returns whether sandboxes may get owners: the cluster is not stopped for a
  * merge or a final backup, and is not being restored. */

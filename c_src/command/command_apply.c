@@ -213,7 +213,7 @@ static int apply_once(struct apply *apply)
         rv = apply->result->rv == ERR_NOMEM || apply->lacks_memory ? ERR_NOMEM
                                                                    : 0;
     }
-    if (rv == 0 && apply->machine->ending != NULL) {
+    if (rv == 0 && command_is_unfinished(apply->machine)) {
         return ERR_BUSY;
     }
     if (rv == 0) {

@@ -92,6 +92,10 @@ struct field {
 
 #define BIRTH U64(home.birth, 0, UINT64_MAX)
 #define HOME  U64(home.number, 0, UINT64_MAX)
+#define TAKEOVER                                   \
+    U64(takeover.from, 1, DATABASE_REPLICA - 1),   \
+        U64(takeover.to, 1, DATABASE_REPLICA - 1), \
+        U8(takeover.step, TAKEOVER_BEGIN, TAKEOVER_CANCEL)
 
 #define MEMBER_ID U64(member.id, 1, UINT64_MAX)
 #define ADDRESS                                     \

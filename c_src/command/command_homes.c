@@ -13,16 +13,6 @@
 
 enum { LEFT_MAX = 2 * HOMES_REPLICAS_MAX };
 
-static bool is_among(uint64_t member, const uint64_t *members, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (members[i] == member) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Tells who of these members isn't a replica any more, or about to be one. */
 static void emit_left(struct apply *apply, enum command_event_type type,
                       const uint64_t *members, size_t count)
@@ -35,9 +25,7 @@ static void emit_left(struct apply *apply, enum command_event_type type,
     ensure(registry_find_home(&apply->machine->registry, apply->command->id,
                               &now));
     for (size_t i = 0; i < count; i++) {
-        if (!is_among(members[i], now.replicas, now.count) &&
-            (now.next == NULL ||
-             !is_among(members[i], now.next->replicas, now.next->count))) {
+        if (!home_names(&now, members[i])) {
             left[left_count++] = members[i];
         }
     }
@@ -116,11 +104,7 @@ int apply_recover_home(struct apply *apply, struct bytes key)
 
     ensure(registry_find_home(&apply->machine->registry, key, &home));
     for (size_t i = 0; i < command->replica_count; i++) {
-        uint64_t member = command->replicas[i];
-
-        is_here |= is_among(member, home.replicas, home.count) ||
-                   (home.next != NULL &&
-                    is_among(member, home.next->replicas, home.next->count));
+        is_here |= home_names(&home, command->replicas[i]);
     }
     is_in_database = database_is_among(home.replicas, home.count);
     is_here |= home.count == 0 || is_in_database;

@@ -321,6 +321,10 @@ int apply_admit(struct apply *apply)
     if (source->answer == SOURCE_ADMITTED) {
         return 0;
     }
+    if (command->merge.count > 0) {
+        /* The successor didn't know of these states, so it begins again. */
+        takeover_close(&apply->machine->takeover);
+    }
     rv = is_running && may_add && is_complete(source, command->merge.count)
              ? check_limits(apply, source)
              : ERR_CLOSED;

@@ -111,6 +111,7 @@ int apply_recover(struct apply *apply)
         return rv;
     }
     forget_others(apply);
+    takeover_close(&machine->takeover);
     machine->epoch_base += command->recovery.jump;
     machine->held_epoch = apply->index;
     if (machine->database.key != 0) {

@@ -69,6 +69,13 @@ struct command_home {
     uint64_t number; /* MOVED: of the next replica set */
 };
 
+/* TAKE_OVER */
+struct command_takeover {
+    uint64_t from;
+    uint64_t to;
+    uint8_t step; /* enum takeover_step */
+};
+
 /* PUT_MEMBER DROP_MEMBER OPEN_SESSION */
 struct command_member {
     uint64_t id;

@@ -184,6 +184,8 @@
         CHANGES)                                                               \
     /* The cluster has used this repository of backups. */                     \
     ROW(NOTE_REPOSITORY, 75, 5, note_repository,                               \
-        (BACKUP_NAME, REPOSITORY_USED), NOTHING, ENDS)
+        (BACKUP_NAME, REPOSITORY_USED), NOTHING, ENDS)                         \
+    /* A step of the takeover EPOCH of a leaver's replicas. */                 \
+    ROW(TAKE_OVER, 76, 5, take_over, (EPOCH, TAKEOVER), NOTHING, ENDS)
 
 #endif

@@ -102,6 +102,43 @@ static int take_loss_tags(struct command_machine *machine,
     return tags->last == 0 ? ERR_MALFORMED : 0;
 }
 
+static void put_takeover(const struct command_machine *machine,
+                         struct buf *bytes, const void *item)
+{
+    const struct takeover *takeover = &machine->takeover;
+
+    (void)item;
+    if ((takeover->number | takeover->cancelled | takeover->leavers[0]) == 0) {
+        return;
+    }
+    buf_put_u64(bytes, takeover->number);
+    buf_put_u64(bytes, takeover->from);
+    buf_put_u64(bytes, takeover->to);
+    buf_put_u64(bytes, takeover->cancelled);
+    for (size_t i = 0; i < TAKEOVER_LEAVERS_MAX; i++) {
+        buf_put_u64(bytes, takeover->leavers[i]);
+    }
+}
+
+static int take_takeover(struct command_machine *machine, struct fields *fields,
+                         void *item)
+{
+    struct takeover *takeover = &machine->takeover;
+
+    (void)item;
+    takeover->number = take_u64(fields);
+    takeover->from = take_u64(fields);
+    takeover->to = take_u64(fields);
+    takeover->cancelled = take_u64(fields);
+    for (size_t i = 0; i < TAKEOVER_LEAVERS_MAX; i++) {
+        takeover->leavers[i] = take_u64(fields);
+    }
+    return (takeover->number == 0) == (takeover->from == 0) &&
+                   (takeover->number == 0) == (takeover->to == 0)
+               ? 0
+               : ERR_MALFORMED;
+}
+
 /* The last column is the largest size of the value, in bytes. The encodings of
  * the two structures add at most the lengths of three names. */
 #define MACHINE_EXTRAS(ROW)                                                   \
@@ -112,6 +149,7 @@ static int take_loss_tags(struct command_machine *machine,
     ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)              \
     ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX)      \
     ROW(80, database_extra_put, database_extra_take, sizeof(struct database)) \
+    ROW(100, put_takeover, take_takeover, sizeof(struct takeover))            \
     ROW(115, repositories_extra_put, repositories_extra_take,                 \
         sizeof(struct backups_repositories))
 

@@ -135,6 +135,11 @@
     VALUE(BOOL, vote, START, "true", 0, 0, "may get a vote",                   \
           "`false`: this member gets no vote and no replicas in a cluster "    \
           "that it joins; a vote that it has already stays")                   \
+    VALUE(BOOL, await_replicas, START, "true", 0, 0,                           \
+          "a new member is ready only when a voter could leave",               \
+          "a member that joins with an empty disk is not ready until [the "    \
+          "states are copied](../operations/rolling-deployments.md); `false` " \
+          "is safe on persistent volumes")                                     \
     WORDS(on_stop, START, "auto", "auto|stay|leave", "is invalid",             \
           WORD(STOP_STAY, "stay") WORD(STOP_LEAVE, "leave")                    \
               WORD(STOP_AUTO, "auto"),                                         \

@@ -33,6 +33,8 @@ static bool is_ours(const char *name)
                                         "state.mdb.new",
                                         "state.mdb-lock",
                                         "state.journal",
+                                        "state.awaited",
+                                        "state.awaited.new",
                                         "capacity",
                                         "capacity.new",
                                         "revoked",

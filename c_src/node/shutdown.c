@@ -177,7 +177,9 @@ static void follow_progress(struct node *node, const struct remains *remains)
     uint64_t remaining = remains->held.to_move + remains->has_vote;
     uint64_t end_ms = stopping->deadline_ms;
 
-    if (remaining != stopping->remaining) {
+    /* The leader cancels a takeover that makes no progress. */
+    if (remaining != stopping->remaining ||
+        (states_are_taken_over(node) && consensus_has_quorum(node))) {
         stopping->remaining = remaining;
         stopping->progress_ms = node->now_ms;
     }

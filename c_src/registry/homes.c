@@ -196,14 +196,56 @@ int registry_want_replicas(struct registry *registry, struct sandbox *sandbox,
     return 0;
 }
 
-bool home_set_has(const struct home_set *set, uint64_t member)
+int homes_replace(struct homes *homes, struct home home, uint64_t from,
+                  uint64_t to)
 {
-    for (uint8_t i = 0; i < set->count; i++) {
-        if (set->members[i] == member) {
+    uint64_t *replicas; /* of the state, which owns them */
+
+    ensure(home.next == NULL);
+    if (make_room(homes) != 0) {
+        return ERR_NOMEM;
+    }
+    homes_drop(homes, &home);
+    memcpy((void *)&replicas, (const void *)&home.replicas, sizeof(replicas));
+    for (uint8_t i = 0; i < home.count; i++) {
+        replicas[i] = replicas[i] == from ? to : replicas[i];
+    }
+    take_set(homes, replicas, home.count, home.wanted)->states++;
+    return 0;
+}
+
+int registry_replace_replica(struct registry *registry, struct sandbox *sandbox,
+                             uint64_t from, uint64_t to)
+{
+    registry_iterator_before_change(registry, &sandbox->item);
+    return homes_replace(&registry->homes, registry_home_of(sandbox), from, to);
+}
+
+static bool is_among(uint64_t member, const uint64_t *members, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (members[i] == member) {
             return true;
         }
     }
     return false;
+}
+
+bool home_has(const struct home *home, uint64_t member)
+{
+    return is_among(member, home->replicas, home->count);
+}
+
+bool home_names(const struct home *home, uint64_t member)
+{
+    return home_has(home, member) ||
+           (home->next != NULL &&
+            is_among(member, home->next->replicas, home->next->count));
+}
+
+bool home_set_has(const struct home_set *set, uint64_t member)
+{
+    return is_among(member, set->members, set->count);
 }
 
 uint32_t registry_states_at(const struct registry *registry, uint64_t member)

@@ -83,6 +83,17 @@ void registry_end_move(struct registry *registry, struct bytes key);
 int registry_lone_home(struct registry *registry, struct bytes key,
                        uint64_t number, uint64_t member) MUST_USE;
 
+/* Put a member in the place of another replica of a state that isn't moving:
+ * of a sandbox, and of a conflict copy. ERR_NOMEM: nothing has changed. */
+int registry_replace_replica(struct registry *registry, struct sandbox *sandbox,
+                             uint64_t from, uint64_t to) MUST_USE;
+int homes_replace(struct homes *homes, struct home home, uint64_t from,
+                  uint64_t to) MUST_USE;
+
+/* Whether a member is a replica in force; whether it is that or a next one. */
+bool home_has(const struct home *home, uint64_t member);
+bool home_names(const struct home *home, uint64_t member);
+
 bool home_set_has(const struct home_set *set, uint64_t member);
 
 /* Returns how many states have this member as a replica, or as a next one. */

@@ -280,6 +280,9 @@ static int note_done(struct state_table *table, struct operation *operation,
         if (answer->promised > operation->promised) {
             operation->promised = answer->promised;
         }
+        if (operation->request.home == STATE_HOME_ANY) {
+            operation->record = state_replica_of(answer);
+        }
         rv = note_stored(table, operation, bit, answer);
         if (rv != 0) {
             return rv;

@@ -38,6 +38,7 @@
 #include "base/attr.h"
 #include "base/blob.h"
 #include "base/bytes.h"
+#include "state/replica.h"
 #include "state/version.h"
 
 #include <stdbool.h>
@@ -120,6 +121,8 @@ struct state_completion {
     bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
     struct blob *blob;          /* holds `value`; NULL: not in a blob */
+    /* READ of one replica with STATE_HOME_ANY; borrowed like `value`. */
+    const struct state_replica *record;
 };
 
 struct state_effects {

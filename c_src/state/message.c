@@ -22,6 +22,7 @@ enum {
     FLAG_MOVE = 4, /* format 2 */
     FLAG_BRIEF = 8,
     FLAG_BASE = 16,
+    FLAG_COPY = 32,
 };
 
 /* Which of the optional fields a message has. */
@@ -49,6 +50,7 @@ static int encode(const struct state_message *message, struct bytes value,
                      (message->has_value ? FLAG_VALUE : 0U) |
                      (message->is_move ? FLAG_MOVE : 0U) |
                      (message->is_brief ? FLAG_BRIEF : 0U) |
+                     (message->is_copy ? FLAG_COPY : 0U) |
                      (has_base ? FLAG_BASE : 0U);
 
     ensure(message->id.size <= STATE_ID_SIZE_MAX);
@@ -101,7 +103,8 @@ static int decode_head(struct cursor *cursor, struct state_message *message,
                        struct layout *ret_layout)
 {
     uint8_t head[4] = {0};
-    unsigned flags = FLAG_VERSION | FLAG_VALUE | FLAG_BRIEF | FLAG_BASE;
+    unsigned flags =
+        FLAG_VERSION | FLAG_VALUE | FLAG_BRIEF | FLAG_BASE | FLAG_COPY;
 
     for (size_t i = 0; i < sizeof(head); i++) {
         if (cursor_u8(cursor, &head[i]) != 0) {
@@ -121,6 +124,7 @@ static int decode_head(struct cursor *cursor, struct state_message *message,
     message->has_version = (head[3] & FLAG_VERSION) != 0;
     message->has_value = (head[3] & FLAG_VALUE) != 0;
     message->is_move = (head[3] & FLAG_MOVE) != 0;
+    message->is_copy = (head[3] & FLAG_COPY) != 0;
     message->is_brief = (head[3] & FLAG_BRIEF) != 0;
     return 0;
 }
@@ -240,9 +244,9 @@ static bool is_sound_stamp(const struct state_message *message)
                 (stamp.version.epoch == 0 && stamp.ballot == 0));
     }
     if (!message->has_version) {
-        return message->kind != STATE_KIND_WRITE && stamp.ballot == 0 &&
-               stamp.version.epoch == 0 && stamp.version.seq == 0 &&
-               stamp.home == 0;
+        return (message->kind != STATE_KIND_WRITE || message->is_copy) &&
+               stamp.ballot == 0 && stamp.version.epoch == 0 &&
+               stamp.version.seq == 0 && stamp.home == 0;
     }
     return stamp.version.epoch > 0 &&
            (stamp.version.seq == 0 || stamp.ballot == 0);
@@ -256,7 +260,7 @@ static bool is_sound_home(const struct state_message *message)
          !state_kind_is_request(message->kind))) {
         return false;
     }
-    if (state_kind_is_request(message->kind)) {
+    if (state_kind_is_request(message->kind) && !message->is_copy) {
         return message->home == 0;
     }
     return message->stamp.home <= message->home &&
@@ -278,6 +282,12 @@ static bool is_sound(const struct state_message *message)
         !is_sound_home(message) ||
         (message->is_brief && message->kind != STATE_KIND_READ)) {
         return false;
+    }
+    if (message->is_copy) {
+        return message->kind == STATE_KIND_WRITE && !message->is_move &&
+               message->base.seq == 0 && message->id.size > 0 &&
+               message->status == STATE_STATUS_OK &&
+               message->stamp.version.epoch <= message->promised;
     }
     if (state_kind_is_request(message->kind)) {
         return message->id.size > 0 && message->promised == 0 &&

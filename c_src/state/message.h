@@ -70,6 +70,9 @@ struct state_message {
     /* Requests of a move. PROMISE: of the home, not of an epoch; WRITE: taken
      * whatever epoch the replica has promised. */
     bool is_move;
+    /* WRITE of a member to its own store, since cluster version 5: replaces the
+     * record by another member's, which the fields describe as in an answer. */
+    bool is_copy;
     bool is_brief;   /* READ: the answer has the version without its value */
     uint64_t ticket; /* number of the request, repeated in the answer */
     uint64_t birth;  /* requests: lower epochs don't count */

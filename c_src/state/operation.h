@@ -51,9 +51,10 @@ struct operation {
     bool has_newest;       /* `store` holds the newest version */
     bool newest_has_value; /* ... which has a value */
     uint32_t newest_crc;   /* ... with this checksum */
-    struct state_stamp newest; /* its version */
-    bool has_lost;             /* a replica has ... */
-    struct state_stamp lost;   /* ... this version, its value damaged */
+    struct state_stamp newest;   /* its version */
+    bool has_lost;               /* a replica has ... */
+    struct state_stamp lost;     /* ... this version, its value damaged */
+    struct state_replica record; /* with STATE_HOME_ANY: of the answer */
     struct state_version
         stored;         /* the version that STORE writes; 0: none yet */
     struct buf query;   /* the encoded PROMISE or READ */

@@ -132,10 +132,29 @@ static void decide_promise(const struct state_message *request,
     }
 }
 
+struct state_replica state_replica_of(const struct state_message *message)
+{
+    return (struct state_replica){.promised = message->promised,
+                                  .promised_ballot = message->promised_ballot,
+                                  .home = message->home,
+                                  .stamp = message->stamp,
+                                  .has_version = message->has_version,
+                                  .has_value = message->has_value,
+                                  .crc = message->crc,
+                                  .size = (uint32_t)message->value.size};
+}
+
 void state_replica_decide(const struct state_replica *replica,
                           const struct state_message *request,
                           struct state_decision *ret_decision)
 {
+    if (request->is_copy) {
+        *ret_decision =
+            (struct state_decision){.is_changed = true,
+                                    .takes_value = true,
+                                    .next = state_replica_of(request)};
+        return;
+    }
     *ret_decision = (struct state_decision){
         .has_version = replica->has_version &&
                        replica->stamp.version.epoch >= request->birth,

@@ -39,6 +39,9 @@ void state_replica_decide(const struct state_replica *replica,
                           const struct state_message *request,
                           struct state_decision *ret_decision);
 
+/* Returns the record that a copy, or the answer to a read, describes. */
+struct state_replica state_replica_of(const struct state_message *message);
+
 /* Makes the answer to `request`. `value` is the stored value (borrowed); it is
  * only used if the decision has `shows_value`. */
 void state_replica_answer(const struct state_message *request,

@@ -215,6 +215,7 @@ void table_complete(struct state_table *table, struct operation *operation,
             operation->request.type == STATE_READ &&
             (operation->request.only_version || operation->request.is_repair ||
              operation->request.has_task),
+        .record = &operation->record,
         .has_value = has_value};
     if (has_value) {
         completion->value = operation->blob != NULL
@@ -353,6 +354,17 @@ static void begin_again(struct state_table *table, struct operation *operation,
     }
 }
 
+/* A takeover changes a replica, and keeps the number. */
+static bool is_later_home(const struct state_request *now,
+                          const struct state_request *before)
+{
+    return now->home > before->home ||
+           (now->home == before->home &&
+            now->replica_count == before->replica_count &&
+            memcmp(now->replicas, before->replicas,
+                   now->replica_count * sizeof(now->replicas[0])) != 0);
+}
+
 /* Returns whether the operation has to go elsewhere, and sends it there. */
 static bool follow_home(struct state_table *table, struct operation *operation,
                         uint64_t now_ms)
@@ -371,7 +383,7 @@ static bool follow_home(struct state_table *table, struct operation *operation,
         }
         return operation->is_away;
     }
-    if (now.home <= operation->request.home ||
+    if (!is_later_home(&now, &operation->request) ||
         operation_follow(operation, &now) != 0) {
         return false;
     }

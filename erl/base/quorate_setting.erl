@@ -54,6 +54,7 @@ kind(listen) -> address;
 kind(cluster_size) -> integer;
 kind(bootstrap_wait) -> integer;
 kind(size) -> size;
+kind(await_replicas) -> boolean;
 kind(on_stop) -> {word, [auto, stay, leave]};
 kind(stop_timeout) -> milliseconds;
 kind(adopt_after) -> milliseconds;

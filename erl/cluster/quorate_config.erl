@@ -33,6 +33,7 @@
 %%   bootstrap_wait  ms that a node with an empty disk waits for peers before it bootstraps
 %%   vote         false: the embedded member gets no vote in a cluster that it joins; the default
 %%                with capacity sandboxes 0, a temporary data_dir, and in a FLAME runner
+%%   await_replicas  false: a new member is ready before the states are copied; for volumes
 %%   on_stop      auto, leave or stay: whether a graceful stop hands over vote and replicas
 %%   stop_timeout  milliseconds from SIGTERM to the exit of the embedded member
 %%   capacity     #{cpu, memory, sandboxes} of this node as a worker
@@ -55,12 +56,14 @@
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
          cookie_file, adopt_after, postgres_durability,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
+         await_replicas,
          bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store, releases]).
 -define(JOURNAL_SETTINGS, [dir, size]).
 -define(JOURNAL_SIZE, 16 * 1024 * 1024).
 -define(JOURNAL_SIZE_MIN, 262144).
 -define(MEMBER_SETTINGS,
         [name, members, join, data_dir, listen, daemon_path, tls, settings, cluster_size, found,
+         await_replicas,
          on_stop, vote, postgres_url, state_store, adopt_after, postgres_durability]).
 -define(SIZE_MAX, 1000).
 -define(TLS_SETTINGS, [cert_file, key_file, ca_file, verify_name, optional]).
@@ -190,9 +193,9 @@ own(Settings, Node, #{data_dir := DataDir, host := HostAddress} = Defaults) ->
             tls => tls(maps:get(tls, Settings, none)),
             listen => listen(Settings, Name, Voters, fun() -> {HostAddress(Host), 0} end)},
     Named = with_environment(Settings, Defaults, Own),
+    Formed = with_readiness(Settings, formed(Settings, Named)),
     #{own => with_options(maps:get(settings, Settings, #{}),
-                          with_store(Settings, with_vote(Settings, Defaults,
-                                                         formed(Settings, Named)))),
+                          with_store(Settings, with_vote(Settings, Defaults, Formed))),
       others => [Voter || {Voter, _} <- Voters ++ Join, Voter =/= Name]}.
 
 %% Without a list of members, the cluster forms and grows automatically.
@@ -229,6 +232,10 @@ stop_timeout(#{stop_timeout := Other}) ->
     invalid("stop_timeout is a number of milliseconds from 100 to 86400000, not ~0tp", [Other]);
 stop_timeout(#{}) ->
     #{}.
+
+with_readiness(Settings, Own) ->
+    Timeout = [{stop_timeout_ms, Ms} || Ms <- maps:values(stop_timeout(Settings))],
+    with_options(Timeout ++ maps:to_list(maps:with([await_replicas], Settings)), Own).
 
 with_vote(Settings, Defaults, Own) ->
     case maps:get(vote, Settings, not is_short_lived(Settings, Defaults, Own)) of

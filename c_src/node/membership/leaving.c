@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Members tell each other that they are stopping, or must not get a vote:
+ * Members tell each other that they are stopping, must not get a vote, or have
+ * a copy of the states:
  *
  *   member ── flags(enum member_flag) ──▶ each member, when they change and on
  *                                         each new link
@@ -148,7 +149,17 @@ void membership_announce_stop(struct node *node, bool is_graceful)
             flags |= MEMBER_LEAVING | MEMBER_MAY_RETURN;
         }
     }
-    note(node, node->self, flags);
+    membership_set_flags(node, flags, flags);
+}
+
+void membership_set_flags(struct node *node, unsigned mask, unsigned flags)
+{
+    uint8_t next = (uint8_t)((node->self->flags & ~mask) | flags);
+
+    if (next == node->self->flags) {
+        return;
+    }
+    note(node, node->self, next);
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
         if (link->role == ROLE_MEMBER) {

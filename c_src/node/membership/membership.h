@@ -76,6 +76,13 @@ uint32_t membership_missing_voters(const struct node *node);
  * crash of its node. */
 void membership_announce_stop(struct node *node, bool is_graceful);
 
+/* Sets those of this member's flags (enum member_flag) that are in `mask`, and
+ * tells the other members of a change. */
+void membership_set_flags(struct node *node, unsigned mask, unsigned flags);
+
+/* Returns whether learners get votes automatically. */
+bool membership_has_standbys(const struct node *node);
+
 /* Returns whether all connected members have confirmed the announcement. A
  * member that had begun to stop before has told so by then. */
 bool membership_is_stop_known(const struct node *node);

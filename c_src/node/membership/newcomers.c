@@ -242,6 +242,7 @@ int newcomers_receive(struct node *node, struct link *link,
     if (link->member == NULL) {
         link->join_ms = node->now_ms;
         versions_before_descriptor(node, link); /* it may have been raised */
+        leaving_tell(node, link);
         if (descriptor.cluster != 0 &&
             descriptor.directory.index <
                 node->membership->descriptor.directory.index) {

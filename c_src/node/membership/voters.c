@@ -72,6 +72,11 @@ static struct voter_plan_settings settings_of(const struct node *node)
     return result;
 }
 
+bool membership_has_standbys(const struct node *node)
+{
+    return voters_are_chosen(node);
+}
+
 uint64_t membership_replaces_after_ms(const struct node *node)
 {
     return voters_are_chosen(node) ? settings_of(node).replace_after_ms : 0;
@@ -188,6 +193,7 @@ static struct voter_plan_member describe(const struct node *node, uint64_t id)
     return (struct voter_plan_member){
         .id = id,
         .is_heard = member->is_up,
+        .copy_rank = member_copy_rank(member),
         .is_unfit = (member->flags & MEMBER_NO_VOTE) != 0 ||
                     members_is_void(member->instance),
         .is_stopping = (member->flags & MEMBER_STOPPING) != 0,

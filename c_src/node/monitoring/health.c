@@ -102,6 +102,11 @@ static bool has_store(const void *source, struct buf *why)
     return strcmp(states_store(node), "ok") == 0;
 }
 
+static bool has_replicas(const void *source, struct buf *why)
+{
+    return states_are_ready((const struct node *)source, why);
+}
+
 static bool has_quorum(const void *source, struct buf *why)
 {
     const struct node *node = (const struct node *)source;
@@ -128,6 +133,7 @@ const struct health_check monitoring_ready[] = {
     {"log", .is_well = has_log},
     {"postgres", .is_well = postgres_is_ready},
     {"states", .is_well = has_store},
+    {"replicas", .is_well = has_replicas},
     {"worker", .is_well = has_worker},
     {0},
 };

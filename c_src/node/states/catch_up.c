@@ -211,7 +211,7 @@ static bool add_more(struct node *node)
     const struct registry *registry = &node->machine.registry;
     struct catch_up *up = &node->states->catch_up;
 
-    if (up->check_count > CHECKS_MAX / 2) {
+    if (up->check_count > CHECKS_MAX / 2 || states_are_taken_over(node)) {
         return false;
     }
     if (up->has_removed) {
@@ -289,12 +289,24 @@ static struct states_lag own_lag(const struct node *node)
     uint64_t stored = count_stored(node);
     uint64_t count = up->is_due ? stored : up->failed;
 
+    if (node->states->succession.to == node->self->id) {
+        return (struct states_lag){.count = UINT64_MAX};
+    }
     if (!up->is_due && up->is_passing && !up->is_routine) {
         count = stored > up->current ? stored - up->current : 1;
         count = count < up->failed_before ? count : up->failed_before;
     }
     return (struct states_lag){.count = count < stored ? count : stored,
                                .has_stale = up->has_stale};
+}
+
+bool catch_up_has_passed(const struct node *node)
+{
+    const struct catch_up *up = &node->states->catch_up;
+
+    return states_lag(node, node->self).count == 0 ||
+           (!up->is_due && node->states->succession.to != node->self->id &&
+            (!up->is_passing || up->failed_before != UINT64_MAX));
 }
 
 /* Returns the place of a member's entry, or of a free entry. */

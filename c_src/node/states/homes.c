@@ -103,6 +103,20 @@ bool homes_is_urgent(const struct node *node, const uint64_t *replicas,
     return false;
 }
 
+bool homes_are_on_members(const struct node *node)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+
+        if (set->count > 0 && !database_is_among(set->members, set->count)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool homes_are_urgent(const struct node *node)
 {
     const struct homes *homes = &node->machine.registry.homes;

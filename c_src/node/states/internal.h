@@ -6,6 +6,7 @@
 #include "base/map.h"
 #include "node/postgres/postgres.h"
 #include "node/shared/notes.h"
+#include "node/states/standby.h"
 #include "node/states/states.h"
 #include "store/state/state_db.h"
 
@@ -103,6 +104,11 @@ struct states {
     struct list folds;    /* folding.c: waiting for the thread */
     struct fold *folding; /* in the thread; NULL: none */
     struct catch_up catch_up;
+    struct transfer transfer;
+    struct standby standby;
+    struct succession succession;
+    bool is_awaiting;       /* readiness.c: its check has not passed yet */
+    uint64_t home_asked;    /* the latest one of a write or promise here */
     bool accepts_survivors; /* leader: survivors.c */
     uint32_t lost_count;
     uint64_t lost[MEMBERS_MAX]; /* members that the operator has given up */
@@ -184,7 +190,8 @@ void states_close(struct node *node);
 
 /* homes.c: whether a state has all of its replicas, and whether most of these
  * are connected. */
-bool homes_are_to_move(const struct node *node); /* whether there is work */
+bool homes_are_to_move(const struct node *node);    /* whether there is work */
+bool homes_are_on_members(const struct node *node); /* any state */
 /* Whether a leaver waits for the move of any state, or of those with these
  * replicas. */
 bool homes_are_urgent(const struct node *node);
@@ -201,6 +208,8 @@ void catch_up_open(struct node *node);
 void catch_up_close(struct node *node);
 void catch_up_tick(struct node *node);
 void catch_up_turn(struct node *node);
+/* Returns whether each replica here was checked since writes were missed. */
+bool catch_up_has_passed(const struct node *node);
 /* Called when this member may have missed writes. */
 void catch_up_again(struct node *node);
 void catch_up_member_up(struct node *node, struct member *member);

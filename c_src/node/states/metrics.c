@@ -9,6 +9,8 @@ METRIC_READ(states_waiting, homes_report(node, 0).waiting)
 METRIC_READ(states_unreachable, homes_report(node, 0).unreachable)
 METRIC_READ(states_moved, node->states->rehoming.done)
 METRIC_READ(states_repaired, node->states->catch_up.repaired)
+METRIC_READ(states_copied, node->states->transfer.copied)
+METRIC_READ(has_copy, (node->self->flags & MEMBER_HAS_COPY) != 0)
 METRIC_READ(requests, state_db_figures(node->states->db)->requests)
 METRIC_READ(used_size, state_db_figures(node->states->db)->used_size)
 METRIC_READ(size, state_db_figures(node->states->db)->size_max)
@@ -41,6 +43,13 @@ const struct metric states_metrics[] = {
     {"quorate_states_moved_total", METRIC_COUNTER, METRIC_COUNT,
      "States that this member, as leader, has moved to other replicas.",
      .read = read_states_moved},
+    {"quorate_states_copied_total", METRIC_COUNTER, METRIC_COUNT,
+     "States that this member has copied as a standby, or from a leaving "
+     "voter.",
+     .read = read_states_copied, .status = "states_copied"},
+    {"quorate_standby_ready", METRIC_GAUGE, METRIC_COUNT,
+     "1 on the standby that could take over from a voter within stop_timeout.",
+     .read = read_has_copy},
     {"quorate_states_repaired_total", METRIC_COUNTER, METRIC_COUNT,
      "Stale replicas on this member that it has brought up to date.",
      .read = read_states_repaired},

@@ -6,6 +6,7 @@ static void open_states(struct node *node)
 {
     catch_up_open(node);
     appends_open(node);
+    transfer_open(node);
     list_init(&node->states->folds);
     list_init(&node->states->waiting_applied);
     list_init(&node->states->rehoming.moves);
@@ -18,6 +19,7 @@ static void close_states(struct node *node)
     rehoming_close(node);
     catch_up_close(node);
     appends_close(node);
+    transfer_close(node);
     folding_close(node);
 }
 
@@ -28,8 +30,11 @@ static void tick(struct node *node)
     full_tick(node);
     store_tick(node);
     survivors_tick(node);
+    takeover_tick(node);
+    standby_tick(node);
     rehoming_tick(node);
     catch_up_tick(node);
+    readiness_tick(node);
     appends_tick(node);
     states_applied(node); /* reads that have to be repeated */
 }
@@ -51,6 +56,7 @@ static const struct member_message messages[] = {
     {.kind = "damaged", .is_binary = true, .receive = damaged_receive},
     {.kind = "full", .is_binary = true, .receive = full_receive},
     {.kind = "lag", .is_binary = true, .receive = catch_up_receive},
+    {.kind = "taking_over", .is_binary = true, .receive = takeover_receive},
     {.kind = NULL},
 };
 

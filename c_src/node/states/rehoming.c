@@ -22,11 +22,13 @@
 #include "registry/tables.h"
 
 enum {
-    MOVES_MAX = 8, /* at a time */
+    MOVES_MAX = 8,     /* at a time */
+    RENEWALS_MAX = 64, /* moves, up to which a replica gets a new copy */
     URGENT_MOVES_MAX = 256,
     URGENT_BYTES_MAX = 16 * 1024 * 1024,
     URGENT_PAUSE_MS = 200, /* in place of FAILED_MS and PAUSE_MS */
     EACH_MS = 4,           /* on average, so that other calls don't feel it */
+    PACED_MAX = 15000,     /* states: a minute at that pace */
     SCAN_MAX = 5000,       /* states that are looked at in a tick */
     MOVE_MS = 5000,        /* then another move begins */
     MOVE_MAX_MS = 40000,   /* for big states */
@@ -89,13 +91,23 @@ static bool has_room(const struct rehoming *rehoming)
     return rehoming->count < MOVES_MAX || rehoming->count < rehoming->window;
 }
 
-static void count_move(struct rehoming *rehoming, const struct move *move,
-                       size_t size)
+/* New members are not ready until the states have their replicas, which would
+ * take a large cluster an hour. Its moves are limited only by MOVES_MAX. */
+static uint64_t each_ms(const struct node *node)
 {
+    return membership_has_standbys(node) &&
+                   node->machine.registry.sandboxes.count > PACED_MAX
+               ? 0
+               : EACH_MS;
+}
+
+static void count_move(struct node *node, const struct move *move, size_t size)
+{
+    struct rehoming *rehoming = &node->states->rehoming;
     size_t faded = rehoming->big_size - rehoming->big_size / URGENT_MOVES_MAX;
 
     if (!rehoming->is_urgent && !move->is_awaited) {
-        rehoming->due_ms += EACH_MS + size / BYTES_PER_MS;
+        rehoming->due_ms += each_ms(node) + size / BYTES_PER_MS;
         return;
     }
     rehoming->big_size = size > faded ? size : faded;
@@ -155,7 +167,7 @@ static void copied(struct node *node, struct states_task *task,
         }
         go_back(node, move);
     } else if (consensus_propose(node, &command, moved, move) == 0) {
-        count_move(rehoming, move, done->value.size);
+        count_move(node, move, done->value.size);
         return;
     }
     end_move(node, move); /* the next scan finds it again */
@@ -345,7 +357,7 @@ void rehoming_renew(struct node *node, struct bytes key)
 {
     struct home home;
 
-    if (may_lead(node) && node->states->rehoming.count < MOVES_MAX &&
+    if (may_lead(node) && node->states->rehoming.count < RENEWALS_MAX &&
         registry_find_home(&node->machine.registry, key, &home) &&
         home.next == NULL && home.count > 2) {
         look_at(node, key, &home, true);
@@ -462,7 +474,7 @@ void rehoming_tick(struct node *node)
     }
     look_at_moving(node);
     /* Else the voters are about to change, or all of them are stopping. */
-    if (membership_has_staying_majority(node)) {
+    if (membership_has_staying_majority(node) && !states_are_taken_over(node)) {
         rehoming->left = SCAN_MAX;
         rehoming_go_on(node);
     }

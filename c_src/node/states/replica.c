@@ -55,6 +55,35 @@ static bool may_mend(const struct node *node,
            sandbox->epoch <= request->stamp.version.epoch;
 }
 
+/* Returns whether the log here says that a request is for other replicas. The
+ * record can't tell: a takeover leaves it as it is, and it may be a copy. */
+static bool is_misdirected(const struct node *node,
+                           const struct state_message *request)
+{
+    struct home home;
+
+    return node->machine.version >= COMMAND_VERSION_5 && !request->is_move &&
+           request->stamp.home != STATE_HOME_ANY &&
+           registry_find_home(&node->machine.registry, request->id, &home) &&
+           home.birth == request->birth &&
+           (request->stamp.home < home.number ||
+            (request->stamp.home == home.number &&
+             !home_has(&home, node->self->id)));
+}
+
+/* Returns whether a request has to wait: a successor is copying the records, or
+ * the log may tell of a takeover that this member hasn't applied yet. */
+static bool is_frozen(const struct node *node,
+                      const struct state_message *request)
+{
+    if (request->kind != STATE_KIND_READ) {
+        return !node->is_ready || node->machine.takeover.from == node->self->id;
+    }
+    return !node->is_ready && request->stamp.home != STATE_HOME_ANY &&
+           membership_roles(consensus_membership(node), node->self->id) ==
+               ROLE_LEARNER;
+}
+
 int replica_submit(struct node *node, uint64_t from, struct bytes head,
                    struct bytes value, struct blob *blob)
 {
@@ -64,6 +93,17 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
     struct state_message request;
 
     if (state_message_decode_pieces(head, value, &request) == 0) {
+        if (request.is_copy) {
+            return ERR_MALFORMED;
+        }
+        if (is_frozen(node, &request) ||
+            (from == node->self->id && is_misdirected(node, &request))) {
+            return 0; /* the coordinator repeats it */
+        }
+        if (request.kind != STATE_KIND_READ &&
+            request.stamp.home > node->states->home_asked) {
+            node->states->home_asked = request.stamp.home;
+        }
         if (request.is_move && request.stamp.home > node->states->home_seen) {
             node->states->home_seen = request.stamp.home;
         }
@@ -73,16 +113,21 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
                                   log);
 }
 
-/* Refuses a request of an ended ownership. */
+/* Refuses a request of an ended ownership, or for other replicas. */
 static void refuse(struct node *node, const struct link *link,
-                   const struct state_message *request)
+                   const struct state_message *request,
+                   enum state_status status)
 {
     struct state_send send = {.to = link->member->id};
     struct state_message answer;
     struct buf message;
 
-    state_replica_refuse(request, STATE_STATUS_STALE_EPOCH, &answer);
-    answer.promised = last_epoch(node);
+    state_replica_refuse(request, status, &answer);
+    if (status == STATE_STATUS_STALE_HOME) {
+        answer.home = request->stamp.home + 1; /* the sender asks its log */
+    } else {
+        answer.promised = last_epoch(node);
+    }
     buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
     if (state_message_encode(&answer, &message) == 0) {
         send.message = buf_bytes(&message);
@@ -96,8 +141,14 @@ bool replica_refuses(struct node *node, const struct link *link,
 {
     struct state_message request;
 
-    if (state_message_decode_pieces(head, value, &request) != 0 ||
-        request.kind == STATE_KIND_READ) {
+    if (state_message_decode_pieces(head, value, &request) != 0) {
+        return false;
+    }
+    if (is_misdirected(node, &request)) {
+        refuse(node, link, &request, STATE_STATUS_STALE_HOME);
+        return true;
+    }
+    if (request.kind == STATE_KIND_READ) {
         return false;
     }
     if (!node->is_ready) {
@@ -111,6 +162,6 @@ bool replica_refuses(struct node *node, const struct link *link,
                                request.stamp.version.epoch)) {
         return false;
     }
-    refuse(node, link, &request);
+    refuse(node, link, &request, STATE_STATUS_STALE_EPOCH);
     return true;
 }

@@ -8,6 +8,7 @@
 #include "node/audit/audit.h"
 #include "node/spans/spans.h"
 #include "node/states/internal.h"
+#include "registry/tables.h"
 #include "state/message.h"
 #include "state/replica.h"
 
@@ -290,7 +291,9 @@ static int receive_replica(struct node *node, struct link *link,
         shared != NULL ? state_message_head_size(message) : message.size;
     int rv;
 
-    if (state_message_is_request(message)) {
+    if (inventory_is_request(message) || inventory_is_answer(message)) {
+        rv = transfer_receive(node, link->member->id, message);
+    } else if (state_message_is_request(message)) {
         struct bytes head = bytes_of(message.data, head_size);
         struct bytes value =
             bytes_of(message.data + head_size, message.size - head_size);
@@ -331,7 +334,9 @@ static void take_answer(struct node *node, uint64_t to, struct buf *message)
     if (message->size > CHUNKS_MESSAGE_MIN) {
         send.blob = blob_take(message); /* NULL: copied */
     }
-    if (to == node->self->id || to == DATABASE_REPLICA) {
+    if (to == TRANSFER_SENDER) {
+        transfer_stored(node, send.message);
+    } else if (to == node->self->id || to == DATABASE_REPLICA) {
         int rv = receive_answer(node, to, send.message, send.blob);
 
         ensure(rv == 0 || rv == ERR_NOMEM);
@@ -366,6 +371,7 @@ void states_turn(struct node *node)
         carry_out(node, &effects);
     }
     catch_up_turn(node);
+    transfer_turn(node);
 }
 
 bool states_find_home(void *arg, struct state_request *request)
@@ -526,6 +532,7 @@ static bool answer_own(struct node *node, const struct api_request *api,
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, api->id);
+    struct home home;
     struct buf value;
     uint64_t epoch;
     uint64_t seq;
@@ -537,6 +544,12 @@ static bool answer_own(struct node *node, const struct api_request *api,
     }
     if (postgres_stores(sandbox) || sandbox->is_restoring) {
         return false;
+    }
+    home = registry_home_of(sandbox);
+    if (!home_names(&home, node->self->id)) {
+        /* It may have a copy, which is no replica. */
+        results_put_error_code(result, ERR_NOT_FOUND);
+        return true;
     }
     buf_init(&value, STATE_SHARED_MIN);
     rv = state_db_get(node->states->db, sandbox->id, sandbox->birth, &epoch,

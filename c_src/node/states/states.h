@@ -10,6 +10,10 @@
  *   store.c      the replicas on this member
  *   homes.c      which states have all of their replicas
  *   rehoming.c   the leader gives them other replicas
+ *   transfer.c   makes this member's records equal to another member's
+ *   standby.c    one standby keeps a copy of all states
+ *   takeover.c   a new voter takes over all replicas of a leaver
+ *   readiness.c  a new member is ready when a voter could leave
  *   catch_up.c   repairs the replicas on this member that missed writes
  *   survivors.c  states that have lost a majority of their replicas
  *   damaged.c    damaged replicas on this member
@@ -131,6 +135,13 @@ struct homes_held homes_held(const struct node *node);
 
 /* Returns whether states would be lost if the leavers exited now. */
 bool homes_depend_on_leavers(const struct node *node);
+
+/* Returns whether a successor is taking over the replicas of a leaver. */
+bool states_are_taken_over(const struct node *node);
+
+/* The readiness check of a member that has joined with an empty disk. If it
+ * fails, `why` gets what it waits for. */
+bool states_are_ready(const struct node *node, struct buf *why);
 
 /* The replicas on a connected member that are not known to be up to date. */
 struct states_lag {

@@ -56,6 +56,7 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
     }
     if (rv == 0) {
         state_follow(node->states->table, states_find_home, node);
+        rv = readiness_open(node, is_begun, error);
     }
     return rv;
 }
@@ -124,7 +125,9 @@ int states_sandbox_replaced(struct node *node, const struct sandbox *was)
         return 0;
     }
     if (now != NULL && now->birth == was->birth) {
-        return now->home == was->home || is_replica(node, now) ||
+        /* A successor may have copied the leaver's record by now. */
+        return node->machine.takeover.to == node->self->id ||
+                       now->home == was->home || is_replica(node, now) ||
                        !is_replica(node, was)
                    ? 0
                    : state_db_retire(node->states->db, was->id, until);

@@ -135,7 +135,7 @@ void renewals_look_ahead(struct node *node)
     uint64_t *next = &node->workers->ahead_index;
     uint64_t committed = consensus_commit_index(node);
 
-    if (node->machine.ending == NULL) {
+    if (!command_is_unfinished(&node->machine)) {
         if (*next != 0) {
             begin_anew(node);
         }

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "state/message.h"
 #include "state/replica.h"
+#include "store/state/state_list.h"
 
 enum { ANSWER_BYTES_MAX = 8 * 1024 * 1024 }; /* of one range */
 
@@ -19,7 +20,8 @@ void state_batch_refuse(struct state_item *item, int rv)
 {
     struct state_message answer;
 
-    if (item->is_forget) {
+    if (item->is_forget || item->is_inventory) {
+        buf_clear(&item->answer);
         return;
     }
     state_replica_refuse(&item->request, state_batch_status(rv), &answer);
@@ -52,6 +54,11 @@ int state_batch_carry_out(struct state_txn *txn, struct state_item **batch,
         int rv;
 
         buf_clear(&item->answer);
+        if (item->is_inventory) {
+            state_list(txn, bytes_of(item->data, item->data_size),
+                       &item->answer);
+            continue;
+        }
         txn->is_changed = false;
         txn->may_mend = item->log.may_mend;
         txn->log_epoch = item->log.epoch;
@@ -94,7 +101,7 @@ void state_batch_tell(const struct state_item *item,
     }
     /* A copy may have a lower epoch than the replica has promised. */
     if (request->kind == STATE_KIND_READ || request->is_move ||
-        item->answer.size == 0 ||
+        request->is_copy || item->answer.size == 0 ||
         state_message_decode(buf_bytes(&item->answer), &answer) != 0 ||
         answer.status != STATE_STATUS_OK) {
         return;

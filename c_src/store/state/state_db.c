@@ -331,7 +331,8 @@ static bool answer_at_once(struct state_db *db, struct state_item *item)
 
 static void append(struct state_db *db, struct state_item *item)
 {
-    if (!item->is_forget && item->request.kind == STATE_KIND_WRITE) {
+    if (!item->is_forget && item->request.kind == STATE_KIND_WRITE &&
+        !item->request.is_copy) {
         state_recent_expect(&db->recent, &item->request);
     }
     if (item->is_forget || item->request.kind != STATE_KIND_READ) {
@@ -418,6 +419,20 @@ int state_db_submit_shared(struct state_db *db, uint64_t from,
         state_item_free(item);
         return ERR_MALFORMED;
     }
+    return enqueue(db, item);
+}
+
+int state_db_list(struct state_db *db, uint64_t from, struct bytes message)
+{
+    struct state_item *item = state_item_new(message);
+
+    if (item == NULL) {
+        return ERR_NOMEM;
+    }
+    item->from = from;
+    item->is_inventory = true;
+    item->request.kind = STATE_KIND_READ;
+    item->request.id = bytes_of(item->data, 0);
     return enqueue(db, item);
 }
 

@@ -70,9 +70,9 @@ struct state_db_log {
      * others are in every majority, since there are one or two replicas; or if
      * it is the copy of a move that this member knows to be the newest one. */
     bool may_mend;
-    /* The greatest epoch in the log so far. The copy of a move is not taken if
-     * the replica has promised a greater one: that may be of a later sandbox
-     * with the same id. */
+    /* The greatest epoch in the log so far. A copy, also of a move, is not
+     * taken if the replica has promised a greater one: that may be of a later
+     * sandbox with the same id. */
     uint64_t epoch;
     /* Large values may be stored in the form that came with cluster version 3:
      * earlier releases refuse a store that has one. */
@@ -84,6 +84,11 @@ struct state_db_log {
 int state_db_submit_shared(struct state_db *db, uint64_t from,
                            struct bytes head, struct bytes value,
                            struct blob *blob, struct state_db_log log) MUST_USE;
+
+/* Queues a request for an inventory (state/inventory.h): ERR_BUSY, ERR_NOMEM.
+ */
+int state_db_list(struct state_db *db, uint64_t from,
+                  struct bytes message) MUST_USE;
 
 /* Queues the deletion of everything under `id` up to `epoch`: ERR_BUSY,
  * ERR_NOMEM. Works in a full store too. */

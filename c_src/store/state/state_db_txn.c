@@ -337,7 +337,9 @@ static int change(struct state_txn *txn, const struct state_record *old,
         rv = put_piece(txn, request->id, decision->piece, next);
     }
     if (rv == 0) {
-        rv = put_record(txn, request->id, next);
+        rv = state_replica_is_empty(&next->replica)
+                 ? remove_key(txn, request->id, KEY_RECORD)
+                 : put_record(txn, request->id, next);
     }
     if (rv == 0) {
         rv = replace_place(txn, old, next);
@@ -397,6 +399,9 @@ int state_txn_request(struct state_txn *txn,
     if (request->is_move && request->kind == STATE_KIND_WRITE &&
         record.replica.promised > txn->log_epoch) {
         return 0;
+    }
+    if (request->is_copy && record.replica.promised > txn->log_epoch) {
+        return answer_refusal(request, STATE_STATUS_STALE_EPOCH, answer);
     }
     state_replica_decide(&record.replica, request, &decision);
     if (is_to_repair(txn, &record, request, &decision)) {

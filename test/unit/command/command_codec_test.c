@@ -118,6 +118,8 @@ static struct command full_command(enum command_type t)
                                        .how = 2};
     } else if (is_one_of(t, " move moved ")) {
         c.home = (struct command_home){.birth = EPOCH, .number = EPOCH};
+    } else if (t == COMMAND_TAKE_OVER) {
+        c.takeover = (struct command_takeover){MEMBER, INSTANCE, 1};
     } else if (is_one_of(t, " put_member drop_member open_session ")) {
         c.member = (struct command_member){.id = MEMBER,
                                            .node = text("m@host"),

@@ -1,0 +1,219 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * A platform stops an old node, and deletes its disk, as soon as a new node is
+ * ready. So a member that joins with an empty disk is not ready until it has
+ * its replicas, as a voter; or else until any one voter could leave. A file in
+ * its data directory marks the wait, which happens once.
+ *
+ * A spare member has no log, and goes by the flags of the other members. */
+#include "base/err.h"
+#include "cluster/descriptor.h"
+#include "io/sys.h"
+#include "node/membership/membership.h"
+#include "node/states/internal.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+enum { PATH_SIZE_MAX = SETTINGS_PATH_SIZE_MAX + 32 };
+
+enum awaited {
+    AWAITS_NOTHING,
+    AWAITS_CLUSTER,
+    AWAITS_OWN_REPLICAS,
+    AWAITS_VOTER, /* that is stopping or down */
+    AWAITS_REPLICAS,
+    AWAITS_STANDBY,
+};
+
+static void path_of(const struct node *node, char ret_path[PATH_SIZE_MAX])
+{
+    (void)snprintf(ret_path, PATH_SIZE_MAX, "%s/state.awaited",
+                   node->settings->data_dir);
+}
+
+int readiness_open(struct node *node, bool is_begun, struct buf *error)
+{
+    char path[PATH_SIZE_MAX];
+    int rv = 0;
+
+    path_of(node, path);
+    if (!is_begun && membership_descriptor(node)->voter_count == 0) {
+        rv = sys_write_file(path, bytes_of_string("\n"));
+    }
+    if (rv != 0) {
+        buf_printf(error, "%s can't be written: %s", path, err_text(rv));
+    }
+    node->states->is_awaiting = access(path, F_OK) == 0;
+    return rv;
+}
+
+/* Counts the states that are about to get other replicas, except for those on
+ * `member`. Those without a majority may wait for ever, and don't count. */
+static uint64_t count_incomplete(const struct node *node, uint64_t member)
+{
+    const struct homes *homes = &node->machine.registry.homes;
+    uint64_t count = 0;
+
+    for (uint32_t i = 0; i < homes->count; i++) {
+        const struct home_set *set = &homes->sets[i];
+        const struct home home = {.replicas = set->members,
+                                  .count = set->count,
+                                  .wanted = set->wanted};
+
+        if (!home_set_has(set, member) && !homes_is_complete(node, &home) &&
+            homes_has_majority(node, set->members, set->count)) {
+            count += set->states;
+        }
+    }
+    return count;
+}
+
+/* Returns a voter for which the next standby is needed, or NULL. */
+static const struct member *absent_voter(const struct node *node)
+{
+    const struct membership *now = consensus_membership(node);
+
+    for (uint32_t i = 0; i < now->voter_count; i++) {
+        const struct member *member =
+            members_by_id(&node->members, now->voters[i]);
+
+        if (member != NULL && !member_stays(member)) {
+            return member;
+        }
+    }
+    return NULL;
+}
+
+/* Returns what has to happen before any one voter could leave. */
+static enum awaited awaited_by_cluster(const struct node *node)
+{
+    const struct member *standby = standby_chosen(node);
+
+    if (!homes_are_on_members(node)) {
+        return AWAITS_NOTHING;
+    }
+    if (absent_voter(node) != NULL) {
+        return AWAITS_VOTER;
+    }
+    if (count_incomplete(node, 0) > 0) {
+        return AWAITS_REPLICAS;
+    }
+    /* Before version 5 no standby copies, but the other replicas outlast one
+     * voter. */
+    return node->machine.version < COMMAND_VERSION_5 ||
+                   (standby != NULL && (standby->flags & MEMBER_HAS_COPY) != 0)
+               ? AWAITS_NOTHING
+               : AWAITS_STANDBY;
+}
+
+static enum awaited awaited_by_spare(const struct node *node)
+{
+    unsigned flags = 0;
+
+    for (uint32_t i = 0; i < node->members.count; i++) {
+        const struct member *member = members_at(&node->members, i);
+
+        flags |= member->is_up ? member->flags : 0U;
+    }
+    /* Members of earlier releases set neither flag. */
+    return (flags & MEMBER_UNCOVERED) == 0 &&
+                   ((flags & MEMBER_COVERED) != 0 ||
+                    membership_descriptor(node)->version < COMMAND_VERSION_5)
+               ? AWAITS_NOTHING
+               : AWAITS_STANDBY;
+}
+
+static enum awaited find_awaited(const struct node *node)
+{
+    if (!node->states->is_awaiting || !node->settings->await_replicas ||
+        !node->settings->vote || !membership_has_standbys(node)) {
+        return AWAITS_NOTHING;
+    }
+    if (!node->is_ready) {
+        return membership_is_spare(node) ? awaited_by_spare(node)
+                                         : AWAITS_CLUSTER;
+    }
+    if ((membership_roles(consensus_membership(node), node->self->id) &
+         ROLE_VOTER) == 0) {
+        return awaited_by_cluster(node);
+    }
+    return count_incomplete(node, node->self->id) == 0 &&
+                   catch_up_has_passed(node)
+               ? AWAITS_NOTHING
+               : AWAITS_OWN_REPLICAS;
+}
+
+static void pass(const struct node *node)
+{
+    char path[PATH_SIZE_MAX];
+
+    if (node->states->is_awaiting) {
+        node->states->is_awaiting = false;
+        path_of(node, path);
+        (void)unlink(path); /* else it waits again after a restart */
+    }
+}
+
+static void explain_standby(const struct node *node, struct buf *why)
+{
+    const struct member *standby = standby_chosen(node);
+
+    if (standby == NULL) {
+        buf_printf(
+            why,
+            "it waits until a standby could take over the states of a voter");
+    } else if (standby == node->self) {
+        standby_explain(node, why);
+    } else {
+        buf_printf(why, "it waits until the standby %s has copied the states",
+                   (const char *)standby->name.data);
+    }
+}
+
+bool states_are_ready(const struct node *node, struct buf *why)
+{
+    const struct member *voter = absent_voter(node);
+
+    switch (find_awaited(node)) {
+    case AWAITS_NOTHING:
+        pass(node);
+        return true;
+    case AWAITS_CLUSTER: /* the check `ready` says so */
+        return true;
+    case AWAITS_OWN_REPLICAS:
+        buf_printf(
+            why,
+            "this new voter waits for its replicas: %llu to be copied, %llu to "
+            "be checked",
+            (unsigned long long)count_incomplete(node, node->self->id),
+            (unsigned long long)homes_report(node, node->self->id).waiting);
+        break;
+    case AWAITS_VOTER:
+        buf_printf(why,
+                   "it waits until the voter %s, which is stopping or down, is "
+                   "back or replaced",
+                   voter == NULL ? "-" : (const char *)voter->name.data);
+        break;
+    case AWAITS_REPLICAS:
+        buf_printf(why, "it waits until %llu states have all of their replicas",
+                   (unsigned long long)count_incomplete(node, 0));
+        break;
+    case AWAITS_STANDBY:
+        explain_standby(node, why);
+        break;
+    }
+    return false;
+}
+
+void readiness_tick(struct node *node)
+{
+    if (node->is_ready && membership_has_standbys(node)) {
+        membership_set_flags(node, MEMBER_COVERED | MEMBER_UNCOVERED,
+                             awaited_by_cluster(node) == AWAITS_NOTHING
+                                 ? MEMBER_COVERED
+                                 : MEMBER_UNCOVERED);
+    }
+    if (find_awaited(node) == AWAITS_NOTHING) {
+        pass(node);
+    }
+}

@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "state/inventory.h"
+
+#include "base/err.h"
+#include "base/map.h"
+
+enum { REQUEST = 128, ANSWER = 129, STATUS_AT = 1, HEAD_SIZE = 10 };
+
+bool inventory_is_request(struct bytes message)
+{
+    return message.size > 0 && message.data[0] == REQUEST;
+}
+
+bool inventory_is_answer(struct bytes message)
+{
+    return message.size > 0 && message.data[0] == ANSWER;
+}
+
+void inventory_put_request(struct buf *buf,
+                           const struct inventory_request *request)
+{
+    buf_put_u8(buf, REQUEST);
+    buf_put_u64(buf, request->ticket);
+    buf_put_u64(buf, request->takeover);
+    buf_put_u64(buf, request->digest);
+    buf_put_bytes(buf, request->after);
+}
+
+int inventory_decode_request(struct bytes message,
+                             struct inventory_request *ret_request)
+{
+    struct cursor cursor = cursor_of(message);
+    uint8_t kind = 0;
+
+    return message.size <= INVENTORY_REQUEST_SIZE_MAX &&
+                   cursor_u8(&cursor, &kind) == 0 && kind == REQUEST &&
+                   cursor_u64(&cursor, &ret_request->ticket) == 0 &&
+                   cursor_u64(&cursor, &ret_request->takeover) == 0 &&
+                   cursor_u64(&cursor, &ret_request->digest) == 0 &&
+                   cursor_take(&cursor, cursor_left(&cursor),
+                               &ret_request->after) == 0
+               ? 0
+               : ERR_MALFORMED;
+}
+
+/* Each step is the finalizer of SplitMix64, a bijection: records that differ in
+ * one field never have the same hash. */
+static uint64_t hash_of(const struct state_replica *record)
+{
+    const uint64_t fields[] = {
+        4U + (record->has_version ? 2U : 0U) + (record->has_value ? 1U : 0U),
+        record->promised, record->promised_ballot,
+        /* As in the answer to a read. */
+        record->home > record->stamp.home ? record->home : record->stamp.home,
+        record->stamp.home, record->stamp.version.epoch,
+        record->stamp.version.seq, record->stamp.ballot,
+        (uint64_t)record->crc << 32 | record->size};
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
+        hash ^= fields[i];
+        hash = (hash ^ (hash >> 30)) * UINT64_C(0xbf58476d1ce4e5b9);
+        hash = (hash ^ (hash >> 27)) * UINT64_C(0x94d049bb133111eb);
+        hash ^= hash >> 31;
+    }
+    return hash;
+}
+
+void inventory_begin(struct buf *buf, uint64_t ticket)
+{
+    buf_put_u8(buf, ANSWER);
+    buf_put_u8(buf, INVENTORY_FAILED);
+    buf_put_u64(buf, ticket);
+}
+
+void inventory_put(struct buf *buf, struct bytes id,
+                   const struct state_replica *record)
+{
+    buf_put_u8(buf, (uint8_t)id.size);
+    buf_put_bytes(buf, id);
+    buf_put_u32(buf, record == NULL ? 0 : record->size);
+    buf_put_u64(buf, record == NULL ? 0 : hash_of(record));
+}
+
+uint64_t inventory_digest(const struct inventory *inventory)
+{
+    const uint64_t seed[2] = {inventory->ticket, inventory->status};
+
+    return map_hash(seed, inventory->entries) | 1U;
+}
+
+static bool decode_head(struct bytes message, struct inventory *ret_inventory)
+{
+    struct cursor cursor = cursor_of(message);
+    uint8_t kind = 0;
+    uint8_t status = 0;
+
+    if (message.size > INVENTORY_SIZE_MAX || cursor_u8(&cursor, &kind) != 0 ||
+        kind != ANSWER || cursor_u8(&cursor, &status) != 0 ||
+        status > INVENTORY_FAILED) {
+        return false;
+    }
+    ret_inventory->status = (enum inventory_status)status;
+    return cursor_u64(&cursor, &ret_inventory->ticket) == 0 &&
+           cursor_take(&cursor, cursor_left(&cursor),
+                       &ret_inventory->entries) == 0;
+}
+
+void inventory_end(struct buf *buf, enum inventory_status status,
+                   uint64_t digest)
+{
+    struct inventory inventory = {0};
+
+    if (buf_error(buf) != 0 || !decode_head(buf_bytes(buf), &inventory)) {
+        return;
+    }
+    inventory.status = status;
+    if (digest != 0 && inventory_digest(&inventory) == digest) {
+        status = INVENTORY_SAME;
+    }
+    if (status >= INVENTORY_SAME) {
+        buf_truncate(buf, HEAD_SIZE);
+    }
+    buf->data[STATUS_AT] = (uint8_t)status;
+}
+
+bool inventory_next(struct inventory *inventory,
+                    struct inventory_entry *ret_entry)
+{
+    struct cursor cursor = cursor_of(inventory->entries);
+    uint8_t size = 0;
+
+    return cursor_u8(&cursor, &size) == 0 &&
+           cursor_take(&cursor, size, &ret_entry->id) == 0 &&
+           cursor_u32(&cursor, &ret_entry->size) == 0 &&
+           cursor_u64(&cursor, &ret_entry->hash) == 0 &&
+           cursor_take(&cursor, cursor_left(&cursor), &inventory->entries) == 0;
+}
+
+int inventory_decode(struct bytes message, struct inventory *ret_inventory)
+{
+    struct inventory_entry entry = {0};
+    struct bytes last = {0};
+    struct inventory rest;
+
+    if (!decode_head(message, ret_inventory)) {
+        return ERR_MALFORMED;
+    }
+    rest = *ret_inventory;
+    while (inventory_next(&rest, &entry)) {
+        if (bytes_compare(entry.id, last) <= 0) {
+            return ERR_MALFORMED;
+        }
+        last = entry.id;
+    }
+    return rest.entries.size == 0 &&
+                   (last.size > 0 || rest.status != INVENTORY_MORE)
+               ? 0
+               : ERR_MALFORMED;
+}
