@@ -86,6 +86,16 @@ static void note_repair(struct catch_up *up, size_t size)
                                     REPAIR_BYTES_MAX / (up->big_size + 1));
 }
 
+/* A seal that finds its result on a majority writes nothing, but may have got
+ * the promise of a replica that lacks it. Only a move overrides that promise.
+ */
+static bool refuses_repair(const struct state_replica *own,
+                           struct state_version wanted)
+{
+    return own->promised > wanted.epoch ||
+           (own->promised == wanted.epoch && wanted.seq == 0);
+}
+
 /* A completion must not start an operation, so the next step is queued. */
 static void answered(struct node *node, struct states_task *task,
                      const struct state_completion *done)
@@ -108,6 +118,9 @@ static void answered(struct node *node, struct states_task *task,
         return;
     }
     if (check->step == STEP_VERIFY) {
+        if (refuses_repair(done->record, check->wanted.version)) {
+            (void)damaged_tell(node, check->key);
+        }
         finish(up, check, false);
         return;
     }

@@ -26,8 +26,7 @@ void damaged_note(struct damaged *damaged, struct bytes id, bool is_value)
     (void)pthread_mutex_unlock(&damaged->lock);
 }
 
-/* Tells the leader, once there is one. Returns whether it was told. */
-static bool tell(struct node *node, struct bytes id)
+bool damaged_tell(struct node *node, struct bytes id)
 {
     const struct member *leader =
         members_by_id(&node->members, consensus_leader(node));
@@ -64,7 +63,7 @@ static bool handle(struct node *node, const struct damaged *damaged, size_t i)
     struct bytes id = bytes_of(damaged->ids[i], damaged->sizes[i]);
 
     if (!damaged->is_value[i]) {
-        return tell(node, id);
+        return damaged_tell(node, id);
     }
     states_repair(node, id); /* after a failure the next scrub finds it */
     return node->is_ready;

@@ -229,6 +229,8 @@ void survivors_forget(struct node *node);
 extern const struct handler survivors_handlers[];
 
 void damaged_note(struct damaged *damaged, struct bytes id, bool is_value);
+/* Asks the leader to copy a state again. False: there is no leader. */
+bool damaged_tell(struct node *node, struct bytes id);
 void damaged_tick(struct node *node);
 int damaged_receive(struct node *node, struct link *link, struct bytes message,
                     struct blob *shared) MUST_USE;
