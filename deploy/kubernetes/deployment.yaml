@@ -29,6 +29,9 @@ metadata:
   name: app
 spec:
   replicas: 3
+  # A new pod is ready when the states are copied (docs/operations/rolling-deployments.md).
+  progressDeadlineSeconds: 7200
+  # One pod at a time, and no preStop hook: only one voter can leave without a full copy.
   strategy:
     rollingUpdate:
       maxSurge: 1

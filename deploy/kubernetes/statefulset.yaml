@@ -77,6 +77,9 @@ spec:
             # The default data directory is below this one.
             - name: XDG_DATA_HOME
               value: "/data"
+            # The volumes keep the states, so a new pod need not wait for a copy.
+            - name: QUORATE_AWAIT_REPLICAS
+              value: "false"
             # The first start creates nothing before three nodes are connected.
             - name: QUORATE_CLUSTER_SIZE
               value: "3"

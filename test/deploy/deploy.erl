@@ -38,6 +38,7 @@ options() ->
     Nodes = number("NODES", case IsFull of true -> 25; false -> 5 end),
     #{seed => Seed, is_full => IsFull, nodes => Nodes,
       states => number("STATES", case IsFull of true -> 10000; false -> 60 end),
+      sleepers => [number("SLEEPERS", 0), number("SIZE", 100)],
       is_shipped => number("SHIPPED", Seed rem 2) =:= 1,
       %% Old and new pods run side by side.
       hosts => lists:seq(1, max(2 * Nodes, ?HOSTS_MIN))}.
@@ -74,6 +75,11 @@ run(#{seed := Seed, states := States, is_shipped := IsShipped} = Options) ->
     [Pod | _] = deploy_platform:pods(Platform),
     %% The ledger compares each answer with the last acknowledged write.
     States = length(deploy_pod:call(Pod, deploy_app, read_all, [States])),
+    [Sleepers, Size] = maps:get(sleepers, Options),
+    Lost = deploy_pod:call(Pod, deploy_sleepers, count_lost, [Sleepers, Size]),
+    _ = Sleepers > 0 andalso
+        chaos_log:say("~b of ~b sleeping states of ~b bytes are lost", [Lost, Sleepers, Size]),
+    _ = Lost =:= 0 orelse throw({lost_states, Lost}),
     %% Else the pods would write to their disks while these are being removed.
     _ = lists:foldl(fun deploy_platform:kill/2, Platform, deploy_platform:pods(Platform)),
     check().
@@ -100,12 +106,15 @@ check() ->
 bootstrap(#{states := States, hosts := Hosts, is_full := IsFull, is_shipped := IsShipped} =
               Options) ->
     %% Small runs don't wait a minute for a lost voter, and allow for a busy machine.
-    Settings = [{settings, #{replace_after_ms => 8000, replace_well_ms => 2000}} || not IsFull],
+    Settings = [{settings, #{replace_after_ms => 8000, replace_well_ms => 2000}} || not IsFull]
+        ++ [{stop_timeout, Ms} || Ms <- [number("STOP_TIMEOUT", 0)], Ms > 0],
     Later = [{bootstrap_wait, 30000} || not IsFull],
     Env = [{"DEPLOY_STATES", integer_to_list(States)} | [Pair || IsShipped, Pair <- shipped()]],
     New = deploy_platform:new(Options#{net => #{name => "deploy", hosts => Hosts},
                                        settings => Settings, env => Env}),
     Three = deploy_platform:await_whole((deploy_platform:scale(3, New))#{states := 0}),
+    ok = deploy_pod:call(hd(deploy_platform:pods(Three)), deploy_sleepers, fill,
+                         maps:get(sleepers, Options)),
     _ = deploy_pod:call(hd(deploy_platform:pods(Three)), deploy_app, fill, [States]),
     ok = file:write_file(work("filled"), <<>>),
     deploy_platform:await_whole(Three#{states := States, settings := Later ++ Settings,

@@ -23,7 +23,8 @@ boot() ->
 -spec start(application:start_type(), term()) -> {ok, pid()}.
 start(_, _) ->
     {ok, proc_lib:spawn_link(fun() ->
-        _ = spawn_link(fun() -> call_forever(list_to_integer(os:getenv("DEPLOY_STATES"))) end),
+        _ = [spawn_link(fun() -> call_forever(list_to_integer(os:getenv("DEPLOY_STATES"))) end)
+             || _ <- lists:seq(1, list_to_integer(os:getenv("WRITERS", "1")))],
         ok = timer:sleep(list_to_integer(os:getenv("DISCOVERY_MS", "500"))),
         discover_forever()
     end)}.

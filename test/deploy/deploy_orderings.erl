@@ -13,12 +13,23 @@
 -spec all() -> [atom()].
 all() ->
     [rolling, blue_green, one_container, stateful_set, scale, scale_to_zero, visitors,
-     slow_shutdown, sigkill, crash_in_handover, large_blue_green, large_to_zero].
+     slow_shutdown, sigkill, crash_in_handover, large_blue_green, large_to_zero,
+     overlapping].
 
 -spec run(atom(), deploy_platform:platform()) -> deploy_platform:platform().
 %% With a surge of one: the next pod starts while an old pod terminates.
 run(rolling, Platform) ->
     reap([0], roll(shuffle(pods(Platform)), Platform));
+%% The same, with times. The disk of an old pod is deleted when it exits.
+run(overlapping, Platform) ->
+    {Watchers, Rolled} = lists:mapfoldl(fun(Old, P) ->
+        {Us, Ready} = timer:tc(fun() -> await_ready(add(1, P)) end),
+        chaos_log:say("a new pod is ready after ~b ms", [Us div 1000]),
+        Leaving = terminate([Old], Ready),
+        {erpc:send_request(node(), fun() -> watch_exit(Old) end), Leaving}
+    end, Platform, shuffle(pods(Platform))),
+    lists:foreach(fun erpc:receive_response/1, Watchers),
+    reap([0], Rolled);
 run(blue_green, Platform) ->
     remove(pods(Platform), await_ready(add(length(pods(Platform)), Platform)));
 %% The members of two new pods crash while the old pods hand over.
@@ -74,6 +85,11 @@ with_most_pods(Ordering, #{nodes := Most} = Platform) ->
 
 roll(Old, Platform) ->
     lists:foldl(fun(Pod, P) -> terminate([Pod], await_ready(add(1, P))) end, Platform, Old).
+
+watch_exit(#{disk := Disk} = Pod) ->
+    {Us, Status} = timer:tc(fun() -> deploy_pod:await_exit(Pod) end),
+    chaos_log:say("an old pod exits with ~p, ~b ms after SIGTERM", [Status, Us div 1000]),
+    ok = file:del_dir_r(filename:join(os:getenv("DEPLOY_WORK"), Disk)).
 
 set_stop_ms(Ms, Platform) ->
     lists:foreach(fun(Pod) -> ok = deploy_pod:call(Pod, deploy_app, set_stop_ms, [Ms]) end,

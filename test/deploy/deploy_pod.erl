@@ -98,7 +98,11 @@ keep(Port, Pod) ->
              end,
     ok = await_empty(Pod),
     _ = erlang:disconnect_node(maps:get(node, Pod)),
-    receive {await_exit, From} -> From ! {self(), Status} end.
+    tell_exit(Status).
+
+tell_exit(Status) ->
+    receive {await_exit, From} -> From ! {self(), Status} end,
+    tell_exit(Status).
 
 await_empty(Pod) ->
     true = test_cluster:await("the pod's processes to exit", fun() -> os_pids(Pod) =:= [] end,

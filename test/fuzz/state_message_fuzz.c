@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Targets: state_message_decode, state_message_encode, state_replica_decide,
- * state_replica_answer, state_replica_forget, state_receive.
+ * state_replica_answer, state_replica_forget, state_receive, inventory_decode,
+ * inventory_decode_request.
  *
  * The input is messages, each behind a 16-bit length, that one replica and one
  * coordinator get in order. What decodes must encode to the same bytes; a
@@ -12,6 +13,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "state/coordinator.h"
+#include "state/inventory.h"
 #include "state/message.h"
 #include "state/replica.h"
 
@@ -68,6 +70,10 @@ static void serve(struct state_replica *replica,
     struct state_decision decision;
 
     state_replica_decide(replica, request, &decision);
+    if (request->is_copy) { /* no member takes one from a peer */
+        check_answer(request, &decision);
+        return;
+    }
     ensure(decision.next.promised >= before.promised);
     if (decision.next.promised == before.promised) {
         ensure(decision.next.promised_ballot >= before.promised_ballot);
@@ -109,6 +115,23 @@ static void receive(struct state_table *table, const uint64_t *first_ticket,
 
         ensure(state_message_decode(effects->sends[i].message, &sent) == 0);
         ensure(state_kind_is_request(sent.kind));
+    }
+}
+
+static void check_inventory(struct bytes message)
+{
+    struct inventory_request request;
+    struct inventory_entry entry;
+    struct inventory inventory;
+
+    if (inventory_decode_request(message, &request) == 0) {
+        ensure(request.after.size <= STATE_ID_SIZE_MAX);
+    }
+    if (inventory_decode(message, &inventory) == 0) {
+        while (inventory_next(&inventory, &entry)) {
+            ensure(entry.id.size > 0);
+        }
+        ensure(inventory.entries.size == 0);
     }
 }
 
@@ -160,6 +183,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                 serve(&replica, &message);
             }
         }
+        check_inventory(bytes);
         receive(table, &first_ticket, bytes, &effects);
     }
     ensure(state_tick(table, 1000, &effects) == 0);

@@ -405,6 +405,24 @@ static void always_odd_and_by_a_majority(void **state)
     }
 }
 
+static void the_standby_with_the_copy_gets_the_next_vote(void **state)
+{
+    struct cluster c;
+
+    (void)state;
+    given(&c, 3, 2, 0, 3);
+    c.input.settings.patience_ms = PATIENCE_MS;
+    c.members[2].is_stopping = true;
+    c.members[2].is_leaving = true;
+    c.members[4].since_ms = 1;
+    c.members[4].copy_rank = 1;
+    expect(&c, "leave 3 5: 1 2 5 / 4 3");
+    c.members[4].has_log = false;
+    expect(&c, "none");
+    c.members[2].stopping_ms = PATIENCE_MS;
+    expect(&c, "leave 3 4: 1 2 4 / 5 3");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -419,6 +437,7 @@ int main(void)
         cmocka_unit_test(a_member_that_has_left_is_not_waited_for),
         cmocka_unit_test(stopping_standbys_make_room_for_a_successor),
         cmocka_unit_test(a_lost_learner_stays_while_a_state_names_it),
+        cmocka_unit_test(the_standby_with_the_copy_gets_the_next_vote),
         cmocka_unit_test(seven_learners_are_enough),
         cmocka_unit_test(always_odd_and_by_a_majority),
     };

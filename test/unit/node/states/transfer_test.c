@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * Copies of records between members, and what keeps them apart from replicas.
+ */
+#include "node/states/internal.h"
+#include "unit/node/fixture.h"
+
+enum { PENDING = 12345 };
+
+static int outcome;
+static struct state_replica found;
+
+static struct home home_of(const struct node *node)
+{
+    struct home home = {0};
+
+    (void)registry_find_home(&node->machine.registry, bytes_of("a", 1), &home);
+    return home;
+}
+
+static void answered(struct node *node, struct states_task *task,
+                     const struct state_completion *done)
+{
+    (void)node;
+    (void)task;
+    outcome = done->rv;
+    found = *done->record;
+}
+
+static struct state_replica record_at(struct fixture *f, struct node *node)
+{
+    static struct states_task task = {.done = answered};
+    const struct state_request read = {.type = STATE_READ,
+                                       .id = bytes_of("a", 1),
+                                       .has_task = true,
+                                       .home = STATE_HOME_ANY,
+                                       .replicas = {node->self->id},
+                                       .replica_count = 1,
+                                       .deadline_ms = UINT64_MAX,
+                                       .user = (uintptr_t)&task};
+
+    outcome = PENDING;
+    assert_ok(states_start(node, &read));
+    await(f, outcome != PENDING);
+    assert_ok(outcome);
+    return found;
+}
+
+/* As from this member's coordinator; or past all checks of the log. */
+static int submit(struct node *node, struct state_message request,
+                  bool is_checked)
+{
+    struct buf message;
+    int rv;
+
+    request.id = bytes_of("a", 1);
+    request.birth = home_of(node).birth;
+    buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
+    assert_ok(state_message_encode(&request, &message));
+    rv = is_checked ? replica_submit(node, node->self->id, buf_bytes(&message),
+                                     bytes_of(NULL, 0), NULL)
+                    : state_db_submit(node->states->db, node->self->id,
+                                      buf_bytes(&message));
+    buf_close(&message);
+    return rv;
+}
+
+static struct state_message promise_of(uint64_t epoch, uint64_t ballot)
+{
+    return (struct state_message){
+        .kind = STATE_KIND_PROMISE,
+        .stamp = {.version.epoch = epoch, .ballot = ballot}};
+}
+
+/* Creates the sandbox "a", without a state. Returns its epoch. */
+static uint64_t given_sandbox(struct fixture *f, const char *options)
+{
+    uint64_t epoch;
+
+    fixture_keep_leases(f);
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        fixture_start(f, i);
+    }
+    await(f, f->node->machine.version >= COMMAND_VERSION_5);
+    epoch =
+        number_of(worker_create(f, fixture_worker(f, 0, "w@127.0.0.1", "[]"),
+                                "a", options),
+                  "epoch");
+    for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
+        await(f, f->members[i].node->is_ready &&
+                     home_of(f->members[i].node).count > 0);
+    }
+    return epoch;
+}
+
+static struct node *find_member(struct fixture *f, bool is_replica)
+{
+    struct home home = home_of(f->node);
+    size_t i = 0;
+
+    while (home_has(&home, f->members[i].node->self->id) != is_replica) {
+        i++;
+    }
+    return f->members[i].node;
+}
+
+static bool wants_all(const struct node *node, const struct home *home)
+{
+    (void)node;
+    (void)home;
+    return true;
+}
+
+static void transferred(struct node *node, int rv)
+{
+    (void)node;
+    outcome = rv;
+}
+
+static int transfer(struct fixture *f, struct node *node, uint64_t source)
+{
+    outcome = PENDING;
+    transfer_begin(node, (struct transfer_job){.source = source,
+                                               .wants = wants_all,
+                                               .done = transferred});
+    await(f, outcome != PENDING);
+    return outcome;
+}
+
+static void promises_are_copied_once_and_deleted_again(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{rf => 1}");
+    struct node *replica = find_member(f, true);
+    struct node *other = find_member(f, false);
+
+    assert_ok(submit(replica, promise_of(epoch, UINT64_MAX), true));
+    assert_ok(transfer(f, other, replica->self->id));
+    assert_ok(transfer(f, other, replica->self->id));
+    assert_int_equal(other->states->transfer.copied, 1);
+    assert_int_equal(record_at(f, other).promised_ballot, UINT64_MAX);
+    assert_ok(transfer(f, other, 0));
+    assert_int_equal(record_at(f, other).promised, 0);
+}
+
+static void a_copy_never_replaces_a_replica(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{rf => 1}");
+    uint64_t unknown = epoch + 1000000;
+    struct node *replica = find_member(f, true);
+    struct node *other = find_member(f, false);
+    struct state_message request = {.kind = STATE_KIND_WRITE, .is_copy = true};
+
+    assert_ok(submit(replica, promise_of(epoch, 1), true));
+    assert_err(submit(replica, request, true), ERR_MALFORMED);
+    assert_ok(transfer(f, replica, other->self->id));
+    assert_int_equal(record_at(f, replica).promised, epoch);
+    /* It is the replica of a later sandbox, which its log lacks. */
+    assert_ok(submit(other, promise_of(unknown, 1), false));
+    assert_err(transfer(f, other, replica->self->id), ERR_BUSY);
+    assert_int_equal(record_at(f, other).promised, unknown);
+    /* The same after a move. */
+    assert_ok(submit(other, request, false));
+    request = promise_of(epoch, 7);
+    request.stamp.home = unknown;
+    assert_ok(submit(other, request, true));
+    assert_err(transfer(f, other, replica->self->id), ERR_BUSY);
+    assert_int_equal(record_at(f, other).promised_ballot, 7);
+}
+
+static void only_a_replica_that_is_not_frozen_promises(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t later = given_sandbox(f, "#{rf => 1}") + 1;
+    struct node *replica = find_member(f, true);
+    struct node *other = find_member(f, false);
+
+    assert_ok(submit(other, promise_of(later, 1), true));
+    assert_int_equal(record_at(f, other).promised, 0);
+    replica->machine.takeover.from = replica->self->id;
+    assert_ok(submit(replica, promise_of(later, 1), true));
+    replica->machine.takeover.from = 0;
+    assert_true(record_at(f, replica).promised < later);
+}
+
+static void the_leader_cancels_a_takeover_without_a_successor(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t later = given_sandbox(f, "#{rf => 1}") + 1;
+    struct node *replica = find_member(f, true);
+    const struct command begin = {
+        .type = COMMAND_TAKE_OVER,
+        .takeover = {replica->self->id, 99, TAKEOVER_BEGIN}};
+
+    consensus_submit(fixture_leader(f), &begin);
+    await(f, replica->machine.takeover.cancelled == replica->self->id);
+    assert_ok(submit(replica, promise_of(later, 1), true));
+    assert_int_equal(record_at(f, replica).promised, later);
+}
+
+/* It has missed a seal. A repetition of that seal got its promise, found the
+ * version on the majority, and wrote nothing. */
+static void a_replica_that_has_promised_more_catches_up(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t epoch = given_sandbox(f, "#{}");
+    struct state_message seal = promise_of(epoch, UINT64_MAX - 1);
+    struct node *stale = f->members[2].node;
+
+    assert_ok(submit(stale, promise_of(epoch, UINT64_MAX), true));
+    seal.kind = STATE_KIND_WRITE;
+    seal.has_version = true;
+    for (size_t i = 0; i < 2; i++) {
+        assert_ok(submit(f->members[i].node, seal, true));
+        assert_true(record_at(f, f->members[i].node).has_version);
+    }
+    catch_up_again(stale);
+    await(f, states_lag(stale, stale->self).count == 0);
+    assert_true(record_at(f, stale).has_version);
+}
+
+int main(void)
+{
+#define TEST(name) \
+    cmocka_unit_test_setup_teardown(name, fixture_three, fixture_close)
+    const struct CMUnitTest tests[] = {
+        TEST(promises_are_copied_once_and_deleted_again),
+        TEST(a_copy_never_replaces_a_replica),
+        TEST(only_a_replica_that_is_not_frozen_promises),
+        TEST(the_leader_cancels_a_takeover_without_a_successor),
+        TEST(a_replica_that_has_promised_more_catches_up),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
