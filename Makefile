@@ -324,6 +324,9 @@ install: $(if $(wildcard priv/quorate),,all)
 	$(Q)mkdir -p '$(TO)/lib/systemd/system' '$(TO)/share/man/man1'
 	$(Q)sed 's|@BINDIR@|$(PREFIX)/bin|' packaging/quorate.service.in \
 	    >'$(TO)/lib/systemd/system/quorate.service'
+	$(Q)for unit in deploy/systemd/*; do \
+	    sed 's|^ExecStart=|&$(PREFIX)/bin/|' "$$unit" \
+	        >'$(TO)/lib/systemd/system/'"$${unit##*/}" || exit 1; done
 	$(Q)packaging/manual.sh priv/quorate >'$(TO)/share/man/man1/quorate.1'
 deb: deps-package all
 	$(Q)packaging/deb.sh

@@ -121,7 +121,7 @@ defmodule Quorate.MixProject do
       build_tools: ["rebar3", "mix"],
       files:
         ~w(erl c_src priv packaging Makefile .ci rebar.config mix.exs) ++
-          ~w(docs README.md CHANGELOG.md usage-rules.md LICENSE),
+          ~w(deploy docs README.md CHANGELOG.md usage-rules.md LICENSE),
       exclude_patterns: ["priv/quorate", "priv/quorate-keeper"]
     ]
   end

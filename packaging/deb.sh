@@ -11,7 +11,7 @@ version=$(priv/quorate version | sed -n '1s/^quorate //p')
 
 rm -rf "$top/_build/deb"
 mkdir -p "$stage"
-for entry in .ci Makefile README.md _build c_src erl packaging priv; do
+for entry in .ci Makefile README.md _build c_src deploy erl packaging priv; do
     ln -s "$top/$entry" "$stage/$entry"
 done
 cp -r packaging/debian "$stage/debian"

@@ -80,11 +80,9 @@ run_unit(Config, Unit) ->
     {ok, Text} = file:read_file(filename:join([quorate_ct:top(), "deploy/systemd", Unit])),
     {match, Lines} = re:run(Text, "^ExecStart=quorate (.*)$",
                             [global, multiline, {capture, all_but_first, list}]),
-    Empty = filename:join(work(Config), "empty.conf"),
-    ok = file:write_file(Empty, <<>>),
     Values = #{"${BACKUP_URL}" => ?config(url, Config),
                "${BACKUP_KEY_FILE}" => ?config(key, Config),
-               "/etc/quorate/quorate.conf" => Empty, "${CACHE_DIRECTORY}" => work(Config)},
+               "${CACHE_DIRECTORY}" => work(Config)},
     [?assertMatch({0, _, _}, run(Config, [maps:get(Word, Values, Word)
                                           || Word <- string:lexemes(Line, " ")]))
      || [Line] <- Lines].

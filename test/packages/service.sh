@@ -4,7 +4,7 @@
 # Runs as root in a system of its own (`boot`). The last line is `service: done`.
 set -euo pipefail
 export HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive
-trap 'journalctl --no-pager -u quorate | tail -n 30' ERR
+trap 'journalctl --no-pager -u "quorate*" | tail -n 30' ERR
 
 await() { # WHAT COMMAND...
     local what=$1 tries=0
@@ -32,6 +32,22 @@ systemctl restart quorate
 await 'a quorum' has_quorum
 [ "$(stat -c '%U %a' /var/lib/quorate)" = 'quorate 700' ]
 systemctl reload quorate
+
+# The units for backups need no file of settings, as beside an embedded member.
+[ "$(systemctl is-enabled quorate-backup.timer)" = disabled ]
+install -d -o quorate /var/backups/quorate
+quorate cookie new --file /etc/quorate/backup.key
+chown quorate: /etc/quorate/backup.key
+cat >/etc/quorate/backup.env <<END
+BACKUP_URL=/var/backups/quorate
+BACKUP_KEY_FILE=/etc/quorate/backup.key
+QUORATE_TARGET=quorate@127.0.0.1=127.0.0.1:4370
+QUORATE_COOKIE_FILE=/etc/quorate/cookie
+END
+mv /etc/quorate/quorate.conf /etc/quorate/away
+systemctl start quorate-backup
+systemctl start quorate-drill
+mv /etc/quorate/away /etc/quorate/quorate.conf
 
 # A worker of another user that hangs is ended by the member, which takes the
 # capability that its unit leaves it.
