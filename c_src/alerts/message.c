@@ -40,15 +40,61 @@ static bool is_taken(const struct alert_labels *labels, struct bytes name)
            bytes_is(name, "node");
 }
 
+static struct bytes value_of(struct bytes pair)
+{
+    return text_trimmed(
+        text_from(pair, size_min(text_find(pair, "=") + 1, pair.size)));
+}
+
+/* As text_next_part(), but a value in quotes may contain commas. */
+static bool next_label(struct bytes *rest, struct bytes *ret_pair)
+{
+    const struct cursor all = cursor_of(*rest);
+    const uint8_t *closing;
+    struct bytes value;
+
+    if (!text_next_part(rest, ret_pair)) {
+        return false;
+    }
+    value = value_of(*ret_pair);
+    if (value.size == 0 || text_find(value, "\"'") > 0) {
+        return true;
+    }
+    closing = memchr(value.data + 1, value.data[0],
+                     (size_t)(all.end - value.data) - 1);
+    if (closing != NULL) {
+        *rest = bytes_of(closing, (size_t)(all.end - closing));
+        *rest = text_from(*rest, text_find(*rest, ","));
+        *ret_pair = text_trimmed(
+            bytes_of(ret_pair->data, (size_t)(rest->data - ret_pair->data)));
+    }
+    return true;
+}
+
+/* Quotes may enclose the value, as in Prometheus, but there are no escapes. */
+static bool has_wrong_quotes(struct bytes value)
+{
+    const struct bytes inner = text_unquoted(value);
+    struct buf no_text;
+
+    buf_init(&no_text, 0);
+    return inner.size < value.size
+               ? memchr(inner.data, value.data[0], inner.size) != NULL
+               : text_check(value, &no_text) != 0;
+}
+
 /* Returns what is wrong with NAME=VALUE, or NULL. */
 static const char *add_label(struct alert_labels *labels, struct bytes pair)
 {
-    const uint8_t *sign = memchr(pair.data, '=', pair.size);
-    size_t size = sign == NULL ? pair.size : (size_t)(sign - pair.data);
-    struct bytes name = text_trimmed(bytes_of(pair.data, size));
+    struct bytes name = text_trimmed(bytes_of(pair.data, text_find(pair, "=")));
+    struct bytes value = text_unquoted(value_of(pair));
 
-    if (size + 1 >= pair.size) {
+    if (value.size == 0) {
         return "is not of the form NAME=VALUE";
+    }
+    if (has_wrong_quotes(value_of(pair))) {
+        return "has unmatched or typographic quotes; write "
+               "NAME=VALUE,NAME=VALUE";
     }
     if (!is_label_name(name)) {
         return "has an invalid name; use letters, digits and _";
@@ -60,8 +106,7 @@ static const char *add_label(struct alert_labels *labels, struct bytes pair)
         return "is one too many; at most 8 labels are allowed";
     }
     labels->names[labels->count] = name;
-    labels->values[labels->count++] =
-        text_trimmed(bytes_of(pair.data + size + 1, pair.size - size - 1));
+    labels->values[labels->count++] = value;
     return NULL;
 }
 
@@ -71,7 +116,7 @@ int alert_labels_parse(struct bytes text, struct alert_labels *ret_labels,
     struct alert_labels labels = {.count = 0};
     struct bytes pair;
 
-    while (text_next_part(&text, &pair)) {
+    while (next_label(&text, &pair)) {
         const char *problem = add_label(&labels, pair);
 
         if (problem != NULL) {

@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "cli/commands.h"
+#include "cli/durations.h"
 #include "cli/member.h"
 #include "cli/render.h"
 #include "cli/tables.h"
@@ -20,6 +21,7 @@ void client_tell_failure(const struct options *options, enum cli_exit code,
 {
     const struct options_target *target = &options->target;
     const char *advice = "is it running? see `quorate help start`";
+    char longer[96];
 
     if (code == CLI_EXIT_CONFIG) {
         (void)fprintf(stderr, "quorate: %.*s\n", (int)why.size,
@@ -27,7 +29,10 @@ void client_tell_failure(const struct options *options, enum cli_exit code,
         return;
     }
     if (code == CLI_EXIT_TEMPFAIL) {
-        advice = "try again, or with a longer --timeout";
+        (void)snprintf(longer, sizeof(longer),
+                       "try again, or with a longer --timeout than %s",
+                       duration_text(options->timeout_ms).text);
+        advice = longer;
     } else if (client_is_about_cookie(why)) {
         advice = "give the member's cookie with --cookie-file";
     }

@@ -128,7 +128,7 @@ static void put_time(struct buf *text, uint64_t time_ms)
     char line[64];
 
     if (gmtime_r(&seconds, &parts) != NULL &&
-        strftime(line, sizeof(line), "%Y-%m-%d %H:%M:%S", &parts) > 0) {
+        strftime(line, sizeof(line), "%Y-%m-%d %H:%M:%SZ", &parts) > 0) {
         buf_printf(text, "%s", line);
     }
 }

@@ -5,8 +5,9 @@
  * quote or a bracket. 'Single quotes' enclose a text without escapes. Anything
  * else is a text.
  *
- * A file is a JSON object, or has lines of `key = value`, as .env, .properties
- * and INI files do. Private to cli/. */
+ * A file is a JSON object, or has lines of `key = value`. The ending of its
+ * name says whether the rules of .env, INI, properties or TOML apply. With any
+ * other name, what these read differently is refused. Private to cli/. */
 #ifndef QUORATE_CLI_CONFIG_VALUES_H
 #define QUORATE_CLI_CONFIG_VALUES_H
 

@@ -6,6 +6,7 @@
 #include "cli/client.h"
 #include "cli/commands.h"
 #include "cli/deploy_show.h"
+#include "cli/durations.h"
 #include "cli/fields.h"
 #include "cli/render.h"
 #include "config/text.h"
@@ -314,8 +315,10 @@ static enum cli_exit await_result(const struct options *options,
         struct ask_reply next;
 
         if (loop_clock_us() / 1000 >= end_ms) {
-            (void)fprintf(stderr, "quorate: gave up waiting; the deployment "
-                                  "continues. Give a longer --timeout\n");
+            (void)fprintf(stderr,
+                          "quorate: gave up waiting; the deployment "
+                          "continues. Give a longer --timeout than %s\n",
+                          duration_text(options->timeout_ms).text);
             break;
         }
         tell_progress(status, last);

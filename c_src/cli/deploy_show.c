@@ -2,6 +2,7 @@
 #include "cli/deploy_show.h"
 
 #include "base/err.h"
+#include "cli/durations.h"
 #include "cli/fields.h"
 #include "cli/render.h"
 #include "config/text.h"
@@ -227,6 +228,20 @@ static void put_dropped(struct buf *text, struct bytes dropped)
                    : "their last states are discarded");
 }
 
+static void put_times(struct buf *text, struct bytes rules)
+{
+    if (deploy_field(rules, "progress_deadline").size > 0) {
+        buf_printf(
+            text,
+            LABEL "--min-healthy-time %s --healthy-deadline %s "
+                  "--progress-deadline %s\n",
+            "times",
+            duration_text(fields_number(rules, "min_healthy_time")).text,
+            duration_text(fields_number(rules, "healthy_deadline")).text,
+            duration_text(fields_number(rules, "progress_deadline")).text);
+    }
+}
+
 static int describe_status(struct buf *text, struct bytes status)
 {
     struct bytes counts = deploy_field(status, "sandboxes");
@@ -241,6 +256,7 @@ static int describe_status(struct buf *text, struct bytes status)
         buf_printf(text, "\n");
     }
     put_subject(text, status);
+    put_times(text, deploy_field(status, "options"));
     if (counts.size > 0) {
         buf_printf(text,
                    LABEL "%" PRIu64 " run, %" PRIu64 " are left, %" PRIu64

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The program `quorate`: a member, or a command that asks one. */
+#include "cli/durations.h"
 #include "cli/options.h"
 #include "cli/tables.h"
 #include "cli/variables.h"
@@ -50,5 +51,6 @@ int main(int argc, char *argv[])
                       "counts: %s\n",
                       options.overridden);
     }
+    durations_warn(&options);
     return cli_command(options.command)->run(&options);
 }

@@ -184,6 +184,7 @@ static int read_timeout(struct options *options,
             return ERR_BADARG;
         }
         options->timeout_ms *= SECOND_MS;
+        options->timeout_has_unit = true;
     }
     return 0;
 }

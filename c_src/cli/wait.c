@@ -3,6 +3,7 @@
  * member is asked again; a wrong cookie is an error. */
 #include "cli/client.h"
 #include "cli/commands.h"
+#include "cli/durations.h"
 #include "cli/fields.h"
 #include "command/command.h"
 #include "config/value.h"
@@ -204,9 +205,11 @@ int wait_run(const struct options *options)
         uint64_t now = now_ms();
 
         if (now + PAUSE_MS >= end_ms) {
-            (void)fprintf(stderr, "quorate: gave up waiting for %s: %.*s\n",
+            (void)fprintf(stderr,
+                          "quorate: gave up waiting for %s: %.*s (after %s)\n",
                           options->target.name, (int)reply.why.size,
-                          (const char *)reply.why.data);
+                          (const char *)reply.why.data,
+                          duration_text(options->timeout_ms).text);
             ask_reply_close(&reply);
             return CLI_EXIT_TEMPFAIL;
         }

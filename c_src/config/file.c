@@ -126,6 +126,11 @@ static int take_line(struct settings *settings, const struct place *place,
     if (rv != 0) {
         return rv;
     }
+    if (text_find_comment(line, ";") < line.size) {
+        put_place(error, place, line.data + text_find_comment(line, ";"));
+        buf_printf(error, "a comment begins with '#', not with ';'");
+        return ERR_MALFORMED;
+    }
     if (is_repeated(name, seen)) {
         put_place(error, place, name.data);
         value_put_quoted(error, name);

@@ -56,6 +56,64 @@ bool text_next_part(struct bytes *rest, struct bytes *ret_part)
     return false;
 }
 
+bool text_next_line(struct bytes *rest, struct bytes *ret_line)
+{
+    if (rest->size == 0) {
+        return false;
+    }
+    *ret_line = bytes_of(rest->data, text_find(*rest, "\r\n"));
+    *rest = text_from(*rest, ret_line->size);
+    *rest = text_from(*rest,
+                      text_begins(*rest, "\r\n") ? 2 : size_min(rest->size, 1));
+    return true;
+}
+
+struct bytes text_from(struct bytes text, size_t offset)
+{
+    return offset == 0 ? text
+                       : bytes_of(text.data + offset, text.size - offset);
+}
+
+static bool is_one_of(uint8_t byte, const char *characters)
+{
+    return byte != 0 && strchr(characters, byte) != NULL;
+}
+
+size_t text_find(struct bytes text, const char *characters)
+{
+    size_t i = 0;
+
+    while (i < text.size && !is_one_of(text.data[i], characters)) {
+        i++;
+    }
+    return i;
+}
+
+size_t text_find_comment(struct bytes text, const char *marks)
+{
+    for (size_t i = 1; i < text.size; i++) {
+        if (is_one_of(text.data[i], marks) &&
+            blank_at(bytes_of(text.data, i), true) > 0) {
+            return i;
+        }
+    }
+    return text.size;
+}
+
+bool text_begins(struct bytes text, const char *start)
+{
+    return bytes_is(bytes_of(text.data, size_min(text.size, strlen(start))),
+                    start);
+}
+
+struct bytes text_unquoted(struct bytes text)
+{
+    return text.size >= 2 && is_one_of(text.data[0], "\"'") &&
+                   text.data[text.size - 1] == text.data[0]
+               ? bytes_of(text.data + 1, text.size - 2)
+               : text;
+}
+
 /* --- Words ---------------------------------------------------------------- */
 
 static uint8_t small(uint8_t character)

@@ -21,6 +21,23 @@ struct bytes text_trimmed(struct bytes text);
  * ones. `rest` moves on. False: no more. */
 bool text_next_part(struct bytes *rest, struct bytes *ret_part);
 
+/* Returns the next line without its end: LF, CR LF or CR. False: no more. */
+bool text_next_line(struct bytes *rest, struct bytes *ret_line);
+
+/* Returns the text from an offset on, which is at most its size. */
+struct bytes text_from(struct bytes text, size_t offset);
+
+/* Returns the offset of the first of these characters, or the size. */
+size_t text_find(struct bytes text, const char *characters);
+
+/* The same for such a character after a blank, which begins a comment. */
+size_t text_find_comment(struct bytes text, const char *marks);
+
+bool text_begins(struct bytes text, const char *start);
+
+/* Returns the text without a pair of single or double quotes around it. */
+struct bytes text_unquoted(struct bytes text);
+
 /* Returns whether the text is this word, in upper or lower case. */
 bool text_is(struct bytes text, const char *word);
 

@@ -27,15 +27,10 @@ static bool is_letter(uint8_t character)
            (character >= 'A' && character <= 'Z');
 }
 
-/* Return the first `size` bytes of a text, and the rest. */
+/* Returns the first `size` bytes of a text. */
 static struct bytes head_of(struct bytes text, size_t size)
 {
     return bytes_of(text.data, size);
-}
-
-static struct bytes tail_of(struct bytes text, size_t size)
-{
-    return bytes_of(text.data + size, text.size - size);
 }
 
 static void copy_text(char *target, struct bytes text)
@@ -71,7 +66,7 @@ void value_put_quoted(struct buf *buf, struct bytes text)
 
     buf_put_u8(buf, '\'');
     while (size < text.size && size < QUOTED_SIZE_MAX) {
-        struct bytes rest = tail_of(text, size);
+        struct bytes rest = text_from(text, size);
         uint32_t character;
         size_t next = text_first_character(rest, &character);
 
@@ -148,7 +143,7 @@ static uint64_t take_unit(struct bytes *text, const struct unit *units)
     while (units->name != NULL && !text_is(head_of(*text, size), units->name)) {
         units++;
     }
-    *text = text_trimmed(tail_of(*text, size));
+    *text = text_trimmed(text_from(*text, size));
     return units->factor;
 }
 
@@ -166,13 +161,13 @@ static bool take_amount(struct bytes *text, const struct unit *units,
     if (digits == 0) {
         return false;
     }
-    *text = tail_of(*text, digits);
+    *text = text_from(*text, digits);
     if (text->size > 0 && text->data[0] == '.') {
-        digits = leading_number(tail_of(*text, 1), &fraction);
+        digits = leading_number(text_from(*text, 1), &fraction);
         if (digits == 0 || digits > FRACTION_DIGITS_MAX) {
             return false;
         }
-        *text = tail_of(*text, digits + 1);
+        *text = text_from(*text, digits + 1);
         for (; digits > 0; digits--) {
             divisor *= 10;
         }
@@ -247,10 +242,17 @@ static const struct unit time_units[] = {{"d", 86400 * SECOND_US},
                                          {"sec", SECOND_US},
                                          {"ms", 1000},
                                          {"us", 1},
+                                         {"day", 86400 * SECOND_US},
+                                         {"days", 86400 * SECOND_US},
+                                         {"hour", 3600 * SECOND_US},
+                                         {"hours", 3600 * SECOND_US},
+                                         {"minute", 60 * SECOND_US},
+                                         {"minutes", 60 * SECOND_US},
+                                         {"second", SECOND_US},
+                                         {"seconds", SECOND_US},
                                          {NULL, 0}};
 
-/* Appends a duration in the largest unit that makes it a whole number. */
-static void put_duration(struct buf *buf, uint64_t us)
+void value_put_duration(struct buf *buf, uint64_t us)
 {
     const struct unit *unit = time_units;
 
@@ -281,9 +283,9 @@ int value_duration(struct bytes text, enum value_time_unit unit, uint64_t min,
     }
     value_put_quoted(error, text);
     buf_printf(error, " is invalid; give a duration from ");
-    put_duration(error, min * unit_us);
+    value_put_duration(error, min * unit_us);
     buf_printf(error, " to ");
-    put_duration(error, max * unit_us);
+    value_put_duration(error, max * unit_us);
     buf_printf(error, " (units: %sms, s, m, h, d)",
                unit == VALUE_MS ? "" : "us, ");
     return ERR_BADARG;
@@ -363,7 +365,7 @@ int value_name(struct bytes text, char *ret_name, struct buf *error)
 
     if (text.size > SETTINGS_NAME_SIZE_MAX || at == text.size ||
         !is_word(head_of(text, at), "_-.") ||
-        !is_word(tail_of(text, at + 1), "_-.:")) {
+        !is_word(text_from(text, at + 1), "_-.:")) {
         return refuse(
             error, text,
             "is not a node name; give NAME@HOST, such as q1@127.0.0.1");
@@ -412,7 +414,7 @@ int value_address(struct bytes text, uint16_t port_min,
         !address_host(head_of(text, colon), &host)) {
         return refuse(error, text, advice);
     }
-    digits = tail_of(text, colon + 1);
+    digits = text_from(text, colon + 1);
     if (digits.size == 0 || leading_number(digits, &port) != digits.size) {
         return refuse(error, text, advice);
     }
@@ -444,7 +446,7 @@ int value_member(struct bytes text, struct settings_member *ret_member,
     if (rv != 0) {
         return rv;
     }
-    rv = value_address(tail_of(text, equals + 1), 1, &member.address, error);
+    rv = value_address(text_from(text, equals + 1), 1, &member.address, error);
     if (rv != 0) {
         return rv;
     }
@@ -468,7 +470,7 @@ static int split_rule(struct bytes text, char *ret_pattern,
         return refuse(error, text, advice);
     }
     copy_text(ret_pattern, pattern);
-    *ret_rest = tail_of(text, equals + 1);
+    *ret_rest = text_from(text, equals + 1);
     return 0;
 }
 

@@ -32,6 +32,9 @@ int value_duration(struct bytes text, enum value_time_unit unit, uint64_t min,
                    uint64_t max, uint64_t *ret_count,
                    struct buf *error) MUST_USE;
 
+/* Appends a duration in the largest unit that makes it a whole number. */
+void value_put_duration(struct buf *buf, uint64_t us);
+
 /* Parses a number of bytes, or a size such as "64GiB" or "1.5G". K, KB, Ki and
  * KiB all mean 1024, and so on. The result must be a multiple of 4096. */
 int value_size(struct bytes text, uint64_t min, uint64_t max,

@@ -492,6 +492,9 @@ little_traffic(Config) ->
     [First | _] = Ids = on(Old, fun() -> fill(checked, 4) end),
     ct_backup:refused(Context, Env, ["deploy", "start", "checked", "--blue-green", "--wait",
                                      "--min-healthy-time", "0"], {0, "nothing was tested"}),
+    {0, Shown, _} = ct_backup:run(Context, Env, ["deploy", "status", "checked"]),
+    ?assertNotEqual(nomatch, string:find(Shown, "--min-healthy-time 0s --healthy-deadline 5m "
+                                                "--progress-deadline 10m")),
     #{node := New} = ?config(new, Config),
     on(Old, fun() ->
         Is = fun(Status) ->

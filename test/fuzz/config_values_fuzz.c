@@ -64,6 +64,7 @@ static void check_and_close(struct config_values *values, int rv)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    static const char *const names[] = {"file", ".ini", ".properties", ".toml"};
     struct bytes input = bytes_of(data, size);
     struct config_values values;
 
@@ -74,7 +75,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     config_values_init(&values);
     check_and_close(&values,
                     config_values_add(&values, bytes_of_string("key"), input));
-    config_values_init(&values);
-    check_and_close(&values, config_values_add_file(&values, "file", input));
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        config_values_init(&values);
+        check_and_close(&values,
+                        config_values_add_file(&values, names[i], input));
+    }
     return 0;
 }

@@ -85,12 +85,36 @@ static void for_slack(void **state)
         "sent by q1@h\",\"mrkdwn\":false,\"unfurl_links\":false}");
 }
 
+static void quotes_are_not_part_of_a_label(void **state)
+{
+    struct alert_labels labels;
+    struct buf error;
+
+    (void)state;
+    buf_init(&error, 0);
+    assert_ok(alert_labels_parse(
+        bytes_of_string("a=\"prod\", b = 'x, y' ,c=it's"), &labels, &error));
+    assert_int_equal(labels.count, 3);
+    assert_true(bytes_is(labels.values[0], "prod"));
+    assert_true(bytes_is(labels.values[1], "x, y"));
+    assert_true(bytes_is(labels.values[2], "it's"));
+}
+
 static void wrong_labels_are_refused(void **state)
 {
-    static const char *const wrong[] = {
-        "env",     "env=",       "=a",
-        "1a=b",    "a-b=c",      "a@=c",
-        "a=1,a=2", "severity=x", "a=1,b=1,c=1,d=1,e=1,f=1,g=1,h=1,i=1"};
+    static const char *const wrong[] = {"a=\"b",
+                                        "a=\"\"",
+                                        "a=\"b\" c=\"d\"",
+                                        "a=\xe2\x80\x9cx\xe2\x80\x9d",
+                                        "env",
+                                        "env=",
+                                        "=a",
+                                        "1a=b",
+                                        "a-b=c",
+                                        "a@=c",
+                                        "a=1,a=2",
+                                        "severity=x",
+                                        "a=1,b=1,c=1,d=1,e=1,f=1,g=1,h=1,i=1"};
     struct alert_labels labels;
     struct buf error;
 
@@ -110,6 +134,7 @@ int main(void)
         cmocka_unit_test(for_alertmanager),
         cmocka_unit_test(for_webhooks),
         cmocka_unit_test(for_slack),
+        cmocka_unit_test(quotes_are_not_part_of_a_label),
         cmocka_unit_test(wrong_labels_are_refused),
     };
 

@@ -120,6 +120,58 @@ static void saved_files(void **state)
                 "[[\"a\",1]]");
 }
 
+static void each_format_has_its_own_rules(void **state)
+{
+    static const char *const rows[][3] = {
+        {"a.ini", "[s] ; c\nv = false ; until Monday", "[[\"s.v\",false]]"},
+        {"A.INI", "v = \"a ; b\" ; c", "[[\"v\",\"a ; b\"]]"},
+        {"a.ini", "v=80;443", "[[\"v\",\"80;443\"]]"},
+        {"a.ini", "v=false;c", "with a comment?"},
+        {"a.ini", "v = ; c", "a value or a comment"},
+        {"a.ini", "v=1234e56", "a number or a text"},
+        {"a.ini", "v=1_000", "[[\"v\",\"1_000\"]]"},
+        {".env.prod", "v=a ; b", "[[\"v\",\"a ; b\"]]"},
+        {"a.ini/f", "v=a ; b", "depends on the format"},
+        {"f", "v=1_000", "depends on the format"},
+        {"f", "v=a\\:b", "depends on the format"},
+        {"f", "v=\\u00E9", "depends on the format"},
+        {"f", "v=C:\\users", "[[\"v\",\"C:\\\\users\"]]"},
+        {"a.properties", "v=https\\://a\\:1", "[[\"v\",\"https://a:1\"]]"},
+        {"a.properties", "a\\:b : Caf\\u00E9 \\#1\\ ",
+         "[[\"a:b\",\"Café #1 \"]]"},
+        {"a.properties", "v=a,\\\r\n  b\\\\\nw:5\nx=",
+         "[[\"v\",\"a,b\\\\\"],[\"w\",5],[\"x\",\"\"]]"},
+        {"a.properties", "v=Issue #5", "no comment after"},
+        {"a.properties", "v=C:\\Users", "invalid escape"},
+        {"a.toml", "v = [1_000, +1, # c\r\n 0xf_f, 0o17, 0b11,\n]",
+         "[[\"v\",[1000,1,255,15,3]]]"},
+        {"a.toml", "[a . \"b\"] # c\n'c'.d = {x = '\\#', 1 = [true]}",
+         "[[\"a.b.c.d\",{\"x\":\"\\\\#\",\"1\":[true]}]]"},
+        {"a.toml", "v = 25e-1", "[[\"v\",2.5]]"},
+        {"a.toml", "v = 1979-05-27 07:32:00Z",
+         "[[\"v\",\"1979-05-27 07:32:00Z\"]]"},
+        {"a.toml", "a=[\n]\nv = inf", "a.toml:3: 'v': this is not a finite"},
+        {"a.toml", "v = 1__0", "not a finite"},
+        {"a.toml", "v = 1 ; c", "something follows"},
+        {"a.toml", "v = [1 2]", "a comma is missing"},
+        {"a.toml", "v = \"\"\"a\"\"\"", "multi-line"},
+        {"a.toml", "[[v]]", "arrays of tables"},
+        {"a.toml", "v = {a.b = 1}", "dotted keys"},
+        {"a.toml", "v =\nw=1", "value is missing"},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct config_values values;
+
+        config_values_init(&values);
+        assert_outcome(&values,
+                       config_values_add_file(&values, rows[i][0],
+                                              bytes_of_string(rows[i][1])),
+                       rows[i][2]);
+    }
+}
+
 static void a_truncated_object_is_an_error(void **state)
 {
     static const char whole[] =
@@ -142,6 +194,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(typed_values),
         cmocka_unit_test(saved_files),
+        cmocka_unit_test(each_format_has_its_own_rules),
         cmocka_unit_test(a_truncated_object_is_an_error),
     };
 

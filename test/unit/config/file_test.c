@@ -87,6 +87,12 @@ static void bad_value_is_an_error_at_the_value(void **state)
                    "q.conf:3:8: epmd: 'maybe' is invalid; give true or false");
 }
 
+static void comment_of_ini_files_is_refused(void **state)
+{
+    assert_refused(*state, "data_dir = /a ; new\n", ERR_MALFORMED,
+                   "q.conf:1:15: a comment begins with '#', not with ';'");
+}
+
 static void line_without_equals_is_refused(void **state)
 {
     assert_refused(*state, "[cluster]\n", ERR_MALFORMED,
@@ -217,6 +223,7 @@ int main(void)
         TEST(unknown_name_is_an_error_with_its_place),
         TEST(bad_value_is_an_error_at_the_value),
         TEST(line_without_equals_is_refused),
+        TEST(comment_of_ini_files_is_refused),
         TEST(missing_name_or_value_is_refused),
         TEST(quotes_are_refused),
         TEST(file_means_the_same_however_it_is_saved),
