@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "config/text.h"
+#include "etf/utf8.h"
 #include "io/sys.h"
 
 #include <openssl/core_names.h>
@@ -144,8 +145,81 @@ static bool is_one_line(struct bytes text)
     return true;
 }
 
+static bool is_text(struct bytes text)
+{
+    size_t characters;
+
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t byte = text.data[i];
+
+        if (byte < ' ' && byte != '\t' && byte != '\r' && byte != '\n') {
+            return false;
+        }
+    }
+    return utf8_count(text, &characters) == 0;
+}
+
+static void add_key(struct backup_keys *keys, const char *mark,
+                    struct bytes secret)
+{
+    ensure(keys->count < CRYPTO_KEYS_MAX);
+    keys->list[keys->count++] = (struct backup_key){
+        .is_set = true,
+        .secret = crypto_hmac(bytes_of_string("quorate backup key"),
+                              bytes_of_string(mark), secret)};
+}
+
+/* Adds the text with each kind of line end, with up to three at its end, and
+ * with and without a byte-order mark. */
+static void add_saved_forms(struct backup_keys *keys, struct bytes text,
+                            struct buf *form)
+{
+    static const char *const ends[] = {"\n", "\r\n", "\r"};
+
+    while (text.size > 0 &&
+           text_find(text_from(text, text.size - 1), "\r\n") == 0) {
+        text.size--;
+    }
+    for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
+        struct bytes rest = text;
+        struct bytes line;
+
+        buf_truncate(form, 0);
+        while (text_next_line(&rest, &line)) {
+            buf_put_bytes(form, line);
+            buf_printf(form, "%s", rest.size > 0 ? ends[i] : "");
+        }
+        for (int last = 0; last <= 3; last++) {
+            add_key(keys, "", buf_bytes(form));
+            add_key(keys, "\xef\xbb\xbf", buf_bytes(form));
+            buf_printf(form, "%s", ends[i]);
+        }
+    }
+}
+
+/* The first form is that of a tidy Unix file, for which all releases derive the
+ * same key. */
+static int add_lines(struct backup_keys *keys, struct bytes text)
+{
+    struct bytes rest = text_trimmed(text);
+    struct bytes line;
+    struct buf form;
+    int rv;
+
+    buf_init(&form, (size_t)4 * KEY_FILE_SIZE_MAX);
+    while (text_next_line(&rest, &line)) {
+        buf_put_bytes(&form, text_trimmed(line));
+        buf_put_u8(&form, '\n');
+    }
+    add_key(keys, "", buf_bytes(&form));
+    add_saved_forms(keys, text, &form);
+    rv = buf_error(&form);
+    buf_wipe(&form);
+    return rv;
+}
+
 static int take_key(struct bytes content, const char *path,
-                    struct backup_key *ret_key, struct buf *error)
+                    struct backup_keys *ret_keys, struct buf *error)
 {
     struct bytes secret = content;
     struct bytes text;
@@ -153,9 +227,13 @@ static int take_key(struct bytes content, const char *path,
     int rv = 0;
 
     buf_init(&room, (size_t)2 * KEY_FILE_SIZE_MAX);
-    if (text_decode(content, &room, &text) == 0 &&
-        is_one_line(text_trimmed(text))) {
-        secret = text_trimmed(text);
+    ret_keys->count = 0;
+    if (text_decode(content, &room, &text) == 0) {
+        if (is_one_line(text_trimmed(text))) {
+            secret = text_trimmed(text);
+        } else if (is_text(text)) {
+            rv = add_lines(ret_keys, text);
+        }
     }
     if (secret.size < CRYPTO_KEY_TEXT_SIZE_MIN) {
         buf_printf(error,
@@ -164,15 +242,13 @@ static int take_key(struct bytes content, const char *path,
                    path, secret.size, (int)CRYPTO_KEY_TEXT_SIZE_MIN);
         rv = ERR_REFUSED;
     } else {
-        ret_key->is_set = true;
-        ret_key->secret = crypto_hmac(bytes_of_string("quorate backup key"),
-                                      secret, bytes_of(NULL, 0));
+        add_key(ret_keys, "", secret);
     }
     buf_wipe(&room);
     return rv;
 }
 
-int crypto_read_key(const char *path, struct backup_key *ret_key,
+int crypto_read_key(const char *path, struct backup_keys *ret_keys,
                     struct buf *error)
 {
     struct buf content;
@@ -181,7 +257,7 @@ int crypto_read_key(const char *path, struct backup_key *ret_key,
     buf_init(&content, 0);
     rv = sys_read_secret("key file", path, KEY_FILE_SIZE_MAX, &content, error);
     rv = rv != 0 ? ERR_REFUSED
-                 : take_key(buf_bytes(&content), path, ret_key, error);
+                 : take_key(buf_bytes(&content), path, ret_keys, error);
     buf_wipe(&content);
     return rv;
 }

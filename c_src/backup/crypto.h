@@ -52,9 +52,19 @@ int crypto_decrypt(const struct digest *key, struct bytes associated,
                    uint8_t *data, size_t size,
                    const uint8_t tag[CRYPTO_TAG_SIZE]) MUST_USE;
 
-/* Reads a key file: a text, whose byte-order mark and surrounding white space
- * don't count, or binary data. On error (ERR_REFUSED) appends a sentence. */
-int crypto_read_key(const char *path, struct backup_key *ret_key,
+/* The keys that a file can stand for. The first is for new repositories.
+ * Earlier releases used the exact bytes of a text of several lines, so the
+ * others are those of the ways in which the text may have been saved. */
+enum { CRYPTO_KEYS_MAX = 32 };
+struct backup_keys {
+    struct backup_key list[CRYPTO_KEYS_MAX];
+    size_t count;
+};
+
+/* Reads a key file: a text, whose byte-order mark, line ends and white space
+ * around lines don't count, or binary data. On error (ERR_REFUSED) appends a
+ * sentence. */
+int crypto_read_key(const char *path, struct backup_keys *ret_keys,
                     struct buf *error) MUST_USE;
 
 #endif

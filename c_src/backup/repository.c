@@ -405,14 +405,34 @@ static int do_without_description(struct repository *repository,
     return rv;
 }
 
+/* Tries the keys of the key file until the repository accepts one. */
+static int unlock(struct repository *repository, const struct backup_keys *keys,
+                  bool may_be_new)
+{
+    size_t error_size = repository->error->size;
+    int rv = ERR_AUTH;
+
+    for (size_t i = 0; i < keys->count && (rv == ERR_AUTH || rv == ERR_CORRUPT);
+         i++) {
+        buf_truncate(repository->error, error_size);
+        repository->key = keys->list[i];
+        rv = read_description(repository);
+        if (rv == 0 && repository->id == 0) {
+            rv = do_without_description(repository, may_be_new);
+        }
+    }
+    return rv;
+}
+
 int repository_open(struct repository *repository,
                     const struct repository_config *config, struct buf *error)
 {
+    struct backup_keys keys = {.count = 1}; /* no encryption */
     int rv = 0;
 
     *repository = (struct repository){.url = config->url, .error = error};
     if (config->key_file != NULL) {
-        rv = crypto_read_key(config->key_file, &repository->key, error);
+        rv = crypto_read_key(config->key_file, &keys, error);
     }
     rv = rv != 0 ? rv
                  : storage_open(config->url, config->timeout_ms, error,
@@ -420,10 +440,9 @@ int repository_open(struct repository *repository,
     rv = rv != 0 ? rv : compression_init(&repository->compression, error);
     rv = rv != 0 ? rv
                  : repository_list(repository, BACKUPS, &repository->backups);
-    rv = rv != 0 ? rv : read_description(repository);
-    return rv == 0 && repository->id == 0
-               ? do_without_description(repository, config->may_be_new)
-               : rv;
+    rv = rv != 0 ? rv : unlock(repository, &keys, config->may_be_new);
+    explicit_bzero(&keys, sizeof(keys));
+    return rv;
 }
 
 int repository_create(struct repository *repository)

@@ -328,6 +328,37 @@ static void a_key_file_may_come_from_any_editor(void **state)
     assert_err(reopen(f, false), ERR_REFUSED);
 }
 
+static void a_key_of_two_lines_survives_other_line_ends(void **state)
+{
+    static const char *const forms[] = {KEY_TEXT "\nb\n", KEY_TEXT "\r\nb\r\n",
+                                        KEY_TEXT "\nb",
+                                        "\xef\xbb\xbf" KEY_TEXT "\rb\r\r"};
+    enum { FORMS = sizeof(forms) / sizeof(forms[0]) };
+    struct fixture *f = *state;
+
+    write_key(f, KEY_TEXT " \r\n b\n", strlen(KEY_TEXT) + 6);
+    given_backup(f, true, 1);
+    for (size_t i = 0; i < FORMS; i++) {
+        /* As earlier releases derived it. */
+        const struct digest exact =
+            crypto_hmac(bytes_of_string("quorate backup key"),
+                        bytes_of_string(forms[i]), bytes_of(NULL, 0));
+
+        for (size_t j = 0; j < FORMS; j++) {
+            struct backup_keys keys;
+
+            write_key(f, forms[j], strlen(forms[j]));
+            assert_ok(crypto_read_key(f->key_file, &keys, &f->error));
+            assert_non_null(memmem(keys.list, keys.count * sizeof(keys.list[0]),
+                                   &exact, sizeof(exact)));
+            assert_ok(reopen(f, false));
+        }
+    }
+    assert_newest(f, 1);
+    write_key(f, KEY_TEXT "\nc\n", strlen(KEY_TEXT) + 3);
+    assert_err(reopen(f, true), ERR_AUTH);
+}
+
 /* --- Interruptions -------------------------------------------------------- */
 
 /* After so many changes the storage takes no more, as if the process were
@@ -456,6 +487,7 @@ int main(void)
         TEST(an_object_under_another_name_is_damaged),
         TEST(backups_outlive_the_description),
         TEST(a_key_file_may_come_from_any_editor),
+        TEST(a_key_of_two_lines_survives_other_line_ends),
         TEST(a_backup_may_end_at_any_step),
         TEST(pruning_may_end_at_any_step),
         TEST(pruning_counts_only_series_that_can_be_restored),
