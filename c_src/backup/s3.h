@@ -10,16 +10,27 @@
 
 enum { S3_TEXT_SIZE = 1024, S3_TOKEN_SIZE = 8192 };
 
-struct s3_config {
+struct s3_credentials {
     char access_key[S3_TEXT_SIZE];
     char secret_key[S3_TEXT_SIZE];
     char token[S3_TOKEN_SIZE]; /* "": none */
+    uint64_t expires_ms;       /* Unix time; 0: never */
+};
+
+struct s3_config {
+    struct s3_credentials credentials;
+    /* Without fixed credentials, either `process` or `token_file` is set. */
+    char process[S3_TOKEN_SIZE];
+    char token_file[S3_TEXT_SIZE];
+    char role[S3_TEXT_SIZE];
+    char session[S3_TEXT_SIZE];
+    char sts_url[S3_TEXT_SIZE];
     char region[S3_TEXT_SIZE];
-    char endpoint[S3_TEXT_SIZE]; /* as given; "": Amazon's */
     char ca_file[S3_TEXT_SIZE];  /* "": the system's */
     bool is_plain;               /* http */
-    char host[S3_TEXT_SIZE];     /* with the port, if one was given */
-    char root[S3_TEXT_SIZE];     /* path of the bucket: "/BUCKET", or "" */
+    bool is_virtual;             /* the bucket is in `host`, not in `root` */
+    char host[2 * S3_TEXT_SIZE]; /* with the port, if one was given */
+    char root[2 * S3_TEXT_SIZE]; /* path of the bucket, without a final slash */
     char prefix[S3_TEXT_SIZE];   /* of all keys: "", or with a final slash */
 };
 
@@ -29,9 +40,20 @@ struct s3_config {
 int s3_configure(const char *location, struct s3_config *ret_config,
                  struct buf *error) MUST_USE;
 
-/* Finds a value in the section of a profile, in the text of such a file. */
-bool s3_find_setting(struct bytes text, const char *profile, const char *key,
-                     struct bytes *ret_value);
+/* Copies a value that may go into a header. ERR_REFUSED, with a sentence that
+ * has the name and not the value. */
+int s3_copy(struct bytes value, const char *name, char *ret_text, size_t room,
+            struct buf *error) MUST_USE;
+
+/* s3_credentials.c: temporary credentials. Errors have a sentence. */
+int s3_credentials_from_process(struct s3_config *config, uint32_t timeout_ms,
+                                struct buf *error) MUST_USE;
+
+/* The form and the answer of AssumeRoleWithWebIdentity. */
+int s3_credentials_put_form(struct buf *form, const struct s3_config *config,
+                            struct buf *error) MUST_USE;
+int s3_credentials_from_sts(struct s3_config *config, struct bytes xml,
+                            struct buf *error) MUST_USE;
 
 /* s3_protocol.c */
 struct s3_request {

@@ -43,14 +43,15 @@ static void put_signed(struct buf *out, const struct s3_config *config,
     buf_printf(out, "x-amz-content-sha256:");
     crypto_put_hex(out, digest_bytes(body));
     buf_printf(out, "%cx-amz-date:%s%c", end, time, end);
-    if (config->token[0] != '\0') {
-        buf_printf(out, "x-amz-security-token:%s%c", config->token, end);
+    if (config->credentials.token[0] != '\0') {
+        buf_printf(out, "x-amz-security-token:%s%c", config->credentials.token,
+                   end);
     }
 }
 
 static const char *signed_names(const struct s3_config *config)
 {
-    return config->token[0] != '\0'
+    return config->credentials.token[0] != '\0'
                ? "host;x-amz-content-sha256;x-amz-date;x-amz-security-token"
                : "host;x-amz-content-sha256;x-amz-date";
 }
@@ -68,10 +69,11 @@ static struct digest sign(const struct s3_config *config, const char *time,
     const struct bytes steps[] = {bytes_of_string(config->region),
                                   bytes_of_string("s3"),
                                   bytes_of_string("aws4_request"), text};
-    char secret[sizeof(config->secret_key) + 4];
+    char secret[sizeof(config->credentials.secret_key) + 4];
     struct digest key;
 
-    (void)snprintf(secret, sizeof(secret), "AWS4%s", config->secret_key);
+    (void)snprintf(secret, sizeof(secret), "AWS4%s",
+                   config->credentials.secret_key);
     key = crypto_hmac(bytes_of_string(secret), bytes_of(time, DATE_SIZE),
                       NOTHING);
     explicit_bzero(secret, sizeof(secret));
@@ -127,7 +129,7 @@ void s3_put_headers(struct buf *out, const struct s3_config *config,
 
     put_signed(out, config, &body, time, '\0');
     buf_printf(out, "authorization:AWS4-HMAC-SHA256 Credential=%s/",
-               config->access_key);
+               config->credentials.access_key);
     put_scope(out, config, time);
     buf_printf(out, ", SignedHeaders=%s, Signature=", signed_names(config));
     crypto_put_hex(out, digest_bytes(&digest));

@@ -28,6 +28,8 @@ struct storage {
                 storage_visit_cb *visit, void *arg);
     void (*close)(struct storage *storage);
     struct buf *error;
+    /* Set by `remove`: the bucket has versioning, so the bytes stay. */
+    bool keeps_removed;
 };
 
 /* `url`: a path, file:///PATH or s3://BUCKET/PREFIX; else ERR_BADARG.

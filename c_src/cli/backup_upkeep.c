@@ -167,10 +167,19 @@ static int prune(struct backup_job *job)
                  : upkeep_prune(&job->repository,
                                 keep != 0 ? keep : KEEP_DEFAULT, &pruning);
     if (rv == 0) {
+        uint64_t retained =
+            job->repository.storage->keeps_removed ? pruning.size : 0;
+
         backup_put_number(job, "series_kept", pruning.series_kept);
         backup_put_number(job, "backups_deleted", pruning.backups);
         backup_put_number(job, "objects_deleted", pruning.objects);
-        backup_put_number(job, "bytes_deleted", pruning.size);
+        backup_put_number(job, "bytes_deleted", pruning.size - retained);
+        backup_put_number(job, "bytes_retained", retained);
+        if (retained > 0) {
+            backup_tell(job, "warning: the bucket has versioning, so it keeps "
+                             "the deleted objects until a lifecycle rule "
+                             "expires their noncurrent versions");
+        }
     }
     return rv;
 }

@@ -30,7 +30,10 @@ static bool begins_with(const char *text, const char *prefix)
 
 static bool is_loopback(const char *host)
 {
-    return strcasecmp(host, "localhost") == 0 || strcmp(host, "[::1]") == 0 ||
+    const char *dot = strrchr(host, '.');
+
+    return strcasecmp(dot == NULL ? host : dot + 1, "localhost") == 0 ||
+           strcmp(host, "[::1]") == 0 ||
            (begins_with(host, "127.") &&
             host[strspn(host, "0123456789.")] == '\0');
 }

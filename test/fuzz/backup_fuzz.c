@@ -8,6 +8,7 @@
 #include "backup/notes.h"
 #include "backup/reader.h"
 #include "backup/s3.h"
+#include "backup/s3_profile.h"
 #include "base/ensure.h"
 #include "base/err.h"
 
@@ -108,7 +109,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ensure(bytes_equal(buf_bytes(&text), input));
     }
     ensure(s3_read_page(input, "p/", visit, NULL, &text) != ERR_NOMEM);
-    (void)s3_find_setting(input, "default", "region", &found);
+    (void)s3_find_setting(input, "profile", bytes_of_string("default"), "s3",
+                          "region");
     buf_clear(&text);
     read_backup(input, &text);
     buf_close(&text);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The S3 protocol, and servers on the loopback that misbehave. */
 #include "backup/s3.h"
+#include "backup/s3_profile.h"
 #include "lib/receiver.h"
 #include "lib/test.h"
 #include "outbound/libcurl.h"
@@ -38,7 +39,7 @@ static void locations_become_hosts_and_paths(void **state)
 
     (void)state;
     assert_ok(s3_configure("bucket//a/b", &config, &error));
-    assert_string_equal(config.access_key, "id");
+    assert_string_equal(config.credentials.access_key, "id");
     assert_string_equal(config.host, "bucket.s3.us-east-1.amazonaws.com");
     assert_string_equal(config.root, "");
     assert_string_equal(config.prefix, "a/b/");
@@ -58,19 +59,62 @@ static void locations_become_hosts_and_paths(void **state)
     assert_true(has(&error, "no S3 credentials"));
 }
 
-static void settings_are_found_in_their_profile(void **state)
+/* No request is sent. */
+static void each_service_gets_its_addressing_style(void **state)
 {
-    const struct bytes text = bytes_of_string(
-        "[default]\nregion=a\n# region=no\n[ profile other ]\r\n"
-        "; comment\r\n  Region = b=c \r\n[");
-    struct bytes value;
+    static const char *const rows[][5] = {
+        /* endpoint, style, bucket; host, root */
+        {"https://t3.storage.dev", "", "b", "b.t3.storage.dev", ""},
+        {"https://t3.storage.dev", "path", "b", "t3.storage.dev", "/b"},
+        {"http://localhost/s/3/", "", "b", "localhost", "/s/3/b"},
+        {"http://localhost:9/s", "Virtual", "b", "b.localhost:9", "/s"},
+        {"http://127.0.0.1:9", "virtual", "b", "127.0.0.1:9", "/b"},
+        {"http://[::1]:9", "virtual", "b", "[::1]:9", "/b"},
+        {"", "", "a.b", "s3.dualstack.cn-north-1.amazonaws.com.cn", "/a.b"},
+        {"http://localhost", "dns", "b"},
+        {"http://localhost/a?b", "", "b"},
+        {"http://localhost/../a", "", "b"},
+        {"http://u@localhost", "", "b"},
+    };
+    struct s3_config config;
 
     (void)state;
-    assert_true(s3_find_setting(text, "default", "region", &value));
-    assert_true(bytes_is(value, "a"));
-    assert_true(s3_find_setting(text, "other", "region", &value));
-    assert_true(bytes_is(value, "b=c"));
-    assert_false(s3_find_setting(text, "third", "region", &value));
+    assert_int_equal(setenv("AWS_REGION", "cn-north-1", 1) |
+                         setenv("AWS_USE_DUALSTACK_ENDPOINT", "true", 1),
+                     0);
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        assert_int_equal(setenv("AWS_ENDPOINT_URL", rows[i][0], 1) |
+                             setenv("AWS_S3_ADDRESSING_STYLE", rows[i][1], 1),
+                         0);
+        assert_err(s3_configure(rows[i][2], &config, &error),
+                   rows[i][3] == NULL ? ERR_REFUSED : 0);
+        if (rows[i][3] != NULL) {
+            assert_string_equal(config.host, rows[i][3]);
+            assert_string_equal(config.root, rows[i][4]);
+        }
+    }
+}
+
+static void settings_are_found_in_their_profile(void **state)
+{
+    static const char *const rows[][3] = {{"default", "", "a"},
+                                          {"default", "sqs", "q"},
+                                          {"other", "", "b=c"},
+                                          {"a b", "", "x#y ' #z'"},
+                                          {"third", "", ""}};
+    const struct bytes text = bytes_of_string(
+        "[default]\nsqs = # c\n region=q\n# region=no\nregion=a ; it's\n"
+        "[ profile other ]\r\n; comment\r\n  empty =\r\n  Region = b=c \r\n"
+        "[services third]\nregion=s\n"
+        "[profile \"a b\"] # c\rregion: x#y ' #z'\t# c\r[");
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        assert_true(bytes_is(s3_find_setting(text, "profile",
+                                             bytes_of_string(rows[i][0]),
+                                             rows[i][1], "region"),
+                             rows[i][2]));
+    }
 }
 
 static int note_name(void *arg, const char *name, uint64_t size)
@@ -122,7 +166,7 @@ static void errors_of_the_server_are_told_apart(void **state)
     (void)state;
     assert_int_equal(setenv("AWS_ENDPOINT_URL", receiver_url(receiver, ""), 1),
                      0);
-    assert_ok(storage_open("s3://bucket/a b", 60000, &error, &storage));
+    assert_ok(storage_open("s3://bucket/a b", 5000, &error, &storage));
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         size_t before = receiver_count(receiver);
 
@@ -153,6 +197,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(locations_become_hosts_and_paths),
+        TEST(each_service_gets_its_addressing_style),
         TEST(settings_are_found_in_their_profile),
         TEST(a_page_that_is_cut_off_is_no_shorter_list),
 #if HAS_LIBCURL
