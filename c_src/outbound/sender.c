@@ -14,7 +14,7 @@
 
 #if HAS_LIBCURL
 
-enum { IDLE_MS = 60000, HEADER_SIZE_MAX = 256 };
+enum { IDLE_MS = 60000, HEADER_SIZE_MAX = 256, ANSWER_SIZE_MAX = 64 * 1024 };
 
 struct request {
     struct list link;
@@ -27,6 +27,7 @@ struct sender {
     bool is_post;
     uint32_t attempts_max;
     size_t queue_size_max;
+    uint64_t (*count_rejected)(struct bytes answer);
     /* Under `shared.lock`. */
     struct list link;  /* in `shared.senders` */
     struct list queue; /* of struct request; the first may be under way */
@@ -40,8 +41,7 @@ struct sender {
     uint32_t attempts; /* of the first request */
     uint64_t began_ms; /* of the attempt */
     uint64_t waits_ms; /* no attempt before this time */
-    size_t answer_size;
-    char answer[SENDER_TEXT_SIZE_MAX];
+    struct buf answer;
 };
 
 static struct {
@@ -81,16 +81,10 @@ static void wake(void)
 /* NOLINTNEXTLINE(readability-non-const-parameter): libcurl's signature */
 static size_t on_answer(char *data, size_t size, size_t count, void *arg)
 {
-    struct sender *sender = (struct sender *)arg;
+    struct buf *answer = &((struct sender *)arg)->answer;
 
-    for (size_t i = 0;
-         i < size * count && sender->answer_size < SENDER_TEXT_SIZE_MAX - 1;
-         i++) {
-        bool is_printable = data[i] >= ' ' && data[i] <= '~';
-
-        sender->answer[sender->answer_size++] =
-            (char)(is_printable ? data[i] : ' ');
-    }
+    buf_put(answer, data,
+            size_min(size * count, ANSWER_SIZE_MAX - answer->size));
     return size * count;
 }
 
@@ -103,6 +97,7 @@ static void destroy(struct sender *sender)
     }
     libcurl.easy_cleanup(sender->easy);
     libcurl.slist_free_all(sender->headers);
+    buf_wipe(&sender->answer);
     mem_free(sender);
 }
 
@@ -145,11 +140,16 @@ static int add_headers(struct sender *sender,
     return rv;
 }
 
+static bool set_file(CURL *easy, CURLoption option, const char *path)
+{
+    return path == NULL || path[0] == '\0' ||
+           libcurl.easy_setopt(easy, option, path) == CURLE_OK;
+}
+
 static int set_options(struct sender *sender,
                        const struct sender_config *config)
 {
     CURL *easy = sender->easy;
-    bool has_ca = config->ca_file != NULL && config->ca_file[0] != '\0';
 
     if (libcurl.easy_setopt(easy, CURLOPT_PRIVATE, sender) != CURLE_OK ||
         libcurl.easy_setopt(easy, CURLOPT_WRITEDATA, sender) != CURLE_OK ||
@@ -159,8 +159,9 @@ static int set_options(struct sender *sender,
             CURLE_OK ||
         libcurl.easy_setopt(easy, CURLOPT_TIMEOUT_MS,
                             (long)config->timeout_ms) != CURLE_OK ||
-        (has_ca && libcurl.easy_setopt(easy, CURLOPT_CAINFO, config->ca_file) !=
-                       CURLE_OK)) {
+        !set_file(easy, CURLOPT_CAINFO, config->ca_file) ||
+        !set_file(easy, CURLOPT_SSLCERT, config->cert_file) ||
+        !set_file(easy, CURLOPT_SSLKEY, config->key_file)) {
         return ERR_NOMEM;
     }
     return 0;
@@ -183,6 +184,8 @@ static int create(const struct sender_config *config,
     sender->is_post = config->content_type != NULL;
     sender->attempts_max = config->attempts_max;
     sender->queue_size_max = config->queue_size_max;
+    sender->count_rejected = config->count_rejected;
+    buf_init(&sender->answer, ANSWER_SIZE_MAX);
     list_init(&sender->queue);
     sender->easy = libcurl.easy_init();
     rv = sender->easy == NULL
@@ -220,6 +223,24 @@ static void describe(struct sender_state *state, CURLcode code)
     }
 }
 
+static void take_answer(struct sender *sender)
+{
+    struct sender_state *state = &sender->state;
+    size_t end = 0;
+
+    for (size_t i = 0; i < sender->answer.size && i < sizeof(state->answer) - 1;
+         i++) {
+        uint8_t byte = sender->answer.data[i];
+
+        state->answer[i] = (char)(byte > ' ' && byte <= '~' ? byte : ' ');
+        end = state->answer[i] == ' ' ? end : i + 1;
+    }
+    state->answer[end] = '\0';
+    if (sender->count_rejected != NULL) {
+        state->rejected = sender->count_rejected(buf_bytes(&sender->answer));
+    }
+}
+
 static bool is_transient(CURLcode code, uint32_t status)
 {
     return code != CURLE_OK || status == 408 || status == 429 || status >= 500;
@@ -239,12 +260,7 @@ static void end_attempt(struct sender *sender, CURLcode code, uint32_t status)
     state->status = status;
     state->took_ms = (uint32_t)(now - sender->began_ms);
     describe(state, code);
-    while (sender->answer_size > 0 &&
-           sender->answer[sender->answer_size - 1] == ' ') {
-        sender->answer_size--;
-    }
-    sender->answer[sender->answer_size] = '\0';
-    memcpy(state->answer, sender->answer, sizeof(state->answer));
+    take_answer(sender);
     if (state->is_failing && is_transient(code, status) &&
         sender->attempts < sender->attempts_max) {
         size_t pause_ms = (size_t)SENDER_RETRY_MS
@@ -271,7 +287,7 @@ static void begin_attempt(struct sender *sender)
 
     sender->attempts++;
     sender->began_ms = now_ms();
-    sender->answer_size = 0;
+    buf_clear(&sender->answer);
     if (sender->is_post) {
         /* Both only store their value. */
         (void)libcurl.easy_setopt(sender->easy, CURLOPT_POSTFIELDSIZE_LARGE,

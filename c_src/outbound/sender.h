@@ -30,11 +30,16 @@ struct sender_config {
     const char *content_type;   /* of a POST; NULL: GET, without a body */
     const char *const *headers; /* "Name: value", until NULL; or NULL */
     const char *ca_file;        /* NULL or "": the system's authorities */
+    const char *cert_file;      /* this side's, PEM; NULL or "": none */
+    const char *key_file;       /* the same */
     uint32_t timeout_ms;        /* of one attempt, with lookup and connect */
     /* A request is repeated after a network error, a timeout, or the status
      * 408, 429 or 5xx, up to this many attempts in all. 0 is 1. */
     uint32_t attempts_max;
     size_t queue_size_max; /* bytes of memory for the queue */
+    /* NULL; or returns the items that an answer rejects, from its first 64 KiB.
+     * It runs in the senders' thread. */
+    uint64_t (*count_rejected)(struct bytes answer);
 };
 
 struct sender_state {
@@ -48,6 +53,7 @@ struct sender_state {
     bool is_failing;
     uint32_t status;        /* of HTTP; 0: no answer */
     uint32_t retry_after_s; /* what the answer asked for, or 0 */
+    uint64_t rejected;      /* by `count_rejected` */
     uint32_t took_ms;
     char error[SENDER_TEXT_SIZE_MAX]; /* for logs; "" after a success */
     /* The start of the answer's body, as printable ASCII. The receiver wrote

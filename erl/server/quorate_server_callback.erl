@@ -28,7 +28,9 @@ become(Id, Module, Key, Scope) ->
 -spec run(atom(), context(), fun(() -> Value)) -> {ok, Value} | {error, exception()}.
 run(What, #{trace := Trace} = Context, Fun) ->
     Id = maps:get(sandbox, metadata(logger:get_process_metadata()), <<>>),
-    quorate_trace:serve(Trace, What, Id, fun() -> run(What, maps:remove(trace, Context), Fun) end);
+    Run = fun() -> run(What, maps:remove(trace, Context), Fun) end,
+    quorate_trace_context:with_tracestate(Trace, maps:get(tracestate, Context, none),
+                                          fun() -> quorate_trace:serve(Trace, What, Id, Run) end);
 run(What, Context, Fun) ->
     Own = enter(Context),
     try
@@ -64,8 +66,9 @@ result(Module, Callback, Returned) ->
 -spec start_task(fun(() -> term())) -> pid().
 start_task(Fun) ->
     Scope = quorate_server_table:scope(),
-    Context = #{caller => self(), callers => callers(get('$callers')),
-                logger => logger:get_process_metadata(), trace => quorate_trace:current()},
+    Context = quorate_trace:pass_on(quorate_trace:current(),
+                                    #{caller => self(), callers => callers(get('$callers')),
+                                      logger => logger:get_process_metadata()}),
     Label = get('$process_label'),
     Server = self(),
     spawn_link(fun() ->

@@ -84,9 +84,10 @@ request(#call{address = #{id := Id}, meta = Meta, until = Until} = Call) ->
     end.
 
 traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Call, Run) ->
-    quorate_trace:request(Name, Id, fun(none) -> Run(Call);
-                                       (Trace) -> Run(Call#call{meta = Meta#{trace => Trace}})
-                                    end);
+    quorate_trace:request(Name, Id,
+                          fun(none) -> Run(Call);
+                             (Trace) -> Run(Call#call{meta = quorate_trace:pass_on(Trace, Meta)})
+                          end);
 traced(Name, #call{traceparent = Given} = Call, Run) ->
     quorate_trace:with(Given, fun() -> traced(Name, Call#call{traceparent = none}, Run) end).
 

@@ -8,7 +8,7 @@
 
 -export([new/0, configure/1, is_on/0, take_counts/0, current/0]).
 -export([with/2, adopt/2, request/3, member_call/2, serve/4, event/3]).
--export([share/1, shared/3]).
+-export([share/1, shared/3, pass_on/2]).
 
 -import(quorate_trace_context, [new_span_id/0, new_trace_id/0]).
 
@@ -76,6 +76,16 @@ take_counts() ->
 
 -spec current() -> context() | none.
 current() -> quorate_trace_context:current(otel()).
+
+%% @doc Adds a context to what a server or a task gets. Earlier releases ignore `tracestate'.
+-spec pass_on(context() | none, map()) -> map().
+pass_on(none, Meta) ->
+    Meta;
+pass_on(Context, Meta) ->
+    case quorate_trace_context:tracestate(Context, otel()) of
+        <<>> -> Meta#{trace => Context};
+        State -> Meta#{trace => Context, tracestate => State}
+    end.
 
 %% @doc Runs a call with its option `traceparent'. A malformed one is ignored.
 -spec with(term(), fun(() -> Result)) -> Result.

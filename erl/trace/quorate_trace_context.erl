@@ -8,25 +8,28 @@
 -module(quorate_trace_context).
 
 -export([find_otel/0, current/1, parse/1, format/1, new_trace_id/0, new_span_id/0]).
--export([of_operation/1, with/2, adopt/3, log_keys/0]).
+-export([of_operation/1, with/2, adopt/3, log_keys/0, tracestate/2, with_tracestate/3]).
 
 -export_type([context/0, otel/0]).
 
 %% Lower-case hexadecimal ids. Callers send it to servers on nodes of other releases.
 -type context() :: {TraceId :: binary(), SpanId :: binary() | undefined, IsSampled :: boolean()}.
--type otel() :: {Tracer :: module(), Span :: module(), Ctx :: module()} | none.
+-type otel() :: {Tracer :: module(), Span :: module(), Ctx :: module(),
+                 Propagator :: module() | none} | none.
 
 -define(KEY, '$quorate_trace').
+-define(STATE, '$quorate_tracestate').
+%% 32 entries of the greatest size.
+-define(STATE_SIZE_MAX, 16448).
 
 -spec find_otel() -> otel().
 find_otel() ->
     Needed = [{otel_tracer, current_span_ctx, 0}, {otel_tracer, from_remote_span, 3},
               {otel_span, hex_span_ctx, 1}, {otel_ctx, attach, 1}],
-    case lists:all(fun({Module, Function, Arity}) ->
-                           code:ensure_loaded(Module) =:= {module, Module}
-                               andalso erlang:function_exported(Module, Function, Arity)
-                   end, Needed) of
-        true -> {otel_tracer, otel_span, otel_ctx};
+    W3c = otel_propagator_trace_context,
+    case lists:all(fun exists/1, Needed) of
+        true -> {otel_tracer, otel_span, otel_ctx,
+                 case exists({W3c, extract, 5}) of true -> W3c; false -> none end};
         false -> none
     end.
 
@@ -81,13 +84,27 @@ of_operation(Id) -> {hex(erlang:md5(Id)), undefined, true}.
 
 %% @doc Runs code of Quorate's in a context.
 -spec with(context() | undefined, fun(() -> Result)) -> Result.
-with(Context, Fun) ->
-    Before = put(?KEY, Context),
-    try Fun()
-    after
-        _ = Before =:= undefined andalso erase(?KEY),
-        _ = Before =:= undefined orelse put(?KEY, Before)
-    end.
+with(Context, Fun) -> with_key(?KEY, Context, Fun).
+
+%% @doc Returns the `tracestate' header that this process has for a trace; empty if it has none.
+-spec tracestate(context(), otel()) -> binary().
+tracestate({Trace, _, _}, {_, _, Ctx, Propagator}) when Propagator =/= none ->
+    case Propagator:inject(Ctx:get_current(), #{}, fun maps:put/3, []) of
+        #{<<"traceparent">> := <<_:3/binary, Trace:32/binary, _/binary>>} = Headers ->
+            iolist_to_binary(maps:get(<<"tracestate">>, Headers, <<>>));
+        _ ->
+            received_state(Trace)
+    end;
+tracestate({Trace, _, _}, _) ->
+    received_state(Trace).
+
+%% @doc Runs a function with the `tracestate' of a caller, for {@link adopt/3} and further calls.
+-spec with_tracestate(context() | none, term(), fun(() -> Result)) -> Result.
+with_tracestate({Trace, _, _}, State, Fun)
+  when is_binary(State), byte_size(State) =< ?STATE_SIZE_MAX ->
+    with_key(?STATE, {Trace, State}, Fun);
+with_tracestate(_, _, Fun) ->
+    Fun().
 
 %% @doc Runs code of the user's in a context, which its log lines and its own spans see too.
 -spec adopt(context(), otel(), fun(() -> Result)) -> Result.
@@ -110,13 +127,31 @@ log_keys() -> [trace_id, span_id, otel_trace_id, otel_span_id, otel_trace_flags]
 
 %% Internals
 
+exists({Module, Function, Arity}) ->
+    code:ensure_loaded(Module) =:= {module, Module}
+        andalso erlang:function_exported(Module, Function, Arity).
+
+with_key(Key, Value, Fun) ->
+    Before = put(Key, Value),
+    try Fun()
+    after
+        _ = Before =:= undefined andalso erase(Key),
+        _ = Before =:= undefined orelse put(Key, Before)
+    end.
+
+received_state(Trace) ->
+    case get(?STATE) of
+        {Trace, State} -> State;
+        _ -> <<>>
+    end.
+
 of_label() ->
     case erlang:seq_trace_info(label) of
         {label, {traceparent, Text}} -> parse(Text);
         _ -> none
     end.
 
-of_otel({Tracer, SpanModule, _}) ->
+of_otel({Tracer, SpanModule, _, _}) ->
     case Tracer:current_span_ctx() of
         undefined -> of_label();
         Span -> of_hex(SpanModule:hex_span_ctx(Span))
@@ -136,12 +171,22 @@ of_hex(_) ->
 %% A span that the user starts within must become the context, so only OpenTelemetry gets it.
 in_otel(Context, none, Fun) ->
     with(Context, Fun);
-in_otel({Trace, Span, IsSampled}, {Tracer, _, Ctx}, Fun) ->
-    Remote = Tracer:from_remote_span(binary_to_integer(Trace, 16), binary_to_integer(Span, 16),
-                                     case IsSampled of true -> 1; false -> 0 end),
-    Token = Ctx:attach(Tracer:set_current_span(Ctx:get_current(), Remote)),
+in_otel({Trace, _, _} = Context, {_, _, Ctx, _} = Otel, Fun) ->
+    Token = Ctx:attach(remote(Context, received_state(Trace), Otel)),
     try with(undefined, Fun)
     after Ctx:detach(Token)
+    end.
+
+%% Only a propagator can give a span a state. An invalid state must not fail the call.
+remote({Trace, Span, IsSampled}, State, {Tracer, _, Ctx, Propagator})
+  when State =:= <<>>; Propagator =:= none ->
+    Remote = Tracer:from_remote_span(binary_to_integer(Trace, 16), binary_to_integer(Span, 16),
+                                     case IsSampled of true -> 1; false -> 0 end),
+    Tracer:set_current_span(Ctx:get_current(), Remote);
+remote(Context, State, {_, _, Ctx, Propagator} = Otel) ->
+    Headers = #{<<"traceparent">> => format(Context), <<"tracestate">> => State},
+    try Propagator:extract(Ctx:get_current(), Headers, fun maps:keys/1, fun maps:get/2, [])
+    catch error:_ -> remote(Context, <<>>, Otel)
     end.
 
 metadata() ->

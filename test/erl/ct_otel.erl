@@ -3,14 +3,15 @@
 %% functions that Quorate calls. A span is no record here, so matching one would fail.
 -module(ct_otel).
 
--export([install/0, with_span/4, current/0]).
+-export([install/0, with_span/4, current/0, with_headers/2, headers/0]).
 -export([current_span_ctx/0, from_remote_span/3, set_current_span/2, hex_span_ctx/1,
-         get_current/0, attach/1, detach/1]).
+         get_current/0, attach/1, detach/1, inject/4, extract/5]).
 
 install() ->
     ok = delegate(otel_tracer, [{current_span_ctx, 0}, {from_remote_span, 3},
                                 {set_current_span, 2}]),
     ok = delegate(otel_span, [{hex_span_ctx, 1}]),
+    ok = delegate(otel_propagator_trace_context, [{inject, 4}, {extract, 5}]),
     delegate(otel_ctx, [{get_current, 0}, {attach, 1}, {detach, 1}]).
 
 with_span(Trace, Span, Flags, Fun) ->
@@ -31,7 +32,29 @@ current_span_ctx() -> maps:get(span, get_current(), undefined).
 
 from_remote_span(Trace, Span, Flags) -> {Trace, Span, Flags}.
 
-set_current_span(Ctx, Span) -> Ctx#{span => Span}.
+set_current_span(Ctx, Span) -> maps:remove(state, Ctx#{span => Span}).
+
+%% As the instrumentation of an HTTP server, and of an HTTP client.
+with_headers(Headers, Fun) ->
+    Token = attach(extract(get_current(), Headers, fun maps:keys/1, fun maps:get/2, [])),
+    try Fun() after detach(Token) end.
+
+headers() -> inject(get_current(), #{}, fun maps:put/3, []).
+
+inject(#{span := Span} = Ctx, Carrier, Set, _) ->
+    #{otel_trace_id := T, otel_span_id := S, otel_trace_flags := F} = hex_span_ctx(Span),
+    Parent = Set(<<"traceparent">>, iolist_to_binary(["00-", T, "-", S, "-", F]), Carrier),
+    case Ctx of
+        #{state := State} -> Set(<<"tracestate">>, State, Parent);
+        _ -> Parent
+    end;
+inject(_, Carrier, _, _) ->
+    Carrier.
+
+extract(Ctx, Carrier, _, Get, _) ->
+    [_ | Fields] = binary:split(Get(<<"traceparent">>, Carrier), <<"-">>, [global]),
+    Ctx#{span => list_to_tuple([binary_to_integer(Field, 16) || Field <- Fields]),
+         state => Get(<<"tracestate">>, Carrier)}.
 
 hex_span_ctx({Trace, Span, Flags}) ->
     [T, S, F] = [string:right(string:lowercase(integer_to_list(Number, 16)), Digits, $0)

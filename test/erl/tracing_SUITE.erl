@@ -22,6 +22,7 @@ groups() ->
     [{cluster, [],
       [a_request_is_one_trace, bare_calls_carry_a_context, malformed_contexts_are_ignored,
        a_server_continues_the_trace, calls_in_one_batch_share_the_write, opentelemetry,
+       tracestate_reaches_servers_and_tasks,
        slow_and_failed_requests_are_kept, events_of_all_nodes_are_in_order, bad_events,
        subscribers_get_the_spans_of_all_nodes, a_flood_is_dropped_and_counted,
        the_command_line, a_move_is_a_trace, missing_nodes_are_named]}].
@@ -210,6 +211,27 @@ opentelemetry(Config) ->
     ?assertMatch([#{name := <<"call">>, error := <<"exception">>, parent_id := ?PARENT}],
                  [Span || #{duration := Us} = Span <- spans(W1, Other),
                           Us < 1500000 orelse is_map_key(error, Span)]).
+
+%% The node of the relay has no OpenTelemetry.
+tracestate_reaches_servers_and_tasks(Config) ->
+    [W1, W2] = ?config(workers, Config),
+    ok = place(vendor, W1, W1),
+    ok = place(relay, W2, W1),
+    {Trace, _} = new_trace(),
+    State = <<"dd=s:2,ot=th:8">>,
+    Ask = fun() ->
+        Self = self(),
+        Task = {async, tell, fun() -> Self ! {task, ct_otel:headers()} end},
+        Look = fun(_, S) -> {reply, ct_otel:headers(), S, [Task]} end,
+        {ok, {ok, InCall}} =
+            ct_server:run("relay", fun(_, S) -> {reply, ct_server:run("vendor", Look), S} end),
+        receive {task, InTask} -> [maps:get(<<"tracestate">>, H, none) || H <- [InCall, InTask]] end
+    end,
+    [?assertEqual([State, State], on(W1, fun() -> ct_otel:with_headers(Headers, Ask) end))
+     || Flags <- ["-01", "-00"],
+        Headers <- [#{<<"traceparent">> => iolist_to_binary(["00-", Trace, "-", ?PARENT, Flags]),
+                      <<"tracestate">> => State}]],
+    ?assertEqual([none, none], on(W1, fun() -> ct_otel:with_span(Trace, ?PARENT, 1, Ask) end)).
 
 slow_and_failed_requests_are_kept(Config) ->
     [W1, _] = ?config(workers, Config),

@@ -10,6 +10,7 @@ enum {
     /* Slack accepts one message a second. It is also the first retry. */
     PAUSE_MS = 1000,
     PAUSE_MS_MAX = 30000,
+    RETRY_AFTER_S_MAX = 3600,
     /* A receiver that is still needed has failed again within this time. */
     FAILING_MS = 2 * PAUSE_MS_MAX,
     FAILURES_REPORTED = 3,
@@ -47,13 +48,16 @@ int alert_delivery_send(const struct node *node, struct sender *sender,
 /* --- Results -------------------------------------------------------------- */
 
 /* `error` "": it has succeeded. */
-static void settle(struct node *node, uint32_t index, const char *error)
+static void settle(struct node *node, uint32_t index, const char *error,
+                   uint32_t retry_after_s)
 {
     struct alerting *alerting = node->monitoring->alerting;
     struct receiver *receiver = &alerting->receivers[index];
     const char *kind = receiver_kind_name(receiver_kind_of(index));
 
     receiver->is_busy = false;
+    receiver->asked_ms =
+        (uint32_t)size_min(retry_after_s, RETRY_AFTER_S_MAX) * 1000;
     alert_table_settle(&alerting->table, index, error[0] == '\0');
     if (error[0] == '\0') {
         if (receiver->failures > 0) {
@@ -76,6 +80,9 @@ static void settle(struct node *node, uint32_t index, const char *error)
             node->now_ms +
             size_min((size_t)PAUSE_MS << size_min(receiver->failures, 10),
                      PAUSE_MS_MAX);
+        if (receiver->retry_ms < node->now_ms + receiver->asked_ms) {
+            receiver->retry_ms = node->now_ms + receiver->asked_ms;
+        }
         receiver->failed++;
         receiver->failures++;
         receiver->failure_ms = node->now_ms;
@@ -87,8 +94,8 @@ static void settle(struct node *node, uint32_t index, const char *error)
 bool receiver_is_failing(const struct node *node,
                          const struct receiver *receiver)
 {
-    return receiver->failures > 0 &&
-           node->now_ms - receiver->failure_ms < FAILING_MS;
+    return receiver->failures > 0 && node->now_ms - receiver->failure_ms <
+                                         FAILING_MS + receiver->asked_ms;
 }
 
 void check_alerts_failing(const struct node *node, struct findings *findings)
@@ -98,7 +105,8 @@ void check_alerts_failing(const struct node *node, struct findings *findings)
     for (uint32_t i = 0; alerting != NULL && i < RECEIVERS_MAX; i++) {
         const struct receiver *receiver = &alerting->receivers[i];
 
-        if (receiver->failures >= FAILURES_REPORTED &&
+        if ((receiver->failures >= FAILURES_REPORTED ||
+             receiver->asked_ms > FAILING_MS) &&
             receiver_is_failing(node, receiver)) {
             findings_add(findings, node->self->name, "%s %u: %s",
                          receiver_kind_name(receiver_kind_of(i)),
@@ -170,7 +178,7 @@ static void serve(struct node *node, uint32_t index)
         if (state.queued > 0) {
             return;
         }
-        settle(node, index, state.error);
+        settle(node, index, state.error, state.retry_after_s);
     }
     if (node->now_ms < receiver->retry_ms ||
         !find_due(node, index, alerts, &count)) {
@@ -180,7 +188,7 @@ static void serve(struct node *node, uint32_t index)
     rv = alert_delivery_send(node, receiver->sender, receiver_kind_of(index),
                              alerts, count);
     if (rv != 0) {
-        settle(node, index, err_text(rv));
+        settle(node, index, err_text(rv), 0);
     }
 }
 

@@ -203,7 +203,10 @@ uint8_t alerting_abilities(const struct node *node)
         unsigned bit = 1U << receiver_kind_of(i);
 
         present |= receiver->sender != NULL ? bit : 0;
-        unable |= receiver_is_failing(node, receiver) ? bit : 0;
+        /* Another member would send during the pause that was asked for. */
+        unable |= receiver_is_failing(node, receiver) && receiver->asked_ms == 0
+                      ? bit
+                      : 0;
     }
     if (!consensus_accepts_changes(node)) {
         unable |= 1U << RECEIVER_HEARTBEAT;

@@ -27,6 +27,7 @@ struct receiver {
     bool is_busy;
     uint64_t due_ms;     /* of the next periodic request */
     uint64_t retry_ms;   /* no request before */
+    uint32_t asked_ms;   /* by Retry-After, at the last failure */
     uint32_t failures;   /* in a row */
     uint64_t success_ms; /* time of the last one; 0: never */
     uint64_t failure_ms; /* the same */

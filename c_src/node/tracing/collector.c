@@ -3,7 +3,9 @@
 
 #include "base/err.h"
 #include "config/text.h"
+#include "config/value.h"
 #include "io/sys.h"
+#include "node/tracing/otlp.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -16,6 +18,7 @@
 enum {
     TEXT_SIZE_MAX = 32 * 1024,
     TIMEOUT_MS = 10000,
+    TIMEOUT_MS_MAX = INT32_MAX,
     QUEUE_SIZE_MAX = 2 * 1024 * 1024,
 };
 
@@ -32,15 +35,6 @@ static struct bytes either(const char *for_traces, const char *for_all)
     struct bytes value = variable(for_traces);
 
     return value.size > 0 ? value : variable(for_all);
-}
-
-const char *collector_service(void)
-{
-    const char *name = getenv("OTEL_SERVICE_NAME");
-
-    return name != NULL && name[0] != '\0' && strlen(name) <= UINT8_MAX
-               ? name
-               : "quorate";
 }
 
 static void put_url(struct buf *url, struct bytes text, bool is_complete)
@@ -103,6 +97,54 @@ static int read_variable_headers(struct buf *headers, struct buf *error)
         buf_put_u8(headers, 0);
     }
     return 0;
+}
+
+bool collector_put_resource(struct buf *resource)
+{
+    struct bytes service = variable("OTEL_SERVICE_NAME");
+    struct bytes rest = text_unquoted(variable("OTEL_RESOURCE_ATTRIBUTES"));
+    struct bytes pair;
+    bool is_valid = rest.size <= OTLP_RESOURCE_SIZE_MAX / 2;
+    size_t start;
+
+    buf_printf(resource, "service.name%cquorate%c", 0, 0);
+    start = resource->size;
+    while (is_valid && text_next_part(&rest, &pair)) {
+        size_t size = text_find(pair, "=");
+
+        is_valid = size > 0 && size < pair.size;
+        if (is_valid) {
+            put_decoded(resource, text_trimmed(bytes_of(pair.data, size)));
+            buf_put_u8(resource, 0);
+            put_decoded(resource,
+                        text_unquoted(text_trimmed(text_from(pair, size + 1))));
+            buf_put_u8(resource, 0);
+        }
+    }
+    if (!is_valid) {
+        buf_truncate(resource, start);
+    }
+    if (service.size > 0 && service.size <= UINT8_MAX) {
+        service = text_unquoted(service);
+        buf_printf(resource, "service.name%c%.*s%c", 0, (int)service.size,
+                   service.data, 0);
+    }
+    return is_valid;
+}
+
+/* 0 means no limit. An invalid value counts as not set. */
+static uint32_t read_timeout_ms(void)
+{
+    struct buf no_text;
+    uint64_t ms = 0;
+
+    buf_init(&no_text, 0);
+    if (value_duration(either("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
+                              "OTEL_EXPORTER_OTLP_TIMEOUT"),
+                       VALUE_MS, 0, TIMEOUT_MS_MAX, &ms, &no_text) != 0) {
+        return TIMEOUT_MS;
+    }
+    return ms == 0 ? TIMEOUT_MS_MAX : (uint32_t)ms;
 }
 
 static bool wants_otlp(void)
@@ -209,6 +251,42 @@ static int read_headers(const struct settings *settings,
     return rv;
 }
 
+/* As with the headers, the variables are only for their own collector. */
+static int read_files(const struct settings *settings,
+                      struct collector *collector, struct buf *error)
+{
+    static const char *const names[COLLECTOR_FILES][2] = {
+        {"OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
+         "OTEL_EXPORTER_OTLP_CERTIFICATE"},
+        {"OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE",
+         "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"},
+        {"OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY",
+         "OTEL_EXPORTER_OTLP_CLIENT_KEY"},
+    };
+    bool is_secure =
+        text_is(bytes_of(collector->url.data, size_min(collector->url.size, 6)),
+                "https:");
+    int rv = 0;
+
+    for (size_t i = 0; rv == 0 && i < COLLECTOR_FILES; i++) {
+        struct bytes path = bytes_of_string(
+            i == COLLECTOR_CA ? settings->trace_export_ca_file : "");
+
+        if (path.size == 0 && collector->is_from_environment && is_secure) {
+            path = either(names[i][0], names[i][1]);
+        }
+        rv =
+            text_copy(path, collector->files[i], SETTINGS_PATH_SIZE_MAX, error);
+        if (rv == 0 && path.size > 0 &&
+            access(collector->files[i], R_OK) != 0) {
+            buf_printf(error, "cannot read %s: %s", collector->files[i],
+                       strerror(errno));
+            rv = ERR_BADARG;
+        }
+    }
+    return rv;
+}
+
 static int read_url(const struct settings *settings,
                     struct collector *collector, struct buf *error)
 {
@@ -232,7 +310,6 @@ static int read_url(const struct settings *settings,
 int collector_read(const struct settings *settings,
                    struct collector *ret_collector, struct buf *error)
 {
-    const char *ca_file = settings->trace_export_ca_file;
     int rv;
 
     *ret_collector = (struct collector){.is_from_environment = false};
@@ -243,18 +320,19 @@ int collector_read(const struct settings *settings,
         (ret_collector->url.size == 0 && buf_error(&ret_collector->url) == 0)) {
         return rv;
     }
-    if (ca_file[0] != '\0' && access(ca_file, R_OK) != 0) {
-        buf_printf(error, "cannot read %s: %s", ca_file, strerror(errno));
-        return ERR_BADARG;
-    }
-    rv = read_headers(settings, ret_collector, error);
-    ret_collector->config =
-        (struct sender_config){.url = (const char *)ret_collector->url.data,
-                               .content_type = "application/json",
-                               .headers = ret_collector->header_list,
-                               .ca_file = ca_file,
-                               .timeout_ms = TIMEOUT_MS,
-                               .queue_size_max = QUEUE_SIZE_MAX};
+    rv = read_files(settings, ret_collector, error);
+    rv = rv != 0 ? rv : read_headers(settings, ret_collector, error);
+    ret_collector->config = (struct sender_config){
+        .url = (const char *)ret_collector->url.data,
+        .content_type = "application/json",
+        .headers = ret_collector->header_list,
+        .ca_file = ret_collector->files[COLLECTOR_CA],
+        .cert_file = ret_collector->files[COLLECTOR_CERT],
+        .key_file = ret_collector->files[COLLECTOR_KEY],
+        .timeout_ms =
+            ret_collector->is_from_environment ? read_timeout_ms() : TIMEOUT_MS,
+        .count_rejected = otlp_count_rejected,
+        .queue_size_max = QUEUE_SIZE_MAX};
     return rv != 0 ? rv : sender_check(&ret_collector->config, error);
 }
 

@@ -11,12 +11,14 @@
 #include "outbound/sender.h"
 
 enum { COLLECTOR_HEADERS_MAX = 16 };
+enum { COLLECTOR_CA, COLLECTOR_CERT, COLLECTOR_KEY, COLLECTOR_FILES };
 
 struct collector {
     bool is_from_environment;
     struct buf url;     /* ends with a 0; empty: there is no collector */
     struct buf headers; /* each ends with a 0 */
     const char *header_list[COLLECTOR_HEADERS_MAX + 1];
+    char files[COLLECTOR_FILES][SETTINGS_PATH_SIZE_MAX + 1];
     struct sender_config config; /* borrows from the above and the settings */
 };
 
@@ -26,7 +28,8 @@ int collector_read(const struct settings *settings,
                    struct collector *ret_collector, struct buf *error) MUST_USE;
 void collector_close(struct collector *collector);
 
-/* Returns the value for `service.name`, which lasts as long as the process. */
-const char *collector_service(void);
+/* Appends the attributes of OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES, as
+ * otlp.h wants them. False: the latter is invalid, and is left out. */
+bool collector_put_resource(struct buf *resource);
 
 #endif

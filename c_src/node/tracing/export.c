@@ -17,6 +17,7 @@ enum {
     ATTEMPTS_MAX = 6,
     RETRY_MS = 1000, /* before the second attempt; then doubled */
     RETRY_AFTER_S_MAX = 300,
+    QUIET_MS = 60000,
     CLOSE_MS = 500,
 };
 
@@ -65,12 +66,24 @@ int tracing_check(const struct settings *settings, struct buf *error)
 int tracing_start(struct node *node, struct buf *error)
 {
     struct exporter *exporter = &node->tracing->exporter;
+    struct buf resource;
+    bool is_valid;
+    int rv;
 
-    otlp_init(&exporter->batch, collector_service(), BATCH_SIZE_MAX);
+    buf_init(&resource, OTLP_RESOURCE_SIZE_MAX);
+    is_valid = collector_put_resource(&resource);
+    otlp_init(&exporter->batch, buf_bytes(&resource), BATCH_SIZE_MAX);
+    buf_close(&resource);
     buf_init(&exporter->request, 0);
-    return spans_are_on(node)
-               ? open_collector(node->settings, &exporter->sender, error)
-               : 0;
+    rv = spans_are_on(node)
+             ? open_collector(node->settings, &exporter->sender, error)
+             : 0;
+    if (!is_valid && exporter->sender != NULL) {
+        log_line(
+            LOG_WARN, "trace_resource_invalid", "reason=\"%s\"",
+            "OTEL_RESOURCE_ATTRIBUTES must be NAME=VALUE,... of at most 8 KiB");
+    }
+    return rv;
 }
 
 /* --- Requests ------------------------------------------------------------- */
@@ -124,7 +137,23 @@ static bool may_retry(uint32_t status)
     return status == 0 || status == 429 || (status >= 502 && status <= 504);
 }
 
-static void end_attempt(const struct node *node, struct exporter *exporter,
+/* OTLP forbids a retry after a partial success. */
+static void count_delivered(const struct node *node, struct exporter *exporter,
+                            uint64_t claimed)
+{
+    size_t rejected = size_min(claimed, exporter->request_count);
+
+    if (rejected > 0 && node->now_ms >= exporter->quiet_until_ms) {
+        log_line(LOG_WARN, "trace_export_rejected", "rejected=%zu sent=%u",
+                 rejected, (unsigned)exporter->request_count);
+        exporter->quiet_until_ms = node->now_ms + QUIET_MS;
+    }
+    exporter->exported += exporter->request_count - rejected;
+    exporter->lost += rejected;
+    exporter->request_count = 0;
+}
+
+static void end_attempt(struct node *node, struct exporter *exporter,
                         const struct sender_state *state)
 {
     uint64_t wait_ms = (uint64_t)RETRY_MS << (exporter->attempts - 1);
@@ -141,10 +170,10 @@ static void end_attempt(const struct node *node, struct exporter *exporter,
     exporter->is_failing = state->is_failing;
     exporter->is_sending = false;
     if (!state->is_failing) {
-        exporter->exported += exporter->request_count;
-        exporter->request_count = 0;
+        count_delivered(node, exporter, state->rejected);
         return;
     }
+    wait_ms += rng_next(&node->rng) % (wait_ms / 4);
     exporter->next_ms =
         node->now_ms + (asked_ms > wait_ms ? asked_ms : wait_ms);
     if (!may_retry(state->status) || exporter->attempts == ATTEMPTS_MAX) {

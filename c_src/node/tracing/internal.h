@@ -36,6 +36,7 @@ struct exporter {
     uint64_t next_ms; /* of the next attempt, after a failure */
     bool is_sending;
     bool is_failing;
+    uint64_t quiet_until_ms; /* about rejected spans */
     uint64_t exported;
     uint64_t lost; /* without those that the cursor missed */
 };

@@ -3,10 +3,13 @@
 
 #include "base/ensure.h"
 #include "base/version.h"
+#include "config/text.h"
+#include "config/value.h"
 
 #include "json/json.h"
 #include <inttypes.h>
 
+#define INSTANCE        "service.instance.id"
 #define END_OF_RESOURCE "]}]}"
 #define END             END_OF_RESOURCE "]}"
 
@@ -131,19 +134,55 @@ static void put_span(struct buf *json, const struct span *span)
 }
 
 /* Each node is a resource. */
-static void begin_resource(struct buf *json, const char *service,
+static void begin_resource(struct buf *json, const struct otlp_batch *batch,
                            struct bytes node)
 {
     put(json, "{\"resource\":{\"attributes\":[");
-    put_text(json, "service.name", bytes_of_string(service));
-    put_text(json, "service.instance.id", node);
+    buf_put_bytes(json, buf_bytes(&batch->resource));
+    put_text(json, batch->node_key, node);
     put(json, "]},\"scopeSpans\":[{\"scope\":{\"name\":\"quorate\","
               "\"version\":\"" QUORATE_VERSION "\"},\"spans\":[");
 }
 
-void otlp_init(struct otlp_batch *batch, const char *service, size_t size_max)
+static struct bytes take_string(struct bytes *rest)
 {
-    batch->service = service;
+    struct bytes text = bytes_of(
+        rest->data,
+        rest->size == 0 ? 0 : strnlen((const char *)rest->data, rest->size));
+
+    *rest = text_from(*rest, size_min(text.size + 1, rest->size));
+    return text;
+}
+
+static bool has_name(struct bytes resource, struct bytes name)
+{
+    while (resource.size > 0) {
+        if (bytes_equal(take_string(&resource), name)) {
+            return true;
+        }
+        (void)take_string(&resource);
+    }
+    return false;
+}
+
+void otlp_init(struct otlp_batch *batch, struct bytes resource, size_t size_max)
+{
+    batch->node_key = has_name(resource, bytes_of_string(INSTANCE))
+                          ? "quorate.node"
+                          : INSTANCE;
+    buf_init(&batch->resource, OTLP_SPAN_SIZE_MAX);
+    while (resource.size > 0) {
+        struct bytes name = take_string(&resource);
+        struct bytes value = take_string(&resource);
+
+        if (!has_name(resource, name)) {
+            begin_attribute(&batch->resource, name);
+            put_string_value(&batch->resource, value);
+        }
+    }
+    if (buf_error(&batch->resource) != 0) {
+        buf_clear(&batch->resource);
+    }
     batch->count = 0;
     buf_init(&batch->json, size_max + OTLP_SPAN_SIZE_MAX + sizeof(END));
     buf_init(&batch->node, SPAN_TEXT_SIZE_MAX);
@@ -152,6 +191,7 @@ void otlp_init(struct otlp_batch *batch, const char *service, size_t size_max)
 
 void otlp_close(struct otlp_batch *batch)
 {
+    buf_close(&batch->resource);
     buf_close(&batch->json);
     buf_close(&batch->node);
     buf_close(&batch->piece);
@@ -167,7 +207,7 @@ int otlp_add(struct otlp_batch *batch, const struct span *span)
         !bytes_equal(span->node, buf_bytes(&batch->node))) {
         put(piece,
             batch->count == 0 ? "{\"resourceSpans\":[" : END_OF_RESOURCE ",");
-        begin_resource(piece, batch->service, span->node);
+        begin_resource(piece, batch, span->node);
     } else {
         put(piece, ",");
     }
@@ -199,4 +239,32 @@ void otlp_take(struct otlp_batch *batch, struct buf *request)
     batch->json = spare;
     buf_clear(&batch->json);
     batch->count = 0;
+}
+
+/* The key can't match inside `errorMessage`, where quotes are escaped. The
+ * number may be a string. */
+uint64_t otlp_count_rejected(struct bytes answer)
+{
+    static const char *const keys[] = {"\"rejectedSpans\"",
+                                       "\"rejected_spans\""};
+    struct buf no_text;
+    uint64_t count = 0;
+
+    buf_init(&no_text, 0);
+    for (size_t i = 0; answer.size > 0 && i < 2; i++) {
+        const uint8_t *key =
+            memmem(answer.data, answer.size, keys[i], strlen(keys[i]));
+        struct bytes rest = text_trimmed(text_from(
+            answer, key == NULL
+                        ? answer.size
+                        : (size_t)(key - answer.data) + strlen(keys[i])));
+
+        rest.size = text_find(rest, ",}");
+        if (text_begins(rest, ":") &&
+            value_number(text_unquoted(text_trimmed(text_from(rest, 1))), 0,
+                         UINT64_MAX, &count, &no_text) == 0) {
+            break;
+        }
+    }
+    return count;
 }
