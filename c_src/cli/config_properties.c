@@ -16,14 +16,6 @@ static bool is_continued(struct bytes line)
     return count % 2 == 1;
 }
 
-static struct bytes without_indent(struct bytes text)
-{
-    while (text_begins(text, " ") || text_begins(text, "\t")) {
-        text = text_from(text, 1);
-    }
-    return text;
-}
-
 /* Appends a string of JSON, which has the same escapes with letters. */
 static const char *put_string(struct buf *json, struct bytes text)
 {
@@ -62,7 +54,7 @@ static const char *split(struct bytes line, struct buf *key, struct buf *value)
     if (i == line.size) {
         return "there is no '='; write `key = value`";
     }
-    line = without_indent(text_from(line, i + 1));
+    line = text_unindented(text_from(line, i + 1));
     if (text_find(line, "\"'[{") > 0) {
         if (text_find_comment(line, "#;") < line.size) {
             return "properties have no comment after a value; move it to its "
@@ -88,7 +80,7 @@ const char *config_properties_entry(struct bytes *rest, struct buf *key,
     while (has_more && text_next_line(rest, &line)) {
         has_more = is_continued(line);
         line.size -= has_more;
-        buf_put_bytes(&joined, without_indent(line));
+        buf_put_bytes(&joined, text_unindented(line));
     }
     why = buf_error(&joined) != 0 ? "out of memory"
                                   : split(buf_bytes(&joined), key, value);

@@ -13,7 +13,8 @@
 
 enum { NUMBER_SIZE_MAX = 128 };
 
-#define WORD_ENDS " \t\r\n#,=[]{}\"'"
+/* With the first byte of a no-break space. */
+#define WORD_ENDS "\xc2 \t\r\n#,=[]{}\"'"
 
 static struct bytes take(struct bytes *rest, size_t size)
 {
@@ -36,10 +37,11 @@ static bool take_any(struct bytes *rest, const char *characters)
 static void skip_space(struct bytes *rest, bool spans_lines)
 {
     do {
+        *rest = text_unindented(*rest);
         if (is_at(*rest, "#")) {
             (void)take(rest, text_find(*rest, "\r\n"));
         }
-    } while (take_any(rest, spans_lines ? " \t\r\n" : " \t"));
+    } while (spans_lines && take_any(rest, "\r\n"));
 }
 
 /* The result has its quotes. */

@@ -40,6 +40,17 @@ struct bytes text_trimmed(struct bytes text)
     return text;
 }
 
+struct bytes text_unindented(struct bytes text)
+{
+    size_t blank;
+
+    while (text.size > 0 && text.data[0] != '\r' && text.data[0] != '\n' &&
+           (blank = blank_at(text, false)) > 0) {
+        text = text_from(text, blank);
+    }
+    return text;
+}
+
 bool text_next_part(struct bytes *rest, struct bytes *ret_part)
 {
     while (rest->size > 0) {

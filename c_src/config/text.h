@@ -17,6 +17,9 @@
  * after each value. */
 struct bytes text_trimmed(struct bytes text);
 
+/* Returns the text without the blanks at its start; line ends stay. */
+struct bytes text_unindented(struct bytes text);
+
 /* Returns the next trimmed entry of a list separated by commas, and skips empty
  * ones. `rest` moves on. False: no more. */
 bool text_next_part(struct bytes *rest, struct bytes *ret_part);

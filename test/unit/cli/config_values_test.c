@@ -147,7 +147,7 @@ static void each_format_has_its_own_rules(void **state)
          "[[\"v\",[1000,1,255,15,3]]]"},
         {"a.toml", "[a . \"b\"] # c\n'c'.d = {x = '\\#', 1 = [true]}",
          "[[\"a.b.c.d\",{\"x\":\"\\\\#\",\"1\":[true]}]]"},
-        {"a.toml", "v = 25e-1", "[[\"v\",2.5]]"},
+        {"a.toml", "v\xc2\xa0=\xc2\xa0+25e-1", "[[\"v\",2.5]]"},
         {"a.toml", "v = 1979-05-27 07:32:00Z",
          "[[\"v\",\"1979-05-27 07:32:00Z\"]]"},
         {"a.toml", "a=[\n]\nv = inf", "a.toml:3: 'v': this is not a finite"},
