@@ -207,6 +207,12 @@ static const struct advice {
     {"already_raised", NULL, CLI_EXIT_CONFIG,
      "the cluster has the highest version that this member knows, and older "
      "releases can no longer start on its data"},
+    {"held_by", "", CLI_EXIT_CONFIG,
+     "that member runs an older release, and holds the version itself; release "
+     "it there, and then here"},
+    {"spare_member", NULL, CLI_EXIT_CONFIG,
+     "a spare member has no log; send this to a member that `quorate members` "
+     "lists, and that runs the new release"},
     {"unsupported", NULL, CLI_EXIT_CONFIG,
      "not all members support this yet; see `quorate cluster version`"},
     {"undef", "", CLI_EXIT_CONFIG,

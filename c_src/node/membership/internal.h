@@ -113,6 +113,7 @@ struct membership_part {
 extern const struct handler leadership_handlers[];
 extern const struct handler member_change_handlers[];
 extern const struct handler versions_handlers[];
+extern const struct handler version_hold_handlers[];
 
 /* --- identity.c ----------------------------------------------------------- */
 

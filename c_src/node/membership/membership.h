@@ -14,6 +14,7 @@
  *   replicas.c       which members the states of sandboxes need
  *   leadership.c     transfers the leadership on request
  *   versions.c       raises the version of the cluster
+ *   version_hold.c   holds it, to allow a rollback
  *   outdated.c       finds members with an old copy of their data directory
  *   rejoin.c         restarts as a new member of a cluster */
 #ifndef QUORATE_NODE_MEMBERSHIP_MEMBERSHIP_H
@@ -126,7 +127,7 @@ bool membership_is_outdated(const struct node *node);
 /* What this member tells others of itself and its cluster. */
 const struct descriptor *membership_descriptor(const struct node *node);
 
-/* Whether the cluster version is held at this member. */
+/* Whether the cluster version is held, and this member is to report that. */
 bool versions_are_held(const struct node *node);
 
 /* The highest version that a member supports; 0: not connected. */

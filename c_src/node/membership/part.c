@@ -82,7 +82,7 @@ const struct part membership_part = {
     .metrics = membership_metrics,
     .place = offsetof(struct node, membership),
     .handlers = PART_HANDLERS(member_change_handlers, leadership_handlers,
-                              versions_handlers),
+                              versions_handlers, version_hold_handlers),
     .messages = hello_messages,
     .tick = tick,
     .link_up = hello_link_up,

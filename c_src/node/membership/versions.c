@@ -5,9 +5,6 @@
 #include "etf/writer.h"
 #include "node/membership/internal.h"
 
-#include <errno.h>
-#include <unistd.h>
-
 enum {
     MESSAGE_SIZE_MAX = 64,
     ASK_MS = 200,     /* interval of VERSION_PREPARE */
@@ -17,30 +14,13 @@ enum {
 /* `waiting_ms` of peers that were already refused as too old. */
 #define WAITING_TOLD UINT64_MAX
 
-static void put_hold_path(const struct node *node, struct buf *path)
-{
-    buf_init(path, SETTINGS_PATH_SIZE_MAX + 32);
-    buf_printf(path, "%s/%s", node->settings->data_dir, VERSIONS_HOLD_FILE);
-    buf_put_u8(path, 0);
-}
-
 void versions_open(struct node *node)
 {
-    struct buf path;
-
-    put_hold_path(node, &path);
-    node->membership->versions.is_held =
-        buf_error(&path) == 0 && access((const char *)path.data, F_OK) == 0;
-    buf_close(&path);
+    version_hold_open(node);
     node->membership->versions.followed = COMMAND_VERSION_FIRST;
     /* The leader that asked for it led in this term or an earlier one. */
     node->membership->versions.ready_term = consensus_term(node);
     versions_follow(node); /* a snapshot may have raised it */
-}
-
-bool versions_are_held(const struct node *node)
-{
-    return node->membership->versions.is_held;
 }
 
 /* --- What is said --------------------------------------------------------- */
@@ -48,13 +28,13 @@ bool versions_are_held(const struct node *node)
 static void say(struct node *node, struct link *link, enum version_word word,
                 uint32_t target)
 {
-    const struct version_message message = {
-        .word = word,
-        .known = COMMAND_VERSION_MAX,
-        .cluster = node->machine.version,
-        .target = target,
-        .term = consensus_term(node),
-        .is_held = node->membership->versions.is_held};
+    const struct version_message message = {.word = word,
+                                            .known = COMMAND_VERSION_MAX,
+                                            .cluster = node->machine.version,
+                                            .target = target,
+                                            .term = consensus_term(node),
+                                            .is_held =
+                                                version_hold_is_on(node)};
     struct buf content;
 
     buf_init(&content, MESSAGE_SIZE_MAX);
@@ -65,7 +45,7 @@ static void say(struct node *node, struct link *link, enum version_word word,
     buf_close(&content);
 }
 
-static void say_all(struct node *node)
+void versions_tell_all(struct node *node)
 {
     for (struct link *link = links_next(node, NULL); link != NULL;
          link = links_next(node, link)) {
@@ -130,7 +110,7 @@ static bool put_version(struct node *node, uint32_t version)
 /* Makes older releases refuse to start with this directory. */
 static bool get_ready(struct node *node, uint32_t target, uint64_t term)
 {
-    if (node->membership->versions.is_held || target > COMMAND_VERSION_MAX ||
+    if (version_hold_is_on(node) || target > COMMAND_VERSION_MAX ||
         (target > node->membership->descriptor.version &&
          !put_version(node, target))) {
         return false;
@@ -230,7 +210,7 @@ static uint32_t known_by(const struct node *node, uint64_t id)
     const struct link *link;
 
     if (id == node->self->id) {
-        return node->membership->versions.is_held ? 0 : COMMAND_VERSION_MAX;
+        return version_hold_is_on(node) ? 0 : COMMAND_VERSION_MAX;
     }
     link = links_member(node, id);
     return link == NULL || link->version.is_held ? 0 : link->version.known;
@@ -330,6 +310,7 @@ void versions_tick(struct node *node)
             hello_refuse(node, link, "too_old");
         }
     }
+    version_hold_tick(node);
     give_up_ready(node);
     raise_version(node);
 }
@@ -367,78 +348,30 @@ void versions_put_members(const struct node *node, struct buf *result)
     }
 }
 
-static void put_version_info(const struct node *node, struct buf *result)
+void versions_put_info(const struct node *node, struct buf *result)
 {
-    etf_put_map(result, 4);
+    etf_put_map(result, 5);
     etf_put_atom(result, "version");
     etf_put_u64(result, node->machine.version);
     etf_put_atom(result, "known");
     etf_put_u64(result, COMMAND_VERSION_MAX);
     etf_put_atom(result, "held");
-    etf_put_bool(result, node->membership->versions.is_held);
+    etf_put_bool(result, version_hold_is_on(node));
+    etf_put_atom(result, "hold_committed");
+    etf_put_bool(result, version_hold_is_committed(node));
     etf_put_atom(result, "members");
     versions_put_members(node, result);
-}
-
-static int put_hold(const struct node *node, bool is_held)
-{
-    struct buf path;
-    int rv;
-
-    put_hold_path(node, &path);
-    rv = buf_error(&path);
-    if (rv == 0 && is_held) {
-        rv = sys_write_file((const char *)path.data, bytes_of_string("held\n"));
-    } else if (rv == 0) {
-        rv = unlink((const char *)path.data) == 0 || errno == ENOENT ? 0
-                                                                     : ERR_IO;
-        rv = rv == 0 ? sys_sync_dir(node->settings->data_dir) : rv;
-    }
-    buf_close(&path);
-    return rv;
-}
-
-static void hold(struct node *node, bool is_held, struct buf *result)
-{
-    int rv;
-
-    if (is_held && node->machine.version >= COMMAND_VERSION_MAX) {
-        results_put_error(result, "already_raised");
-        return;
-    }
-    if (is_held &&
-        node->membership->descriptor.version > node->machine.version) {
-        /* It is being raised, or was just given up; the result follows soon. */
-        results_put_error_code(result, ERR_BUSY);
-        return;
-    }
-    rv = put_hold(node, is_held);
-    if (rv != 0) {
-        results_put_error_code(result, rv);
-        return;
-    }
-    node->membership->versions.is_held = is_held;
-    log_line(LOG_INFO,
-             is_held ? "cluster_version_held" : "cluster_version_free",
-             "version=%u", node->machine.version);
-    say_all(node);
-    put_version_info(node, result);
 }
 
 static void put_cluster_version(struct node *node,
                                 const struct api_request *api,
                                 struct buf *result)
 {
-    if (api->type == API_CLUSTER_VERSION) {
-        put_version_info(node, result);
-    } else {
-        hold(node, api->type == API_HOLD_VERSION, result);
-    }
+    (void)api;
+    versions_put_info(node, result);
 }
 
 const struct handler versions_handlers[] = {
     {.type = API_CLUSTER_VERSION, .answer = put_cluster_version},
-    {.type = API_HOLD_VERSION, .answer = put_cluster_version},
-    {.type = API_RELEASE_VERSION, .answer = put_cluster_version},
     {0},
 };

@@ -9,14 +9,15 @@
  *   all are ready: RAISE 2 is proposed
  *
  * Members send the versions that they support after each handshake; members of
- * version 1 send nothing. A member on which the version is held never gets
- * ready, so the version of the cluster can't be raised. */
+ * version 1 send nothing. While the version is held (version_hold.c) no member
+ * gets ready, so it can't be raised. */
 #ifndef QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 #define QUORATE_NODE_MEMBERSHIP_VERSIONS_H
 
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/list.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -27,8 +28,19 @@ struct link;
 /* File in the data directory whose presence holds the version. */
 #define VERSIONS_HOLD_FILE "hold_version"
 
+struct version_hold {
+    bool has_file;
+    bool was_held; /* as last logged, and sent to the others */
+    uint64_t file_cluster;
+    uint64_t file_index; /* of the entry that has the file's hold; 0: none */
+    uint64_t wanted;     /* nonce that the log is to get; 0: none */
+    uint64_t submit_ms;
+    uint64_t answer_ms; /* until then `calls` wait for that */
+    struct list calls;
+};
+
 struct versions {
-    bool is_held;
+    struct version_hold hold;
     uint32_t followed;   /* version last reported in the log */
     bool is_raising;     /* leader: a RAISE is proposed */
     uint64_t due_ms;     /* leader: time to ask the others again */
@@ -55,5 +67,20 @@ int versions_receive(struct node *node, struct link *link,
 void versions_follow(struct node *node);
 
 void versions_tick(struct node *node);
+
+/* Sends this member's versions to all members. */
+void versions_tell_all(struct node *node);
+
+/* Appends the answer of `cluster_version`. */
+void versions_put_info(const struct node *node, struct buf *result);
+
+void version_hold_open(struct node *node);
+void version_hold_tick(struct node *node);
+
+/* Returns whether the log or this member's file holds the version. */
+bool version_hold_is_on(const struct node *node);
+
+/* Returns whether the hold would outlast this member. */
+bool version_hold_is_committed(const struct node *node);
 
 #endif

@@ -1,0 +1,108 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% The hold of the cluster version, in an upgrade from 1a699bf0.
+-module(hold_upgrade_SUITE).
+-include_lib("common_test/include/ct.hrl").
+-include_lib("stdlib/include/assert.hrl").
+-compile([export_all, nowarn_export_all]).
+
+%% Longer than a raise takes.
+-define(RAISE_MS, 1500).
+
+suite() -> [{timetrap, {minutes, 3}}].
+
+all() -> [the_only_new_member_leaves, released_while_the_holder_is_down, an_old_member_holds].
+
+init_per_testcase(Case, Config) ->
+    Context = quorate_ct:start(Case),
+    Voters = lists:zip(["a", "b", "c"], quorate_ct:free_ports(3)),
+    Members = [quorate_ct:member(Context, Name, Voters, ["--snapshot-log-size", "1MiB"])
+               || {Name, _} <- Voters],
+    _ = [quorate_ct:start_member(Context, old(Member)) || Member <- Members],
+    Started = [{context, Context}, {client, quorate_ct:node(Context, "client")},
+               {members, Members} | Config],
+    ok = await(Started, Members, 4, false),
+    Started.
+
+end_per_testcase(_, Config) ->
+    ct_cluster:stop(Config).
+
+%% For a while only old members, and their snapshots, have the hold.
+the_only_new_member_leaves(Config) ->
+    [#{node := Name} = A, B, C] = All = ?config(members, Config),
+    ok = restart(Config, [A], All),
+    ?assertMatch(#{held := true}, ask(Config, A, hold_cluster_version)),
+    ?assertMatch({0, _, _}, cli(Config, B, ["member", "remove", atom_to_list(Name)])),
+    ok = take_snapshots(Config, [B, C]),
+    ok = restart(Config, [old(B), B, C], [B, C]),
+    ok = stays(Config, [B, C]),
+    {_, Health, _} = cli(Config, C, ["health"]),
+    ?assertNotEqual(nomatch, string:find(Health, "version_held")),
+    ok = restart(Config, [old(C), C], [B, C]),
+    ?assertMatch({0, _, _}, cli(Config, C, ["cluster", "version", "--release"])),
+    await(Config, [B, C], 5, false).
+
+released_while_the_holder_is_down(Config) ->
+    Context = ?config(context, Config),
+    [A, B, C] = All = ?config(members, Config),
+    ok = restart(Config, [A], All),
+    ?assertMatch(#{held := true}, ask(Config, A, hold_cluster_version)),
+    ok = restart(Config, [B, C], All),
+    ok = stays(Config, All),
+    [ok = quorate_ct:kill_member(Context, Member) || Member <- [A, C]],
+    ?assertEqual({error, no_quorum}, ask(Config, B, release_cluster_version)),
+    _ = quorate_ct:start_member(Context, C),
+    _ = quorate_ct:await_leader(?config(client, Config), [B, C]),
+    ?assertMatch(#{held := false}, ask(Config, B, release_cluster_version)),
+    _ = quorate_ct:start_member(Context, A),
+    await(Config, All, 5, false).
+
+an_old_member_holds(Config) ->
+    [#{node := Name, dir := Dir} = A, B, C] = All = ?config(members, Config),
+    ok = file:write_file(filename:join(Dir, "hold_version"), <<>>),
+    ok = restart(Config, [old(A), B, C], All),
+    ok = await(Config, All, 4, true),
+    ?assertEqual({error, {held_by, Name}}, ask(Config, B, release_cluster_version)),
+    ?assertMatch({0, _, _}, cli(Config, B, ["member", "remove", atom_to_list(Name)])),
+    ok = stays(Config, [B, C]),
+    ?assertMatch(#{held := false}, ask(Config, B, release_cluster_version)),
+    await(Config, [B, C], 5, false).
+
+%% Internals
+
+old(Member) ->
+    Member#{program => filename:join(quorate_ct:top(),
+                                     "_build/upgrade/1a699bf0/quorate/priv/quorate")}.
+
+restart(Config, Members, All) ->
+    lists:foreach(fun(Member) ->
+        0 = quorate_ct:stop_member(?config(context, Config), Member, "TERM"),
+        _ = quorate_ct:start_member(?config(context, Config), Member),
+        quorate_ct:settled(?config(client, Config), All)
+    end, Members).
+
+take_snapshots(Config, [First | _] = Members) ->
+    true = quorate_ct:await(snapshots, fun() ->
+        _ = quorate_ct:ask(?config(client, Config), First, {config_sync, set},
+                           [#{filler => crypto:strong_rand_bytes(60000)}]),
+        lists:all(fun(#{dir := Dir}) -> filelib:wildcard("*.snap", Dir) =/= [] end, Members)
+    end),
+    ok.
+
+stays(Config, Members) ->
+    ok = timer:sleep(?RAISE_MS),
+    await(Config, Members, 4, true).
+
+await(Config, Members, Version, IsHeld) ->
+    true = quorate_ct:await({version, Version, IsHeld}, fun() ->
+        [{V, H} || M <- Members, #{version := V, held := H} <- [ask(Config, M, cluster_version)]]
+            =:= [{Version, IsHeld} || _ <- Members]
+    end),
+    ok.
+
+ask(Config, Member, Function) ->
+    quorate_ct:ask(?config(client, Config), Member, {quorum_manager, Function}, []).
+
+cli(Config, #{node := Node}, Words) ->
+    #{work := Work} = Context = ?config(context, Config),
+    quorate_ct:run(Context, quorate, Words ++ ["-t", atom_to_list(Node),
+                                               "--cookie-file", filename:join(Work, "cookie")]).
