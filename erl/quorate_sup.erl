@@ -87,14 +87,15 @@ init(#{local := Place} = Config) ->
           [#{id => quorate_local, start => {quorate_local, start_link, [Place]}}
            | [Child || #{id := Id} = Child <- Children, not lists:member(Id, ?CLUSTER_ONLY)]]}};
 init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
-       cluster := Cluster, lookups := Lookups, max_load := MaxLoad} = Config) ->
+       lookups := Lookups, max_load := MaxLoad} = Config) ->
     ok = quorate_leaving:init(Config),
     ok = quorate_node_table:new(),
     ok = quorate_checkpoint_health:new(),
     ok = quorate_budget:new(),
     ok = quorate_deployments:new(),
     ok = quorate_release:load(maps:get(releases, Config, #{})),
-    WaitMs = quorate_bootstrap:wait_ms(maps:get(bootstrap_wait, Config, default), Own),
+    WaitMs = quorate_bootstrap:prepare(Config),
+    _ = is_map_key(peers, Config) andalso quorate_node_table:put_peer_search(searching),
     _ = WaitMs > 0 andalso quorate_node_table:put_cluster(undecided),
     ok = quorate_lease_end:new(),
     ok = quorate_server_table:new(),
@@ -122,7 +123,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
               #{id => quorate_credentials,
                 start => {quorate_credentials, start_link, [maps:get(cookie_file, Config, none)]}},
               #{id => quorate_neighbours,
-                start => {quorate_neighbours, start_link, [neighbours(Own, Cluster, WaitMs)]}},
+                start => {quorate_neighbours, start_link, [neighbours(Config, WaitMs)]}},
               #{id => quorate_process_index, start => {quorate_process_index, start_link, []}},
               #{id => quorate_cleanup, start => {quorate_cleanup, start_link, []}},
               #{id => quorate_idle_monitor, start => {quorate_idle_monitor, start_link, []}},
@@ -169,7 +170,8 @@ child(Function, Args) ->
 defaults() ->
     #{data_dir => fun quorate_data_dir:default/1, host => fun host_address/1,
       temporary => fun quorate_data_dir:temporary/0, owner => fun quorate_data_dir:owner/1,
-      is_runner => os:getenv("FLAME_PARENT") =/= false}.
+      is_runner => os:getenv("FLAME_PARENT") =/= false,
+      dns_query => os:getenv("DNS_CLUSTER_QUERY", "")}.
 
 prepare(Settings) ->
     read_cookies(find_program(check_tls(quorate_config:read(Settings, node(), defaults())))).
@@ -277,8 +279,10 @@ isolation(#{own := Own} = Config) ->
               || #{daemon_path := Program} <- [Own]],
     maps:merge(maps:get(isolation, Config, #{}), maps:from_list([{secrets, Secrets} | Member])).
 
-neighbours(Own, Cluster, WaitMs) ->
-    #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own), wait_ms => WaitMs}.
+neighbours(#{own := Own, cluster := Cluster} = Config, WaitMs) ->
+    #{own => own_name(Own), name => Cluster, is_listed => is_listed(Own), wait_ms => WaitMs,
+      data_dir => case Own of #{data_dir := Dir} -> Dir; none -> undefined end,
+      peers => maps:get(peers, Config, #{hosts => [], timeout_ms => 0})}.
 
 %% Whether the embedded member belongs to a cluster that was set up by a list.
 is_listed(#{members := [], join := []}) -> false;
@@ -290,15 +294,10 @@ own_name(#{name := Name}) -> Name.
 %% Resolves this node's host name, because other nodes look for a member with the same host
 %% name there. They connect with the address family of their distribution.
 host_address(Host) ->
-    {Family, Loopback} = case init:get_argument(proto_dist) of
-                             {ok, [["inet6_" ++ _ | _] | _]} -> {inet6, {0, 0, 0, 0, 0, 0, 0, 1}};
-                             _ -> {inet, {127, 0, 0, 1}}
-                         end,
-    Address = case inet:getaddr(Host, Family) of
-                  {ok, Found} -> Found;
-                  {error, _} -> Loopback
-              end,
-    case Family of
-        inet -> inet:ntoa(Address);
-        inet6 -> Address
+    Family = quorate_peer_search:family(),
+    case {Family, inet:getaddr(Host, Family)} of
+        {inet, {ok, Address}} -> inet:ntoa(Address);
+        {inet, {error, _}} -> "127.0.0.1";
+        {inet6, {ok, Address}} -> Address;
+        {inet6, {error, _}} -> {0, 0, 0, 0, 0, 0, 0, 1}
     end.

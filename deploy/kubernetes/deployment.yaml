@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # A release with Quorate on pods without volumes (docs/operations/containers.md). Each pod hands
 # its states over before it exits. If all pods stop at once, the states are lost.
-# The nodes find each other by this name, with dns_cluster or libcluster. No node is ready before
+# The nodes find each other by this name, which is in DNS_CLUSTER_QUERY. No node is ready before
 # the cluster has formed, so the addresses of all pods are published.
 apiVersion: v1
 kind: Service
@@ -46,6 +46,9 @@ spec:
     spec:
       # 5 s more than stop_timeout.
       terminationGracePeriodSeconds: 30
+      # This lets an image that runs as nobody use any kind of volume, and mounted secrets.
+      securityContext:
+        fsGroup: 65534
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -70,6 +73,10 @@ spec:
                 secretKeyRef:
                   name: app
                   key: cookie
+            # A new node looks for the cluster here. IPv6-only pods also need ERL_AFLAGS with
+            # -proto_dist inet6_tcp.
+            - name: DNS_CLUSTER_QUERY
+              value: "app-nodes"
             # The default data directory is below this one.
             - name: XDG_DATA_HOME
               value: "/data"

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # A release with Quorate on pods with volumes (docs/operations/containers.md). The states survive
 # a stop of all pods.
-# The nodes find each other by this name, with dns_cluster or libcluster. No node is ready before
+# The nodes find each other by this name, which is in DNS_CLUSTER_QUERY. No node is ready before
 # the cluster has formed, so the addresses of all pods are published.
 apiVersion: v1
 kind: Service
@@ -74,6 +74,10 @@ spec:
                 secretKeyRef:
                   name: app
                   key: cookie
+            # A new node looks for the cluster here. IPv6-only pods also need ERL_AFLAGS with
+            # -proto_dist inet6_tcp.
+            - name: DNS_CLUSTER_QUERY
+              value: "app-nodes"
             # The default data directory is below this one.
             - name: XDG_DATA_HOME
               value: "/data"

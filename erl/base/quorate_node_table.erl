@@ -9,6 +9,7 @@
 %% ```
 %%   members                 the nodes to call, best first
 %%   cluster                 the id of the cluster that this node is bound to
+%%   peer_search             what the search for other clusters has found
 %%   is_booting              whether the system is starting
 %%   {created, Id}           or called as a server, by a process of this node, meanwhile
 %%   {creator, Id}           the context of a process that is creating it (quorate_origin)
@@ -27,6 +28,7 @@
 %% process of a sandbox can find its sandbox, and all of them are found when they must end.
 -module(quorate_node_table).
 
+-export([peer_search/0, put_peer_search/1]).
 -export([new/0, members/0, put_members/1, add/4, delete/2, list/0, context/1,
          put_child/4, delete_child/2, child/1]).
 -export([counters/2, next_write/1, replace_write/3, raise/3, writes/2]).
@@ -93,6 +95,18 @@ cluster() ->
 -spec put_cluster(non_neg_integer() | undecided | attaching) -> ok.
 put_cluster(Cluster) ->
     insert({cluster, Cluster}).
+
+%% @doc Returns a word of the line `peers' in c_src/node/supervisor.c.
+-spec peer_search() -> atom().
+peer_search() ->
+    case lookup(peer_search) of
+        [{_, Word}] -> Word;
+        [] -> none
+    end.
+
+-spec put_peer_search(atom()) -> ok.
+put_peer_search(Word) ->
+    insert({peer_search, Word}).
 
 %% @doc Sets whether this node is starting. Afterwards the ids from {@link creating/1} are
 %% deleted.

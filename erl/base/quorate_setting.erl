@@ -53,6 +53,8 @@ kind(member) -> member;
 kind(listen) -> address;
 kind(cluster_size) -> integer;
 kind(bootstrap_wait) -> integer;
+kind(peers) -> {list, text};
+kind(peers_timeout) -> milliseconds;
 kind(size) -> size;
 kind(await_replicas) -> boolean;
 kind(on_stop) -> {word, [auto, stay, leave]};

@@ -6,9 +6,12 @@
 %% Discovery libraries usually start in the user's supervisor, after Quorate. So the wait counts
 %% from the end of the node's boot. But that supervisor may be waiting for a call of Quorate, so
 %% it also counts from the first call.
+%%
+%% With `peers' the wait can be long (quorate_peers), and the member has written its files by then.
+%% So a further file says that the directory still counts as empty, if the node restarts.
 -module(quorate_bootstrap).
 
--export([wait_ms/2, new/2, caller_waits/2, step/3]).
+-export([prepare/1, finish/1, new/2, caller_waits/2, step/3]).
 
 -export_type([wait/0]).
 
@@ -16,23 +19,39 @@
 -define(WAIT_MS, 3000).
 %% A boot that takes longer, or a merge that keeps failing, prolongs the wait only so far.
 -define(PROLONGED_MAX_MS, 30000).
+-define(MARK, "awaits_peers").
 -define(DISCOVERY, [{libcluster, 'Elixir.Cluster.Supervisor'}, {dns_cluster, 'Elixir.DNSCluster'}]).
 
 -type wait() :: #{ms := pos_integer(), since := integer(), until := integer(),
                   has_caller := boolean()}.
 
-%% @doc Returns the wait for this setting and embedded member; 0: none. Only a member that is about
-%% to bootstrap a cluster needs one.
--spec wait_ms(non_neg_integer() | default, quorate_config:member() | none) ->
-          non_neg_integer().
-wait_ms(Setting, #{members := [], join := [], data_dir := Dir, settings := Options}) ->
-    case lists:member({"--found", "false"}, Options) orelse quorate_data_dir:owner(Dir) =/= none of
+%% @doc Returns the wait in ms; 0: none. Only a member that is about to bootstrap a cluster needs
+%% one. Called before the member starts.
+-spec prepare(quorate_config:config()) -> non_neg_integer().
+prepare(#{own := #{members := [], join := [], data_dir := Dir, settings := Options}} = Config) ->
+    Setting = maps:get(bootstrap_wait, Config, default),
+    Mark = filename:join(Dir, ?MARK),
+    IsExempt = lists:member({"--found", "false"}, Options)
+        orelse quorate_data_dir:owner(Dir) =/= none,
+    IsMarked = filelib:is_regular(Mark),
+    case IsExempt andalso not IsMarked of
         true -> 0;
+        false when IsMarked; is_map_key(peers, Config) ->
+            %% The start of the member reports a directory that can't be written.
+            _ = filelib:ensure_dir(Mark),
+            _ = file:write_file(Mark, <<>>, [sync]),
+            max(1, maps:get(bootstrap_wait, Config, ?WAIT_MS));
         false when Setting =/= default -> Setting;
         false -> default_ms(lists:any(fun is_present/1, ?DISCOVERY))
     end;
-wait_ms(_, _) ->
+prepare(_) ->
     0.
+
+%% @doc Ends the wait: the node takes a lease.
+-spec finish(file:filename_all()) -> ok.
+finish(Dir) ->
+    _ = file:delete(filename:join(Dir, ?MARK)),
+    quorate_agent:bootstrap().
 
 -spec new(Ms :: pos_integer(), Now :: integer()) -> wait().
 new(Ms, Now) ->

@@ -31,6 +31,8 @@
 %%   cluster_size  a new cluster creates nothing before it has this many nodes
 %%   found        false: the embedded member joins a cluster, and never bootstraps
 %%   bootstrap_wait  ms that a node with an empty disk waits for peers before it bootstraps
+%%   peers        DNS names or addresses at which a node looks for its cluster (quorate_peers)
+%%   peers_timeout  ms for which a new node waits for those that don't answer
 %%   vote         false: the embedded member gets no vote in a cluster that it joins; the default
 %%                with capacity sandboxes 0, a temporary data_dir, and in a FLAME runner
 %%   await_replicas  false: a new member is ready before the states are copied; for volumes
@@ -54,7 +56,7 @@
 
 -define(SETTINGS,
         [autostart, member, name, members, join, data_dir, listen, daemon_path, tls, settings,
-         cookie_file, adopt_after, postgres_durability,
+         cookie_file, adopt_after, postgres_durability, peers, peers_timeout,
          cluster, cluster_size, found, on_stop, capacity, max_load, lookups, ownership_journal,
          await_replicas,
          bootstrap_wait, vote, stop_timeout, isolation, postgres_url, state_store, releases]).
@@ -83,7 +85,7 @@
 -type config() :: #{own := member() | none, others := [node()], cluster := binary(),
                     lookups := quorate_lookup:where(), stop_timeout => pos_integer(),
                     bootstrap_wait => non_neg_integer(), cookie_file => file:filename_all(),
-                    releases => quorate_release:settings(),
+                    releases => quorate_release:settings(), peers => quorate_peers:settings(),
                     isolation => quorate_keepers:settings(), journal := quorate_journal:config(),
                     capacity := #{cpu => non_neg_integer(),
                                   memory => non_neg_integer(),
@@ -94,7 +96,7 @@
                       temporary := fun(() -> file:filename_all()),
                       owner := fun((file:filename_all()) -> {ok, binary()} | none),
                       host := fun((string()) -> string() | inet:ip6_address()),
-                      is_runner => boolean()}.
+                      is_runner => boolean(), dns_query => string()}.
 
 %% @doc Returns the configuration of this node, or an error in one line. `Defaults' has
 %% functions that find a data directory, its owner, and the address of a host.
@@ -112,7 +114,7 @@ check(Settings, Node, Defaults) ->
         Journal = journal(maps:get(ownership_journal, Known, #{}), Member, Node, Defaults),
         Waiting = lists:foldl(fun maps:merge/2, Member,
                               [bootstrap_wait(Known), stop_timeout(Known), cookie_file(Known),
-                               isolation(Known), releases(Known)]),
+                               isolation(Known), releases(Known), peers(Known, Member, Defaults)]),
         {ok, Waiting#{capacity => capacity(maps:get(capacity, Known, #{})), journal => Journal,
                       max_load => max_load(maps:get(max_load, Known, #{})),
                       lookups => lookups(maps:get(lookups, Known, memory)),
@@ -143,6 +145,15 @@ releases(#{releases := Given}) ->
     end;
 releases(_) ->
     #{}.
+
+%% Only clusters that form automatically look for peers.
+peers(Settings, Member, Defaults) ->
+    case {quorate_peers:settings(Settings, maps:get(dns_query, Defaults, "")), Member} of
+        {{error, Text}, _} -> throw({invalid, Text});
+        {{ok, #{hosts := [_ | _]} = Peers}, #{own := #{members := [], join := []}}} ->
+            #{peers => Peers};
+        _ -> #{}
+    end.
 
 named_arguments(Flag, Members) ->
     lists:append([[Flag, atom_to_list(Name) ++ "=" ++ address_text(Address)]
@@ -203,7 +214,7 @@ formed(Settings, #{members := [], join := []} = Own) ->
     Own#{settings => [{"--voters", "3"}] ++ waits_for(Settings) ++ founds(Settings)
              ++ stops(Settings)};
 formed(Settings, Own) ->
-    case [Key || Key <- [cluster_size, found, on_stop], is_map_key(Key, Settings)] of
+    case [Key || Key <- [cluster_size, found, on_stop, peers], is_map_key(Key, Settings)] of
         [] -> Own;
         [Key | _] -> invalid("~0tp can't be combined with members or join; it applies to clusters "
                              "that form automatically",

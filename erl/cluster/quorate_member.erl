@@ -223,8 +223,12 @@ tell_worker(#state{ready_at = undefined}) ->
     starting;
 tell_worker(State) ->
     Worker = worker(State),
-    ok = tell(["worker ", atom_to_list(Worker)], State),
+    ok = tell([peers_line(), "worker ", atom_to_list(Worker)], State),
     Worker.
+
+peers_line() ->
+    ["peers ", atom_to_list(quorate_node_table:peer_search()),
+     [" waits" || quorate_node_table:cluster() =:= undecided], "\n"].
 
 worker(#state{member = #{name := Name}}) ->
     case {quorate_node_table:is_booting() orelse whereis(quorate_agent) =:= undefined,
@@ -260,7 +264,7 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     try
         true = port_command(Port, ["cookie ", atom_to_binary(Cookie), "\n",
                                    [cookies_line(Cookies) || Alternate =/= []],
-                                   "worker starting\n"])
+                                   peers_line(), "worker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.
     end,

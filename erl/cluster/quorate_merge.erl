@@ -46,7 +46,7 @@
                   wards := [{binary(), pos_integer()}], % clusters merged earlier
                   identity := binary(),
                   attempts => [{binary(), pos_integer()}],
-                  cluster_size => non_neg_integer(),
+                  cluster_size => non_neg_integer(), awaits_restore => boolean(),
                   founders => none | #{there | silent | needed => [node()]},
                   %% Members of the target, while this cluster waits for its answer.
                   host_members => [{node(), Address :: binary()}],
@@ -54,8 +54,8 @@
                   members => non_neg_integer(),
                   ancestors => [binary()], % clusters whose backup it was restored from
                   recovered_from => [binary()], % its ids before recoveries
-                  %% Added by the node: it was set up by a list of members.
-                  is_listed => boolean(), atom() => term()}.
+                  %% Added by the node: it was set up by a list of members; it waits for peers.
+                  is_listed => boolean(), is_new => boolean(), atom() => term()}.
 -type plan() :: #{own := node(), target := node(), mine := look(), theirs := look(),
                   staying => [binary()], workers => #{quorate:id() => node()}}.
 -type attempt() :: {Source :: binary(), Number :: pos_integer(), Target :: binary()}.

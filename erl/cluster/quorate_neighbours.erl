@@ -14,7 +14,8 @@
 
 %% `name': only clusters of the same name merge. `wait_ms': see quorate_bootstrap.
 -type settings() :: #{own := node() | undefined, name := binary(), is_listed := boolean(),
-                      wait_ms := non_neg_integer()}.
+                      wait_ms := non_neg_integer(), peers := quorate_peers:settings(),
+                      data_dir := file:filename_all() | undefined}.
 -type info() :: #{member := node(), name := binary(), look := quorate_merge:look()}.
 
 %% How often the info is sent: often for a while after a change, since the other nodes may not
@@ -38,7 +39,7 @@
 -define(WAIT_MAX_MS, 5000).
 
 -record(state,
-        {settings :: settings(),
+        {settings :: settings(),                    % stays first: see quorate_peer_probe
          others = #{} :: #{node() => info()},       % by node, as last received
          look :: quorate_merge:look() | undefined,  % of this node's cluster
          timer :: reference() | undefined,
@@ -48,6 +49,7 @@
          has_looked = false :: boolean(),
          pause = 0 :: non_neg_integer(),            % before the next attempt
          wait = over :: quorate_bootstrap:wait() | over,
+         peers :: quorate_peers:peers(),
          logged = quorate_formation_log:new() :: quorate_formation_log:told(),
          seen = #{} :: #{binary() => integer()},    % other running clusters, and since when
          warned = #{} :: #{binary() => integer()}}). % clusters, and when
@@ -63,7 +65,7 @@ init(#{wait_ms := WaitMs} = Settings) ->
                undecided -> quorate_bootstrap:new(WaitMs, now_ms());
                _ -> over
            end,
-    {ok, tell_soon(#state{settings = Settings, wait = Wait})}.
+    {ok, tell_soon(#state{settings = Settings, wait = Wait, peers = quorate_peers:new(Settings)})}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
 handle_call(_, _, State) ->
@@ -85,17 +87,20 @@ handle_cast(_, State) ->
 handle_info({nodeup, _}, State) ->
     {noreply, tell_soon(State)};
 handle_info({'DOWN', _, process, {?MODULE, Node}, _}, #state{others = Others} = State) ->
-    {noreply, report_unmerged(State#state{others = maps:remove(Node, Others)})};
+    {noreply, report_unmerged(review(State#state{others = maps:remove(Node, Others)}))};
 handle_info({timeout, Timer, tell}, #state{timer = Timer} = State) ->
     {noreply, tell(State#state{timer = undefined})};
 handle_info(choose, State) ->
     %% The embedded member may have restarted as a new member since the last look.
-    {noreply, choose(look(State#state{is_choosing = false}))};
+    {noreply, choose(review(look(State#state{is_choosing = false})))};
 handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Targets}} = State) ->
     ok = log_result(Result, Targets),
     {noreply, tell_soon(paused(Result, State#state{merge = undefined}))};
-handle_info(_, State) ->
-    {noreply, State}.
+handle_info(Message, #state{peers = Peers} = State) ->
+    case quorate_peers:handle(Message, need(State), now_ms(), Peers) of
+        {changed, Peers1} -> {noreply, arm(0, review(State#state{peers = Peers1}))};
+        {same, Peers1} -> {noreply, State#state{peers = Peers1}}
+    end.
 
 %% @doc Carries out a merge. The exit reason has the result.
 -spec run(quorate_merge:plan()) -> no_return().
@@ -128,13 +133,13 @@ tell(#state{settings = #{own := Own, name := Name}} = State) ->
                      _ = [erlang:send({?MODULE, Node}, {'$gen_cast', {cluster, node(), Info}},
                                       [noconnect, nosuspend]) || Node <- nodes()],
                      ok = introduce(Seeing),
-                     consider(log_awaited(log_if_alone(wait(Seeing))))
+                     consider(log_awaited(log_if_alone(wait(review(Seeing)))))
              end,
     arm(delay(State1), State1).
 
-look(#state{settings = #{own := Own, is_listed := IsListed}} = State) ->
+look(#state{settings = #{own := Own, is_listed := IsListed}, wait = Wait} = State) ->
     case quorate_merge:look(Own) of
-        {ok, Look} -> State#state{look = Look#{is_listed => IsListed}};
+        {ok, Look} -> State#state{look = Look#{is_listed => IsListed, is_new => Wait =/= over}};
         {error, _} -> State#state{look = undefined}
     end.
 
@@ -198,20 +203,60 @@ introduce(_) ->
 
 wait(#state{wait = over} = State) ->
     State;
-wait(#state{wait = Wait, merge = Merge} = State) ->
+wait(#state{wait = Wait, merge = Merge, look = Mine, peers = Peers} = State) ->
     Discovered = discovered(State),
     HasJoined = [ok || {same, _, Look} <- Discovered, is_established(Look)] =/= [],
     HasTarget = Merge =/= undefined
         orelse [ok || {Decision, _, Look} <- Discovered,
                       Decision =:= merges orelse is_established(Look)] =/= [],
     Facts = #{is_booting => quorate_node_table:is_booting(), has_target => HasTarget},
-    case HasJoined orelse quorate_bootstrap:step(Facts, now_ms(), Wait) of
-        Over when Over =:= true; Over =:= over ->
-            ok = quorate_agent:bootstrap(),
-            State#state{wait = over};
-        Wait1 ->
+    case {HasJoined, quorate_bootstrap:step(Facts, now_ms(), Wait), must_join(State)} of
+        {true, _, _} ->
+            end_wait(State);
+        {false, over, false} ->
+            _ = maps:get(stray, Mine) orelse quorate_peers:log_bootstrap(Peers),
+            end_wait(State);
+        {false, over, true} ->
+            State;
+        {false, Wait1, _} ->
             State#state{wait = Wait1}
     end.
+
+end_wait(#state{settings = #{data_dir := Dir}} = State) ->
+    ok = quorate_bootstrap:finish(Dir),
+    State#state{wait = over}.
+
+%% Whether this node may neither bootstrap a cluster, nor form one with other new nodes.
+must_join(#state{wait = Wait, look = Mine}) when Wait =:= over; Mine =:= undefined ->
+    false;
+must_join(#state{look = Mine, peers = Peers} = State) ->
+    Existing = [Look || {Decision, _, Look} <- discovered(State), Decision =/= same, exists(Look)],
+    quorate_peers:forbids_bootstrap(#{has_cluster => Existing =/= [],
+                                      awaits_restore => maps:get(awaits_restore, Mine, false)},
+                                    now_ms(), Peers).
+
+%% Also a cluster that has no majority now.
+exists(#{cluster := none}) -> false;
+exists(#{is_new := true} = Look) -> is_established(Look);
+exists(Look) -> is_established(Look) orelse maps:get(has_data, Look, true).
+
+%% Updates the verdict of the search, also for the embedded member.
+review(#state{look = undefined} = State) ->
+    State;
+review(#state{others = Others, peers = Peers} = State) ->
+    Peers1 = quorate_peers:review(maps:keys(Others), need(State), now_ms(), Peers),
+    Clusters = [Cluster || {Decision, _, #{cluster := Cluster}} <- discovered(State),
+                           Decision =/= same, Cluster =/= none],
+    ok = quorate_node_table:put_peer_search(case quorate_peers:verdict(Peers1) of
+                                                none when Clusters =/= [] -> other_cluster;
+                                                Verdict -> Verdict
+                                            end),
+    State#state{peers = Peers1}.
+
+need(#state{wait = Wait}) when Wait =/= over -> waits;
+need(#state{look = #{stray := true}}) -> waits;
+need(#state{look = #{has_grown := true, has_data := true, quorum := true}}) -> settled;
+need(_) -> unsettled.
 
 %% Not the cluster of another node that waits for peers.
 is_established(#{cluster := none}) -> false;
@@ -240,8 +285,14 @@ decide(#{stray := true} = Mine, #{cluster := Theirs, wards := Merged} = Look, Bo
 decide(Mine, Look, _) ->
     quorate_merge:decide(Mine, Look).
 
+%% The clusters to merge into, the best first.
+targets(State) ->
+    MustJoin = must_join(State),
+    lists:sort([{quorate_merge:rank(Look), Member, Look}
+                || {merges, Member, Look} <- discovered(State), not MustJoin orelse exists(Look)]).
+
 consider(#state{merge = undefined, is_choosing = false, pause = Pause} = State) ->
-    case lists:keymember(merges, 1, discovered(State)) orelse has_to_seek(State) of
+    case targets(State) =/= [] orelse has_to_seek(State) of
         true ->
             _ = erlang:send_after(?CHOOSE_MS + Pause, self(), choose),
             report_unmerged(State#state{is_choosing = true});
@@ -267,8 +318,7 @@ has_to_seek(_) ->
 
 %% All sources choose the same target.
 choose(#state{settings = #{own := Own}, look = Mine} = State) ->
-    case lists:sort([{quorate_merge:rank(Look), Member, Look}
-                     || {merges, Member, Look} <- discovered(State)]) of
+    case targets(State) of
         [] ->
             seek(State);
         [{_, Target, Theirs} | _] ->

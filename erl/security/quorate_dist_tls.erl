@@ -9,7 +9,7 @@
 -module(quorate_dist_tls).
 
 -export([is_on/0, new/0, poll/1, facts/1, authorities/1, guard/0, note_own_guard/0]).
--export([peer_certificate/1, is_own_revoked/1, history/1, serial_text/1, key_files/0]).
+-export([peer_certificate/1, is_own_revoked/1, history/1, serial_text/1, key_files/0, connect/2]).
 
 -export_type([files/0]).
 
@@ -137,6 +137,15 @@ peer_certificate(Controller) ->
     catch
         _:_ -> none % The link is gone.
     end.
+
+%% @doc Starts TLS on a socket as the distribution does, but to a node whose name is not known yet.
+-spec connect(gen_tcp:socket(), timeout()) -> {ok, term()} | {error, term()}.
+connect(Socket, TimeoutMs) ->
+    {ok, Options} = inet:getopts(Socket, [mode, active, packet, packet_size]),
+    Client = [Option || {Key, _} = Option <- options(client),
+                        Key =/= server_name_indication, Key =/= erl_dist],
+    ssl:connect(Socket, Client ++ [{erl_dist, true}, {server_name_indication, disable} | Options],
+                TimeoutMs).
 
 %% Internals: options
 

@@ -12,7 +12,7 @@
 #include "node/postgres/postgres.h"
 #include "node/shared/metric_read.h"
 
-enum { INFO_KEYS = 26 };
+enum { INFO_KEYS = 27 };
 
 /* A member is welcomed sooner by the cluster that takes it in. */
 enum { WELCOME_MS = 3000 };
@@ -160,6 +160,8 @@ static void put_info(struct node *node, const struct api_request *api,
                             : 0);
     etf_put_atom(result, "cluster_size");
     etf_put_u64(result, node->settings->cluster_size);
+    etf_put_atom(result, "awaits_restore");
+    etf_put_bool(result, node_awaits_restore(node));
     etf_put_atom(result, "founders");
     bootstrap_put(node, result);
     etf_put_atom(result, "stray");

@@ -96,6 +96,13 @@ void check_clusters_apart(const struct node *node, struct findings *findings)
     }
 }
 
+void check_peer_refuses(const struct node *node, struct findings *findings)
+{
+    if (node->awaits_peers && node->peer_search == PEER_SEARCH_REFUSED) {
+        findings_add(findings, node->self->name, "%s", node_peers_text(node));
+    }
+}
+
 void check_few_voters(const struct node *node, struct findings *findings)
 {
     uint32_t missing = membership_missing_voters(node);

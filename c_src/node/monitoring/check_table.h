@@ -121,6 +121,12 @@
           "The logs of the nodes name the cause. With several voters, run "    \
           "`quorate cluster merge apply` on the cluster to give up. To keep "  \
           "both, give them different `cluster` names.")                        \
+    CHECK(peer_refuses, MEMBER, CRITICAL, 0,                                   \
+          "A member at one of the hosts in `peers` refuses this new node, "    \
+          "usually because it has another cookie.",                            \
+          "The node bootstraps no cluster, is not ready, and keeps trying.",   \
+          "The node's log names the member and the cause. Give all releases "  \
+          "the same cookie, or correct `peers`.")                              \
     CHECK(few_voters, CLUSTER, WARNING, 30000,                                 \
           "There are fewer voters than `voters` asks for. One or two members " \
           "have no failover: losing one member can stop the cluster.",         \

@@ -55,6 +55,9 @@ static bool has_worker(const void *source, struct buf *why)
 
     if (node->own_worker == OWN_WORKER_DETACHED) {
         buf_printf(why, "its Erlang node has no lease");
+        if (node->awaits_peers) {
+            buf_printf(why, ": %s", node_peers_text(node));
+        }
         return false;
     }
     if (node->own_worker == OWN_WORKER_UNKNOWN) {

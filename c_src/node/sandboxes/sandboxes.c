@@ -243,6 +243,10 @@ static bool refuses_creation(struct node *node, struct request *request)
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
+    if (node->awaits_peers && command_is_new(&node->machine)) {
+        request_fail(node, request, ERR_NO_QUORUM); /* its cluster may exist */
+        return true;
+    }
     if (node->machine.backups.phase == BACKUPS_RUNNING &&
         !node_awaits_restore(node) &&
         (sandbox == NULL || !backup_is_importing(sandbox))) {
