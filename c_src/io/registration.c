@@ -85,11 +85,35 @@ static void on_epmd(void *arg, int status, struct bytes input)
              (unsigned)registration->peers->port);
 }
 
+/* Returns whether this host has ::1, but no IPv4 loopback address. */
+static bool is_ipv6_only(void)
+{
+    uv_interface_address_t *all = NULL;
+    bool has_ipv4 = false;
+    bool has_ipv6 = false;
+    int count = 0;
+
+    if (uv_interface_addresses(&all, &count) != 0) {
+        return false;
+    }
+    for (int i = 0; i < count; i++) {
+        if (all[i].is_internal != 0) {
+            bool is_ipv4 = all[i].address.address4.sin_family == AF_INET;
+
+            has_ipv4 = has_ipv4 || is_ipv4;
+            has_ipv6 = has_ipv6 || !is_ipv4;
+        }
+    }
+    uv_free_interface_addresses(all, count);
+    return has_ipv6 && !has_ipv4;
+}
+
 static void attempt(struct registration *registration)
 {
     struct peers *peers = registration->peers;
     struct sockaddr_in address;
-    const void *any = &address;
+    struct sockaddr_in6 address6;
+    const void *any = is_ipv6_only() ? (void *)&address6 : (void *)&address;
     struct bytes alive;
     struct bytes host;
     struct buf request;
@@ -97,6 +121,7 @@ static void attempt(struct registration *registration)
 
     ensure(node_name_split(buf_bytes(&peers->name), &alive, &host) == 0);
     ensure(uv_ip4_addr("127.0.0.1", peers->epmd_port, &address) == 0);
+    ensure(uv_ip6_addr("::1", peers->epmd_port, &address6) == 0);
     registration->started_ms = loop_now_ms(peers->loop);
     buf_init(&request, EPMD_RESPONSE_MAX);
     epmd_encode_alive(&request, alive, peers->port);

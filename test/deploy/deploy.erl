@@ -18,6 +18,8 @@ main() ->
     _ = rand:seed(exsss, Seed),
     ok = chaos_log:open(os:getenv("DEPLOY_WORK")),
     ok = file:write_file(work("ledger"), <<>>),
+    ok = file:change_mode(work("ledger"), 8#666),
+    ok = test_dns:start(test_net:router(1)),
     try run(Options) of
         Writes ->
             io:format("deploy: seed ~b passed: ~b acknowledged writes~n", [Seed, Writes]),
@@ -26,7 +28,8 @@ main() ->
         Class:Reason:Stack ->
             _ = chaos_log:violation("~0p", [Reason]),
             _ = Class =:= throw orelse io:format("~p~n", [Stack]),
-            io:format("deploy: FAILED: make chaos DEPLOY=1 SEED=~b~n", [Seed]),
+            io:format("deploy: FAILED: make chaos DEPLOY=1 SEED=~b~s~n",
+                      [Seed, test_net:by_family("", " IPV6=1")]),
             halt(1)
     end.
 

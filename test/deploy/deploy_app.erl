@@ -61,9 +61,12 @@ view() ->
 discover_forever() ->
     _ = [spawn(net_kernel, connect_node, [Node])
          || Listed <- [listed()], lists:member(node(), Listed),
-            Node <- Listed -- [node() | nodes()]],
+            Node <- Listed -- [node() | nodes()], basename(Node) =:= basename(node())],
     ok = timer:sleep(?DISCOVER_MS),
     discover_forever().
+
+%% dns_cluster connects only nodes with the same basename.
+basename(Node) -> hd(string:split(atom_to_list(Node), "@")).
 
 listed() ->
     {ok, Text} = file:read_file(work("service")),

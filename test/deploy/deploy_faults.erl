@@ -30,8 +30,7 @@ run(partition, Platform) ->
                 Platform);
 run(packet_loss, Platform) ->
     #{host := Host} = pick(pods(Platform)),
-    for_a_while(["ip saddr ", test_net:address(Host), " numgen random mod 100 < 20 drop; "],
-                Platform);
+    for_a_while([test_net:from(Host), " numgen random mod 100 < 20 drop; "], Platform);
 %% A pod returns under its name with an empty disk, and bootstraps before it is discovered. The
 %% other nodes know that name, and ask it when their own members crash.
 run(empty_disk, Platform) ->

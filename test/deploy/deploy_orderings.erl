@@ -14,7 +14,7 @@
 all() ->
     [rolling, blue_green, one_container, stateful_set, scale, scale_to_zero, visitors,
      slow_shutdown, sigkill, crash_in_handover, large_blue_green, large_to_zero,
-     overlapping].
+     overlapping, new_basename].
 
 -spec run(atom(), deploy_platform:platform()) -> deploy_platform:platform().
 %% With a surge of one: the next pod starts while an old pod terminates.
@@ -70,6 +70,12 @@ run(visitors, Platform) ->
     _ = await_ready({Runners, Busy}),
     ok = timer:sleep(rand:uniform(3000)),
     scale(3, await_whole(lists:foldl(fun deploy_platform:kill/2, Busy, Runners)));
+%% Each release has another basename, so only `peers' leads a new pod to the old pods.
+run(new_basename, #{env := Env, settings := Settings} = Platform) ->
+    Phoenix = [{"DNS_CLUSTER_QUERY", "app-nodes"} | lists:keydelete("QUORATE_FOUND", 1, Env)],
+    Second = run(rolling, Platform#{env := [{"RELEASE_NAME", "app-3f9c2e1"} | Phoenix],
+                                    settings := lists:keydelete(bootstrap_wait, 1, Settings)}),
+    (run(blue_green, (await_whole(Second))#{env := Phoenix}))#{env := Env, settings := Settings};
 run(slow_shutdown, Platform) ->
     ok = set_stop_ms(?SLOW_MS, Platform),
     run(rolling, Platform);

@@ -51,6 +51,7 @@ publish(#{pods := Pods, hidden := Hidden} = Platform) ->
     Path = filename:join(os:getenv("DEPLOY_WORK"), "service"),
     ok = file:write_file(Path ++ ".new", term_to_binary(names(Pods) -- Hidden)),
     ok = file:rename(Path ++ ".new", Path),
+    ok = test_dns:put("app-nodes.svc.test", [test_net:address(Host) || Host <- hosts(Pods)]),
     Platform.
 
 %% Pods of these names are neither discovered nor called.

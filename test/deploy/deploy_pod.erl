@@ -1,9 +1,10 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A pod: a node and its embedded member in a network namespace and a process namespace, with an
-%% init process. Its address and node name come from its host number, its disk is a folder.
+%% init process. Its address and node name come from its host number, its disk is a folder. It
+%% runs as nobody, without a home directory, and can write only to its disk.
 -module(deploy_pod).
 
--export([name/1, start/1, terminate/1, kill/1, await_exit/1, signal/3, is_ready/1, call/4]).
+-export([start/1, terminate/1, kill/1, await_exit/1, signal/3, is_ready/1, call/4]).
 
 -export_type([spec/0, pod/0]).
 
@@ -16,12 +17,10 @@
 -define(PROBE_MS, 2000).
 -define(CALL_MS, 600000).
 
--spec name(test_net:host()) -> node().
-name(Host) -> list_to_atom("app@" ++ test_net:address(Host)).
-
 -spec start(spec()) -> pod().
-start(#{host := Host} = Spec) ->
-    Pod = Spec#{node => name(Host)},
+start(#{host := Host, env := Env} = Spec) ->
+    Basename = proplists:get_value("RELEASE_NAME", Env, "app"),
+    Pod = Spec#{node => list_to_atom(Basename ++ "@" ++ test_net:address(Host))},
     Pod#{keeper => spawn_link(fun() -> keep(open(Pod), Pod) end)}.
 
 %% SIGTERM now, and SIGKILL after the grace period.
@@ -55,8 +54,8 @@ signal(Pod, Whom, Signal) ->
 %% The readiness probe, as a kubelet makes it.
 -spec is_ready(pod()) -> boolean().
 is_ready(#{host := Host}) ->
-    case gen_tcp:connect(test_net:address(Host), ?PROBE_PORT, [binary, {active, false}],
-                         ?PROBE_MS) of
+    {ok, Address} = inet:parse_address(test_net:address(Host)),
+    case gen_tcp:connect(Address, ?PROBE_PORT, [binary, {active, false}], ?PROBE_MS) of
         {ok, Socket} ->
             _ = gen_tcp:send(Socket, <<"GET /readyz HTTP/1.1\r\nHost: pod\r\n\r\n">>),
             Answer = gen_tcp:recv(Socket, 12, ?PROBE_MS),
@@ -81,8 +80,11 @@ open(#{host := Host, node := Node, disk := Disk, settings := Settings, env := En
     Erl = ["erl", "-noinput", "+Bd", "+S", "1", "+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio",
            "none", "-name", atom_to_list(Node), "-setcookie", "deploy",
            "-pa", os:getenv("DEPLOY_CODE"), os:getenv("DEPLOY_EBIN"), "-s", "deploy_app", "boot"],
-    Init = ["bash", "-c", "\"$@\" >>\"$XDG_DATA_HOME.log\" 2>&1; exit $?", "init"],
-    Probe = lists:concat([test_net:address(Host), ":", ?PROBE_PORT]),
+    %% The disk is mounted as by a kubelet, with fsGroup.
+    Init = test_dns:prefix(os:getenv("DEPLOY_WORK"), test_net:router(1))
+        ++ ["bash", "-c", "exec >>\"$0.log\" 2>&1; cd /; mkdir -p \"$0\"; chgrp -R 65534 \"$0\"; "
+            "chmod -R g+rwX \"$0\"; HOME=/nonexistent $DEPLOY_AS \"$@\"; exit $?", Dir],
+    Probe = lists:concat(["[", test_net:address(Host), "]:", ?PROBE_PORT]),
     open_port({spawn_executable, os:find_executable("ip")},
               [{args, ["netns", "exec", namespace(Pod), "unshare", "--pid", "--fork",
                        "--kill-child", "--mount-proc"] ++ Init ++ Erl},

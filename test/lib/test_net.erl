@@ -8,10 +8,11 @@
 %%
 %% All that goes from one to another passes the router's rules: they cut any
 %% direction between any two, or lose packets. It takes root, `ip' and `nft'.
+%% With TEST_NET_IPV6=1 host 1 is fd77:1::2, and hosts have no IPv4 address, not even 127.0.0.1.
 -module(test_net).
 
 -export([build/2, tear_down/1, ns/2, hub/1, address/1, rules/2, drop/2, drop_all/1, link/3]).
--export([router/1, limit/3, shell/1]).
+-export([router/1, limit/3, shell/1, by_family/2, from/1]).
 
 -export_type([net/0, host/0]).
 
@@ -26,7 +27,8 @@ build(Name, Hosts) ->
     Ends = [commands(Net, Hub, I) || I <- Hosts],
     Made = shell([["ip netns add ", Hub],
                   ["ip netns exec ", Hub, " ip link set lo up"],
-                  ["ip netns exec ", Hub, " sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'"],
+                  ["ip netns exec ", Hub, " sh -c 'echo 1 >/proc/sys/net/",
+                   by_family("ipv4/ip_forward'", "ipv6/conf/all/forwarding'")],
                   ["ip netns exec ", Hub, " nft add table inet cuts"] | lists:append(Ends)]),
     case Made of
         ok ->
@@ -39,13 +41,14 @@ build(Name, Hosts) ->
 commands(Net, Hub, I) ->
     Ns = ns(Net, I),
     End = port(I),
+    Mask = by_family("/24", "/64 nodad"),
     [["ip netns add ", Ns],
      ["ip -n ", Hub, " link add ", End, " type veth peer name eth0 netns ", Ns],
-     ["ip -n ", Hub, " address add ", address(I, 1), "/24 dev ", End],
+     ["ip -n ", Hub, " address add ", address(I, 1), Mask, " dev ", End],
      ["ip -n ", Hub, " link set ", End, " up"],
      ["ip -n ", Ns, " link set lo up"],
-     ["ip -n ", Ns, " address add ", address(I, 2), "/24 dev eth0"]
-     | link_up(Net, I)].
+     ["ip -n ", Ns, " address add ", address(I, 2), Mask, " dev eth0"]
+     | by_family([], [["ip -n ", Ns, " -4 address flush dev lo"]]) ++ link_up(Net, I)].
 
 link_up(Net, I) ->
     [["ip -n ", ns(Net, I), " link set eth0 up"],
@@ -70,7 +73,19 @@ address(I) -> address(I, 2).
 -spec router(host()) -> string().
 router(I) -> address(I, 1).
 
-address(I, Host) -> lists:flatten(io_lib:format("10.77.~b.~b", [I, Host])).
+address(I, Host) ->
+    lists:flatten(io_lib:format(by_family("10.77.~b.~b", "fd77:~b::~b"), [I, Host])).
+
+-spec by_family(Value, Value) -> Value.
+by_family(Ipv4, Ipv6) ->
+    case os:getenv("TEST_NET_IPV6") of
+        "1" -> Ipv6;
+        _ -> Ipv4
+    end.
+
+%% The start of a rule for what a host sends.
+-spec from(host()) -> iodata().
+from(I) -> [by_family("ip", "ip6"), " saddr ", address(I)].
 
 port(I) -> "e" ++ integer_to_list(I).
 
@@ -84,7 +99,7 @@ rules(Net, Rules) ->
 %% What From sends does not come to To.
 -spec drop(host(), host()) -> iodata().
 drop(From, To) ->
-    ["ip saddr ", address(From), " ip daddr ", address(To), " drop; "].
+    [from(From), by_family(" ip", " ip6"), " daddr ", address(To), " drop; "].
 
 -spec drop_all([{From :: host(), To :: host()}]) -> iodata().
 drop_all(Cuts) ->
