@@ -154,6 +154,13 @@ workers_reload_and_revoke(Config) ->
     pong = call(A, net_adm, ping, [NameB]),
     [ok = start_credentials(Node) || Node <- Nodes],
     ?assertEqual(pong, relink(A, B)),
+    %% The search for peers completes a handshake and a call with the same options.
+    [ok = compile_there(A, Module) || Module <- [quorate_peer_probe, quorate_etf]],
+    {ok, Registered} = call(A, quorate_peer_probe, registered, [{127, 0, 0, 1}]),
+    {erlang, _, _} = Peer = lists:keyfind(<<"w">>, 2, Registered),
+    true = quorate_ct:await(probed, fun() ->
+        call(A, quorate_peer_probe, ask, [{127, 0, 0, 1}, Peer]) =:= idle
+    end),
     {ok, Pem} = file:read_file(filename:join(dir(Context, NameB), "cert.pem")),
     [{'Certificate', Der, _}] = public_key:pem_decode(Pem),
     Entry = <<(quorate_certificate:serial(Der)):160, -1:64>>,
