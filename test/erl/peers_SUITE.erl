@@ -159,6 +159,7 @@ wrong_answers(Config) ->
 over_tls(Plain) ->
     Context = ct_tls:over_tls(?config(context, Plain)),
     Start = fun(Name) ->
+        _ = ct_tls:issue(Context, Name ++ "@localhost", "member"),
         Dir = ct_tls:issue(Context, "quorate-" ++ Name ++ "@localhost", "member"),
         Tls = maps:map(fun(_, File) -> filename:join(Dir, File) end,
                        #{cert_file => "cert.pem", key_file => "key.pem", ca_file => "ca.pem"}),
