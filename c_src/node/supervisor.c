@@ -39,12 +39,12 @@ static void take_cookies(struct node *node, const char *text)
 
 static void take_peers(struct node *node, const char *text)
 {
-    static const char *const words[] = {
-        [PEER_SEARCH_NONE] = "none",
-        [PEER_SEARCH_UNFINISHED] = "searching",
-        [PEER_SEARCH_UNANSWERED] = "unanswered",
-        [PEER_SEARCH_REFUSED] = "refused",
-        [PEER_SEARCH_OTHER_CLUSTER] = "other_cluster"};
+    static const char *const words[] = {[PEER_SEARCH_NONE] = "none",
+                                        [PEER_SEARCH_UNFINISHED] = "searching",
+                                        [PEER_SEARCH_UNANSWERED] = "unanswered",
+                                        [PEER_SEARCH_REFUSED] = "refused",
+                                        [PEER_SEARCH_OTHER_CLUSTER] =
+                                            "other_cluster"};
     size_t size = strcspn(text, " ");
 
     node->peer_search = PEER_SEARCH_UNFINISHED;

@@ -210,7 +210,10 @@ wait(#state{wait = Wait, merge = Merge, look = Mine, peers = Peers} = State) ->
         orelse [ok || {Decision, _, Look} <- Discovered,
                       Decision =:= merges orelse is_established(Look)] =/= [],
     Facts = #{is_booting => quorate_node_table:is_booting(), has_target => HasTarget},
-    case {HasJoined, quorate_bootstrap:step(Facts, now_ms(), Wait), must_join(State)} of
+    case is_pid(whereis(quorate_agent))
+        andalso {HasJoined, quorate_bootstrap:step(Facts, now_ms(), Wait), must_join(State)} of
+        false ->
+            State; % the agent starts after this process, and would miss the end of the wait
         {true, _, _} ->
             end_wait(State);
         {false, over, false} ->

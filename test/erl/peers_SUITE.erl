@@ -16,12 +16,15 @@ suite() -> [{timetrap, {minutes, 2}}].
 all() ->
     [settings, any_names, another_cookie, a_cluster_of_1a699bf0,
      a_restore_beside_another_cookie, a_cluster_without_a_majority, no_peer, dns_fails,
-     a_frozen_peer, wrong_answers, over_tls].
+     a_frozen_peer, wrong_answers, over_tls, an_adoption_waits_for_the_search].
 
 init_per_testcase(Case, Config) ->
     ok = test_dns:start(?HERE),
     ok = test_dns:put(?QUERY, [?HERE]),
-    [{context, quorate_ct:start(Case)} | Config].
+    case Case of
+        an_adoption_waits_for_the_search -> ct_database:open(Case, Config);
+        _ -> [{context, quorate_ct:start(Case)} | Config]
+    end.
 
 end_per_testcase(_, Config) ->
     ok = test_dns:stop(),
@@ -168,6 +171,15 @@ over_tls(Plain) ->
     Box = ct_nodes:create(Start("old"), box),
     ok = first_answer(Start("new"), Box),
     is_held(Plain, start(Plain, "plain", #{}, [?SOON]), refused).
+
+an_adoption_waits_for_the_search(Config) ->
+    Node = start(Config, "app", #{}, [?SOON, {peers_timeout, 0}, {adopt_after, "5s"}]),
+    Box = ct_database:fill(Node, box),
+    ok = test_dns:put(?QUERY, servfail),
+    _ = ct_database:await_status(ct_database:replace(Config, Node, []), held, "doesn't answer"),
+    ok = test_dns:put(?QUERY, [?HERE]),
+    _ = ct_database:await_status(Node, ready),
+    ct_nodes:kept(Node, Box).
 
 %% Internals
 

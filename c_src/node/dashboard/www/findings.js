@@ -18,6 +18,7 @@ const CHECKS = {
   members_apart: ['Two members can’t reach each other', 'network', 'quorate partitions'],
   no_failure_tolerance: ['The next failure stops the cluster', 'network', 'quorate members'],
   clusters_apart: ['Nodes belong to another cluster', null, 'quorate cluster merge plan'],
+  peer_refuses: ['A peer refuses this node', 'network', 'quorate health'],
   few_voters: ['Too few voters', 'network', 'quorate members'],
   leader_changes: ['The leader changes often', 'events', 'quorate top'],
   log_full: ['The disk of NODE is full'],
