@@ -10,7 +10,7 @@ suite() ->
 
 all() ->
     [the_same_as_status, prometheus_finds_no_fault, shipped_files_name_what_is_there,
-     a_token_from_a_file, prometheus_is_told_of_a_lost_majority].
+     a_token_from_a_file, findings_of_a_new_member, prometheus_is_told_of_a_lost_majority].
 
 init_per_suite(Config) ->
     {ok, _} = application:ensure_all_started(inets),
@@ -66,6 +66,21 @@ the_same_as_status(Config) ->
             andalso figure(Page, "quorate_workers") =:= maps:get(workers, Status)
             andalso maps:get(sandboxes, Status) =:= 3
     end).
+
+findings_of_a_new_member(Config) ->
+    #{work := Work} = Context = ?config(context, Config),
+    [Port] = quorate_ct:free_ports(1),
+    [Member] = quorate_ct:members(Context, ["fresh"], listen(Port)),
+    Run = fun(Args) -> ct_backup:run(Context, ct_backup:target(Context, Member), Args) end,
+    Has = fun(Check) ->
+        {200, Page} = get(Port, "/metrics"),
+        string:find(Page, ["quorate_health_findings{check=\"", Check]) =/= nomatch
+    end,
+    {0, _, _} = Run(["wait"]),
+    ?assertNot(Has("no_quorum")),
+    {74, _, _} = Run(["backup", "create", filename:join([Work, "cookie", "below_a_file"])]),
+    quorate_ct:await(backup_failed, fun() -> Has("backup_failed") end),
+    quorate_ct:kill_member(Context, Member).
 
 prometheus_finds_no_fault(Config) ->
     Pages = [begin {200, Page} = get(Port, "/metrics"), Page end || Port <- ?config(ports, Config)],

@@ -40,6 +40,7 @@ const struct findings *checks_look(struct node *node)
     struct findings *findings;
 
     own->newest = !own->newest;
+    own->was_ready = node->is_ready;
     findings = &own->looks[own->newest];
     note_leaders(node);
     findings_begin(findings, before, node->now_ms);
@@ -177,10 +178,13 @@ void checks_each_finding(struct node *node, const struct findings *findings,
 
 void checks_read_findings(const void *source, struct metric_values *values)
 {
-    const struct checks *own =
-        &((const struct node *)source)->monitoring->checks;
+    const struct node *node = (const struct node *)source;
+    const struct checks *own = &node->monitoring->checks;
     const struct findings *findings = &own->looks[own->newest];
 
+    if (node->is_ready && !own->was_ready) {
+        return; /* they describe its start; the next run is within a second */
+    }
     for (size_t i = 0; i < CHECK_COUNT; i++) {
         struct bytes labels[] = {
             bytes_of_string(checks[i].name),

@@ -90,6 +90,7 @@ void replicas_hurry(
 struct checks {
     struct findings looks[2];
     uint32_t newest; /* index in `looks` */
+    bool was_ready;  /* the member, at that time */
     uint64_t leader_changes;
     uint64_t leader_ms[CHECKS_LEADERS_MAX]; /* ring of the last changes */
     uint64_t due_ms;                        /* time of the next periodic run */
