@@ -14,7 +14,7 @@ suite() -> [{timetrap, {seconds, 180}}].
 
 all() ->
     [an_operator_decides, a_restore, names, beside_the_last_release, a_held_cluster_joins,
-     scaling_to_zero, two_adopters_and_a_fenced_cluster].
+     scaling_to_zero, a_peer_prevents_the_adoption, two_adopters_and_a_fenced_cluster].
 
 init_per_testcase(Case, Config) -> ct_database:open(Case, Config).
 
@@ -112,6 +112,23 @@ scaling_to_zero(Config) ->
     ?assertEqual({ok, 3}, Answer),
     ?assert(Ms >= 5000),
     await_readiness(Node, ok).
+
+%% The earlier cluster runs without a heartbeat, and has another cookie.
+a_peer_prevents_the_adoption(Config) ->
+    {context, Context} = lists:keyfind(context, 1, Config),
+    Url = test_postgres:url(server(Config)),
+    Old = ct_nodes:run_application(ct_nodes:boot(Context, "l", #{cookie => other}),
+                                   [ct_database:url_file(Config, "l", Url)]),
+    Box = fill(Old, kept),
+    _ = ct_database:url_file(Config, "l", Url ++ "-missing"),
+    _ = ct_database:disconnect(Config),
+    New = start(Config, "m", [?ADOPTS, {peers, "127.0.0.1"}]),
+    await_status(New, held),
+    timer:sleep(12000), % longer than ttl_leader_ms
+    await_status(New, held, "refuses this node"),
+    ok = quorate_ct:kill_node(Context, Old),
+    await_readiness(New, ok),
+    ok = ct_nodes:kept(New, Box).
 
 two_adopters_and_a_fenced_cluster(Config) ->
     Url = test_postgres:url(server(Config)),
