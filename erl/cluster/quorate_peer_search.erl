@@ -69,7 +69,8 @@ resolved({error, First}, Name) ->
                                       {search, Domains} <- inet:get_rc(), Domain <- Domains],
     Results = [Absolute | [Result || {_, Result} <- each(fun lookup/1, Names)]],
     hd([Found || {ok, [_ | _]} = Found <- Results] ++ [Late || {unanswered, _} = Late <- Results]
-       ++ [{unanswered, timeout} || First =:= timeout] ++ [{ok, []}]).
+       ++ [{unanswered, First} || not lists:member(First, [nxdomain, einval, econnrefused])]
+       ++ [{ok, []}]).
 
 lookup(Name) ->
     Type = case family() of inet -> a; inet6 -> aaaa end,
