@@ -136,7 +136,7 @@
           "`false`: this member gets no vote and no replicas in a cluster "    \
           "that it joins; a vote that it has already stays")                   \
     VALUE(BOOL, await_replicas, START, "true", 0, 0,                           \
-          "a new member is ready only when a voter could leave",               \
+          "a new member waits for a copy of the states",                       \
           "a member that joins with an empty disk is not ready until [the "    \
           "states are copied](../operations/rolling-deployments.md); `false` " \
           "is safe on persistent volumes")                                     \
