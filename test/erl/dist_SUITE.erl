@@ -145,10 +145,18 @@ creates(Config, Cast) ->
     Spec = {erlang, spawn_opt_that_is_not_there, []},
     on(Config, fun([M | _]) ->
         _ = Cast(M, [Id, Spec, #{}]),
-        {ok, #{id := Id}} = quorate_ct:retry(created, [not_found], fun() ->
-            rpc:call(M, quorate, sandbox, [Id])
-        end)
+        await_exists(M, Id, 800)
     end).
+
+%% Nodes of other OTP releases lack quorate_ct.
+await_exists(M, Id, Tries) ->
+    case rpc:call(M, quorate, sandbox, [Id]) of
+        {ok, #{id := Id}} -> ok;
+        {error, not_found} when Tries > 0 ->
+            receive
+            after 25 -> await_exists(M, Id, Tries - 1)
+            end
+    end.
 
 status_map(Config) ->
     on(Config, fun(Members) ->
