@@ -89,7 +89,7 @@ Q := $(if $(V),,@)
 
 # --- What there is -----------------------------------------------------------
 
-LAYERS := $(shell sed -n 's,^\([a-z/]\+\) \+\([0-9]\+\).*,\1:\2,p' \
+LAYERS := $(shell sed -n 's,^\([a-z_/]\+\) \+\([0-9]\+\).*,\1:\2,p' \
     c_src/layers.txt)
 RANKS := $(sort $(foreach l,$(LAYERS),$(lastword $(subst :, ,$l))))
 folders_of = $(foreach l,$(filter $(addprefix %:,$1),$(LAYERS)),\
@@ -142,15 +142,15 @@ endif
 OPTIMIZE_dependency := -pipe -O1 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3
 ifeq ($(MODE),dependency)
 WARNINGS := -w
-COLD_FOLDERS := alerts backup capacity outbound cli pki verify recovery json config http metrics \
-    security cluster store/snapshot node/monitoring node/merging node/membership \
+COLD_FOLDERS := alerts backup capacity outbound cli pki verify recovery json settings http \
+    metrics security cluster store/snapshot node/monitoring node/merging node/membership \
     node/backups node/configuration node/releases \
     node/dashboard node/tracing node/partitions node/scheduling node/workers
 WHOLE_dependency := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto=auto)
 $(call objects,$(call sources,$(filter-out $(COLD_FOLDERS),$(ALL_FOLDERS)))): \
     private HOT := -O2 $(if $(IS_CLANG)$(filter no,$(LTO)),,-flto)
 # Of the others, these only run when somebody asks.
-$(call objects,$(call sources,cli pki verify recovery config node/dashboard \
+$(call objects,$(call sources,cli pki verify recovery settings node/dashboard \
     node/monitoring)): private HOT := -Og
 endif
 # -Wnull-dereference sees ghosts in the checks that sanitizers insert.

@@ -25,7 +25,7 @@ stop(_) ->
     ok.
 
 %% @doc See {@link quorate:start_link/1}.
--spec start_link(quorate_config:settings() | map()) -> {ok, pid()} | ignore | {error, term()}.
+-spec start_link(quorate_app_settings:settings() | map()) -> {ok, pid()} | ignore | {error, term()}.
 start_link(Given) ->
     Settings = settings(Given),
     case lists:any(fun is_of_application/1, [whereis(quorate_sup), whereis(quorate_starter)]) of
@@ -34,7 +34,7 @@ start_link(Given) ->
     end.
 
 %% @doc Returns the settings of the application's environment, with these in their place.
--spec settings(quorate_config:settings() | map()) -> quorate_config:settings() | term().
+-spec settings(quorate_app_settings:settings() | map()) -> quorate_app_settings:settings() | term().
 settings(Given) ->
     _ = application:load(quorate),
     Environment = [Setting || {Key, _} = Setting <- application:get_all_env(quorate),
@@ -44,7 +44,7 @@ settings(Given) ->
             Set = maps:filter(fun(_, Value) -> Value =/= nil end, Map),
             quorate_setting:hide(maps:to_list(maps:merge(maps:from_list(Environment), Set)))
     catch
-        error:_ -> quorate_setting:hide(Given) % quorate_config says what is wrong with it
+        error:_ -> quorate_setting:hide(Given) % quorate_app_settings says what is wrong with it
     end.
 
 %% Internals

@@ -22,7 +22,7 @@
 %%
 %% A node without a name can't be a worker of a cluster. Its applications start all the same,
 %% since it may only run tests or a migration, or get its name later.
--spec start_link(quorate_config:settings()) -> {ok, pid()} | {error, term()}.
+-spec start_link(quorate_app_settings:settings()) -> {ok, pid()} | {error, term()}.
 start_link(Settings) ->
     case quorate_mode:choose(setting(member, Settings, embedded), quorate_mode:facts()) of
         member ->
@@ -49,7 +49,7 @@ start_link(Settings) ->
     end.
 
 %% @doc Starts the parts of a worker in a cluster.
--spec start_member(quorate_config:settings()) -> {ok, pid()} | {error, term()}.
+-spec start_member(quorate_app_settings:settings()) -> {ok, pid()} | {error, term()}.
 start_member(Settings) ->
     case prepare(Settings) of
         {ok, Config} -> start_checked(Config);
@@ -57,7 +57,7 @@ start_member(Settings) ->
     end.
 
 %% @doc Starts the parts of a worker in local mode.
--spec start_local(quorate_config:settings(), setting | no_name | no_linux) ->
+-spec start_local(quorate_app_settings:settings(), setting | no_name | no_linux) ->
           {ok, pid()} | {error, term()}.
 start_local(Settings, Why) ->
     case prepare_local(Settings) of
@@ -92,7 +92,7 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
     ok = quorate_node_table:new(),
     ok = quorate_checkpoint_health:new(),
     ok = quorate_budget:new(),
-    ok = quorate_deployments:new(),
+    ok = quorate_deployment_table:new(),
     ok = quorate_release:load(maps:get(releases, Config, #{})),
     WaitMs = quorate_bootstrap:prepare(Config),
     _ = is_map_key(peers, Config) andalso quorate_node_table:put_peer_search(searching),
@@ -153,7 +153,7 @@ setting(Key, Settings, Default) ->
         {Key, Given} ->
             case quorate_setting:normalize([{Key, Given}]) of
                 {ok, Pairs} -> proplists:get_value(Key, Pairs, Default);
-                {error, _} -> Given % quorate_config says what is wrong with it
+                {error, _} -> Given % quorate_app_settings says what is wrong with it
             end;
         _ ->
             Default
@@ -174,7 +174,7 @@ defaults() ->
       dns_query => os:getenv("DNS_CLUSTER_QUERY", "")}.
 
 prepare(Settings) ->
-    read_cookies(find_program(check_tls(quorate_config:read(Settings, node(), defaults())))).
+    read_cookies(find_program(check_tls(quorate_app_settings:read(Settings, node(), defaults())))).
 
 read_cookies({ok, #{cookie_file := File}} = Result) ->
     case quorate_cookies:read(File) of
@@ -187,14 +187,14 @@ read_cookies(Result) ->
 %% For the agent, local mode is an existing member named `local'.
 prepare_local(Settings) when is_list(Settings) ->
     Worker = Settings ++ [{member, {existing, [local]}}, {ownership_journal, off}],
-    case {quorate_config:read(Worker, node(), defaults()), local_dir(Settings)} of
+    case {quorate_app_settings:read(Worker, node(), defaults()), local_dir(Settings)} of
         {{ok, #{max_load := MaxLoad} = Config}, {ok, Place}} ->
             {ok, Config#{local => Place, max_load := maps:merge(#{memory => 100}, MaxLoad)}};
         {{ok, _}, Error} -> Error;
         {Error, _} -> Error
     end;
 prepare_local(Settings) ->
-    quorate_config:read(Settings, node(), defaults()).
+    quorate_app_settings:read(Settings, node(), defaults()).
 
 local_dir(Settings) ->
     try
@@ -203,7 +203,7 @@ local_dir(Settings) ->
                 {ok, quorate_data_dir:local(Named)};
             Given ->
                 Defaults = (defaults())#{host := fun(_) -> "127.0.0.1" end},
-                case quorate_config:read([{data_dir, Given}], node(), Defaults) of
+                case quorate_app_settings:read([{data_dir, Given}], node(), Defaults) of
                     {ok, #{own := #{data_dir := Dir}}} -> {ok, quorate_data_dir:local(Dir)};
                     {error, Text} -> {error, Text}
                 end
@@ -275,7 +275,7 @@ started(ignore) -> {error, ignore}.
 isolation(#{own := Own} = Config) ->
     Secrets = [File || #{cookie_file := File} <- [Config]]
         ++ [Dir || #{journal := #{dir := Dir}} <- [Config]],
-    Member = [{member, {Program, quorate_config:arguments(Own)}}
+    Member = [{member, {Program, quorate_app_settings:arguments(Own)}}
               || #{daemon_path := Program} <- [Own]],
     maps:merge(maps:get(isolation, Config, #{}), maps:from_list([{secrets, Secrets} | Member])).
 

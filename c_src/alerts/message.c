@@ -2,8 +2,8 @@
 #include "alerts/message.h"
 
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include "json/json.h"
 #include <inttypes.h>

@@ -3,12 +3,12 @@
 #include "api/arguments.h"
 
 #include "base/err.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/utf8.h"
 #include "etf/writer.h"
 #include "registry/custom.h"
 #include "registry/options.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,11 +5,11 @@
 #include "api/arguments.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "placement/demands.h"
 #include "registry/release_limits.h"
+#include "settings/value.h"
 
 static void need_version(struct api_request *request, uint32_t version)
 {

@@ -3,9 +3,9 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "config/text.h"
 #include "etf/utf8.h"
 #include "io/sys.h"
+#include "settings/text.h"
 
 #include <openssl/core_names.h>
 #include <openssl/evp.h>

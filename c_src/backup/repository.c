@@ -3,9 +3,9 @@
 
 #include "base/mem.h"
 #include "command/snapshot_fields.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "io/sys.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,10 +2,10 @@
 #include "backup/s3_client.h"
 
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "io/loop.h"
 #include "io/sys.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <poll.h>
 

@@ -4,8 +4,8 @@
 #include "backup/s3.h"
 #include "backup/s3_profile.h"
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 #include <strings.h>

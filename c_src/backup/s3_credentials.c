@@ -3,11 +3,11 @@
  * No error shows what they have returned. */
 #include "backup/s3.h"
 #include "base/err.h"
-#include "config/text.h"
-#include "config/timestamp.h"
 #include "etf/reader.h"
 #include "io/loop.h"
 #include "io/sys.h"
+#include "settings/text.h"
+#include "settings/timestamp.h"
 
 #include "json/json_read.h"
 #include <errno.h>

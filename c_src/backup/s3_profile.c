@@ -2,9 +2,9 @@
 #include "backup/s3_profile.h"
 
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "io/sys.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <limits.h>
 #include <stdio.h>

@@ -5,9 +5,9 @@
 #include "backup/object.h"
 #include "backup/s3.h"
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "io/sys.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <ctype.h>
 #include <openssl/evp.h>

@@ -2,8 +2,8 @@
 #include "backup/storage.h"
 
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <strings.h>
 

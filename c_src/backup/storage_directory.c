@@ -5,8 +5,8 @@
 #include "backup/storage.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "config/settings.h"
 #include "io/sys.h"
+#include "settings/settings.h"
 
 #include <dirent.h>
 #include <errno.h>

@@ -3,7 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "config/value.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

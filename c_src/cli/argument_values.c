@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Parses the values of options. config/value.h has the types that settings use,
- * too. */
+ * Parses the values of options. settings/value.h has the types that settings
+ * use, too. */
 #include "base/err.h"
 #include "cli/arguments.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "registry/registry.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <ctype.h>
 #include <string.h>

@@ -5,8 +5,8 @@
 
 #include "base/err.h"
 #include "cli/ask.h"
-#include "config/suggest.h"
-#include "config/value.h"
+#include "settings/suggest.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -4,9 +4,9 @@
 #include "base/err.h"
 #include "cli/render.h"
 #include "cli/tables.h"
-#include "config/value.h"
 #include "etf/writer.h"
 #include "io/loop.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <signal.h>

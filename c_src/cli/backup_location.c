@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "cli/backup_copy.h"
 #include "command/command.h"
-#include "config/text.h"
+#include "settings/text.h"
 
 #include <inttypes.h>
 #include <limits.h>

@@ -11,9 +11,9 @@
 #include "cli/backup_location.h"
 #include "cli/backup_sandboxes.h"
 #include "command/command.h"
-#include "config/value.h"
 #include "etf/writer.h"
 #include "io/sys.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -3,8 +3,8 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "config/value.h"
 #include "io/sys.h"
+#include "settings/value.h"
 
 #include <dirent.h>
 #include <errno.h>

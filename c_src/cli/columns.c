@@ -3,7 +3,7 @@
 #include "cli/columns.h"
 
 #include "base/ensure.h"
-#include "config/text.h"
+#include "settings/text.h"
 
 #include <sys/ioctl.h>
 #include <unistd.h>

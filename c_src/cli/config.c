@@ -8,12 +8,12 @@
 #include "cli/config_values.h"
 #include "cli/fields.h"
 #include "cli/tables.h"
-#include "config/cluster_settings.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/config_store.h"
+#include "settings/cluster_settings.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <errno.h>
 #include <stdio.h>

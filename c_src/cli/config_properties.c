@@ -2,7 +2,7 @@
  * Reads what java.util.Properties writes. A line that Java would read in a
  * surprising way is refused. */
 #include "cli/config_formats.h"
-#include "config/text.h"
+#include "settings/text.h"
 
 #include <ctype.h>
 

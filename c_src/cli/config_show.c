@@ -7,9 +7,9 @@
 #include "cli/member.h"
 #include "cli/render.h"
 #include "cli/tables.h"
-#include "config/text.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "settings/text.h"
 
 #include "json/json.h"
 #include <inttypes.h>

@@ -3,7 +3,7 @@
  * structure. Dates and times become strings. What has no such simple form is
  * refused. */
 #include "cli/config_formats.h"
-#include "config/text.h"
+#include "settings/text.h"
 
 #include "json/json.h"
 #include "json/json_read.h"

@@ -3,12 +3,12 @@
 
 #include "base/err.h"
 #include "cli/config_formats.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "etf/keys.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/config_items.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include "json/json_read.h"
 #include <ctype.h>

@@ -3,8 +3,8 @@
 #include "base/err.h"
 #include "cli/backup_job.h"
 #include "cli/fields.h"
-#include "config/value.h"
 #include "etf/writer.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 

@@ -2,12 +2,12 @@
 #include "cli/connection.h"
 
 #include "base/err.h"
-#include "config/text.h"
 #include "dist/signal.h"
 #include "etf/writer.h"
 #include "io/sys.h"
 #include "io/tls.h"
 #include "security/pattern.h"
+#include "settings/text.h"
 
 /* Returns the cookie file that a member with these settings uses for a peer of
  * this name. So a command with the member's own configuration is accepted. */

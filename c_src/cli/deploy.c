@@ -9,12 +9,12 @@
 #include "cli/durations.h"
 #include "cli/fields.h"
 #include "cli/render.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "io/loop.h"
 #include "registry/release_limits.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 #include <time.h>

@@ -8,10 +8,10 @@
 #include "cli/deploy_show.h"
 #include "cli/fields.h"
 #include "cli/session.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/releases.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdio.h>

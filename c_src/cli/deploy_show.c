@@ -5,8 +5,8 @@
 #include "cli/durations.h"
 #include "cli/fields.h"
 #include "cli/render.h"
-#include "config/text.h"
 #include "etf/reader.h"
+#include "settings/text.h"
 
 #include "json/json.h"
 #include <inttypes.h>

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/durations.h"
 
-#include "config/text.h"
-#include "config/value.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,9 +5,9 @@
 
 #include "base/err.h"
 #include "cli/commands.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "settings/value.h"
 
 #include "json/json.h"
 

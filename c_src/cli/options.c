@@ -9,7 +9,7 @@
 #include "cli/ask.h"
 #include "cli/tables.h"
 #include "cli/variables.h"
-#include "config/value.h"
+#include "settings/value.h"
 
 #include <errno.h>
 #include <stdio.h>

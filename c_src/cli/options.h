@@ -3,7 +3,7 @@
  * the configuration file. If they differ, the strongest wins: option >
  * QUORATE_* > file > default.
  *
- * Every setting of config/settings.h is an option of `start`: data_dir is
+ * Every setting of settings/settings.h is an option of `start`: data_dir is
  * --data-dir, and QUORATE_DATA_DIR in the environment. */
 #ifndef QUORATE_CLI_OPTIONS_H
 #define QUORATE_CLI_OPTIONS_H
@@ -11,7 +11,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "cli/command_table.h"
-#include "config/settings.h"
+#include "settings/settings.h"
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -2,7 +2,7 @@
 #include "cli/own_address.h"
 
 #include "base/ensure.h"
-#include "config/text.h"
+#include "settings/text.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>

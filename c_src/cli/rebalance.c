@@ -6,10 +6,10 @@
 #include "cli/commands.h"
 #include "cli/fields.h"
 #include "cli/render.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 static const struct ask_column columns[] = {
     {"ID", "id", NULL, NULL},

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate replicas`: which states have all of their replicas, by member. */
 #include "cli/commands.h"
-#include "config/value.h"
 #include "etf/writer.h"
+#include "settings/value.h"
 
 static const struct ask_column columns[] = {
     {"NAME", "name", NULL, NULL},

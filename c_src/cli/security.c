@@ -8,11 +8,11 @@
 #include "cli/fields.h"
 #include "cli/render.h"
 #include "cli/revoke_report.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "pki/pki.h"
 #include "security/revocations.h"
+#include "settings/value.h"
 
 #include "json/json.h"
 #include <stdio.h>

@@ -2,10 +2,10 @@
 #include "cli/state_at.h"
 
 #include "base/err.h"
-#include "config/text.h"
-#include "config/timestamp.h"
-#include "config/value.h"
 #include "etf/writer.h"
+#include "settings/text.h"
+#include "settings/timestamp.h"
+#include "settings/value.h"
 
 #include <ctype.h>
 

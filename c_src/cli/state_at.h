@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 /* Appends the argument At (api/stored.h) for `latest`, `previous`, EPOCH.SEQ, a
- * time (config/timestamp.h), or an age such as `10m`. ERR_BADARG, with a
+ * time (settings/timestamp.h), or an age such as `10m`. ERR_BADARG, with a
  * sentence in `error`. */
 int state_at_put(struct buf *out, struct bytes word, uint64_t now_ms,
                  struct buf *error) MUST_USE;

@@ -5,9 +5,9 @@
 #include "base/err.h"
 #include "cli/backup_job.h"
 #include "cli/fields.h"
-#include "config/text.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "settings/text.h"
 
 #include <inttypes.h>
 

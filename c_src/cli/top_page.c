@@ -5,8 +5,8 @@
 #include "cli/columns.h"
 #include "cli/fields.h"
 #include "cli/top.h"
-#include "config/text.h"
 #include "etf/reader.h"
+#include "settings/text.h"
 
 #include "json/json.h"
 

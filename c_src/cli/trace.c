@@ -5,10 +5,10 @@
 #include "cli/fields.h"
 #include "cli/render.h"
 #include "cli/trace_tree.h"
-#include "config/text.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/registry.h"
+#include "settings/text.h"
 
 #include <stdio.h>
 

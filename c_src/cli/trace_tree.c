@@ -8,8 +8,8 @@
 #include "base/mem.h"
 #include "cli/columns.h"
 #include "cli/fields.h"
-#include "config/text.h"
 #include "etf/reader.h"
+#include "settings/text.h"
 #include "trace/collection.h"
 #include "trace/span.h"
 

@@ -3,9 +3,9 @@
 
 #include "base/err.h"
 #include "cli/tables.h"
-#include "config/suggest.h"
-#include "config/text.h"
-#include "config/value.h"
+#include "settings/suggest.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 #include <string.h>

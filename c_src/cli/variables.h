@@ -7,7 +7,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "cli/options.h"
-#include "config/settings.h"
+#include "settings/settings.h"
 
 #include <stdbool.h>
 

@@ -6,9 +6,9 @@
 #include "cli/durations.h"
 #include "cli/fields.h"
 #include "command/command.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -6,11 +6,11 @@
 #include "cli/commands.h"
 #include "cli/fields.h"
 #include "cli/render.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "registry/registry.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 #include <string.h>

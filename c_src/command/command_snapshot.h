@@ -9,7 +9,7 @@
  * more than `size_max` bytes wait, the snapshot fails, and the machine goes on
  * without it.
  *
- * The format is in snapshot_record.h; command_restore.h reads it. */
+ * The format is in snapshot_record.h; snapshot_load.h reads it. */
 #ifndef QUORATE_COMMAND_COMMAND_SNAPSHOT_H
 #define QUORATE_COMMAND_COMMAND_SNAPSHOT_H
 

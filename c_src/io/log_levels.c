@@ -69,12 +69,12 @@ static size_t find(struct bytes part)
 }
 
 /* The events of the state store belong to the part `sandboxes`, and those of
- * the audit log to `audit`. */
+ * the audit log and the ownership journal to `audit`. */
 static struct bytes part_of(const char *file)
 {
     struct bytes folder = folder_of(file);
 
-    if (bytes_is(folder, "trail")) {
+    if (bytes_is(folder, "audit_log") || bytes_is(folder, "journal")) {
         return bytes_of_string("audit");
     }
     return bytes_is(folder, "states") ? bytes_of_string("sandboxes") : folder;

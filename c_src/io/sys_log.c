@@ -3,10 +3,10 @@
  * not mix; each event has a budget per second, so that a noisy peer cannot
  * fill a disk. */
 #include "base/ensure.h"
-#include "config/settings.h"
-#include "config/text.h"
 #include "io/log_levels.h"
 #include "io/log_recent.h"
+#include "settings/settings.h"
+#include "settings/text.h"
 
 #include <poll.h>
 #include <pthread.h>

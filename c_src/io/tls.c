@@ -5,10 +5,10 @@
 
 #include "base/err.h"
 #include "base/mem.h"
-#include "config/settings.h"
 #include "io/sys.h"
 #include "io/tls_internal.h"
 #include "io/tls_names.h"
+#include "settings/settings.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -5,9 +5,9 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "config/text.h"
 #include "etf/limits.h"
 #include "etf/utf8.h"
+#include "settings/text.h"
 
 enum level_kind { LEVEL_ARRAY, LEVEL_LIST, LEVEL_OBJECT };
 

@@ -8,13 +8,14 @@
 #include "base/mem.h"
 #include "base/version.h"
 #include "cluster/descriptor.h"
-#include "node/audit/audit.h"
+#include "node/audit_log/audit_log.h"
 #include "node/backups/backups.h"
 #include "node/calls/requests.h"
 #include "node/configuration/configuration.h"
 #include "node/consensus/consensus.h"
 #include "node/dashboard/dashboard.h"
 #include "node/internal.h"
+#include "node/journal/recorder.h"
 #include "node/links/links.h"
 #include "node/links/trust.h"
 #include "node/membership/membership.h"
@@ -30,7 +31,6 @@
 #include "node/spans/spans.h"
 #include "node/states/states.h"
 #include "node/tracing/tracing.h"
-#include "node/trail/trail.h"
 #include "node/violations/violations.h"
 #include "node/workers/workers.h"
 
@@ -62,7 +62,7 @@ static const struct part lifecycle_part = {
  * Closing follows the reverse order: first the calls end that wait in other
  * parts, then sending stops, then the log and the states are closed. */
 static const struct part *const parts[] = {
-    &audit_part,         &trail_part,     &spans_part,      &membership_part,
+    &recorder_part,      &audit_part,     &spans_part,      &membership_part,
     &scheduling_part,    &security_part,  &workers_part,    &merging_part,
     &backups_part,       &postgres_part,  &states_part,     &sandboxes_part,
     &consensus_part,     &links_part,     &partitions_part, &calls_part,
@@ -175,7 +175,7 @@ void member_turn(struct node *node)
         return;
     }
     node->now_ms = loop_now_ms(node->loop);
-    audit_set_cluster(node, membership_descriptor(node)->cluster);
+    recorder_set_cluster(node, membership_descriptor(node)->cluster);
     postgres_set_cluster(node, membership_descriptor(node)->cluster);
     workers_begin_turn(node);
     consensus_drain(node);
@@ -238,7 +238,7 @@ static int open_stores(struct node *node, struct buf *error)
 
     if (rv == 0) {
         lifecycle->is_locked = true;
-        rv = audit_lock(node, error);
+        rv = recorder_lock(node, error);
     }
     if (rv == 0) {
         rv = membership_open(node, &log, error);
@@ -258,7 +258,7 @@ static int open_stores(struct node *node, struct buf *error)
     if (rv == 0) {
         /* Last, since a refused start must not change anything. */
         sys_make_private(node->settings->data_dir);
-        audit_begin(node, membership_descriptor(node)->cluster);
+        recorder_begin(node, membership_descriptor(node)->cluster);
     }
     return rv;
 }

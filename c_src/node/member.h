@@ -3,7 +3,7 @@
 #ifndef QUORATE_NODE_MEMBER_H
 #define QUORATE_NODE_MEMBER_H
 
-#include "config/settings.h"
+#include "settings/settings.h"
 
 /* Serves until it is told to stop (SIGTERM, SIGINT, end of standard input in
  * supervised mode) or can't continue. Logs to standard error. `settings` must

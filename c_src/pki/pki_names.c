@@ -3,10 +3,10 @@
  * of a directory, so it has no characters that are special for a file system or
  * a shell. */
 #include "base/err.h"
-#include "config/value.h"
 #include "dist/node_name.h"
 #include "io/tls.h"
 #include "pki/pki_internal.h"
+#include "settings/value.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>

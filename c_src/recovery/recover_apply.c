@@ -8,10 +8,10 @@
  * refuses to start, until the last step makes the directory that of the new
  * cluster. */
 #include "base/err.h"
-#include "config/value.h"
 #include "consensus/membership.h"
 #include "recovery/recover.h"
 #include "registry/conflict_copies.h"
+#include "settings/value.h"
 #include "store/wal/wal_segment.h"
 
 #include <dirent.h>

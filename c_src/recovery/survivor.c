@@ -4,9 +4,9 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "cluster/members.h"
-#include "command/command_restore.h"
-#include "config/settings.h"
+#include "command/snapshot_load.h"
 #include "consensus/membership.h"
+#include "settings/settings.h"
 #include "state/coordinator.h"
 #include "store/snapshot/snapshot_reader.h"
 
@@ -77,7 +77,7 @@ static void first_voters(struct survivor *survivor)
 /* --- Log ------------------------------------------------------------------ */
 
 static int restore_chunks(struct snapshot_reader *reader,
-                          struct command_restore *restore)
+                          struct snapshot_load *restore)
 {
     struct bytes data;
     int rv = 0;
@@ -85,24 +85,24 @@ static int restore_chunks(struct snapshot_reader *reader,
     while (rv == 0) {
         rv = snapshot_reader_next(reader, &data);
         if (rv == 0) {
-            rv = command_restore_feed(restore, data);
+            rv = snapshot_load_feed(restore, data);
         }
     }
-    return rv == ERR_NOT_FOUND ? command_restore_finish(restore) : rv;
+    return rv == ERR_NOT_FOUND ? snapshot_load_finish(restore) : rv;
 }
 
 static int restore_snapshot(struct survivor *survivor,
                             struct snapshot_reader *reader)
 {
     const struct snapshot_meta *meta = &reader->meta;
-    struct command_restore restore;
+    struct snapshot_load restore;
     int rv;
 
     /* The restore begins with a new machine. */
     command_machine_close(&survivor->machine);
-    command_restore_begin(&restore, &survivor->machine, 0);
+    snapshot_load_begin(&restore, &survivor->machine, 0);
     rv = restore_chunks(reader, &restore);
-    command_restore_close(&restore);
+    snapshot_load_close(&restore);
     if (rv == 0) {
         rv = membership_decode(
             bytes_of(meta->configuration, meta->configuration_size),

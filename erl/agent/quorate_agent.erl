@@ -229,7 +229,7 @@ noreply(State) ->
     {noreply, quorate_agent_leaving:check(State)}.
 
 from_member(start, #{id := _, epoch := _, spec := _, options := _, state := _} = Order, State) ->
-    _ = [quorate_deployments:put_view(View) || #{deployment := {_, View}} <- [Order]],
+    _ = [quorate_deployment_table:put_view(View) || #{deployment := {_, View}} <- [Order]],
     quorate_agent_starts:ordered(Order, quorate_agent_lease:on_time(State));
 from_member(provisional, #{incarnation := _, member := _, number := _, id := _, spec := _,
                            options := _} = Order, State) ->
@@ -262,7 +262,7 @@ from_member(config, Body, State) ->
     ok = quorate_agent_config:received(Body, State),
     State;
 from_member(deployments, #{last := _, open := _, reverted := _, kept := _} = View, State) ->
-    ok = quorate_deployments:put_view(View),
+    ok = quorate_deployment_table:put_view(View),
     State;
 from_member(know, Members, State) when is_list(Members) ->
     ok = know([Member || Member <- Members, is_atom(Member)]),
@@ -326,7 +326,7 @@ from_node(forget, #state{table = Table} = State) ->
 from_node(leave_overdue, #state{leave_until = Until} = State) when Until =/= undefined ->
     quorate_agent_leaving:overdue(State);
 from_node({call_timed_out, Pid}, State) when is_pid(Pid) ->
-    ok = quorate_deployments:count_timeout(Pid),
+    ok = quorate_deployment_table:count_timeout(Pid),
     State;
 from_node({survey, Request}, State) ->
     quorate_agent_surveys:handle(Request, State);

@@ -140,7 +140,7 @@ tell_end(Kind, Reason, #{id := Id, epoch := Epoch}) ->
     quorate_telemetry:ended(Id, Epoch, Kind, Reason).
 
 told({failed, Reason}, #{id := Id, epoch := Epoch, child := Child}) ->
-    _ = is_pid(Child) orelse quorate_deployments:count(Id, failed_starts),
+    _ = is_pid(Child) orelse quorate_deployment_table:count(Id, failed_starts),
     ok = quorate_reason:report(Id, Epoch, Reason),
     {failed, quorate_reason:short(Reason)};
 told({handed_over, Reason} = End, #{id := Id, epoch := Epoch}) ->
@@ -193,7 +193,7 @@ delete(Boxes) ->
     lists:foreach(fun(#{id := Id, leader := Leader}) ->
                           true = exit(Leader, kill),
                           ok = quorate_checkpoint_health:forget(Id),
-                          ok = quorate_deployments:forget(Id),
+                          ok = quorate_deployment_table:forget(Id),
                           ok = quorate_node_table:delete(Id, Leader)
                   end, Boxes).
 

@@ -105,7 +105,7 @@ carry_out(#{id := Id, epoch := Epoch} = Order, State) ->
         nothing -> State;
         {report, Report} -> quorate_agent_reports:report(Report, State);
         {take_over, Box} ->
-            ok = quorate_deployments:regrant(Id, maps:get(deployment, Order, none)),
+            ok = quorate_deployment_table:regrant(Id, maps:get(deployment, Order, none)),
             take_over(Epoch, Box, State);
         {surrender, #{epoch := Before}} ->
             Mode = quorate_sandbox_table:mode_of(Order),
@@ -153,7 +153,7 @@ prior(#{prior := 0, id := Id, spec := Spec, options := Options}, Table) ->
     end;
 %% A sandbox that was cut off during a rollback has a state in memory that was dropped.
 prior(#{id := Id} = Order, _) ->
-    case quorate_deployments:is_reverted(Id, maps:get(deployment, Order, none)) of
+    case quorate_deployment_table:is_reverted(Id, maps:get(deployment, Order, none)) of
         true -> none;
         false -> maps:get(prior, Order, none)
     end.

@@ -31,7 +31,7 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
             {Kind, _, _, _} when Kind =:= config_validate; Kind =:= config_applied ->
                 spawn(fun() -> Answer(quorate_config_server:answer(Question)) end);
             {deployment, App, Number, Round} ->
-                spawn(fun() -> Answer(quorate_deployments:report(App, Number, Round)) end);
+                spawn(fun() -> Answer(quorate_deployment_table:report(App, Number, Round)) end);
             free_resources ->
                 Answer(quorate_eviction:lacks(resources));
             tasks ->

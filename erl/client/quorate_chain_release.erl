@@ -22,7 +22,7 @@
                   deployment :: non_neg_integer(),
                   schema :: non_neg_integer() | none,
                   reverted :: [pos_integer()],
-                  pins = [] :: [{quorate_deployments:pin(), quorate_history:pinned()}]}).
+                  pins = [] :: [{quorate_deployment_table:pin(), quorate_history:pinned()}]}).
 
 -opaque release() :: #release{}.
 
@@ -32,7 +32,7 @@
 %% @doc Returns `none' for a sandbox without the option `app'.
 -spec new(quorate:id()) -> release() | none.
 new(Id) ->
-    case quorate_deployments:granted(Id) of
+    case quorate_deployment_table:granted(Id) of
         #{app := App, deployment := Number, reverted := Reverted} ->
             #release{id = Id, deployment = Number, schema = quorate_release:schema(App),
                      reverted = Reverted -- [Number]};
@@ -62,7 +62,7 @@ pin(Epoch, History, #release{deployment = Own, reverted = Reverted} = Release) -
         ++ [{Place, Head, {dropped, Number}}
             || Number <- Reverted, {Place, Head} <- first(fun(N) -> N =:= Number end, History)],
     Pins = [{Why, {Head, quorate_history:content(Place, History)}}
-            || {Place, Head, Why} <- lists:sort(Found), quorate_deployments:is_needed(Why)]
+            || {Place, Head, Why} <- lists:sort(Found), quorate_deployment_table:is_needed(Why)]
         ++ [{{base, Own}, quorate_history:empty({Epoch, 0}, os:system_time(millisecond))}
             || Own =/= 0, quorate_history:newest(History) =:= none],
     with_pins(Pins, History, Release).
@@ -72,7 +72,7 @@ pin(Epoch, History, #release{deployment = Own, reverted = Reverted} = Release) -
 -spec fit(non_neg_integer(), quorate_history:history(), release() | none) ->
           {ok, quorate_history:history(), release() | none} | error.
 fit(Size, History, #release{id = Id, pins = [_ | _] = Before} = Release) ->
-    Needed = [Pin || {Why, _} = Pin <- Before, quorate_deployments:is_needed(Why)],
+    Needed = [Pin || {Why, _} = Pin <- Before, quorate_deployment_table:is_needed(Why)],
     Bases = [Pin || {{base, _}, _} = Pin <- Needed],
     case [Pins || Pins <- [Needed, Bases], Size + size_of(Pins) =< quorate_history:content_max()] of
         [Before | _] ->
@@ -113,7 +113,7 @@ deployment(none) -> 0.
 -spec has_pins(release() | none) -> boolean().
 has_pins(#release{pins = Pins}) ->
     lists:any(fun({Why, {_, Content}}) ->
-                      Content =/= {<<>>, <<>>} andalso quorate_deployments:is_needed(Why)
+                      Content =/= {<<>>, <<>>} andalso quorate_deployment_table:is_needed(Why)
               end, Pins);
 has_pins(none) ->
     false.

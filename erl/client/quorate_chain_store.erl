@@ -56,7 +56,7 @@ open(Id, Epoch, Options, Stored) ->
                    {ok, Found} -> Found;
                    error -> error(badarg)
                end,
-    ok = quorate_deployments:join(Id, Options),
+    ok = quorate_deployment_table:join(Id, Options),
     Release = quorate_chain_release:new(Id),
     History = case Release of
                   none -> quorate_history:open(Stored, quorate_history:limits(Options), unix_ms());
@@ -100,7 +100,7 @@ read(Id, Copy, Timeout) ->
 %% @doc Follows a change of the sandbox's options.
 -spec configure(Options :: map(), store()) -> store().
 configure(#{app := _} = Options, #store{id = Id, release = none} = Store) ->
-    ok = quorate_deployments:join(Id, Options),
+    ok = quorate_deployment_table:join(Id, Options),
     configure(maps:remove(app, Options), Store#store{release = quorate_chain_release:new(Id)});
 configure(Options, #store{history = History, has_timers = HasTimers} = Store) ->
     Store#store{history = quorate_history:configure(quorate_history:limits(Options), History),
@@ -347,7 +347,7 @@ sent({ok, Crc, Replicas, Behind}, Base, _, #store{version = {_, Seq}} = Before) 
     Done = Store#store{status = acknowledged, bases = [{Seq, Size, Crc} | Bases], behind = Behind,
                        replicas = Replicas},
     ok = quorate_node_table:raise(Done#store.counters, acknowledged, Seq),
-    ok = quorate_deployments:count_write(quorate_chain_release:deployment(Done#store.release)),
+    ok = quorate_deployment_table:count_write(quorate_chain_release:deployment(Done#store.release)),
     {publish(Done), Done};
 sent({error, {behind, Behind}}, {Tried, _, _}, Until, Store) ->
     send(case base_of(Behind, Store) of

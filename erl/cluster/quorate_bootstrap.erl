@@ -27,7 +27,7 @@
 
 %% @doc Returns the wait in ms; 0: none. Only a member that is about to bootstrap a cluster needs
 %% one. Called before the member starts.
--spec prepare(quorate_config:config()) -> non_neg_integer().
+-spec prepare(quorate_app_settings:config()) -> non_neg_integer().
 prepare(#{own := #{members := [], join := [], data_dir := Dir, settings := Options}} = Config) ->
     Setting = maps:get(bootstrap_wait, Config, default),
     Mark = filename:join(Dir, ?MARK),

@@ -48,19 +48,19 @@
 -define(LINE_SIZE_MAX, 4096).
 
 -record(state,
-        {member :: quorate_config:member(),
+        {member :: quorate_app_settings:member(),
          port :: port() | undefined,
          ready_at :: integer() | undefined, % undefined: not yet
          was_free = false :: boolean(), % the port and the directory, after the last refusal
          pause = ?PAUSE_MIN_MS :: pos_integer()}).
 
 %% @doc Starts the member, and returns once it serves.
--spec start_link(quorate_config:member()) -> gen_server:start_ret().
+-spec start_link(quorate_app_settings:member()) -> gen_server:start_ret().
 start_link(Member) ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, Member, []).
 
 %% @doc Finds the program: the configured one, or the one in `priv', or the one on the PATH.
--spec find_program(quorate_config:member()) -> {ok, file:filename_all()} | {error, string()}.
+-spec find_program(quorate_app_settings:member()) -> {ok, file:filename_all()} | {error, string()}.
 find_program(#{daemon_path := undefined}) ->
     Own = own_program(),
     OnPath = os:find_executable("quorate"),
@@ -80,7 +80,7 @@ find_program(#{daemon_path := Path}) ->
                                 [Path, own_program()])}
     end.
 
--spec init(quorate_config:member()) -> {ok, #state{}, {continue, started}} | {stop, term()}.
+-spec init(quorate_app_settings:member()) -> {ok, #state{}, {continue, started}} | {stop, term()}.
 init(Member) ->
     _ = process_flag(trap_exit, true),
     case start(#state{member = Member}) of
@@ -259,7 +259,7 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
                             [binary, exit_status, use_stdio, hide, {line, ?LINE_SIZE_MAX},
                              {env, Secrets ++ maps:get(environment, Member, [])
                                    ++ quorate_member_log:environment()},
-                             {args, quorate_config:arguments(Member)}]),
+                             {args, quorate_app_settings:arguments(Member)}]),
     {Cookie, Alternate} = Cookies = quorate_cookies:get(),
     try
         true = port_command(Port, ["cookie ", atom_to_binary(Cookie), "\n",

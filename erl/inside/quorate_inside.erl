@@ -252,7 +252,7 @@ replace_modules() ->
                    {quorate_inside_call, [quorate_call]},
                    {quorate_inside_tcp, [inet_tcp, inet6_tcp]},
                    {quorate_inside_udp, [inet_udp]},
-                   {quorate_inside_server, [quorate_server_storage, quorate_server_code,
+                   {quorate_inside_server, [quorate_server_writer, quorate_server_code,
                                             quorate_server_client, quorate_server_findings]}]).
 
 replace(Name, File, Beam) ->

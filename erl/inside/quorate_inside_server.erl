@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc The parts of a server that need the cluster, in an isolated virtual machine. quorate_inside
-%% loads this module as quorate_server_storage, quorate_server_code, quorate_server_client and
+%% loads this module as quorate_server_writer, quorate_server_code, quorate_server_client and
 %% quorate_server_findings; the worker runs the real ones (quorate_isolated_store).
 -module(quorate_inside_server).
 
@@ -13,7 +13,7 @@
 
 -define(DELETE_AFTER, '$delete_after').
 
-%% As quorate_server_storage
+%% As quorate_server_writer
 
 -spec new(map()) -> inside.
 new(_) -> inside.

@@ -402,7 +402,7 @@ message({mailbox, Length}, Number, _, #proxy{calls = Before, store = Store} = Pr
 message(receiver, _, _, Proxy) ->
     receive_timers(Proxy#proxy{has_receiver = true});
 message({failed, Kind}, _, _, #proxy{id = Id} = Proxy) ->
-    ok = quorate_deployments:count(Id, Kind),
+    ok = quorate_deployment_table:count(Id, Kind),
     Proxy;
 message({tasks, Tasks}, _, _, #proxy{id = Id} = Proxy) ->
     ok = quorate_task_table:put(Id, Tasks),

@@ -16,7 +16,7 @@
 
 -record(store, {id :: quorate:id(),
                 epoch :: quorate:epoch(),
-                server = none :: {quorate_server_storage:storage(), module()} | none,
+                server = none :: {quorate_server_writer:storage(), module()} | none,
                 %% The server's timer whose callback has begun, and whose effect is not saved.
                 firing = none :: {Key :: term(), quorate_timers:timer()} | none,
                 %% The casts and messages for the server, and how many it had taken at least.
@@ -38,14 +38,14 @@
 -spec new(quorate_spec:child(), map()) -> {store(), map()}.
 new(#{start := {quorate_server, start_link, [#{found := Module} = Arguments]}},
     #{id := Id, epoch := Epoch, state := State} = Context) ->
-    Storage = follow(Id, Arguments, quorate_server_storage:new(Context)),
+    Storage = follow(Id, Arguments, quorate_server_writer:new(Context)),
     IsEmpty = case State of
                   {ok, {quorate_server, _, #{} = Value}} -> not is_map_key(state, Value);
                   _ -> State =:= undefined
               end,
     {#store{id = Id, epoch = Epoch, server = {Storage, Module}},
      #{server => quorate_server_table:add(Id, IsEmpty), module => Module,
-       timers => quorate_server_storage:timers(Storage)}};
+       timers => quorate_server_writer:timers(Storage)}};
 new(_, #{id := Id, epoch := Epoch} = Context) ->
     Keys = [{quorate_untrusted:key(Key), Key} || Key <- maps:get(timer_keys, Context, [])],
     {#store{id = Id, epoch = Epoch, plain_keys = maps:from_list(Keys)}, #{}}.
@@ -69,7 +69,7 @@ carry_out({write, _, _, _}, _, Store) ->
     {{error, not_owner}, Store};
 carry_out({server_write, deleted, Timers, DeleteAfter}, Bytes,
           #store{server = {Storage, Module}} = Store) ->
-    Deleting = Store#store{server = {quorate_server_storage:delete_history(Storage), Module}},
+    Deleting = Store#store{server = {quorate_server_writer:delete_history(Storage), Module}},
     case carry_out({server_write, none, Timers, DeleteAfter}, Bytes, Deleting) of
         {ok, Written} -> {ok, Written};
         {Refused, _} -> {Refused, Store}
@@ -80,7 +80,7 @@ carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
     Marked = [{mark(Key), list_to_tuple([At, mark(Message) | Rest])}
               || Timer <- Timers, [Key, At, Message | Rest] <- [tuple_to_list(Timer)]],
     All = maps:from_list([{?DELETE_AFTER, DeleteAfter} || DeleteAfter =/= none] ++ Marked),
-    case quorate_server_storage:write(Value, erlang:external_size(Value), All, Storage) of
+    case quorate_server_writer:write(Value, erlang:external_size(Value), All, Storage) of
         {ok, Written} ->
             ok = quorate_server_table:put_empty(Id, State =:= none),
             {ok, Store#store{server = {Written, Module}}};
@@ -88,7 +88,7 @@ carry_out({server_write, State, Timers, DeleteAfter}, Bytes,
         {unknown, Reason} -> exit({not_saved, Reason})
     end;
 carry_out({firing, Bytes}, _, #store{server = {Storage, _}} = Store) ->
-    Timers = quorate_server_storage:timers(Storage),
+    Timers = quorate_server_writer:timers(Storage),
     %% A timer from before the server was isolated has a plain key.
     Found = [{Key, Timer} || {Key, Timer} <- maps:to_list(Timers),
                              Key =:= quorate_untrusted:mark(Bytes)
@@ -98,7 +98,7 @@ carry_out({relocate, Vsn}, _, #store{id = Id, server = {_, Module}, may_relocate
     IsMoving = not May orelse quorate_server_code:relocate(Id, Module, Vsn),
     {IsMoving, Store#store{may_relocate = not IsMoving}};
 carry_out(has_pins, _, #store{server = {Storage, _}} = Store) ->
-    {quorate_server_storage:has_pins(Storage), Store};
+    {quorate_server_writer:has_pins(Storage), Store};
 carry_out(recover, _, #store{id = Id} = Store) ->
     {quorate:recover_state(Id), Store};
 carry_out(check_epoch, _, #store{id = Id, epoch = Epoch} = Store) ->
@@ -154,10 +154,10 @@ delete(#store{id = Id} = Store) ->
 -spec crashed(Reason :: term(), store()) -> ok.
 crashed(Reason, #store{id = Id, server = {Storage, _}, firing = {Key, Timer}})
   when Reason =/= {isolated_vm, lease_expired} ->
-    case quorate_server_storage:timers(Storage) of
+    case quorate_server_writer:timers(Storage) of
         #{Key := Timer} = Timers ->
             Later = quorate_timers:failed(os:system_time(millisecond), Timer),
-            Written = quorate_server_storage:write_timers(Timers#{Key := Later}, Storage),
+            Written = quorate_server_writer:write_timers(Timers#{Key := Later}, Storage),
             logger:error("quorate: the virtual machine of server ~ts has ended during a timer, "
                          "which ~ts: ~0tP",
                          [Id, case Written of {ok, _} -> "is postponed"; _ -> "stays due" end,
@@ -177,7 +177,7 @@ publish(#store{id = Id, passed = Passed, taken = Taken} = Store) ->
 delete(Requests, Before) ->
     case carry_out({server_write, deleted, [], none}, Requests, Before) of
         {ok, #store{server = {Storage, _}} = Store} ->
-            {ok, case Requests =:= <<>> andalso not quorate_server_storage:has_pins(Storage) of
+            {ok, case Requests =:= <<>> andalso not quorate_server_writer:has_pins(Storage) of
                      true -> {shutdown, quorate_delete};
                      false -> {isolated_vm, deleted}
                  end, Store};
@@ -196,7 +196,7 @@ follow(Id, #{found := Module} = Arguments, Storage) ->
     try quorate_server_options:read(Module) of
         {ok, Options} ->
             ok = quorate_server_code:follow(Id, Arguments, Module, Options),
-            quorate_server_storage:configure(Options, Storage);
+            quorate_server_writer:configure(Options, Storage);
         {error, {badarg, {module_not_in_app, _, _}} = Reason} ->
             exit(Reason); % the inside knows no releases
         {error, _} ->

@@ -115,7 +115,7 @@ send(Pid, Way, Request, Until) ->
         receive
             {[alias | Ref], Reply} -> {ok, Reply}
         after 0 ->
-            ok = quorate_deployments:timed_out(Pid, Ms),
+            ok = quorate_deployment_table:timed_out(Pid, Ms),
             {error, timeout}
         end
     end.

@@ -18,7 +18,7 @@ new() ->
 
 -spec failed(quorate:id(), quorate:epoch(), term()) -> ok.
 failed(Id, Epoch, Reason) ->
-    ok = quorate_deployments:count(Id, failed_checkpoints),
+    ok = quorate_deployment_table:count(Id, failed_checkpoints),
     case is_new(?FAILING, Id, Reason) of
         true ->
             logger:warning("quorate: sandbox ~ts, epoch ~b: checkpoint failed: ~0tP; changes since "

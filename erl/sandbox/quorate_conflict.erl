@@ -90,7 +90,7 @@ surrender(Duplicate, GroupLeader) ->
 %% @doc Returns the state that the sandbox starts with, once it is acknowledged. The state
 %% that it replaces is kept as a conflict copy.
 -spec begin_with(beginning(), undefined | {ok, term()}) ->
-          {ok, quorate_storage:start()} | {error, term()}.
+          {ok, quorate_start_state:start()} | {error, term()}.
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
         {Given, Read} = read_copy(Beginning),
@@ -231,7 +231,7 @@ check_origin(#{id := Id, chain := Store, how := How}, #{about := About} = Record
                  _ -> quorate_chain_release:origin(Chain)
              end,
     Reverted = [reverted || not is_revert(Record), #{deployment := Number} <- [Origin],
-                            #{reverted := Numbers} <- [quorate_deployments:granted(Id)],
+                            #{reverted := Numbers} <- [quorate_deployment_table:granted(Id)],
                             lists:member(Number, Numbers)],
     case {quorate_chain_store:check(Origin, Store), About} of
         {ok, _} -> hd(Reverted ++ [ok]);

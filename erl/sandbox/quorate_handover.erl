@@ -46,7 +46,7 @@
 -define(POLL_MS, 2).
 
 -type options() :: #{id := quorate:id(), until := integer(), purpose := purpose(),
-                     checkpoints := quorate_checkpoints:checkpoints()}.
+                     checkpoints := quorate_checkpoint_scheduler:checkpoints()}.
 -type purpose() :: move | sleep | leave | quiesced.
 %% `leave': the sandbox stops in any case, so errors are retried until the deadline. `quiesced':
 %% as `leave', after {@link quiesce/2}; no server takes a further turn.
@@ -54,7 +54,7 @@
 -record(handover,
         {roots :: [pid()],
          purpose :: purpose(),
-         checkpoints :: quorate_checkpoints:checkpoints() | undefined,
+         checkpoints :: quorate_checkpoint_scheduler:checkpoints() | undefined,
          since :: integer(),
          until :: integer(),
          turns = 0 :: non_neg_integer(),
@@ -295,11 +295,11 @@ info(_, _) -> undefined.
 %% Saves in a process of its own, which is killed at the deadline.
 save([Tree], #handover{roots = [Child], checkpoints = Checkpoints, until = Until} = Handover)
   when Checkpoints =/= undefined ->
-    case quorate_checkpoints:is_automatic(Checkpoints) of
+    case quorate_checkpoint_scheduler:is_automatic(Checkpoints) of
         true ->
-            Saver = quorate_checkpoints:start_final(Child, Tree, Until, Checkpoints),
+            Saver = quorate_checkpoint_scheduler:start_final(Child, Tree, Until, Checkpoints),
             {Result, Handover1} = await_saver(Saver, now_ms() + ?INDIRECT_MS, Handover),
-            {Outcome, Checkpoints1} = quorate_checkpoints:final(Result, Checkpoints),
+            {Outcome, Checkpoints1} = quorate_checkpoint_scheduler:final(Result, Checkpoints),
             {Outcome, Handover1#handover{checkpoints = Checkpoints1}};
         false ->
             {unchanged, Handover}
@@ -308,7 +308,7 @@ save(_, Handover) ->
     {unchanged, Handover}.
 
 await_saver({Pid, Ref} = Saver, Indirect, #handover{until = Until} = Handover) ->
-    Poll = case quorate_checkpoints:has_callback(Handover#handover.checkpoints) of
+    Poll = case quorate_checkpoint_scheduler:has_callback(Handover#handover.checkpoints) of
                true -> 1;
                false -> infinity
            end,
@@ -328,7 +328,7 @@ await_saver({Pid, Ref} = Saver, Indirect, #handover{until = Until} = Handover) -
 %% A checkpoint callback may call the suspended servers. It is served while it runs, but not while
 %% its result is written.
 serve_callback(Saver, IsIndirect, #handover{until = Until, freeze = Freeze} = Handover) ->
-    case quorate_checkpoints:is_in_callback(Saver) of
+    case quorate_checkpoint_scheduler:is_in_callback(Saver) of
         true ->
             {only, Own} = only_own(Handover),
             Callers = callers(fun(Caller) ->

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Runs one sandbox on this node, under one epoch: starts the user's child, restarts it
-%% a few times if it fails, and stops it. {@link quorate_checkpoints} takes its checkpoints, and
+%% a few times if it fails, and stops it. {@link quorate_checkpoint_scheduler} takes its checkpoints, and
 %% {@link quorate_handover} prepares a graceful stop.
 %%
 %% After each start of the child it sends the agent `{sandbox, self(), {started, Child}}'. Its
@@ -32,7 +32,7 @@
                    state := none | {quorate:version(), binary()},
                    state_lost => true, restore => none | {pos_integer(), take | resolve},
                    restored_at => pos_integer(), % Unix time of the cluster's restore or adoption
-                   deployment => quorate_deployments:order(), traceparent => binary(),
+                   deployment => quorate_deployment_table:order(), traceparent => binary(),
                    has_crashed => true}.
 
 -type ending() :: {failed | stopped, Reason :: term()}.
@@ -64,7 +64,7 @@
          restarts = [] :: [integer()],          % when, newest first
          overruns = [] :: [integer()],          % restarts by the budget, likewise
          loop = quorate_crash_loop:new(false) :: quorate_crash_loop:loop(),
-         checkpoints :: quorate_checkpoints:checkpoints(),
+         checkpoints :: quorate_checkpoint_scheduler:checkpoints(),
          held = none :: none | {quorate_freeze:freeze(), Holder :: reference()},
          recover_ms = ?RECOVER_MS :: pos_integer(),
          idleness = none :: quorate_idleness:watch(),
@@ -150,7 +150,7 @@ init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}
     ok = quorate_origin:adopt(Id),
     gen_server:enter_loop(?MODULE, [], #state{id = Id, epoch = Epoch, mode = Mode, agent = Agent,
                                               leader = Leader,
-                                              checkpoints = quorate_checkpoints:new(Id, Epoch)}).
+                                              checkpoints = quorate_checkpoint_scheduler:new(Id, Epoch)}).
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, ok | {error, unknown}, #state{}} | {noreply, #state{}}
@@ -195,8 +195,8 @@ handle_cast({take_over, Epoch}, #state{id = Id, epoch = Before} = State) ->
     ok = quorate_telemetry:taken_over(Id, Epoch, Before),
     %% A checkpoint that is under way is of the epoch before, and refused.
     #state{checkpoints = Checkpoints} = State1 = without_saver(State),
-    Checkpoints1 = quorate_checkpoints:take_over(Epoch, Checkpoints),
-    ok = quorate_storage:take_over(Id, Epoch, State#state.options, State#state.pid),
+    Checkpoints1 = quorate_checkpoint_scheduler:take_over(Epoch, Checkpoints),
+    ok = quorate_start_state:take_over(Id, Epoch, State#state.options, State#state.pid),
     {noreply, note_unsaved(State1#state{epoch = Epoch, checkpoints = Checkpoints1})};
 handle_cast({change, Bytes}, #state{options = Before} = State) ->
     Options = quorate_etf:decode(Bytes),
@@ -252,7 +252,7 @@ handle_info({over_budget, Child, Action, Reason}, #state{pid = Pid, held = none}
 handle_info(restart, State) ->
     restart(State);
 handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
-    case quorate_checkpoints:handle(Message, running(State), Watch, Checkpoints) of
+    case quorate_checkpoint_scheduler:handle(Message, running(State), Watch, Checkpoints) of
         unknown ->
             checkpoint_step({ok, quorate_idleness:handle(Message, Watch), Checkpoints}, State);
         Step ->
@@ -263,8 +263,8 @@ handle_info(Message, #state{idleness = Watch, checkpoints = Checkpoints} = State
 
 read(#{spec := Spec, options := Bytes} = Order, #state{id = Id, epoch = Epoch}) ->
     Options = quorate_etf:decode(Bytes),
-    ok = quorate_deployments:grant(Id, Options, maps:get(deployment, Order, none)),
-    {quorate_etf:decode(Spec), Options, quorate_storage:open(Id, Epoch, Options, Order),
+    ok = quorate_deployment_table:grant(Id, Options, maps:get(deployment, Order, none)),
+    {quorate_etf:decode(Spec), Options, quorate_start_state:open(Id, Epoch, Options, Order),
      maps:get(restore, Order, none)}.
 
 start(Spec, Options, From, State) ->
@@ -281,7 +281,7 @@ start_from({none, Recovered}, State) ->
     start_child(Recovered, State);
 start_from({{Copy, How}, Start}, State) ->
     #state{id = Id, epoch = Epoch, options = Options} = State,
-    {Value, _} = Recovered = quorate_storage:value(Start),
+    {Value, _} = Recovered = quorate_start_state:value(Start),
     Beginning = maps:merge(maps:from_list([Start || element(1, Start) =:= chain]),
                            #{id => Id, epoch => Epoch, options => Options, copy => Copy, how => How,
                              recovered => Recovered}),
@@ -291,7 +291,7 @@ start_from({{Copy, How}, Start}, State) ->
     end.
 
 start_child(Start, #state{id = Id, epoch = Epoch, options = Options, child = Child} = State) ->
-    try quorate_storage:hand_out({Id, Epoch}, Options, Child, Start) of
+    try quorate_start_state:hand_out({Id, Epoch}, Options, Child, Start) of
         Context -> call_start(Context, State)
     catch
         error:badarg -> failed(unreadable, State)
@@ -326,7 +326,7 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     Loop = quorate_crash_loop:started(until(0), State#state.loop),
     State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child, loop = Loop}),
     Agent ! {sandbox, self(), {started, Pid}},
-    ok = quorate_storage:started(Id, State#state.options, Pid),
+    ok = quorate_start_state:started(Id, State#state.options, Pid),
     ok = quorate_telemetry:started({Id, Epoch}, Pid, Version, Since),
     {noreply, watch(State1), hibernate}.
 
@@ -338,7 +338,7 @@ watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) 
     put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
 
 put_watch(Watch, Checkpoints, State) ->
-    State#state{idleness = Watch, checkpoints = quorate_checkpoints:follow(Watch, Checkpoints)}.
+    State#state{idleness = Watch, checkpoints = quorate_checkpoint_scheduler:follow(Watch, Checkpoints)}.
 
 watch_budget(Child, #state{id = Id, leader = Leader, options = Options}) ->
     quorate_budget:watch({Id, Leader}, Options, Child).
@@ -374,7 +374,7 @@ ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = Sta
     Now = erlang:monotonic_time(millisecond),
     Recent = [At || At <- State#state.restarts, Now - At < Period],
     Restarts = quorate_spec:restarts(during_stop(Restart), Reason),
-    ok = quorate_deployments:count(Id, case Restarts of true -> crashes; false -> exits end),
+    ok = quorate_deployment_table:count(Id, case Restarts of true -> crashes; false -> exits end),
     Kind = case State#state.options of #{isolation := _} -> isolated; #{} -> plain end,
     Next = quorate_crash_loop:crashed(Now, Kind, {Max, Period}, State#state.loop),
     case {Restarts, length(Recent) < Max andalso Next} of
@@ -409,7 +409,7 @@ finish(End, State) ->
 
 %% Kills the processes that an ended child was not linked with.
 sweep(#state{id = Id, epoch = Epoch, leader = Leader, last = Last}) ->
-    ok = quorate_storage:close(Id, Epoch),
+    ok = quorate_start_state:close(Id, Epoch),
     quorate_cleanup:sweep(Leader, Last).
 
 %% A temporary child is never restarted after its end, so a failure counts as a shutdown.
@@ -430,7 +430,7 @@ restart(State) ->
     end.
 
 recover(#state{id = Id, epoch = Epoch, options = Options, recover_ms = Ms} = State) ->
-    case quorate_storage:recover(Id, Epoch, Options, Ms) of
+    case quorate_start_state:recover(Id, Epoch, Options, Ms) of
         {ok, Start} ->
             start_child(Start, State#state{recover_ms = ?RECOVER_MS});
         {error, Reason} ->
@@ -448,7 +448,7 @@ stop_child(State) ->
 stop_child(Freeze, #state{pid = Pid, child = #{shutdown := Shutdown}, checkpoints = Checkpoints})
   when is_pid(Pid), Shutdown =/= brutal_kill ->
     true = exit(Pid, shutdown),
-    Held = case quorate_checkpoints:is_automatic(Checkpoints) of
+    Held = case quorate_checkpoint_scheduler:is_automatic(Checkpoints) of
                true -> Freeze;
                false -> ok = quorate_freeze:thaw(Freeze), quorate_freeze:new()
            end,
@@ -465,7 +465,7 @@ until(Ms) ->
 changed(Options, State) ->
     case {quorate_spec:checkpoint(Options), quorate_spec:restarts(Options)} of
         {{ok, Checkpoint}, {ok, Limit}} ->
-            ok = quorate_storage:changed(State#state.id, State#state.epoch, Options,
+            ok = quorate_start_state:changed(State#state.id, State#state.epoch, Options,
                                          State#state.pid),
             _ = [Pid ! {quorate_isolated, {options, Options}}
                  || is_map_key(isolation, Options), Pid <- [State#state.pid], is_pid(Pid)],
@@ -479,7 +479,7 @@ configure(Given, #state{options = Options, checkpoints = Checkpoints} = State) -
                      {#{}, #{isolation := _}} -> Given#{callback := {quorate_isolated, take}};
                      _ -> Given
                  end,
-    note_unsaved(State#state{checkpoints = quorate_checkpoints:configure(Checkpoint, Checkpoints)}).
+    note_unsaved(State#state{checkpoints = quorate_checkpoint_scheduler:configure(Checkpoint, Checkpoints)}).
 
 %% Restarts the child under a new policy, which applies even if other options are invalid.
 isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Leader} = Before) ->
@@ -504,7 +504,7 @@ isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Le
 %% The agent reports a sandbox that is handed over while this is set.
 note_unsaved(#state{id = Id, checkpoints = Checkpoints} = State) ->
     ok = quorate_node_table:put_unsaved(
-           Id, is_pid(running(State)) andalso quorate_checkpoints:is_automatic(Checkpoints)),
+           Id, is_pid(running(State)) andalso quorate_checkpoint_scheduler:is_automatic(Checkpoints)),
     State.
 
 %% The child, if a checkpoint can be taken of it now.
@@ -512,7 +512,7 @@ running(#state{held = none, pid = Pid}) -> Pid;
 running(_) -> undefined.
 
 request_checkpoint(Caller, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
-    checkpoint_step(quorate_checkpoints:request(Caller, running(State), Watch, Checkpoints), State).
+    checkpoint_step(quorate_checkpoint_scheduler:request(Caller, running(State), Watch, Checkpoints), State).
 
 checkpoint_step({ok, Watch, Checkpoints}, State) ->
     {noreply, put_watch(Watch, Checkpoints, State), hibernate};
@@ -528,7 +528,7 @@ stale(State) ->
     finish({stopped, stale_epoch}, State).
 
 without_saver(#state{idleness = Watch, checkpoints = Checkpoints} = State) ->
-    {Watch1, Checkpoints1} = quorate_checkpoints:cancel(Watch, Checkpoints),
+    {Watch1, Checkpoints1} = quorate_checkpoint_scheduler:cancel(Watch, Checkpoints),
     put_watch(quorate_idleness:unpark(Watch1), Checkpoints1, State).
 
 %% Internals: graceful stops
@@ -573,7 +573,7 @@ stop_settled(Freeze, End, #state{id = Id} = State) ->
     finish({stopped, End}, State).
 
 save_and_hold(Holder, Purpose, Until, #state{mode = Mode, checkpoints = Checkpoints} = State) ->
-    case quorate_checkpoints:is_automatic(Checkpoints) andalso settle(Purpose, Until, State) of
+    case quorate_checkpoint_scheduler:is_automatic(Checkpoints) andalso settle(Purpose, Until, State) of
         false ->
             {true, State};
         {ok, Freeze} when Mode =:= strong ->
@@ -601,12 +601,12 @@ stay(Why, #state{agent = Agent} = State) ->
 %% Internals: giving up
 
 give_up(OwnerEpoch, OwnerMode, #state{id = Id, epoch = Epoch, agent = Agent} = State) ->
-    Given = quorate_checkpoints:take(State#state.pid, State#state.checkpoints),
+    Given = quorate_checkpoint_scheduler:take(State#state.pid, State#state.checkpoints),
     Finished = finish({stopped, not_owner}, State),
     {group_leader, Leader} = process_info(Agent, group_leader),
     ok = quorate_conflict:surrender(
            maps:merge(#{id => Id, epoch => Epoch, owner_epoch => OwnerEpoch,
-                        origin => quorate_deployments:origin(Id),
+                        origin => quorate_deployment_table:origin(Id),
                         policy => policy(OwnerMode, State)}, Given), Leader),
     Finished.
 

@@ -153,7 +153,7 @@ history(Server) -> with_id(Server, fun quorate:state_history/1).
 state_at(Server, At) ->
     case with_id(Server, fun(Id) -> quorate:state_at(Id, At) end) of
         {ok, Value, Version} ->
-            case quorate_server_store:saved(Value) of
+            case quorate_server_value:saved(Value) of
                 {ok, Saved} -> {ok, Saved, Version};
                 error -> {error, not_found}
             end;

@@ -27,13 +27,13 @@ put_requests(Requests, #server{data = Data} = Server) ->
 
 -spec change_timers(quorate_timers:changes(), #server{}) -> #server{}.
 change_timers(Changes, #server{data = #data{store = Store} = Data} = Server) ->
-    change(Data#data{store = quorate_server_store:change_timers(Changes, Store)}, Server).
+    change(Data#data{store = quorate_server_value:change_timers(Changes, Store)}, Server).
 
 %% @doc Returns whether the server has a saved state, or will have after this batch.
 -spec has_state(#server{}) -> boolean().
 has_state(#server{data = #data{store = Store, state = State}, batch = Batch}) ->
-    not quorate_server_store:is_empty(Store)
-        orelse map_size(quorate_server_store:timers(Store)) > 0
+    not quorate_server_value:is_empty(Store)
+        orelse map_size(quorate_server_value:timers(Store)) > 0
         orelse (Batch =/= none andalso State =/= unloaded
                 andalso State =/= (Batch#batch.before)#data.state).
 
@@ -54,7 +54,7 @@ expire_requests(Now, #server{options = Options, data = Data} = Server) ->
 %% @doc Drops the state, and ends the batch, so that no call meets a half-deleted server.
 -spec delete(#server{}) -> #server{}.
 delete(#server{data = #data{store = Store} = Data} = Server) ->
-    Cleared = Data#data{state = unloaded, store = quorate_server_store:clear(Store),
+    Cleared = Data#data{state = unloaded, store = quorate_server_value:clear(Store),
                         renewals = #{}, must_write = true},
     #server{batch = Batch} = Changed = effect(deleted, #{}, change(Cleared, Server)),
     Changed#server{batch = Batch#batch{count = ?BATCH_MAX}}.
@@ -94,7 +94,7 @@ commit(#server{batch = none} = Server) ->
 commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server) ->
     case write(Server) of
         {ok, Store} ->
-            ok = quorate_server_table:put_empty(Id, quorate_server_store:is_empty(Store)),
+            ok = quorate_server_table:put_empty(Id, quorate_server_value:is_empty(Store)),
             lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
                           lists:reverse(Replies)),
             {ok, Server#server{batch = none, committed = length(Server#server.effects),
@@ -120,7 +120,7 @@ write(State, #server{data = Data}) ->
               true -> always;
               false -> if_changed
           end,
-    quorate_server_store:write(State, Data#data.requests, How, Data#data.store).
+    quorate_server_value:write(State, Data#data.requests, How, Data#data.store).
 
 explain(unsupported) ->
     "; its options or timers need a newer cluster version: finish the upgrade";

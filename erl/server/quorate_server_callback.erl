@@ -125,7 +125,7 @@ callers(Callers) -> Callers.
 
 is_users({Module, _, _, _}) ->
     not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_loader,
-                              quorate_server_store]);
+                              quorate_server_value]);
 is_users(_) ->
     true.
 

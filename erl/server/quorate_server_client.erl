@@ -192,7 +192,7 @@ send_here(Pid, Id, Request, Ms) ->
         {ok, gen_server:call(Pid, Request, Ms)}
     catch
         exit:{noproc, _} -> quorate_owner_call:call(Id, Request, Ms);
-        exit:{timeout, _} -> ok = quorate_deployments:timed_out(Pid, Ms), {error, timeout};
+        exit:{timeout, _} -> ok = quorate_deployment_table:timed_out(Pid, Ms), {error, timeout};
         exit:{Reason, _} -> {error, {ended, quorate_reason:short(Reason)}}
     end.
 

@@ -13,7 +13,7 @@
 %% whether there is such a worker. A server of a release can only move to the same code.
 -spec relocate(quorate:id(), module(), non_neg_integer()) -> boolean().
 relocate(Id, Module, Vsn) ->
-    Nodes = case is_map_key(schema, quorate_deployments:origin(Id)) orelse quorate:workers() of
+    Nodes = case is_map_key(schema, quorate_deployment_table:origin(Id)) orelse quorate:workers() of
                 true -> [];
                 {error, _} -> [];
                 Workers -> [Node || #{name := Node, up := true, serves := all,
@@ -34,7 +34,7 @@ relocate(Id, Module, Vsn) ->
 -spec follow(quorate:id(), quorate_server_options:arguments(), module(),
              quorate_server_options:options()) -> ok.
 follow(Id, #{module := Before, options := Given} = Arguments, Module, InCode) ->
-    Options = without_new_demands(quorate_deployments:granted(Id), Given, InCode),
+    Options = without_new_demands(quorate_deployment_table:granted(Id), Given, InCode),
     Changes = quorate_server_options:changes(Given, Options),
     {Spec, _} = quorate_server_options:sandbox(quorate_server_options:rename(Module, Arguments),
                                                Options),
@@ -55,7 +55,7 @@ may_run(_, _, _, _) ->
 %% @doc Counts the server of the calling process for the verdict on an open deployment.
 -spec count_failure(failed_calls | failed_checkpoints | no_code) -> ok.
 count_failure(Kind) ->
-    _ = [quorate_deployments:count(Id, Kind)
+    _ = [quorate_deployment_table:count(Id, Kind)
          || {ok, Id, _} <- [quorate_node_table:context(group_leader())]],
     ok.
 
@@ -82,7 +82,7 @@ begin_timer(Id, Name, Timer) ->
 %% Until a deployment is finished, the server must still fit on the workers of the old release.
 without_new_demands(#{deployment := Number}, Given, Options) when Number > 0 ->
     Demands = [placement, resources],
-    case quorate_deployments:is_needed({base, Number}) of
+    case quorate_deployment_table:is_needed({base, Number}) of
         true -> maps:merge(maps:without(Demands, Options), maps:with(Demands, Given));
         false -> Options
     end;

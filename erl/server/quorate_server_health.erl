@@ -40,7 +40,7 @@ waits(When, #server{id = Id, data = #data{store = Store}, is_deleted = IsDeleted
         undefined when When =:= again ->
             ok;
         Known ->
-            Timers = quorate_timers:list(quorate_server_store:timers(Store)),
+            Timers = quorate_timers:list(quorate_server_value:timers(Store)),
             case lists:max([0 | [Failures || #{failures := Failures} <- Timers]]) of
                 0 -> _ = erase(?TIMER), tell(?REPORTED, undefined, Id, timer);
                 Most -> failing(Most, case Known of undefined -> earlier; _ -> Known end, Id)

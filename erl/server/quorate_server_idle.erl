@@ -28,7 +28,7 @@ may_go(_, _) ->
 state(true, _) ->
     working;
 state(false, #server{data = #data{store = Store, requests = Requests}, options = Options}) ->
-    case quorate_server_store:is_empty(Store)
+    case quorate_server_value:is_empty(Store)
         andalso not quorate_server_requests:is_empty(Requests) of
         true -> {holding, map_get(keep_request_ids, Options)};
         false -> idle

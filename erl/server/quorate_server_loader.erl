@@ -51,7 +51,7 @@ renames(Module, #server{id = Id, arguments = Arguments}) ->
     {Module, quorate_server_modules:former(Id, Arguments)}.
 
 load_new(Meta, #server{data = #data{store = Store}} = Server) ->
-    What = case quorate_server_store:is_empty(Store) of
+    What = case quorate_server_value:is_empty(Store) of
                true -> init;
                false -> load
            end,
@@ -76,7 +76,7 @@ read(Meta, #server{id = Id, arguments = Arguments} = Server) ->
 
 read(Module, Digest, #{vsn := Vsn} = Options, #server{id = Id, arguments = Arguments} = Server) ->
     case quorate_server_code:may_run(Id, Arguments, Module, Options)
-        andalso quorate_server_store:load(Module, map_get(key, Arguments), Vsn,
+        andalso quorate_server_value:load(Module, map_get(key, Arguments), Vsn,
                                           renames(Module, Server),
                                           (Server#server.data)#data.store) of
         false ->
@@ -97,7 +97,7 @@ adopt({Module, Code, Options, State, Store}, #server{id = Id, data = Data} = Ser
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
     Server#server{module = Module, code = Code, options = Options, arguments = Arguments,
                   data = Data#data{state = {loaded, State},
-                                   store = quorate_server_store:configure(Options, Store)}}.
+                                   store = quorate_server_value:configure(Options, Store)}}.
 
 %% Once on each node. Only Elixir lets a behaviour warn at compile time.
 warn_of_unused(Module) ->

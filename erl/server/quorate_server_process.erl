@@ -49,10 +49,10 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     ok = quorate_server_callback:become(Id, Module, Key, Scope),
     ok = quorate_server_nested:become_server(Id),
     ok = quorate_server_table:adopt_scope(Scope),
-    Store = quorate_server_store:new(Context),
+    Store = quorate_server_value:new(Context),
     %% The last write of a crashed process may still arrive. A newer write supersedes it.
-    Start = quorate_server_table:add(Id, quorate_server_store:is_empty(Store)),
-    Data = #data{store = Store, requests = quorate_server_store:requests(Store),
+    Start = quorate_server_table:add(Id, quorate_server_value:is_empty(Store)),
+    Data = #data{store = Store, requests = quorate_server_value:requests(Store),
                  must_write = Start =:= restarted},
     {ok, Defaults} = quorate_server_options:check(#{}),
     ok = proc_lib:init_ack({ok, self()}),
@@ -410,7 +410,7 @@ is_working(#server{alarm = {paused, _, _}}) -> true;
 is_working(#server{tasks = Tasks, waiting = Waiting}) -> map_size(Tasks) + map_size(Waiting) > 0.
 
 is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Server) ->
-    quorate_server_store:is_empty(Data#data.store)
+    quorate_server_value:is_empty(Data#data.store)
         andalso (is_integer(SleepAfter) orelse Server#server.is_deleted).
 
 tick(#server{options = #{sleep_after := SleepAfter}} = Before) ->
@@ -429,7 +429,7 @@ remove_if_deleted(#server{is_deleted = IsDeleted} = Server) -> remove_if(IsDelet
 remove_if(IsDue, #server{data = #data{requests = Requests, store = Store}} = Server) ->
     case IsDue andalso is_removable(Server) andalso not is_working(Server)
         andalso quorate_server_requests:is_empty(Requests)
-        andalso not quorate_server_store:has_pins(Store) of
+        andalso not quorate_server_value:has_pins(Store) of
         true -> exit(?REMOVED);
         false -> Server
     end.

@@ -18,7 +18,7 @@
 %% What a write makes durable, and a rollback restores.
 -record(data, {state = unloaded :: {loaded, term()} | unloaded,
                requests :: quorate_server_requests:requests(),
-               store :: quorate_server_store:store(),
+               store :: quorate_server_value:store(),
                %% What resume/2 has set in place of timers that have to fire first.
                renewals = #{} :: #{Name :: term() => quorate_server:action()},
                %% The store has to be written, even if it seems to have this value.

@@ -117,7 +117,7 @@ expire(_, Server) ->
 
 unix_ms() -> quorate_server_table:now().
 
-timers(#server{data = #data{store = Store}}) -> quorate_server_store:timers(Store).
+timers(#server{data = #data{store = Store}}) -> quorate_server_value:timers(Store).
 
 is_timer(Action) -> element(1, Action) =:= cancel orelse sets(Action).
 
@@ -136,7 +136,7 @@ is_same(_, _) ->
 
 %% A periodic timer that is set again unchanged keeps its phase.
 timer({timer, Name, {every, Ms}, Payload}, #data{store = Store}) ->
-    case quorate_server_store:timers(Store) of
+    case quorate_server_value:timers(Store) of
         #{Name := {_, Payload, _, {Ms, _}} = Same} -> Same;
         #{} -> quorate_timers:every(Ms, Payload, unix_ms())
     end;

@@ -13,8 +13,8 @@
 #include "base/mem.h"
 #include "base/rng.h"
 #include "cluster/members.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "consensus/membership.h"
 #include "store/snapshot/snapshot_reader.h"
 #include "store/snapshot/snapshots.h"
@@ -199,7 +199,7 @@ static double read_back(const char *dir, uint64_t count, double *ret_cpu)
 {
     int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     struct snapshot_reader reader;
-    struct command_restore restore;
+    struct snapshot_load restore;
     struct command_machine machine;
     struct bytes data;
     double begin = now_ms();
@@ -208,16 +208,16 @@ static double read_back(const char *dir, uint64_t count, double *ret_cpu)
 
     ensure(dir_fd >= 0);
     snapshot_reader_init(&reader);
-    command_restore_begin(&restore, &machine, 2);
+    snapshot_load_begin(&restore, &machine, 2);
     ensure(snapshot_reader_open(&reader, dir_fd, dir, INDEX, NULL) == 0);
     while (snapshot_reader_next(&reader, &data) == 0) {
-        ensure(command_restore_feed(&restore, data) == 0);
+        ensure(snapshot_load_feed(&restore, data) == 0);
     }
-    ensure(command_restore_finish(&restore) == 0);
+    ensure(snapshot_load_finish(&restore) == 0);
     took = now_ms() - begin;
     *ret_cpu = cpu_ms() - cpu;
     ensure(machine.registry.sandboxes.count == count);
-    command_restore_close(&restore);
+    snapshot_load_close(&restore);
     command_machine_close(&machine);
     snapshot_reader_close(&reader);
     snapshot_remove(dir_fd, INDEX);

@@ -51,7 +51,7 @@ export PARTS=tables
 refuses 'settings.md: out of date.*data_dir' \
     $settings '/^| `data_dir` | path/d'
 refuses 'settings.md: out of date.*zeal' \
-    c_src/config/setting_table.h 's/VALUE(NAME, name,/VALUE(NAME, zeal,/'
+    c_src/settings/setting_table.h 's/VALUE(NAME, name,/VALUE(NAME, zeal,/'
 refuses 'settings.md: out of date.*ttl_owner_ms' \
     $settings 's/^\(| `ttl_owner_ms`.*\)600000/\1700000/'
 refuses 'settings.md: a table has no end' $settings '/^<!-- end of settings/d'

@@ -77,7 +77,7 @@ check_tables() {
 
 check_settings() {
     same "settings of the application" \
-        "$(flat "$(source_of quorate_config)" | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
+        "$(flat "$(source_of quorate_app_settings)" | sed -n 's/.*-define(SETTINGS, \[\([^]]*\)\]).*/\1/p' |
             tr -d ' ' | tr ',' '\n')" \
         "$(table '| name | meaning' | cut -f 1)"
 
@@ -237,7 +237,7 @@ check_limits() {
 check_folders() {
     # The folders that are there, and their ranks, as the drawing shows them.
     same "folders of c_src" \
-        "$(sed -n 's,^\([a-z/]\+\) \+\([0-9]\+\).*,\1 \2,p' c_src/layers.txt |
+        "$(sed -n 's,^\([a-z_/]\+\) \+\([0-9]\+\).*,\1 \2,p' c_src/layers.txt |
             while read -r folder rank; do
                 ! compgen -G "c_src/$folder/*.c" >/dev/null || echo "$folder $rank"
             done)" \
@@ -366,7 +366,7 @@ check_wording() {
         FILENAME ~ /\.erl$/ && !/^ *%/ { next }
         !listed { text = text " " tolower($0) }
         END { flush() }' README.md CHANGELOG.md "${pages[@]}" c_src/cli/command_table.h \
-        c_src/config/setting_table.h $(files_in ex erl) \
+        c_src/settings/setting_table.h $(files_in ex erl) \
         $(awk 'FNR == 2 && $2 != "@private" { print FILENAME }' "${erlang_sources[@]}"))
 }
 

@@ -2,8 +2,8 @@
  * Prints what stands in the documents of the tables in the sources, as
  * Markdown: `tables settings`. tables.sh compiles and runs it. */
 #include "cli/command_table.h"
-#include "config/setting_table.h"
 #include "node/monitoring/check_table.h"
+#include "settings/setting_table.h"
 
 #include <ctype.h>
 #include <inttypes.h>

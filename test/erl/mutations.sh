@@ -25,19 +25,19 @@ has_failed() {
 
 try remembered_for_ever erl/names/quorate_name_cache.erl \
     's/false when is_pid(Value) -> undefined/false when is_pid(Value) -> Value/' \
-    quorate_remembered_SUITE it_is_good_for_a_term
+    quorate_name_cache_SUITE it_is_good_for_a_term
 try late_answer_counts erl/names/quorate_name_cache.erl \
     's/atomics:add(Ref, ?ROUND, 1)/atomics:add(Ref, ?ROUND, 0)/' \
-    quorate_remembered_SUITE what_was_asked_before_news_is_not_remembered
+    quorate_name_cache_SUITE what_was_asked_before_news_is_not_remembered
 try gap_ignored erl/names/quorate_name_cache.erl 's/^    forget_all();/    ok;/' \
-    quorate_remembered_SUITE unknown_news_forget_all
+    quorate_name_cache_SUITE unknown_news_forget_all
 try freed_stays erl/names/quorate_name_cache.erl 's/Before =< Epoch/Before > Epoch/' \
     lookups_SUITE a_moved_name_is_seen
 try start_from_memory erl/names/quorate_lookup_caller.erl \
     's/^\(asker(.{gen, _, _, _} | _.) ->\) start/\1 call/' \
     lookups_SUITE a_start_does_not_go_by_memory
 try first_look_decides erl/names/quorate_lookup_caller.erl 's/^by_all(Callers) -> .*/by_all(_) -> other./' \
-    quorate_asker_SUITE also_through_other_modules
+    quorate_lookup_caller_SUITE also_through_other_modules
 try suspension_unseen erl/base/quorate_os.erl \
     's/^-define(APART_US, .*/-define(APART_US, infinity)./' \
     quorate_os_SUITE held_clock_notices_a_suspension
@@ -50,20 +50,20 @@ try any_lease_grants erl/base/quorate_lease_end.erl 's/andalso Epoch > /andalso 
     quorate_call_SUITE a_name_of_an_earlier_lease_is_refused
 try change_missed erl/cluster/quorate_merge_transfer.erl \
     's/^        Changed -> Changed/        _ -> unchanged/' \
-    going_over_SUITE only_the_rest_is_brought_after_the_stop
+    merge_steps_SUITE only_the_rest_is_brought_after_the_stop
 try removal_missed erl/cluster/quorate_merge_transfer.erl 's/Lasting -> maps:keys(Lasting)/_ -> all/' \
-    going_over_SUITE removed_ones_stay_away
+    merge_steps_SUITE removed_ones_stay_away
 try doubt_ignored erl/cluster/quorate_merge_call.erl 's/repeat(.busy., /repeat([busy, timeout], /' \
-    going_over_SUITE a_late_copy_replaces_nothing
+    merge_steps_SUITE a_late_copy_replaces_nothing
 
 # Writes and graceful stops. The random sequences of the property test have to find each of these.
-try number_after_reading erl/sandbox/quorate_checkpoints.erl \
+try number_after_reading erl/sandbox/quorate_checkpoint_scheduler.erl \
     's/write_after(Mark,/write_after(max(Mark, quorate_writer:mark(Id, Epoch)),/' \
     worker_property_SUITE paused_checkpoints
-try saver_outlives_the_move erl/sandbox/quorate_checkpoints.erl \
+try saver_outlives_the_move erl/sandbox/quorate_checkpoint_scheduler.erl \
     '/^cancel(Watch, #checkpoints{saver = {/,/DOWN/{/exit(Pid, kill)/d;/DOWN/d}' \
     worker_property_SUITE paused_checkpoints
-try compared_with_the_last_checkpoint erl/sandbox/quorate_checkpoints.erl \
+try compared_with_the_last_checkpoint erl/sandbox/quorate_checkpoint_scheduler.erl \
     's/{quorate_writer:mark(Id, Epoch), Digest} =:= Saved/(catch element(2, Saved)) =:= Digest/' \
     worker_property_SUITE servers
 try manual_is_automatic erl/base/quorate_spec.erl \

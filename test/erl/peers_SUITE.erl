@@ -34,7 +34,7 @@ settings(_) ->
     Read = fun(Settings, Query) ->
         Defaults = #{data_dir => fun(_) -> "d" end, host => fun(_) -> ?HERE end,
                      owner => fun(_) -> none end, dns_query => Query},
-        case quorate_config:read(Settings, 'a@h', Defaults) of
+        case quorate_app_settings:read(Settings, 'a@h', Defaults) of
             {ok, #{peers := #{hosts := Hosts}}} -> Hosts;
             {ok, _} -> [];
             {error, "quorate: peers" ++ _} -> error

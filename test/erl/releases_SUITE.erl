@@ -455,7 +455,7 @@ modules_outside_the_release(Config) ->
         Id = <<"wishlist/1">>,
         {ok, _} = quorate:create_sandbox(Id, Spec, Options#{timeout => ?WAIT_MS}),
         ?assertEqual({error, {no_code, wishlist}}, call(Id, {'$quorate_server', {call, get}, #{}})),
-        ?assertMatch(#{failed_calls := 0}, quorate_deployments:report(<<"kept">>, Number, 0)),
+        ?assertMatch(#{failed_calls := 0}, quorate_deployment_table:report(<<"kept">>, Number, 0)),
         roll_back(kept, #{})
     end).
 
@@ -506,7 +506,7 @@ little_traffic(Config) ->
         ?assertMatch({ok, #{reason := undefined, warning := <<"untested: ", _/binary>>}},
                      quorate_deployment:status(checked)),
         %% One failure is no verdict, but nothing speaks for the release either.
-        ok = erpc:call(New, quorate_deployments, count, [First, failed_calls]),
+        ok = erpc:call(New, quorate_deployment_table, count, [First, failed_calls]),
         Is(observing),
         {"2", 2} = call(First, add),
         Is(healthy),

@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "base/ensure.h"
 #include "base/err.h"
-#include "config/settings.h"
+#include "settings/settings.h"
 
 #include <stddef.h>
 #include <stdint.h>

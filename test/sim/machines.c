@@ -2,8 +2,8 @@
 #include "sim/machines.h"
 
 #include "base/err.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "sim/cluster_internal.h"
 #include "sim/owners.h"
 
@@ -157,13 +157,13 @@ static void restore(struct cluster *cluster, struct cluster_node *node,
                     struct bytes bytes)
 {
     struct cluster_machine *machine = node->machine;
-    struct command_restore restore;
+    struct snapshot_load restore;
     int rv;
 
-    command_restore_begin(&restore, &machine->machine, rng_next(&cluster->rng));
-    rv = command_restore_feed(&restore, bytes);
-    rv = rv == 0 ? command_restore_finish(&restore) : rv;
-    command_restore_close(&restore);
+    snapshot_load_begin(&restore, &machine->machine, rng_next(&cluster->rng));
+    rv = snapshot_load_feed(&restore, bytes);
+    rv = rv == 0 ? snapshot_load_finish(&restore) : rv;
+    snapshot_load_close(&restore);
     if (rv != 0) {
         cluster_fail(cluster,
                      "node %" PRIu64 " cannot restore the state at %" PRIu64

@@ -9,8 +9,8 @@
 #include "base/ensure.h"
 #include "base/rng.h"
 #include "cluster/worker_process.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "etf/writer.h"
 #include "registry/alarms.h"
 
@@ -141,19 +141,19 @@ static void deliver_report(struct world *world)
 static void restore_snapshot(struct world *world)
 {
     struct command_snapshot snapshot;
-    struct command_restore restore;
+    struct snapshot_load restore;
     int rv;
 
     command_snapshot_init(&snapshot);
     rv = command_snapshot_begin(&snapshot, &world->machine, BYTES_MAX);
     rv = rv == 0 ? command_snapshot_make(&snapshot, SIZE_MAX) : rv;
     command_machine_close(&world->machine);
-    command_restore_begin(&restore, &world->machine, 1);
-    rv = rv == 0 ? command_restore_feed(&restore, buf_bytes(&snapshot.bytes))
-                 : rv;
-    rv = rv == 0 ? command_restore_finish(&restore) : rv;
+    snapshot_load_begin(&restore, &world->machine, 1);
+    rv =
+        rv == 0 ? snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)) : rv;
+    rv = rv == 0 ? snapshot_load_finish(&restore) : rv;
     ensure(rv == 0);
-    command_restore_close(&restore);
+    snapshot_load_close(&restore);
     command_snapshot_close(&snapshot);
 }
 

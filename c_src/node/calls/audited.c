@@ -1,20 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Management calls and the audit log (node/trail/). Such a call waits until its
- * record is on disk, so that a crash leaves no change without a record. It
+ * Management calls and the audit log (node/audit_log/). Such a call waits until
+ * its record is on disk, so that a crash leaves no change without a record. It
  * doesn't wait long: a member with a broken disk needs management most. */
 #include "etf/writer.h"
+#include "node/audit_log/audit_log.h"
 #include "node/calls/internal.h"
-#include "node/trail/trail.h"
 
 enum { PATIENCE_MS = 1000 };
 
-static struct trail_entry *begin(struct node *node, const struct link *link,
+static struct audit_entry *begin(struct node *node, const struct link *link,
                                  const struct call *call, bool is_accepted)
 {
     const struct call_arrival *arrival = &node->calls->arrival;
 
-    return trail_begin(
-        node, &(struct trail_call){
+    return audit_begin(
+        node, &(struct audit_call){
                   .link = link,
                   .function = arrival->audited,
                   .args = arrival->is_decoded ? call->args : bytes_of(NULL, 0),
@@ -24,7 +24,7 @@ static struct trail_entry *begin(struct node *node, const struct link *link,
 void audited_refuse(struct node *node, const struct link *link,
                     const struct call *call)
 {
-    trail_answered(node, begin(node, link, call, false),
+    audit_answered(node, begin(node, link, call, false),
                    buf_bytes(&node->result.term));
 }
 
@@ -39,7 +39,7 @@ void audited_finish(struct node *node, struct request *request)
 {
     const struct call_splice *splice = &node->result.splice;
 
-    trail_answered(node, request->entry,
+    audit_answered(node, request->entry,
                    splice->blob != NULL && splice->at == 0
                        ? splice->bytes
                        : buf_bytes(&node->result.term));
@@ -55,7 +55,7 @@ void audited_turn(struct node *node)
         struct request *request =
             LIST_ENTRY(waiting->next, struct request, queue);
 
-        if (!trail_may_proceed(
+        if (!audit_may_proceed(
                 node, request->entry,
                 size_min(PATIENCE_MS, request->api.timeout_ms / 2))) {
             return;
@@ -91,7 +91,7 @@ static void was_read(struct node *node, uint64_t number, int rv,
 
 static void start_read(struct node *node, struct request *request)
 {
-    int rv = trail_read(node, request->api.limit, was_read, request->number);
+    int rv = audit_read(node, request->api.limit, was_read, request->number);
 
     if (rv != 0) {
         request_fail(node, request, rv);

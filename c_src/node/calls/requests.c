@@ -5,10 +5,10 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "node/audit_log/audit_log.h"
 #include "node/calls/internal.h"
 #include "node/links/access.h"
 #include "node/spans/spans.h"
-#include "node/trail/trail.h"
 
 enum { WHY_SIZE_MAX = 4096 }; /* text about a wrong argument */
 
@@ -27,7 +27,7 @@ static void request_free(struct node *node, struct request *request)
         replicas_forget(node, request->number);
     }
     if (request->entry != NULL) {
-        trail_end(node, request->entry, "unknown");
+        audit_end(node, request->entry, "unknown");
     }
     validation_forget(request);
     if (request->forget != NULL) {

@@ -23,7 +23,7 @@
 #include "trace/context.h"
 
 struct execution;
-struct trail_entry;
+struct audit_entry;
 
 extern const struct part calls_part;
 
@@ -90,7 +90,7 @@ struct request {
                                without a majority; NULL: none */
     bool has_crc;           /* `crc` is the state's checksum */
     uint32_t crc;
-    struct trail_entry *entry; /* in the audit log; owned; NULL: none */
+    struct audit_entry *entry; /* in the audit log; owned; NULL: none */
     struct request_trace trace;
 };
 

@@ -35,7 +35,7 @@ enum {
 };
 
 struct node;
-struct snapshot_load;
+struct snapshot_job;
 
 struct consensus_snapshot {
     struct snapshots *disk;
@@ -56,7 +56,7 @@ struct consensus_snapshot {
     uint32_t send_count;
     uint64_t send_number;
     uint64_t failed_transfer;    /* to report to the engine; 0: none */
-    struct snapshot_load *load;  /* the machine being built; NULL: none */
+    struct snapshot_job *load;   /* the machine being built; NULL: none */
     uint64_t load_transfer;      /* the transfer of `load` and `fresh` */
     struct raft_snapshot coming; /* the snapshot of `load` and `fresh` */
     struct command_machine fresh;

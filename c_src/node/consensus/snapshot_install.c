@@ -5,7 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "command/command_restore.h"
+#include "command/snapshot_load.h"
 #include "consensus/membership.h"
 #include "node/consensus/internal.h"
 #include "registry/tables.h"
@@ -17,7 +17,7 @@
 enum { RESTORE_TRIES_MAX = 8 }; /* snapshots tried at the start */
 
 /* The job of the thread. It shares nothing with the loop. */
-struct snapshot_load {
+struct snapshot_job {
     struct node *node; /* NULL: the member has stopped */
     char dir[SETTINGS_PATH_SIZE_MAX + 1];
     uint64_t index;
@@ -39,14 +39,14 @@ struct source {
 
 /* Reads all chunks into a machine. */
 static int read_state(struct snapshot_reader *reader,
-                      struct command_restore *restore, const char *dir,
+                      struct snapshot_load *load, const char *dir,
                       struct buf *error)
 {
     struct bytes data;
     int rv;
 
     while ((rv = snapshot_reader_next(reader, &data)) == 0) {
-        rv = command_restore_feed(restore, data);
+        rv = snapshot_load_feed(load, data);
         if (rv != 0) {
             buf_printf(error, "%s: the state in the snapshot of entry %llu ",
                        dir, (unsigned long long)reader->meta.index);
@@ -62,8 +62,8 @@ static int read_state(struct snapshot_reader *reader,
         snapshot_reader_tell(reader, dir, error);
         return rv;
     }
-    rv = command_restore_finish(restore);
-    if (rv == 0 && restore->machine->applied_index != reader->meta.index) {
+    rv = snapshot_load_finish(load);
+    if (rv == 0 && load->machine->applied_index != reader->meta.index) {
         rv = ERR_MALFORMED;
     }
     if (rv != 0) {
@@ -81,16 +81,16 @@ static int restore_machine(struct snapshot_reader *reader,
                            const struct source *source,
                            struct command_machine *machine, struct buf *error)
 {
-    struct command_restore restore;
+    struct snapshot_load load;
     int rv;
 
-    command_restore_begin(&restore, machine, source->seed);
+    snapshot_load_begin(&load, machine, source->seed);
     rv = snapshot_reader_open(reader, source->dir_fd, source->dir,
                               source->index, error);
     if (rv == 0) {
-        rv = read_state(reader, &restore, source->dir, error);
+        rv = read_state(reader, &load, source->dir, error);
     }
-    command_restore_close(&restore);
+    snapshot_load_close(&load);
     return rv;
 }
 
@@ -191,7 +191,7 @@ int consensus_snapshot_restore(struct node *node,
 
 static void load(void *arg)
 {
-    struct snapshot_load *job = (struct snapshot_load *)arg;
+    struct snapshot_job *job = (struct snapshot_job *)arg;
     int dir_fd = open(job->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     const struct source source = {.dir = job->dir,
                                   .dir_fd = dir_fd,
@@ -210,7 +210,7 @@ static void load(void *arg)
     }
 }
 
-static void free_load(struct snapshot_load *job)
+static void free_load(struct snapshot_job *job)
 {
     command_machine_close(&job->machine);
     buf_close(&job->error);
@@ -219,7 +219,7 @@ static void free_load(struct snapshot_load *job)
 
 static void loaded(void *arg)
 {
-    struct snapshot_load *job = (struct snapshot_load *)arg;
+    struct snapshot_job *job = (struct snapshot_job *)arg;
     struct node *node = job->node;
     struct raft_event event = {.type = RAFT_SNAPSHOT_FAILED};
 
@@ -248,7 +248,7 @@ static void loaded(void *arg)
 int consensus_snapshot_load(struct node *node)
 {
     struct consensus_snapshot *snapshot = &node->consensus->snapshot;
-    struct snapshot_load *job = mem_alloc(sizeof(*job));
+    struct snapshot_job *job = mem_alloc(sizeof(*job));
     int rv;
 
     ensure(snapshot->load == NULL);

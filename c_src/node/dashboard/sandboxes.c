@@ -2,11 +2,11 @@
  * /api/sandboxes and /api/sandbox. A search examines a slice of the table, and
  * says where the next slice begins; the client merges the slices. */
 #include "base/smallest.h"
-#include "config/text.h"
 #include "node/dashboard/internal.h"
 #include "registry/alarms.h"
 #include "registry/options.h"
 #include "registry/troubles.h"
+#include "settings/text.h"
 
 #include "json/json.h"
 

@@ -3,8 +3,8 @@
  * the address in the settings is tried, then epmd. Each of them may be out of
  * date. */
 #include "base/err.h"
-#include "config/value.h"
 #include "node/membership/internal.h"
+#include "settings/value.h"
 
 enum {
     DIAL_MIN_MS = 100,      /* first delay before dialling */

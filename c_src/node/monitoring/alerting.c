@@ -4,12 +4,12 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/descriptor.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "node/consensus/consensus.h"
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 #include "node/partitions/partitions.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <assert.h>
 

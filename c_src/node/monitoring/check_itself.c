@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Checks that only the member itself can run: disk, certificate, readiness. */
 #include "io/tls.h"
+#include "node/audit_log/audit_log.h"
 #include "node/consensus/consensus.h"
 #include "node/links/links.h"
 #include "node/links/secrets.h"
@@ -8,7 +9,6 @@
 #include "node/membership/membership.h"
 #include "node/monitoring/internal.h"
 #include "node/sandboxes/sandboxes.h"
-#include "node/trail/trail.h"
 #include "security/cookies.h"
 
 #include <string.h>
@@ -31,7 +31,7 @@ void check_not_ready(const struct node *node, struct findings *findings)
 
 void check_audit_log_failing(const struct node *node, struct findings *findings)
 {
-    const char *problem = trail_problem(node);
+    const char *problem = audit_problem(node);
 
     if (problem != NULL) {
         findings_add(findings, node->self->name, "%s", problem);

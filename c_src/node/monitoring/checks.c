@@ -3,9 +3,9 @@
 
 #include "api/health_report.h"
 #include "base/ensure.h"
-#include "config/text.h"
 #include "node/consensus/consensus.h"
 #include "node/monitoring/internal.h"
+#include "settings/text.h"
 
 enum { REPORT_MAX = FINDINGS_MAX + MEMBERS_MAX * HEALTH_SAID_MAX };
 

@@ -3,11 +3,11 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "config/text.h"
 #include "io/http_server.h"
 #include "node/dashboard/dashboard.h"
 #include "node/links/links.h"
 #include "node/monitoring/internal.h"
+#include "settings/text.h"
 
 enum { TOKEN_SIZE_MAX = 1024 };
 

@@ -2,8 +2,8 @@
 #include "node/monitoring/receivers.h"
 
 #include "base/err.h"
-#include "config/text.h"
 #include "io/sys.h"
+#include "settings/text.h"
 
 #include <errno.h>
 #include <unistd.h>

@@ -7,8 +7,8 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "config/settings.h"
 #include "outbound/sender.h"
+#include "settings/settings.h"
 
 /* The numbers are bits in the message `health`. */
 enum receiver_kind {

@@ -6,9 +6,9 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "command/releases_record.h"
-#include "config/value.h"
 #include "etf/writer.h"
 #include "node/releases/internal.h"
+#include "settings/value.h"
 
 #include <stdio.h>
 

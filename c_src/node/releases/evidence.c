@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Asks all workers how many sandboxes of an application have failed since its
  * deployment began, or since an operator last overruled a verdict, and lets
- * them run the user's check. The workers keep the counts (quorate_deployments),
- * so a new leader gets them, too. */
+ * them run the user's check. The workers keep the counts
+ * (quorate_deployment_table), so a new leader gets them, too. */
 #include "base/err.h"
 #include "etf/reader.h"
 #include "etf/writer.h"

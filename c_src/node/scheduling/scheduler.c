@@ -5,8 +5,8 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "node/audit/audit.h"
 #include "node/calls/requests.h"
+#include "node/journal/recorder.h"
 #include "node/scheduling/internal.h"
 #include "placement/explain.h"
 #include "placement/unschedulable.h"
@@ -67,13 +67,14 @@ void scheduler_placed(struct node *node, struct bytes id, uint64_t prior,
     const struct placement_workers *figures = &node->scheduling->table.figures;
     const struct selection *selection = &node->scheduling->selection;
 
-    audit_placed(node, &(struct audit_choice){
-                           .id = id,
-                           .prior = prior,
-                           .worker = worker,
-                           .score_milli = placement_score_of(
-                               figures, &selection->request, selection->chosen),
-                           .candidate_count = figures->count});
+    recorder_placed(node,
+                    &(struct recorder_choice){
+                        .id = id,
+                        .prior = prior,
+                        .worker = worker,
+                        .score_milli = placement_score_of(
+                            figures, &selection->request, selection->chosen),
+                        .candidate_count = figures->count});
     decisions_add(node, id);
     group_claims_add(node, id);
 }

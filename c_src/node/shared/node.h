@@ -14,11 +14,11 @@
 #include "base/rng.h"
 #include "cluster/members.h"
 #include "command/command.h"
-#include "config/cluster_settings.h"
-#include "config/settings.h"
 #include "io/loop.h"
 #include "io/sys.h"
 #include "node/shared/result.h"
+#include "settings/cluster_settings.h"
+#include "settings/settings.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -28,7 +28,7 @@ struct part;
 struct request;
 
 /* The private states of the parts, named after their folders. */
-struct audit;
+struct recorder;
 struct backups_part;
 struct calls;
 struct configuration_part;
@@ -48,7 +48,7 @@ struct security_part;
 struct spans;
 struct states;
 struct tracing;
-struct trail;
+struct audit_log;
 struct violations;
 struct workers;
 
@@ -116,7 +116,7 @@ struct node {
         uint64_t worker_calls_failed;
     } counters;
 
-    struct audit *audit;
+    struct recorder *recorder;
     struct backups_part *backups;
     struct calls *calls;
     struct configuration_part *configuration;
@@ -136,7 +136,7 @@ struct node {
     struct spans *spans;
     struct states *states;
     struct tracing *tracing;
-    struct trail *trail;
+    struct audit_log *audit_log;
     struct violations *violations;
     struct workers *workers;
 };

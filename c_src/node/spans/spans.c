@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "config/text.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/shared/metric_read.h"
 #include "node/spans/internal.h"
+#include "settings/text.h"
 
 #include <stdlib.h>
 

@@ -12,7 +12,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "etf/writer.h"
-#include "node/audit/audit.h"
+#include "node/journal/recorder.h"
 #include "node/states/internal.h"
 #include "state/message.h"
 
@@ -119,7 +119,7 @@ static void written(struct node *node, struct request *request,
     struct buf *result = result_begin(node);
 
     if (done->rv == 0) {
-        audit_acknowledged(node, request->api.id, done->version);
+        recorder_acknowledged(node, request->api.id, done->version);
         results_put_ok_tuple(result, 4);
         etf_put_u64(result, request->crc);
         etf_put_u64(result, sandbox == NULL ? 0 : sandbox->replica_count);

@@ -5,7 +5,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/writer.h"
-#include "node/audit/audit.h"
+#include "node/journal/recorder.h"
 #include "node/spans/spans.h"
 #include "node/states/internal.h"
 #include "registry/tables.h"
@@ -154,7 +154,7 @@ static void answer_written(struct node *node, struct request *request,
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, request->api.id);
 
-    audit_acknowledged(node, request->api.id, version);
+    recorder_acknowledged(node, request->api.id, version);
     if (request->api.type == API_DELETE_STATE) {
         results_put_ok(result_begin(node));
     } else {

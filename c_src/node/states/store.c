@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The store of this member's replicas, and its errors. */
 #include "base/err.h"
-#include "node/audit/audit.h"
+#include "node/journal/recorder.h"
 #include "node/states/internal.h"
 
 enum {
@@ -27,7 +27,7 @@ static void changed(void *arg, enum state_db_change change, struct bytes id,
     if (change == STATE_DB_DAMAGED) {
         damaged_note(&node->states->damaged, id, false);
     } else {
-        audit_stored(node, change, id, epoch, seq);
+        recorder_stored(node, change, id, epoch, seq);
     }
 }
 

@@ -2,10 +2,10 @@
 #include "node/tracing/collector.h"
 
 #include "base/err.h"
-#include "config/text.h"
-#include "config/value.h"
 #include "io/sys.h"
 #include "node/tracing/otlp.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include <ctype.h>
 #include <errno.h>

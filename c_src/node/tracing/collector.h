@@ -7,8 +7,8 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "config/settings.h"
 #include "outbound/sender.h"
+#include "settings/settings.h"
 
 enum { COLLECTOR_HEADERS_MAX = 16 };
 enum { COLLECTOR_CA, COLLECTOR_CERT, COLLECTOR_KEY, COLLECTOR_FILES };

@@ -3,8 +3,8 @@
 
 #include "base/ensure.h"
 #include "base/version.h"
-#include "config/text.h"
-#include "config/value.h"
+#include "settings/text.h"
+#include "settings/value.h"
 
 #include "json/json.h"
 #include <inttypes.h>

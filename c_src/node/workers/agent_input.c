@@ -260,9 +260,9 @@ static void receive_fenced(struct node *node, struct link *link,
 
     if (agent != NULL && !agent->is_fenced) {
         if (!agent->is_proven_dead) {
-            const struct audit_run run = agent_run(agent);
+            const struct recorder_run run = agent_run(agent);
 
-            audit_death(node, &run, JOURNAL_CAUSE_FENCED);
+            recorder_death(node, &run, JOURNAL_CAUSE_FENCED);
         }
         agent->is_fenced = true;
     }

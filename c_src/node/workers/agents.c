@@ -147,9 +147,9 @@ static void submit_release(struct node *node, const struct agent *agent)
     }
 }
 
-struct audit_run agent_run(const struct agent *agent)
+struct recorder_run agent_run(const struct agent *agent)
 {
-    return (struct audit_run){
+    return (struct recorder_run){
         .worker = agent->worker,
         .incarnation = bytes_of(agent->incarnation, sizeof(agent->incarnation)),
         .lease = agent->lease};
@@ -158,10 +158,10 @@ struct audit_run agent_run(const struct agent *agent)
 void agent_died(struct node *node, struct agent *agent,
                 enum journal_cause cause)
 {
-    const struct audit_run run = agent_run(agent);
+    const struct recorder_run run = agent_run(agent);
 
     if (!agent->is_proven_dead) {
-        audit_death(node, &run, cause);
+        recorder_death(node, &run, cause);
     }
     /* The next tick submits the release, and repeats it until it is applied. */
     agent->is_proven_dead = true;

@@ -140,15 +140,15 @@ static bool is_over(struct node *node, const struct worker *worker,
         return true; /* already recorded */
     }
     if (is_gone(&process)) {
-        audit_gone(node, worker, JOURNAL_CAUSE_EXITED);
+        recorder_gone(node, worker, JOURNAL_CAUSE_EXITED);
         return true;
     }
     if (worker_process_is_same(&process, &message->process)) {
         /* Available sandboxes may continue under the new lease. */
-        audit_gone(node, worker,
-                   attach_message_has_outlived(message)
-                       ? JOURNAL_CAUSE_FENCED
-                       : JOURNAL_CAUSE_DETACHED);
+        recorder_gone(node, worker,
+                      attach_message_has_outlived(message)
+                          ? JOURNAL_CAUSE_FENCED
+                          : JOURNAL_CAUSE_DETACHED);
         return true;
     }
     /* In version 1 the log has no processes, and a new run ends the lease. */

@@ -10,10 +10,10 @@
  * A link keeps the order of messages. So a sandbox never starts with older
  * values than the log had at its grant. */
 #include "cluster/descriptor.h"
-#include "config/cluster_settings.h"
 #include "etf/writer.h"
 #include "node/membership/membership.h"
 #include "node/workers/internal.h"
+#include "settings/cluster_settings.h"
 
 enum { OVERDUE_MS = 15000 }; /* longer than a callback may take by default */
 

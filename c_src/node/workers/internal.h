@@ -6,8 +6,8 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "etf/reader.h"
-#include "node/audit/audit.h"
 #include "node/calls/requests.h"
+#include "node/journal/recorder.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/shared/notes.h"
 #include "node/spans/spans.h"
@@ -79,7 +79,7 @@ int config_news_read(struct node *node, struct agent *agent,
 /* --- agents.c ------------------------------------------------------------- */
 
 /* Describes the agent's run for the journal. */
-struct audit_run agent_run(const struct agent *agent);
+struct recorder_run agent_run(const struct agent *agent);
 /* Gives back the lease of a run that has ended completely. */
 void agent_died(struct node *node, struct agent *agent,
                 enum journal_cause cause);

@@ -101,7 +101,7 @@ static void send_start(struct node *node, const struct agent *agent,
                        const struct sandbox *sandbox,
                        const struct state_completion *recovered)
 {
-    const struct audit_run run = agent_run(agent);
+    const struct recorder_run run = agent_run(agent);
     bool has_bulk = is_bulk(node, sandbox);
     bool has_app = sandbox->has_app && node->machine.registry.releases != NULL;
     uint64_t restored_ms =
@@ -162,8 +162,8 @@ static void send_start(struct node *node, const struct agent *agent,
     } else {
         etf_put_atom(body, "none");
     }
-    audit_ordered(node, JOURNAL_ORDERED_START, &run, sandbox->id,
-                  sandbox->epoch);
+    recorder_ordered(node, JOURNAL_ORDERED_START, &run, sandbox->id,
+                     sandbox->epoch);
     agent_order(node, agent, "start");
     result_end(node);
 }
@@ -191,7 +191,7 @@ void orders_send_stop(struct node *node, const struct agent *agent,
                       const struct sandbox *sandbox, const char *reason,
                       bool moves)
 {
-    const struct audit_run run = agent_run(agent);
+    const struct recorder_run run = agent_run(agent);
     bool sleeps = moves && sandbox->falls_asleep;
     struct buf *body = result_begin(node);
 
@@ -209,8 +209,8 @@ void orders_send_stop(struct node *node, const struct agent *agent,
         put_key(body, "sleeps");
         etf_put_bool(body, true);
     }
-    audit_ordered(node, JOURNAL_ORDERED_STOP, &run, sandbox->id,
-                  sandbox->epoch);
+    recorder_ordered(node, JOURNAL_ORDERED_STOP, &run, sandbox->id,
+                     sandbox->epoch);
     agent_order(node, agent, "stop");
 }
 

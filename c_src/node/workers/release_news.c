@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Puts the releases that agents offer into the log, and tells the agents about
  * deployments. By this they know which earlier states to keep
- * (quorate_deployments). Each start order has it, too, so a lost message only
- * makes a worker keep a state for longer. */
+ * (quorate_deployment_table). Each start order has it, too, so a lost message
+ * only makes a worker keep a state for longer. */
 #include "etf/writer.h"
 #include "node/workers/internal.h"
 #include "registry/releases.h"

@@ -136,7 +136,7 @@ static void sealed(struct node *node, struct states_task *states,
     if (done->rv == 0) {
         workers->seal_size -= workers->seal_size / MEAN_OF;
         workers->seal_size += done->value.size / MEAN_OF;
-        audit_sealed(node, seal->id, seal->epoch, done->found);
+        recorder_sealed(node, seal->id, seal->epoch, done->found);
     }
     if (sandbox != NULL) {
         note_outcome(node, sandbox, done->rv);

@@ -100,7 +100,7 @@ static void watch_silence(struct node *node, struct agent *agent)
 
 static void end_process(struct node *node, const struct agent *agent)
 {
-    const struct audit_run run = agent_run(agent);
+    const struct recorder_run run = agent_run(agent);
     const char *action = "report";
     int rv = 0;
 
@@ -110,7 +110,7 @@ static void end_process(struct node *node, const struct agent *agent)
         action = "kill";
         rv = process_watch_kill(agent->watch);
         node->counters.workers_killed += rv == 0;
-        audit_killed(node, &run, rv);
+        recorder_killed(node, &run, rv);
     }
     log_line(LOG_WARN, "worker_hung",
              "worker=%.*s lease=%llu action=%s local=%s status=\"%s\"",

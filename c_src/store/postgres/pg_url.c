@@ -2,8 +2,8 @@
 #include "store/postgres/pg_url.h"
 
 #include "base/err.h"
-#include "config/text.h"
 #include "io/sys.h"
+#include "settings/text.h"
 #include "store/postgres/libpq.h"
 
 #include <limits.h>

@@ -104,7 +104,7 @@ defmodule Quorate.Case do
     id = Quorate.Server.id({module, key})
 
     with {:ok, value, _version} <- Quorate.recover_state(id),
-         {:ok, saved} <- :quorate_server_store.saved(value) do
+         {:ok, saved} <- :quorate_server_value.saved(value) do
       saved
     else
       none when none in [:error, {:error, :not_found}] -> raise "server #{id} has no saved state"
@@ -122,7 +122,7 @@ defmodule Quorate.Case do
     {:ok, address} = :quorate_server_options.address({module, key})
     given = ok!(:quorate_server_options.read(module), id)
     {spec, sandbox_options} = :quorate_server_options.sandbox(address, given)
-    value = :quorate_server_store.wrap(Keyword.get(options, :vsn, given.vsn), saved)
+    value = :quorate_server_value.wrap(Keyword.get(options, :vsn, given.vsn), saved)
 
     _ = Quorate.stop_sandbox(id)
     # With these options only the server could write. It adds them when it needs them.

@@ -2,9 +2,9 @@
  * cli/top: the page fits the terminal, and ids stay text. */
 #include "base/mem.h"
 #include "cli/top.h"
-#include "config/text.h"
 #include "etf/writer.h"
 #include "lib/test.h"
+#include "settings/text.h"
 
 #include <string.h>
 

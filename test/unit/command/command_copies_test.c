@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Conflict copies are bounded, and a restore is done once. */
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "dump.h"
 #include "machine.h"
 #include "registry/conflict_copies.h"
@@ -364,7 +364,7 @@ static void snapshot_has_them(void **state)
     uint64_t epoch = given_running(f, "s", "a", lease);
     uint64_t number = given_copy(f, "s", epoch);
     struct command_snapshot snapshot;
-    struct command_restore restore;
+    struct snapshot_load restore;
     struct command_machine machine;
     struct buf want;
     struct buf got;
@@ -380,10 +380,10 @@ static void snapshot_has_them(void **state)
     assert_ok(apply(f, restored_of("s", f->result.epoch, number)));
     assert_ok(apply(f, copy_of(COMMAND_DISCARD, "s", number)));
     assert_ok(command_snapshot_make(&snapshot, BYTES_MAX));
-    command_restore_begin(&restore, &machine, 3);
-    assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restore));
-    command_restore_close(&restore);
+    snapshot_load_begin(&restore, &machine, 3);
+    assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restore));
+    snapshot_load_close(&restore);
     registry_check(&machine.registry);
     dump_machine(&got, &machine);
     assert_int_equal(got.size, want.size);

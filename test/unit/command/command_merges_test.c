@@ -2,8 +2,8 @@
  * A cluster merges into another one: what the target answers, what the source
  * still does, and which epochs follow. test/sim/merging.c tries all of it in
  * random order. */
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "dump.h"
 #include "machine.h"
 
@@ -340,12 +340,12 @@ static void epochs_begin_at_the_time_of_birth(void **state)
 
 static void restore(struct command_machine *machine, struct bytes bytes)
 {
-    struct command_restore restore;
+    struct snapshot_load restore;
 
-    command_restore_begin(&restore, machine, 5);
-    assert_ok(command_restore_feed(&restore, bytes));
-    assert_ok(command_restore_finish(&restore));
-    command_restore_close(&restore);
+    snapshot_load_begin(&restore, machine, 5);
+    assert_ok(snapshot_load_feed(&restore, bytes));
+    assert_ok(snapshot_load_finish(&restore));
+    snapshot_load_close(&restore);
 }
 
 static void a_snapshot_has_all_of_it(void **state)

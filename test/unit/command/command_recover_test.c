@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * After RECOVER nothing of before counts, and what comes is greater. */
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "dump.h"
 #include "machine.h"
 
@@ -168,7 +168,7 @@ static void all_members_come_to_the_same(void **state)
     struct fixture *f = *state;
     struct command_machine copy;
     struct command_snapshot snapshot;
-    struct command_restore restore;
+    struct snapshot_load restore;
     struct command_result result;
     struct command recover = recover_of(OTHER);
     struct buf ours;
@@ -180,10 +180,10 @@ static void all_members_come_to_the_same(void **state)
         while (!snapshot.is_whole) {
             assert_ok(command_snapshot_make(&snapshot, BYTES_MAX));
         }
-        command_restore_begin(&restore, &copy, 4711);
-        assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
-        assert_ok(command_restore_finish(&restore));
-        command_restore_close(&restore);
+        snapshot_load_begin(&restore, &copy, 4711);
+        assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
+        assert_ok(snapshot_load_finish(&restore));
+        snapshot_load_close(&restore);
         command_snapshot_close(&snapshot);
         assert_ok(run(f, recover));
         assert_ok(command_apply(&copy, f->index, &recover, &result));

@@ -2,9 +2,9 @@
  * Worker "old" has version 1 of the application `shop`, and "new" version 2. */
 #include "base/err.h"
 #include "base/mem.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
 #include "command/releases_record.h"
+#include "command/snapshot_load.h"
 #include "machine.h"
 
 #include <stdio.h>
@@ -391,7 +391,7 @@ static void a_snapshot_has_everything(void **state)
     struct fixture *f = *state;
     uint64_t number = given_canary(f);
     struct command_snapshot snapshot;
-    struct command_restore restored;
+    struct snapshot_load restored;
     struct command_machine copy;
     struct releases *decoded;
     struct buf table;
@@ -400,10 +400,10 @@ static void a_snapshot_has_everything(void **state)
     command_snapshot_init(&snapshot);
     assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
     assert_ok(command_snapshot_make(&snapshot, SIZE_MAX));
-    command_restore_begin(&restored, &copy, 1);
-    assert_ok(command_restore_feed(&restored, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restored));
-    command_restore_close(&restored);
+    snapshot_load_begin(&restored, &copy, 1);
+    assert_ok(snapshot_load_feed(&restored, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restored));
+    snapshot_load_close(&restored);
     command_snapshot_close(&snapshot);
     buf_init(&table, RELEASE_TABLE_SIZE_MAX);
     buf_init(&again, RELEASE_TABLE_SIZE_MAX);

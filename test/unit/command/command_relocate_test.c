@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/err.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "dump.h"
 #include "machine.h"
 #include "registry/relocations.h"
@@ -170,7 +170,7 @@ static void snapshots_have_moves(void **state)
 {
     struct fixture *f = *state;
     struct command_snapshot snapshot;
-    struct command_restore restored;
+    struct snapshot_load restored;
     struct command_machine copy;
     struct buf before;
     struct buf after;
@@ -187,10 +187,10 @@ static void snapshots_have_moves(void **state)
     /* The end of its target comes after the snapshot. */
     assert_ok(apply(f, lease_of(COMMAND_RELEASE, "b", b)));
     assert_ok(command_snapshot_make(&snapshot, SIZE_MAX));
-    command_restore_begin(&restored, &copy, 1);
-    assert_ok(command_restore_feed(&restored, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restored));
-    command_restore_close(&restored);
+    snapshot_load_begin(&restored, &copy, 1);
+    assert_ok(snapshot_load_feed(&restored, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restored));
+    snapshot_load_close(&restored);
     registry_check(&copy.registry);
     dump_machine(&after, &copy);
     assert_true(bytes_equal(buf_bytes(&before), buf_bytes(&after)));

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/err.h"
 #include "cluster/worker_process.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "dump.h"
 #include "machine.h"
 #include "registry/alarms.h"
@@ -221,7 +221,7 @@ static void without_its_state_it_has_failed(void **state)
 static void assert_survives_a_snapshot(struct fixture *f)
 {
     struct command_snapshot snapshot;
-    struct command_restore restored;
+    struct snapshot_load restored;
     struct command_machine copy;
     struct buf before;
     struct buf after;
@@ -234,10 +234,10 @@ static void assert_survives_a_snapshot(struct fixture *f)
     /* What comes after its begin is not in it. */
     assert_ok(apply(f, wake_of("s")));
     assert_ok(command_snapshot_make(&snapshot, SIZE_MAX));
-    command_restore_begin(&restored, &copy, 1);
-    assert_ok(command_restore_feed(&restored, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restored));
-    command_restore_close(&restored);
+    snapshot_load_begin(&restored, &copy, 1);
+    assert_ok(snapshot_load_feed(&restored, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restored));
+    snapshot_load_close(&restored);
     registry_check(&copy.registry);
     dump_machine(&after, &copy);
     assert_true(bytes_equal(buf_bytes(&before), buf_bytes(&after)));

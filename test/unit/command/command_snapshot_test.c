@@ -3,8 +3,8 @@
  * and what is restored goes on just as what it was made of. */
 #include "base/mem.h"
 #include "base/rng.h"
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "dump.h"
 #include "random.h"
 
@@ -154,20 +154,20 @@ static void make_while_applying(struct fixture *f)
 /* Fed in pieces of any size. */
 static void restore(struct fixture *f, struct command_machine *machine)
 {
-    struct command_restore restore;
+    struct snapshot_load restore;
     size_t offset = 0;
 
-    command_restore_begin(&restore, machine, rng_next(&f->rng));
+    snapshot_load_begin(&restore, machine, rng_next(&f->rng));
     while (offset < f->bytes.size) {
         size_t size =
             size_min(1 + rng_below(&f->rng, 500), f->bytes.size - offset);
 
-        assert_ok(command_restore_feed(&restore,
-                                       bytes_of(f->bytes.data + offset, size)));
+        assert_ok(snapshot_load_feed(&restore,
+                                     bytes_of(f->bytes.data + offset, size)));
         offset += size;
     }
-    assert_ok(command_restore_finish(&restore));
-    command_restore_close(&restore);
+    assert_ok(snapshot_load_finish(&restore));
+    snapshot_load_close(&restore);
     registry_check(&machine->registry);
     directory_check(&machine->directory);
 }
@@ -343,7 +343,7 @@ static void without_memory_it_says_so(void **state)
 {
     static struct fixture f;
     struct command_machine restored;
-    struct command_restore restore_;
+    struct snapshot_load restore_;
     uint64_t failed_count = 0;
     int rv;
 
@@ -355,16 +355,16 @@ static void without_memory_it_says_so(void **state)
     make_while_applying(&f);
     for (uint64_t count = 0;; count++) {
         mem_fail_after(count);
-        command_restore_begin(&restore_, &restored, 1);
-        rv = command_restore_feed(&restore_,
-                                  bytes_of(f.bytes.data, f.bytes.size - 1));
+        snapshot_load_begin(&restore_, &restored, 1);
+        rv = snapshot_load_feed(&restore_,
+                                bytes_of(f.bytes.data, f.bytes.size - 1));
         rv = rv == 0
-                 ? command_restore_feed(
+                 ? snapshot_load_feed(
                        &restore_, bytes_of(f.bytes.data + f.bytes.size - 1, 1))
                  : rv;
-        rv = rv == 0 ? command_restore_finish(&restore_) : rv;
+        rv = rv == 0 ? snapshot_load_finish(&restore_) : rv;
         mem_fail_after(UINT64_MAX);
-        command_restore_close(&restore_);
+        snapshot_load_close(&restore_);
         command_machine_close(&restored);
         if (rv == 0) {
             break;

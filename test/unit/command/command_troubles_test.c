@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Who is suspected when nodes die, and who is not. */
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "machine.h"
 #include "registry/troubles.h"
 
@@ -210,16 +210,16 @@ static void crashes_count_until_it_has_run_for_a_while(void **state)
 static void through_a_snapshot(struct fixture *f)
 {
     struct command_snapshot snapshot;
-    struct command_restore restore;
+    struct snapshot_load restore;
     struct command_machine restored;
 
     command_snapshot_init(&snapshot);
     assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
     assert_ok(command_snapshot_make(&snapshot, 1 << 20));
-    command_restore_begin(&restore, &restored, 5);
-    assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restore));
-    command_restore_close(&restore);
+    snapshot_load_begin(&restore, &restored, 5);
+    assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restore));
+    snapshot_load_close(&restore);
     command_snapshot_close(&snapshot);
     command_machine_close(&f->machine);
     command_machine_move(&f->machine, &restored, trace_event, f);

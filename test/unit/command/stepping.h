@@ -4,22 +4,22 @@
 #ifndef QUORATE_TEST_STEPPING_H
 #define QUORATE_TEST_STEPPING_H
 
-#include "command/command_restore.h"
 #include "command/command_snapshot.h"
+#include "command/snapshot_load.h"
 #include "machine.h"
 
 static inline void through_a_snapshot(struct fixture *f)
 {
     struct command_machine restored;
-    struct command_restore restore;
+    struct snapshot_load restore;
     struct command_snapshot snapshot = {0};
 
     assert_ok(command_snapshot_begin(&snapshot, &f->machine, 1 << 20));
     assert_ok(command_snapshot_make(&snapshot, 1 << 20));
-    command_restore_begin(&restore, &restored, 5);
-    assert_ok(command_restore_feed(&restore, buf_bytes(&snapshot.bytes)));
-    assert_ok(command_restore_finish(&restore));
-    command_restore_close(&restore);
+    snapshot_load_begin(&restore, &restored, 5);
+    assert_ok(snapshot_load_feed(&restore, buf_bytes(&snapshot.bytes)));
+    assert_ok(snapshot_load_finish(&restore));
+    snapshot_load_close(&restore);
     command_snapshot_close(&snapshot);
     command_machine_close(&f->machine);
     command_machine_move(&f->machine, &restored, NULL, NULL);

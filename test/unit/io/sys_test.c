@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
  * io/sys: digests, files, locks, cookie files, log lines. */
-#include "config/settings.h"
 #include "io/loop.h"
 #include "io/sys.h"
 #include "lib/test.h"
+#include "settings/settings.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -11,11 +11,11 @@
 #define QUORATE_TEST_UNIT_NODE_FIXTURE_H
 
 #include "base/attr.h"
-#include "config/settings.h"
 #include "dist/inbox.h"
 #include "io/peers.h"
 #include "lib/test.h"
 #include "node/internal.h"
+#include "settings/settings.h"
 
 enum {
     FIXTURE_MEMBERS = 3,

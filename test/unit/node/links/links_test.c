@@ -31,9 +31,9 @@ static void take_words(struct node *node, struct link *link, struct bytes kind,
 static const struct part agents = {PLACE(workers), .agent_message = take_words};
 static const struct part calls = {PLACE(calls),
                                   .inbox = {[INBOX_CALL] = take_event}};
-static const struct part more_agents = {PLACE(audit),
+static const struct part more_agents = {PLACE(recorder),
                                         .agent_message = take_words};
-static const struct part more_calls = {PLACE(audit),
+static const struct part more_calls = {PLACE(recorder),
                                        .inbox = {[INBOX_CALL] = take_event}};
 
 static void open_parts(void *arg)

@@ -56,7 +56,7 @@ PART_FUNCTIONS(a)
 PART_FUNCTIONS(b)
 
 static const struct part part_a = {.size = KEPT_SIZE,
-                                   .place = offsetof(struct node, audit),
+                                   .place = offsetof(struct node, recorder),
                                    .open = a_open,
                                    .close = a_close,
                                    .before_event = a_before,
@@ -87,7 +87,7 @@ static void parts_open_in_order_and_close_in_reverse(void **state)
     (void)state;
     trace[0] = '\0';
     assert_ok(parts_open(&node, parts));
-    assert_memory_equal(node.audit, zeros, KEPT_SIZE);
+    assert_memory_equal(node.recorder, zeros, KEPT_SIZE);
     assert_memory_equal(node.calls, zeros, KEPT_SIZE);
     parts_close(&node);
     assert_string_equal(trace, "a+ b+ b- a- ");

@@ -1,0 +1,91 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "command/snapshot_load_copies.h"
+
+#include "base/err.h"
+#include "command/restore_home.h"
+#include "command/snapshot_record.h"
+#include "registry/conflict_copies.h"
+
+static bool copy_is_valid(const struct snapshot_load *load,
+                          const struct copy *copy)
+{
+    const struct registry *registry = &load->machine->registry;
+    uint64_t last_epoch =
+        command_epoch(load->machine, load->machine->applied_index);
+    const struct copy *last =
+        list_is_empty(&registry->copies)
+            ? NULL
+            : LIST_ENTRY(registry->copies.prev, struct copy, link);
+
+    return copy->number > 0 && copy->number <= registry->copy_number_last &&
+           (last == NULL || copy->number > last->number) &&
+           copy->epoch <= last_epoch && copy->restore_epoch <= last_epoch &&
+           copy->size <= REGISTRY_COPY_SIZE_MAX &&
+           (copy->how == COPY_TAKE || copy->how == COPY_RESOLVE) &&
+           copy->kind <= COPY_MOVES &&
+           registry->copy_count < load->copy_total &&
+           registry_replicas_are_valid(copy->replicas, copy->replica_count);
+}
+
+int snapshot_load_add_copy(struct snapshot_load *load, struct fields *fields)
+{
+    struct copy values = {.number = take_u64(fields)};
+    struct restored_home home = {0};
+    uint64_t last_epoch =
+        command_epoch(load->machine, load->machine->applied_index);
+    struct copy *copy;
+    int rv;
+
+    values.epoch = take_u64(fields);
+    values.time_s = take_u64(fields);
+    values.size = take_u64(fields);
+    values.restore_epoch = take_u64(fields);
+    values.how = (enum copy_restore)take_u8(fields);
+    values.id = take_block(fields, 1, REGISTRY_ID_SIZE_MAX);
+    values.about = take_block(fields, 0, REGISTRY_COPY_ABOUT_SIZE_MAX);
+    values.outcome = take_block(fields, 0, REGISTRY_REASON_SIZE_MAX);
+    values.replica_count = take_u8(fields);
+    if (values.replica_count > REGISTRY_REPLICAS_MAX) {
+        return ERR_MALFORMED;
+    }
+    for (size_t i = 0; i < values.replica_count; i++) {
+        values.replicas[i] = take_u64(fields);
+    }
+    if (load->version >= SNAPSHOT_STATE_VERSION_3) {
+        values.kind = (enum copy_kind)take_u8(fields);
+        take_home(fields, values.number, last_epoch, &home);
+    }
+    if (!fields_end(fields) || !copy_is_valid(load, &values)) {
+        return ERR_MALFORMED;
+    }
+    values.home = home.number;
+    rv = registry_add_copy(&load->machine->registry, &values, &copy);
+    return rv == 0           ? restore_next_home(&load->machine->registry,
+                                              registry_key_of_copy(copy), &home)
+           : rv == ERR_LIMIT ? ERR_MALFORMED
+                             : rv;
+}
+
+bool snapshot_load_has_copies(const struct snapshot_load *load)
+{
+    const struct registry *registry = &load->machine->registry;
+    uint32_t count = 0;
+
+    LIST_FOREACH (link, &registry->copies) {
+        const struct copy *copy = LIST_ENTRY(link, struct copy, link);
+        const struct sandbox *sandbox;
+
+        if (copy->restore_epoch == 0) {
+            continue;
+        }
+        sandbox = registry_sandbox(registry, copy->id);
+        if (sandbox == NULL || !sandbox->is_restoring ||
+            copy->restore_epoch > sandbox->epoch ||
+            registry_restoring(registry, sandbox) != copy) {
+            return false;
+        }
+        count++;
+    }
+    return count == load->restoring_count &&
+           registry->copy_count == load->copy_total;
+}

@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * What the audit log shows of a call's arguments: only the kinds of arguments
+ * and the keys of maps that are listed here. All others may have secrets or
+ * data of users, and so may those that are added later. */
+#include "api/arguments.h"
+
+#include "api/config.h"
+#include "base/err.h"
+#include "etf/reader.h"
+#include "node/audit_log/internal.h"
+
+#include "json/json.h"
+
+/* Bytes; leaves room for the options and the revision in a record's field. */
+enum { KEYS_SIZE_MAX = 200 };
+
+typedef void put_fn(struct buf *text, struct bytes raw);
+
+/* A key of a map that is shown. Tables end with a NULL key. */
+struct field {
+    const char *key;
+    put_fn *put;
+};
+
+/* Parts of a text, which are separated by blanks. */
+struct words {
+    struct buf *text;
+    size_t start;
+    const struct field *fields;
+};
+
+/* --- Values and keys ------------------------------------------------------ */
+
+static void put_value(struct buf *text, struct bytes raw)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct etf_reader string = reader;
+    struct etf_list list;
+
+    if (etf_list_begin(&string, &list) == 0 && list.is_string) {
+        buf_put_bytes(text, list.string);
+    } else if (json_put_plain(text, &reader) != 0 &&
+               json_put_term(text, raw) != 0) {
+        buf_printf(text, "?");
+    }
+}
+
+static void next_word(const struct words *words)
+{
+    buf_printf(words->text, "%s", words->text->size > words->start ? " " : "");
+}
+
+/* ERR_BADARG: it is no key. ERR_LIMIT: there is no room for it. */
+static int add_key(void *arg, struct bytes raw, struct bytes value)
+{
+    const struct words *words = (const struct words *)arg;
+    uint8_t room[REGISTRY_ID_SIZE_MAX];
+    struct buf nowhere;
+    struct bytes key;
+
+    (void)value;
+    buf_init(&nowhere, 0);
+    if (arguments_sandbox_id(raw, "key", room, &key, &nowhere) != 0) {
+        return ERR_BADARG;
+    }
+    next_word(words);
+    if (words->text->size - words->start > KEYS_SIZE_MAX) {
+        buf_printf(words->text, "...");
+        return ERR_LIMIT;
+    }
+    buf_put_bytes(words->text, key);
+    return 0;
+}
+
+/* Appends the keys of a map, or of a list of pairs. */
+static void put_keys_of_pairs(struct buf *text, struct bytes raw)
+{
+    struct words words = {.text = text, .start = text->size};
+
+    (void)!config_each_pair(raw, add_key, &words); /* as far as it goes */
+}
+
+/* Appends a key, or a list of keys. */
+static void put_keys(struct buf *text, struct bytes raw)
+{
+    struct words words = {.text = text, .start = text->size};
+    struct etf_reader reader = etf_reader_of(raw);
+    const struct bytes none = bytes_of(NULL, 0);
+    struct etf_list list;
+    struct bytes key;
+    bool has_more =
+        add_key(&words, raw, none) != 0 && etf_list_begin(&reader, &list) == 0;
+
+    while (has_more) {
+        has_more = etf_list_next(&list, &has_more) == 0 && has_more &&
+                   etf_read_raw(&list.element, &key) == 0 &&
+                   add_key(&words, key, none) == 0;
+    }
+}
+
+/* --- Maps ----------------------------------------------------------------- */
+
+static int add_field(void *arg, struct bytes key, struct bytes value)
+{
+    const struct words *words = (const struct words *)arg;
+    struct etf_reader reader = etf_reader_of(key);
+
+    for (const struct field *field = words->fields; field->key != NULL;
+         field++) {
+        if (etf_take_atom(&reader, field->key)) {
+            next_word(words);
+            buf_printf(words->text, "%s=", field->key);
+            field->put(words->text, value);
+            break;
+        }
+    }
+    return 0;
+}
+
+/* Appends NAME=VALUE for these fields of a map, or of a list of pairs. */
+static void put_fields(struct buf *text, struct bytes raw,
+                       const struct field *fields)
+{
+    struct words words = {.text = text, .start = text->size, .fields = fields};
+
+    (void)!config_each_pair(raw, add_field, &words); /* as far as it goes */
+}
+
+/* The arguments of a policy's functions may be credentials. */
+static void put_policy(struct buf *text, struct bytes raw)
+{
+    static const struct field fields[] = {
+        {.key = "read", .put = put_value},
+        {.key = "code", .put = put_value},
+        {.key = "network", .put = put_value},
+        {.key = "functions", .put = put_keys_of_pairs},
+        {.key = "memory", .put = put_value},
+        {.key = "cpu", .put = put_value},
+        {.key = "priority", .put = put_value},
+        {.key = "on_violation", .put = put_value},
+        {.key = NULL}};
+
+    buf_printf(text, "{");
+    put_fields(text, raw, fields);
+    buf_printf(text, "}");
+}
+
+static void put_release(struct buf *text, struct bytes raw)
+{
+    static const struct field fields[] = {{.key = "vsn", .put = put_value},
+                                          {.key = "digest", .put = put_value},
+                                          {.key = NULL}};
+
+    buf_printf(text, "{");
+    put_fields(text, raw, fields);
+    buf_printf(text, "}");
+}
+
+static const struct field options[] = {{.key = "node", .put = put_value},
+                                       {.key = "address", .put = put_value},
+                                       {.key = "isolation", .put = put_policy},
+                                       {.key = NULL}};
+
+static const struct field config_options[] = {
+    {.key = "label", .put = put_value},  {.key = "delete", .put = put_keys},
+    {.key = "expect", .put = put_value}, {.key = "validate", .put = put_value},
+    {.key = "hidden", .put = put_value}, {.key = NULL}};
+static const struct field config_outcome[] = {
+    {.key = "revision", .put = put_value}, {.key = NULL}};
+
+static const struct field deployment_options[] = {
+    {.key = "to", .put = put_value},
+    {.key = "canary", .put = put_value},
+    {.key = "auto_revert", .put = put_value},
+    {.key = "auto_promote", .put = put_value},
+    {.key = "drop_writes", .put = put_value},
+    {.key = "revert_state", .put = put_value},
+    {.key = "force", .put = put_value},
+    {.key = NULL}};
+static const struct field deployment_outcome[] = {
+    {.key = "app", .put = put_value},
+    {.key = "deployment", .put = put_value},
+    {.key = "to", .put = put_release},
+    {.key = NULL}};
+
+static const struct field backup_options[] = {
+    {.key = "name", .put = put_value},   {.key = "run", .put = put_value},
+    {.key = "id", .put = put_value},     {.key = "drill", .put = put_value},
+    {.key = "failed", .put = put_value}, {.key = NULL}};
+
+static const struct field store_options[] = {
+    {.key = "cluster", .put = put_value},
+    {.key = "force", .put = put_value},
+    {.key = NULL}};
+
+/* The modules with maps of their own. */
+static const struct module {
+    const char *name;
+    const struct field *options;
+    const struct field *outcome; /* of an answer {ok, Map}; or NULL */
+} modules[] = {
+    {.name = "config_sync",
+     .options = config_options,
+     .outcome = config_outcome},
+    {.name = "deployment",
+     .options = deployment_options,
+     .outcome = deployment_outcome},
+    {.name = "backup_manager", .options = backup_options},
+    {.name = "store_manager", .options = store_options},
+};
+
+static const struct module *module_of(const struct api_function *function)
+{
+    for (size_t i = 0; i < sizeof(modules) / sizeof(modules[0]); i++) {
+        if (bytes_is(function->module, modules[i].name)) {
+            return &modules[i];
+        }
+    }
+    return NULL;
+}
+
+/* --- Arguments ------------------------------------------------------------ */
+
+/* Returns whether an argument only names what a call is about. */
+static bool is_shown(uint8_t argument)
+{
+    static const uint8_t shown[] = {
+        API_ARG_ID,     API_ARG_NODE, API_ARG_NODES,   API_ARG_WORKER,
+        API_ARG_LABELS, API_ARG_PART, API_ARG_LEVEL,   API_ARG_PERIOD,
+        API_ARG_EPOCH,  API_ARG_COPY, API_ARG_CLUSTER, API_ARG_COUNT,
+        API_ARG_SERIALS};
+
+    return memchr(shown, argument, sizeof(shown)) != NULL;
+}
+
+static void put_function(struct buf *text, struct bytes raw)
+{
+    struct etf_reader reader = etf_reader_of(raw);
+    struct bytes module;
+    struct bytes function;
+
+    if (etf_read_tuple_of(&reader, 3) == 0 &&
+        etf_read_atom(&reader, &module) == 0 &&
+        etf_read_atom(&reader, &function) == 0) {
+        buf_printf(text, "%.*s:%.*s", (int)module.size, module.data,
+                   (int)function.size, function.data);
+    }
+}
+
+/* Appends the first argument of a change of the configuration. */
+static void put_change(struct buf *text, enum api_type type, struct bytes raw)
+{
+    if (type == API_CONFIG_SET) {
+        put_keys_of_pairs(text, raw);
+    } else if (type == API_CONFIG_DELETE || type == API_CONFIG_REVERT) {
+        put_keys(text, raw); /* a revision is a number, or `current` */
+    }
+}
+
+static void put_argument(struct buf *text, const struct api_function *function,
+                         uint8_t argument, struct bytes raw)
+{
+    const struct module *module = module_of(function);
+    size_t start = text->size;
+
+    if (is_shown(argument) || function->type == API_STORE_MIGRATE) {
+        put_value(text, raw);
+    } else if (argument == API_ARG_MFA) {
+        put_function(text, raw);
+    } else if (argument == API_ARG_OPTIONS) {
+        put_fields(text, raw, options);
+    } else if (argument == API_ARG_CONFIG) {
+        put_change(text, function->type, raw);
+    } else if (module != NULL && argument != API_ARG_STATE) {
+        put_fields(text, raw, module->options);
+    }
+    buf_printf(text, "%s", text->size == start ? "_" : "");
+}
+
+void audit_put_arguments(struct buf *text, const struct audit_call *call)
+{
+    struct etf_reader reader = etf_reader_of(call->args);
+    struct etf_list list;
+    bool has_more = call->args.size > 0 && etf_list_begin(&reader, &list) == 0;
+
+    for (uint32_t i = 0; has_more && i < call->function->arity; i++) {
+        struct bytes raw;
+
+        if (etf_list_next(&list, &has_more) == 0 && has_more &&
+            etf_read_raw(&list.element, &raw) == 0) {
+            buf_printf(text, "%s", i == 0 ? "" : ", ");
+            put_argument(text, call->function, call->function->arguments[i],
+                         raw);
+        }
+    }
+}
+
+void audit_put_outcome(struct buf *text, const struct api_function *function,
+                       struct bytes answer)
+{
+    const struct module *module = module_of(function);
+    struct etf_reader reader = etf_reader_of(answer);
+    enum etf_type type;
+    struct bytes map;
+
+    if (module != NULL && module->outcome != NULL &&
+        etf_read_tuple_of(&reader, 2) == 0 && etf_take_atom(&reader, "ok") &&
+        etf_peek(&reader, &type) == 0 && type == ETF_MAP &&
+        etf_read_raw(&reader, &map) == 0) {
+        buf_printf(text, " -> ");
+        put_fields(text, map, module->outcome);
+    }
+}

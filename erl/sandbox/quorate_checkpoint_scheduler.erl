@@ -1,0 +1,330 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The checkpoints of one sandbox: periodic, requested and final. This is a part of the
+%% sandbox's process. Each checkpoint runs in a short-lived process, the saver, so that a child
+%% that doesn't answer delays no stop. There is at most one saver at a time.
+%%
+%% {@link quorate_writer} orders checkpoints and explicit writes. A checkpoint is skipped only
+%% if the state equals that of the last checkpoint, and nothing was written since.
+-module(quorate_checkpoint_scheduler).
+
+-export([new/2, configure/2, take_over/2, is_automatic/1, has_callback/1]).
+-export([handle/4, request/4, cancel/2, follow/2]).
+-export([start_final/4, is_in_callback/1, final/2, take/2]).
+
+-export_type([checkpoints/0]).
+
+%% For reading the state, and again for writing it. Doubles after each timeout, since a big
+%% state may need a slow link.
+-define(SAVE_MS, 5000).
+-define(SAVE_MAX_MS, 80000).
+-define(TAKE_MS, 2000).
+%% While the sandbox is parked, only a safeguard.
+-define(PARKED_MS, 3600000).
+
+-type saved() :: {quorate_writer:mark(), Digest :: binary()} | undefined.
+-type outcome() :: unchanged | {saved, saved(), Omitted :: [[term()]]} | superseded
+                 | {error, term()}.
+-type waiter() :: {gen_server:from(), quorate_writer:mark(), Until :: integer()}.
+-type step() :: {ok | stale, quorate_idleness:watch(), checkpoints()}.
+%% `stale': the replicas know a newer epoch.
+
+-record(checkpoints,
+        {id :: quorate:id(),
+         epoch :: quorate:epoch(),
+         config = none :: quorate_spec:checkpoint() | manual | none,
+         timer :: reference() | undefined,       % until the next checkpoint
+         is_parked = false :: boolean(),         % the timer is a long one
+         saver :: {pid(), reference(), Overdue :: integer()} | undefined,
+         save_ms = ?SAVE_MS :: pos_integer(),
+         saved :: saved(),                       % the last checkpoint
+         served = [] :: [waiter()],              % wait for the running saver
+         waiting = [] :: [waiter()]}).           % came too late for the running saver
+
+-opaque checkpoints() :: #checkpoints{}.
+
+-spec new(quorate:id(), quorate:epoch()) -> checkpoints().
+new(Id, Epoch) ->
+    #checkpoints{id = Id, epoch = Epoch}.
+
+-spec configure(quorate_spec:checkpoint() | manual | none, checkpoints()) -> checkpoints().
+configure(Config, #checkpoints{config = Config} = Checkpoints) ->
+    Checkpoints;
+configure(Config, #checkpoints{id = Id, timer = Timer} = Checkpoints) ->
+    _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
+    ok = quorate_checkpoint_health:forget(Id),
+    schedule(Checkpoints#checkpoints{config = Config, timer = undefined, saved = undefined}).
+
+%% @doc Continues under a new epoch, after {@link cancel/2}.
+-spec take_over(quorate:epoch(), checkpoints()) -> checkpoints().
+take_over(Epoch, Checkpoints) ->
+    Checkpoints#checkpoints{epoch = Epoch, saved = undefined}.
+
+%% @doc Returns whether Quorate saves the state. A provisional sandbox has no replicas yet.
+-spec is_automatic(checkpoints()) -> boolean().
+is_automatic(#checkpoints{config = Config, epoch = Epoch}) ->
+    is_map(Config) andalso Epoch > 0.
+
+-spec has_callback(checkpoints()) -> boolean().
+has_callback(#checkpoints{config = #{callback := {_, _}}}) -> true;
+has_callback(_) -> false.
+
+%% @doc Handles a message to the sandbox's process. `Child' is undefined during a restart.
+-spec handle(term(), pid() | undefined, quorate_idleness:watch(), checkpoints()) ->
+          step() | unknown.
+handle({timeout, Timer, checkpoint}, Child, Watch, #checkpoints{timer = Timer} = Checkpoints) ->
+    start(Child, Watch, schedule(end_overdue(Checkpoints)));
+handle({quorate_idle_monitor, changed}, Child, Watch,
+       #checkpoints{is_parked = true} = Checkpoints) ->
+    start(Child, quorate_idleness:unpark(Watch), Checkpoints);
+handle({'DOWN', Ref, process, Pid, Result}, Child, Watch,
+       #checkpoints{saver = {Pid, Ref, _}} = Checkpoints) ->
+    {Outcome, Watch1} = quorate_idleness:saved(Result, Watch),
+    finished(outcome(Outcome), Child, Watch1, Checkpoints#checkpoints{saver = undefined});
+handle(_, _, _, _) ->
+    unknown.
+
+%% @doc Suspends or resumes the periodic checkpoints, after any change of the watch.
+-spec follow(quorate_idleness:watch(), checkpoints()) -> checkpoints().
+follow(Watch, #checkpoints{is_parked = Before, timer = Timer} = Checkpoints) ->
+    case quorate_idleness:is_saved(Watch) of
+        Before ->
+            Checkpoints;
+        IsParked ->
+            _ = is_reference(Timer) andalso erlang:cancel_timer(Timer),
+            schedule(Checkpoints#checkpoints{is_parked = IsParked, timer = undefined})
+    end.
+
+%% @doc Takes a checkpoint now. The caller gets `ok' once a state from after this call is
+%% acknowledged.
+-spec request({gen_server:from(), Until :: integer()}, pid() | undefined,
+              quorate_idleness:watch(), checkpoints()) -> step().
+request({From, Until}, Child, Watch, #checkpoints{id = Id, epoch = Epoch} = Checkpoints) ->
+    Waiters = [{From, quorate_writer:mark(Id, Epoch), Until}],
+    case Checkpoints of
+        #checkpoints{config = Config} when is_atom(Config) ->
+            {reply(Waiters, {error, {badarg, no_checkpoint}}), Watch, Checkpoints};
+        #checkpoints{epoch = 0} ->
+            {reply(Waiters, {error, no_quorum}), Watch, Checkpoints};
+        #checkpoints{} when Child =:= undefined ->
+            {reply(Waiters, {error, busy}), Watch, Checkpoints};
+        #checkpoints{waiting = Waiting} ->
+            start(Child, Watch, Checkpoints#checkpoints{waiting = Waiters ++ current(Waiting)})
+    end.
+
+%% @doc Kills the saver, and waits for its exit. Its write may still arrive, but has a lower number
+%% than all later writes.
+-spec cancel(quorate_idleness:watch(), checkpoints()) -> {quorate_idleness:watch(), checkpoints()}.
+cancel(Watch, #checkpoints{saver = undefined} = Checkpoints) ->
+    {Watch, Checkpoints};
+cancel(Watch, #checkpoints{saver = {Pid, Ref, _}, served = Served, waiting = Waiting} = Running) ->
+    true = exit(Pid, kill),
+    receive {'DOWN', Ref, process, Pid, _} -> ok end,
+    ok = reply(Served ++ Waiting, {error, busy}),
+    {_, Watch1} = quorate_idleness:saved(undefined, Watch),
+    {Watch1, Running#checkpoints{saver = undefined, served = [], waiting = []}}.
+
+%% @doc Starts the saver of a final checkpoint, after {@link cancel/2}. Its exit reason is for
+%% {@link final/2}.
+-spec start_final(pid(), quorate_checkpoint:tree(), Until :: integer(), checkpoints()) ->
+          {pid(), reference()}.
+start_final(Child, Tree, Until, Checkpoints) ->
+    Timeout = fun() -> max(1, Until - now_ms()) end,
+    spawn_for(fun() -> save(Child, Tree, Timeout, Checkpoints) end).
+
+%% @doc Returns whether a saver is running the user's callback.
+-spec is_in_callback(pid()) -> boolean().
+is_in_callback(Saver) ->
+    case process_info(Saver, dictionary) of
+        {_, Dictionary} -> lists:keymember(?MODULE, 1, Dictionary);
+        undefined -> false
+    end.
+
+-spec final(term(), checkpoints()) -> {unchanged | saved | {error, term()}, checkpoints()}.
+final(Result, Checkpoints) ->
+    case outcome(Result) of
+        superseded -> {{error, superseded}, Checkpoints};
+        {saved, _, _} = Outcome -> {saved, note(Outcome, Checkpoints)};
+        Outcome -> {Outcome, note(Outcome, Checkpoints)}
+    end.
+
+%% @doc Reads the state of a duplicate, for its conflict copy.
+-spec take(pid() | undefined, checkpoints()) -> #{state := undefined | {ok, term()}, why => atom()}.
+take(_, #checkpoints{config = Config}) when is_atom(Config) ->
+    #{state => undefined, why => no_checkpoint};
+take(undefined, _) ->
+    #{state => undefined, why => not_running};
+take(Child, #checkpoints{config = Config}) ->
+    {Pid, Ref} = spawn_for(fun() -> {taken, read(Child, unlisted, Config, ?TAKE_MS)} end),
+    receive
+        {'DOWN', Ref, process, Pid, {taken, {Value, _}}} -> #{state => {ok, Value}};
+        {'DOWN', Ref, process, Pid, _} -> #{state => undefined, why => checkpoint_failed}
+    after ?TAKE_MS ->
+        true = erlang:demonitor(Ref, [flush]),
+        true = exit(Pid, kill),
+        #{state => undefined, why => checkpoint_timeout}
+    end.
+
+%% Internals: in the sandbox's process
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
+    Ms = case Checkpoints#checkpoints.is_parked of
+             true -> max(Interval, ?PARKED_MS);
+             false -> Interval
+         end,
+    Checkpoints#checkpoints{timer = erlang:start_timer(Ms, self(), checkpoint)};
+schedule(Checkpoints) ->
+    Checkpoints.
+
+%% A callback that never returns would prevent all further checkpoints.
+end_overdue(#checkpoints{saver = {Pid, _, Overdue}} = Checkpoints) ->
+    _ = now_ms() > Overdue andalso exit(Pid, {error, timeout}),
+    Checkpoints;
+end_overdue(Checkpoints) ->
+    Checkpoints.
+
+start(Child, Watch, #checkpoints{saver = undefined, waiting = Waiting} = Checkpoints) ->
+    case is_pid(Child) andalso is_automatic(Checkpoints) of
+        true ->
+            Ms = Checkpoints#checkpoints.save_ms,
+            Bare = Checkpoints#checkpoints{waiting = []},
+            {{Pid, Ref}, Watch1} =
+                quorate_idleness:start_save(fun() -> save(Child, unlisted, fun() -> Ms end, Bare)
+                                            end, check(Child, Bare), Watch),
+            {ok, Watch1, Bare#checkpoints{saver = {Pid, Ref, now_ms() + 3 * Ms}, served = Waiting}};
+        false ->
+            {reply(Waiting, {error, busy}), Watch, Checkpoints#checkpoints{waiting = []}}
+    end;
+start(_, Watch, Checkpoints) ->
+    {ok, Watch, Checkpoints}.
+
+%% A callback may read anything, for example a table that other processes write.
+check(Child, #checkpoints{config = #{callback := get_state, interval := Interval}} = Checkpoints) ->
+    {Interval, fun(Outcome) -> is_saved(Child, Outcome, Checkpoints) end};
+check(_, _) ->
+    none.
+
+-spec outcome(term()) -> outcome().
+outcome(Outcome) when Outcome =:= unchanged; Outcome =:= superseded -> Outcome;
+outcome({saved, _, _} = Saved) -> Saved;
+outcome({error, _} = Error) -> Error;
+outcome(Crash) -> {error, Crash}.
+
+finished(Outcome, Child, Watch, #checkpoints{served = Served, waiting = Waiting} = Checkpoints) ->
+    Noted = case Child of
+                undefined -> Checkpoints; % the failure is due to the crash of the child
+                _ -> note(Outcome, Checkpoints)
+            end,
+    %% After the note, so that a caller finds the problems of its checkpoint reported.
+    Again = answer(Served, Outcome, Checkpoints),
+    Checkpoints1 = Noted#checkpoints{served = [], waiting = current(Again ++ Waiting)},
+    case {Outcome, Checkpoints1} of
+        {{error, {stale_epoch, _}}, #checkpoints{waiting = Rest}} ->
+            ok = reply(Rest, Outcome),
+            {stale, Watch, Checkpoints1#checkpoints{waiting = []}};
+        {_, #checkpoints{waiting = []}} ->
+            {ok, Watch, Checkpoints1};
+        _ ->
+            start(Child, Watch, Checkpoints1)
+    end.
+
+%% Returns the waiters that need another checkpoint. An acknowledged write that has superseded
+%% the checkpoint serves them as well.
+answer(Served, superseded, #checkpoints{id = Id, epoch = Epoch}) ->
+    {Done, Again} = lists:partition(fun({_, Mark, _}) ->
+                                            quorate_writer:is_acknowledged_after(Mark, Id, Epoch)
+                                    end, Served),
+    ok = reply(Done, ok),
+    Again;
+answer(Served, {error, Reason}, _) ->
+    ok = reply(Served, for_caller(Reason)),
+    [];
+answer(Served, _, _) ->
+    ok = reply(Served, ok),
+    [].
+
+for_caller({Class, _, _} = Exception) when Class =:= error; Class =:= exit; Class =:= throw ->
+    {error, {checkpoint_failed, quorate_reason:short(Exception)}};
+for_caller({restarting, _}) ->
+    {error, busy};
+for_caller(Reason) ->
+    {error, Reason}.
+
+reply(Waiters, Reply) ->
+    lists:foreach(fun({From, _, _}) -> gen_server:reply(From, Reply) end, Waiters).
+
+current(Waiters) ->
+    [Waiter || {_, _, Until} = Waiter <- Waiters, Until > now_ms()].
+
+note({saved, Saved, Omitted}, #checkpoints{id = Id, epoch = Epoch} = Checkpoints) ->
+    ok = quorate_checkpoint_health:omitted(Id, Epoch, Omitted),
+    note(unchanged, Checkpoints#checkpoints{saved = Saved});
+note({error, Reason}, #checkpoints{id = Id, epoch = Epoch, save_ms = Ms} = Checkpoints) ->
+    ok = quorate_checkpoint_health:failed(Id, Epoch, Reason),
+    case Reason of
+        timeout -> Checkpoints#checkpoints{save_ms = min(2 * Ms, ?SAVE_MAX_MS)};
+        _ -> Checkpoints
+    end;
+note(_, #checkpoints{id = Id} = Checkpoints) ->
+    ok = quorate_checkpoint_health:succeeded(Id),
+    Checkpoints.
+
+%% The process exits with the result of the function.
+spawn_for(Fun) ->
+    spawn_monitor(erlang, apply, [fun exit_with/1, [Fun]]).
+
+%% Internals: in the saver
+
+-spec exit_with(fun(() -> term())) -> no_return().
+exit_with(Fun) ->
+    exit(Fun()).
+
+save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config, saved = Saved}) ->
+    Mark = quorate_writer:mark(Id, Epoch),
+    try quorate_checkpoint_timers:read(Id, Timeout(),
+                                       fun() -> read(Child, Tree, Config, Timeout()) end) of
+        {{Value, Omitted}, Timers} ->
+            Digest = digest({Value, Omitted}),
+            case {{quorate_writer:mark(Id, Epoch), Digest}, Timers} =:= {Saved, #{}} orelse
+                quorate_writer:write_after(Mark, Id, Epoch, {Value, Timers}, Timeout()) of
+                true -> unchanged;
+                {ok, Written} -> {saved, {Written, Digest}, Omitted};
+                Other -> Other
+            end
+    catch
+        exit:{timeout, {_, _, _}} -> {error, timeout};
+        exit:{restarting, _} = Restarting -> {error, Restarting};
+        Class:Reason:Stack -> {error, {Class, Reason, lists:sublist(Stack, 3)}}
+    end.
+
+is_saved(Child, {saved, Saved, _}, Checkpoints) ->
+    is_saved(Child, unchanged, Checkpoints#checkpoints{saved = Saved});
+is_saved(Child, unchanged, #checkpoints{id = Id, epoch = Epoch, saved = {Mark, Digest}}) ->
+    Until = now_ms() + ?TAKE_MS,
+    try
+        {ok, Counters} = quorate_node_table:counters(Id, Epoch),
+        Tree = quorate_checkpoint:tree(Child, Until),
+        digest(read(Child, Tree, #{}, ?TAKE_MS)) =:= Digest
+            andalso {ok, quorate_checkpoint:servers(Tree), {Counters, Mark}}
+    catch
+        _:_ -> false % the next checkpoint reports it
+    end;
+is_saved(_, _, _) ->
+    false.
+
+digest(ValueAndOmitted) -> erlang:md5(term_to_binary(ValueAndOmitted)).
+
+read(Child, _, #{callback := {Module, Function}}, _) ->
+    _ = put(?MODULE, in_callback),
+    Value = Module:Function(Child),
+    _ = erase(?MODULE),
+    {Value, []};
+read(Child, Listed, _, Timeout) ->
+    Until = now_ms() + Timeout,
+    Tree = case Listed of
+               unlisted -> quorate_checkpoint:tree(Child, Until);
+               _ -> Listed
+           end,
+    {quorate_checkpoint:read(Tree, Until), lists:usort(quorate_checkpoint:omitted(Tree))}.

@@ -1,0 +1,204 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc The stored value of a server: loads it, and writes it.
+%%
+%% ```
+%%   {quorate_server, 1, #{vsn => Vsn, state => Saved, requests => Requests}}
+%% '''
+%%
+%% Each key is optional. Without `state' the server starts from `init/1'. Unknown keys are written
+%% back unchanged, so a later release can add some. It raises the format number, the 1, only if
+%% this release must not run the server.
+-module(quorate_server_value).
+
+-export([new/1, wrap/2, saved/1, is_empty/1, requests/1, load/5, clear/1, write/4]).
+-export([configure/2, timers/1, change_timers/2, has_pins/1]).
+
+-export_type([store/0]).
+
+-record(store, {id :: quorate:id(),
+                storage :: quorate_server_writer:storage(),
+                timers :: quorate_timers:timers(),
+                has_new_timers = false :: boolean(),
+                value :: map() | {unknown_format, term()},
+                %% What save/1 makes of the state that `value' loads as.
+                baseline = none :: {ok, term()} | none,
+                warned = [] :: [big | transient]}).
+
+-opaque store() :: #store{}.
+
+-define(FORMAT, 1).
+-define(MIB, (1024 * 1024)).
+%% The limit of the members, less the rest of the request.
+-define(SIZE_MAX, (64 * ?MIB - 4096)).
+
+-spec new(map()) -> store().
+new(#{id := Id} = Context) ->
+    Storage = quorate_server_writer:new(Context),
+    #store{id = Id, storage = Storage, timers = quorate_server_writer:timers(Storage),
+           value = unwrap(quorate_server_writer:state(Context))}.
+
+-spec configure(quorate_server_options:options(), store()) -> store().
+configure(Options, #store{storage = Storage} = Store) ->
+    Store#store{storage = quorate_server_writer:configure(Options, Storage)}.
+
+-spec timers(store()) -> quorate_timers:timers().
+timers(#store{timers = Timers}) -> Timers.
+
+%% @doc The next write has these changes. With a timer it also has a state from `init/1', since a
+%% server without a saved state is removed.
+-spec change_timers(quorate_timers:changes(), store()) -> store().
+change_timers(Changes, #store{timers = Before} = Store) ->
+    case {quorate_timers:change(Changes, Before), is_empty(Store)} of
+        {Before, _} -> Store;
+        {Timers, true} -> Store#store{timers = Timers, has_new_timers = true, baseline = none};
+        {Timers, false} -> Store#store{timers = Timers, has_new_timers = true}
+    end.
+
+%% @doc Returns the stored value for a saved state.
+-spec wrap(non_neg_integer(), term()) -> term().
+wrap(Vsn, Saved) -> {quorate_server, ?FORMAT, #{vsn => Vsn, state => Saved}}.
+
+%% @doc Returns the saved state in a stored value.
+-spec saved(term()) -> {ok, term()} | error.
+saved({quorate_server, ?FORMAT, #{} = Value}) -> maps:find(state, Value);
+saved(_) -> error.
+
+-spec is_empty(store()) -> boolean().
+is_empty(#store{value = Value}) -> is_map(Value) andalso not is_map_key(state, Value).
+
+%% @doc Returns whether a state is kept for a rollback, or because a rollback has dropped it.
+-spec has_pins(store()) -> boolean().
+has_pins(#store{storage = Storage}) -> quorate_server_writer:has_pins(Storage).
+
+-spec requests(store()) -> quorate_server_requests:requests().
+requests(#store{value = #{requests := Stored}}) -> quorate_server_requests:new(Stored);
+requests(#store{}) -> quorate_server_requests:new(none).
+
+%% @doc Returns the state, from `load/2' or `init/1'. Their exceptions pass through.
+-spec load(module(), binary(), non_neg_integer(), quorate_server_structs:renames(), store()) ->
+          {ok, term(), store()} | {error, quorate_server:reason()}.
+load(_, _, _, _, #store{value = {unknown_format, Format}}) ->
+    {error, {newer_state, {format, Format}, {format, ?FORMAT}}};
+load(_, _, Vsn, _, #store{value = #{state := _, vsn := Newer}}) when Newer > Vsn ->
+    {error, {newer_state, Newer, Vsn}};
+load(Module, _, Vsn, Renames, #store{value = #{state := Saved, vsn := SavedVsn}} = Store) ->
+    case erlang:function_exported(Module, load, 2) of
+        true ->
+            Convert = fun(Term) -> convert(Module, SavedVsn, Vsn, Term) end,
+            loaded(Module, quorate_server_structs:convert(Convert, Renames, Saved), Store);
+        false when SavedVsn =:= Vsn ->
+            loaded(Module, quorate_server_structs:update(Renames, Saved), Store);
+        false ->
+            {error, {older_state, SavedVsn, Vsn}}
+    end;
+load(Module, Key, _, _, Store) ->
+    case Module:init(Key) of
+        {ok, State} -> loaded(Module, State, Store);
+        Other -> error({bad_return, {Module, init, Other}})
+    end.
+
+%% @doc Drops the state, the timers and the history. The next write makes that durable.
+-spec clear(store()) -> store().
+clear(#store{value = #{} = Value, storage = Storage} = Store) ->
+    Store#store{value = maps:without([vsn, state], Value), baseline = none, timers = #{},
+                storage = quorate_server_writer:delete_history(Storage)};
+clear(Store) ->
+    clear(Store#store{value = #{}}).
+
+%% @doc Writes the state and the request ids, unless they are stored already and `How' is
+%% `if_changed'. `refused': nothing was written. `unknown': the write may still take effect.
+-spec write({Vsn :: non_neg_integer(), Saved :: term()} | unloaded,
+            quorate_server_requests:requests(), if_changed | always, store()) ->
+          {ok, store()} | {refused | unknown, Reason :: term()}.
+write(_, _, _, #store{value = {unknown_format, _}} = Store) ->
+    {ok, Store};
+write(State, Requests, How, #store{value = Before} = Store) ->
+    #store{value = Value} = Next = with_state(State, Store),
+    case with_requests(quorate_server_requests:stored(Requests), Value) of
+        Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
+        Changed -> checked(erlang:external_size(Changed), Next#store{value = Changed})
+    end.
+
+%% Internals
+
+unwrap(undefined) -> #{};
+unwrap({ok, {quorate_server, ?FORMAT, #{} = Value}}) -> Value;
+unwrap({ok, {quorate_server, Format, _}}) -> {unknown_format, Format};
+unwrap({ok, _}) -> {unknown_format, unknown}.
+
+%% A module needs no clause for its current version.
+convert(Module, Vsn, Vsn, Saved) ->
+    try
+        Module:load(Vsn, Saved)
+    catch
+        error:function_clause:Stack ->
+            case {hd(Stack), erlang:function_exported(Module, save, 1)} of
+                {{Module, load, [Vsn, _], _}, false} -> Saved;
+                _ -> erlang:raise(error, function_clause, Stack)
+            end
+    end;
+convert(Module, SavedVsn, _, Saved) ->
+    Module:load(SavedVsn, Saved).
+
+loaded(Module, State, Store) ->
+    {ok, State, Store#store{baseline = {ok, save(Module, State)}}}.
+
+save(Module, State) ->
+    case erlang:function_exported(Module, save, 1) of
+        true -> Module:save(State);
+        false -> State
+    end.
+
+with_state(unloaded, Store) ->
+    Store;
+with_state({_, Saved}, #store{baseline = {ok, Saved}} = Store) ->
+    Store;
+with_state({Vsn, Saved}, #store{value = Value} = Store) ->
+    Store#store{value = Value#{vsn => Vsn, state => Saved}, baseline = {ok, Saved}}.
+
+with_requests(none, Value) -> Value;
+with_requests(Requests, Value) -> Value#{requests => Requests}.
+
+checked(Size, _) when Size > ?SIZE_MAX ->
+    {refused, {limit, size}};
+checked(Size, #store{value = Value, timers = Timers, storage = Storage} = Before) ->
+    Store = warn_transient(warn_big(Size, Before)),
+    case quorate_server_writer:write({quorate_server, ?FORMAT, Value}, Size, Timers, Storage) of
+        {ok, Written} -> {ok, Store#store{storage = Written, has_new_timers = false}};
+        Failed -> Failed
+    end.
+
+warn_big(Size, #store{id = Id} = Store) when Size > ?MIB ->
+    warn(big, "quorate: server ~ts encodes and compares ~b KiB with each change; keep states "
+              "below 1 MiB, for example by using more keys", [Id, Size div 1024], Store);
+warn_big(_, Store) ->
+    Store.
+
+%% Only in tests, since it reads the whole state.
+warn_transient(#store{id = Id, value = Value} = Store) ->
+    case quorate_server_table:scope() =/= <<>> andalso transient(maps:get(state, Value, [])) of
+        false -> Store;
+        Term -> warn(transient, "quorate: the state of server ~ts contains ~0tp, which is invalid "
+                                "after a restart; leave it out in save/1", [Id, Term], Store)
+    end.
+
+transient(Term) when is_pid(Term); is_port(Term) -> Term;
+transient(Fun) when is_function(Fun) -> erlang:fun_info(Fun, type) =:= {type, local} andalso Fun;
+transient([Head | Tail]) ->
+    case transient(Head) of
+        false -> transient(Tail);
+        Term -> Term
+    end;
+transient(Tuple) when is_tuple(Tuple) -> transient(tuple_to_list(Tuple));
+transient(#{} = Map) -> transient(maps:to_list(Map));
+transient(_) -> false.
+
+warn(Kind, Format, Args, #store{warned = Warned} = Store) ->
+    case lists:member(Kind, Warned) of
+        true ->
+            Store;
+        false ->
+            logger:warning(Format, Args),
+            Store#store{warned = [Kind | Warned]}
+    end.

@@ -1,0 +1,186 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Writes the value and the timers of a server, in the server's process.
+%%
+%% A small value is a plain state, which is fastest. Once the server needs timers, a history or
+%% patches, it gives its sandbox that option, and is the writer of a chain from then on
+%% (quorate_chain_store).
+-module(quorate_server_writer).
+
+-export([new/1, timers/1, has_pins/1, configure/2, delete_history/1, write/4]).
+-export([state/1, write_timers/2]).
+
+-export_type([storage/0]).
+
+-record(storage, {id :: quorate:id(),
+                  epoch :: quorate:epoch(),
+                  chain :: quorate_chain_store:store() | none,
+                  history = #{} :: #{history => quorate:history_limits()}, % of the code
+                  may_repeat :: boolean(), % the sandbox has the option `periodic_timers'
+                  change = #{} :: #{deleted => true},                    % of the next write
+                  may_patch = true :: boolean()}). % false: the cluster or its worker is too old
+
+-opaque storage() :: #storage{}.
+
+-define(MIB, (1024 * 1024)).
+-define(PATCHED_MIN, 16384).
+%% A write is repeated for this long, and one more second for each MiB. The time begins again
+%% while PostgreSQL is unavailable, since a restart could not read the state either.
+-define(WRITE_MS, 10000).
+%% Patches are optional, and must leave time for a plain write.
+-define(ENABLE_PATCHES_MS, (?WRITE_MS div 2)).
+-define(PAUSE_MS, 100).
+-define(OUTAGE_PAUSE_MS, 250).
+
+-spec new(map()) -> storage().
+new(#{id := Id, epoch := Epoch} = Context) ->
+    #storage{id = Id, epoch = Epoch, chain = maps:get(chain, Context, none),
+             may_repeat = is_map_key(periodic_timers, Context)}.
+
+%% @doc Returns the stored value. An isolated server has to decode it first.
+-spec state(map()) -> undefined | {ok, term()}.
+state(#{state := State}) -> State.
+
+-spec timers(storage()) -> quorate_timers:timers().
+timers(#storage{chain = none}) -> #{};
+timers(#storage{chain = Chain}) -> quorate_chain_store:timers(Chain).
+
+-spec has_pins(storage()) -> boolean().
+has_pins(#storage{chain = none}) -> false;
+has_pins(#storage{chain = Chain}) -> quorate_chain_store:has_pins(Chain).
+
+%% @doc The limits of the history in the code apply at once, before the sandbox has them.
+-spec configure(quorate_server_options:options(), storage()) -> storage().
+configure(Options, Storage) ->
+    with_history(Storage#storage{history = maps:with([history], Options)}).
+
+%% @doc The next write drops the earlier versions.
+-spec delete_history(storage()) -> storage().
+delete_history(Storage) -> Storage#storage{change = #{deleted => true}}.
+
+%% @doc `refused': nothing was written. `unknown': the write may still take effect.
+-spec write(term(), Size :: pos_integer(), quorate_timers:timers(), storage()) ->
+          {ok, storage()} | {refused | unknown, Reason :: term()}.
+write(Value, Size, Timers, Storage) ->
+    Until = now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
+    case maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)) of
+        Wanted when map_size(Wanted) =:= 0 ->
+            send({Value, Timers}, Until, Storage);
+        #{patches := true} = Wanted ->
+            case chain(Wanted, now_ms() + ?ENABLE_PATCHES_MS, Storage) of
+                {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
+                {error, _} -> send({Value, Timers}, Until, Storage#storage{may_patch = false})
+            end;
+        Wanted ->
+            case chain(Wanted, Until, Storage) of
+                {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
+                {error, Reason} -> {refused, Reason}
+            end
+    end.
+
+%% @doc Changes only the timers of a value that has some.
+-spec write_timers(quorate_timers:timers(), storage()) ->
+          {ok, storage()} | {refused | unknown, Reason :: term()}.
+write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
+    case quorate_chain_store:put(#{timers => Timers}, Chain) of
+        {ok, Next} -> flush(now_ms() + ?WRITE_MS, Storage#storage{chain = Next});
+        {error, Reason} -> {refused, Reason}
+    end.
+
+%% Internals
+
+now_ms() -> erlang:monotonic_time(millisecond).
+
+left(Until) -> max(1, Until - now_ms()).
+
+at_least(Until) -> max(Until, now_ms() + ?WRITE_MS).
+
+%% Returns the options that the sandbox may lack.
+needs(_, Timers, #storage{chain = none, history = History}) when map_size(Timers) > 0 ->
+    History#{timers => true};
+needs(Size, _, #storage{chain = none, history = History, may_patch = true})
+  when Size >= ?PATCHED_MIN, map_size(History) =:= 0 ->
+    #{patches => true};
+needs(_, _, #storage{chain = none, history = History}) ->
+    History;
+needs(_, Timers, #storage{chain = Chain}) ->
+    case map_size(Timers) =:= 0 orelse quorate_chain_store:has_timers(Chain) of
+        true -> #{};
+        false -> #{timers => true}
+    end.
+
+%% The option keeps the sandbox away from workers that can't read periodic timers.
+needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
+    case MayRepeat orelse not quorate_timers:has_periodic(Timers) of
+        true -> #{};
+        false -> #{periodic_timers => true}
+    end.
+
+chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
+    case quorate_chain_store:load(Id, Epoch, Wanted, left(Until)) of
+        {ok, Chain, Options} ->
+            {ok, with_history(Storage#storage{chain = Chain,
+                                              may_repeat = is_map_key(periodic_timers, Options)})};
+        %% Members of an earlier release.
+        {error, {badarg, {unknown_option, periodic_timers}}} -> {error, unsupported};
+        {error, Reason} -> again(Reason, Until, fun(Next) -> chain(Wanted, Next, Storage) end)
+    end.
+
+with_history(#storage{chain = Chain, history = #{history := _} = History} = Storage)
+  when Chain =/= none ->
+    Storage#storage{chain = quorate_chain_store:configure(History, Chain)};
+with_history(Storage) ->
+    Storage.
+
+send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none} = Storage) ->
+    case plain(Id, Epoch, Value, Until) of
+        {ok, _} ->
+            {ok, Storage#storage{change = #{}}};
+        {error, {badarg, Reason}} ->
+            {refused, Reason};
+        {error, not_owner} -> % the options have changed
+            case chain(#{}, Until, Storage) of
+                {ok, Chained} -> send(Content, at_least(Until), Chained);
+                {error, Reason} -> {unknown, Reason}
+            end;
+        {error, Reason} ->
+            {unknown, Reason}
+    end;
+send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) ->
+    Change = Given#{state => quorate_chain_store:encode(Value), timers => Timers},
+    case quorate_chain_store:put(Change, Chain) of
+        {ok, Next} -> flush(Until, Storage#storage{chain = Next, change = #{}});
+        {error, {badarg, state}} -> {refused, {limit, size}};
+        {error, {badarg, Reason}} -> {refused, Reason}
+    end.
+
+plain(Id, Epoch, Value, Until) ->
+    case quorate_writer:write(Id, Epoch, Value, #{timeout => left(Until)}) of
+        {error, Reason} -> again(Reason, Until, fun(Next) -> plain(Id, Epoch, Value, Next) end);
+        Written -> Written
+    end.
+
+flush(Until, #storage{chain = Chain} = Storage) ->
+    case quorate_chain_store:flush(left(Until), Chain) of
+        {ok, Written} -> {ok, Storage#storage{chain = Written}};
+        {{error, store_unavailable}, Pending} ->
+            flush(outwait(Until), Storage#storage{chain = Pending});
+        {{error, Reason}, _} -> {unknown, Reason}
+    end.
+
+%% The supervisor's request to stop ends the wait; nothing of the write was acknowledged.
+outwait(Until) ->
+    {_, Parent} = process_info(self(), parent),
+    receive
+        {'EXIT', Parent, Reason} -> exit(Reason)
+    after ?OUTAGE_PAUSE_MS -> at_least(Until)
+    end.
+
+again(store_unavailable, Until, Retry) ->
+    Retry(outwait(Until));
+again(Reason, Until, Retry) ->
+    case lists:member(Reason, [timeout, no_quorum, no_member, busy])
+         andalso left(Until) > ?PAUSE_MS of
+        true -> receive after ?PAUSE_MS -> Retry(Until) end;
+        false -> {error, Reason}
+    end.
