@@ -43,7 +43,7 @@ void alert_table_begin(struct alert_table *table,
                        const struct alert_round *round)
 {
     table->round = *round;
-    table->has_news = false;
+    table->has_updates = false;
     for (size_t i = 0; i < table->count; i++) {
         table->list[i].is_seen = false;
     }
@@ -113,9 +113,9 @@ void alert_table_see(struct alert_table *table,
     if (alert->status == ALERT_PENDING && alert->present_ms >= delay_ms) {
         make_due(alert, ALERT_FIRING);
         alert->cluster = table->round.cluster;
-        table->has_news = true;
+        table->has_updates = true;
     } else if (alert->status == ALERT_FIRING && alert->absent_ms > 0) {
-        table->has_news = true;
+        table->has_updates = true;
     }
     alert->finding_count = 1;
     alert->origin = origin;

@@ -60,7 +60,7 @@ struct alert_table {
     size_t count;
     uint64_t dropped; /* findings and undelivered alerts without a place */
     struct alert_round round;
-    bool has_news; /* in this round an alert began to fire, or came back */
+    bool has_updates; /* in this round an alert began to fire, or came back */
 };
 
 const char *alert_status_name(enum alert_status status);

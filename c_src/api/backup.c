@@ -24,7 +24,7 @@ static const struct key {
     {"seq", KEY_NUMBER, AT(seq), INT64_MAX},
     {"copy", KEY_NUMBER, AT(copy), INT64_MAX},
     {"run", KEY_NUMBER, AT(backup.run), UINT64_MAX},
-    {"birth", KEY_NUMBER, AT(backup.birth), INT64_MAX},
+    {"birth", KEY_NUMBER, AT(backup.created_epoch), INT64_MAX},
     {"sandboxes", KEY_NUMBER, AT(backup.sandboxes), INT64_MAX},
     {"copies", KEY_NUMBER, AT(backup.copies), INT64_MAX},
     {"size", KEY_NUMBER, AT(backup.size), INT64_MAX},

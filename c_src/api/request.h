@@ -45,7 +45,7 @@ enum api_topic { API_TOPIC_PARTITION, API_TOPIC_CLUSTERS, API_TOPIC_TRACES };
 /* Arguments of BACKUP_...: see api/backup.h. */
 struct api_backup {
     uint64_t run;
-    uint64_t birth;
+    uint64_t created_epoch;
     uint64_t sandboxes;
     uint64_t copies;
     uint64_t size;

@@ -145,7 +145,8 @@ static bool index_entry(struct manifest *manifest, struct bytes content,
 
     if (!take_entry(content, &entry) ||
         backup_record_decode(entry.record, &record) != 0 ||
-        record.sandbox.status == BACKUP_IMPORTING || record.birth == 0) {
+        record.sandbox.status == BACKUP_IMPORTING ||
+        record.created_epoch == 0) {
         return false;
     }
     ret_place->pack = entry.pack;

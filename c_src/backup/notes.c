@@ -67,7 +67,7 @@ bool notes_is_erased(const struct repository *repository,
     }
     name = erasure_name(repository, record->id,
                         record->kind == BACKUP_COPY ? record->copy.epoch
-                                                    : record->birth);
+                                                    : record->created_epoch);
     at = listing_position(erasures, name.text);
     return at < erasures->count && strncmp(erasures->objects[at].name.text,
                                            name.text, ERASURE_PREFIX_SIZE) == 0;

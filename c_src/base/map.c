@@ -246,16 +246,16 @@ int map_put(struct map *map, struct bytes key, void *value)
 }
 
 /* Backward shift (Knuth, TAOCP 3, 6.4, algorithm R): moves up every later entry
- * of the run whose home is not between the hole and itself. */
+ * of the run whose replica set is not between the hole and itself. */
 static void close_hole(struct map_slot *slots, size_t slot_count, size_t hole)
 {
     size_t mask = slot_count - 1;
 
     for (size_t i = (hole + 1) & mask; slots[i].value != NULL;
          i = (i + 1) & mask) {
-        size_t home = (size_t)slots[i].hash & mask;
+        size_t replica_set = (size_t)slots[i].hash & mask;
 
-        if (((i - home) & mask) >= ((i - hole) & mask)) {
+        if (((i - replica_set) & mask) >= ((i - hole) & mask)) {
             slots[hole] = slots[i];
             hole = i;
         }

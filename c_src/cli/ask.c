@@ -4,7 +4,7 @@
  *   dial ──up──▶ {'$gen_call', {Self, Tag}, {Module, Function, Args}}
  *                          ◀── {Tag, Result}
  *
- * and one deadline for all of it, or, if they go on and on, for each. */
+ * and one deadline for all of it, or, if they continue and on, for each. */
 #include "cli/ask.h"
 
 #include "base/ensure.h"

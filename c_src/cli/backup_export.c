@@ -46,7 +46,7 @@ static int ask_page(struct member_session *session, enum backup_kind kind,
     int rv;
 
     if (kind == BACKUP_COPY) {
-        session_put_number(call, "copy", last->record.birth);
+        session_put_number(call, "copy", last->record.created_epoch);
     } else {
         session_put_binary(call, "after", last->record.id);
     }
@@ -129,7 +129,7 @@ static int ask_state(struct member_session *session,
     }
     session_put_binary(call, "id", record->id);
     session_put_number(call, record->kind == BACKUP_COPY ? "copy" : "birth",
-                       record->birth);
+                       record->created_epoch);
     session_put_number(call, "epoch", known.epoch);
     session_put_number(call, "seq", known.seq);
     session_put_bool(call, "seal", exporter->seals);

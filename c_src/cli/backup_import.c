@@ -28,7 +28,7 @@ const struct manifest_place *import_find(const struct import *import,
     uint8_t number[8];
 
     for (size_t i = 0; i < sizeof(number); i++) {
-        number[i] = (uint8_t)(record->birth >> (56 - 8 * i));
+        number[i] = (uint8_t)(record->created_epoch >> (56 - 8 * i));
     }
     return record->kind == BACKUP_COPY
                ? map_get(&import->places[1], bytes_of(number, sizeof(number)))
@@ -214,7 +214,7 @@ static int compare(void *arg, const struct listed_record *listed)
     int rv;
 
     if (progress != NULL && *progress != IMPORT_LEFT_OUT &&
-        (is_copy || (record->birth >= comparison->since &&
+        (is_copy || (record->created_epoch >= comparison->since &&
                      import->job->options->local.no_timers == 0))) {
         if (!is_copy && record->sandbox.status != BACKUP_IMPORTING) {
             *progress = IMPORT_DONE;
@@ -228,7 +228,7 @@ static int compare(void *arg, const struct listed_record *listed)
                                    "stop_sandbox", 1);
     etf_put_binary(call, record->id);
     if (is_copy) {
-        etf_put_u64(call, record->birth);
+        etf_put_u64(call, record->created_epoch);
     }
     rv = session_send(comparison->session, 0);
     /* If a removal fails, the cluster refuses the end of the restore. */

@@ -22,7 +22,7 @@ struct transfer {
     struct backup_record record;
     struct buf state;
     uint8_t *progress;
-    bool has_birth; /* the record has that of the target */
+    bool has_created_epoch; /* the record has that of the target */
 };
 
 struct pipeline {
@@ -33,7 +33,7 @@ struct pipeline {
     size_t free_count;
     size_t size; /* of their states */
     uint64_t done;
-    uint64_t birth; /* of the last entry that was created */
+    uint64_t created_epoch; /* of the last entry that was created */
     struct buf record;
 };
 
@@ -61,7 +61,7 @@ static int send_record(struct pipeline *pipeline,
     int rv;
 
     transfer->record = *record;
-    transfer->has_birth = false;
+    transfer->has_created_epoch = false;
     transfer->progress = progress;
     buf_clear(&transfer->state);
     buf_put_bytes(&transfer->state, state);
@@ -90,7 +90,7 @@ static int send_state(struct pipeline *pipeline, uint32_t position)
     struct bytes state = buf_bytes(&transfer->state);
     enum etf_type type;
 
-    transfer->has_birth = true;
+    transfer->has_created_epoch = true;
     transfer->record.sandbox.spec = bytes_of(NULL, 0);
     transfer->record.sandbox.options = bytes_of(NULL, 0);
     if (etf_type_of(state, &type) == 0) {
@@ -136,10 +136,10 @@ static int take_answer(struct pipeline *pipeline)
     }
     transfer = &pipeline->transfers[answer.user];
     reader = etf_reader_of(answer.term);
-    if (!transfer->has_birth && etf_read_tuple_of(&reader, 2) == 0 &&
+    if (!transfer->has_created_epoch && etf_read_tuple_of(&reader, 2) == 0 &&
         etf_take_atom(&reader, "ok") &&
-        etf_read_u64(&reader, &transfer->record.birth) == 0) {
-        pipeline->birth = transfer->record.birth;
+        etf_read_u64(&reader, &transfer->record.created_epoch) == 0) {
+        pipeline->created_epoch = transfer->record.created_epoch;
         return send_state(pipeline, (uint32_t)answer.user);
     }
     pipeline->size -= transfer->state.size;
@@ -147,7 +147,7 @@ static int take_answer(struct pipeline *pipeline)
     if (transfer->state.capacity > KEPT_SIZE_MAX) {
         buf_close(&transfer->state);
     }
-    if (!transfer->has_birth || !etf_take_atom(&reader, "ok")) {
+    if (!transfer->has_created_epoch || !etf_take_atom(&reader, "ok")) {
         return tell_refusal(pipeline, transfer, &answer);
     }
     pipeline->done++;
@@ -256,7 +256,7 @@ int transfer_copy(struct import *import, const struct backup_record *copy,
     }
     rv = send_record(pipeline, copy, state, &progress);
     rv = rv != 0 ? rv : drain(pipeline);
-    *ret_number = pipeline->birth;
+    *ret_number = pipeline->created_epoch;
     pipeline_free(pipeline);
     return rv;
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * `quorate rebalance`: shows which sandboxes would move for an even load, moves
+ * `quorate rebalance`: shows which sandboxes would move for rebalancing, moves
  * them, or pauses all such moves. */
 #include "api/request.h"
 #include "base/err.h"

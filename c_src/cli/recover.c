@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate recover`: makes a remaining voter a new cluster after most voters
- * were lost for good. */
+ * were lost permanently. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"

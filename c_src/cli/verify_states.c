@@ -112,12 +112,12 @@ static int check_sandbox(struct stores *stores, const struct sandbox *sandbox,
     uint64_t cluster = stores->newest->descriptor.cluster;
     struct proof_replicas replicas = {.cluster = cluster,
                                       .id = sandbox->id,
-                                      .birth = sandbox->birth,
+                                      .created_epoch = sandbox->created_epoch,
                                       .count = sandbox->replica_count};
     struct proof_version wanted;
 
     if (database_is_among(sandbox->replicas, sandbox->replica_count) ||
-        !proof_acknowledged(proof, cluster, sandbox->id, sandbox->birth,
+        !proof_acknowledged(proof, cluster, sandbox->id, sandbox->created_epoch,
                             &wanted)) {
         return 0;
     }

@@ -233,9 +233,9 @@ static void take_row(struct reach *reach, struct reach_peer *peer,
                      uint64_t now_ms)
 {
     uint64_t said_ms = now_ms - (row->age_ms < now_ms ? row->age_ms : now_ms);
-    bool is_news = row->heard != peer->row.heard ||
-                   row->arriving != peer->row.arriving ||
-                   !is_fresh(reach, peer, now_ms);
+    bool is_update = row->heard != peer->row.heard ||
+                     row->arriving != peer->row.arriving ||
+                     !is_fresh(reach, peer, now_ms);
 
     if (peer->id == reach->self || row->number == 0 ||
         row->age_ms >= REACH_ROW_MS ||
@@ -244,7 +244,7 @@ static void take_row(struct reach *reach, struct reach_peer *peer,
     }
     peer->row = *row;
     peer->row_ms = said_ms;
-    reach->is_due |= is_news;
+    reach->is_due |= is_update;
 }
 
 static void note_probe(struct reach *reach, struct reach_peer *peer,

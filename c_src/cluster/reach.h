@@ -9,7 +9,7 @@
  *   q3 says        .  x  x         forgotten (REACH_ROW_MS)
  *
  * Two members reach one another if one of them hears the other. One direction
- * is enough: if TCP loses one direction for good, nothing new arrives in the
+ * is enough: if TCP loses one direction permanently, nothing new arrives in the
  * other one either, while packets that are lost by chance delay only one
  * direction. So a packet that is lost three times is not a partition.
  *

@@ -80,7 +80,7 @@ struct worker *apply_leased_worker(struct apply *apply);
 
 /* command_sandboxes.c */
 /* Lets a sandbox that has failed, waits after a failure, or sleeps start as
- * soon as a worker has room. */
+ * soon as a worker has capacity. */
 void apply_try_again(struct apply *apply, struct sandbox *sandbox);
 
 /* Returns whether a reason is {quorate_halt, Why}, since version 4: a budget or
@@ -152,10 +152,10 @@ void troubles_attached(struct apply *apply, const struct worker *worker,
 /* Ends the backoff and the quarantine. */
 void troubles_retry(struct apply *apply, struct sandbox *sandbox);
 
-/* command_homes.c */
+/* command_replica_sets.c */
 /* RECOVER: makes the remaining member the only replica of a state. ERR_NOMEM;
  * ERR_NOT_FOUND: the state is lost. */
-int apply_recover_home(struct apply *apply, struct bytes key) MUST_USE;
+int apply_recover_replica_set(struct apply *apply, struct bytes key) MUST_USE;
 
 /* command_names.c */
 void apply_remove_name(struct apply *apply, struct registered_name *name);
@@ -228,8 +228,8 @@ void apply_emit_members(struct apply *apply);
 void apply_emit_raised(struct apply *apply);
 void apply_emit_cluster(struct apply *apply, enum command_event_type type,
                         uint64_t cluster);
-void apply_emit_home(struct apply *apply, enum command_event_type type,
-                     const uint64_t *left, size_t left_count);
+void apply_emit_replica_set(struct apply *apply, enum command_event_type type,
+                            const uint64_t *left, size_t left_count);
 void apply_emit_woken(struct apply *apply, struct sandbox *sandbox);
 /* Reports a sandbox that its owner gave back. */
 void apply_emit_returned(struct apply *apply, struct sandbox *sandbox,

@@ -28,7 +28,7 @@ struct backup_record backup_record_of_sandbox(const struct registry *registry,
 {
     struct backup_record record = {
         .kind = BACKUP_SANDBOX,
-        .birth = sandbox->birth,
+        .created_epoch = sandbox->created_epoch,
         .id = sandbox->id,
         .sandbox = {.spec = sandbox->spec,
                     .options = sandbox->options,
@@ -57,7 +57,7 @@ struct backup_record backup_record_of_copy(const struct copy *copy)
 {
     return (struct backup_record){
         .kind = BACKUP_COPY,
-        .birth = copy->number,
+        .created_epoch = copy->number,
         .id = copy->id,
         .copy = {.epoch = copy->epoch,
                  .time_s = copy->time_s,
@@ -70,7 +70,7 @@ struct backup_record backup_record_of_copy(const struct copy *copy)
 void backup_record_encode(struct buf *out, const struct backup_record *record)
 {
     buf_put_u8(out, (uint8_t)record->kind);
-    buf_put_u64(out, record->birth);
+    buf_put_u64(out, record->created_epoch);
     buf_put_block(out, record->id);
     if (record->kind == BACKUP_COPY) {
         buf_put_u64(out, record->copy.epoch);
@@ -133,12 +133,12 @@ int backup_record_decode(struct bytes bytes, struct backup_record *ret_record)
     struct backup_record record = {.kind = (enum backup_kind)kind};
     bool is_valid;
 
-    record.birth = take_u64(&fields);
+    record.created_epoch = take_u64(&fields);
     record.id = take_block(&fields, 1, REGISTRY_ID_SIZE_MAX);
     is_valid = kind == BACKUP_SANDBOX
                    ? take_sandbox(&fields, &record)
                    : kind == BACKUP_COPY && take_copy(&fields, &record);
-    if (!is_valid || !fields_end(&fields) || record.birth > INT64_MAX ||
+    if (!is_valid || !fields_end(&fields) || record.created_epoch > INT64_MAX ||
         registry_id_is_reserved(record.id)) {
         return ERR_MALFORMED;
     }

@@ -34,7 +34,7 @@ enum backup_status {
 /* Bytes are borrowed; terms are raw. */
 struct backup_record {
     enum backup_kind kind;
-    uint64_t birth; /* of a copy: its number */
+    uint64_t created_epoch; /* of a copy: its number */
     struct bytes id;
     struct {
         struct bytes spec;
@@ -68,8 +68,8 @@ void backup_record_encode(struct buf *out, const struct backup_record *record);
 int backup_record_decode(struct bytes bytes,
                          struct backup_record *ret_record) MUST_USE;
 
-/* Returns the beginning of a valid record, which identifies it: kind, birth and
- * id. */
+/* Returns the beginning of a valid record, which identifies it: kind, creation
+ * epoch and id. */
 struct bytes backup_record_key(struct bytes record);
 
 /* Returns the term `importing`: the reason of the failed status that a sandbox

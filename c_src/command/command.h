@@ -84,7 +84,7 @@ struct command {
         struct command_report report;
         struct command_name name;
         struct command_copy copy;
-        struct command_home home;
+        struct command_replica_set replica_set;
         struct command_takeover takeover;
         struct command_member member;
         struct command_cluster cluster;
@@ -157,7 +157,7 @@ enum command_event_type {
                                 doesn't any more */
     EVENT_IMPORTED, /* sandbox: a restore has added it, so far without state */
     EVENT_CLUSTER_STOPPED, /* for a final backup */
-    EVENT_MOVING,          /* key: its state is to get another home */
+    EVENT_MOVING,          /* key: its state is to get another replica set */
     EVENT_MOVED,           /* key: its state has got it */
 };
 
@@ -176,7 +176,7 @@ struct command_event {
     uint64_t lease;               /* LEASE_ENDED: its id */
     bool is_returned;             /* UNPLACED: its owner gave it back */
     bool is_woken;                /* UNPLACED: it has slept */
-    struct bytes key;             /* MOVING MOVED: of the state: homes.h */
+    struct bytes key; /* MOVING MOVED: of the state: replica_sets.h */
     /* MOVING MOVED: the members that don't have to store it any more. */
     const uint64_t *left;
     size_t left_count;
@@ -302,7 +302,8 @@ static inline bool command_may_create(const struct command_machine *machine)
 /* Returns whether epochs begin at the first index still. Users have epochs in
  * their databases, to refuse former owners. After all disks were lost, a new
  * cluster would grant smaller ones, and be refused. So it begins at the time of
- * its birth: seconds since 1970 * 2^20, more than a cluster can grant. */
+ * its created_epoch: seconds since 1970 * 2^20, more than a cluster can grant.
+ */
 static inline bool command_may_begin(const struct command_machine *machine)
 {
     return machine->epoch_base == 0 && machine->registry.sandboxes.count == 0 &&
@@ -318,8 +319,9 @@ static inline bool command_is_new(const struct command_machine *machine)
            registry->workers.count == 0 && registry->sandboxes.count == 0;
 }
 
-/* Returns whether every ownership of this id up to `epoch` has ended for good,
- * by the applied log: the sandbox was removed, or created again. */
+/* Returns whether every ownership of this id up to `epoch` has ended
+ * permanently, by the applied log: the sandbox was removed, or created again.
+ */
 bool command_is_epoch_over(const struct command_machine *machine,
                            struct bytes id, uint64_t epoch);
 

@@ -100,8 +100,8 @@ void apply_emit_raised(struct apply *apply)
     emit(apply, &(struct command_event){.type = EVENT_VERSION_RAISED});
 }
 
-void apply_emit_home(struct apply *apply, enum command_event_type type,
-                     const uint64_t *left, size_t left_count)
+void apply_emit_replica_set(struct apply *apply, enum command_event_type type,
+                            const uint64_t *left, size_t left_count)
 {
     emit(apply, &(struct command_event){.type = type,
                                         .key = apply->command->id,
@@ -236,7 +236,7 @@ bool command_is_epoch_over(const struct command_machine *machine,
     const struct sandbox *sandbox = registry_sandbox(&machine->registry, id);
 
     if (sandbox != NULL) {
-        return epoch < sandbox->birth;
+        return epoch < sandbox->created_epoch;
     }
     /* The key of a conflict copy, whose number is not an epoch. */
     if (registry_id_is_reserved(id)) {

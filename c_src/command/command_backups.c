@@ -2,9 +2,8 @@
  * Final backups and restores (registry/backups.h; the rules for epochs are
  * checked by test/models/backup.py).
  *
- *   IMPORT ──> {failed, importing} ── its state is written ──IMPORTED──> the
- *                   └─ IMPORT again: a new birth            status in the
- * backup
+ *   IMPORT ──> {failed, importing} ──state written, IMPORTED──> status in the
+ *                   └─ IMPORT again: a new creation epoch       backup
  *
  * So no sandbox starts without its state, and a write of an interrupted restore
  * can't reach a later one. */
@@ -211,7 +210,7 @@ static bool is_complete(const struct apply *apply)
 
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {
         if (backup_is_importing(sandbox) ||
-            sandbox->birth < apply->machine->backups.since) {
+            sandbox->created_epoch < apply->machine->backups.since) {
             return false;
         }
     }
@@ -263,8 +262,8 @@ int apply_import_copy(struct apply *apply, const struct backup_record *record)
 {
     const struct command *command = apply->command;
     struct registry *registry = &apply->machine->registry;
-    struct copy *copy = registry_copy(registry, record->birth);
-    struct copy values = {.number = record->birth,
+    struct copy *copy = registry_copy(registry, record->created_epoch);
+    struct copy values = {.number = record->created_epoch,
                           .epoch = record->copy.epoch,
                           .time_s = record->copy.time_s,
                           .size = record->copy.size,
@@ -309,7 +308,7 @@ static int import_sandbox(struct apply *apply,
     const struct sandbox values = {.id = record->id,
                                    .spec = record->sandbox.spec,
                                    .options = record->sandbox.options,
-                                   .birth = apply->index,
+                                   .created_epoch = apply->index,
                                    .epoch = apply->index,
                                    .need = record->sandbox.need,
                                    .priority = record->sandbox.priority,
@@ -410,7 +409,7 @@ int apply_set_alarm(struct apply *apply)
     return at_ms == 0 ? 0 : registry_set_alarm(registry, sandbox, at_ms);
 }
 
-/* The record has the birth that IMPORT gave. */
+/* The record has the creation epoch that IMPORT gave. */
 int apply_imported(struct apply *apply)
 {
     struct registry *registry = &apply->machine->registry;
@@ -425,7 +424,7 @@ int apply_imported(struct apply *apply)
         record.sandbox.status == BACKUP_IMPORTING) {
         return ERR_BADARG;
     }
-    if (sandbox == NULL || sandbox->birth != record.birth) {
+    if (sandbox == NULL || sandbox->created_epoch != record.created_epoch) {
         return ERR_NOT_FOUND;
     }
     apply->result->sandbox = sandbox;

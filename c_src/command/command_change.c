@@ -11,11 +11,11 @@
 #include "command/apply.h"
 #include "etf/writer.h"
 #include "registry/custom.h"
-#include "registry/homes.h"
 #include "registry/isolation.h"
 #include "registry/options.h"
 #include "registry/policy.h"
 #include "registry/relocations.h"
+#include "registry/replica_sets.h"
 #include "registry/tables.h"
 #include "registry/troubles.h"
 
@@ -76,7 +76,8 @@ static int exclude_plain_writes(struct apply *apply,
         sandbox->status == SANDBOX_SLEEPING) {
         return 0;
     }
-    if (apply->index <= sandbox->birth || apply->index <= sandbox->home) {
+    if (apply->index <= sandbox->created_epoch ||
+        apply->index <= sandbox->replica_set) {
         return ERR_BUSY; /* as in apply_move() */
     }
     return registry_begin_move(&apply->machine->registry, sandbox->id,

@@ -236,7 +236,7 @@ int apply_recover_copies(struct apply *apply)
         int rv;
 
         next = link->next;
-        rv = apply_recover_home(apply, registry_key_of_copy(copy));
+        rv = apply_recover_replica_set(apply, registry_key_of_copy(copy));
         if (rv == ERR_NOMEM) {
             return rv;
         }

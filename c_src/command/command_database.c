@@ -118,7 +118,7 @@ int apply_adopt_begin(struct apply *apply)
     return 0;
 }
 
-/* A sandbox keeps its birth, so that its row counts as it is. */
+/* A sandbox keeps its creation epoch, so that its row counts as it is. */
 static int adopt_sandbox(struct apply *apply,
                          const struct backup_record *record)
 {
@@ -127,9 +127,9 @@ static int adopt_sandbox(struct apply *apply,
     const struct sandbox values = {.id = record->id,
                                    .spec = record->sandbox.spec,
                                    .options = record->sandbox.options,
-                                   .birth = record->birth,
+                                   .created_epoch = record->created_epoch,
                                    .epoch = apply->index,
-                                   .home = apply->index,
+                                   .replica_set = apply->index,
                                    .need = record->sandbox.need,
                                    .priority = record->sandbox.priority,
                                    .has_run = record->sandbox.has_run,
@@ -140,7 +140,8 @@ static int adopt_sandbox(struct apply *apply,
     if (sandbox != NULL) {
         return 0;
     }
-    if (record->birth == 0 || record->birth >= apply->machine->backups.since ||
+    if (record->created_epoch == 0 ||
+        record->created_epoch >= apply->machine->backups.since ||
         record->sandbox.status == BACKUP_IMPORTING) {
         return ERR_BADARG;
     }
@@ -175,13 +176,14 @@ int apply_adopt(struct apply *apply)
     if (record.kind == BACKUP_SANDBOX) {
         return adopt_sandbox(apply, &record);
     }
-    if (registry_copy(&apply->machine->registry, record.birth) != NULL) {
+    if (registry_copy(&apply->machine->registry, record.created_epoch) !=
+        NULL) {
         return 0;
     }
     rv = apply_import_copy(apply, &record);
     if (rv == 0) {
-        registry_copy(&apply->machine->registry, record.birth)->home =
-            apply->index;
+        registry_copy(&apply->machine->registry, record.created_epoch)
+            ->replica_set = apply->index;
     }
     return rv;
 }

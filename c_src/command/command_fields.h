@@ -90,8 +90,8 @@ struct field {
 #define OUTCOME BYTES(copy.outcome, 0, REGISTRY_REASON_SIZE_MAX)
 #define HOW     U8(copy.how, COPY_TAKE, COPY_RESOLVE)
 
-#define BIRTH U64(home.birth, 0, UINT64_MAX)
-#define HOME  U64(home.number, 0, UINT64_MAX)
+#define BIRTH U64(replica_set.created_epoch, 0, UINT64_MAX)
+#define HOME  U64(replica_set.number, 0, UINT64_MAX)
 #define TAKEOVER                                   \
     U64(takeover.from, 1, DATABASE_REPLICA - 1),   \
         U64(takeover.to, 1, DATABASE_REPLICA - 1), \

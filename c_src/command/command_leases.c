@@ -9,7 +9,7 @@
  * A lease ends when it is given back, expires, or a member on the worker's host
  * knows that its process is gone (RELEASE). Another run with the same name
  * proves nothing: it may be on another host, while the first run is cut off and
- * goes on until its lease ends. In cluster version 1 it ended the lease
+ * continues until its lease ends. In cluster version 1 it ended the lease
  * nevertheless, and logs of that version are applied by that rule.
  *
  * A worker without a lease is remembered, so that a run that has ended can't

@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
-#include "registry/homes.h"
+#include "registry/replica_sets.h"
 #include "registry/tables.h"
 
 /* --- The target -------------------------------------------------------------
@@ -161,7 +161,7 @@ static int add_sandbox(struct apply *apply,
     const struct sandbox values = {.id = received->copy.id,
                                    .spec = received->spec,
                                    .options = received->options,
-                                   .birth = apply->index,
+                                   .created_epoch = apply->index,
                                    .epoch = apply->index,
                                    .need = received->need,
                                    .priority = received->priority,
@@ -408,12 +408,13 @@ static bool is_for_leaver(const struct apply *apply)
 static bool continues_move(const struct apply *apply)
 {
     const struct command *command = apply->command;
-    struct home home;
+    struct replica_set replica_set;
 
     return (command->type == COMMAND_MOVE || command->type == COMMAND_MOVED) &&
            apply_has_version(apply, COMMAND_VERSION_4) &&
-           registry_find_home(&apply->machine->registry, command->id, &home) &&
-           home.next != NULL;
+           registry_find_replica_set(&apply->machine->registry, command->id,
+                                     &replica_set) &&
+           replica_set.next != NULL;
 }
 
 bool apply_is_allowed(const struct apply *apply)

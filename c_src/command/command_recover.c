@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Recovery after the loss of a majority: one member goes on alone. It doesn't
+ * Recovery after the loss of a majority: one member continues alone. It doesn't
  * know all grants of the others, so all earlier grants become void, and later
  * epochs are greater than any of them.
  *
@@ -39,7 +39,7 @@ static struct worker *find_leased(const struct registry *registry)
 static int adopt(struct apply *apply, struct sandbox *sandbox)
 {
     struct registry *registry = &apply->machine->registry;
-    int rv = apply_recover_home(apply, sandbox->id);
+    int rv = apply_recover_replica_set(apply, sandbox->id);
 
     /* The remaining replica may have other timers than the alarm says. */
     if (sandbox->status == SANDBOX_SLEEPING &&

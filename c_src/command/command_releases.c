@@ -338,7 +338,7 @@ bool apply_keeps_ended(const struct apply *apply, const struct sandbox *sandbox)
         releases_deployment(&apply->machine->registry, sandbox->deployment);
 
     return deployment != NULL && deployment->phase != DEPLOYMENT_FINISHED &&
-           (sandbox->birth <= deployment->number ||
+           (sandbox->created_epoch <= deployment->number ||
             deployment->number < apply->machine->backups.since) &&
            !is_removed_server(apply->command->report.reason);
 }

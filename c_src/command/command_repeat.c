@@ -10,7 +10,7 @@ static struct sandbox *claimed(const struct session_outcome *outcome,
                                struct sandbox *sandbox)
 {
     if (sandbox != NULL && outcome->rv == 0 &&
-        sandbox->birth != outcome->index) {
+        sandbox->created_epoch != outcome->index) {
         return NULL;
     }
     return sandbox;

@@ -33,7 +33,7 @@ static void remove_sandbox(struct apply *apply, struct sandbox *sandbox)
 
     apply_end_grant(apply, sandbox->epoch);
     if (sandbox->next != NULL) {
-        /* Its number would be above the birth of a successor. */
+        /* Its number would be above the creation epoch of a successor. */
         apply_end_grant(apply, sandbox->next->number);
     }
     apply_forget_restore(apply, sandbox);
@@ -110,7 +110,7 @@ int apply_claim(struct apply *apply)
     struct sandbox values = {.id = command->id,
                              .spec = command->sandbox.spec,
                              .options = command->sandbox.options,
-                             .birth = apply->index,
+                             .created_epoch = apply->index,
                              .epoch = apply->index,
                              .need = command->sandbox.need,
                              .priority = command->sandbox.priority,
@@ -250,7 +250,7 @@ static bool has_run(const struct apply *apply, const struct sandbox *sandbox)
 {
     return apply_has_version(apply, COMMAND_VERSION_2) &&
            (sandbox->has_run ||
-            (sandbox->birth <= apply->machine->raised_epoch &&
+            (sandbox->created_epoch <= apply->machine->raised_epoch &&
              !sandbox->never_ran));
 }
 
@@ -260,7 +260,7 @@ static void note_first_start(const struct apply *apply, struct sandbox *sandbox)
 {
     sandbox->never_ran |= apply_has_version(apply, COMMAND_VERSION_2) &&
                           sandbox->status == SANDBOX_STARTING &&
-                          sandbox->epoch == sandbox->birth;
+                          sandbox->epoch == sandbox->created_epoch;
 }
 
 bool apply_is_halt(const struct apply *apply, struct bytes reason)

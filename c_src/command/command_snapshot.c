@@ -163,8 +163,8 @@ static void put_worker_number(struct buf *bytes, const struct worker *worker)
     buf_put_u32(bytes, worker == NULL ? 0 : worker->snapshot_number);
 }
 
-static void put_home(struct command_snapshot *snapshot, uint64_t number,
-                     const struct next_home *next)
+static void put_replica_set(struct command_snapshot *snapshot, uint64_t number,
+                            const struct next_set *next)
 {
     struct buf *bytes = &snapshot->bytes;
 
@@ -207,7 +207,7 @@ static void put_sandbox(struct command_snapshot *snapshot,
     buf_put_block(bytes, sandbox->pid);
     buf_put_block(bytes, sandbox->reason);
     put_worker_number(bytes, sandbox->worker);
-    buf_put_u64(bytes, sandbox->birth);
+    buf_put_u64(bytes, sandbox->created_epoch);
     buf_put_u64(bytes, sandbox->epoch);
     buf_put_u64(bytes, sandbox->ring_order);
     buf_put_u32(bytes, sandbox->need.cpu);
@@ -229,7 +229,7 @@ static void put_sandbox(struct command_snapshot *snapshot,
                       (sandbox->has_changed ? SNAPSHOT_CHANGED : 0) |
                       (sandbox->falls_asleep ? SNAPSHOT_FALLS_ASLEEP : 0)));
     }
-    put_home(snapshot, sandbox->home, sandbox->next);
+    put_replica_set(snapshot, sandbox->replica_set, sandbox->next);
     put_relocation(snapshot, sandbox);
     put_extras(snapshot, sandbox_extras, sandbox);
     close_record(snapshot, start);
@@ -333,7 +333,7 @@ static void put_copy(struct command_snapshot *snapshot, const struct copy *copy)
     if (snapshot->version >= SNAPSHOT_STATE_VERSION_3) {
         buf_put_u8(bytes, (uint8_t)copy->kind);
     }
-    put_home(snapshot, copy->home, copy->next);
+    put_replica_set(snapshot, copy->replica_set, copy->next);
     close_record(snapshot, start);
 }
 

@@ -6,8 +6,8 @@
  *
  * An item that is about to change is encoded first (registry/iterator.h), so
  * applying commands adds to the bytes as well. The caller must take them: once
- * more than `size_max` bytes wait, the snapshot fails, and the machine goes on
- * without it.
+ * more than `size_max` bytes wait, the snapshot fails, and the machine
+ * continues without it.
  *
  * The format is in snapshot_record.h; snapshot_load.h reads it. */
 #ifndef QUORATE_COMMAND_COMMAND_SNAPSHOT_H

@@ -64,9 +64,9 @@ struct command_copy {
 };
 
 /* MOVE MOVED: the replica set of a state. */
-struct command_home {
-    uint64_t birth;  /* MOVE: of the sandbox, or the copy's number */
-    uint64_t number; /* MOVED: of the next replica set */
+struct command_replica_set {
+    uint64_t created_epoch; /* MOVE: of the sandbox, or the copy's number */
+    uint64_t number;        /* MOVED: of the next replica set */
 };
 
 /* TAKE_OVER */

@@ -123,7 +123,7 @@
     ROW(PIN, 47, 3, pin, (ID, PINNED), SANDBOX, CHANGES)                       \
     /* Some options of a sandbox change; its specification doesn't. */         \
     ROW(CHANGE, 48, 3, change, (ID, SPEC), SANDBOX, CHANGES)                   \
-    /* Until then no sandbox moves for an even load. */                        \
+    /* Until then no sandbox moves for rebalancing. */                         \
     ROW(PAUSE, 49, 3, pause, (PAUSED_UNTIL), NOTHING, CHANGES)                 \
     /* A sandbox is to end, and to keep its state until somebody wakes it. */  \
     ROW(SLEEP, 50, 3, sleep, (ID, EPOCH), SANDBOX, CHANGES)                    \

@@ -11,7 +11,8 @@ _Static_assert((int)TAKEOVER_LEAVERS_MAX > (int)DIRECTORY_MAX,
 static int begin(struct apply *apply)
 {
     const struct command_takeover *command = &apply->command->takeover;
-    const struct homes *homes = &apply->machine->registry.homes;
+    const struct replica_sets *replica_sets =
+        &apply->machine->registry.replica_sets;
     struct takeover *takeover = &apply->machine->takeover;
 
     if (command->from == command->to || command->from == takeover->cancelled ||
@@ -23,9 +24,9 @@ static int begin(struct apply *apply)
     }
     /* The successor copies no state that it stores. If such a state moved away
      * from it, FINISH would give it back without a copy. */
-    for (uint32_t i = 0; i < homes->count; i++) {
-        if (homes->sets[i].moving > 0 &&
-            home_set_has(&homes->sets[i], command->to)) {
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        if (replica_sets->sets[i].moving > 0 &&
+            replica_group_has(&replica_sets->sets[i], command->to)) {
             return ERR_BUSY;
         }
     }
@@ -37,10 +38,12 @@ static int begin(struct apply *apply)
 }
 
 /* States that are moving, or have moved since BEGIN, keep their replicas. */
-static bool is_copied(const struct takeover *takeover, struct home home)
+static bool is_copied(const struct takeover *takeover,
+                      struct replica_set replica_set)
 {
-    return home.next == NULL && home.number < takeover->number &&
-           home_has(&home, takeover->from) && !home_has(&home, takeover->to);
+    return replica_set.next == NULL && replica_set.number < takeover->number &&
+           replica_set_has(&replica_set, takeover->from) &&
+           !replica_set_has(&replica_set, takeover->to);
 }
 
 static void remember_leaver(struct command_machine *machine)
@@ -65,7 +68,7 @@ static int finish(struct apply *apply)
     takeover->is_finishing = true;
     while ((sandbox = map_next(&registry->sandboxes, &takeover->position)) !=
            NULL) {
-        if (is_copied(takeover, registry_home_of(sandbox)) &&
+        if (is_copied(takeover, registry_replica_set_of(sandbox)) &&
             registry_replace_replica(registry, sandbox, takeover->from,
                                      takeover->to) != 0) {
             return ERR_NOMEM;
@@ -78,9 +81,10 @@ static int finish(struct apply *apply)
     LIST_FOREACH (link, &registry->copies) {
         struct copy *copy = LIST_ENTRY(link, struct copy, link);
 
-        if (is_copied(takeover, registry_home_of_copy(copy)) &&
-            homes_replace(&registry->homes, registry_home_of_copy(copy),
-                          takeover->from, takeover->to) != 0) {
+        if (is_copied(takeover, registry_replica_set_of_copy(copy)) &&
+            replica_sets_replace(&registry->replica_sets,
+                                 registry_replica_set_of_copy(copy),
+                                 takeover->from, takeover->to) != 0) {
             return ERR_NOMEM;
         }
     }

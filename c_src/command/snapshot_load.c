@@ -6,11 +6,11 @@
 #include "base/mem.h"
 #include "command/config_record.h"
 #include "command/merges_record.h"
-#include "command/restore_home.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
 #include "command/snapshot_fields.h"
 #include "command/snapshot_load_copies.h"
+#include "command/snapshot_load_replicas.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
 #include "registry/relocations.h"
@@ -245,7 +245,8 @@ static struct worker *take_owner(struct snapshot_load *load,
 static bool sandbox_is_valid(const struct snapshot_load *load,
                              const struct sandbox *sandbox)
 {
-    return sandbox->birth > 0 && sandbox->birth <= sandbox->epoch &&
+    return sandbox->created_epoch > 0 &&
+           sandbox->created_epoch <= sandbox->epoch &&
            sandbox->epoch <= last_epoch(load) &&
            sandbox->status <=
                (has_version_3(load) ? SANDBOX_SLEEPING : SANDBOX_FAILED) &&
@@ -291,7 +292,7 @@ static int load_relocation(struct snapshot_load *load,
 static int load_sandbox(struct snapshot_load *load, struct fields *fields)
 {
     uint64_t replicas[REGISTRY_REPLICAS_MAX] = {0};
-    struct restored_home home = {0};
+    struct loaded_set replica_set = {0};
     struct worker *target = NULL;
     bool is_moving = false;
     struct bytes extras;
@@ -306,7 +307,7 @@ static int load_sandbox(struct snapshot_load *load, struct fields *fields)
     values.pid = take_block(fields, 0, REGISTRY_PID_SIZE_MAX);
     values.reason = take_block(fields, 0, REGISTRY_REASON_SIZE_MAX);
     values.worker = take_owner(load, fields);
-    values.birth = take_u64(fields);
+    values.created_epoch = take_u64(fields);
     values.epoch = take_u64(fields);
     values.ring_order = take_u64(fields);
     values.need.cpu = take_u32(fields);
@@ -330,8 +331,9 @@ static int load_sandbox(struct snapshot_load *load, struct fields *fields)
     values.has_changed = (past & SNAPSHOT_CHANGED) != 0;
     values.falls_asleep = (past & SNAPSHOT_FALLS_ASLEEP) != 0;
     if (has_version_3(load)) {
-        take_home(fields, values.birth, last_epoch(load), &home);
-        values.home = home.number;
+        take_replica_set(fields, values.created_epoch, last_epoch(load),
+                         &replica_set);
+        values.replica_set = replica_set.number;
         is_moving = take_u8(fields) != 0;
         target = take_owner(load, fields);
     }
@@ -350,7 +352,8 @@ static int load_sandbox(struct snapshot_load *load, struct fields *fields)
         rv = extras_take(load->machine, extras, sandbox_extras,
                          registry_sandbox(&load->machine->registry, values.id));
     }
-    return rv == 0 ? restore_next_home(&load->machine->registry, values.id, &home)
+    return rv == 0 ? load_next_set(&load->machine->registry, values.id,
+                                   &replica_set)
                    : rv;
 }
 

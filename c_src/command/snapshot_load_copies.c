@@ -2,7 +2,7 @@
 #include "command/snapshot_load_copies.h"
 
 #include "base/err.h"
-#include "command/restore_home.h"
+#include "command/snapshot_load_replicas.h"
 #include "command/snapshot_record.h"
 #include "registry/conflict_copies.h"
 
@@ -30,7 +30,7 @@ static bool copy_is_valid(const struct snapshot_load *load,
 int snapshot_load_add_copy(struct snapshot_load *load, struct fields *fields)
 {
     struct copy values = {.number = take_u64(fields)};
-    struct restored_home home = {0};
+    struct loaded_set replica_set = {0};
     uint64_t last_epoch =
         command_epoch(load->machine, load->machine->applied_index);
     struct copy *copy;
@@ -53,15 +53,15 @@ int snapshot_load_add_copy(struct snapshot_load *load, struct fields *fields)
     }
     if (load->version >= SNAPSHOT_STATE_VERSION_3) {
         values.kind = (enum copy_kind)take_u8(fields);
-        take_home(fields, values.number, last_epoch, &home);
+        take_replica_set(fields, values.number, last_epoch, &replica_set);
     }
     if (!fields_end(fields) || !copy_is_valid(load, &values)) {
         return ERR_MALFORMED;
     }
-    values.home = home.number;
+    values.replica_set = replica_set.number;
     rv = registry_add_copy(&load->machine->registry, &values, &copy);
-    return rv == 0           ? restore_next_home(&load->machine->registry,
-                                              registry_key_of_copy(copy), &home)
+    return rv == 0           ? load_next_set(&load->machine->registry,
+                                             registry_key_of_copy(copy), &replica_set)
            : rv == ERR_LIMIT ? ERR_MALFORMED
                              : rv;
 }

@@ -31,12 +31,12 @@ enum snapshot_record {
      * | process serves:8 || standing:8 standing_since:64 drain_until:64
      * labels */
     SNAPSHOT_WORKER = 3,
-    /* id spec options pid reason worker:32 birth:64 epoch:64 ring_order:64
-     * need.cpu:32 need.memory:32 status:8 failures:8 priority:8
+    /* id spec options pid reason worker:32 created_epoch:64 epoch:64
+     * ring_order:64 need.cpu:32 need.memory:32 status:8 failures:8 priority:8
      * replica_count:8, then as many ids of 64 bits; is_restoring:8
      * | enum snapshot_past:8
-     * || home:64 next_count:8, and if that isn't 0 next:64 and as many ids of
-     * 64 bits; is_moving:8 target:32, a worker */
+     * || replica set:64 next_count:8, and if that isn't 0 next:64 and as many
+     * ids of 64 bits; is_moving:8 target:32, a worker */
     SNAPSHOT_SANDBOX = 4,
     /* name pid meta worker:32 epoch:64 ring_order:64 */
     SNAPSHOT_NAME = 5,
@@ -53,8 +53,8 @@ enum snapshot_record {
      * recovery. */
     SNAPSHOT_RECOVERY = 9,
     /* number epoch time_s size restore_epoch, 64 bits each; how:8 id about
-     * outcome replica_count:8, then as many ids of 64 bits || kind:8, home and
-     * next ones as above. After the WORKERs, the oldest first. */
+     * outcome replica_count:8, then as many ids of 64 bits || kind:8, replica
+     * set and next ones as above. After the WORKERs, the oldest first. */
     SNAPSHOT_COPY = 10,
     /* | version:32 raised_epoch:64; after the header. */
     SNAPSHOT_VERSION = 11,
@@ -68,7 +68,7 @@ enum snapshot_record {
     /* || phase:8 cluster:64 attempt:64 has_grown:8 agreed:64
      * awaited_members:32 is_bootstrapped:8; after the header. */
     SNAPSHOT_MERGE = 14,
-    /* || until:64, Unix time in seconds: no sandbox moves for an even load.
+    /* || until:64, Unix time in seconds: no sandbox moves for rebalancing.
      * After the header, if there has been a pause. */
     SNAPSHOT_PAUSE = 15,
     /* Optional fields of the cluster (snapshot_extras.h); after the WORKERs. */

@@ -14,7 +14,7 @@
 
 /* --- Copies --------------------------------------------------------------- */
 
-/* Appends `source` to the memory at *place, which has room. */
+/* Appends `source` to the memory at *place, which has capacity. */
 static struct bytes copy_bytes(struct bytes source, uint8_t **place)
 {
     struct bytes copy = bytes_of(*place, source.size);

@@ -122,7 +122,7 @@ static void put_part(const struct outgoing *stream, size_t size,
     outbox_end(out, begin);
 }
 
-/* Sends chunks, one of each stream in turn, while the window has room. */
+/* Sends chunks, one of each stream in turn, while the window has capacity. */
 static void pump(struct chunks *chunks, struct inbox *inbox, struct buf *out)
 {
     while (!list_is_empty(&chunks->ready)) {

@@ -168,8 +168,8 @@ void outbox_demonitor(struct inbox *inbox, struct inbox_peer *peer,
     size_t begin;
 
     if (relation == NULL) {
-        /* The process of a call on a peer is unknown here, so the call goes on,
-         * and its answer is ignored. */
+        /* The process of a call on a peer is unknown here, so the call
+         * continues, and its answer is ignored. */
         relation = relations_find(inbox, peer, RELATION_SPAWN_OUT, reference);
         if (relation != NULL) {
             relations_remove(inbox, relation);

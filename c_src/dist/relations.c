@@ -89,7 +89,7 @@ static void enter_peer(struct inbox_peer *peer, struct relation *relation)
     peer->relation_count++;
 }
 
-/* Copies bytes to `*place`, which has room, and moves it. */
+/* Copies bytes to `*place`, which has capacity, and moves it. */
 static struct bytes put_bytes(uint8_t **place, struct bytes source)
 {
     struct bytes copy = bytes_of(*place, source.size);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Decides which connection attempt goes on when two nodes connect to each other
- * at once.
+ * Decides which connection attempt continues when two nodes connect to each
+ * other at once.
  *
- * By erl_dist_protocol the attempt of the greater name goes on. That rule is
+ * By erl_dist_protocol the attempt of the greater name continues. That rule is
  * not complete. A virtual machine that has accepted an attempt doesn't connect
  * while that one lasts; it ends its own when it sends ok_simultaneous; and
  * after nok it waits for the other side without reading from its own

@@ -2,8 +2,8 @@
  * Accepts connections, and decides about peers that send their name.
  *
  * Anyone who reaches the port can open connections and leave them idle. When
- * there is no room for another handshake, an old one is closed. Two rules keep
- * a flood of connections from pushing out honest peers:
+ * there is no capacity for another handshake, an old one is closed. Two rules
+ * keep a flood of connections from pushing out honest peers:
  *
  * A turn accepts few connections, and the next one reads their input before it
  * accepts more, so none is closed unread.
@@ -37,7 +37,7 @@ static void on_connection(uv_stream_t *stream, int status)
 
     if (status != 0) {
         /* Most likely there are no descriptors left. libuv has closed the
-         * connection and goes on listening. */
+         * connection and continues listening. */
         log_line(LOG_WARN, "accept_failed", "reason=\"%s\"",
                  uv_strerror(status));
         return;

@@ -60,7 +60,7 @@ uint64_t loop_now_ms(const struct loop *loop)
     if (clock->is_stale) {
         struct timespec now;
 
-        /* BOOTTIME goes on while the machine sleeps, as leases do. */
+        /* BOOTTIME continues while the machine sleeps, as leases do. */
         ensure(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
         clock->now_ms =
             (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;

@@ -80,7 +80,7 @@ struct peer {
     bool is_named;       /* PEER_ACCEPTED: in origin->named */
     bool has_spoken;     /* a byte has arrived */
     const char *refusal; /* reason for not_allowed */
-    /* PEER_ACCEPTED: refused by nok, our own attempt goes on. */
+    /* PEER_ACCEPTED: refused by nok, our own attempt continues. */
     bool is_crossed;
     struct dial *dial;           /* PEER_DIALLED */
     struct handshake *handshake; /* owned; NULL once finished */
@@ -279,7 +279,7 @@ void dial_hold(struct dial *dial);
 void dial_refuses(struct dial *dial); /* refuses the peer's attempt, and the
                                          peer waits for this one */
 void dial_free(struct dial *dial);    /* without a report */
-void dial_detach(struct dial *dial);  /* its peer goes on without it */
+void dial_detach(struct dial *dial);  /* its peer continues without it */
 enum simultaneous_dial dial_crossing(const struct dial *dial);
 bool dial_is_firm(const struct dial *dial); /* does not give way again */
 /* Notes that the peer has accepted this attempt. A connection that still claims

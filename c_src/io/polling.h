@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Decides when the loop polls for input before it blocks. A processor that has
+ * Decides when the loop polls for input before it blocks. A CPU that has
  * halted takes longer to wake than a call takes, above all in a virtual
  * machine, and a read wakes three of them. The kernel's `haltpoll` and the
  * Erlang virtual machine poll for the same reason.
  *
- * Polling in vain only burns processor time. So the loop polls as long as
+ * Polling in vain only burns CPU time. So the loop polls as long as
  * nearly all polls find input in time, and otherwise tries it ever more
  * rarely. That ends it with few calls, with slow networks, and on a machine
- * whose processors have other work. */
+ * whose CPUs have other work. */
 #ifndef QUORATE_IO_POLLING_H
 #define QUORATE_IO_POLLING_H
 

@@ -62,7 +62,7 @@ static int read_start_time(uint32_t pid, uint64_t *ret_start_time)
     buf_init(&content, STAT_MAX);
     rv = sys_read_file(path, STAT_MAX, &content);
     if (rv == 0) {
-        /* The buffer has room for one byte more than was allowed. */
+        /* The buffer has capacity for one byte more than was allowed. */
         buf_put_u8(&content, 0);
         rv = buf_error(&content);
     }

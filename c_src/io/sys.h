@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Small services of the operating system: randomness, digests, files, locks,
- * memory figures, log lines. */
+ * memory metrics, log lines. */
 #ifndef QUORATE_IO_SYS_H
 #define QUORATE_IO_SYS_H
 

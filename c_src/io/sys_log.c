@@ -189,7 +189,7 @@ static size_t put_text(char line[LINE_MAX_SIZE], const struct head *head,
 struct object {
     char *line;
     size_t size;
-    size_t size_max;    /* `line` has room for a quote behind that */
+    size_t size_max;    /* `line` has capacity for a quote behind that */
     const char *fields; /* the only keys to put; NULL: all */
     bool is_full;
 };

@@ -147,7 +147,7 @@ const char *tls_names_role(X509 *certificate)
 }
 
 /* Writes the host of an alternative name; for a wildcard, one that matches. 0:
- * not a host, or no room. */
+ * not a host, or no capacity. */
 static int put_host(const GENERAL_NAME *name, char *text, size_t room)
 {
     struct bytes value;

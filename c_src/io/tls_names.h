@@ -26,7 +26,7 @@ const char *tls_names_role(X509 *certificate);
 
 /* Writes a node name that the certificate allows: the first e-mail address that
  * is a node name, or else `quorate` at the first host. Returns its size, 0 if
- * there is none or no room. */
+ * there is none or no capacity. */
 size_t tls_names_own(X509 *certificate, char *ret_text, size_t room);
 
 /* Returns whether the certificate names nodes, and not only hosts. */

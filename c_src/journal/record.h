@@ -105,10 +105,10 @@ enum journal_cause {
     JOURNAL_CAUSE_STOPPED,
     JOURNAL_CAUSE_KILLED,
     JOURNAL_CAUSE_HANDED_OVER,
-    JOURNAL_CAUSE_FULL,      /* no room on the disk, or it failed */
+    JOURNAL_CAUSE_FULL,      /* no capacity on the disk, or it failed */
     JOURNAL_CAUSE_TOO_FAST,  /* the writer could not keep up */
     JOURNAL_CAUSE_FENCED,    /* all but available sandboxes have ended */
-    JOURNAL_CAUSE_TAKEN_OVER /* goes on under a later epoch */
+    JOURNAL_CAUSE_TAKEN_OVER /* continues under a later epoch */
 };
 
 /* The fields in their order: kind, name. The kinds: u64, u32, u8; text: a

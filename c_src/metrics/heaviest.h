@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Finds the 20 heaviest of many items, such as sandboxes by memory or by size
- * of their state. All items are weighed anew each time, and only the heaviest
+ * of their state. All items are weighed again each time, and only the heaviest
  * are stored, with their ids. */
 #ifndef QUORATE_METRICS_HEAVIEST_H
 #define QUORATE_METRICS_HEAVIEST_H
@@ -35,7 +35,7 @@ static inline struct bytes heavy_id(const struct heavy *heavy)
 
 enum heaviest_kind {
     HEAVIEST_MEMORY,     /* bytes */
-    HEAVIEST_REDUCTIONS, /* per second; Erlang's measure of processor time */
+    HEAVIEST_REDUCTIONS, /* per second; Erlang's measure of CPU time */
     HEAVIEST_MESSAGES,   /* in the queues of its processes */
     HEAVIEST_STATE,      /* bytes */
     HEAVIEST_CPU,        /* millicores of an isolated virtual machine */

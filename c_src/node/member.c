@@ -27,7 +27,7 @@
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
 #include "node/security/security.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "node/spans/spans.h"
 #include "node/states/states.h"
 #include "node/tracing/tracing.h"
@@ -307,7 +307,7 @@ static int init_node(struct node *node, const struct settings *settings)
     rng_init(&node->rng, seed);
     command_machine_init(&node->machine, rng_next(&node->rng), command_event,
                          node);
-    worker_notes_init(node);
+    worker_locals_init(node);
     result_init(node);
     return parts_open(node, parts);
 }
@@ -340,8 +340,8 @@ void member_close(struct node *node)
     /* The links go first, so waiting callers get no answer. */
     links_leave(node);
     parts_close(node);
-    sandbox_notes_free(node);
-    worker_notes_close(node);
+    sandbox_locals_free(node);
+    worker_locals_close(node);
     command_machine_close(&node->machine);
     members_close(&node->members);
     result_close(node);

@@ -92,7 +92,8 @@ void shutdown_begin(struct node *node, bool is_orphan)
 /* --- Who needs this member ------------------------------------------------ */
 
 /* Returns whether states can be written now, but not without this member. */
-static bool ends_writes(const struct node *node, const struct homes_held *held)
+static bool ends_writes(const struct node *node,
+                        const struct replica_sets_held *held)
 {
     return membership_has_majority(node) &&
            (!membership_has_staying_majority(node) || held->needed > 0);
@@ -101,7 +102,7 @@ static bool ends_writes(const struct node *node, const struct homes_held *held)
 /* Returns whether a stopping worker has last checkpoints to write, which need a
  * majority that may end with this member. */
 static bool is_needed_by_workers(const struct node *node,
-                                 const struct homes_held *held)
+                                 const struct replica_sets_held *held)
 {
     const struct worker *worker;
     size_t position = 0;
@@ -122,7 +123,7 @@ static bool is_needed_by_workers(const struct node *node,
 /* What is still to be handed over. */
 struct remains {
     bool has_vote;
-    struct homes_held held;
+    struct replica_sets_held held;
 };
 
 /* Returns whether a member has failed during this stop: its link is broken, or
@@ -147,7 +148,7 @@ static bool has_lost_member(const struct node *node)
  * members are stopping: the missing members may return. */
 static struct remains find_remains(struct node *node)
 {
-    struct remains remains = {.held = homes_held(node)};
+    struct remains remains = {.held = replica_sets_held(node)};
     struct membership_outlook outlook = membership_outlook(node);
     bool has_begun = node->lifecycle->shutdown.remaining > 0;
 

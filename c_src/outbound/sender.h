@@ -31,7 +31,7 @@ struct sender_config {
     const char *const *headers; /* "Name: value", until NULL; or NULL */
     const char *ca_file;        /* NULL or "": the system's authorities */
     const char *cert_file;      /* this side's, PEM; NULL or "": none */
-    const char *key_file;       /* the same */
+    const char *key_file;       /* the key of `cert_file`, PEM */
     uint32_t timeout_ms;        /* of one attempt, with lookup and connect */
     /* A request is repeated after a network error, a timeout, or the status
      * 408, 429 or 5xx, up to this many attempts in all. 0 is 1. */

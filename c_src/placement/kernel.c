@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Loops without branches, which gcc and clang turn into operations on up to 16
- * workers at once. Each is compiled with AVX2 for processors that have it, and
+ * workers at once. Each is compiled with AVX2 for CPUs that have it, and
  * without; the longest one also with AVX-512. All have the same results. */
 #include "placement/kernel.h"
 
@@ -48,7 +48,7 @@ ALWAYS_INLINE int32_t part_of(const struct placement_amounts *amounts, size_t i,
     return (int32_t)(exact * amounts->scale[i]);
 }
 
-/* Returns whether the measured load leaves no room. */
+/* Returns whether the measured load leaves no capacity. */
 ALWAYS_INLINE bool is_busy(const struct placement_amounts *amounts, size_t i,
                            uint32_t need)
 {
@@ -202,13 +202,13 @@ ALWAYS_INLINE uint64_t with_amount(const uint32_t *amounts, uint32_t least)
            (uint64_t)half_with_amount(amounts + HALF, least) << HALF;
 }
 
-/* --- For each processor --------------------------------------------------- */
+/* --- For each CPU --------------------------------------------------- */
 
 #if defined(__x86_64__)
 #define AVX2         __attribute__((target("avx2")))
 #define HAS_AVX2()   __builtin_cpu_supports("avx2")
 #define AVX512       __attribute__((target("avx512f")))
-/* Not the processors before those with VBMI2, which get slower by it. */
+/* Not the CPUs before those with VBMI2, which get slower by it. */
 #define HAS_AVX512() __builtin_cpu_supports("avx512vbmi2")
 #else
 #define AVX2

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Private to placement/: the inner loops of the selector, over the 64 workers
  * of a block. Scores are those of explain.h x PLACEMENT_WEIGHTS, without
- * preferences; PLACEMENT_NO_SCORE: it has no room. */
+ * preferences; PLACEMENT_NO_SCORE: it has no capacity. */
 #ifndef QUORATE_PLACEMENT_KERNEL_H
 #define QUORATE_PLACEMENT_KERNEL_H
 

@@ -13,7 +13,7 @@
  *   planner.h      which sandboxes to move
  *
  * The default profile is `spread`. Its score is what is free, in percent:
- * 0.4 processors + 0.4 memory + 0.2 (100 - sandboxes), none of them below 0.
+ * 0.4 CPUs + 0.4 memory + 0.2 (100 - sandboxes), none of them below 0.
  * For a sandbox without resources, those beyond 100 count as well, among the
  * workers within 20 points of the best. */
 #ifndef QUORATE_PLACEMENT_PLACEMENT_H
@@ -51,8 +51,8 @@ enum placement_verdict {
     PLACEMENT_NO_DOMAIN,     /* its failure domain is not known */
     PLACEMENT_SKEW,          /* its failure domain has too many of the group */
     PLACEMENT_UNAVAILABLE,   /* too many would be lost with its domain */
-    PLACEMENT_BUSY,    /* fits, but its measured load leaves no room: only if no
-                          other one fits. With `spread` the score says so. */
+    PLACEMENT_BUSY, /* fits, but its measured load leaves no capacity: only if
+                       no other one fits. With `spread` the score says so. */
     PLACEMENT_REFUSED, /* has just refused to start a sandbox */
     PLACEMENT_RELEASE, /* lacks the release that the sandbox needs */
     PLACEMENT_VERDICTS /* count */

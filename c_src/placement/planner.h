@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Finds the next sandboxes to move, so that the workers have an even load.
+ * Finds the next sandboxes to move, so that the workers have rebalancing.
  *
- * Load is what is committed, in percent of the processors plus percent of the
+ * Load is what is committed, in percent of the CPUs plus percent of the
  * memory of a worker; or the number of sandboxes, if none of them says what it
  * needs. The planner acts if the workers with the most and the least load are
  * too far apart, and after a worker has joined. Each move makes the greater
  * load of its two workers smaller. Otherwise nothing is moved, since large
- * sandboxes can make an even load impossible.
+ * sandboxes can make rebalancing impossible.
  *
  * A plan is made in pieces. The planner says whose sandboxes it wants to see,
  * and the caller offers them, over as many turns of its loop as it likes:

@@ -128,7 +128,7 @@ const int32_t *placement_scores_for(struct placement_workers *workers,
         return keep(workers, sized);
     }
     /* Sizes that never come again would drive the table out of the caches of
-     * the processor, if each had a room of its own. */
+     * the CPU, if each had a room of its own. */
     score_all(workers, size, workers->scores->rooms);
     return workers->scores->rooms;
 }

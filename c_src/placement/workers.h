@@ -20,7 +20,7 @@ enum {
     PLACEMENT_NO_SCORE = INT32_MIN, /* it can't be chosen */
 };
 
-/* The processors or the memory of 64 workers. A scale has 53 significant bits:
+/* The CPUs or the memory of 64 workers. A scale has 53 significant bits:
  * enough for exact results with amounts of 32 bits. */
 struct placement_amounts {
     double scale[PLACEMENT_BLOCK]; /* SCORE_MAX / capacity; 0: unlimited */
@@ -70,7 +70,7 @@ void placement_workers_close(struct placement_workers *workers);
 int placement_workers_resize(struct placement_workers *workers,
                              size_t count) MUST_USE;
 
-/* Copies the figures of a worker into a row. Results are ignored. */
+/* Copies the metrics of a worker into a row. Results are ignored. */
 void placement_workers_set(struct placement_workers *workers, size_t index,
                            const struct placement_candidate *row);
 

@@ -240,7 +240,7 @@ static void finish(struct raft *raft)
         enter(raft, MEMBERSHIP_CHANGE_DONE);
         raft->change.phase = MEMBERSHIP_CHANGE_NONE;
     }
-    /* Dissertation 4.2.2: a removed leader goes on until its removal is
+    /* Dissertation 4.2.2: a removed leader continues until its removal is
      * committed. */
     if ((raft->own_roles & ROLE_VOTER) == 0) {
         leadership_transfer_at_end(raft);

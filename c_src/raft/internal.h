@@ -80,9 +80,9 @@ enum raft_mutation {
     RAFT_MUTATION_ONE_HALF,        /* a joint decision by the new half alone */
     RAFT_MUTATION_READ_UNAPPLIED,  /* a follower's read does not wait */
     RAFT_MUTATION_READ_LATE_JOIN,  /* a read joins what was asked before it */
-    RAFT_MUTATION_READ_SAME_IDS,   /* a follower's ids begin anew at restart */
+    RAFT_MUTATION_READ_SAME_IDS,   /* a follower's ids begin again at restart */
     RAFT_MUTATION_REFUSAL_PROVES,  /* a late refusal counts as a loss */
-    RAFT_MUTATION_LOST_DONT_COUNT, /* a side goes on without lost voters */
+    RAFT_MUTATION_LOST_DONT_COUNT, /* a side continues without lost voters */
     RAFT_MUTATION_VOTE_BEFORE_LOG  /* a new voter need not catch up */
 };
 

@@ -2,7 +2,7 @@
  * Leadership transfer (dissertation 3.10). The leader accepts no proposals,
  * waits until the successor has its whole log, and tells it to start an
  * election at once. Without a result within an election timeout, the old leader
- * goes on. */
+ * continues. */
 #include "base/ensure.h"
 #include "base/err.h"
 #include "raft/internal.h"

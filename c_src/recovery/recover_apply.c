@@ -259,8 +259,8 @@ static int begin(struct survivor *survivor, struct buf *error)
 }
 
 /* Replaces the state here by a newer copy of another directory. Its new
- * version, and the home that it is for, are higher than any that the lost
- * members may have written, and lower than future ones. */
+ * version, and the replica set that it is for, are higher than any that the
+ * lost members may have written, and lower than future ones. */
 static int take_state(struct recover *recover, const struct sandbox *sandbox)
 {
     struct survivor *target = &recover->survivors[0];
@@ -274,8 +274,8 @@ static int take_state(struct recover *recover, const struct sandbox *sandbox)
     }
     if (holder != NULL) {
         /* An interrupted recovery may have chosen a greater epoch. */
-        uint64_t seen = state.stamp.home > state.stamp.version.epoch
-                            ? state.stamp.home
+        uint64_t seen = state.stamp.replica_set > state.stamp.version.epoch
+                            ? state.stamp.replica_set
                             : state.stamp.version.epoch;
 
         recover->epoch = seen > recover->epoch ? seen : recover->epoch;
@@ -284,7 +284,8 @@ static int take_state(struct recover *recover, const struct sandbox *sandbox)
         uint64_t epoch = recover->epoch;
 
         state.stamp = (struct state_stamp){
-            .home = target->machine.version >= COMMAND_VERSION_3 ? epoch : 0,
+            .replica_set =
+                target->machine.version >= COMMAND_VERSION_3 ? epoch : 0,
             .version = {.epoch = epoch, .seq = 1}};
         rv = survivor_put_state(target, sandbox, &state);
     }
@@ -299,9 +300,9 @@ static int take_copies(struct recover *recover, struct buf *error)
         const struct copy *copy = LIST_ENTRY(link, struct copy, link);
         uint8_t key[REGISTRY_COPY_KEY_SIZE];
         const struct sandbox stored = {.id = bytes_of(key, sizeof(key)),
-                                       .birth = copy->number,
+                                       .created_epoch = copy->number,
                                        .epoch = copy->number,
-                                       .home = copy->home,
+                                       .replica_set = copy->replica_set,
                                        .next = copy->next,
                                        .replicas = copy->replicas,
                                        .replica_count = copy->replica_count};

@@ -329,11 +329,12 @@ static int ask(struct survivor *survivor, const struct state_message *request,
 int survivor_state(struct survivor *survivor, const struct sandbox *sandbox,
                    struct survivor_state *ret_state)
 {
-    const struct state_message request = {.kind = STATE_KIND_READ,
-                                          .ticket = 1,
-                                          .stamp.home = STATE_HOME_ANY,
-                                          .birth = sandbox->birth,
-                                          .id = sandbox->id};
+    const struct state_message request = {
+        .kind = STATE_KIND_READ,
+        .ticket = 1,
+        .stamp.replica_set = STATE_REPLICA_SET_ANY,
+        .created_epoch = sandbox->created_epoch,
+        .id = sandbox->id};
     struct state_message answer;
     int rv;
 
@@ -355,7 +356,8 @@ int survivor_put_state(struct survivor *survivor, const struct sandbox *sandbox,
 {
     const struct state_message request = {.kind = STATE_KIND_WRITE,
                                           .ticket = 1,
-                                          .birth = sandbox->birth,
+                                          .created_epoch =
+                                              sandbox->created_epoch,
                                           .stamp = state->stamp,
                                           .has_version = true,
                                           .has_value = state->has_value,

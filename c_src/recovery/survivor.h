@@ -29,7 +29,7 @@ struct survivor {
     uint64_t term;          /* latest term seen */
     uint64_t last_term;     /* of the last entry */
     uint64_t last_index;
-    bool is_log_reset; /* only the snapshot counts; the log is written anew
+    bool is_log_reset; /* only the snapshot counts; the log is written again
                           after it */
     uint64_t snapshot_index;      /* surely committed; 0: unknown */
     struct membership membership; /* the newest one, committed or not */

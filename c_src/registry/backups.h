@@ -41,7 +41,7 @@ struct backups_result {
 struct backups {
     enum backups_phase phase;
     /* STOPPED: the epoch of the stop. RESTORING: sandboxes with an earlier
-     * birth are left from the restore of another backup. */
+     * creation epoch are left from the restore of another backup. */
     uint64_t since;
     /* STOPPED: the id of the repository. Else the random number of the last
      * restore command, which shuts out earlier commands. */

@@ -170,7 +170,7 @@ int registry_add_copy(struct registry *registry, const struct copy *values,
                       struct copy **ret_copy)
 {
     struct copy *copy;
-    struct home home;
+    struct replica_set replica_set;
     uint8_t *next;
 
     if (!has_room(registry, values)) {
@@ -187,10 +187,10 @@ int registry_add_copy(struct registry *registry, const struct copy *values,
     copy->outcome = bytes_of(NULL, 0);
     copy->next = NULL;
     registry_copy_key(copy->number, copy->key);
-    home = registry_home_of_copy(copy);
+    replica_set = registry_replica_set_of_copy(copy);
     if (reserve(registry) != 0 ||
         registry_put_outcome(copy, values->outcome) != 0 ||
-        homes_add(&registry->homes, &home) != 0) {
+        replica_sets_add(&registry->replica_sets, &replica_set) != 0) {
         registry_free_copy(copy);
         return ERR_NOMEM;
     }
@@ -236,19 +236,20 @@ int registry_put_outcome(struct copy *copy, struct bytes outcome)
     return 0;
 }
 
-struct home registry_home_of_copy(const struct copy *copy)
+struct replica_set registry_replica_set_of_copy(const struct copy *copy)
 {
-    return (struct home){.birth = copy->number,
-                         .number = copy->home,
-                         .replicas = copy->replicas,
-                         .count = copy->replica_count,
-                         .wanted = HOMES_WANTED_DEFAULT,
-                         .next = copy->next};
+    return (struct replica_set){.created_epoch = copy->number,
+                                .number = copy->replica_set,
+                                .replicas = copy->replicas,
+                                .count = copy->replica_count,
+                                .wanted = REPLICA_SET_SIZE_DEFAULT,
+                                .next = copy->next};
 }
 
-void registry_put_home_of_copy(struct copy *copy, const struct next_home *next)
+void registry_put_replica_set_of_copy(struct copy *copy,
+                                      const struct next_set *next)
 {
-    copy->home = next->number;
+    copy->replica_set = next->number;
     copy->replica_count = next->count;
     memcpy(copy->replicas, next->replicas,
            next->count * sizeof(next->replicas[0]));
@@ -256,14 +257,14 @@ void registry_put_home_of_copy(struct copy *copy, const struct next_home *next)
 
 void registry_take_copy(struct registry *registry, struct copy *copy)
 {
-    struct home home = registry_home_of_copy(copy);
+    struct replica_set replica_set = registry_replica_set_of_copy(copy);
 
     ensure(copy->restore_epoch == 0);
     ensure(registry->copy_count > 0);
     list_remove(&copy->link);
     ensure(map_remove(&registry->copies_by_key, registry_key_of_copy(copy)) ==
            copy);
-    homes_drop(&registry->homes, &home);
+    replica_sets_drop(&registry->replica_sets, &replica_set);
     copy->next = NULL;
     registry->copy_count--;
     if (copy->kind == COPY_OF_DUPLICATE) {
@@ -278,7 +279,7 @@ void registry_free_copy(struct copy *copy)
         int rv = registry_put_outcome(copy, bytes_of(NULL, 0));
 
         ensure(rv == 0); /* nothing is allocated */
-        homes_free_next(copy->next);
+        replica_sets_free_next(copy->next);
         mem_free(copy);
     }
 }

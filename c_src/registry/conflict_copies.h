@@ -2,7 +2,7 @@
  * The conflict copies: the last states of duplicates. Each has a record here.
  * The state itself is with the replicas, under a key of its own.
  *
- *   KEEP ──> one list, oldest first ──DISCARD, no room, too old──> dropped
+ *   KEEP ──> one list, oldest first ──DISCARD, no capacity, too old──> dropped
  *              └─ RESTORE: its sandbox restarts with it ─ RESTORED ─┘
  *
  * Copies of sandboxes that came from another cluster have a kind of their own.
@@ -45,7 +45,7 @@ enum copy_kind {
 
 struct copy {
     struct list link; /* in registry->copies, the oldest first */
-    /* Unique and growing; also the birth and epoch of its state. */
+    /* Unique and growing; also the creation epoch and epoch of its state. */
     uint64_t number;
     uint64_t epoch;         /* the epoch that the state had */
     uint64_t time_s;        /* Unix time in seconds */
@@ -54,8 +54,8 @@ struct copy {
                                requested; 0: none */
     enum copy_restore how;  /* of the restore, else COPY_TAKE */
     enum copy_kind kind;
-    uint64_t home;          /* number of its replicas: homes.h */
-    struct next_home *next; /* owned; NULL: its state doesn't move */
+    uint64_t replica_set;  /* number of its replicas: replica_sets.h */
+    struct next_set *next; /* owned; NULL: its state doesn't move */
     uint8_t replica_count;
     uint64_t replicas[REGISTRY_REPLICAS_MAX]; /* member ids */
     uint8_t key[REGISTRY_COPY_KEY_SIZE];      /* registry_copy_key() */
@@ -115,9 +115,11 @@ void registry_restore_from(struct registry *registry, struct sandbox *sandbox,
 /* Sets the outcome of a copy. ERR_NOMEM: nothing has changed. */
 int registry_put_outcome(struct copy *copy, struct bytes outcome) MUST_USE;
 
-/* For homes.c: the home of a copy; and makes `next` the one in force. */
-struct home registry_home_of_copy(const struct copy *copy);
-void registry_put_home_of_copy(struct copy *copy, const struct next_home *next);
+/* For replica_sets.c: the replica set of a copy; and makes `next` the one in
+ * force. */
+struct replica_set registry_replica_set_of_copy(const struct copy *copy);
+void registry_put_replica_set_of_copy(struct copy *copy,
+                                      const struct next_set *next);
 
 void registry_take_copy(struct registry *registry, struct copy *copy);
 void registry_free_copy(struct copy *copy); /* NULL is allowed */

@@ -34,8 +34,8 @@ uint32_t custom_amount(const struct custom_needs *needs, struct bytes name);
 /* Returns how much of a resource a worker has, in use or not. */
 uint32_t custom_capacity(const struct worker *worker, struct bytes name);
 
-/* Returns whether a worker has room for a sandbox with these options. `before`:
- * those with which it is counted there already; or empty. */
+/* Returns whether a worker has capacity for a sandbox with these options.
+ * `before`: those with which it is counted there already; or empty. */
 bool custom_fits(const struct registry *registry, const struct worker *worker,
                  struct bytes options, struct bytes before);
 

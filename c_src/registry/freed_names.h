@@ -36,7 +36,7 @@ struct freed_names {
 
 void freed_names_close(struct freed_names *freed);
 
-/* Forgets all rows. The next entry begins anew. */
+/* Forgets all rows. The next entry begins again. */
 void freed_names_clear(struct freed_names *freed);
 
 /* Notes that an entry is being applied. */

@@ -14,7 +14,7 @@ bool options_have(struct bytes options, const char *key);
 bool options_find(struct bytes options, const char *key,
                   struct bytes *ret_value);
 
-/* Returns whether a sandbox demands more of its worker than processors and
+/* Returns whether a sandbox demands more of its worker than CPUs and
  * memory. */
 bool options_are_demanding(struct bytes options);
 

@@ -47,7 +47,7 @@ void registry_init(struct registry *registry, uint64_t seed)
     map_init(&registry->troubles, REGISTRY_SANDBOXES_MAX, seed + 5);
     list_init(&registry->troubled);
     alarms_init(registry, seed + 6);
-    homes_init(&registry->homes);
+    replica_sets_init(&registry->replica_sets);
     registry_iterator_init(&registry->walk);
 }
 
@@ -78,7 +78,7 @@ void registry_close(struct registry *registry)
     registry_free_copies(registry);
     registry_free_relocations(registry);
     groups_close(registry);
-    homes_close(&registry->homes);
+    replica_sets_close(&registry->replica_sets);
     map_close(&registry->names);
     map_close(&registry->sandboxes);
     map_close(&registry->workers);
@@ -107,7 +107,7 @@ void registry_move(struct registry *to, struct registry *from)
     list_append_all(&to->relocations, &from->relocations);
     list_append_all(&to->changed, &from->changed);
     list_append_all(&to->troubled, &from->troubled);
-    homes_move(&to->homes, &from->homes);
+    replica_sets_move(&to->replica_sets, &from->replica_sets);
     list_append_all(&to->walk.seen, &from->walk.seen);
     registry_init(from, 0);
 }
@@ -225,8 +225,8 @@ static void check_sandbox(const struct sandbox *sandbox)
     ensure(sandbox->options.size <= REGISTRY_OPTIONS_SIZE_MAX);
     ensure(sandbox->pid.size <= REGISTRY_PID_SIZE_MAX);
     ensure(sandbox->reason.size <= REGISTRY_REASON_SIZE_MAX);
-    ensure(sandbox->birth > 0);
-    ensure(sandbox->birth <= sandbox->epoch);
+    ensure(sandbox->created_epoch > 0);
+    ensure(sandbox->created_epoch <= sandbox->epoch);
     ensure(sandbox->replica_count <= REGISTRY_REPLICAS_MAX);
     ensure((sandbox->worker != NULL) ==
            registry_status_has_owner(sandbox->status));
@@ -362,7 +362,7 @@ void registry_check(const struct registry *registry)
     ensure(unplaced_count == registry->unplaced_count);
     check_walk(registry);
     registry_check_copies(registry);
-    registry_check_homes(registry);
+    registry_check_replica_sets(registry);
     registry_check_relocations(registry);
     registry_check_groups(registry);
     while ((sandbox = map_next(&registry->sandboxes, &position)) != NULL) {

@@ -6,9 +6,9 @@
  *   worker 1 ──< sandbox (epoch)     a sandbox without an owner is in the list
  *          └──< name (epoch)         `unplaced` of its priority, oldest first
  *
- * conflict_copies.h has the conflict copies of sandboxes, homes.h who stores
- * states, relocations.h the sandboxes that move to another worker, sleeping.h
- * those that sleep, groups.h where those of a group run. */
+ * conflict_copies.h has the conflict copies of sandboxes, replica_sets.h who
+ * stores states, relocations.h the sandboxes that move to another worker,
+ * sleeping.h those that sleep, groups.h where those of a group run. */
 #ifndef QUORATE_REGISTRY_REGISTRY_H
 #define QUORATE_REGISTRY_REGISTRY_H
 
@@ -18,7 +18,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/tree.h"
-#include "registry/homes.h"
+#include "registry/replica_sets.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -112,7 +112,7 @@ enum sandbox_status {
 /* The modes: what happens to a sandbox at the end of its worker's lease. */
 enum sandbox_mode {
     SANDBOX_STRONG, /* it ends before another one starts: never two at a time */
-    SANDBOX_AVAILABLE, /* it goes on: two are better than none */
+    SANDBOX_AVAILABLE, /* it continues: two are better than none */
 };
 
 /* The place of a sandbox or name in an iteration (iterator.h). */
@@ -132,11 +132,11 @@ struct sandbox {
     struct bytes pid;         /* raw term, owned; empty unless RUNNING */
     struct bytes reason;      /* raw term, owned; why FAILED/last failure */
     const uint64_t *replicas; /* replica_count member ids, owned */
-    uint64_t birth;           /* index of the first claim */
+    uint64_t created_epoch;   /* index of the first claim */
     uint64_t epoch;           /* index of the current claim */
-    uint64_t home;            /* number of these replicas: homes.h */
+    uint64_t replica_set;     /* number of these replicas: replica_sets.h */
     uint64_t deployment;      /* of its last grant (releases.h); 0: none */
-    struct next_home *next;   /* owned; NULL: its state doesn't move */
+    struct next_set *next;    /* owned; NULL: its state doesn't move */
     struct worker *worker;    /* owner, NULL if none */
     struct list worker_link;  /* in worker->sandboxes, or registry unplaced */
     uint64_t ring_order;      /* grows along each of these lists; 0: in none */
@@ -209,11 +209,11 @@ struct registry {
     struct map copies_by_key;    /* all of them */
     struct map copies_restoring; /* by id: those with a restore_epoch */
     uint32_t copy_count;
-    uint32_t duplicate_count;  /* those of them that are of duplicates */
-    uint64_t copies_size;      /* of the states of these, bytes */
-    uint64_t copy_number_last; /* the last one used */
-    struct homes homes;        /* who stores how many states */
-    struct list relocations;   /* of struct relocation, in no order */
+    uint32_t duplicate_count;         /* those of them that are of duplicates */
+    uint64_t copies_size;             /* of the states of these, bytes */
+    uint64_t copy_number_last;        /* the last one used */
+    struct replica_sets replica_sets; /* who stores how many states */
+    struct list relocations;          /* of struct relocation, in no order */
     uint32_t relocation_count;
     struct map groups;    /* of struct group, by name */
     struct map resources; /* the same for custom resources */

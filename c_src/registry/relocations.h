@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Sandboxes that are about to move to another worker. The target has room
+ * Sandboxes that are about to move to another worker. The target has capacity
  * reserved for them, so that the one that ends a sandbox knows that it can go
  * on.
  *

@@ -22,8 +22,8 @@ enum { REGISTRY_FALLING_ASLEEP_MAX = REGISTRY_RELOCATIONS_MAX / 2 };
 int registry_fall_asleep(struct registry *registry,
                          struct sandbox *sandbox) MUST_USE;
 
-/* Lets a sandbox that falls asleep go on instead, on any worker: its owner may
- * have begun to end it. */
+/* Lets a sandbox that falls asleep continue instead, on any worker: its owner
+ * may have begun to end it. */
 void registry_stay_awake(struct registry *registry, struct sandbox *sandbox);
 
 /* Takes a sandbox from its owner, and forgets the pid. It sleeps. */

@@ -171,7 +171,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     struct bytes replicas = bytes_of(
         values->replicas, values->replica_count * sizeof(values->replicas[0]));
     struct sandbox *sandbox;
-    struct home home;
+    struct replica_set replica_set;
     uint8_t *next;
     int rv;
 
@@ -191,7 +191,7 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     sandbox->id = copy_behind(&next, values->id);
     sandbox->spec = copy_behind(&next, values->spec);
     sandbox->options = copy_behind(&next, values->options);
-    sandbox->birth = values->birth;
+    sandbox->created_epoch = values->created_epoch;
     sandbox->epoch = values->epoch;
     sandbox->need = values->need;
     sandbox->status = SANDBOX_STARTING;
@@ -199,17 +199,17 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     sandbox->replicas_wanted =
         registry_wanted_replicas(sandbox->options) & 0xfU;
     options_note_chain(sandbox);
-    sandbox->home = values->home;
+    sandbox->replica_set = values->replica_set;
     sandbox->priority = values->priority;
     sandbox->replica_count = values->replica_count;
     list_init(&sandbox->worker_link);
-    home = registry_home_of(sandbox);
+    replica_set = registry_replica_set_of(sandbox);
     rv = groups_join(registry, sandbox);
-    rv = rv == 0 ? homes_add(&registry->homes, &home) : rv;
+    rv = rv == 0 ? replica_sets_add(&registry->replica_sets, &replica_set) : rv;
     if (rv == 0) {
         rv = map_put(&registry->sandboxes, sandbox->id, sandbox);
         if (rv != 0) {
-            homes_drop(&registry->homes, &home);
+            replica_sets_drop(&registry->replica_sets, &replica_set);
         }
     }
     if (rv != 0) {
@@ -294,14 +294,14 @@ void registry_revive_sandbox(struct registry *registry, struct sandbox *sandbox)
     join_unplaced(registry, sandbox);
 }
 
-/* new_sandbox() has put the first replicas after the structure. A later home
- * with more of them stays where it was made. */
+/* new_sandbox() has put the first replicas after the structure. A later replica
+ * set with more of them stays where it was made. */
 static uint64_t *own_replicas(struct sandbox *sandbox)
 {
     return (uint64_t *)(sandbox + 1);
 }
 
-static void free_home(struct sandbox *sandbox)
+static void free_replica_set(struct sandbox *sandbox)
 {
     void *owned;
 
@@ -311,24 +311,24 @@ static void free_home(struct sandbox *sandbox)
     }
 }
 
-struct home registry_home_of(const struct sandbox *sandbox)
+struct replica_set registry_replica_set_of(const struct sandbox *sandbox)
 {
-    return (struct home){.birth = sandbox->birth,
-                         .number = sandbox->home,
-                         .replicas = sandbox->replicas,
-                         .count = sandbox->replica_count,
-                         .wanted = (uint8_t)sandbox->replicas_wanted,
-                         .next = sandbox->next};
+    return (struct replica_set){.created_epoch = sandbox->created_epoch,
+                                .number = sandbox->replica_set,
+                                .replicas = sandbox->replicas,
+                                .count = sandbox->replica_count,
+                                .wanted = (uint8_t)sandbox->replicas_wanted,
+                                .next = sandbox->next};
 }
 
-void registry_put_home(struct sandbox *sandbox, struct next_home *next)
+void registry_put_replica_set(struct sandbox *sandbox, struct next_set *next)
 {
     size_t size = next->count * sizeof(next->replicas[0]);
     size_t room =
         (size_t)(sandbox->id.data - (const uint8_t *)own_replicas(sandbox));
 
-    free_home(sandbox);
-    sandbox->home = next->number;
+    free_replica_set(sandbox);
+    sandbox->replica_set = next->number;
     sandbox->replica_count = next->count;
     if (size <= room) {
         memcpy(own_replicas(sandbox), next->replicas, size);
@@ -389,7 +389,7 @@ void registry_put_spec(struct registry *registry, struct sandbox *sandbox,
 
 void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
 {
-    struct home home = registry_home_of(sandbox);
+    struct replica_set replica_set = registry_replica_set_of(sandbox);
 
     registry_end_relocation(registry, sandbox);
     registry_iterator_before_end(registry, &sandbox->item);
@@ -402,7 +402,7 @@ void registry_take_sandbox(struct registry *registry, struct sandbox *sandbox)
     troubles_forget(registry, sandbox);
     alarms_forget(registry, sandbox);
     groups_leave(registry, sandbox);
-    homes_drop(&registry->homes, &home);
+    replica_sets_drop(&registry->replica_sets, &replica_set);
     sandbox->next = NULL;
     tree_remove(&registry->sandboxes_by_id, sandbox);
     ensure(map_remove(&registry->sandboxes, sandbox->id) == sandbox);
@@ -413,12 +413,12 @@ void registry_free_sandbox(struct sandbox *sandbox)
     if (sandbox != NULL) {
         drop_bytes(&sandbox->pid);
         drop_bytes(&sandbox->reason);
-        free_home(sandbox);
+        free_replica_set(sandbox);
         registry_free_options(sandbox);
         if (sandbox->owns_spec) {
             drop_bytes(&sandbox->spec);
         }
-        homes_free_next(sandbox->next);
+        replica_sets_free_next(sandbox->next);
         mem_free(sandbox);
     }
 }

@@ -35,9 +35,8 @@ void registry_take_worker(struct registry *registry, struct worker *worker);
 void registry_free_worker(struct worker *worker); /* NULL is allowed */
 
 /* Adds a sandbox that `owner` has to start. Uses id, spec and options (copied),
- * birth, epoch, need, priority, replicas and home of `values`. The id must be
- * new.
- * ERR_LIMIT, ERR_NOMEM. */
+ * creation epoch, epoch, need, priority, replicas and replica set of `values`.
+ * The id must be new. ERR_LIMIT, ERR_NOMEM. */
 int registry_add_sandbox(struct registry *registry,
                          const struct sandbox *values, struct worker *owner,
                          struct sandbox **ret_sandbox) MUST_USE;
@@ -65,10 +64,10 @@ void registry_fail_sandbox(struct registry *registry, struct sandbox *sandbox);
 void registry_revive_sandbox(struct registry *registry,
                              struct sandbox *sandbox);
 
-/* For homes.c: the home of a sandbox's state; and makes `next` the one in
- * force, which may take its replicas. */
-struct home registry_home_of(const struct sandbox *sandbox);
-void registry_put_home(struct sandbox *sandbox, struct next_home *next);
+/* For replica_sets.c: the replica set of a sandbox's state; and makes `next`
+ * the one in force, which may take its replicas. */
+struct replica_set registry_replica_set_of(const struct sandbox *sandbox);
+void registry_put_replica_set(struct sandbox *sandbox, struct next_set *next);
 
 /* Marks a sandbox as running as `pid` (copied). ERR_NOMEM. */
 int registry_run_sandbox(struct registry *registry, struct sandbox *sandbox,

@@ -41,7 +41,7 @@ static int finish_seal_query(struct state_table *table,
     struct state_stamp newest = operation->newest;
 
     if (!operation->has_newest) {
-        if (epoch <= operation->request.birth) {
+        if (epoch <= operation->request.created_epoch) {
             /* There was no earlier owner, whose unacknowledged write a later
              * seal could find. */
             table_complete(table, operation, 0, NOTHING);
@@ -107,12 +107,12 @@ static void finish_write_query(struct state_table *table,
 
 /* Sends what the replicas in force have to the next ones. Without a state they
  * get "no state", as the first owner began with, so that they refuse earlier
- * homes as well. */
+ * replica sets as well. */
 static int finish_move_query(struct state_table *table,
                              struct operation *operation, uint64_t now_ms)
 {
     struct state_request *request = &operation->request;
-    struct state_stamp stamp = {.version = {.epoch = request->birth}};
+    struct state_stamp stamp = {.version = {.epoch = request->created_epoch}};
     uint64_t sealed = operation->promised < request->granted
                           ? operation->promised
                           : request->granted;
@@ -280,7 +280,7 @@ static int note_done(struct state_table *table, struct operation *operation,
         if (answer->promised > operation->promised) {
             operation->promised = answer->promised;
         }
-        if (operation->request.home == STATE_HOME_ANY) {
+        if (operation->request.replica_set == STATE_REPLICA_SET_ANY) {
             operation->record = state_replica_of(answer);
         }
         rv = note_stored(table, operation, bit, answer);
@@ -333,11 +333,12 @@ static int note_damaged(struct state_table *table, struct operation *operation,
     return rv;
 }
 
-/* Handles a replica that refuses this home, since the state moves. Perhaps a
- * majority doesn't know yet. Otherwise the operation follows the state. */
-static void note_stale_home(struct state_table *table,
-                            struct operation *operation, unsigned bit,
-                            uint64_t now_ms)
+/* Handles a replica that refuses this replica set, since the state moves.
+ * Perhaps a majority doesn't know yet. Otherwise the operation follows the
+ * state. */
+static void note_stale_replica_set(struct state_table *table,
+                                   struct operation *operation, unsigned bit,
+                                   uint64_t now_ms)
 {
     if (operation->request.type == STATE_MOVE) {
         table_complete(table, operation, ERR_CLOSED, NOTHING);
@@ -374,8 +375,8 @@ static int note_answer(struct state_table *table, struct operation *operation,
         }
         operation->refused |= bit;
         break;
-    case STATE_STATUS_STALE_HOME:
-        note_stale_home(table, operation, bit, now_ms);
+    case STATE_STATUS_STALE_REPLICA_SET:
+        note_stale_replica_set(table, operation, bit, now_ms);
         return 0;
     case STATE_STATUS_CORRUPT:
         return answer->has_version && operation->phase == OPERATION_QUERY

@@ -15,16 +15,17 @@
  *                        promised and agree: no older write can appear later
  *   read()               newest of a majority; written back under its own
  *                        version unless that majority agrees on it
- *   move(H, next)        all promise to refuse earlier homes than H and tell
+ *   move(H, next)        all promise to refuse earlier sets than H and tell
  *                        their newest; the newest of a majority is written to a
  *                        majority of `next`, whatever they have promised; as
  *                        {E, 0} if a seal E may have kept it
  *
- * The replicas of a state are its home (state/version.h). The log says which
- * one is in force: "move H" names the next one, "moved H" makes it the one in
- * force, unless a newer move has begun. Writes, seals and reads name the home
- * that they are sent to. One that is refused because the state moves is sent
- * again, to the next home, and counts there from the beginning.
+ * The replicas of a state are its replica set (state/version.h). The log says
+ * which one is in force: "move H" names the next one, "moved H" makes it the
+ * one in force, unless a newer move has begun. Writes, seals and reads name the
+ * replica set that they are sent to. One that is refused because the state
+ * moves is sent again, to the next replica set, and counts there from the
+ * beginning.
  *
  * The owner chooses S, not the member that it calls: 1, 2, 3, ..., and a retry
  * keeps its number. If members chose it, a write that timed out at one member
@@ -59,18 +60,18 @@ enum {
 
 enum state_operation_type { STATE_WRITE, STATE_SEAL, STATE_READ, STATE_MOVE };
 
-/* Reads any replica, whatever the state's home is. */
-#define STATE_HOME_ANY STATE_NUMBER_MAX
+/* Reads any replica, whatever the state's replica set is. */
+#define STATE_REPLICA_SET_ANY STATE_NUMBER_MAX
 
 struct state_request {
     enum state_operation_type type;
     struct bytes id;
-    uint64_t birth; /* versions of lower epochs belong to a predecessor with the
-                       same id, and don't count */
-    uint64_t epoch; /* WRITE, SEAL */
-    uint64_t seq;   /* WRITE; 0: the one after the newest version, which is read
-                       first ... */
-    bool is_brief;  /* ... without its value: since cluster version 3 */
+    uint64_t created_epoch; /* versions of lower epochs belong to a predecessor
+                       with the same id, and don't count */
+    uint64_t epoch;         /* WRITE, SEAL */
+    uint64_t seq;  /* WRITE; 0: the one after the newest version, which is read
+                      first ... */
+    bool is_brief; /* ... without its value: since cluster version 3 */
     /* READ: only finds the newest version of a majority, without its value, and
      * writes nothing back; since cluster version 3. */
     bool only_version;
@@ -78,7 +79,8 @@ struct state_request {
         asks_all; /* MOVE: `replicas` are survivors, all of which must answer */
     bool is_repair; /* READ: a replica is damaged, and may answer too late */
     bool has_task;  /* READ: no call waits for it; see `is_upkeep` */
-    bool is_plain;  /* WRITE: for the state_home_cb; no chain (state/chain.h) */
+    bool is_plain;  /* WRITE: for the state_replica_set_cb; no chain
+                       (state/chain.h) */
     bool may_keep;  /* SEAL; not if a move of the state began before `epoch` */
     uint64_t granted; /* MOVE: the state's epoch when the move began, or a later
                          one */
@@ -87,7 +89,8 @@ struct state_request {
     struct state_base base; /* WRITE with a `seq`: `value` is appended to it */
     bool has_crc; /* `crc` is set, of the base and the value together */
     uint32_t crc;
-    uint64_t home; /* number of the home in force; MOVE: of the next one */
+    uint64_t replica_set; /* number of the replica set in force; MOVE: of the
+                             next one */
     uint64_t replicas[STATE_REPLICAS_MAX]; /* member ids; those in force */
     uint32_t replica_count;
     uint64_t next[STATE_REPLICAS_MAX]; /* MOVE: the next ones */
@@ -115,13 +118,13 @@ struct state_completion {
                ERR_NO_SPACE, ERR_IO, ERR_CORRUPT (no majority without) */
     struct state_version version;
     struct state_version found; /* SEAL: the newest version of a majority */
-    uint64_t found_home;        /* the replica set that `found` was sent to */
-    uint64_t home;              /* the replica set that has answered */
+    uint64_t found_replica_set; /* the replica set that `found` was sent to */
+    uint64_t replica_set;       /* the replica set that has answered */
     bool is_upkeep;             /* `only_version`, `is_repair` or `has_task` */
     bool has_value;             /* SEAL, READ, MOVE: something is stored */
     struct bytes value;         /* borrowed until the next call */
     struct blob *blob;          /* holds `value`; NULL: not in a blob */
-    /* READ of one replica with STATE_HOME_ANY; borrowed like `value`. */
+    /* READ of one replica with STATE_REPLICA_SET_ANY; borrowed like `value`. */
     const struct state_replica *record;
 };
 
@@ -135,19 +138,19 @@ struct state_effects {
 
 struct state_table;
 
-/* Sets home, replicas and replica_count of `request` to those that are in force
- * for its id and birth, by the log of this member. False: there is no such
- * state any more, or none that this request may follow. */
-typedef bool state_home_cb(void *arg, struct state_request *request);
+/* Sets replica set, replicas and replica_count of `request` to those that are
+ * in force for its id and creation epoch, by the log of this member. False:
+ * there is no such state any more, or none that this request may follow. */
+typedef bool state_replica_set_cb(void *arg, struct state_request *request);
 
 int state_table_new(uint64_t own_id, uint64_t seed,
                     struct state_table **ret_table) MUST_USE;
 void state_table_free(struct state_table *table);
 
-/* Sets how operations learn of another home. Without it they go on with their
- * replicas. */
-void state_follow(struct state_table *table, state_home_cb *find_home,
-                  void *arg);
+/* Sets how operations learn of another replica set. Without it they continue
+ * with their replicas. */
+void state_follow(struct state_table *table,
+                  state_replica_set_cb *find_replica_set, void *arg);
 
 /* Starts an operation. ERR_BUSY, ERR_LIMIT (the value), ERR_NOMEM, ERR_BADARG
  * (invalid id, numbers or replicas): nothing was started. */

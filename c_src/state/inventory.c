@@ -51,8 +51,10 @@ static uint64_t hash_of(const struct state_replica *record)
         4U + (record->has_version ? 2U : 0U) + (record->has_value ? 1U : 0U),
         record->promised, record->promised_ballot,
         /* As in the answer to a read. */
-        record->home > record->stamp.home ? record->home : record->stamp.home,
-        record->stamp.home, record->stamp.version.epoch,
+        record->replica_set > record->stamp.replica_set
+            ? record->replica_set
+            : record->stamp.replica_set,
+        record->stamp.replica_set, record->stamp.version.epoch,
         record->stamp.version.seq, record->stamp.ballot,
         (uint64_t)record->crc << 32 | record->size};
     uint64_t hash = 0;

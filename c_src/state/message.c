@@ -8,7 +8,7 @@
 
 enum {
     FORMAT = 1,
-    FORMAT_HOMES = 2,
+    FORMAT_REPLICA_SETS = 2,
     KIND_AT = 1,
     STATUS_AT = 2,
     FLAGS_AT = 3,
@@ -27,7 +27,7 @@ enum {
 
 /* Which of the optional fields a message has. */
 struct layout {
-    bool has_homes;
+    bool has_replica_sets;
     bool has_base;
 };
 
@@ -40,11 +40,12 @@ _Static_assert(ID_SIZE_AT + 5 == STATE_MESSAGE_HEADER_SIZE,
 static int encode(const struct state_message *message, struct bytes value,
                   struct buf *buf)
 {
-    bool has_homes = message->stamp.home != 0 || message->home != 0;
+    bool has_replica_sets =
+        message->stamp.replica_set != 0 || message->replica_set != 0;
     bool has_base = message->base.seq != 0;
     size_t size = STATE_MESSAGE_HEADER_SIZE +
                   (has_base ? STATE_MESSAGE_BASE_SIZE : 0U) +
-                  (has_homes ? STATE_MESSAGE_HOMES_SIZE : 0U) +
+                  (has_replica_sets ? STATE_MESSAGE_REPLICA_SETS_SIZE : 0U) +
                   message->id.size + value.size;
     unsigned flags = (message->has_version ? FLAG_VERSION : 0U) |
                      (message->has_value ? FLAG_VALUE : 0U) |
@@ -56,16 +57,16 @@ static int encode(const struct state_message *message, struct bytes value,
     ensure(message->id.size <= STATE_ID_SIZE_MAX);
     ensure(message->value.size <= STATE_SIZE_MAX);
     ensure(message->has_value || message->value.size == 0);
-    ensure(has_homes || !message->is_move);
+    ensure(has_replica_sets || !message->is_move);
     if (buf_reserve(buf, size) == NULL) {
         return buf_error(buf);
     }
-    buf_put_u8(buf, has_homes ? FORMAT_HOMES : FORMAT);
+    buf_put_u8(buf, has_replica_sets ? FORMAT_REPLICA_SETS : FORMAT);
     buf_put_u8(buf, (uint8_t)message->kind);
     buf_put_u8(buf, (uint8_t)message->status);
     buf_put_u8(buf, (uint8_t)flags);
     buf_put_u64(buf, message->ticket);
-    buf_put_u64(buf, message->birth);
+    buf_put_u64(buf, message->created_epoch);
     buf_put_u64(buf, message->stamp.version.epoch);
     buf_put_u64(buf, message->stamp.version.seq);
     buf_put_u64(buf, message->stamp.ballot);
@@ -74,9 +75,9 @@ static int encode(const struct state_message *message, struct bytes value,
     buf_put_u32(buf, message->crc);
     buf_put_u8(buf, (uint8_t)message->id.size);
     buf_put_u32(buf, (uint32_t)message->value.size);
-    if (has_homes) {
-        buf_put_u64(buf, message->stamp.home);
-        buf_put_u64(buf, message->home);
+    if (has_replica_sets) {
+        buf_put_u64(buf, message->stamp.replica_set);
+        buf_put_u64(buf, message->replica_set);
     }
     if (has_base) {
         buf_put_u64(buf, message->base.seq);
@@ -111,10 +112,10 @@ static int decode_head(struct cursor *cursor, struct state_message *message,
             return ERR_TRUNCATED;
         }
     }
-    ret_layout->has_homes = head[0] == FORMAT_HOMES;
+    ret_layout->has_replica_sets = head[0] == FORMAT_REPLICA_SETS;
     ret_layout->has_base = (head[3] & FLAG_BASE) != 0;
-    flags |= ret_layout->has_homes ? FLAG_MOVE : 0U;
-    if ((head[0] != FORMAT && !ret_layout->has_homes) ||
+    flags |= ret_layout->has_replica_sets ? FLAG_MOVE : 0U;
+    if ((head[0] != FORMAT && !ret_layout->has_replica_sets) ||
         head[1] < STATE_KIND_WRITE || head[1] > STATE_KIND_READ_ACK ||
         head[2] >= STATE_STATUS_COUNT || (head[3] & ~flags) != 0) {
         return ERR_MALFORMED;
@@ -133,7 +134,7 @@ static int decode_numbers(struct cursor *cursor, struct state_message *message)
 {
     uint64_t *numbers[] = {
         &message->ticket,
-        &message->birth,
+        &message->created_epoch,
         &message->stamp.version.epoch,
         &message->stamp.version.seq,
         &message->stamp.ballot,
@@ -146,7 +147,7 @@ static int decode_numbers(struct cursor *cursor, struct state_message *message)
             return ERR_TRUNCATED;
         }
     }
-    if (message->birth > STATE_NUMBER_MAX ||
+    if (message->created_epoch > STATE_NUMBER_MAX ||
         message->promised > STATE_NUMBER_MAX ||
         message->stamp.version.epoch > STATE_NUMBER_MAX ||
         message->stamp.version.seq > STATE_NUMBER_MAX) {
@@ -155,20 +156,21 @@ static int decode_numbers(struct cursor *cursor, struct state_message *message)
     return 0;
 }
 
-/* Reads the homes, if they are there. A message without any has none. */
-static int decode_homes(struct cursor *cursor, bool has_homes,
-                        struct state_message *message)
+/* Reads the replica sets, if they are there. A message without any has none. */
+static int decode_replica_sets(struct cursor *cursor, bool has_replica_sets,
+                               struct state_message *message)
 {
-    if (!has_homes) {
+    if (!has_replica_sets) {
         return 0;
     }
-    if (cursor_u64(cursor, &message->stamp.home) != 0 ||
-        cursor_u64(cursor, &message->home) != 0) {
+    if (cursor_u64(cursor, &message->stamp.replica_set) != 0 ||
+        cursor_u64(cursor, &message->replica_set) != 0) {
         return ERR_TRUNCATED;
     }
-    return message->stamp.home > STATE_NUMBER_MAX ||
-                   message->home > STATE_NUMBER_MAX ||
-                   (message->stamp.home == 0 && message->home == 0)
+    return message->stamp.replica_set > STATE_NUMBER_MAX ||
+                   message->replica_set > STATE_NUMBER_MAX ||
+                   (message->stamp.replica_set == 0 &&
+                    message->replica_set == 0)
                ? ERR_MALFORMED
                : 0;
 }
@@ -194,8 +196,8 @@ static int decode_base(struct cursor *cursor, uint32_t size,
                : ERR_MALFORMED;
 }
 
-/* Reads the homes, the base, the id and the value. The value is in the message;
- * or in `value`; or elsewhere, if that is NULL. */
+/* Reads the replica sets, the base, the id and the value. The value is in the
+ * message; or in `value`; or elsewhere, if that is NULL. */
 static int decode_blocks(struct cursor *cursor, const struct bytes *value,
                          struct layout layout, struct state_message *message)
 {
@@ -211,7 +213,7 @@ static int decode_blocks(struct cursor *cursor, const struct bytes *value,
     if (value_size > STATE_SIZE_MAX) {
         return ERR_MALFORMED;
     }
-    rv = decode_homes(cursor, layout.has_homes, message);
+    rv = decode_replica_sets(cursor, layout.has_replica_sets, message);
     if (rv == 0 && layout.has_base) {
         rv = decode_base(cursor, value_size, message);
     }
@@ -246,25 +248,26 @@ static bool is_sound_stamp(const struct state_message *message)
     if (!message->has_version) {
         return (message->kind != STATE_KIND_WRITE || message->is_copy) &&
                stamp.ballot == 0 && stamp.version.epoch == 0 &&
-               stamp.version.seq == 0 && stamp.home == 0;
+               stamp.version.seq == 0 && stamp.replica_set == 0;
     }
     return stamp.version.epoch > 0 &&
            (stamp.version.seq == 0 || stamp.ballot == 0);
 }
 
-/* Checks the homes. Requests are sent to one, and answers tell two. */
-static bool is_sound_home(const struct state_message *message)
+/* Checks the replica sets. Requests are sent to one, and answers tell two. */
+static bool is_sound_replica_set(const struct state_message *message)
 {
     if (message->is_move &&
-        (message->stamp.home == 0 || message->kind == STATE_KIND_READ ||
+        (message->stamp.replica_set == 0 || message->kind == STATE_KIND_READ ||
          !state_kind_is_request(message->kind))) {
         return false;
     }
     if (state_kind_is_request(message->kind) && !message->is_copy) {
-        return message->home == 0;
+        return message->replica_set == 0;
     }
-    return message->stamp.home <= message->home &&
-           (message->status != STATE_STATUS_STALE_HOME || message->home > 0);
+    return message->stamp.replica_set <= message->replica_set &&
+           (message->status != STATE_STATUS_STALE_REPLICA_SET ||
+            message->replica_set > 0);
 }
 
 static bool is_sound_value(const struct state_message *message)
@@ -279,7 +282,7 @@ static bool is_sound_value(const struct state_message *message)
 static bool is_sound(const struct state_message *message)
 {
     if (!is_sound_stamp(message) || !is_sound_value(message) ||
-        !is_sound_home(message) ||
+        !is_sound_replica_set(message) ||
         (message->is_brief && message->kind != STATE_KIND_READ)) {
         return false;
     }
@@ -298,7 +301,7 @@ static bool is_sound(const struct state_message *message)
     return (message->status == STATE_STATUS_NO_BASE
                 ? message->kind == STATE_KIND_WRITE_ACK && message->id.size > 0
                 : message->id.size == 0) &&
-           message->birth == 0 &&
+           message->created_epoch == 0 &&
            message->stamp.version.epoch <= message->promised;
 }
 
@@ -312,7 +315,7 @@ static int decode(struct bytes head, const struct bytes *value,
 {
     struct state_message message = {.kind = STATE_KIND_READ};
     struct cursor cursor = cursor_of(head);
-    struct layout layout = {.has_homes = false};
+    struct layout layout = {.has_replica_sets = false};
     int rv = decode_head(&cursor, &message, &layout);
 
     if (rv == 0) {
@@ -349,8 +352,8 @@ size_t state_message_head_size(struct bytes bytes)
     if (bytes.size < size) {
         return bytes.size;
     }
-    if (bytes.data[0] == FORMAT_HOMES) {
-        size += STATE_MESSAGE_HOMES_SIZE;
+    if (bytes.data[0] == FORMAT_REPLICA_SETS) {
+        size += STATE_MESSAGE_REPLICA_SETS_SIZE;
     }
     if ((bytes.data[FLAGS_AT] & FLAG_BASE) != 0) {
         size += STATE_MESSAGE_BASE_SIZE;

@@ -3,16 +3,17 @@
  * answers, all in one form.
  *
  *   u8 format, u8 kind, u8 status, u8 flags
- *   u64 ticket, birth, epoch, seq, ballot, promised, promised_ballot
+ *   u64 ticket, creation epoch, epoch, seq, ballot, promised, promised_ballot
  *   u32 crc32c of the value, u8 size of the id, u32 size of the value
- *   [u64 home of the stamp, promised home]
+ *   [u64 replica set of the stamp, promised replica set]
  *   [u64 seq, u32 size, u32 crc32c of the base]
  *   id, value
  *
- * The homes are there in format 2, which is only used where one of them isn't
- * 0: members of a cluster below version 3 know format 1 alone, and no brief
- * questions. The base is there in an append, since cluster version 4. Its value
- * has the bytes after the base, and its checksum is that of both together.
+ * The replica sets are there in format 2, which is only used where one of them
+ * isn't 0: members of a cluster below version 3 know format 1 alone, and no
+ * brief questions. The base is there in an append, since cluster version 4. Its
+ * value has the bytes after the base, and its checksum is that of both
+ * together.
  *
  * The fixed fields have fixed offsets, so that an encoded message can be sent
  * again under another ticket or version without copying its value. */
@@ -46,18 +47,19 @@ enum state_status {
     STATE_STATUS_NO_SPACE,
     STATE_STATUS_IO,
     STATE_STATUS_CORRUPT,
-    STATE_STATUS_STALE_HOME, /* the state is moving to a later home */
-    STATE_STATUS_NO_BASE,    /* an append to a value that the replica lacks */
+    STATE_STATUS_STALE_REPLICA_SET, /* the state is moving to a later replica
+                                       set */
+    STATE_STATUS_NO_BASE, /* an append to a value that the replica lacks */
     STATE_STATUS_COUNT
 };
 
 enum {
     STATE_ID_SIZE_MAX = 255,
     STATE_MESSAGE_HEADER_SIZE = 4 + 7 * 8 + 4 + 1 + 4,
-    STATE_MESSAGE_HOMES_SIZE = 2 * 8, /* of format 2, after the header */
+    STATE_MESSAGE_REPLICA_SETS_SIZE = 2 * 8, /* of format 2, after the header */
     STATE_MESSAGE_BASE_SIZE = 8 + 2 * 4,
     STATE_MESSAGE_HEAD_SIZE_MAX = STATE_MESSAGE_HEADER_SIZE +
-                                  STATE_MESSAGE_HOMES_SIZE +
+                                  STATE_MESSAGE_REPLICA_SETS_SIZE +
                                   STATE_MESSAGE_BASE_SIZE + STATE_ID_SIZE_MAX,
     STATE_MESSAGE_SIZE_MAX = STATE_MESSAGE_HEAD_SIZE_MAX + 64 * 1024 * 1024,
 };
@@ -67,21 +69,21 @@ struct state_message {
     enum state_status status; /* answers; requests: OK */
     bool has_version;         /* answers: something is stored */
     bool has_value;           /* the version has a value */
-    /* Requests of a move. PROMISE: of the home, not of an epoch; WRITE: taken
-     * whatever epoch the replica has promised. */
+    /* Requests of a move. PROMISE: of the replica set, not of an epoch; WRITE:
+     * taken whatever epoch the replica has promised. */
     bool is_move;
     /* WRITE of a member to its own store, since cluster version 5: replaces the
      * record by another member's, which the fields describe as in an answer. */
     bool is_copy;
     bool is_brief;   /* READ: the answer has the version without its value */
     uint64_t ticket; /* number of the request, repeated in the answer */
-    uint64_t birth;  /* requests: lower epochs don't count */
+    uint64_t created_epoch;   /* requests: lower epochs don't count */
     struct state_stamp stamp; /* WRITE: the version to store; PROMISE: the epoch
-                                 and ballot; requests: the home that they are
-                                 sent to; answers: the stored version */
+                                 and ballot; requests: the replica set that they
+                                 are sent to; answers: the stored version */
     uint64_t promised;        /* answers: the promised epoch; 0: none */
     uint64_t promised_ballot; /* answers */
-    uint64_t home;            /* answers: earlier homes are refused */
+    uint64_t replica_set;     /* answers: earlier replica sets are refused */
     uint32_t crc;             /* of the value, computed by the coordinator */
     struct state_base base;   /* WRITE */
     struct bytes id;          /* requests, and the answer NO_BASE; borrowed */
@@ -138,8 +140,8 @@ bool state_message_is_request(struct bytes bytes);
 /* Returns whether the status in these bytes is NO_BASE; checks nothing else. */
 bool state_message_lacks_base(struct bytes bytes);
 
-/* Replaces the ticket and the stamp, but for its home, of the encoded message
- * in `buf`. */
+/* Replaces the ticket and the stamp, but for its replica set, of the encoded
+ * message in `buf`. */
 void state_message_restamp(struct buf *buf, uint64_t ticket,
                            struct state_stamp stamp);
 

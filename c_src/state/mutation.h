@@ -13,7 +13,7 @@ enum state_mutation {
     STATE_MUTATION_HOME_UNWRITTEN = 13,  /* answers before the promise is on
                                             disk */
     STATE_MUTATION_HOME_IGNORED = 16,    /* the newer version wins, whatever its
-                                            home */
+                                            replica set */
     STATE_MUTATION_BASE_UNCHECKED = 40,  /* appends to whatever it has */
     STATE_MUTATION_REFUSAL_COUNTS = 41,  /* of an append, for the majority */
 };

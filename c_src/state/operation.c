@@ -13,8 +13,8 @@ enum {
     QUERY_DOUBLINGS_MAX = 3,
 };
 
-/* Checks a home. Replicas must differ, since two votes of one would make a
- * false majority. */
+/* Checks a replica set. Replicas must differ, since two votes of one would make
+ * a false majority. */
 static bool are_sound(const uint64_t *replicas, uint32_t count)
 {
     if (count == 0 || count > STATE_REPLICAS_MAX) {
@@ -42,13 +42,15 @@ int operation_check(const struct state_request *request)
     }
     if (request->id.size == 0 || request->id.size > STATE_ID_SIZE_MAX ||
         !are_sound(request->replicas, request->replica_count) ||
-        request->home > STATE_NUMBER_MAX || request->birth > STATE_NUMBER_MAX ||
+        request->replica_set > STATE_NUMBER_MAX ||
+        request->created_epoch > STATE_NUMBER_MAX ||
         request->epoch > STATE_NUMBER_MAX || request->seq > STATE_NUMBER_MAX) {
         return ERR_BADARG;
     }
     if (request->type == STATE_MOVE) {
         return request->epoch == 0 && request->seq == 0 &&
-                       request->home > request->birth && request->birth > 0 &&
+                       request->replica_set > request->created_epoch &&
+                       request->created_epoch > 0 &&
                        are_sound(request->next, request->next_count)
                    ? 0
                    : ERR_BADARG;
@@ -130,8 +132,8 @@ static int encode_query(const struct operation *operation, struct buf *buf)
         .is_move = type == STATE_MOVE,
         .is_brief = type == STATE_WRITE ? operation->request.is_brief
                                         : operation->request.only_version,
-        .birth = operation->request.birth,
-        .stamp = {.home = operation->request.home,
+        .created_epoch = operation->request.created_epoch,
+        .stamp = {.replica_set = operation->request.replica_set,
                   .version.epoch = operation->request.epoch},
         .id = operation->request.id};
 
@@ -144,19 +146,19 @@ static int encode_store(const struct operation *operation,
                         const struct state_message *write, bool is_shared,
                         struct buf *buf)
 {
-    struct state_message message = {.kind = STATE_KIND_WRITE,
-                                    .is_move =
-                                        operation->request.type == STATE_MOVE,
-                                    .has_version = true,
-                                    .has_value = write->has_value,
-                                    .birth = operation->request.birth,
-                                    .stamp = write->stamp,
-                                    .crc = write->crc,
-                                    .base = operation->request.base,
-                                    .id = operation->request.id,
-                                    .value = write->value};
+    struct state_message message = {
+        .kind = STATE_KIND_WRITE,
+        .is_move = operation->request.type == STATE_MOVE,
+        .has_version = true,
+        .has_value = write->has_value,
+        .created_epoch = operation->request.created_epoch,
+        .stamp = write->stamp,
+        .crc = write->crc,
+        .base = operation->request.base,
+        .id = operation->request.id,
+        .value = write->value};
 
-    message.stamp.home = operation->request.home;
+    message.stamp.replica_set = operation->request.replica_set;
     return is_shared ? state_message_encode_head(&message, buf)
                      : state_message_encode(&message, buf);
 }
@@ -246,7 +248,7 @@ int operation_take_newest(struct operation *operation,
     return 0;
 }
 
-/* Encodes a write again, for another home. */
+/* Encodes a write again, for another replica set. */
 static int encode_again(const struct operation *operation, struct buf *buf)
 {
     struct state_message write;
@@ -267,7 +269,7 @@ int operation_follow(struct operation *operation,
 
     buf_init(&query, STATE_MESSAGE_SIZE_MAX);
     buf_init(&store, STATE_MESSAGE_SIZE_MAX);
-    operation->request.home = request->home;
+    operation->request.replica_set = request->replica_set;
     operation->request.replica_count = request->replica_count;
     memcpy(operation->request.replicas, request->replicas,
            sizeof(request->replicas));
@@ -330,7 +332,7 @@ void operation_begin_query(struct operation *operation, uint64_t ticket)
 void operation_begin_store(struct operation *operation, uint64_t ticket,
                            struct state_stamp stamp, unsigned holds)
 {
-    ensure(operation->request.home != STATE_HOME_ANY);
+    ensure(operation->request.replica_set != STATE_REPLICA_SET_ANY);
     begin_phase(operation, OPERATION_STORE, ticket);
     operation->answered = holds;
     operation->stored = stamp.version;
@@ -405,8 +407,8 @@ bool operation_may_get(const struct operation *operation,
         return false;
     }
     switch (answer->status) {
-    case STATE_STATUS_STALE_HOME:
-        return answer->home > operation->request.home;
+    case STATE_STATUS_STALE_REPLICA_SET:
+        return answer->replica_set > operation->request.replica_set;
     case STATE_STATUS_STALE_EPOCH:
         return answer->kind != STATE_KIND_READ_ACK && answer->promised > epoch;
     case STATE_STATUS_STALE_BALLOT:

@@ -6,7 +6,7 @@
  *   QUERY (PROMISE or READ) --> STORE (WRITE) --> over
  *     ^                           |
  *     +------- BACKOFF <----------+   another seal was ahead, or the state
- *                                     moves to another home */
+ *                                     moves to another replica set */
 #ifndef QUORATE_STATE_OPERATION_H
 #define QUORATE_STATE_OPERATION_H
 
@@ -54,7 +54,7 @@ struct operation {
     struct state_stamp newest;   /* its version */
     bool has_lost;               /* a replica has ... */
     struct state_stamp lost;     /* ... this version, its value damaged */
-    struct state_replica record; /* with STATE_HOME_ANY: of the answer */
+    struct state_replica record; /* with STATE_REPLICA_SET_ANY: of the answer */
     struct state_version
         stored;         /* the version that STORE writes; 0: none yet */
     struct buf query;   /* the encoded PROMISE or READ */
@@ -130,7 +130,7 @@ int operation_take_newest(struct operation *operation,
 /* Makes "no state" the newest version. ERR_NOMEM. */
 int operation_take_nothing(struct operation *operation) MUST_USE;
 
-/* Directs the operation to the home in `request`, for its next phase.
+/* Directs the operation to the replica set in `request`, for its next phase.
  * ERR_NOMEM: nothing has changed. */
 int operation_follow(struct operation *operation,
                      const struct state_request *request) MUST_USE;

@@ -105,7 +105,7 @@ static void decide_write(const struct state_message *request,
     }
     promise(decision, request->stamp.version.epoch, request->stamp.ballot);
     next->stamp = request->stamp;
-    next->home = request->stamp.home;
+    next->replica_set = request->stamp.replica_set;
     next->has_version = true;
     next->has_value = request->has_value;
     next->crc = request->crc;
@@ -121,9 +121,9 @@ static void decide_promise(const struct state_message *request,
     struct state_replica *next = &decision->next;
 
     if (request->is_move) {
-        decision->is_changed = request->stamp.home > next->home &&
+        decision->is_changed = request->stamp.replica_set > next->replica_set &&
                                !STATE_IS_MUTATED(HOME_UNWRITTEN);
-        next->home = request->stamp.home;
+        next->replica_set = request->stamp.replica_set;
         return;
     }
     decision->status = check_promise(next, request);
@@ -136,7 +136,7 @@ struct state_replica state_replica_of(const struct state_message *message)
 {
     return (struct state_replica){.promised = message->promised,
                                   .promised_ballot = message->promised_ballot,
-                                  .home = message->home,
+                                  .replica_set = message->replica_set,
                                   .stamp = message->stamp,
                                   .has_version = message->has_version,
                                   .has_value = message->has_value,
@@ -157,15 +157,16 @@ void state_replica_decide(const struct state_replica *replica,
     }
     *ret_decision = (struct state_decision){
         .has_version = replica->has_version &&
-                       replica->stamp.version.epoch >= request->birth,
+                       replica->stamp.version.epoch >= request->created_epoch,
         .next = *replica};
-    /* A predecessor with the same id had its last home before this birth. */
-    if (replica->home <= request->birth) {
-        ret_decision->next.home = 0;
+    /* A predecessor with the same id had its last replica set before this
+     * creation epoch. */
+    if (replica->replica_set <= request->created_epoch) {
+        ret_decision->next.replica_set = 0;
     }
-    if (request->stamp.home < ret_decision->next.home &&
+    if (request->stamp.replica_set < ret_decision->next.replica_set &&
         !STATE_IS_MUTATED(OLD_HOME_SERVES)) {
-        ret_decision->status = STATE_STATUS_STALE_HOME;
+        ret_decision->status = STATE_STATUS_STALE_REPLICA_SET;
         return;
     }
     switch (request->kind) {
@@ -201,12 +202,12 @@ void state_replica_answer(const struct state_message *request,
                                .ticket = request->ticket,
                                .promised = replica->promised,
                                .promised_ballot = replica->promised_ballot,
-                               .home = replica->home,
+                               .replica_set = replica->replica_set,
                                .has_version = decision->has_version};
     if (decision->has_version) {
         ret_answer->stamp = replica->stamp;
-        if (ret_answer->home < replica->stamp.home) {
-            ret_answer->home = replica->stamp.home;
+        if (ret_answer->replica_set < replica->stamp.replica_set) {
+            ret_answer->replica_set = replica->stamp.replica_set;
         }
     }
     if (decision->status == STATE_STATUS_NO_BASE) {
@@ -238,29 +239,31 @@ bool state_replica_forget(struct state_replica *replica, uint64_t epoch)
         *replica =
             (struct state_replica){.promised = replica->promised,
                                    .promised_ballot = replica->promised_ballot,
-                                   .home = replica->home};
+                                   .replica_set = replica->replica_set};
         is_forgotten = true;
     }
     if (replica->promised > 0 && replica->promised <= epoch) {
         ensure(!replica->has_version);
-        *replica = (struct state_replica){.home = replica->home};
+        *replica = (struct state_replica){.replica_set = replica->replica_set};
         is_forgotten = true;
     }
-    if (replica->home > 0 && replica->home <= epoch && !replica->has_version) {
-        replica->home = 0;
+    if (replica->replica_set > 0 && replica->replica_set <= epoch &&
+        !replica->has_version) {
+        replica->replica_set = 0;
         is_forgotten = true;
     }
     return is_forgotten;
 }
 
-bool state_replica_retire(struct state_replica *replica, uint64_t home)
+bool state_replica_retire(struct state_replica *replica, uint64_t replica_set)
 {
     /* What has a greater epoch may be of a later sandbox with the same id, and
-     * what has a later home came with a later entry. */
-    if (replica->promised > home || replica->home >= home ||
+     * what has a later replica set came with a later entry. */
+    if (replica->promised > replica_set ||
+        replica->replica_set >= replica_set ||
         (!replica->has_version && replica->promised == 0)) {
         return false;
     }
-    *replica = (struct state_replica){.home = home};
+    *replica = (struct state_replica){.replica_set = replica_set};
     return true;
 }

@@ -14,7 +14,7 @@
 struct state_replica {
     uint64_t promised;        /* lower epochs are refused; 0: no promise */
     uint64_t promised_ballot; /* at that epoch, lower ballots are refused */
-    uint64_t home;            /* requests to earlier homes are refused */
+    uint64_t replica_set;     /* requests to earlier replica sets are refused */
     struct state_stamp stamp; /* of the stored version */
     bool has_version;         /* something is stored */
     bool has_value;           /* false: the version is "no state" */
@@ -57,16 +57,17 @@ void state_replica_refuse(const struct state_message *request,
  * promise or a version above `epoch` stays. */
 bool state_replica_forget(struct state_replica *replica, uint64_t epoch);
 
-/* Forgets the state, but goes on refusing earlier homes than `home`: the entry
- * by which this replica isn't one any more. False: it has already got something
- * that is newer than this entry, and nothing has changed. */
-bool state_replica_retire(struct state_replica *replica, uint64_t home);
+/* Forgets the state, but continues refusing earlier replica sets than
+ * `replica_set`: the entry by which this replica isn't one any more. False: it
+ * has already got something that is newer than this entry, and nothing has
+ * changed. */
+bool state_replica_retire(struct state_replica *replica, uint64_t replica_set);
 
 /* Returns whether the record is as good as none. */
 static inline bool state_replica_is_empty(const struct state_replica *replica)
 {
     return !replica->has_version && replica->promised == 0 &&
-           replica->home == 0;
+           replica->replica_set == 0;
 }
 
 #endif

@@ -39,11 +39,11 @@ int state_table_new(uint64_t own_id, uint64_t seed,
     return 0;
 }
 
-void state_follow(struct state_table *table, state_home_cb *find_home,
-                  void *arg)
+void state_follow(struct state_table *table,
+                  state_replica_set_cb *find_replica_set, void *arg)
 {
-    table->find_home = find_home;
-    table->find_home_arg = arg;
+    table->find_replica_set = find_replica_set;
+    table->find_replica_set_arg = arg;
 }
 
 static void free_operation(struct operation *operation)
@@ -209,8 +209,8 @@ void table_complete(struct state_table *table, struct operation *operation,
         .rv = status,
         .version = version,
         .found = operation->newest.version,
-        .found_home = operation->newest.home,
-        .home = operation->request.home,
+        .found_replica_set = operation->newest.replica_set,
+        .replica_set = operation->request.replica_set,
         .is_upkeep =
             operation->request.type == STATE_READ &&
             (operation->request.only_version || operation->request.is_repair ||
@@ -355,35 +355,35 @@ static void begin_again(struct state_table *table, struct operation *operation,
 }
 
 /* A takeover changes a replica, and keeps the number. */
-static bool is_later_home(const struct state_request *now,
-                          const struct state_request *before)
+static bool is_later_replica_set(const struct state_request *now,
+                                 const struct state_request *before)
 {
-    return now->home > before->home ||
-           (now->home == before->home &&
+    return now->replica_set > before->replica_set ||
+           (now->replica_set == before->replica_set &&
             now->replica_count == before->replica_count &&
             memcmp(now->replicas, before->replicas,
                    now->replica_count * sizeof(now->replicas[0])) != 0);
 }
 
 /* Returns whether the operation has to go elsewhere, and sends it there. */
-static bool follow_home(struct state_table *table, struct operation *operation,
-                        uint64_t now_ms)
+static bool follow_replica_set(struct state_table *table,
+                               struct operation *operation, uint64_t now_ms)
 {
     struct state_request now = operation->request;
     size_t before = operation_store_size(operation);
 
-    if (table->find_home == NULL || now.type == STATE_MOVE ||
-        now.home == STATE_HOME_ANY) {
+    if (table->find_replica_set == NULL || now.type == STATE_MOVE ||
+        now.replica_set == STATE_REPLICA_SET_ANY) {
         return false;
     }
-    if (!table->find_home(table->find_home_arg, &now)) {
+    if (!table->find_replica_set(table->find_replica_set_arg, &now)) {
         if (operation->is_away) {
             table_complete(table, operation, ERR_NOT_FOUND,
                            (struct state_version){0});
         }
         return operation->is_away;
     }
-    if (!is_later_home(&now, &operation->request) ||
+    if (!is_later_replica_set(&now, &operation->request) ||
         operation_follow(operation, &now) != 0) {
         return false;
     }
@@ -396,7 +396,7 @@ static bool follow_home(struct state_table *table, struct operation *operation,
 void table_go_on(struct state_table *table, struct operation *operation,
                  uint64_t now_ms)
 {
-    if (follow_home(table, operation, now_ms)) {
+    if (follow_replica_set(table, operation, now_ms)) {
         return;
     }
     if (operation->is_away && now_ms < operation->again_ms) {

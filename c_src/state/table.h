@@ -22,9 +22,9 @@ enum {
 };
 
 struct state_table {
-    struct rng rng;           /* tickets, ballots, backoff */
-    state_home_cb *find_home; /* state_follow(); or NULL */
-    void *find_home_arg;
+    struct rng rng;                         /* tickets, ballots, backoff */
+    state_replica_set_cb *find_replica_set; /* state_follow(); or NULL */
+    void *find_replica_set_arg;
     uint64_t next_ticket;    /* counts up */
     struct map by_ticket;    /* struct operation */
     struct heap timers;      /* the same operations */
@@ -70,7 +70,7 @@ void table_begin_store(struct state_table *table, struct operation *operation,
                        struct state_stamp stamp, unsigned holds,
                        uint64_t now_ms);
 /* Repeats the query a little later, because another seal had a higher ballot,
- * or once the state has another home. */
+ * or once the state has another replica set. */
 void table_begin_backoff(struct state_table *table, struct operation *operation,
                          uint64_t now_ms);
 
@@ -82,7 +82,7 @@ void table_await_all(struct state_table *table, struct operation *operation,
 void table_await_others(struct state_table *table, struct operation *operation,
                         uint64_t now_ms);
 
-/* Looks soon whether the state has another home. */
+/* Looks soon whether the state has another replica set. */
 void table_look_soon(struct state_table *table, struct operation *operation,
                      uint64_t now_ms);
 

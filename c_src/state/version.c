@@ -17,7 +17,9 @@ int state_version_compare(struct state_version a, struct state_version b)
 
 int state_stamp_compare(struct state_stamp a, struct state_stamp b)
 {
-    int order = STATE_IS_MUTATED(HOME_IGNORED) ? 0 : compare(a.home, b.home);
+    int order = STATE_IS_MUTATED(HOME_IGNORED)
+                    ? 0
+                    : compare(a.replica_set, b.replica_set);
 
     order = order != 0 ? order : state_version_compare(a.version, b.version);
     return order != 0 ? order : compare(a.ballot, b.ballot);

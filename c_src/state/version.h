@@ -33,13 +33,13 @@ struct state_base {
 
 /* What decides which of two stored versions is the newer one.
  *
- * The replicas of a state are its home. A home has a number, which only grows:
- * the index of the log entry that named it, or 0 for the replicas that the
- * state was created with. What was sent to a later home is newer, whatever its
- * version: the earlier one may still hold writes that were never
- * acknowledged. */
+ * The replicas of a state are its replica set. A replica set has a number,
+ * which only grows: the index of the log entry that named it, or 0 for the
+ * replicas that the state was created with. What was sent to a later replica
+ * set is newer, whatever its version: the earlier one may still hold writes
+ * that were never acknowledged. */
 struct state_stamp {
-    uint64_t home; /* the one that it was sent to */
+    uint64_t replica_set; /* the one that it was sent to */
     struct state_version version;
     uint64_t ballot; /* 0 unless seq is 0 */
 };

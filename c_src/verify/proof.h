@@ -71,7 +71,7 @@ struct proof_counts {
     uint64_t records;
     uint64_t runs;
     uint64_t clusters;
-    uint64_t taken_over; /* clusters that went over into another one */
+    uint64_t taken_over; /* clusters that merged into another one */
     uint64_t sandboxes;  /* of all clusters */
     uint64_t claims;     /* ownerships granted */
     uint64_t intervals;  /* times of sandboxes on workers */
@@ -109,22 +109,22 @@ int proof_add(struct proof *proof, const struct journal_record *record,
               uint64_t offset) MUST_USE;
 
 /* Returns the newest acknowledged version of a state in this cluster, among
- * owners since `birth`. False: none. */
+ * owners since `created_epoch`. False: none. */
 struct proof_version {
     uint64_t epoch;
     uint64_t seq;
 };
 bool proof_acknowledged(const struct proof *proof, uint64_t cluster,
-                        struct bytes id, uint64_t birth,
+                        struct bytes id, uint64_t created_epoch,
                         struct proof_version *ret_version);
 
 /* The replicas of a sandbox's state, as found on disk. */
 struct proof_replicas {
     uint64_t cluster;
     struct bytes id;
-    uint64_t birth;   /* first epoch of this sandbox; lower ones belong to an
-                         earlier one */
-    uint32_t count;   /* all replicas */
+    uint64_t created_epoch; /* first epoch of this sandbox; lower ones belong to
+                       an earlier one */
+    uint32_t count;         /* all replicas */
     uint32_t having;  /* those with the acknowledged version or a newer one */
     uint32_t damaged; /* unreadable ones */
     uint32_t unread;  /* those not checked */

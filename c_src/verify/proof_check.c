@@ -325,7 +325,7 @@ static void check_provisional(struct proof *proof,
     }
 }
 
-/* Checks that an owner had ended when its cluster went over into another one.
+/* Checks that an owner had ended when its cluster merged into another one.
  * Returns whether nothing was found. */
 static bool check_outlived(struct proof *proof, const struct proof_span *span)
 {
@@ -348,7 +348,7 @@ static bool check_outlived(struct proof *proof, const struct proof_span *span)
     return false;
 }
 
-/* Checks the owners in a cluster that went over into another one: all had ended
+/* Checks the owners in a cluster that merged into another one: all had ended
  * by then, and the last one also before the next one began over there. */
 static void check_last_owners(struct proof *proof,
                               const struct proof_subject *subject,

@@ -182,7 +182,8 @@ static bool is_gone_by(const struct proof_span *span, uint64_t clock)
 }
 
 /* Returns whether a lease was requested after the end of the span. In another
- * cluster an agent may have got one before, while its own member was down. */
+ * cluster an agent may have got one before, while its embedded member was down.
+ */
 static bool is_later_lease(const struct proof_span *span,
                            const struct proof_tenure *tenure)
 {
@@ -430,7 +431,7 @@ void proof_judge(const struct proof *proof, const struct proof_span *before,
 }
 
 /* Returns whether the span had not ended at this time of its own clock. A
- * worker whose journal goes on without an end still has the sandbox. */
+ * worker whose journal continues without an end still has the sandbox. */
 static bool is_there_at(const struct proof_span *span, uint64_t clock)
 {
     return span->has_end

@@ -18,7 +18,7 @@ enum { PROOF_CLUSTERS_MAX = 65536 };
 /* A cluster: indices, epochs and leases are compared only within one. */
 struct proof_cluster {
     uint8_t key[8]; /* its number; the map's key. 0: records name none */
-    /* `quorate recover` made it from this one, and the log goes on: both are
+    /* `quorate recover` made it from this one, and the log continues: both are
      * one here. NULL: none. */
     struct proof_cluster *former;
     bool is_seen; /* has records */
@@ -32,7 +32,7 @@ struct proof_cluster {
     struct list admissions; /* struct proof_order: when it was applied */
 };
 
-/* Returns the entry by which a cluster had ended for good; 0: not read. */
+/* Returns the entry by which a cluster had ended permanently; 0: not read. */
 static inline uint64_t proof_departure(const struct proof_cluster *cluster)
 {
     return cluster->departed > cluster->remained ? cluster->departed : 0;

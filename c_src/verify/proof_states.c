@@ -66,7 +66,7 @@ static void acknowledge(struct proof_claim *claim,
 }
 
 /* Returns whether `quorate recover` made another cluster since a state was
- * acknowledged. It goes on without what only the lost members had, and says
+ * acknowledged. It continues without what only the lost members had, and says
  * so. */
 static bool is_given_up(const struct proof_claim *acked, uint64_t cluster)
 {
@@ -200,7 +200,7 @@ void proof_check_states(struct proof *proof,
 
 /* Returns the ownership with the newest acknowledged version, or NULL. */
 static const struct proof_claim *
-find_acknowledged(const struct proof_subject *subject, uint64_t birth)
+find_acknowledged(const struct proof_subject *subject, uint64_t created_epoch)
 {
     const struct proof_claim *newest = NULL;
 
@@ -208,7 +208,7 @@ find_acknowledged(const struct proof_subject *subject, uint64_t birth)
         const struct proof_claim *claim =
             LIST_ENTRY(item, struct proof_claim, link);
 
-        if (claim->acked_place.offset != 0 && claim->epoch >= birth &&
+        if (claim->acked_place.offset != 0 && claim->epoch >= created_epoch &&
             (newest == NULL || claim->epoch > newest->epoch)) {
             newest = claim;
         }
@@ -226,12 +226,12 @@ static const struct proof_subject *subject_of(const struct proof *proof,
 }
 
 bool proof_acknowledged(const struct proof *proof, uint64_t cluster,
-                        struct bytes id, uint64_t birth,
+                        struct bytes id, uint64_t created_epoch,
                         struct proof_version *ret_version)
 {
     const struct proof_subject *subject = subject_of(proof, cluster, id);
     const struct proof_claim *claim =
-        subject == NULL ? NULL : find_acknowledged(subject, birth);
+        subject == NULL ? NULL : find_acknowledged(subject, created_epoch);
 
     if (claim == NULL) {
         return false;
@@ -247,7 +247,8 @@ int proof_add_replicas(struct proof *proof,
     const struct proof_subject *subject =
         subject_of(proof, replicas->cluster, replicas->id);
     const struct proof_claim *claim =
-        subject == NULL ? NULL : find_acknowledged(subject, replicas->birth);
+        subject == NULL ? NULL
+                        : find_acknowledged(subject, replicas->created_epoch);
     uint32_t majority = replicas->count / 2 + 1;
     uint32_t possible = replicas->having + replicas->unread;
     const char *reason = gone;

@@ -307,12 +307,12 @@ from_node({'DOWN', _, process, Pid, Reason}, State) ->
     quorate_agent_ends:ended(Pid, Reason, quorate_agent_lease:on_time(State));
 from_node({stop_overdue, Sandbox}, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of
-        {ok, #{lingers := false} = Box} -> quorate_agent_ends:kill(Box, killed, State);
+        {ok, #{lingers := false} = Entry} -> quorate_agent_ends:kill(Entry, killed, State);
         _ -> State
     end;
 from_node({processes_ended, Sandbox, Cause, End}, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of
-        {ok, Box} -> quorate_agent_ends:gone(Box, Cause, End, State);
+        {ok, Entry} -> quorate_agent_ends:gone(Entry, Cause, End, State);
         error -> State
     end;
 from_node({timeout, Timer, offer}, #state{offers = Offers} = State) ->

@@ -19,66 +19,66 @@
 -spec ended(pid(), term(), #state{}) -> #state{}.
 ended(Sandbox, Reason, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of
-        {ok, #{lingers := false} = Box} -> ended_box(Box, Reason, State);
+        {ok, #{lingers := false} = Entry} -> ended_entry(Entry, Reason, State);
         _ -> State
     end.
 
 %% @doc Kills a sandbox, which is reported as stopped for this reason.
--spec kill(quorate_sandbox_table:box(), term(), #state{}) -> #state{}.
-kill(Box, Reason, State) ->
-    kill_box(Box, killed, {stopped, Reason}, State).
+-spec kill(quorate_sandbox_table:entry(), term(), #state{}) -> #state{}.
+kill(Entry, Reason, State) ->
+    kill_entry(Entry, killed, {stopped, Reason}, State).
 
 %% @doc Kills those of these sandboxes that are still here, because their node has to stop.
--spec kill_late([quorate_sandbox_table:box()], #state{}) -> #state{}.
-kill_late(Boxes, #state{table = Table} = State) ->
-    Late = [Box || #{sandbox := Sandbox} <- Boxes,
-                   {ok, #{lingers := false} = Box} <- [quorate_sandbox_table:find(Sandbox, Table)]],
+-spec kill_late([quorate_sandbox_table:entry()], #state{}) -> #state{}.
+kill_late(Entries, #state{table = Table} = State) ->
+    Late = [Entry || #{sandbox := Sandbox} <- Entries,
+                   {ok, #{lingers := false} = Entry} <- [quorate_sandbox_table:find(Sandbox, Table)]],
     Options = #{patience => ?PATIENCE_MS},
-    End = case quorate_process_tree:reap([target(Box) || Box <- Late], Options) of
+    End = case quorate_process_tree:reap([target(Entry) || Entry <- Late], Options) of
               ok -> fun gone/4;
               {left, _} -> fun await_end/4
           end,
-    lists:foldl(fun(Box, S) -> End(Box, killed, {handed_over, killed}, S) end, State, Late).
+    lists:foldl(fun(Entry, S) -> End(Entry, killed, {handed_over, killed}, S) end, State, Late).
 
 %% @doc Reports a sandbox whose last process has ended.
--spec gone(quorate_sandbox_table:box(), atom(), {quorate_sandbox_table:ending(), term()},
+-spec gone(quorate_sandbox_table:entry(), atom(), {quorate_sandbox_table:ending(), term()},
            #state{}) -> #state{}.
-gone(#{leader := Leader} = Box, Cause, End, State) ->
-    {Kind, Reason} = told(ending(End, Box, State), Box),
-    ok = record_end(Box, Cause, State),
-    ok = tell_end(Kind, Reason, Box),
+gone(#{leader := Leader} = Entry, Cause, End, State) ->
+    {Kind, Reason} = told(ending(End, Entry, State), Entry),
+    ok = record_end(Entry, Cause, State),
+    ok = tell_end(Kind, Reason, Entry),
     ok = quorate_fence:release(State#state.fence, Leader),
-    Reported = with_alarm(Kind, Reason, Box),
-    ok = delete([Box]),
-    {Report, Table} = quorate_sandbox_table:ended(Box, Kind, Reported, State#state.table),
+    Reported = with_alarm(Kind, Reason, Entry),
+    ok = delete([Entry]),
+    {Report, Table} = quorate_sandbox_table:ended(Entry, Kind, Reported, State#state.table),
     State1 = State#state{table = Table},
-    case {Kind, Box} of
+    case {Kind, Entry} of
         {handed_over, #{terms := _}} -> State1;
-        {_, #{terms := _}} -> quorate_agent_reports:tell_asked(failed, Reason, Box, State1);
+        {_, #{terms := _}} -> quorate_agent_reports:tell_asked(failed, Reason, Entry, State1);
         _ -> quorate_agent_reports:report(Report, State1)
     end.
 
 %% @doc Ends the sandboxes that depend on the lease, which is over.
 -spec end_leased(term(), #state{}) -> #state{}.
 end_leased(Why, #state{table = Table, fence = Fence} = State) ->
-    {Boxes, Table1} = quorate_sandbox_table:take_others(quorate_fence:end_leased(Fence), Table),
-    lists:foreach(fun(Box) ->
-                          ok = record_available_end(Box),
-                          ok = tell_end(killed, lease_over, Box)
-                  end, Boxes),
-    State1 = lists:foldl(fun(Box, S) ->
-                                 quorate_agent_reports:tell_asked(failed, killed, Box, S)
-                         end, State, Boxes),
+    {Entries, Table1} = quorate_sandbox_table:take_others(quorate_fence:end_leased(Fence), Table),
+    lists:foreach(fun(Entry) ->
+                          ok = record_available_end(Entry),
+                          ok = tell_end(killed, lease_over, Entry)
+                  end, Entries),
+    State1 = lists:foldl(fun(Entry, S) ->
+                                 quorate_agent_reports:tell_asked(failed, killed, Entry, S)
+                         end, State, Entries),
     ok = log_unsaved("the lease expired while this node was stopping",
-                     [Box || State#state.leave_until =/= undefined, Box <- Boxes]),
-    ok = delete(Boxes),
+                     [Entry || State#state.leave_until =/= undefined, Entry <- Entries]),
+    ok = delete(Entries),
     %% A node that stops or merges has handed over its sandboxes, and gives its lease back.
-    Level = case {State#state.serves, Boxes} of
+    Level = case {State#state.serves, Entries} of
                 {none, []} -> info;
                 _ -> warning
             end,
     logger:log(Level, "quorate: lease over (~0tp), ~b sandboxes killed, ~b keep running",
-               [Why, length(Boxes), quorate_sandbox_table:size(Table1)]),
+               [Why, length(Entries), quorate_sandbox_table:size(Table1)]),
     State1#state{table = Table1}.
 
 %% @doc Ends the sandboxes that a previous agent left in the table.
@@ -92,14 +92,14 @@ end_rest() ->
 %% @doc Ends everything that runs here. The fence does it, and waits for the ends.
 -spec end_all(#state{}) -> ok.
 end_all(#state{table = Table, fence = Fence}) ->
-    {Boxes, _} = quorate_sandbox_table:take_all(Table),
+    {Entries, _} = quorate_sandbox_table:take_all(Table),
     _ = quorate_fence:end_all(Fence),
-    delete(Boxes).
+    delete(Entries).
 
 %% @doc Logs the ids of those of these sandboxes that lose changes when they are killed.
--spec log_unsaved(string(), [quorate_sandbox_table:box()]) -> ok.
-log_unsaved(Why, Boxes) ->
-    case [Id || #{id := Id} <- Boxes, quorate_node_table:is_unsaved(Id)] of
+-spec log_unsaved(string(), [quorate_sandbox_table:entry()]) -> ok.
+log_unsaved(Why, Entries) ->
+    case [Id || #{id := Id} <- Entries, quorate_node_table:is_unsaved(Id)] of
         [] ->
             ok;
         Ids ->
@@ -117,12 +117,12 @@ log_ids(Ids, Count) ->
     logger:error("quorate: sandboxes without a final checkpoint: ~0tp", [Line]),
     log_ids(Rest, Count - length(Line)).
 
-ended_box(Box, {shutdown, {left, End}}, State) ->
-    await_end(Box, cause(End), End, State);
-ended_box(Box, {shutdown, {Kind, _} = End}, State) when Kind =:= failed; Kind =:= stopped ->
-    gone(Box, cause(End), End, State);
-ended_box(Box, Crash, State) ->
-    kill_box(Box, failed, {failed, Crash}, State).
+ended_entry(Entry, {shutdown, {left, End}}, State) ->
+    await_end(Entry, cause(End), End, State);
+ended_entry(Entry, {shutdown, {Kind, _} = End}, State) when Kind =:= failed; Kind =:= stopped ->
+    gone(Entry, cause(End), End, State);
+ended_entry(Entry, Crash, State) ->
+    kill_entry(Entry, failed, {failed, Crash}, State).
 
 cause({stopped, handed_over}) -> handed_over;
 cause({stopped, asleep}) -> handed_over;
@@ -130,10 +130,10 @@ cause({Kind, _}) -> Kind.
 
 %% Kills a sandbox. Doesn't wait long for processes in native code, because the lease needs
 %% the agent.
-kill_box(Box, Cause, End, State) ->
-    case quorate_process_tree:reap([target(Box)], #{timeout => ?KILL_MS}) of
-        ok -> gone(Box, Cause, End, State);
-        {left, _} -> await_end(Box, Cause, End, State)
+kill_entry(Entry, Cause, End, State) ->
+    case quorate_process_tree:reap([target(Entry)], #{timeout => ?KILL_MS}) of
+        ok -> gone(Entry, Cause, End, State);
+        {left, _} -> await_end(Entry, Cause, End, State)
     end.
 
 tell_end(Kind, Reason, #{id := Id, epoch := Epoch}) ->
@@ -179,23 +179,23 @@ ending(End, _, _) -> End.
 %% Waits for the last process of a sandbox in the background. Until then the sandbox belongs
 %% to this node, nothing replaces it, and the fence does not report that everything has
 %% ended.
-await_end(#{id := Id, epoch := Epoch, sandbox := Sandbox} = Box, Cause, End, State) ->
-    ok = quorate_fence:bind(State#state.fence, maps:get(leader, Box)),
+await_end(#{id := Id, epoch := Epoch, sandbox := Sandbox} = Entry, Cause, End, State) ->
+    ok = quorate_fence:bind(State#state.fence, maps:get(leader, Entry)),
     logger:warning("quorate: sandbox ~ts, epoch ~b: killed, waiting for its last processes to "
                    "exit; look for native code that doesn't return", [Id, Epoch]),
-    _ = quorate_cleanup:await_end(target(Box), {processes_ended, Sandbox, Cause, End}),
-    State#state{table = quorate_sandbox_table:lingering(Box, State#state.table)}.
+    _ = quorate_cleanup:await_end(target(Entry), {processes_ended, Sandbox, Cause, End}),
+    State#state{table = quorate_sandbox_table:lingering(Entry, State#state.table)}.
 
 target(#{sandbox := Sandbox, child := Child, leader := Leader}) ->
     {[Pid || Pid <- [Sandbox, Child], is_pid(Pid)], Leader}.
 
-delete(Boxes) ->
+delete(Entries) ->
     lists:foreach(fun(#{id := Id, leader := Leader}) ->
                           true = exit(Leader, kill),
                           ok = quorate_checkpoint_health:forget(Id),
                           ok = quorate_deployment_table:forget(Id),
                           ok = quorate_node_table:delete(Id, Leader)
-                  end, Boxes).
+                  end, Entries).
 
 %% Records the end of an available sandbox. If other sandboxes keep running, the fence's record
 %% covers the strong ones only.

@@ -134,8 +134,8 @@ effect({keepalive, Member, Incarnation, Clock}, #state{table = Table} = State) -
     Rare = maps:merge(maps:merge(Request, quorate_round_trips:take()), quorate_trace:take_counts()),
     quorate_agent_reports:say(Member, keepalive, maps:merge(Body, Rare),
                               State1#state{budget = Budget1});
-effect({names, News, Until}, State) ->
-    ok = quorate_name_cache:news(News, left(Until)),
+effect({names, Updates, Until}, State) ->
+    ok = quorate_name_cache:updates(Updates, left(Until)),
     State;
 effect({left, Member, Incarnation}, State) ->
     quorate_agent_reports:say(Member, left, #{incarnation => Incarnation}, State);

@@ -21,12 +21,12 @@
 hand_over(#state{leave_until = undefined} = State) ->
     Ms = max(2 * ?TERMINATE_MS, quorate_leaving:left_ms()),
     State1 = kill_after(Ms, State#state{leave_until = erlang:monotonic_time(millisecond) + Ms}),
-    case boxes(State1) of
+    case entries(State1) of
         [] ->
             accept_none(State1);
-        Boxes ->
+        Entries ->
             Limits = quorate_pacer:limits(Ms - ?TERMINATE_MS),
-            State1#state{drain = quorate_node_drain:start_link(Boxes, Limits)}
+            State1#state{drain = quorate_node_drain:start_link(Entries, Limits)}
     end;
 hand_over(State) ->
     State.
@@ -34,7 +34,7 @@ hand_over(State) ->
 %% @doc Accepts no more sandboxes, at the request of {@link quorate_node_drain}.
 -spec stop_accepting(#state{}) -> #state{}.
 stop_accepting(#state{drain = Drain} = State) ->
-    Drain ! {accepts_none, boxes(State)},
+    Drain ! {accepts_none, entries(State)},
     accept_none(State).
 
 %% @doc Handles the exit of {@link quorate_node_drain}. After a normal exit, the sandboxes that are
@@ -47,7 +47,7 @@ drained(_, #state{leave_until = Until} = State) ->
     State1 = accept_none(State#state{drain = undefined}),
     lists:foreach(fun(#{sandbox := Sandbox}) ->
                           ok = quorate_sandbox:hand_over(Sandbox, leave, Until - ?TERMINATE_MS)
-                  end, boxes(State1)),
+                  end, entries(State1)),
     State1.
 
 %% @doc Replies to the callers of `leave' once no sandbox runs here. Processes with names belong
@@ -79,7 +79,7 @@ check(State) ->
 overdue(#state{drain = Drain} = State) ->
     _ = is_pid(Drain) andalso exit(Drain, kill),
     State1 = without_timer(State#state{drain = undefined}),
-    Late = [Box || #{lingers := false} = Box <- boxes(State1)],
+    Late = [Entry || #{lingers := false} = Entry <- entries(State1)],
     ok = quorate_agent_ends:log_unsaved("the time for this node's stop is over; raise "
                                         "stop_timeout, or drain the node first", Late),
     let_go(check(kill(Late, length(Late), accept_none(State1)))).
@@ -92,14 +92,14 @@ release(State) ->
 
 %% Internals
 
-boxes(#state{table = Table}) ->
+entries(#state{table = Table}) ->
     element(1, quorate_sandbox_table:take_all(Table)).
 
 %% The lease has to last until the members know of each unsaved sandbox.
 kill(_, 0, State) ->
     State;
-kill(Boxes, Count, State) ->
-    {Some, Rest} = lists:split(min(Count, ?KILL_COUNT), Boxes),
+kill(Entries, Count, State) ->
+    {Some, Rest} = lists:split(min(Count, ?KILL_COUNT), Entries),
     kill(Rest, Count - length(Some),
          quorate_agent_ends:kill_late(Some, quorate_agent_lease:on_time(State))).
 

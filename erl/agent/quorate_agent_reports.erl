@@ -92,9 +92,9 @@ tell_serves(State) ->
     State.
 
 %% @doc Answers the members that wait for a provisional start.
--spec tell_asked(started | failed, term(), quorate_sandbox_table:box(), #state{}) -> #state{}.
-tell_asked(Outcome, Term, #{id := Id} = Box, State) ->
-    State1 = lists:foldl(fun answer/2, State, quorate_provisional:answers(Outcome, Term, Box)),
+-spec tell_asked(started | failed, term(), quorate_sandbox_table:entry(), #state{}) -> #state{}.
+tell_asked(Outcome, Term, #{id := Id} = Entry, State) ->
+    State1 = lists:foldl(fun answer/2, State, quorate_provisional:answers(Outcome, Term, Entry)),
     State1#state{table = quorate_sandbox_table:told(Id, State1#state.table)}.
 
 %% @doc Answers one of them.
@@ -112,7 +112,7 @@ offer(#state{lease = Lease, table = Table} = State) ->
                 Bodies).
 
 %% @doc Tells the callers of this node which process to call, unless the sandbox is stopping.
--spec put_child(quorate_sandbox_table:box()) -> ok.
+-spec put_child(quorate_sandbox_table:entry()) -> ok.
 put_child(#{stopping := false, id := Id, leader := Leader, child := Child, mode := Mode})
   when is_pid(Child) ->
     quorate_node_table:put_child(Id, Leader, Child, Mode);

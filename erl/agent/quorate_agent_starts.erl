@@ -59,10 +59,10 @@ started(Sandbox, Child, #state{table = Table} = State) ->
     case quorate_sandbox_table:started(Sandbox, Child, Table) of
         {{_, {Id, Epoch, _}} = Report, Table1} ->
             ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
-            {ok, #{leader := Leader} = Box} = quorate_sandbox_table:find(Sandbox, Table1),
+            {ok, #{leader := Leader} = Entry} = quorate_sandbox_table:find(Sandbox, Table1),
             ok = quorate_fence:child(State#state.fence, Leader, Child),
-            ok = quorate_agent_reports:put_child(Box),
-            started_box(Box, Report, State#state{table = Table1});
+            ok = quorate_agent_reports:put_child(Entry),
+            started_entry(Entry, Report, State#state{table = Table1});
         nothing ->
             State
     end.
@@ -104,17 +104,17 @@ carry_out(#{id := Id, epoch := Epoch} = Order, State) ->
         false -> State;
         nothing -> State;
         {report, Report} -> quorate_agent_reports:report(Report, State);
-        {take_over, Box} ->
+        {take_over, Entry} ->
             ok = quorate_deployment_table:regrant(Id, maps:get(deployment, Order, none)),
-            take_over(Epoch, Box, State);
+            take_over(Epoch, Entry, State);
         {surrender, #{epoch := Before}} ->
             Mode = quorate_sandbox_table:mode_of(Order),
             quorate_agent_stops:surrender(Id, Before, {Epoch, Mode}, State);
-        {replace, Box} -> replace(Order, quorate_agent_ends:kill(Box, superseded, State));
+        {replace, Entry} -> replace(Order, quorate_agent_ends:kill(Entry, superseded, State));
         start -> admit(Order, State)
     end.
 
-%% Starts a sandbox, or has it start elsewhere if this node has no room for it now.
+%% Starts a sandbox, or has it start elsewhere if this node has no capacity for it now.
 admit(#{id := Id, epoch := Epoch} = Order, #state{table = Table} = State) ->
     Count = quorate_sandbox_table:size(Table),
     {Answer, Admission} = quorate_admission:check(Count, State#state.admission),
@@ -204,13 +204,13 @@ guarded(Order, #state{fence = Fence}) ->
 
 %% Continues a sandbox that outlived its lease, and that no other worker has owned since: the same
 %% processes keep running under the new epoch, and number their writes from 1.
-take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
-    #{sandbox := Sandbox, leader := Leader} = Box,
+take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Entry, State) ->
+    #{sandbox := Sandbox, leader := Leader} = Entry,
     ok = quorate_journal:record(ended, #{id => Id, epoch => Before, code => taken_over}),
     ok = record_start(#{id => Id, epoch => Epoch}, Mode, State),
     ok = quorate_node_table:add(Id, Epoch, Leader, Sandbox),
     ok = quorate_sandbox:take_over(Sandbox, Epoch),
-    {Report, Table} = quorate_sandbox_table:take_over(Box, Epoch, State#state.table),
+    {Report, Table} = quorate_sandbox_table:take_over(Entry, Epoch, State#state.table),
     ok = quorate_journal:record(running, #{id => Id, epoch => Epoch}),
     logger:notice("quorate: sandbox ~ts keeps running under epoch ~b (previously "
                   "~b)", [Id, Epoch, Before]),
@@ -218,9 +218,9 @@ take_over(Epoch, #{id := Id, epoch := Before, mode := Mode} = Box, State) ->
 
 %% Reports a provisional start to the members that asked for it, and offers the sandbox if
 %% this node has a lease by now.
-started_box(#{terms := _, child := Child} = Box, _, State) ->
-    quorate_agent_reports:offer(quorate_agent_reports:tell_asked(started, Child, Box, State));
-started_box(#{id := Id}, {started, Body} = Report, #state{restarts = Restarts} = State) ->
+started_entry(#{terms := _, child := Child} = Entry, _, State) ->
+    quorate_agent_reports:offer(quorate_agent_reports:tell_asked(started, Child, Entry, State));
+started_entry(#{id := Id}, {started, Body} = Report, #state{restarts = Restarts} = State) ->
     case quorate_restarts:done(Id, Restarts) of
         {restarted, Rest} ->
             restart(quorate_agent_reports:restarted(Body, State#state{restarts = Rest}));

@@ -19,13 +19,13 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
             State;
         {report, Report, Table1} ->
             quorate_agent_reports:report(Report, State#state{table = Table1});
-        {kill, Box} ->
-            quorate_agent_ends:kill(Box, Reason, State);
-        {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
+        {kill, Entry} ->
+            quorate_agent_ends:kill(Entry, Reason, State);
+        {stop, #{sandbox := Sandbox, leader := Leader} = Entry} ->
             ok = quorate_fence:bind(State#state.fence, Leader),
             ok = quorate_sandbox:stop(Sandbox, Reason),
             _ = erlang:send_after(?STOP_MAX_MS, self(), {stop_overdue, Sandbox}),
-            State#state{table = quorate_sandbox_table:stopping(Box, Table)}
+            State#state{table = quorate_sandbox_table:stopping(Entry, Table)}
     end.
 
 %% @doc Ends a sandbox that another worker is to have, or that is to sleep (`nowhere'). A sandbox
@@ -33,12 +33,12 @@ stop(Id, Epoch, Reason, #state{table = Table} = State) ->
 -spec move(quorate:id(), quorate:epoch(), node() | undefined | nowhere, #state{}) -> #state{}.
 move(Id, Epoch, To, #state{table = Table} = State) ->
     case quorate_sandbox_table:stop(Id, Epoch, Table) of
-        {stop, #{sandbox := Sandbox, leader := Leader} = Box} ->
+        {stop, #{sandbox := Sandbox, leader := Leader} = Entry} ->
             %% From now on callers of this node wait for the next owner, too. A server with tasks
             %% still answers while they finish.
             _ = quorate_task_table:has_tasks(Id) orelse quorate_node_table:delete_child(Id, Leader),
             ok = quorate_sandbox:move(Sandbox, To),
-            State#state{table = quorate_sandbox_table:stopping(Box, Table)};
+            State#state{table = quorate_sandbox_table:stopping(Entry, Table)};
         {report, Report, Table1} ->
             quorate_agent_reports:report(Report, State#state{table = Table1});
         _ ->
@@ -50,12 +50,12 @@ move(Id, Epoch, To, #state{table = Table} = State) ->
                 #state{}) -> #state{}.
 surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
     case quorate_sandbox_table:stop(Id, Epoch, Table) of
-        {stop, #{sandbox := Sandbox} = Box} ->
+        {stop, #{sandbox := Sandbox} = Entry} ->
             ok = quorate_sandbox:surrender(Sandbox, Owner, Mode),
             _ = erlang:send_after(?STOP_MAX_MS, self(), {stop_overdue, Sandbox}),
-            State#state{table = quorate_sandbox_table:stopping(Box, Table)};
-        {kill, Box} ->
-            quorate_agent_ends:kill(Box, not_owner, State);
+            State#state{table = quorate_sandbox_table:stopping(Entry, Table)};
+        {kill, Entry} ->
+            quorate_agent_ends:kill(Entry, not_owner, State);
         _ ->
             State
     end.
@@ -65,9 +65,9 @@ surrender(Id, Epoch, {Owner, Mode}, #state{table = Table} = State) ->
 -spec stays(pid(), not_saved | forbidden, #state{}) -> #state{}.
 stays(Sandbox, Why, #state{table = Table} = State) ->
     case quorate_sandbox_table:find(Sandbox, Table) of
-        {ok, #{id := Id, epoch := Epoch} = Box} ->
-            ok = quorate_agent_reports:put_child(Box#{stopping := false}),
-            State1 = State#state{table = quorate_sandbox_table:staying(Box, Table)},
+        {ok, #{id := Id, epoch := Epoch} = Entry} ->
+            ok = quorate_agent_reports:put_child(Entry#{stopping := false}),
+            State1 = State#state{table = quorate_sandbox_table:staying(Entry, Table)},
             quorate_agent_reports:report({stays, {Id, Epoch, Why}}, State1);
         error ->
             State

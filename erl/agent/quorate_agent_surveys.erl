@@ -39,10 +39,10 @@ asked({_, _, _, Question} = Envelope, #state{table = Table, leave_until = Leavin
             report_spans ->
                 spawn(fun() -> Answer(clock_after(quorate_trace_buffer:flush(?FLUSH_MS))) end);
             {save, Member, Ms} ->
-                {Boxes, _} = quorate_sandbox_table:take_all(Table),
+                {Entries, _} = quorate_sandbox_table:take_all(Table),
                 case Leaving of
-                    undefined -> quorate_hold:ask(Boxes, {Member, Ms}, Answer);
-                    _ -> spawn(fun() -> await_handover(Boxes), Answer(0) end)
+                    undefined -> quorate_hold:ask(Entries, {Member, Ms}, Answer);
+                    _ -> spawn(fun() -> await_handover(Entries), Answer(0) end)
                 end;
             _ ->
                 Answer(no_answer)
@@ -68,8 +68,8 @@ renewed(_, State) ->
 -spec handle(term(), #state{}) -> #state{}.
 handle({answer, Envelope}, State) ->
     quorate_agent_reports:report({answer, Envelope}, State);
-handle({boxes, To}, #state{table = Table} = State) ->
-    To ! {boxes, element(1, quorate_sandbox_table:take_all(Table))},
+handle({entries, To}, #state{table = Table} = State) ->
+    To ! {entries, element(1, quorate_sandbox_table:take_all(Table))},
     State;
 %% The member compares these with the log, as after an attach, and sends its orders.
 handle({running, Rows}, #state{lease = Lease} = State) ->
@@ -98,6 +98,6 @@ close(_, State) ->
     State.
 
 %% A node that is stopping takes its final checkpoints anyway.
-await_handover(Boxes) ->
-    Refs = [erlang:monitor(process, Sandbox) || #{sandbox := Sandbox} <- Boxes],
+await_handover(Entries) ->
+    Refs = [erlang:monitor(process, Sandbox) || #{sandbox := Sandbox} <- Entries],
     lists:foreach(fun(_) -> receive {'DOWN', _, process, _, _} -> ok end end, Refs).

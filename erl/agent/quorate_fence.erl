@@ -39,7 +39,7 @@
 -define(SAY_AGAIN_MS, 50).
 -define(SAY_TRIES, 20).
 
--record(box,
+-record(entry,
         {mode :: quorate_sandbox_table:mode(),
          sandbox :: pid() | undefined,
          child :: pid() | undefined}).
@@ -55,7 +55,7 @@
          until = infinity :: integer() | infinity,  % on the clock of leases
          due = infinity :: integer() | infinity,    % on the monotonic clock
          timer :: reference() | undefined,
-         boxes = #{} :: #{pid() => #box{}},         % by group leader
+         entries = #{} :: #{pid() => #entry{}},         % by group leader
          names = #{} :: #{pid() => true}}).
 
 %% @doc Starts the fence of the calling process, its agent.
@@ -145,29 +145,29 @@ loop(#state{timer = Timer, agent = Agent} = State) ->
     receive
         {timeout, Timer, over} -> loop(over(State#state{timer = undefined}));
         {?MODULE, Message} -> loop(on(Message, State));
-        {'EXIT', Agent, _} -> _ = finish(killed, State#state.boxes, State), exit(shutdown);
+        {'EXIT', Agent, _} -> _ = finish(killed, State#state.entries, State), exit(shutdown);
         _ -> loop(State)
     end.
 
-on({{guard, Leader, Mode}, From, Ref}, #state{boxes = Boxes, over = undefined} = State) ->
+on({{guard, Leader, Mode}, From, Ref}, #state{entries = Entries, over = undefined} = State) ->
     From ! {Ref, ok},
-    State#state{boxes = Boxes#{Leader => #box{mode = Mode}}};
+    State#state{entries = Entries#{Leader => #entry{mode = Mode}}};
 on({{guard, _, _}, From, Ref}, State) ->
     From ! {Ref, over},
     State;
-on({sandbox, Leader, Sandbox}, #state{boxes = Boxes} = State) ->
+on({sandbox, Leader, Sandbox}, #state{entries = Entries} = State) ->
     %% The fence may have ended this sandbox before its process started; then the process
     %% must end too.
-    Box = maps:get(Leader, Boxes, #box{mode = strong}),
-    late(Leader, State#state{boxes = Boxes#{Leader => Box#box{sandbox = Sandbox}}});
+    Entry = maps:get(Leader, Entries, #entry{mode = strong}),
+    late(Leader, State#state{entries = Entries#{Leader => Entry#entry{sandbox = Sandbox}}});
 on({child, Leader, Child}, State) ->
-    late(Leader, change(Leader, fun(Box) -> Box#box{child = Child} end, State));
+    late(Leader, change(Leader, fun(Entry) -> Entry#entry{child = Child} end, State));
 on({bind, Leader}, State) ->
-    late(Leader, change(Leader, fun(Box) -> Box#box{mode = strong} end, State));
+    late(Leader, change(Leader, fun(Entry) -> Entry#entry{mode = strong} end, State));
 on({name, Pid}, #state{names = Names} = State) ->
     late(Pid, State#state{names = Names#{Pid => true}});
-on({release, Pid}, #state{boxes = Boxes, names = Names} = State) ->
-    State#state{boxes = maps:remove(Pid, Boxes), names = maps:remove(Pid, Names)};
+on({release, Pid}, #state{entries = Entries, names = Names} = State) ->
+    State#state{entries = maps:remove(Pid, Entries), names = maps:remove(Pid, Names)};
 on({lease, {Over, _}, _, _}, #state{over = Over} = State) ->
     State;
 on({lease, Lease, Clock, Until}, State) ->
@@ -181,29 +181,29 @@ on({has_names, From, Ref}, #state{names = Names} = State) ->
     From ! {Ref, map_size(Names) > 0},
     State;
 on({end_leased, From, Ref}, State) ->
-    #state{boxes = Left} = State1 = finish_leased(State),
+    #state{entries = Left} = State1 = finish_leased(State),
     From ! {Ref, maps:keys(Left)},
     State1;
-on({end_all, From, Ref}, #state{boxes = Boxes} = State) ->
-    State1 = finish(stopped, Boxes, State),
-    From ! {Ref, map_size(Boxes)},
+on({end_all, From, Ref}, #state{entries = Entries} = State) ->
+    State1 = finish(stopped, Entries, State),
+    From ! {Ref, map_size(Entries)},
     State1;
 on(_, State) ->
     State.
 
 %% Changes the entry of a sandbox, unless the fence has ended it.
-change(Leader, Change, #state{boxes = Boxes} = State) ->
-    case Boxes of
-        #{Leader := Box} -> State#state{boxes = Boxes#{Leader := Change(Box)}};
+change(Leader, Change, #state{entries = Entries} = State) ->
+    case Entries of
+        #{Leader := Entry} -> State#state{entries = Entries#{Leader := Change(Entry)}};
         #{} -> State
     end.
 
 %% Ends what the agent started before it knew of the end of the lease.
 late(_, #state{over = undefined} = State) ->
     State;
-late(Pid, #state{boxes = Boxes, names = Names} = State) ->
+late(Pid, #state{entries = Entries, names = Names} = State) ->
     case is_map_key(Pid, Names)
-        orelse is_map_key(Pid, Boxes) andalso not goes_on(map_get(Pid, Boxes)) of
+        orelse is_map_key(Pid, Entries) andalso not goes_on(map_get(Pid, Entries)) of
         true -> finish_leased(State);
         false -> State
     end.
@@ -220,7 +220,7 @@ over(#state{lease = {Incarnation, Home}, agent = Agent} = State) ->
     %% Tells the agent first, so that it doesn't take the killed processes for crashes.
     Agent ! {fenced, Incarnation},
     State1 = finish_leased(State#state{over = Incarnation}),
-    Kind = case State1#state.boxes of
+    Kind = case State1#state.entries of
                Left when map_size(Left) =:= 0 -> detach;
                _ -> fenced
            end,
@@ -228,26 +228,26 @@ over(#state{lease = {Incarnation, Home}, agent = Agent} = State) ->
     State1.
 
 %% Ends everything except running available sandboxes.
-finish_leased(#state{boxes = Boxes} = State) ->
-    Bound = maps:filter(fun(_, Box) -> not goes_on(Box) end, Boxes),
-    case map_size(Bound) =:= map_size(Boxes) of
+finish_leased(#state{entries = Entries} = State) ->
+    Bound = maps:filter(fun(_, Entry) -> not goes_on(Entry) end, Entries),
+    case map_size(Bound) =:= map_size(Entries) of
         true -> finish(expired, Bound, State);
         false -> finish(fenced, Bound, State)
     end.
 
-goes_on(#box{mode = available, child = Child}) -> is_pid(Child);
-goes_on(#box{mode = strong}) -> false.
+goes_on(#entry{mode = available, child = Child}) -> is_pid(Child);
+goes_on(#entry{mode = strong}) -> false.
 
-finish(Why, Bound, #state{boxes = Boxes, names = Names} = State) ->
+finish(Why, Bound, #state{entries = Entries, names = Names} = State) ->
     ok = watch(budget_begins(Why, State), State),
     ok = quorate_process_tree:reap_all(lists:map(fun target/1, maps:to_list(Bound)),
                                        maps:keys(Names)),
     ok = watch(infinity, State),
     lists:foreach(fun(Leader) -> true = exit(Leader, kill) end, maps:keys(Bound)),
     ok = record(Why, map_size(Bound), State),
-    State#state{boxes = maps:without(maps:keys(Bound), Boxes), names = #{}}.
+    State#state{entries = maps:without(maps:keys(Bound), Entries), names = #{}}.
 
-target({Leader, #box{sandbox = Sandbox, child = Child}}) ->
+target({Leader, #entry{sandbox = Sandbox, child = Child}}) ->
     {[Pid || Pid <- [Sandbox, Child], is_pid(Pid)], Leader}.
 
 %% If the agent has stopped, the lease may have time left. Otherwise it may have ended early.

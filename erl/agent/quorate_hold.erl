@@ -21,12 +21,12 @@
 -type answer() :: fun((Failed :: non_neg_integer()) -> ok).
 
 %% @doc Called by the agent.
--spec ask([quorate_sandbox_table:box()], {Member :: node(), Ms :: pos_integer()}, answer()) -> ok.
-ask(Boxes, {Member, Ms}, Answer) ->
+-spec ask([quorate_sandbox_table:entry()], {Member :: node(), Ms :: pos_integer()}, answer()) -> ok.
+ask(Entries, {Member, Ms}, Answer) ->
     case whereis(?MODULE) of
         undefined ->
             Limits = quorate_pacer:limits(Ms - ?ANSWER_MS),
-            Pid = spawn(?MODULE, run, [Boxes, Limits, {ask, {Member, Ms}, Answer}]),
+            Pid = spawn(?MODULE, run, [Entries, Limits, {ask, {Member, Ms}, Answer}]),
             true = register(?MODULE, Pid),
             Pid ! go,
             ok;
@@ -47,11 +47,11 @@ await() ->
     end.
 
 %% A sandbox that is still starting has callers that wait for it, and would answer them.
--spec run([quorate_sandbox_table:box()], quorate_pacer:limits(),
+-spec run([quorate_sandbox_table:entry()], quorate_pacer:limits(),
           {ask, {node(), pos_integer()}, answer()}) -> ok.
-run(Boxes, Limits, {ask, _, Answer} = Ask) ->
+run(Entries, Limits, {ask, _, Answer} = Ask) ->
     receive go -> ok end,
-    case [Box || #{id := Id, stopping := false, child := Child} = Box <- Boxes,
+    case [Entry || #{id := Id, stopping := false, child := Child} = Entry <- Entries,
                  Child =:= undefined orelse quorate_node_table:is_unsaved(Id)] of
         [] ->
             true = unregister(?MODULE),
@@ -67,15 +67,15 @@ run(Boxes, Limits, {ask, _, Answer} = Ask) ->
 other_answers() ->
     receive {ask, _, Answer} -> [Answer | other_answers()] after 0 -> [] end.
 
-save(Boxes, Limits) ->
-    Children = [Child || #{child := Child} <- Boxes, is_pid(Child)],
+save(Entries, Limits) ->
+    Children = [Child || #{child := Child} <- Entries, is_pid(Child)],
     Purpose = case length(Children) > 1 andalso
                   quorate_handover:quiesce(Children, quorate_pacer:patience(75, Limits)) of
                   ok -> quiesced;
                   _ -> leave
               end,
     Hold = fun(Sandbox, Until) -> quorate_sandbox:hold(Sandbox, self(), Purpose, Until) end,
-    quorate_pacer:each(Hold, Boxes, Limits).
+    quorate_pacer:each(Hold, Entries, Limits).
 
 %% `Running' counts the members that have asked and have not exited yet.
 hold(Running, Failed, Until) ->

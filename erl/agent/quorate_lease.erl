@@ -99,7 +99,7 @@
   | {kill_all, expired | lease_lost}
   | {attached, node(), Members :: [node()]}
   | {members, node(), Members :: [node()]}
-  | {names, quorate_name_cache:news(), Until :: clock()}
+  | {names, quorate_name_cache:updates(), Until :: clock()}
   | {moving, From :: node(), Why :: down | silent}
   | {refused, term()}.
 
@@ -221,7 +221,7 @@ on({attached, #{incarnation := I, lease := _, clock := _, ttl_owner := _,
    Now, #lease{incarnation = I} = Lease) ->
     spread(Body, Now, attached(Body, Now, Lease));
 on({renewed, #{lease := Id, clock := Clock} = Body}, Now, #lease{id = Id} = Lease) ->
-    {[{names, News, Clock + Lease#lease.ttl} || #{names := News} <- [Body]],
+    {[{names, Updates, Clock + Lease#lease.ttl} || #{names := Updates} <- [Body]],
      Lease#lease{until = later(Clock + Lease#lease.ttl, Lease#lease.until),
                  heard = Now}};
 on({members, #{incarnation := I, members := Members}}, _,

@@ -31,22 +31,22 @@
 -define(ASK_MS, 1000).
 
 %% @doc Sends the agent `{drain, Pid, stop_accepting}', which the agent answers with
-%% `{accepts_none, Boxes}'. The process exits normally when all these sandboxes have stopped, or
+%% `{accepts_none, Entries}'. The process exits normally when all these sandboxes have stopped, or
 %% have missed their deadlines.
--spec start_link([quorate_sandbox_table:box()], quorate_pacer:limits()) -> pid().
-start_link(Boxes, Limits) ->
-    spawn_link(?MODULE, run, [self(), Boxes, Limits]).
+-spec start_link([quorate_sandbox_table:entry()], quorate_pacer:limits()) -> pid().
+start_link(Entries, Limits) ->
+    spawn_link(?MODULE, run, [self(), Entries, Limits]).
 
--spec run(pid(), [quorate_sandbox_table:box()], quorate_pacer:limits()) -> ok.
-run(Agent, Boxes, Limits) ->
+-spec run(pid(), [quorate_sandbox_table:entry()], quorate_pacer:limits()) -> ok.
+run(Agent, Entries, Limits) ->
     %% Sandboxes that are held have saved everything, and must not run again.
     IsHeld = quorate_hold:await(),
-    _ = IsHeld orelse await_current_work(Boxes, quorate_pacer:patience(0, Limits) + ?QUICK_MS,
+    _ = IsHeld orelse await_current_work(Entries, quorate_pacer:patience(0, Limits) + ?QUICK_MS,
                                          quorate_pacer:patience(33, Limits)),
-    Tasks = quorate_task_table:mark([Id || not IsHeld, #{id := Id} <- Boxes]),
+    Tasks = quorate_task_table:mark([Id || not IsHeld, #{id := Id} <- Entries]),
     _ = Tasks =:= [] orelse lists:any(fun(#{id := Id}) -> quorate_node_table:is_unsaved(Id) end,
-                                      Boxes)
-        orelse quorate_task_wait:await(Tasks, quorate_pacer:tasks_until(length(Boxes), Limits)),
+                                      Entries)
+        orelse quorate_task_wait:await(Tasks, quorate_pacer:tasks_until(length(Entries), Limits)),
     Agent ! {drain, self(), stop_accepting},
     Working = maps:from_keys(quorate_task_table:running(Tasks), true),
     {Last, First} = lists:partition(fun(#{id := Id}) -> is_map_key(Id, Working) end,
@@ -57,43 +57,43 @@ run(Agent, Boxes, Limits) ->
 
 %% Internals
 
-hand_over(Boxes, Agent, IsHeld, Limits) ->
-    Children = children(Boxes),
+hand_over(Entries, Agent, IsHeld, Limits) ->
+    Children = children(Entries),
     Purpose = case length(Children) > 1 andalso not IsHeld andalso is_last_worker() andalso
                   quorate_handover:quiesce(Children, quorate_pacer:patience(75, Limits)) of
                   ok -> quiesced;
                   _ -> leave
               end,
     HandOver = fun(Sandbox, Until) -> quorate_sandbox:hand_over(Sandbox, Purpose, Until) end,
-    _ = quorate_pacer:each(HandOver, save_first(Purpose, Agent, Boxes, Limits), Limits),
+    _ = quorate_pacer:each(HandOver, save_first(Purpose, Agent, Entries, Limits), Limits),
     ok.
 
 %% Stopping a sandbox costs more than saving it, and can be replaced by a kill if the time runs out.
 %% Returns the saved sandboxes last.
-save_first(leave, _, Boxes, _) ->
-    Boxes;
-save_first(quiesced, Agent, Boxes, Limits) ->
+save_first(leave, _, Entries, _) ->
+    Entries;
+save_first(quiesced, Agent, Entries, Limits) ->
     {Unsaved, Others} =
         lists:partition(fun(#{id := Id, mode := Mode, stopping := IsStopping}) ->
                                 Mode =:= strong andalso not IsStopping
                                     andalso quorate_node_table:is_unsaved(Id)
-                        end, Boxes),
+                        end, Entries),
     Hold = fun(Sandbox, Until) -> quorate_sandbox:hold(Sandbox, Agent, quiesced, Until) end,
     _ = quorate_pacer:each(Hold, Unsaved, Limits),
     Others ++ Unsaved.
 
-children(Boxes) ->
-    [Child || #{child := Child, stopping := false} <- Boxes, is_pid(Child)].
+children(Entries) ->
+    [Child || #{child := Child, stopping := false} <- Entries, is_pid(Child)].
 
-await_current_work(Boxes, Quick, Until) ->
-    case quorate_handover:await_current_work(children(Boxes), min(Quick, Until)) of
+await_current_work(Entries, Quick, Until) ->
+    case quorate_handover:await_current_work(children(Entries), min(Quick, Until)) of
         ok ->
             ok;
         timeout ->
             Early = [spawn(fun() -> lists:foreach(fun checkpoint/1, Share) end)
-                     || Share <- shares([Sandbox || #{id := Id, sandbox := Sandbox} <- Boxes,
+                     || Share <- shares([Sandbox || #{id := Id, sandbox := Sandbox} <- Entries,
                                                     quorate_node_table:is_unsaved(Id)])],
-            _ = quorate_handover:await_current_work(children(Boxes), Until),
+            _ = quorate_handover:await_current_work(children(Entries), Until),
             lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, Early)
     end.
 

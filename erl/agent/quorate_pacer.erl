@@ -38,7 +38,7 @@
 
 -record(pacer,
         {start :: start(),
-         rest :: [quorate_sandbox_table:box()],
+         rest :: [quorate_sandbox_table:entry()],
          open = #{} :: #{pid() => reference()},
          window = #{} :: #{pid() => {quorate:id(), Since :: integer()}},
          size = ?WINDOW_MIN :: pos_integer(),
@@ -72,10 +72,10 @@ rest({_, _, Until}) -> limits(Until - now_ms()).
 %% @doc Calls `Start' with the process and the deadline of each sandbox. Waits until each has
 %% exited or has sent `{held, Sandbox, IsSaved}', or until the last deadline. Returns how many have
 %% sent `false', or have not finished.
--spec each(start(), [quorate_sandbox_table:box()], limits()) -> non_neg_integer().
-each(Start, Boxes, {_, _, Until} = Limits) ->
+-spec each(start(), [quorate_sandbox_table:entry()], limits()) -> non_neg_integer().
+each(Start, Entries, {_, _, Until} = Limits) ->
     Now = now_ms(),
-    run(#pacer{start = Start, rest = changed_first(Boxes), look = Now, last = Now, until = Until,
+    run(#pacer{start = Start, rest = changed_first(Entries), look = Now, last = Now, until = Until,
                turn_ms = max(?TURN_MIN_MS, patience(100, Limits) - Now)}).
 
 %% Internals
@@ -83,9 +83,9 @@ each(Start, Boxes, {_, _, Until} = Limits) ->
 now_ms() -> erlang:monotonic_time(millisecond).
 
 %% If the time runs out, the sandboxes that are left have the least to lose.
-changed_first(Boxes) ->
+changed_first(Entries) ->
     Saved = maps:from_keys(quorate_idle_monitor:saved(), true),
-    {Last, First} = lists:partition(fun(#{sandbox := Pid}) -> is_map_key(Pid, Saved) end, Boxes),
+    {Last, First} = lists:partition(fun(#{sandbox := Pid}) -> is_map_key(Pid, Saved) end, Entries),
     First ++ Last.
 
 run(Before) ->

@@ -50,7 +50,7 @@ answer({Member, Number}, Outcome, Epoch, Term) ->
     {Member, {Number, Outcome, Epoch, Term}}.
 
 %% @doc Returns the answers for all members that wait for this start.
--spec answers(started | failed, term(), quorate_sandbox_table:box()) -> [answer()].
+-spec answers(started | failed, term(), quorate_sandbox_table:entry()) -> [answer()].
 answers(Outcome, Term, #{asked := Asked}) -> [answer(A, Outcome, 0, Term) || A <- Asked];
 answers(_, _, _) -> [].
 

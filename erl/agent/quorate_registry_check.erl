@@ -38,19 +38,19 @@ lasting(Agent, Until) ->
 
 differences(Agent, Until) ->
     Registered = maps:from_list([{Id, Row} || #{id := Id} = Row <- all(sandboxes, id, Until)]),
-    Agent ! {survey, {boxes, self()}},
-    Boxes = receive
-                {boxes, All} -> maps:from_list([{Id, Box} || #{id := Id} = Box <- All])
+    Agent ! {survey, {entries, self()}},
+    Entries = receive
+                {entries, All} -> maps:from_list([{Id, Entry} || #{id := Id} = Entry <- All])
             after left(Until) ->
                 throw({error, timeout})
             end,
     ordsets:from_list(
       [{Kind, Id, Epoch, Child}
-       || #{id := Id, epoch := Epoch, child := Child, stopping := false} <- maps:values(Boxes),
+       || #{id := Id, epoch := Epoch, child := Child, stopping := false} <- maps:values(Entries),
           is_pid(Child), Epoch > 0, Kind <- compare(Epoch, Child, maps:find(Id, Registered))]
       ++ [{missing, Id, Epoch}
           || #{id := Id, epoch := Epoch, status := running} <- maps:values(Registered),
-             maps:get(epoch, maps:get(Id, Boxes, #{}), none) =/= Epoch]
+             maps:get(epoch, maps:get(Id, Entries, #{}), none) =/= Epoch]
       ++ [{dead_name, Name, Pid} || #{name := Name, pid := Pid} <- all(names, name, Until),
                                     node(Pid) =:= node(), not is_process_alive(Pid)]).
 

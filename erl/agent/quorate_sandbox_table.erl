@@ -12,7 +12,7 @@
          running/1, running/2, forget/2, mode_of/1]).
 -export([ask/3, add_provisional/5, is_provisional/3, told/2, provisional/1, offers/3]).
 
--export_type([table/0, box/0, report/0, ending/0, mode/0, terms/0, asked/0]).
+-export_type([table/0, entry/0, report/0, ending/0, mode/0, terms/0, asked/0]).
 
 -define(REMEMBER_MS, 600000).
 %% The most provisional sandboxes on this node.
@@ -22,7 +22,7 @@
 
 -type mode() :: strong | available.
 %% A strong sandbox ends with the lease, an available sandbox keeps running.
--type box() :: #{id := quorate:id(), epoch := quorate:epoch(), mode := mode(),
+-type entry() :: #{id := quorate:id(), epoch := quorate:epoch(), mode := mode(),
                  sandbox := pid(), leader := pid(), child := pid() | undefined,
                  stopping := boolean(), lingers := boolean(),
                  terms => terms(), asked => [asked()]}.
@@ -37,7 +37,7 @@
 %% elsewhere.
 
 -record(table,
-        {boxes = #{} :: #{quorate:id() => box()},
+        {entries = #{} :: #{quorate:id() => entry()},
          ids = #{} :: #{pid() => quorate:id()}, % by the process of the sandbox
          ends = #{} :: ends(),
          %% Earlier generations, the newest first, with the times at which they were closed. Each is
@@ -53,8 +53,8 @@ new() ->
     #table{}.
 
 -spec size(table()) -> non_neg_integer().
-size(#table{boxes = Boxes}) ->
-    map_size(Boxes).
+size(#table{entries = Entries}) ->
+    map_size(Entries).
 
 %% @doc Returns the mode that an order names. Those of older members name none.
 -spec mode_of(map()) -> mode().
@@ -66,9 +66,9 @@ mode_of(_) -> strong.
 %% whose state is to be kept. `take_over' means that the running sandbox keeps running under the
 %% new epoch, because it has the epoch `Prior', which the new one follows.
 -spec start(quorate:id(), quorate:epoch(), none | quorate:epoch(), table()) ->
-          start | {replace | surrender | take_over, box()} | {report, report()} | nothing.
-start(Id, Epoch, Prior, #table{boxes = Boxes} = Table) ->
-    case {Boxes, last_end(Id, Table)} of
+          start | {replace | surrender | take_over, entry()} | {report, report()} | nothing.
+start(Id, Epoch, Prior, #table{entries = Entries} = Table) ->
+    case {Entries, last_end(Id, Table)} of
         {#{Id := #{epoch := Epoch, child := Child}}, _} when is_pid(Child) ->
             {report, {started, {Id, Epoch, Child}}};
         {#{Id := #{epoch := Present}}, _} when Present >= Epoch ->
@@ -81,13 +81,13 @@ start(Id, Epoch, Prior, #table{boxes = Boxes} = Table) ->
             nothing;
         {#{Id := #{mode := available, stopping := true}}, _} ->
             nothing;
-        {#{Id := #{mode := available, epoch := Prior, child := Child} = Box}, _}
+        {#{Id := #{mode := available, epoch := Prior, child := Child} = Entry}, _}
           when is_pid(Child) ->
-            {take_over, Box};
-        {#{Id := #{mode := available, child := Child} = Box}, _} when is_pid(Child) ->
-            {surrender, Box};
-        {#{Id := Box}, _} ->
-            {replace, Box};
+            {take_over, Entry};
+        {#{Id := #{mode := available, child := Child} = Entry}, _} when is_pid(Child) ->
+            {surrender, Entry};
+        {#{Id := Entry}, _} ->
+            {replace, Entry};
         _ ->
             start
     end.
@@ -95,8 +95,8 @@ start(Id, Epoch, Prior, #table{boxes = Boxes} = Table) ->
 %% @doc Decides about a question whether this sandbox runs, as the log says. If it doesn't,
 %% it will never start under that epoch, not even by an order that is still in transit.
 -spec confirm(quorate:id(), quorate:epoch(), table()) -> {report(), table()} | nothing.
-confirm(Id, Epoch, #table{boxes = Boxes} = Table) ->
-    case {Boxes, last_end(Id, Table)} of
+confirm(Id, Epoch, #table{entries = Entries} = Table) ->
+    case {Entries, last_end(Id, Table)} of
         {#{Id := #{epoch := Epoch, child := Child}}, _} when is_pid(Child) ->
             {{started, {Id, Epoch, Child}}, Table};
         {#{Id := #{epoch := Present}}, _} when Present >= Epoch ->
@@ -114,15 +114,15 @@ confirm(Id, Epoch, #table{boxes = Boxes} = Table) ->
 %% as ended: its order to start may still be in transit from the previous member, and arrive after
 %% the log has forgotten the sandbox.
 -spec stop(quorate:id(), quorate:epoch(), table()) ->
-          {stop | kill, box()} | {report, report(), table()} | nothing.
-stop(Id, Epoch, #table{boxes = Boxes} = Table) ->
-    case Boxes of
+          {stop | kill, entry()} | {report, report(), table()} | nothing.
+stop(Id, Epoch, #table{entries = Entries} = Table) ->
+    case Entries of
         #{Id := #{epoch := Present, stopping := true}} when Present =< Epoch ->
             nothing;
-        #{Id := #{epoch := Present, child := undefined} = Box} when Present =< Epoch ->
-            {kill, Box};
-        #{Id := #{epoch := Present} = Box} when Present =< Epoch ->
-            {stop, Box};
+        #{Id := #{epoch := Present, child := undefined} = Entry} when Present =< Epoch ->
+            {kill, Entry};
+        #{Id := #{epoch := Present} = Entry} when Present =< Epoch ->
+            {stop, Entry};
         #{} ->
             {report, {stopped, {Id, Epoch, not_running}},
              put_end(Id, {Epoch, stopped, not_running}, Table)}
@@ -130,23 +130,23 @@ stop(Id, Epoch, #table{boxes = Boxes} = Table) ->
 
 -spec add(quorate:id(), quorate:epoch(), mode(), {Sandbox :: pid(), Leader :: pid()},
           table()) -> table().
-add(Id, Epoch, Mode, {Sandbox, Leader}, #table{boxes = Boxes, ids = Ids} = Table) ->
-    Box = #{id => Id, epoch => Epoch, mode => Mode, sandbox => Sandbox, leader => Leader,
+add(Id, Epoch, Mode, {Sandbox, Leader}, #table{entries = Entries, ids = Ids} = Table) ->
+    Entry = #{id => Id, epoch => Epoch, mode => Mode, sandbox => Sandbox, leader => Leader,
             child => undefined, stopping => false, lingers => false},
-    Table#table{boxes = Boxes#{Id => Box}, ids = Ids#{Sandbox => Id}}.
+    Table#table{entries = Entries#{Id => Entry}, ids = Ids#{Sandbox => Id}}.
 
 %% @doc Decides about a request for a provisional start. `wait' means that the sandbox is
 %% starting already, and that this member gets the same answer.
 -spec ask(quorate:id(), asked(), table()) ->
           start | busy | {exists, quorate:epoch(), pid()} | {wait, table()}.
-ask(Id, Asked, #table{boxes = Boxes} = Table) ->
-    case Boxes of
+ask(Id, Asked, #table{entries = Entries} = Table) ->
+    case Entries of
         #{Id := #{stopping := true}} ->
             busy;
         #{Id := #{epoch := Epoch, child := Child}} when is_pid(Child) ->
             {exists, Epoch, Child};
-        #{Id := #{asked := Before} = Box} when length(Before) < ?ASKED_MAX ->
-            {wait, Table#table{boxes = Boxes#{Id := Box#{asked := [Asked | Before]}}}};
+        #{Id := #{asked := Before} = Entry} when length(Before) < ?ASKED_MAX ->
+            {wait, Table#table{entries = Entries#{Id := Entry#{asked := [Asked | Before]}}}};
         #{Id := _} ->
             busy;
         #{} ->
@@ -159,80 +159,80 @@ may_start(_) -> busy.
 -spec add_provisional(quorate:id(), terms(), asked(), {Sandbox :: pid(), Leader :: pid()},
                       table()) -> table().
 add_provisional(Id, Terms, Asked, Pids, Table) ->
-    #table{boxes = #{Id := Box} = Boxes} = Table1 = add(Id, 0, available, Pids, Table),
-    Table1#table{boxes = Boxes#{Id := Box#{terms => Terms, asked => [Asked]}}}.
+    #table{entries = #{Id := Entry} = Entries} = Table1 = add(Id, 0, available, Pids, Table),
+    Table1#table{entries = Entries#{Id := Entry#{terms => Terms, asked => [Asked]}}}.
 
 %% @doc Returns whether a provisional sandbox runs here with these terms.
 -spec is_provisional(quorate:id(), terms(), table()) -> boolean().
-is_provisional(Id, Terms, #table{boxes = Boxes}) ->
-    case Boxes of
+is_provisional(Id, Terms, #table{entries = Entries}) ->
+    case Entries of
         #{Id := #{terms := Terms}} -> true;
         #{} -> false
     end.
 
 %% @doc Notes that the members that asked for a start have their answers.
 -spec told(quorate:id(), table()) -> table().
-told(Id, #table{boxes = Boxes} = Table) ->
-    case Boxes of
-        #{Id := #{asked := _} = Box} -> Table#table{boxes = Boxes#{Id := Box#{asked := []}}};
+told(Id, #table{entries = Entries} = Table) ->
+    case Entries of
+        #{Id := #{asked := _} = Entry} -> Table#table{entries = Entries#{Id := Entry#{asked := []}}};
         #{} -> Table
     end.
 
 %% @doc Returns the ids of all provisional sandboxes.
 -spec provisional(table()) -> [quorate:id()].
-provisional(#table{boxes = Boxes}) ->
-    [Id || {Id, #{terms := _}} <- maps:to_list(Boxes)].
+provisional(#table{entries = Entries}) ->
+    [Id || {Id, #{terms := _}} <- maps:to_list(Entries)].
 
 %% @doc Returns up to `Max' running provisional sandboxes: those with ids after `After', then
 %% from the first one on.
 -spec offers(quorate:id(), pos_integer(), table()) -> [{quorate:id(), pid(), terms()}].
-offers(After, Max, #table{boxes = Boxes}) ->
+offers(After, Max, #table{entries = Entries}) ->
     All = lists:keysort(1, [{Id, Child, Terms}
                             || {Id, #{terms := Terms, child := Child, stopping := false}}
-                                   <- maps:to_list(Boxes), is_pid(Child)]),
+                                   <- maps:to_list(Entries), is_pid(Child)]),
     {Before, Behind} = lists:splitwith(fun({Id, _, _}) -> Id =< After end, All),
     lists:sublist(Behind ++ Before, Max).
 
 %% @doc Notes that the child of a sandbox runs.
 -spec started(pid(), pid(), table()) -> {report(), table()} | nothing.
-started(Sandbox, Child, #table{boxes = Boxes} = Table) ->
+started(Sandbox, Child, #table{entries = Entries} = Table) ->
     case find(Sandbox, Table) of
-        {ok, #{id := Id, epoch := Epoch} = Box} ->
+        {ok, #{id := Id, epoch := Epoch} = Entry} ->
             {{started, {Id, Epoch, Child}},
-             Table#table{boxes = Boxes#{Id := Box#{child := Child}}}};
+             Table#table{entries = Entries#{Id := Entry#{child := Child}}}};
         error ->
             nothing
     end.
 
 %% @doc Continues a running sandbox under a later epoch.
--spec take_over(box(), quorate:epoch(), table()) -> {report(), table()}.
-take_over(#{id := Id, child := Child} = Box, Epoch, #table{boxes = Boxes} = Table) ->
+-spec take_over(entry(), quorate:epoch(), table()) -> {report(), table()}.
+take_over(#{id := Id, child := Child} = Entry, Epoch, #table{entries = Entries} = Table) ->
     {{started, {Id, Epoch, Child}},
-     Table#table{boxes = Boxes#{Id := (maps:without([terms, asked], Box))#{epoch := Epoch}}}}.
+     Table#table{entries = Entries#{Id := (maps:without([terms, asked], Entry))#{epoch := Epoch}}}}.
 
--spec stopping(box(), table()) -> table().
-stopping(#{id := Id} = Box, #table{boxes = Boxes} = Table) ->
-    Table#table{boxes = Boxes#{Id := Box#{stopping := true}}}.
+-spec stopping(entry(), table()) -> table().
+stopping(#{id := Id} = Entry, #table{entries = Entries} = Table) ->
+    Table#table{entries = Entries#{Id := Entry#{stopping := true}}}.
 
 %% @doc Takes {@link stopping/2} back.
--spec staying(box(), table()) -> table().
-staying(#{id := Id} = Box, #table{boxes = Boxes} = Table) ->
-    Table#table{boxes = Boxes#{Id := Box#{stopping := false}}}.
+-spec staying(entry(), table()) -> table().
+staying(#{id := Id} = Entry, #table{entries = Entries} = Table) ->
+    Table#table{entries = Entries#{Id := Entry#{stopping := false}}}.
 
 %% @doc Marks a killed sandbox of which some processes have not ended yet. It is reported
 %% neither as running nor as ended, and nothing starts in its place.
--spec lingering(box(), table()) -> table().
-lingering(#{id := Id} = Box, #table{boxes = Boxes} = Table) ->
-    Table#table{boxes = Boxes#{Id := Box#{stopping := true, lingers := true,
+-spec lingering(entry(), table()) -> table().
+lingering(#{id := Id} = Entry, #table{entries = Entries} = Table) ->
+    Table#table{entries = Entries#{Id := Entry#{stopping := true, lingers := true,
                                           child := undefined}}}.
 
 %% @doc Removes an ended sandbox, and remembers its end for repeated orders.
--spec ended(box(), ending(), term(), table()) -> {report(), table()}.
+-spec ended(entry(), ending(), term(), table()) -> {report(), table()}.
 ended(#{id := Id, epoch := Epoch, sandbox := Sandbox}, Kind, Reason, Table) ->
-    #table{boxes = Boxes, ids = Ids} = Table,
+    #table{entries = Entries, ids = Ids} = Table,
     {{Kind, {Id, Epoch, Reason}},
      put_end(Id, {Epoch, Kind, Reason},
-             Table#table{boxes = maps:remove(Id, Boxes), ids = maps:remove(Sandbox, Ids)})}.
+             Table#table{entries = maps:remove(Id, Entries), ids = maps:remove(Sandbox, Ids)})}.
 
 %% @doc Remembers that this node refused to start a sandbox, which then never starts here under
 %% that epoch. It is to start elsewhere.
@@ -254,48 +254,48 @@ first_with(_, []) -> none;
 first_with(Id, [{_, Ends} | _]) when is_map_key(Id, Ends) -> map_get(Id, Ends);
 first_with(Id, [_ | Older]) -> first_with(Id, Older).
 
--spec find(pid(), table()) -> {ok, box()} | error.
-find(Sandbox, #table{boxes = Boxes, ids = Ids}) ->
+-spec find(pid(), table()) -> {ok, entry()} | error.
+find(Sandbox, #table{entries = Entries, ids = Ids}) ->
     case Ids of
-        #{Sandbox := Id} -> {ok, maps:get(Id, Boxes)};
+        #{Sandbox := Id} -> {ok, maps:get(Id, Entries)};
         #{} -> error
     end.
 
 %% @doc Returns the sandbox that runs here under this epoch.
--spec current(quorate:id(), quorate:epoch(), table()) -> {ok, box()} | error.
-current(Id, Epoch, #table{boxes = Boxes}) ->
-    case Boxes of
-        #{Id := #{epoch := Epoch} = Box} -> {ok, Box};
+-spec current(quorate:id(), quorate:epoch(), table()) -> {ok, entry()} | error.
+current(Id, Epoch, #table{entries = Entries}) ->
+    case Entries of
+        #{Id := #{epoch := Epoch} = Entry} -> {ok, Entry};
         #{} -> error
     end.
 
 %% @doc Removes all sandboxes and returns them. Earlier ends stay known.
--spec take_all(table()) -> {[box()], table()}.
-take_all(#table{boxes = Boxes} = Table) ->
-    {maps:values(Boxes), Table#table{boxes = #{}, ids = #{}}}.
+-spec take_all(table()) -> {[entry()], table()}.
+take_all(#table{entries = Entries} = Table) ->
+    {maps:values(Entries), Table#table{entries = #{}, ids = #{}}}.
 
 %% @doc Removes and returns all sandboxes except those with these group leaders.
--spec take_others([pid()], table()) -> {[box()], table()}.
-take_others(Leaders, #table{boxes = Boxes, ids = Ids} = Table) ->
+-spec take_others([pid()], table()) -> {[entry()], table()}.
+take_others(Leaders, #table{entries = Entries, ids = Ids} = Table) ->
     Wanted = maps:from_keys(Leaders, true),
     {Kept, Taken} = lists:partition(fun({_, #{leader := Leader}}) ->
                                             is_map_key(Leader, Wanted)
-                                    end, maps:to_list(Boxes)),
-    {[Box || {_, Box} <- Taken],
-     Table#table{boxes = maps:from_list(Kept),
+                                    end, maps:to_list(Entries)),
+    {[Entry || {_, Entry} <- Taken],
+     Table#table{entries = maps:from_list(Kept),
                  ids = maps:without([Sandbox || {_, #{sandbox := Sandbox}} <- Taken], Ids)}}.
 
 %% @doc Returns the sandboxes that an attach lists. A child that is being restarted has its
 %% last pid. Provisional sandboxes are offered instead.
 -spec running(table()) -> [{quorate:id(), quorate:epoch(), pid()}].
-running(#table{boxes = Boxes}) ->
-    [{Id, Epoch, Child} || {Id, #{epoch := Epoch, child := Child}} <- maps:to_list(Boxes),
+running(#table{entries = Entries}) ->
+    [{Id, Epoch, Child} || {Id, #{epoch := Epoch, child := Child}} <- maps:to_list(Entries),
                            is_pid(Child), Epoch > 0].
 
 %% @doc As {@link running/1}, for one id.
 -spec running(quorate:id(), table()) -> [{quorate:id(), quorate:epoch(), pid()}].
-running(Id, #table{boxes = Boxes} = Table) ->
-    running(Table#table{boxes = maps:with([Id], Boxes)}).
+running(Id, #table{entries = Entries} = Table) ->
+    running(Table#table{entries = maps:with([Id], Entries)}).
 
 %% @doc Begins a generation of ends, and forgets the old generations.
 -spec forget(integer(), table()) -> table().

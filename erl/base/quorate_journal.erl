@@ -5,7 +5,7 @@
 %% journals of members share.
 %%
 %% Recording never blocks: the caller sends a message with the time. Records that exceed the
-%% limit, or find no room on the disk, are counted, and the journal notes their number in
+%% limit, or find no capacity on the disk, are counted, and the journal notes their number in
 %% their place.
 -module(quorate_journal).
 -behaviour(gen_server).
@@ -427,7 +427,7 @@ begin_file(#state{dir = Dir, file = Before, number = Last, open = Open, written 
              [<<"QUORATEJ", ?VERSION:16>>, encode(open, Clock, Open#{first => Written + 1}),
               [encode(live, Clock, Fields#{since => Since})
                || {Since, Fields} <- maps:values(Live)]]),
-    %% With very many running sandboxes, a file must still have room for new records.
+    %% With very many running sandboxes, a file must still have capacity for new records.
     Closed = State#state{file = undefined, at = 0,
                          limit = max(State#state.part, 2 * byte_size(Head))},
     case file:open(Path, [write, exclusive, raw, binary]) of

@@ -13,7 +13,7 @@
 -export([start/3, stop/1, tell/2, request/4, receiver/2, cut/1, settle/2]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
--export_type([request/0, news/0]).
+-export_type([request/0, update/0]).
 
 %% `mark': the write is a checkpoint, and `timers' is its cut; see quorate_writer. `plain': the
 %% write was sent as a plain state with this number, and the chain may have begun with it.
@@ -21,7 +21,7 @@
                              expect => quorate:version() | undefined, seq => pos_integer(),
                              mark => quorate_writer:mark(), plain => pos_integer()}}
                  | {plan, quorate_timers:changes()} | {receive_timers, pid()}.
--type news() :: {options, map()} | {child, pid()}.
+-type update() :: {options, map()} | {child, pid()}.
 
 -record(state, {id :: quorate:id(),
                 epoch :: quorate:epoch(),
@@ -72,9 +72,9 @@ stop(Id) ->
             ok
     end.
 
--spec tell(quorate:id(), news()) -> ok.
-tell(Id, News) ->
-    _ = [gen_server:cast(Writer, News) || {ok, Writer, _} <- [quorate_node_table:writer(Id)]],
+-spec tell(quorate:id(), update()) -> ok.
+tell(Id, Update) ->
+    _ = [gen_server:cast(Writer, Update) || {ok, Writer, _} <- [quorate_node_table:writer(Id)]],
     ok.
 
 %% @doc Makes a request on the owner's node. `not_owner': the sandbox is a server.
@@ -146,7 +146,7 @@ handle_call({Request, Until}, From, Before) ->
         false -> next(answer(From, {error, timeout}, Before))
     end.
 
--spec handle_cast(news(), #state{}) -> {noreply, #state{}, timeout()}.
+-spec handle_cast(update(), #state{}) -> {noreply, #state{}, timeout()}.
 handle_cast({options, Options}, #state{store = unloaded} = State) ->
     next(load_or_retry(State#state{options = Options}));
 handle_cast({options, Options}, State) ->

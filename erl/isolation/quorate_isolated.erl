@@ -218,7 +218,7 @@ handle({tcp_error, Channel, _}, #proxy{channel = Channel} = Proxy) ->
 handle({Port, Message}, #proxy{port = Port} = Proxy) ->
     case quorate_isolated_vm:keeper_says(Message) of
         {ended, _} = Ended -> exit(reason(unknown, [Ended], Proxy));
-        News -> check(note(News, Proxy), Proxy)
+        Report -> check(note(Report, Proxy), Proxy)
     end;
 handle({'EXIT', Parent, _}, #proxy{parent = Parent} = Proxy) ->
     stop(Proxy);
@@ -529,7 +529,7 @@ check({halt, Reason}, Proxy) -> finish(Reason, 0, Proxy).
 broken(What, Proxy) ->
     finish({isolated_vm, bad_frame}, 0, violation(channel, What, Proxy)).
 
-note(News, #proxy{id = Id, policy = Policy}) -> quorate_isolated_news:note(News, Id, Policy).
+note(Report, #proxy{id = Id, policy = Policy}) -> quorate_isolated_reports:note(Report, Id, Policy).
 
 %% A restart begins only after the machine's processes have gone.
 -spec finish(term(), Ms :: non_neg_integer(), #proxy{}) -> no_return().
@@ -540,8 +540,8 @@ finish(Known, Ms, #proxy{vm = Vm, mode = Mode} = Proxy) ->
         _ -> exit(Reason)
     end.
 
-reason(Known, News, #proxy{id = Id, policy = Policy, tasks = Tasks, mode = Mode, store = Store}) ->
+reason(Known, Reports, #proxy{id = Id, policy = Policy, tasks = Tasks, mode = Mode, store = Store}) ->
     lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, maps:keys(Tasks)),
-    Reason = quorate_isolated_news:reason(Known, News, Id, Policy),
+    Reason = quorate_isolated_reports:reason(Known, Reports, Id, Policy),
     _ = Mode =:= stopping orelse quorate_isolated_store:crashed(Reason, Store),
     Reason.

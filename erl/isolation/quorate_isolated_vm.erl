@@ -7,7 +7,7 @@
 -export([boot/1, port/1, channel/1, code/1, enforcement/1, load_max/2]).
 -export([send/2, resume_reading/1, pass_socket/2, keeper_says/1, close/2]).
 
--export_type([vm/0, news/0]).
+-export_type([vm/0, report/0]).
 
 -record(vm, {port :: port(),
              channel :: gen_tcp:socket() | undefined,
@@ -16,7 +16,7 @@
              enforcement = #{} :: map()}).
 
 -opaque vm() :: #vm{}.
--type news() :: {violation, atom(), Object :: binary(), Count :: pos_integer()}
+-type report() :: {violation, atom(), Object :: binary(), Count :: pos_integer()}
               | {output | failure, binary()} | {ended, Why :: term()} | none.
 
 %% For each step. Other machines may be using the CPU.
@@ -97,7 +97,7 @@ pass_socket(Descriptor, #vm{connections = Socket}) when Socket =/= undefined ->
     end.
 
 %% @doc Reads a message of the keeper's port.
--spec keeper_says({data, binary()} | {exit_status, integer()}) -> news().
+-spec keeper_says({data, binary()} | {exit_status, integer()}) -> report().
 keeper_says({data, <<$V, Count:32, Rest/binary>>}) ->
     [Kind, Object] = binary:split(Rest, <<0>>),
     {violation, kind(Kind), Object, Count};
@@ -111,9 +111,9 @@ keeper_says({data, <<$X, _/binary>>}) -> {ended, killed};
 keeper_says({exit_status, Status}) -> {ended, {keeper_exited, Status}};
 keeper_says({data, _}) -> none.
 
-%% @doc Has the machine killed unless it exits within `Ms'. Returns the keeper's last news, which
+%% @doc Has the machine killed unless it exits within `Ms'. Returns the keeper's last reports, which
 %% end with `ended' once no process of the machine is left.
--spec close(non_neg_integer(), vm()) -> [news()].
+-spec close(non_neg_integer(), vm()) -> [report()].
 close(Ms, #vm{port = Port}) ->
     close(Port, now_ms() + Ms, running).
 
@@ -133,7 +133,7 @@ close(Port, Until, Phase) ->
         {Port, Message} ->
             case keeper_says(Message) of
                 {ended, _} = Ended -> [Ended];
-                News -> [News | close(Port, Until, Phase)]
+                Report -> [Report | close(Port, Until, Phase)]
             end
     after max(0, Until - now_ms()) ->
         case Phase of

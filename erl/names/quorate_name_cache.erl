@@ -6,13 +6,13 @@
 %% An entry is removed when its process exits or its node is lost, because this process monitors
 %% it. (Beyond a limit it doesn't, since a monitor takes more memory than an entry.) With each
 %% renewal of the lease, the member sends the agent all names that were unregistered (`names' in
-%% docs/internals/protocol.md). Each batch of these invalidations (`news') renews the cache for
+%% docs/internals/protocol.md). Each batch of these invalidations renews the cache for
 %% one lease period, so an entry is never staler than that.
 %%
 %% ```
 %%   caller --- round, find ------------> table, atomics
 %%     |    --- the cluster is asked ---> member
-%%     +------- remember -------> this process <--- news, attached, clear --- agent
+%%     +------- remember -------> this process <--- updates, attached, clear --- agent
 %% '''
 %%
 %% A lookup's result may be in flight while an invalidation arrives. So the caller reads the
@@ -22,10 +22,10 @@
 -behaviour(gen_server).
 
 -export([new/0, start_link/0, find/1, round/0, remember/4, forget/1]).
--export([index/0, attached/1, news/2, clear/0]).
+-export([index/0, attached/1, updates/2, clear/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
--export_type([round/0, news/0]).
+-export_type([round/0, updates/0]).
 
 %% The most remembered names, and how many go at once when there are more.
 -define(NAMES_MAX, 1000000).
@@ -41,7 +41,7 @@
 
 -type round() :: integer() | none.
 %% `none': nothing can be remembered now.
--type news() :: {Index :: non_neg_integer(),
+-type updates() :: {Index :: non_neg_integer(),
                  all | [{Name :: binary(), quorate:epoch()} | {node(), quorate:epoch()}]}.
 %% What was freed in the log until this index: names, which had that epoch, and all names of
 %% nodes that had lost their lease by then. `all': the member doesn't know it.
@@ -117,9 +117,9 @@ attached(Lease) ->
     gen_server:cast(?MODULE, {attached, Lease}).
 
 %% @doc Applies invalidations. The remaining entries are valid for the given number of ms.
--spec news(news(), non_neg_integer()) -> ok.
-news(News, Left) ->
-    gen_server:cast(?MODULE, {news, News, erlang:monotonic_time(millisecond) + Left}).
+-spec updates(updates(), non_neg_integer()) -> ok.
+updates(Updates, Left) ->
+    gen_server:cast(?MODULE, {updates, Updates, erlang:monotonic_time(millisecond) + Left}).
 
 %% @doc Forgets everything, because the lease is over.
 -spec clear() -> ok.
@@ -146,8 +146,8 @@ handle_cast({remember, Round, Name, Pid, Epoch}, #state{atomics = Ref} = State) 
 handle_cast({attached, Lease}, #state{atomics = Ref} = State) ->
     _ = atomics:compare_exchange(Ref, ?INDEX, 0, Lease),
     {noreply, State};
-handle_cast({news, {Index, Freed}, Until}, #state{atomics = Ref} = State) ->
-    ok = apply_news(Freed, Ref),
+handle_cast({updates, {Index, Freed}, Until}, #state{atomics = Ref} = State) ->
+    ok = apply_updates(Freed, Ref),
     ok = atomics:put(Ref, ?INDEX, max(Index, atomics:get(Ref, ?INDEX))),
     ok = atomics:put(Ref, ?UNTIL, max(Until, atomics:get(Ref, ?UNTIL))),
     {noreply, State};
@@ -233,18 +233,18 @@ next_rows(none) -> ets:match_object(?MODULE, '_', ?FORGET_AT_ONCE);
 next_rows('$end_of_table') -> '$end_of_table';
 next_rows(Cursor) -> ets:match_object(Cursor).
 
-%% News
+%% Updates
 
-apply_news([], _) ->
+apply_updates([], _) ->
     ok;
-apply_news(Freed, Ref) ->
+apply_updates(Freed, Ref) ->
     ok = atomics:add(Ref, ?ROUND, 1),
-    apply_news(Freed).
+    apply_updates(Freed).
 
-apply_news(all) ->
+apply_updates(all) ->
     ok = quorate_name_monitor:hide_all(),
     forget_all();
-apply_news(Freed) ->
+apply_updates(Freed) ->
     lists:foreach(fun({Node, Epoch}) when is_atom(Node) -> forget_node(Node, Epoch);
                      ({Name, Epoch}) -> forget_encoded(Name, Epoch)
                   end, Freed).

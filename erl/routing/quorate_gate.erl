@@ -6,25 +6,25 @@
 %% A caller enters once it knows the process, and leaves when the request is in its mailbox.
 %% When a sandbox is about to move, the agent first hides the process, and then nobody enters
 %% any more. The handover waits until all have left. A caller on another node enters its
-%% cached route instead ({@link quorate_routes}). Without a route, a proxy process (`porter') on
+%% cached route instead ({@link quorate_routes}). Without a route, a proxy process on
 %% the owner's node enters for the caller:
 %%
 %% ```
-%%   caller --- admit ------> enter, start a porter
-%%     |    <-- porter ------   |
-%%     +------- request ----> porter --> process of the sandbox; leave
+%%   caller --- admit ------> enter, start a proxy
+%%     |    <-- proxy ------   |
+%%     +------- request ----> proxy --> process of the sandbox; leave
 %% '''
 -module(quorate_gate).
 
 -export([known/2, look/2, send/3, leave/1, was_dead/3, close/2, await_callers/1]).
--export([admit/3, porter/3]).
+-export([admit/3, proxy/3]).
 
 -export_type([way/0]).
 
 %% `direct': nobody counts it, since the node of the process is of an older release, or can't be
 %% asked.
 -type way() :: direct | {here, quorate_node_table:counters()} | {route, quorate_routes:route()}
-             | {porter, pid()}.
+             | {proxy, pid()}.
 
 %% The longest time for which a move waits for callers. One may be frozen, or was killed.
 -define(CALLERS_MAX_MS, 1000).
@@ -72,8 +72,8 @@ look(Id, Pid) ->
 
 %% @doc Sends a message to the process, and leaves.
 -spec send(way(), pid(), term()) -> ok.
-send({porter, Porter}, _, Message) ->
-    _ = Porter ! {pass, Message},
+send({proxy, Proxy}, _, Message) ->
+    _ = Proxy ! {pass, Message},
     ok;
 send(Way, Pid, Message) ->
     _ = erlang:send(Pid, Message, [noconnect]),
@@ -112,13 +112,13 @@ await_callers(Id) ->
 -spec admit(quorate:any_id(), pid(), pid()) -> {ok, pid()} | closed.
 admit(Id, Pid, Caller) ->
     case enter(Id, Pid) of
-        {ok, Counters} -> {ok, spawn(?MODULE, porter, [Counters, Pid, Caller])};
+        {ok, Counters} -> {ok, spawn(?MODULE, proxy, [Counters, Pid, Caller])};
         closed -> closed
     end.
 
 %% @private
--spec porter(quorate_node_table:counters(), pid(), pid()) -> ok.
-porter(Counters, Pid, Caller) ->
+-spec proxy(quorate_node_table:counters(), pid(), pid()) -> ok.
+proxy(Counters, Pid, Caller) ->
     Ref = erlang:monitor(process, Caller),
     receive
         {pass, Message} -> send({here, Counters}, Pid, Message);
@@ -131,7 +131,7 @@ porter(Counters, Pid, Caller) ->
 
 by_porter(Id, Pid) ->
     case quorate_name_client:ask_its_node(Pid, {?MODULE, admit, [Id, Pid, self()]}) of
-        {ok, {ok, Porter}} -> {alive, {porter, Porter}};
+        {ok, {ok, Proxy}} -> {alive, {proxy, Proxy}};
         {ok, closed} -> ended;
         not_ours_to_connect -> {alive, direct};
         undefined -> alive(quorate_name_client:life(Pid));

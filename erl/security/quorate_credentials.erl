@@ -35,7 +35,7 @@
          seen :: term(),  % of the cookie files at the last poll
          tried :: term(),
          cookie_error :: string() | undefined,
-         changed :: integer(), % when the cookies were set, to order the news about them
+         changed :: integer(), % when the cookies were set, to order the updates about them
          peers = #{} :: #{node() => {Changed :: integer(), quorate_cookies:ids()}},
          rotates = false :: boolean(), % the member has an alternate cookie
          exchange = none :: none | {reference(), Again :: boolean()},
@@ -98,8 +98,8 @@ handle_call(settle, From, #state{waiting = Waiting} = State) ->
     {noreply, State#state{waiting = [From | Waiting]}};
 handle_call({set_cookies, Cookies}, _, State) ->
     {reply, ok, change_cookies(Cookies, State)};
-handle_call({asked, cookies, {Node, News}}, _, #state{peers = Peers} = State) ->
-    {reply, news(State), learn([{Node, News}], State#state{peers = maps:remove(Node, Peers)})};
+handle_call({asked, cookies, {Node, Update}}, _, #state{peers = Peers} = State) ->
+    {reply, update(State), learn([{Node, Update}], State#state{peers = maps:remove(Node, Peers)})};
 handle_call({asked, facts, _}, _, State) ->
     {reply, facts(State), State};
 handle_call({asked, links, Wanted}, _, State) when length(Wanted) >= 0 ->
@@ -166,8 +166,8 @@ format_status(Status) ->
 
 %% @doc Tells all workers the ids of this node's cookies, and exits with theirs.
 -spec exchange(term()) -> no_return().
-exchange(News) ->
-    exit({shutdown, quorate_client:read(security, exchange_cookie_ids, [News])}).
+exchange(Update) ->
+    exit({shutdown, quorate_client:read(security, exchange_cookie_ids, [Update])}).
 
 %% @doc Adds the peer's certificate to a link. The TLS connection may be slow to answer.
 -spec inspect(pid(), {node(), #link{}}, [binary()]) -> ok.
@@ -187,7 +187,7 @@ inspect(Server, {Node, #link{controller = Controller} = Link}, Authorities) ->
 
 has_alternate() -> element(2, quorate_cookies:get()) =/= [].
 
-news(#state{changed = Changed}) -> {Changed, quorate_cookies:ids(quorate_cookies:get())}.
+update(#state{changed = Changed}) -> {Changed, quorate_cookies:ids(quorate_cookies:get())}.
 
 peer_ids(Peers) -> maps:map(fun(_, {_, Ids}) -> Ids end, Peers).
 
@@ -219,7 +219,7 @@ change_cookies({_, Alternate} = Cookies, #state{peers = Peers} = State) ->
                                              peers = case Alternate of [] -> #{}; _ -> Peers end})
     end.
 
-%% An answer may arrive after later news of the same worker. With one cookie there is no choice.
+%% An answer may arrive after a later update of the same worker. With one cookie there is no choice.
 learn(Rows, #state{peers = Peers} = State) ->
     case has_alternate() of
         true ->
@@ -242,7 +242,7 @@ start_exchange(false, State) ->
 start_exchange(true, #state{exchange = {Ref, _}} = State) ->
     State#state{exchange = {Ref, true}};
 start_exchange(true, State) ->
-    try proc_lib:spawn_opt(?MODULE, exchange, [news(State)], [monitor]) of
+    try proc_lib:spawn_opt(?MODULE, exchange, [update(State)], [monitor]) of
         {_, Ref} -> State#state{exchange = {Ref, false}, timer = undefined}
     catch
         error:system_limit -> exchange_later(State)

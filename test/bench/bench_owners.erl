@@ -215,7 +215,7 @@ kill_host(#{members := Members} = Cluster, Owner) ->
     end}.
 
 %% As far as others can see, a host that is stopped is one that is cut off. Its worker is
-%% started anew: woken, it may go to another member, which would kill it in the next round.
+%% started again: woken, it may go to another member, which would kill it in the next round.
 silence(Which) ->
     fun(#{members := Members, workers := Workers} = Cluster, Owner) ->
         #{name := Name, home := Home, pid := Pid} = maps:get(Owner, Workers),

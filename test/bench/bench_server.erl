@@ -149,7 +149,7 @@ next_value(Size) ->
             Value
     end.
 
-%% The owner numbers its writes; a fresh start goes on where any clock is.
+%% The owner numbers its writes; a fresh start continues where any clock is.
 counters_next(none, Id) ->
     Next =
         case get({seq, Id}) of

@@ -181,7 +181,7 @@ static struct node *new_leader(uint32_t others)
     ensure(node->scheduling != NULL);
     rng_init(&node->rng, 1);
     registry_init(&node->machine.registry, 1);
-    worker_notes_init(node);
+    worker_locals_init(node);
     worker_table_init(node);
     for (size_t i = 0; i < LEADER_WORKERS; i++) {
         add_worker(node, i, others);
@@ -193,7 +193,7 @@ static void free_leader(struct node *node)
 {
     selection_close(&node->scheduling->selection);
     worker_table_close(node);
-    worker_notes_close(node);
+    worker_locals_close(node);
     registry_close(&node->machine.registry);
     mem_free(node->scheduling);
     mem_free(node);
@@ -225,7 +225,7 @@ static void lead(const struct work *work, struct bytes options,
                              .options = options,
                              .replicas = &replica,
                              .replica_count = 1,
-                             .birth = 1,
+                             .created_epoch = 1,
                              .epoch = 1};
 
     for (size_t i = 0; i < decisions; i++) {

@@ -2,7 +2,7 @@
  * What a snapshot of a million sandboxes takes: the longest piece of it that
  * the loop does at once, while commands are applied between the pieces; the
  * whole; and reading it back. Times are of the clock and, behind a slash, of
- * the processor.
+ * the CPU.
  *
  *   snapshot_bench DIR [SANDBOXES]    DIR is on the disk to be measured
  *   snapshot_bench DIR SANDBOXES NAME [NAMES]    leaves one in the directory of
@@ -43,7 +43,7 @@ static double now_ms(void)
     return (double)now.tv_sec * 1e3 + (double)now.tv_nsec / 1e6;
 }
 
-/* What this thread has used of a processor. */
+/* What this thread has used of a CPU. */
 static double cpu_ms(void)
 {
     struct timespec now;

@@ -117,7 +117,7 @@ static void submit(struct bench *bench, size_t size)
         .has_version = true,
         .has_value = true,
         .ticket = bench->started,
-        .birth = 1,
+        .created_epoch = 1,
         .stamp.version = {.epoch = 1, .seq = ++bench->seqs[number]},
         .id = bytes_of(id, (size_t)id_size),
         .value = bytes_of(bench->value, size)};

@@ -177,7 +177,7 @@ patience() ->
                     end,
     ["--replace-after-ms", After, "--replace-well-ms", Well].
 
-%% One member founds the cluster, and all others, now and later, join.
+%% One member bootstraps the cluster, and all others, now and later, join.
 joins(1, 0) ->
     [];
 joins(Host, _) ->

@@ -14,7 +14,7 @@
 %% Everybody is told at the start where all members will ever be.
 -define(GENERATIONS_MAX, 60).
 
-%% The member that a host has now: each one that is replaced for good has a successor of
+%% The member that a host has now: each one that is replaced permanently has a successor of
 %% another name and port.
 -spec member(chaos_host:host()) -> node().
 member(Host) -> member(Host, generation(Host)).

@@ -75,7 +75,7 @@ one(<<"started">>, [], {At, Id, Epoch, Found}, #{saved := Saved} = Known, Seen) 
     _ = Known,
     Seen.
 
-%% Attempts of an owner after its successor has written. Whoever's own member could
+%% Attempts of an owner after its successor has written. Whoever's embedded member could
 %% have killed it makes no such attempt.
 -spec state(sink(), file:filename(), [{integer(), integer(), chaos_plan:fault()}]) -> map().
 state(#{stale := Stale}, Work, Faults) ->

@@ -247,7 +247,7 @@ tell(Host, At, Bytes, Context) ->
     ok = file:pwrite(File, At, Bytes),
     file:close(File).
 
-%% The clock goes on from where it is, at another rate.
+%% The clock continues from where it is, at another rate.
 clock(Host, Ppb, Context) ->
     Now = 1000 * test_sink:now_us(),
     [{Host, Since, Offset, Rate}] = ets:lookup(?MODULE, Host),

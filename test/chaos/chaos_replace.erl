@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Members are lost for good, the whole time, beside all other faults: the process is killed,
+%% Members are lost permanently, the whole time, beside all other faults: the process is killed,
 %% its directory is gone, and another member, with another name and port and an empty disk,
-%% joins by itself. The next one is lost only when a careful person would go on: the cluster
+%% joins by itself. The next one is lost only when a careful person would continue: the cluster
 %% has replaced the one before, and `quorate wait --for replicas' says that all states have all
 %% of their replicas. So at most a minority is lost at a time.
 -module(chaos_replace).

@@ -246,7 +246,7 @@ check_folders() {
             on && /^(│ | ?)[0-9]/ {
                 sub(/^│ /, "")
                 rank = $1
-                while (match($0, /[a-z]+\/([a-z]+\/)?/)) {
+                while (match($0, /[a-z]+\/([a-z_]+\/)?/)) {
                     print substr($0, RSTART, RLENGTH - 1), rank
                     $0 = substr($0, RSTART + RLENGTH)
                 }

@@ -177,7 +177,7 @@ running(State) ->
         _ -> 0
     end.
 
-%% All workers are there again: one that was ended is started anew.
+%% All workers are there again: one that was ended is started again.
 again(State, Workers, Frozen) ->
     Next = [case [F || #{worker := {N, _, _}, is_there := false} = F <- Frozen, N =:= Node] of
                 [] -> Worker;

@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Sandboxes of mode `available' with real members, real workers and real cuts: three
 %% hosts, each with a member, and workers on the first two. What runs on the first
-%% one goes on when it is cut off; when the cut heals, exactly one is left, and the
+%% one continues when it is cut off; when the cut heals, exactly one is left, and the
 %% journals of all show what was together and that nothing strong was.
 %%
 %% It takes root, `ip' and `nft'; where there is none of these the suite is skipped,
@@ -54,7 +54,7 @@ end_per_suite(Config) ->
 init_per_testcase(Case, Config) ->
     [{name, atom_to_list(Case)} | Config].
 
-%% What the case ran ends in order, so that journals tell of it.
+%% What the case ran exits gracefully, so that journals tell of it.
 end_per_testcase(_, Config) ->
     ok = heal(Config),
     _ = [start_member(Config, I) || I <- ?HOSTS, not is_up(Config, I)],
@@ -251,7 +251,7 @@ goes_on_in_a_minority(Config) ->
                                              [<<"new">>, ct_counter:spec()])).
 
 %% It is back before the leader gives it away: the other worker gets nothing of it,
-%% though it has more room, and the strong one is started anew.
+%% though it has more room, and the strong one is started again.
 is_taken_over_where_it_runs(Config) ->
     A = worker(Config, "a", 1, #{cpu => 1000, memory => 1024, sandboxes => 10}),
     #{pid := Pid, epoch := Epoch} =
@@ -309,7 +309,7 @@ is_taken_over_after_its_lease(Config) ->
     ?assertEqual(5, quorate_ct:call(A, ct_counter, get, [Pid])),
     ?assertEqual([], copies(Config, <<"alone">>)).
 
-%% Both ran, and both counted. The earlier one wins by default: the sandbox goes on
+%% Both ran, and both counted. The earlier one wins by default: the sandbox continues
 %% with its state, and what the other one had is kept.
 one_of_two_is_left(Config) ->
     {A, B, First, Second} = twice(Config, <<"two">>, #{}),
@@ -349,7 +349,7 @@ twice(Config, Id, Options) ->
 
 %% Its member is lost, and it reaches no other one. An attach that was on its way when
 %% the cut began may give it a lease that is over at once; then it is a conflict with
-%% itself, and starts anew with what it had.
+%% itself, and starts again with what it had.
 goes_on_without_any_member(Config) ->
     A = worker(Config, "a", 1),
     #{pid := Pid, epoch := Epoch} = available(A, <<"no member">>),
@@ -369,7 +369,7 @@ goes_on_without_any_member(Config) ->
             andalso 4 =:= quorate_ct:on(A, fun() -> catch ct_counter:get(Now) end)
     end).
 
-%% Nobody knows any more what it ran: all of it ends, and is started anew, once.
+%% Nobody knows any more what it ran: all of it ends, and is started again, once.
 ends_with_its_agent(Config) ->
     A = worker(Config, "a", 1),
     #{pid := Pid, epoch := Epoch} = available(A, <<"agent">>),

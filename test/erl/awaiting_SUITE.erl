@@ -55,7 +55,7 @@ what_keeps_two_clusters_apart_is_named(_) ->
                                     {#{}, #{quorum => false}, "other cluster has no majority"},
                                     {#{quorum => false}, #{}, "this node has no majority"}]].
 
-%% The member that the other one has joined begins anew. What the line says helps.
+%% The member that the other one has joined begins again. What the line says helps.
 the_first_disk_is_lost(Config) ->
     Context = ?config(context, Config),
     [First, Second] = Nodes = ct_nodes:by_age([start(Config, Name, 3) || Name <- ["wa", "wb"]]),

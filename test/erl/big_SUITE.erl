@@ -178,7 +178,7 @@ start_writer(Node, Id, Epoch, Seq) ->
     end).
 
 %% Some of the value has come, most of it is on its way.
-%% The member's memory would not tell: it may have room from the value before.
+%% The member's memory would not tell: it may have capacity from the value before.
 await_read(OsPid, Kib, Deadline) ->
     case read_kib(OsPid) of
         Now when Now >= Kib ->

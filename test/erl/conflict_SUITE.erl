@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Sandboxes that run twice: forged, since they must not. What the loser had is
-%% kept, and the sandbox goes on as its policy says.
+%% kept, and the sandbox continues as its policy says.
 -module(conflict_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -96,7 +96,7 @@ copy_is_restored(Config) ->
      #{copy := Copy1, about := #{decision := replaced, replaced_by := Copy}}] =
         await_copies(Config, Id, 2),
     ?assertMatch({ok, 1, _}, ask(Config, conflict_resolver, copy, [Id, Copy1])),
-    %% Its own writes go on from there.
+    %% Its own writes continue from there.
     ?assertEqual({ok, 8}, quorate_ct:call(worker(Config, Node1), ct_counter, add, [Pid1])),
     ?assertMatch({ok, 8, {Epoch1, _}}, ask(Config, state_replicator, recover_state, [Id])),
     %% And back.
@@ -340,7 +340,7 @@ moved(Config, Id, Options) ->
     [] = ask(Config, conflict_resolver, copies, [Id]),
     {Node, Epoch, Sandbox}.
 
-%% Both counts, and the one that the sandbox goes on with.
+%% Both counts, and the one that the sandbox continues with.
 resolved(Config, Id, Registered, Duplicate) ->
     #{epoch := Epoch, pid := Pid, worker := Node} = create(Config, Id, #{conflict => ct_conflict}),
     [{ok, _} = quorate_ct:call(worker(Config, Node), ct_counter, add, [Pid])

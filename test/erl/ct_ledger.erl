@@ -112,7 +112,7 @@ handle_info({later, Change, From}, State) ->
 handle_info(_, State) ->
     {noreply, State}.
 
-%% A paused checkpoint goes on at the worst moment: after the final one.
+%% A paused checkpoint continues at the worst moment: after the final one.
 terminate(_, _) ->
     resume().
 

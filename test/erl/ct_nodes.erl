@@ -69,7 +69,7 @@ await_one(Nodes, TimeoutMs) ->
                   end, Seen)
     end, TimeoutMs).
 
-%% The own member of a node belongs to the cluster.
+%% The embedded member of a node belongs to the cluster.
 -spec await_member(ct_node(), [ct_node()]) -> ok.
 await_member(#{node := Node}, [Other | _]) ->
     Member = own_member(Node),
@@ -129,7 +129,7 @@ id(Term) -> iolist_to_binary(io_lib:format("~0p", [Term])).
 %% A sandbox that has counted to 2.
 -spec create(ct_node(), term()) -> {binary(), quorate:epoch()}.
 create(Node, Term) ->
-    %% The cluster may not be founded yet.
+    %% The cluster may not be bootstrapped yet.
     {ok, #{epoch := Epoch, pid := Pid}} = quorate_ct:retry({created, Term}, [no_quorum], fun() ->
         quorate_ct:call(Node, quorate, create_sandbox, [id(Term), ct_counter:spec()])
     end),

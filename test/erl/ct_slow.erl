@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% An application of a user's that takes its time to start, until it is told to go on, or
+%% An application of a user's that takes its time to start, until it is told to continue, or
 %% to end.
 -module(ct_slow).
 -behaviour(application).

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Lets a test act between the steps of a cluster that goes over: each call that its node makes
+%% Lets a test act between the steps of a cluster that merges: each call that its node makes
 %% at one certain member goes through a function of the test.
 -module(ct_steps).
 

@@ -10,7 +10,7 @@
 %%   {change, C}, {save, C}   a call that changes the items, without or with replicate_state;
 %%                            C is `add', or `toggle', which takes the last toggle back
 %%   checkpoint               checkpoint_now
-%%   pause, resume            a checkpoint that has read the state waits, and goes on (`gated')
+%%   pause, resume            a checkpoint that has read the state waits, and continues (`gated')
 %%   crash, callee_stops      the sandbox is killed; a server that it calls shuts down
 %%   {stop, How, During}      a graceful stop while something is going on
 -module(ct_worker_model).
@@ -122,7 +122,7 @@ restarted(Before, Possible, #model{durable = Durable} = Model) ->
     Model#model{items = Items, is_paused = false,
                 durable = [Items | [Old || Items =:= [], Old <- Durable]]}.
 
-%% Starts what goes on during a stop. The function that it returns waits for the end of that, and
+%% Starts what continues during a stop. The function that it returns waits for the end of that, and
 %% returns the states that the next owner may have.
 during(nothing, _, Model) ->
     {fun(#model{items = Items} = M) -> {[Items], M} end, Model};

@@ -80,7 +80,7 @@ log(Config, Args) ->
     {Code, <<Out/binary, Error/binary>>}.
 
 %% A disk without room, by a limit on the size of files: another leader, nothing
-%% lost, and when there is room all goes on without a restart.
+%% lost, and when there is room all continues without a restart.
 full_log_disk(Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),
@@ -263,7 +263,7 @@ half_of_a_copy(Config) ->
      end || Name <- Names],
     still_serves(Config, Member).
 
-%% An own member, whose directory the node's journal is in too: as it is made, and
+%% An embedded member, whose directory the node's journal is in too: as it is made, and
 %% after a start on one that an earlier release has left open.
 closed_to_others(Config) ->
     #{work := Work} = Context = ?config(context, Config),

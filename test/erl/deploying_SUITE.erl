@@ -10,7 +10,7 @@
 
 -define(STATE_SIZE, 4096).
 -define(CALLERS, 8).
-%% A worker that ends in order waits for no lease; this much is left for a busy machine.
+%% A worker that exits gracefully waits for no lease; this much is left for a busy machine.
 -define(GAP_MAX_MS, 5000).
 
 suite() ->
@@ -65,7 +65,7 @@ create(Node, N, File) ->
     Create = fun() ->
         quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_tenant:spec(File, ?STATE_SIZE)])
     end,
-    %% The cluster may not be founded yet, or the member restarts to join another cluster.
+    %% The cluster may not be bootstrapped yet, or the member restarts to join another cluster.
     case quorate_ct:retry({created, Id}, [no_quorum, timeout], Create, 60000) of
         {ok, _} -> Id;
         {error, {already_exists, _}} -> Id % by a call that timed out

@@ -162,7 +162,7 @@ the_command_says_what_is_left(Config) ->
                  Progress),
     ?assertMatch({match, _}, re:run(End, "bound-1.*bound-2.*these sandboxes keep running there")).
 
-%% The next one goes on with the drain.
+%% The next one continues with the drain.
 leader_is_killed(Config) ->
     Context = ?config(context, Config),
     [W, #{node := Node}, _] = ?config(workers, Config),

@@ -382,7 +382,7 @@ an_attempt_that_is_given_up(Config) ->
     [ok = gen_tcp:close(S) || S <- [Less, Refused, Second]].
 
 %% Without the cookie it takes a name that is greater than that of the member,
-%% which would let the attempt of such a peer go on. The peer itself is reached.
+%% which would let the attempt of such a peer continue. The peer itself is reached.
 a_stranger_by_the_name_of_a_peer(Config) ->
     #{cookie := Cookie} = ?config(context, Config),
     [Port, LessPort] = quorate_ct:free_ports(2),

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% A cluster chooses its voters by itself: it grows from one to three, and a voter that is
-%% lost for good gets a successor. Nobody runs `quorate member' here.
+%% lost permanently gets a successor. Nobody runs `quorate member' here.
 -module(healing_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -163,7 +163,7 @@ who_leaves_gives_its_vote_away(Config) ->
     ?assertWithin(2000, Soon),
     _ = quorate_ct:await_leader(Client, [B, New]).
 
-%% One of three is lost, and one is to leave: the third one goes on alone.
+%% One of three is lost, and one is to leave: the third one continues alone.
 last_two_become_one(Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),

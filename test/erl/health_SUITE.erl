@@ -281,7 +281,7 @@ drain(Socket, Ms) ->
         Text -> [Text | drain(Socket, Ms)]
     end.
 
-%% The thread of the log finds no room and tries again; the loop goes round.
+%% The thread of the log finds no capacity and tries again; the loop goes round.
 waits_for_its_disk(Context, M, Socket) ->
     Client = quorate_ct:node(Context, "client"),
     Worker = quorate_ct:worker(Context, "hworker", [M], #{}),

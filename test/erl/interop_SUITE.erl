@@ -162,7 +162,7 @@ start_node(Config, Column, Options) ->
     Node.
 
 %% What cuts links comes last and one after the other; ticks need quiet links and
-%% a node of their own kind of time, so they go on beside all others.
+%% a node of their own kind of time, so they continue beside all others.
 record(Config, Column, Run) ->
     Cutting = [monitors, links, reconnect, wrong_cookie],
     Features = [F || {F, _} <- ct_interop:features()],

@@ -124,7 +124,7 @@ silent_majority(Config) ->
 %% Failover
 
 %% Its links close: nobody waits an election timeout. One round may meet a busy
-%% machine; the median does not. `make bench` has the figures.
+%% machine; the median does not. `make bench` has the metrics.
 killed_leaders(Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),

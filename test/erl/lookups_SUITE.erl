@@ -40,7 +40,7 @@ init_per_testcase(Case, Config) ->
 end_per_testcase(_, Config) ->
     ct_cluster:clear(Config).
 
-%% The names end with the lease, the available sandbox goes on.
+%% The names end with the lease, the available sandbox continues.
 own_ones_without_a_majority(Config) ->
     Context = ?config(context, Config),
     [_, B, C] = ?config(members, Config),

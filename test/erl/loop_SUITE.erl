@@ -1,7 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% No piece of work on a member's event loop is long, however much it has: it
 %% would miss elections and keep-alives. Measured is what the thread used of a
-%% processor (test/turns), so the load of the machine does not count.
+%% CPU (test/turns), so the load of the machine does not count.
 -module(loop_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -32,7 +32,7 @@ end_per_suite(Config) ->
 end_per_testcase(_, Config) ->
     quorate_ct:end_all(?config(context, Config)).
 
-%% Its sandboxes find no room elsewhere: then it is looked at all of them.
+%% Its sandboxes find no capacity elsewhere: then it is looked at all of them.
 worker_with_a_million_is_lost(Config) ->
     Context = ?config(context, Config),
     {Member, Turns} = given_member(Config, "a", {?HALF, ?HALF}),

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Members come and go while work goes on: nothing that was acknowledged is lost,
+%% Members come and go while work continues: nothing that was acknowledged is lost,
 %% and nobody waits for long. And those who may not come in are told why.
 -module(membership_SUITE).
 -include_lib("common_test/include/ct.hrl").

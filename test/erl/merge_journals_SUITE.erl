@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% The ownership journals of nodes that had a cluster each before they met: `quorate verify'
-%% compares owners within one cluster, and proves that the ones of the cluster that went over
+%% compares owners within one cluster, and proves that the ones of the cluster that merged
 %% had ended.
 -module(merge_journals_SUITE).
 -include_lib("common_test/include/ct.hrl").
@@ -48,7 +48,7 @@ who_met_is_proven(Config) ->
                                     <- Findings]),
     {0, #{<<"clusters">> := 3}} = verify(Config, [forge(Config, Epoch, Cluster bxor 1) | Files]).
 
-%% The one that goes over and the one that stays, at any step.
+%% The one that merges and the one that stays, at any step.
 members_killed_meanwhile_violate_nothing(Config) ->
     _ = rand:seed(exsss, 19),
     [begin
@@ -72,7 +72,7 @@ members_killed_meanwhile_violate_nothing(Config) ->
 
 %% Internals
 
-%% The cluster may not be founded yet.
+%% The cluster may not be bootstrapped yet.
 create(Node, Id) ->
     {ok, _} = quorate_ct:retry({created, Id}, [no_quorum], fun() ->
         quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_counter:spec()])
@@ -88,7 +88,7 @@ await_cluster(Nodes) ->
         end
     end, 60000).
 
-%% The number of the cluster that a node's own member is in.
+%% The number of the cluster that a node's embedded member is in.
 cluster(#{node := Node} = On) ->
     Member = ct_nodes:own_member(Node),
     case quorate_ct:call(On, quorate_merge, look, [Member]) of

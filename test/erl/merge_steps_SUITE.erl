@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% A cluster goes over into another one, and things happen between two certain steps.
+%% A cluster merges into another one, and things happen between two certain steps.
 -module(merge_steps_SUITE).
 -include_lib("common_test/include/ct.hrl").
 -include_lib("stdlib/include/assert.hrl").
@@ -104,7 +104,7 @@ a_late_copy_replaces_nothing(Config) ->
     _ = await_one(Nodes),
     ?assertEqual(3, count(Host, box)).
 
-%% Its node acts once more on what the member told before it went over: while the member waits
+%% Its node acts once more on what the member told before it merged: while the member waits
 %% to be taken in, and afterwards.
 who_has_joined_stays(Config) ->
     [Host, Guest] = Nodes = pair(Config, "once"),

@@ -189,7 +189,7 @@ who_only_joins(Config) ->
     {error, {already_exists, _}} = quorate_ct:call(B, quorate, create_sandbox,
                                                    [id(shared), ct_counter:spec()]).
 
-%% It was to join a cluster whose only member has gone over into another one, and is not there.
+%% It was to join a cluster whose only member has merged into another one, and is not there.
 who_is_left_behind(Config) ->
     A = start(Config, "otto", []),
     B = start(Config, "petra", [{found, false}]),
@@ -204,7 +204,7 @@ who_is_left_behind(Config) ->
     _ = await_one([A, B]),
     ok = ct_nodes:await_member(B, [A]).
 
-%% Its cluster has gone over while it was away. Its node is connected to no other one, but the
+%% Its cluster has merged while it was away. Its node is connected to no other one, but the
 %% members find one another.
 who_missed_it(Config) ->
     Nodes = [Host, Guest] = in_order([start(Config, Name) || Name <- ["rita", "theo"]]),
@@ -299,7 +299,7 @@ calm_down() ->
     end),
     ok.
 
-%% The one that goes over and the one that stays, each killed once at any moment.
+%% The one that merges and the one that stays, each killed once at any moment.
 members_killed_at_any_step(Config) ->
     _ = rand:seed(exsss, 17),
     [begin
@@ -336,8 +336,8 @@ a_node_killed_at_any_step(Config) ->
      end || N <- [1, 2]],
     ok.
 
-%% Three clusters have a sandbox of one id. One goes over into the next one, and that into the
-%% last one: its sandbox goes on, and the other two states are conflict copies.
+%% Three clusters have a sandbox of one id. One merges into the next one, and that into the
+%% last one: its sandbox continues, and the other two states are conflict copies.
 copies_go_over_twice(Config) ->
     [Last, Next, First] = in_order([start(Config, Name) || Name <- ["mia", "noah", "olga"]]),
     [counted(Count, Node) || {Count, Node} <- [{1, First}, {2, Next}, {3, Last}]],
@@ -365,7 +365,7 @@ the_next_host_answers_for_all(Config) ->
     _ = quorate_ct:call(Next, quorate_merge, run, [Plan]),
     ?assertMatch({Cluster, _}, lists:keyfind(Cluster, 1, maps:get(wards, look(Last)))).
 
-%% The second cluster has no room for a sandbox that comes, so it goes over with it before it
+%% The second cluster has no capacity for a sandbox that comes, so it merges with it before it
 %% has started there.
 a_state_goes_over_twice(Config) ->
     [Last, Next, First] = in_order([start(Config, Name) || Name <- ["pia", "rolf", "sven"]]),

@@ -282,7 +282,7 @@ unsaved_state_stays(Config) ->
     ?assertEqual({ok, 2}, quorate_ct:call(W, ct_counter, add, [Pid])).
 
 %% This module is asked on the worker that has the sandbox. If it says no, crashes or hangs, the
-%% sandbox stays, and its callers go on.
+%% sandbox stays, and its callers continue.
 module_forbids(Config) ->
     [W | _] = Workers = ?config(workers, Config),
     Before = forbidden(Config),

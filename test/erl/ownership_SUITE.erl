@@ -244,7 +244,7 @@ capacity_is_given_back(Config) ->
     ok = quorate_ct:call(W, quorate, stop_sandbox, [hd(Ids)]),
     ?assertMatch({ok, _}, create(W, <<"share-7">>, Options)).
 
-%% Their worker is lost and nobody has room for them; there is room for it.
+%% Their worker is lost and nobody has capacity for them; there is room for it.
 small_one_behind_many_big_ones(Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),

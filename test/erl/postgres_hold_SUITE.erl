@@ -156,7 +156,7 @@ two_adopters_and_a_fenced_cluster(Config) ->
     ok = ct_nodes:kept(Winner, Box),
     await_status(Loser, held),
     ?assert(Lives(Pid)),
-    %% The sandbox's own member stays cut off.
+    %% The sandbox's embedded member stays cut off.
     _ = ct_database:url_file(Config, "w", Url),
     await(stopped, fun() -> not Lives(Pid) end),
     await_readiness(Old, "has adopted"),

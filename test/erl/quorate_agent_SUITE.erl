@@ -365,7 +365,7 @@ any_limit_of_a_supervisor_is_taken(Config) ->
     after 0 -> ct:fail(not_asked)
     end.
 
-%% Nobody is linked to it, and it would go on beside its successor.
+%% Nobody is linked to it, and it would continue beside its successor.
 restart_waits_for_the_last_process(Config) ->
     true = register(?MODULE, self()),
     _ = start(Config),
@@ -771,7 +771,7 @@ what_goes_on_is_taken_over(Config) ->
     ok = send_start(Config, Order),
     ?assertEqual({?ID, 25, Pid}, report(Config, started)),
     receive {child, _, _} -> ct:fail(started_again) after 0 -> ok end,
-    %% Its writes are those of the later epoch, and numbered anew.
+    %% Its writes are those of the later epoch, and numbered again.
     ok = answer(Config, fun(state_replicator, replicate_state, Args) -> {ok, Args} end),
     ?assertEqual({ok, [?ID, 25, a, #{seq => 1}]},
                  in_child(Pid, fun() -> quorate:replicate_state(a) end)),
@@ -876,7 +876,7 @@ provisional_one_goes_on_as_the_owner(Config) ->
     %% No offer follows in the time of two.
     receive after 1100 -> ok end,
     no_report(Config, offer),
-    %% It is the lease's from now on, and goes on as what it is.
+    %% It is the lease's from now on, and continues as what it is.
     Old = lose_lease(Config),
     fenced(Config, Old),
     ?assert(is_process_alive(Pid)),
@@ -926,7 +926,7 @@ provisional_child_starts_again(Config) ->
     true = exit(Pid, kill),
     ?assertMatch(#{epoch := 0, state := undefined}, context()).
 
-%% Another one had it in between, so it does not go on; nor is its state lost.
+%% Another one had it in between, so it does not continue; nor is its state lost.
 what_is_owned_by_another_gives_its_state(Config) ->
     _ = start(Config),
     Test = self(),

@@ -295,7 +295,7 @@ node(#{keeper := Keeper, work := Work, env := Env, cookie := Own} = Context, Nam
     ok = gen_server:call(Keeper, {peer, Peer, OsPid}),
     #{node => Node, peer => Peer, os_pid => OsPid}.
 
-%% Standard error, where also its own member writes, goes to NAME.log.
+%% Standard error, where also its embedded member writes, goes to NAME.log.
 program_of(Options) ->
     Program = case Options of
                   #{root := Root} -> [os:find_executable("chroot"), Root, "/usr/bin/erl"];

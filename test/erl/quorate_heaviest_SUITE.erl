@@ -28,7 +28,7 @@ the_heaviest_come_first(_) ->
 native_code_hides_no_other_process(_) ->
     ?assertEqual({15, runs}, on_a_node(weigh_beside_native_code, [])).
 
-%% A look takes its time, and little of a processor.
+%% A look takes its time, and little of a CPU.
 many_cost_little(_) ->
     {Known, Ms, TookMs} = on_a_node(weigh_many, [5000]),
     ct:pal("a look at 5,000 sandboxes: ~b ms of a processor in ~b ms", [Ms, TookMs]),

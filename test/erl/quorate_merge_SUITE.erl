@@ -36,7 +36,7 @@ who_waits_for_a_cluster_that_went_over(_) ->
     ?assertEqual(later, quorate_merge:decide(Waits, look(<<1>>, #{}))),
     ?assertEqual(merges, quorate_merge:decide(Waits, look(<<1>>, #{wards => [{<<2>>, 7}]}))).
 
-%% It may know members that went over into another cluster before they took it in.
+%% It may know members that merged into another cluster before they took it in.
 who_is_taken_in_by_none(_) ->
     Waits = look(none, #{version => 1, leads => false, quorum => false}),
     ?assertEqual(later, quorate_merge:decide(Waits, look(<<1>>, #{}))),

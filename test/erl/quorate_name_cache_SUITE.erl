@@ -5,7 +5,7 @@
 -include_lib("stdlib/include/assert.hrl").
 
 -export([all/0, init_per_testcase/2, end_per_testcase/2]).
--export([it_is_good_for_a_term/1, nothing_before_the_first_news/1,
+-export([it_is_good_for_a_term/1, nothing_before_the_first_updates/1,
          what_was_asked_before_news_is_not_remembered/1, freed_ones_are_forgotten/1,
          those_of_a_lost_lease_are_forgotten/1, ended_ones_are_forgotten/1,
          unknown_news_forget_all/1, news_go_on_from_the_lease/1, a_lost_lease_forgets_all/1]).
@@ -27,60 +27,60 @@ end_per_testcase(_, Config) ->
 it_is_good_for_a_term(_) ->
     %% On a busy machine the term may be over before the lookup.
     true = quorate_ct:await(remembered, fun() ->
-        ok = news(2, [], 200),
+        ok = updates(2, [], 200),
         ok = remember(name, self(), 1),
         quorate_name_cache:find(name) =:= self()
     end),
     receive after 250 -> ok end,
     ?assertEqual(undefined, quorate_name_cache:find(name)),
     ?assertEqual(none, quorate_name_cache:round()),
-    %% The next news say that it has not changed.
-    ok = news(3, [], ?LONG_MS),
+    %% The next updates say that it has not changed.
+    ok = updates(3, [], ?LONG_MS),
     ?assertEqual(self(), quorate_name_cache:find(name)).
 
-nothing_before_the_first_news(_) ->
+nothing_before_the_first_updates(_) ->
     ?assertEqual(none, quorate_name_cache:index()),
     ok = remember(name, self(), 1),
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     ?assertEqual(undefined, quorate_name_cache:find(name)).
 
 what_was_asked_before_news_is_not_remembered(_) ->
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     Round = quorate_name_cache:round(),
-    ok = news(4, [{term_to_binary(name), 1}], ?LONG_MS),
+    ok = updates(4, [{term_to_binary(name), 1}], ?LONG_MS),
     ok = quorate_name_cache:remember(Round, name, self(), 1),
     ok = settle(),
     ?assertEqual(undefined, quorate_name_cache:find(name)),
-    %% News without a change are none.
+    %% Updates without a change are none.
     Next = quorate_name_cache:round(),
-    ok = news(5, [], ?LONG_MS),
+    ok = updates(5, [], ?LONG_MS),
     ok = quorate_name_cache:remember(Next, name, self(), 5),
     ok = settle(),
     ?assertEqual(self(), quorate_name_cache:find(name)).
 
 %% By their epochs, since the same name may have been registered again.
 freed_ones_are_forgotten(_) ->
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     [ok = remember(Name, self(), Epoch) || {Name, Epoch} <- [{old, 1}, {new, 3}, {other, 1}]],
     Unknown = <<131, 119, 23, "an_atom_that_nobody_has">>,
-    ok = news(4, [{Unknown, 1} | [{term_to_binary(Name), 2} || Name <- [old, new]]], ?LONG_MS),
+    ok = updates(4, [{Unknown, 1} | [{term_to_binary(Name), 2} || Name <- [old, new]]], ?LONG_MS),
     ?assertEqual([undefined, self(), self()],
                  [quorate_name_cache:find(Name) || Name <- [old, new, other]]),
     ?assertEqual(4, quorate_name_cache:index()),
     ?assertError(badarg, binary_to_existing_atom(<<"an_atom_that_nobody_has">>)).
 
 those_of_a_lost_lease_are_forgotten(_) ->
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     ok = remember(before, self(), 5),
     ok = remember(later, self(), 6),
-    ok = news(6, [{other@nowhere, 6}], ?LONG_MS),
+    ok = updates(6, [{other@nowhere, 6}], ?LONG_MS),
     ?assertEqual(self(), quorate_name_cache:find(before)),
-    ok = news(7, [{node(), 5}], ?LONG_MS),
+    ok = updates(7, [{node(), 5}], ?LONG_MS),
     ?assertEqual(undefined, quorate_name_cache:find(before)),
     ?assertEqual(self(), quorate_name_cache:find(later)).
 
 ended_ones_are_forgotten(_) ->
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     {Pid, Ref} = spawn_monitor(fun() -> receive stop -> ok end end),
     ok = remember(name, Pid, 1),
     ok = remember(name, self(), 2),
@@ -93,29 +93,29 @@ ended_ones_are_forgotten(_) ->
     ?assertEqual(self(), quorate_name_cache:find(name)).
 
 unknown_news_forget_all(_) ->
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     ok = remember(name, self(), 1),
-    ok = news(9, all, ?LONG_MS),
+    ok = updates(9, all, ?LONG_MS),
     ?assertEqual(undefined, quorate_name_cache:find(name)),
     ?assertEqual(9, quorate_name_cache:index()).
 
-%% Nothing that was freed before it matters to a new lease; an old one goes on.
+%% Nothing that was freed before it matters to a new lease; an old one continues.
 news_go_on_from_the_lease(_) ->
     ok = quorate_name_cache:attached(7),
     ok = settle(),
     ?assertEqual(7, quorate_name_cache:index()),
-    ok = news(9, [], ?LONG_MS),
+    ok = updates(9, [], ?LONG_MS),
     ok = quorate_name_cache:attached(7),
     ok = settle(),
     ?assertEqual(9, quorate_name_cache:index()).
 
 a_lost_lease_forgets_all(_) ->
-    ok = news(2, [], ?LONG_MS),
+    ok = updates(2, [], ?LONG_MS),
     Round = quorate_name_cache:round(),
     ok = remember(name, self(), 1),
     ok = quorate_name_cache:clear(),
     ok = quorate_name_cache:attached(8),
-    ok = news(9, [], ?LONG_MS),
+    ok = updates(9, [], ?LONG_MS),
     ok = quorate_name_cache:remember(Round, late, self(), 1),
     ok = settle(),
     ?assertEqual([undefined, undefined],
@@ -124,8 +124,8 @@ a_lost_lease_forgets_all(_) ->
 
 %% Internals
 
-news(Index, Freed, Left) ->
-    ok = quorate_name_cache:news({Index, Freed}, Left),
+updates(Index, Freed, Left) ->
+    ok = quorate_name_cache:updates({Index, Freed}, Left),
     settle().
 
 remember(Name, Pid, Epoch) ->

@@ -45,8 +45,8 @@ running(Epoch, Mode) ->
 
 ended(Epoch) ->
     Table = running(Epoch),
-    {ok, Box} = ?TABLE:find(self(), Table),
-    {Report, Table1} = ?TABLE:ended(Box, stopped, normal, Table),
+    {ok, Entry} = ?TABLE:find(self(), Table),
+    {Report, Table1} = ?TABLE:ended(Entry, stopped, normal, Table),
     ?assertEqual({stopped, {?ID, Epoch, normal}}, Report),
     Table1.
 
@@ -82,8 +82,8 @@ what_is_not_there_yet_does_not_replace_what_is(_) ->
     Older = running(4),
     {{failed, {?ID, 5, not_running}} = Report, Table} = ?TABLE:confirm(?ID, 5, Older),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Table)),
-    {ok, Box} = ?TABLE:find(self(), Table),
-    {_, Ended} = ?TABLE:ended(Box, stopped, normal, Table),
+    {ok, Entry} = ?TABLE:find(self(), Table),
+    {_, Ended} = ?TABLE:ended(Entry, stopped, normal, Table),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 5, none, Ended)).
 
 what_runs_is_confirmed(_) ->
@@ -120,8 +120,8 @@ provisional_one_is_started_once(_) ->
     {ok, #{asked := []}} = ?TABLE:find(self(), ?TABLE:told(?ID, Runs)),
     ?assertMatch({exists, 5, _}, ?TABLE:ask(?ID, {m1, 1}, running(5, available))),
     ?assertEqual(busy, ?TABLE:ask(?ID, {m1, 1}, starting(5, available))),
-    {ok, Box} = ?TABLE:find(self(), Runs),
-    ?assertEqual(busy, ?TABLE:ask(?ID, {m1, 2}, ?TABLE:stopping(Box, Runs))).
+    {ok, Entry} = ?TABLE:find(self(), Runs),
+    ?assertEqual(busy, ?TABLE:ask(?ID, {m1, 2}, ?TABLE:stopping(Entry, Runs))).
 
 provisional_ones_have_a_limit(_) ->
     Full = lists:foldl(fun(N, Table) ->
@@ -139,8 +139,8 @@ provisional_one_goes_on_if_it_is_the_same(_) ->
     ?assert(?TABLE:is_provisional(?ID, {<<"a">>, <<"b">>}, Table)),
     ?assertNot(?TABLE:is_provisional(?ID, {<<"a">>, <<"c">>}, Table)),
     ?assertNot(?TABLE:is_provisional(?ID, {<<"a">>, <<"b">>}, running(5, available))),
-    {take_over, Box} = ?TABLE:start(?ID, 25, 0, Table),
-    {{started, {?ID, 25, Child}}, Owned} = ?TABLE:take_over(Box, 25, Table),
+    {take_over, Entry} = ?TABLE:start(?ID, 25, 0, Table),
+    {{started, {?ID, 25, Child}}, Owned} = ?TABLE:take_over(Entry, 25, Table),
     ?assertEqual([{?ID, 25, Child}], ?TABLE:running(Owned)),
     ?assertEqual([], ?TABLE:provisional(Owned)),
     ?assertEqual([], ?TABLE:offers(<<>>, 9, Owned)).
@@ -174,14 +174,14 @@ prior_epoch_goes_on(_) ->
     ?assertMatch({replace, #{epoch := 5}}, ?TABLE:start(?ID, 7, 5, Starting)),
     ?assertMatch({replace, #{epoch := 5}}, ?TABLE:start(?ID, 7, 5, running(5))),
     ?assertEqual(start, ?TABLE:start(?ID, 7, 5, ended(5))),
-    {ok, Box} = ?TABLE:find(self(), Table),
-    Stopping = ?TABLE:stopping(Box, Table),
+    {ok, Entry} = ?TABLE:find(self(), Table),
+    Stopping = ?TABLE:stopping(Entry, Table),
     ?assertEqual(nothing, ?TABLE:start(?ID, 7, 5, Stopping)).
 
 what_goes_on_has_the_later_epoch(_) ->
     Table = running(5, available),
-    {ok, #{child := Child} = Box} = ?TABLE:find(self(), Table),
-    {Report, Table1} = ?TABLE:take_over(Box, 7, Table),
+    {ok, #{child := Child} = Entry} = ?TABLE:find(self(), Table),
+    {Report, Table1} = ?TABLE:take_over(Entry, 7, Table),
     ?assertEqual({started, {?ID, 7, Child}}, Report),
     ?assertEqual({report, Report}, ?TABLE:start(?ID, 7, 5, Table1)),
     ?assertEqual([{?ID, 7, Child}], ?TABLE:running(Table1)),
@@ -191,16 +191,16 @@ what_goes_on_has_the_later_epoch(_) ->
 
 others_are_taken(_) ->
     Table = running(5, available),
-    {ok, #{leader := Leader} = Box} = ?TABLE:find(self(), Table),
+    {ok, #{leader := Leader} = Entry} = ?TABLE:find(self(), Table),
     ?assertEqual({[], Table}, ?TABLE:take_others([pid(), Leader], Table)),
-    {[Box], Rest} = ?TABLE:take_others([pid()], Table),
+    {[Entry], Rest} = ?TABLE:take_others([pid()], Table),
     ?assertEqual(0, ?TABLE:size(Rest)),
     ?assertEqual(error, ?TABLE:find(self(), Rest)).
 
 stop_of_a_running_one_is_done_once(_) ->
     Table = running(5),
-    {stop, Box} = ?TABLE:stop(?ID, 5, Table),
-    ?assertEqual(nothing, ?TABLE:stop(?ID, 5, ?TABLE:stopping(Box, Table))).
+    {stop, Entry} = ?TABLE:stop(?ID, 5, Table),
+    ?assertEqual(nothing, ?TABLE:stop(?ID, 5, ?TABLE:stopping(Entry, Table))).
 
 stop_of_a_starting_one_kills(_) ->
     ?assertMatch({kill, #{epoch := 5}}, ?TABLE:stop(?ID, 6, starting(5))).

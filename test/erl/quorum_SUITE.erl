@@ -131,7 +131,7 @@ not_in_time(Config) ->
     outlasts(?config(client, Config), fun(Args) -> ask(Config, M, Args) end),
     ?assertMatch({ok, _, _}, ask(Config, M, [{erlang, node, []}])).
 
-%% The work goes on after the timeout. It never begins if the proof of the quorum takes all of
+%% The work continues after the timeout. It never begins if the proof of the quorum takes all of
 %% the time, and is asked for again then.
 outlasts(Peer, Execute) ->
     {Took, Answer, Pids} = quorate_ct:await(begun, fun() ->

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Most voters are lost for good, and one that is left goes on without them: what
+%% Most voters are lost permanently, and one that is left continues without them: what
 %% it or another survivor has is there, what nobody has is said to be lost, and
 %% nothing of before is taken for something of now.
 -module(recover_SUITE).
@@ -84,7 +84,7 @@ three_of_five_are_lost(Config) ->
     ?assertMatch(#{members := 1, quorum := true},
                  quorate_ct:ask(Client, First, {quorate, status}, [])),
     ok = quorate_ct:kill_member(Context, Ghost),
-    %% The other survivor begins anew, and so does another host.
+    %% The other survivor begins again, and so does another host.
     Join = ["--join", lists:flatten(io_lib:format("~s=127.0.0.1:~b",
                                                   [node_of(First), maps:get(port, First)]))],
     Others = [begin
@@ -103,7 +103,7 @@ three_of_five_are_lost(Config) ->
     ?assertEqual(lists:sort(Ids), lists:sort([Id || #{id := Id} <- Rows])),
     {ok, Last} = quorate_ct:ask(Client, hd(Others), {quorum_manager, token}, []),
     ?assert(Last > Later),
-    %% Owners of before and after it are compared: the log goes on.
+    %% Owners of before and after it are compared: the log continues.
     {_, Json, _} = quorate_ct:run(Context, quorate,
                                   ["verify", "-o", "json" | [Dir || #{dir := Dir} <- All]]),
     #{<<"findings">> := Findings} = Verdict = ct_json:decode(Json),

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Members come, go and are lost for good, and the states that they stored have all of
+%% Members come, go and are lost permanently, and the states that they stored have all of
 %% their replicas again, without a person and without a lost write. QUORATE_HOMES_STATES:
 %% their number (200).
 -module(replica_sets_SUITE).
@@ -178,7 +178,7 @@ full_members_are_no_home(Config) ->
             {ok, Found, _} <- [rpc:call(Node, state_replicator, recover_state, [Id, ?PATIENT])]]
     end)).
 
-%% A member whose disk is full gives states to others, until the rest has room. Writes go on.
+%% A member whose disk is full gives states to others, until the rest has capacity. Writes continue.
 a_full_member_is_relieved(Config) ->
     Context = ?config(context, Config),
     Client = ?config(client, Config),

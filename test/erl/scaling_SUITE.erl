@@ -52,7 +52,7 @@ cluster_size_counts_spare_members(Config) ->
     Client = quorate_ct:node(Context, "bclient"),
     Size = ["--cluster-size", "12"],
     [First | _] = members(Context, "b", 11, Size),
-    %% Eight members: a cluster that is not founded has one voter.
+    %% Eight members: a cluster that is not bootstrapped has one voter.
     ok = await_count(Client, First, 8),
     true = quorate_ct:await(awaited, fun() ->
         binary:match(quorate_ct:log_of(Context, First), <<"members=11 cluster_size=12">>)

@@ -68,7 +68,7 @@ runs_in_a_process_of_its_own(Config) ->
         quorate_ct:stop(Context, ?config(priv_dir, Config))
     end.
 
-%% Both count since the start of the machine; one goes on while it sleeps.
+%% Both count since the start of the machine; one continues while it sleeps.
 clock_is_that_of_the_machine(_) ->
     Now = test_sink:now_us(),
     {ok, Text} = file:read_file("/proc/uptime"),

@@ -35,7 +35,7 @@ init_per_testcase(Case, Config) ->
 end_per_testcase(_, Config) ->
     ct_cluster:clear(Config).
 
-%% It has no worker and no room meanwhile, and goes on with its last state.
+%% It has no worker and no capacity meanwhile, and continues with its last state.
 sleeps_and_wakes(Config) ->
     [W | _] = ?config(workers, Config),
     Need = (options(?AFTER_MS))#{resources => #{cpu => 3000}},
@@ -215,7 +215,7 @@ what_is_refused(Config) ->
     ?assertEqual({error, sleeping}, quorate_ct:call(W, quorate, move_sandbox, [<<"f">>, Node])),
     ?assertMatch({ok, #{status := running}}, quorate_ct:call(W, quorate, sandbox, [<<"pinned">>])).
 
-%% It goes on sleeping, and the caller learns of it at once.
+%% It continues sleeping, and the caller learns of it at once.
 without_room(Config) ->
     [W | _] = ?config(workers, Config),
     Need = (options(infinity))#{resources => #{cpu => 3000}},

@@ -130,7 +130,7 @@ stale_epoch_after_a_move(Config) ->
         ask(Config, replicate_state, [Id, NewEpoch, new, #{seq => 1}]),
     ?assertEqual({ok, new, {NewEpoch, 1}}, ask(Config, recover_state, [Id])).
 
-%% A member that did not run while the sandbox was removed takes the write for good;
+%% A member that did not run while the sandbox was removed takes the write permanently;
 %% the replicas, which have forgotten what they promised, do not. What is created under
 %% the id later begins with nothing.
 late_write_of_what_was_removed(Config) ->

@@ -51,7 +51,7 @@ creations_go_on(Config) ->
     ct:pal("~b were created meanwhile", [Created]),
     ?assert(Created > 1).
 
-%% The next worker has room for one of them, which would be the oldest.
+%% The next worker has capacity for one of them, which would be the oldest.
 who_is_waited_for_comes_first(Config) ->
     Context = ?config(context, Config),
     [Lost] = ?config(workers, Config),

@@ -243,7 +243,7 @@ new_files_count_from_a_hangup_on(Config) ->
     after 20000 -> ct:fail(no_calls)
     end.
 
-%% An application that starts its own member, on a node that speaks TLS.
+%% An application that starts its embedded member, on a node that speaks TLS.
 an_embedded_member(Config) ->
     #{work := Work} = Context = ?config(context, Config),
     Node = quorate_ct:node(Context, "embedding"),

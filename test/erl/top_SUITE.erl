@@ -35,7 +35,7 @@ end_per_suite(Config) ->
 ask(Config, M, Function, Args) ->
     quorate_ct:ask(?config(client, Config), M, {quorate, Function}, Args).
 
-%% The first figures may be of a sandbox that has only just started.
+%% The first metrics may be of a sandbox that has only just started.
 the_heaviest_of_all_workers(Config) ->
     Names = [Node || #{node := Node} <- ?config(workers, Config)],
     [quorate_ct:await({heaviest, maps:get(node, M)}, fun() ->

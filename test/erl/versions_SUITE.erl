@@ -104,7 +104,7 @@ directory_of_a_later_version(Config) ->
     {ok, Later} = file:read_file(File).
 
 %% A first creation is answered when it has failed often enough; somebody may mend what
-%% was wrong, and need not create it anew.
+%% was wrong, and need not create it again.
 failed_for_good_is_tried_again(Config) ->
     {Context, Client} = {?config(context, Config), ?config(client, Config)},
     [Member] = quorate_ct:members(Context, ["e1"]),

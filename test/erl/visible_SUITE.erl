@@ -34,7 +34,7 @@ a_start_is_quiet(Config) ->
     [?assertEqual([], [Line || Line <- string:split(quorate_ct:log_of(Context, M), "\n", all),
                                string:find(Line, "level=warn") =/= nomatch])
      || M <- ?config(members, Config)],
-    %% What goes on is told.
+    %% What continues is told.
     [First, Second | _] = ?config(members, Config),
     ok = quorate_ct:kill_member(Context, Second),
     ok = logged(Context, First, <<"event=partition ">>),

@@ -81,13 +81,14 @@ static void serve(struct state_replica *replica,
     if (decision.next.has_version) {
         ensure(decision.next.stamp.version.epoch <= decision.next.promised);
     }
-    if (before.has_version && before.stamp.version.epoch >= request->birth) {
+    if (before.has_version &&
+        before.stamp.version.epoch >= request->created_epoch) {
         ensure(state_stamp_compare(decision.next.stamp, before.stamp) >= 0);
     }
     check_answer(request, &decision);
     *replica = decision.next;
     if (request->ticket % 16 == 15) {
-        (void)state_replica_forget(replica, request->birth);
+        (void)state_replica_forget(replica, request->created_epoch);
     }
 }
 
@@ -143,7 +144,7 @@ static void start_all(struct state_table *table, uint64_t *ret_first_ticket)
     for (int i = 0; i < OPERATIONS; i++) {
         struct state_request request = {.type = (enum state_operation_type)i,
                                         .id = bytes_of_string("x"),
-                                        .birth = 1,
+                                        .created_epoch = 1,
                                         .epoch = i == STATE_READ ? 0 : 2,
                                         .replicas = {1, 2, 3},
                                         .replica_count = REPLICAS,

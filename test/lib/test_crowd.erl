@@ -57,7 +57,7 @@ spawn_idle(Count) ->
     end),
     receive {Parent, spawned} -> Parent end.
 
-%% Cuts this node off from these members for good.
+%% Cuts this node off from these members permanently.
 -spec cut([node()]) -> ok.
 cut(Members) ->
     lists:foreach(fun(Member) -> true = erlang:set_cookie(Member, cut_off) end, Members),

@@ -62,7 +62,7 @@ run(#{name := Name, work := Work} = Options) ->
             {error, Why}
     end.
 
-%% All are linked: if one cannot go on, none does. Returns {Id, Epoch} of each takeover.
+%% All are linked: if one cannot continue, none does. Returns {Id, Epoch} of each takeover.
 clusters(Net, Record, #{work := Work, clusters := Clusters, seed := Seed} = Options) ->
     Sink = filename:join(Work, "sink"),
     {ok, Server} = test_sink:start(Sink, Record),

@@ -34,7 +34,7 @@ line("%%" ++ _, State) ->
 line(Line, #{source := Before} = State) ->
     expression(Before ++ Line ++ "\n", State).
 
-%% An expression goes on until its full stop.
+%% An expression continues until its full stop.
 expression(Source, State) ->
     case erl_scan:string(Source) of
         {ok, [], _} -> State#{source := ""};

@@ -24,7 +24,7 @@ enum event_type {
     EVENT_EXPIRED,   /* its lease is over */
     EVENT_WORKER,    /* it is back, and empty */
     EVENT_REBALANCE, /* the leader looks for moves */
-    EVENT_MOVED,     /* a sandbox stops at its source and goes on elsewhere */
+    EVENT_MOVED,     /* a sandbox stops at its source and continues elsewhere */
 };
 
 struct event {
@@ -35,7 +35,7 @@ struct event {
     uint32_t epoch; /* of the claim */
     uint32_t worker;
     uint32_t term;    /* of the leader that it belongs to */
-    uint32_t load[3]; /* of a report: processor, memory, sandboxes */
+    uint32_t load[3]; /* of a report: CPU, memory, sandboxes */
 };
 
 struct events {

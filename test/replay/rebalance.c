@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The leader's moves: the production planner, and a log and workers that carry
- * them out. A target refuses what does not fit, and then the sandbox goes on at
- * its source. */
+ * them out. A target refuses what does not fit, and then the sandbox continues
+ * at its source. */
 #include "base/ensure.h"
 #include "replay/world.h"
 

@@ -12,7 +12,7 @@
 enum rival {
     RIVAL_NONE,   /* the production selector */
     RIVAL_BEST,   /* the best one by the last reports */
-    RIVAL_RANDOM, /* any that has room by the last reports */
+    RIVAL_RANDOM, /* any that has capacity by the last reports */
     RIVAL_HASH,   /* by the id alone */
     RIVAL_COUNT,  /* the one with the fewest sandboxes */
     RIVAL_TWO,    /* the better one of two */
@@ -44,7 +44,7 @@ struct replay_result {
                               more than 110 % of the mean */
     uint64_t even_ms;      /* how long that took; 0: it did not happen */
     /* Between the workers with the most and the least load, in percent of the
-     * processors + percent of the memory. */
+     * CPUs + percent of the memory. */
     double difference_mean;
     double difference_p95;
     double calm_mean; /* without the ten seconds after each loss of a leader */

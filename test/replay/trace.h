@@ -31,7 +31,7 @@ struct trace {
 
 enum trace_name {
     TRACE_OPENB, /* 100 nodes of many sizes; sandboxes up to a whole node, which
-                    live for seconds to minutes; 70 % of all processors */
+                    live for seconds to minutes; 70 % of all CPUs */
     TRACE_LLM,   /* 50 equal workers, 48 requests a second in bursts */
     TRACE_FILL,  /* the sizes of openb, 50 a second; nothing ends until all is
                     full */

@@ -191,7 +191,7 @@ static struct client_op draw_op(struct cluster *cluster)
     return op;
 }
 
-/* A client that was started anew: what it had asked is not its business any
+/* A client that was started again: what it had asked is not its business any
  * more, and is refused from now on. */
 static bool has_session(struct cluster *cluster, uint32_t number, uint32_t node)
 {

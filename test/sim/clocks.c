@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Each node has its own clock, which runs too fast or too slowly, and each node
  * may stand still for a while, as a stopped process or a paused machine does:
- * its clock goes on, what comes in waits. */
+ * its clock continues, what comes in waits. */
 #include "sim/cluster_internal.h"
 
 enum { RATE_NORMAL = 1000 };

@@ -3,8 +3,8 @@
  * `cluster_size`. Two clusters of which both have a majority on one side of a
  * cut may meet; then one merges into the other, step by step, and each of
  * its nodes joins when it hears of it. A node that loses its disk begins again
- * with a new cluster, and the old one goes on listing it. One that others wait
- * for doesn't lose it: they would need a person.
+ * with a new cluster, and the old one continues listing it. One that others
+ * wait for doesn't lose it: they would need a person.
  *
  * Demanded: of all clusters only one may ever create anything, since there are
  * less than twice as many nodes as are awaited. And in the end, when all goes

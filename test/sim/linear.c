@@ -266,8 +266,8 @@ static size_t list_moments(struct search *search,
     return used;
 }
 
-/* Makes the ring, and tells each begin its end. `begins` has room for as many
- * as the history that starts with `first` has calls. */
+/* Makes the ring, and tells each begin its end. `begins` has capacity for as
+ * many as the history that starts with `first` has calls. */
 static void join(struct search *search, size_t used, struct moment **begins,
                  const struct linear_call *first)
 {

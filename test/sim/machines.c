@@ -64,7 +64,7 @@ static uint64_t hash_sandbox(const struct sandbox *sandbox)
 
     hash = mix_bytes(hash, sandbox->pid);
     hash = mix_bytes(hash, sandbox->reason);
-    hash = mix(hash, sandbox->birth);
+    hash = mix(hash, sandbox->created_epoch);
     hash = mix(hash, sandbox->epoch);
     hash = mix(hash, (uint64_t)sandbox->status);
     hash = mix(hash, sandbox->failures);

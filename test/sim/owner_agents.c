@@ -203,7 +203,7 @@ static void start(struct cluster *cluster, uint32_t number, uint64_t sandbox,
            epoch);
 }
 
-/* `moves`: it goes on elsewhere, unless its last state can't be saved. */
+/* `moves`: it continues elsewhere, unless its last state can't be saved. */
 static void stop(struct cluster *cluster, uint32_t number, uint64_t sandbox,
                  uint64_t epoch, bool moves)
 {

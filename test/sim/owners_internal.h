@@ -47,7 +47,7 @@ struct owner_message {
     enum command_type report;
     uint64_t sandbox;
     uint64_t epoch;
-    bool moves; /* STOP: the sandbox goes on elsewhere */
+    bool moves; /* STOP: the sandbox continues elsewhere */
     uint64_t running[OWNERS_SANDBOXES]; /* epochs; 0: it does not run */
 };
 
@@ -172,7 +172,7 @@ void owner_agents_receive(struct cluster *cluster, uint32_t agent,
 /* It may be killed, frozen, or cut off; and the second bearer of a name comes
  * and goes. */
 void owner_agents_befall(struct cluster *cluster, uint32_t agent);
-/* One of two that bear a name ends for good. */
+/* One of two that bear a name ends permanently. */
 void owner_agents_leave_one(struct cluster *cluster);
 
 #endif

@@ -43,7 +43,8 @@ struct network {
     struct state_table *tables[NETWORK_COORDINATORS];
     struct network_message pool[NETWORK_POOL_MAX];
     size_t pool_count;
-    /* Breaks a rule on purpose: the newer version wins, whatever its home. */
+    /* Breaks a rule on purpose: the newer version wins, whatever its replica
+     * set. */
     bool is_version_first;
     uint64_t now_ms;
     /* Each completion; called before the next call to the coordinator. */
@@ -146,7 +147,7 @@ static inline void network_serve(struct network *network,
         replica->is_damaged = false;
     }
     if (network->is_version_first) {
-        replica->state.stamp.home = request.stamp.home;
+        replica->state.stamp.replica_set = request.stamp.replica_set;
     }
     state_replica_decide(&replica->state, &request, &decision);
     if (replica->fault != STATE_STATUS_OK || replica->is_damaged) {
@@ -167,7 +168,7 @@ static inline void network_serve(struct network *network,
                              &answer);
     }
     if (network->is_version_first) {
-        answer.stamp.home = 0;
+        answer.stamp.replica_set = 0;
     }
     buf_init(&buf, NETWORK_MESSAGE_MAX);
     rv = state_message_encode(&answer, &buf);

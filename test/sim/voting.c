@@ -67,7 +67,7 @@ static bool is_heard(const struct cluster *cluster, uint32_t leader,
     return is_heard;
 }
 
-/* A new leader begins to count anew. */
+/* A new leader begins to count again. */
 static struct voter_plan_member
 describe(struct cluster *cluster, uint32_t leader, uint32_t j, bool is_new)
 {

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Preloaded into a member (LD_PRELOAD): how much of a processor the longest
+/* Preloaded into a member (LD_PRELOAD): how much of a CPU the longest
  * piece of work on its event loop took, from the end of one wait for events to
  * the next wait. That is what the load of the machine leaves as it is. The file
  * that TURNS_FILE names has it in nanoseconds, as 8 bytes of this machine;
- * whoever writes 0 there begins anew. */
+ * whoever writes 0 there begins again. */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <signal.h>

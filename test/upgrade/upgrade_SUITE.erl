@@ -10,7 +10,7 @@
 
 %% Silence of the old leader, an election, and whoever asks has found the new one.
 -define(LEADER_CHANGE_MS, 2500).
-%% Until what ran on a worker that was stopped in order runs elsewhere.
+%% Until what ran on a worker that was stopped gracefully runs elsewhere.
 -define(TAKEOVER_MS, 4000).
 %% The least, so that there are snapshots.
 -define(ARGS, ["--snapshot-log-size", "1MiB"]).
@@ -92,7 +92,7 @@ worker(Context, Name, Version, Members, Capacity) ->
     {ok, _} = quorate_ct:call(Worker, application, ensure_all_started, [quorate]),
     Worker.
 
-%% One is stopped in order, as a service manager does it, and started in the other version.
+%% One is stopped gracefully, as a service manager does it, and started in the other version.
 %% All members then answer all there is to ask, and the new one leads.
 replace({Kind, I} = Part, Version, {Members, Workers} = Cluster, Config) ->
     {Ms, Next} = quorate_ct:take_time(fun() ->
@@ -168,7 +168,7 @@ replace_worker(#{peer := Peer, node := Node} = Worker, Version, {Members, _}, Co
 
 %% The version of the cluster
 
-%% Held at the first one, it stays as it is for all, also when that one is started anew.
+%% Held at the first one, it stays as it is for all, also when that one is started again.
 hold({[First | _], _}, Config) ->
     cluster_version(First, "--hold", Config).
 

@@ -50,7 +50,7 @@ static void next_word(const struct words *words)
     buf_printf(words->text, "%s", words->text->size > words->start ? " " : "");
 }
 
-/* ERR_BADARG: it is no key. ERR_LIMIT: there is no room for it. */
+/* ERR_BADARG: it is no key. ERR_LIMIT: there is no capacity for it. */
 static int add_key(void *arg, struct bytes raw, struct bytes value)
 {
     const struct words *words = (const struct words *)arg;

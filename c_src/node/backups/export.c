@@ -93,17 +93,18 @@ static void forget(struct node *node, struct request *request)
 bool backups_find_state(const struct node *node, struct bytes key,
                         struct state_request *operation)
 {
-    struct home home;
+    struct replica_set replica_set;
 
-    if (!registry_find_home(&node->machine.registry, key, &home)) {
+    if (!registry_find_replica_set(&node->machine.registry, key,
+                                   &replica_set)) {
         return false;
     }
     operation->id = key;
-    operation->birth = home.birth;
-    operation->home = home.number;
-    operation->replica_count = home.count;
-    memcpy(operation->replicas, home.replicas,
-           home.count * sizeof(home.replicas[0]));
+    operation->created_epoch = replica_set.created_epoch;
+    operation->replica_set = replica_set.number;
+    operation->replica_count = replica_set.count;
+    memcpy(operation->replicas, replica_set.replicas,
+           replica_set.count * sizeof(replica_set.replicas[0]));
     return true;
 }
 
@@ -121,7 +122,8 @@ static bool find_source(const struct node *node, const struct api_request *api,
         if (copy == NULL) {
             return false;
         }
-    } else if (sandbox == NULL || sandbox->birth != api->backup.birth) {
+    } else if (sandbox == NULL ||
+               sandbox->created_epoch != api->backup.created_epoch) {
         return false;
     } else {
         copy = registry_copy_with_state(registry, sandbox);
@@ -439,9 +441,9 @@ static void inspect(struct node *node, struct request *request)
     uint8_t key[REGISTRY_COPY_KEY_SIZE];
     struct state_request read = {.type = STATE_READ,
                                  .id = request->api.id,
-                                 .birth = 1,
+                                 .created_epoch = 1,
                                  .only_version = true,
-                                 .home = STATE_HOME_ANY,
+                                 .replica_set = STATE_REPLICA_SET_ANY,
                                  .replica_count = 1};
 
     if (member == NULL) {

@@ -13,7 +13,7 @@
 #include "node/postgres/postgres.h"
 #include "node/sandboxes/sandboxes.h"
 
-enum { STATE_SEQ = 1 }; /* each birth gets one write */
+enum { STATE_SEQ = 1 }; /* each creation epoch gets one write */
 
 static void refuse(struct node *node, struct request *request, const char *what)
 {
@@ -89,7 +89,7 @@ static void import(struct node *node, struct request *request)
         request_finish(node, request);
         return;
     }
-    if (record.kind == BACKUP_COPY && record.birth == 0) {
+    if (record.kind == BACKUP_COPY && record.created_epoch == 0) {
         command.type = COMMAND_KEEP;
         command.epoch = record.copy.epoch;
         command.copy = (struct command_copy){.time_s = sys_wall_s(),
@@ -179,13 +179,13 @@ static void write_state(struct node *node, struct request *request)
         refuse(node, request, "bytes");
         return;
     }
-    registry_copy_key(record.birth, copy_key);
+    registry_copy_key(record.created_epoch, copy_key);
     if (!backups_find_state(node,
                             record.kind == BACKUP_COPY
                                 ? bytes_of(copy_key, sizeof(copy_key))
                                 : record.id,
                             &write) ||
-        write.birth != record.birth) {
+        write.created_epoch != record.created_epoch) {
         request_fail(node, request, ERR_NOT_FOUND);
         return;
     }
@@ -193,7 +193,7 @@ static void write_state(struct node *node, struct request *request)
         release(node, request, &record);
         return;
     }
-    write.epoch = write.birth;
+    write.epoch = write.created_epoch;
     rv = states_start(node, &write);
     if (rv != 0) {
         request_fail(node, request, rv);

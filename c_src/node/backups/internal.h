@@ -28,8 +28,8 @@ extern const struct handler backups_import_handlers[];
 void backups_applied(struct node *node, struct request *request,
                      const struct command_result *result);
 
-/* Sets id, birth and replicas of an operation on the state under this key.
- * False: there is no such state. */
+/* Sets id, creation epoch and replicas of an operation on the state under this
+ * key. False: there is no such state. */
 bool backups_find_state(const struct node *node, struct bytes key,
                         struct state_request *operation);
 

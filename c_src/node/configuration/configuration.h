@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The cluster's configuration: the module config_sync. The values are in the
- * log (registry/config_store.h), and node/workers/config_news.c sends them to
- * the workers.
+ * log (registry/config_store.h), and node/workers/config_updates.c sends them
+ * to the workers.
  *
  *   input.c      converts the arguments of calls to items
  *   reads.c      get, list, history, diff, watch, export

@@ -153,7 +153,7 @@ int consensus_transfer(struct node *node, uint64_t member_id) MUST_USE;
 void consensus_step_down(struct node *node); /* to any voter, if possible */
 
 /* Changes since the last look. The reader clears them. */
-struct consensus_news {
+struct consensus_updates {
     struct membership_change change;
     bool has_membership;      /* the membership is a new one */
     bool has_transfer_failed; /* this member stays leader */
@@ -161,7 +161,7 @@ struct consensus_news {
                           0: none */
 };
 
-struct consensus_news *consensus_news(const struct node *node);
+struct consensus_updates *consensus_updates(const struct node *node);
 
 /* --- For status ----------------------------------------------------------- */
 

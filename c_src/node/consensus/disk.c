@@ -59,7 +59,7 @@ static int open_raft(struct node *node, const struct consensus_config *first,
         .entry_count = recovery->entry_count};
 
     memcpy(config.voters, first->voters, sizeof(config.voters));
-    node->consensus->news.has_membership = true;
+    node->consensus->updates.has_membership = true;
     return raft_new(&config, &recovered, node->now_ms, &node->consensus->raft);
 }
 

@@ -71,7 +71,7 @@ struct consensus {
 
     struct applying applying;
     struct consensus_snapshot snapshot;
-    struct consensus_news news;
+    struct consensus_updates updates;
 
     /* Time from the proposal of an entry to its application. */
     struct histogram commits;

@@ -149,13 +149,13 @@ static void carry_out(struct node *node, const struct raft_effects *effects)
         role_changed(node);
     }
     if (effects->change.phase != MEMBERSHIP_CHANGE_NONE) {
-        node->consensus->news.change = effects->change;
+        node->consensus->updates.change = effects->change;
     }
-    node->consensus->news.has_membership |= effects->membership_changed;
-    node->consensus->news.has_transfer_failed |=
+    node->consensus->updates.has_membership |= effects->membership_changed;
+    node->consensus->updates.has_transfer_failed |=
         effects->leadership_transfer_failed;
     if (effects->lapsed != 0) {
-        node->consensus->news.outdated = effects->lapsed;
+        node->consensus->updates.outdated = effects->lapsed;
     }
     consensus_snapshot_carry_out(node, effects);
 }

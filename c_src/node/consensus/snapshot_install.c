@@ -332,7 +332,7 @@ void consensus_snapshot_install(struct node *node)
     log_line(LOG_INFO, "snapshot_installed", "index=%llu bytes=%llu",
              (unsigned long long)snapshot->coming.index,
              (unsigned long long)snapshot->coming.size);
-    node->consensus->news.has_membership = true;
+    node->consensus->updates.has_membership = true;
     parts_state_restored(node);
     settle_proposals(node);
     parts_applied(node);

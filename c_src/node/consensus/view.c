@@ -128,9 +128,9 @@ uint64_t consensus_applying(const struct node *node)
     return node->consensus->applying.index;
 }
 
-struct consensus_news *consensus_news(const struct node *node)
+struct consensus_updates *consensus_updates(const struct node *node)
 {
-    return &node->consensus->news;
+    return &node->consensus->updates;
 }
 
 const struct consensus_snapshots *consensus_snapshots(const struct node *node)

@@ -4,8 +4,8 @@
 #include "cluster/descriptor.h"
 #include "node/consensus/consensus.h"
 #include "node/journal/internal.h"
+#include "node/shared/locals.h"
 #include "node/shared/node.h"
-#include "node/shared/notes.h"
 #include "node/shared/parts.h"
 #include "registry/conflict_copies.h"
 #include "store/journal/journal.h"
@@ -40,7 +40,7 @@ int recorder_lock(struct node *node, struct buf *error)
 }
 
 /* Returns the cluster from which `quorate recover` made this one, whose log
- * goes on here; 0: none. The copy that it keeps has the number. */
+ * continues here; 0: none. The copy that it keeps has the number. */
 static uint64_t recovered_from(const char *data_dir, uint64_t cluster)
 {
     char path[SETTINGS_PATH_SIZE_MAX + 64];
@@ -157,7 +157,7 @@ static void add_lease(struct node *node, const struct command_event *event,
                       struct journal_record *record)
 {
     const struct worker *worker = event->worker;
-    const struct worker_note *note = worker->user_data;
+    const struct worker_local *local = worker->user_data;
 
     record->worker = worker->name;
     record->run = run_of(worker);
@@ -166,7 +166,7 @@ static void add_lease(struct node *node, const struct command_event *event,
     record->lease = worker->lease;
     if (record->type == JOURNAL_LEASE_ENDED) {
         record->lease = event->lease;
-        record->heard = note == NULL ? node->now_ms : note->renewed_ms;
+        record->heard = local == NULL ? node->now_ms : local->renewed_ms;
         record->code = (uint8_t)cause_of(node->command);
     }
     journal_add(node->recorder->journal, record);

@@ -158,13 +158,13 @@ static void copy_to_descriptor(struct node *node)
 
 void directory_follow(struct node *node)
 {
-    struct consensus_news *news = consensus_news(node);
+    struct consensus_updates *updates = consensus_updates(node);
 
-    if (!node->membership->has_news && !news->has_membership) {
+    if (!node->membership->has_updates && !updates->has_membership) {
         return;
     }
-    node->membership->has_news = false;
-    news->has_membership = false;
+    node->membership->has_updates = false;
+    updates->has_membership = false;
     if (node->machine.directory.index >
         node->membership->descriptor.directory.index) {
         directory_adopt(node, &node->machine.directory);
@@ -232,7 +232,7 @@ static bool is_same(const struct directory_entry *a,
 }
 
 /* Finds a member whose entry in the log is out of date. */
-static bool find_news(struct node *node, struct directory_entry *ret_entry)
+static bool find_updates(struct node *node, struct directory_entry *ret_entry)
 {
     for (uint32_t i = 0; i < node->members.count; i++) {
         const struct member *member = members_at(&node->members, i);
@@ -277,7 +277,7 @@ static const struct directory_entry *find_leftover(const struct node *node)
 void directory_keep(struct node *node)
 {
     const struct directory_entry *leftover;
-    struct directory_entry news;
+    struct directory_entry updates;
 
     if (node->membership->change.is_naming || !consensus_is_leader(node) ||
         !consensus_is_caught_up(node) ||
@@ -288,7 +288,7 @@ void directory_keep(struct node *node)
     if (leftover != NULL) {
         /* Repeated after an error. */
         (void)directory_propose(node, leftover, true, NULL);
-    } else if (find_news(node, &news)) {
-        (void)directory_propose(node, &news, false, NULL);
+    } else if (find_updates(node, &updates)) {
+        (void)directory_propose(node, &updates, false, NULL);
     }
 }

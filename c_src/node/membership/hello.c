@@ -234,7 +234,7 @@ static void learn(struct node *node, const struct descriptor *descriptor)
     }
     if (is_first || knows_better(node, descriptor)) {
         directory_adopt(node, &descriptor->directory);
-        node->membership->has_news = true;
+        node->membership->has_updates = true;
     } else if (descriptor->cluster == node->membership->descriptor.cluster) {
         /* The member that noticed it may have lacked the majority to commit
          * it. */
@@ -254,7 +254,7 @@ void membership_learn(struct node *node, const struct descriptor *descriptor)
         descriptor->directory.index > own->directory.index &&
         (self == NULL || self->instance == own->instance)) {
         directory_adopt(node, &descriptor->directory);
-        node->membership->has_news = true;
+        node->membership->has_updates = true;
     }
 }
 
@@ -273,7 +273,7 @@ static void accept(struct node *node, struct link *link,
     }
     if (member->instance != descriptor->instance) {
         member->instance = descriptor->instance;
-        node->membership->has_news = true;
+        node->membership->has_updates = true;
     }
     if (descriptor->address[0] != '\0' &&
         descriptor->id == members_id_of(link->inbox_peer.name)) {

@@ -98,7 +98,7 @@ enum { LINEAGE_RECOVERIES_MAX = 16 };
 struct membership_part {
     struct descriptor descriptor; /* the file `identity` */
     bool is_descriptor_saved;     /* the file is up to date */
-    bool has_news;                /* the log has changed the directory */
+    bool has_updates;             /* the log has changed the directory */
     bool is_outdated;             /* this member is */
     struct redial join_redials[SETTINGS_MEMBERS_MAX]; /* as settings->joins */
     uint64_t informed[MEMBERS_MAX]; /* leaving.c: know that this member stops */

@@ -50,7 +50,7 @@ static void leadership_begin(struct node *node, struct request *request)
         return;
     }
     leadership_turn(node); /* an earlier caller may still be waiting */
-    consensus_news(node)->has_transfer_failed = false;
+    consensus_updates(node)->has_transfer_failed = false;
     rv = consensus_transfer(node, member->id);
     if (rv != 0) {
         request_fail(node, request, rv);
@@ -67,7 +67,7 @@ static void leadership_begin(struct node *node, struct request *request)
 void leadership_turn(struct node *node)
 {
     struct transfer_wait transfer = node->membership->transfer;
-    bool has_failed = consensus_news(node)->has_transfer_failed;
+    bool has_failed = consensus_updates(node)->has_transfer_failed;
     uint64_t leader = consensus_leader(node);
     const struct member *now = members_by_id(&node->members, leader);
     struct request *request;
@@ -78,7 +78,7 @@ void leadership_turn(struct node *node)
         return;
     }
     node->membership->transfer = (struct transfer_wait){.request = 0};
-    consensus_news(node)->has_transfer_failed = false;
+    consensus_updates(node)->has_transfer_failed = false;
     log_line(LOG_INFO, "transfer_ended", "leader=%.*s", (int)now->name.size,
              (const char *)now->name.data);
     request = requests_find(node, transfer.request);

@@ -173,7 +173,7 @@ static void begin_change(struct node *node)
 {
     int rv;
 
-    consensus_news(node)->change =
+    consensus_updates(node)->change =
         (struct membership_change){.phase = MEMBERSHIP_CHANGE_NONE};
     rv = ask_for_change(node);
     if (rv == 0) {
@@ -186,12 +186,12 @@ static void begin_change(struct node *node)
 
 static void changed(struct node *node)
 {
-    struct membership_change report = consensus_news(node)->change;
+    struct membership_change report = consensus_updates(node)->change;
 
     if (report.phase == MEMBERSHIP_CHANGE_NONE) {
         return;
     }
-    consensus_news(node)->change =
+    consensus_updates(node)->change =
         (struct membership_change){.phase = MEMBERSHIP_CHANGE_NONE};
     log_line(LOG_INFO, "members_change", "member=%s phase=%s",
              node->membership->change.entry.name, phase_name(report.phase));

@@ -43,7 +43,7 @@ static void shut_out(struct node *node, struct member *member)
     struct link *link = links_find(node, member->name);
 
     member->instance = members_void_instance(member->instance);
-    node->membership->has_news = true;
+    node->membership->has_updates = true;
     log_line(LOG_ERROR, "member_outdated",
              "member=%.*s why=\"it lacks what it had acknowledged: it was "
              "started on an old copy of its data directory, or its disk lost "
@@ -60,10 +60,10 @@ static void shut_out(struct node *node, struct member *member)
 
 void outdated_turn(struct node *node)
 {
-    struct consensus_news *news = consensus_news(node);
-    struct member *member = members_by_id(&node->members, news->outdated);
+    struct consensus_updates *updates = consensus_updates(node);
+    struct member *member = members_by_id(&node->members, updates->outdated);
 
-    news->outdated = 0;
+    updates->outdated = 0;
     if (member != NULL && !members_is_void(member->instance)) {
         ensure(member != node->self);
         shut_out(node, member);

@@ -59,7 +59,7 @@ static void tick(struct node *node)
 static void on_event(struct node *node, const struct command_event *event)
 {
     if (event->type == EVENT_MEMBERS_CHANGED) {
-        node->membership->has_news = true;
+        node->membership->has_updates = true;
     } else if (event->type == EVENT_VERSION_RAISED) {
         versions_follow(node);
     }

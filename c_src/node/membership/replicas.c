@@ -7,7 +7,7 @@ enum { EMPTY_MS = 10000 }; /* longest time without a state that moves away */
 /* Returns whether these states would have too few replicas without this member.
  * Without a majority of its replicas, an acknowledged state can't be found
  * again. */
-static bool needs(const struct node *node, const struct home_set *set,
+static bool needs(const struct node *node, const struct replica_group *set,
                   uint64_t id)
 {
     const struct membership *now = consensus_membership(node);
@@ -19,17 +19,18 @@ static bool needs(const struct node *node, const struct home_set *set,
         left +=
             replica != id && (membership_roles(now, replica) & ROLE_VOTER) != 0;
     }
-    return home_set_has(set, id) && left < set->count / 2U + 1;
+    return replica_group_has(set, id) && left < set->count / 2U + 1;
 }
 
 uint64_t replicas_count_needing(const struct node *node, uint64_t id)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
     uint64_t count = 0;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        if (needs(node, &homes->sets[i], id)) {
-            count += homes->sets[i].states;
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        if (needs(node, &replica_sets->sets[i], id)) {
+            count += replica_sets->sets[i].states;
         }
     }
     return count;

@@ -10,7 +10,7 @@
 #include "base/ensure.h"
 #include "node/membership/internal.h"
 #include "node/shared/parts.h"
-#include "registry/homes.h"
+#include "registry/replica_sets.h"
 
 #include <string.h>
 

@@ -118,12 +118,12 @@ static void start_taking(struct node *node, struct request *request,
     }
 }
 
-static void fill_home(const struct sandbox *sandbox,
-                      struct state_request *operation)
+static void fill_replica_set(const struct sandbox *sandbox,
+                             struct state_request *operation)
 {
     operation->id = sandbox->id;
-    operation->birth = sandbox->birth;
-    operation->home = sandbox->home;
+    operation->created_epoch = sandbox->created_epoch;
+    operation->replica_set = sandbox->replica_set;
     operation->replica_count = sandbox->replica_count;
     memcpy(operation->replicas, sandbox->replicas,
            sandbox->replica_count * sizeof(operation->replicas[0]));
@@ -134,8 +134,8 @@ static void fill_seal_of_copy(const struct copy *copy,
                               struct state_request *seal)
 {
     seal->id = registry_key_of_copy(copy);
-    seal->birth = copy->number;
-    seal->home = copy->home;
+    seal->created_epoch = copy->number;
+    seal->replica_set = copy->replica_set;
     seal->epoch = copy->number + 1;
     seal->replica_count = copy->replica_count;
     memcpy(seal->replicas, copy->replicas,
@@ -156,7 +156,7 @@ static void take(struct node *node, struct request *request)
     }
     copy = registry_copy_with_state(&node->machine.registry, sandbox);
     if (copy == NULL) {
-        fill_home(sandbox, &seal);
+        fill_replica_set(sandbox, &seal);
         seal.epoch = command_epoch(&node->machine, node->machine.applied_index);
     } else {
         fill_seal_of_copy(copy, &seal);
@@ -203,7 +203,7 @@ static void peek(struct node *node, struct request *request)
                      sandbox == NULL ? ERR_NOT_FOUND : ERR_IN_USE);
         return;
     }
-    fill_home(sandbox, &read);
+    fill_replica_set(sandbox, &read);
     rv = states_start(node, &read);
     if (rv != 0) {
         request_fail(node, request, rv);

@@ -102,7 +102,7 @@ static void received(struct node *node, struct request *request,
     }
     registry_copy_key(sandbox->copy.number, key);
     write.id = bytes_of(key, sizeof(key));
-    write.birth = sandbox->copy.number;
+    write.created_epoch = sandbox->copy.number;
     write.epoch = sandbox->copy.number;
     write.replica_count = sandbox->copy.replica_count;
     memcpy(write.replicas, sandbox->copy.replicas,

@@ -335,7 +335,8 @@ void alerting_round(struct node *node, const struct findings *findings)
         }
     }
     alert_table_end(&alerting->table);
-    for (uint32_t i = 0; alerting->table.has_news && i < RECEIVERS_MAX; i++) {
+    for (uint32_t i = 0; alerting->table.has_updates && i < RECEIVERS_MAX;
+         i++) {
         if (receiver_kind_of(i) == RECEIVER_ALERTMANAGER) {
             alerting->receivers[i].due_ms = 0;
         }

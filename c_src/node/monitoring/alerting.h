@@ -30,7 +30,7 @@ struct receiver {
     uint32_t asked_ms;   /* by Retry-After, at the last failure */
     uint32_t failures;   /* in a row */
     uint64_t success_ms; /* time of the last one; 0: never */
-    uint64_t failure_ms; /* the same */
+    uint64_t failure_ms; /* time of the last failure; 0: never */
     uint64_t sent;
     uint64_t failed;
     char error[SENDER_TEXT_SIZE_MAX]; /* of the last request */

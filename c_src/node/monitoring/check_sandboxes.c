@@ -4,7 +4,7 @@
 #include "node/partitions/partitions.h"
 #include "node/sandboxes/sandboxes.h"
 #include "node/scheduling/scheduling.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "node/violations/violations.h"
 #include "node/workers/agents.h"
 #include "node/workers/workers.h"

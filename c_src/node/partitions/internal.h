@@ -6,7 +6,7 @@
 #include "cluster/reach.h"
 #include "node/calls/requests.h"
 #include "node/partitions/partitions.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "node/workers/agents.h"
 
 enum {

@@ -241,18 +241,18 @@ static bool find_deadline(struct node *node, uint64_t *ret_ms)
     while ((agent = agents_next(node, &position)) != NULL) {
         struct worker *worker =
             registry_worker(&node->machine.registry, agent->worker);
-        const struct worker_note *note =
+        const struct worker_local *local =
             worker == NULL || worker->lease != agent->lease ||
                     worker->lease == 0
                 ? NULL
-                : worker_note(node, worker);
+                : worker_local(node, worker);
         uint64_t end_ms;
         uint64_t left_ms;
 
-        if (note == NULL) {
+        if (local == NULL) {
             continue;
         }
-        end_ms = note->renewed_ms + node->settings->ttl_owner_ms;
+        end_ms = local->renewed_ms + node->settings->ttl_owner_ms;
         left_ms = since(end_ms, node->now_ms);
         if (!has_one || left_ms < *ret_ms) {
             *ret_ms = left_ms;

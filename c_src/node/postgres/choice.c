@@ -11,12 +11,13 @@
 
 uint64_t postgres_count(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
     uint64_t count = 0;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        count += homes->sets[i].members[0] == DATABASE_REPLICA
-                     ? homes->sets[i].states
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        count += replica_sets->sets[i].members[0] == DATABASE_REPLICA
+                     ? replica_sets->sets[i].states
                      : 0;
     }
     return count;
@@ -110,35 +111,36 @@ void choice_tick(struct node *node)
 /* --- Migration ------------------------------------------------------------ */
 
 static const struct sandbox *owner_of(const struct node *node, struct bytes key,
-                                      const struct home *home)
+                                      const struct replica_set *replica_set)
 {
     const struct registry *registry = &node->machine.registry;
 
-    return registry_sandbox(registry,
-                            registry_id_is_reserved(key)
-                                ? registry_copy(registry, home->birth)->id
-                                : key);
+    return registry_sandbox(
+        registry, registry_id_is_reserved(key)
+                      ? registry_copy(registry, replica_set->created_epoch)->id
+                      : key);
 }
 
-static enum state_store store_of(const struct home *home)
+static enum state_store store_of(const struct replica_set *replica_set)
 {
-    return database_is_among(home->replicas, home->count) ? STORE_POSTGRES
-                                                          : STORE_MEMBERS;
+    return database_is_among(replica_set->replicas, replica_set->count)
+               ? STORE_POSTGRES
+               : STORE_MEMBERS;
 }
 
 enum state_store postgres_misplaced(const struct node *node, struct bytes key,
-                                    const struct home *home)
+                                    const struct replica_set *replica_set)
 {
     const struct sandbox *sandbox;
     enum state_store store;
 
-    if (node->machine.database.key == 0 || home->count == 0) {
+    if (node->machine.database.key == 0 || replica_set->count == 0) {
         return STORE_ANY;
     }
-    sandbox = owner_of(node, key, home);
+    sandbox = owner_of(node, key, replica_set);
     store = sandbox == NULL ? STORE_ANY : store_in(sandbox->options);
     store = store != STORE_ANY ? store : node->machine.database.target;
-    return store == store_of(home) ? STORE_ANY : store;
+    return store == store_of(replica_set) ? STORE_ANY : store;
 }
 
 void choice_reconsider(struct node *node)
@@ -153,16 +155,16 @@ bool postgres_is_migrating(const struct node *node)
 }
 
 void postgres_pass_state(struct node *node, struct bytes key,
-                         const struct home *home)
+                         const struct replica_set *replica_set)
 {
     struct migration *migration = &node->postgres->migration;
 
     if (!postgres_is_migrating(node)) {
         return;
     }
-    if (postgres_misplaced(node, key, home) != STORE_ANY) {
+    if (postgres_misplaced(node, key, replica_set) != STORE_ANY) {
         migration->is_spoilt = true;
-    } else if (store_of(home) != node->machine.database.target) {
+    } else if (store_of(replica_set) != node->machine.database.target) {
         migration->staying++;
     }
 }

@@ -43,20 +43,21 @@ enum entry_kind entries_describe(const struct node *node, struct pg_job *job)
 {
     const struct registry *registry = &node->machine.registry;
     const struct sandbox *sandbox = registry_sandbox(registry, job->id);
-    struct home home = {.next = NULL};
-    bool is_known = registry_find_home(registry, job->id, &home);
-    bool is_here = database_is_among(home.replicas, home.count);
-    bool is_next = home.next != NULL &&
-                   database_is_among(home.next->replicas, home.next->count);
+    struct replica_set replica_set = {.next = NULL};
+    bool is_known = registry_find_replica_set(registry, job->id, &replica_set);
+    bool is_here = database_is_among(replica_set.replicas, replica_set.count);
+    bool is_next =
+        replica_set.next != NULL &&
+        database_is_among(replica_set.next->replicas, replica_set.next->count);
 
     buf_clear(&job->entry);
-    job->birth = 0;
-    job->home = home.number;
+    job->created_epoch = 0;
+    job->replica_set = replica_set.number;
     job->is_in_doubt = false;
     job->must_have_row = false;
     if (tables_name(job->id).size > 0) {
         tables_encode(node, job->id, &job->entry);
-        job->birth = job->entry.size > 0 ? PG_TABLE_BIRTH : 0;
+        job->created_epoch = job->entry.size > 0 ? PG_TABLE_CREATED_EPOCH : 0;
         return job->entry.size > 0 ? ENTRY_LOGGED : ENTRY_NONE;
     }
     if (!is_known && registry_id_is_reserved(job->id) &&
@@ -67,19 +68,19 @@ enum entry_kind entries_describe(const struct node *node, struct pg_job *job)
     if (!is_here && !is_next) {
         return ENTRY_NONE;
     }
-    job->birth = home.birth;
-    job->is_in_doubt = !is_here || (home.next != NULL && !is_next);
+    job->created_epoch = replica_set.created_epoch;
+    job->is_in_doubt = !is_here || (replica_set.next != NULL && !is_next);
     if (sandbox != NULL) {
         put_sandbox(registry, sandbox, job);
         /* Its start has needed a row. A merge or a restore brings sandboxes
          * that have run elsewhere, and only a new generation lacks commits. */
-        job->must_have_row = is_here && sandbox->has_run &&
-                             !sandbox->is_restoring &&
-                             !backup_is_importing(sandbox) &&
-                             home.birth < node->machine.database.generation;
+        job->must_have_row =
+            is_here && sandbox->has_run && !sandbox->is_restoring &&
+            !backup_is_importing(sandbox) &&
+            replica_set.created_epoch < node->machine.database.generation;
     } else {
-        const struct backup_record record =
-            backup_record_of_copy(registry_copy(registry, home.birth));
+        const struct backup_record record = backup_record_of_copy(
+            registry_copy(registry, replica_set.created_epoch));
 
         backup_record_encode(&job->entry, &record);
     }
@@ -151,7 +152,7 @@ bool entries_have_written(const struct node *node, uint64_t number)
 }
 
 static bool is_in_database(const uint64_t *replicas, size_t count,
-                           const struct next_home *next)
+                           const struct next_set *next)
 {
     return database_is_among(replicas, count) ||
            (next != NULL && database_is_among(next->replicas, next->count));
@@ -171,7 +172,7 @@ void entries_event(struct node *node, const struct command_event *event)
 {
     const struct sandbox *sandbox = event->sandbox;
     const struct copy *copy = event->copy;
-    struct home home;
+    struct replica_set replica_set;
 
     if (sandbox != NULL) {
         if (changes_entry(event) && !node->machine.database.is_adopting &&
@@ -186,8 +187,9 @@ void entries_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_MOVING || event->type == EVENT_MOVED) {
         if (database_is_among(event->left, event->left_count) ||
             (event->type == EVENT_MOVED &&
-             registry_find_home(&node->machine.registry, event->key, &home) &&
-             database_is_among(home.replicas, home.count))) {
+             registry_find_replica_set(&node->machine.registry, event->key,
+                                       &replica_set) &&
+             database_is_among(replica_set.replicas, replica_set.count))) {
             (void)entries_mark(node, event->key);
         }
     } else if (event->type == EVENT_SOURCE_ADMITTED ||

@@ -100,13 +100,13 @@ bool postgres_holds_creation(struct node *node, struct request *request);
 
 /* Returns the store that a state has to move to, or STORE_ANY. */
 enum state_store postgres_misplaced(const struct node *node, struct bytes key,
-                                    const struct home *home);
+                                    const struct replica_set *replica_set);
 
 /* While a migration may have work, the leader passes over all states, and
  * reports each one, and the end of each pass. */
 bool postgres_is_migrating(const struct node *node);
 void postgres_pass_state(struct node *node, struct bytes key,
-                         const struct home *home);
+                         const struct replica_set *replica_set);
 void postgres_end_pass(struct node *node);
 
 #endif

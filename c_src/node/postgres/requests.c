@@ -34,8 +34,8 @@ static uint64_t logged_of(const struct node *node,
 {
     uint64_t epoch = postgres_epoch(node);
 
-    return request->birth == epoch ||
-                   (request->is_move && request->stamp.home == epoch)
+    return request->created_epoch == epoch ||
+                   (request->is_move && request->stamp.replica_set == epoch)
                ? epoch
                : epoch - 1;
 }
@@ -47,9 +47,10 @@ static bool add_entry(const struct node *node, struct pg_job *job)
 
     job->logged = logged_of(node, &job->request);
     if (kind == ENTRY_ARRIVING) {
-        job->birth = job->request.birth;
+        job->created_epoch = job->request.created_epoch;
     }
-    if (kind == ENTRY_NONE || job->birth != job->request.birth ||
+    if (kind == ENTRY_NONE ||
+        job->created_epoch != job->request.created_epoch ||
         buf_error(&job->entry) != 0) {
         buf_clear(&job->entry);
         job->is_in_doubt = true;

@@ -7,8 +7,8 @@
 #include "registry/options.h"
 
 enum {
-    LOOKED_MAX = 10000, /* per turn */
-    SETTLED_MAX = 256,  /* the same */
+    EXAMINED_MAX = 10000, /* per turn */
+    SETTLED_MAX = 256,    /* per turn */
     REST_MS = 200,
     REST_FACTOR = 4, /* times as long as the pass took */
     CLEAN_PASSES = 2,
@@ -154,7 +154,7 @@ void census_turn(struct node *node)
         }
         begin_pass(node);
     }
-    for (int i = 0; i < LOOKED_MAX && settled < SETTLED_MAX; i++) {
+    for (int i = 0; i < EXAMINED_MAX && settled < SETTLED_MAX; i++) {
         const struct sandbox *sandbox =
             map_next(&registry->sandboxes, &part->pass.position);
 

@@ -11,8 +11,8 @@
 #include "registry/relocations.h"
 
 enum {
-    LOOKED_MAX = 10000, /* per turn */
-    TRIED_MAX = 128,    /* the same */
+    EXAMINED_MAX = 10000, /* per turn */
+    TRIED_MAX = 128,      /* per turn */
     SLOT_MS = 15000,
     REST_MS = 100,           /* between two passes */
     BACK_PARALLEL_MIN = 128, /* of a rollback */
@@ -44,7 +44,7 @@ static bool has_to_move(const struct node *node, const struct moves *moves,
                         const struct deployment *deployment,
                         const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note = sandbox->user_data;
+    const struct sandbox_local *local = sandbox->user_data;
 
     if (!sandbox->has_app || sandbox->worker == NULL ||
         sandbox->status == SANDBOX_STOPPING ||
@@ -57,7 +57,7 @@ static bool has_to_move(const struct node *node, const struct moves *moves,
     return sandbox->deployment != deployment->number &&
            sandbox->status == SANDBOX_RUNNING &&
            (!sandbox->is_pinned || moves->takes_pinned) &&
-           (note == NULL || note->move_after_ms <= node->now_ms) &&
+           (local == NULL || local->move_after_ms <= node->now_ms) &&
            releases_choose(deployment->share, sandbox->id) &&
            census_is_of(deployment, sandbox);
 }
@@ -106,7 +106,8 @@ void moves_turn(struct node *node, struct rollout *rollout,
         return;
     }
     for (int i = 0;
-         i < LOOKED_MAX && tried < TRIED_MAX && moves->count < parallel; i++) {
+         i < EXAMINED_MAX && tried < TRIED_MAX && moves->count < parallel;
+         i++) {
         struct sandbox *sandbox =
             map_next(&registry->sandboxes, &moves->position);
 

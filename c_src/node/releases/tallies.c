@@ -8,7 +8,7 @@
 #include "node/releases/internal.h"
 
 enum {
-    LOOKED_MAX = 2000, /* per turn */
+    EXAMINED_MAX = 2000, /* per turn */
     TALLIES_MAX = 64,
     LISTED_ID_SIZE_MAX = REGISTRY_ID_SIZE_MAX + 16,
 };
@@ -29,7 +29,7 @@ static bool count_some(const struct node *node, struct tally *tally)
                                            UINT64_MAX};
     struct bytes after = bytes_of(tally->after, tally->after_size);
 
-    for (int i = 0; i < LOOKED_MAX; i++) {
+    for (int i = 0; i < EXAMINED_MAX; i++) {
         const struct sandbox *sandbox = tree_after(ids, after);
         uint64_t before = tally->census.chosen;
 

@@ -85,13 +85,13 @@ void failures_log(const struct node *node, const struct command_event *event)
 }
 
 bool failures_answer(struct node *node, struct request *request,
-                     const struct sandbox_note *note)
+                     const struct sandbox_local *local)
 {
-    const struct sandbox *sandbox = note->sandbox;
+    const struct sandbox *sandbox = local->sandbox;
 
     if (sandbox->status != SANDBOX_UNPLACED || sandbox->failures == 0 ||
         sandbox->reason.size == 0 ||
-        note->place_after_ms < request->deadline.key ||
+        local->place_after_ms < request->deadline.key ||
         request->api.type == API_STOP_SANDBOX) {
         return false;
     }
@@ -102,16 +102,16 @@ bool failures_answer(struct node *node, struct request *request,
 
 void failures_tell_waiters(struct node *node, const struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox->user_data;
+    struct sandbox_local *local = sandbox->user_data;
     struct list *next;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return;
     }
-    for (struct list *item = note->waiters.next; item != &note->waiters;
+    for (struct list *item = local->waiters.next; item != &local->waiters;
          item = next) {
         next = item->next;
         (void)failures_answer(node, LIST_ENTRY(item, struct request, queue),
-                              note);
+                              local);
     }
 }

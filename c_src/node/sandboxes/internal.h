@@ -5,7 +5,7 @@
 
 #include "base/map.h"
 #include "node/sandboxes/sandboxes.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 
 struct sandboxes {
     struct list sleepers;   /* struct request: sleep calls that wait */
@@ -50,7 +50,7 @@ void failures_log(const struct node *node, const struct command_event *event);
 /* Answers with the reason of the last failure, if the next start comes too late
  * for the request. Returns whether it has. */
 bool failures_answer(struct node *node, struct request *request,
-                     const struct sandbox_note *note);
+                     const struct sandbox_local *local);
 void failures_tell_waiters(struct node *node, const struct sandbox *sandbox);
 
 /* moving.c: tells the callers that the sandbox has not moved. */

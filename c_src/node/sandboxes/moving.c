@@ -87,7 +87,8 @@ static void begin(struct node *node, struct request *request)
     } else if (target->lease == 0 || target->serves != SERVES_ALL) {
         fail_with_atom(node, request, "worker_not_ready");
     } else if (sandbox->status == SANDBOX_UNPLACED) {
-        request_fail(node, request, ERR_BUSY); /* no worker has room for it */
+        request_fail(node, request,
+                     ERR_BUSY); /* no worker has capacity for it */
     } else if (sandbox->worker == NULL ||
                (sandbox->worker == target && !sandbox->is_moving)) {
         moving_answer(node, request, sandbox);
@@ -112,13 +113,13 @@ static void moving_lead(struct node *node, struct request *request)
 
 void moving_stays(struct node *node, const struct sandbox *sandbox)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
     struct list *next;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return;
     }
-    for (struct list *item = note->waiters.next; item != &note->waiters;
+    for (struct list *item = local->waiters.next; item != &local->waiters;
          item = next) {
         struct request *request = LIST_ENTRY(item, struct request, queue);
 

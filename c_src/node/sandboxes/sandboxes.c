@@ -17,19 +17,19 @@ enum { CLAIM_ATTEMPTS_MAX = 4 };
 
 static void free_note(struct node *node, struct sandbox *sandbox)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
-    if (note != NULL) {
+    if (local != NULL) {
         struct list *first;
 
-        while ((first = list_take_first(&note->waiters)) != NULL) {
+        while ((first = list_take_first(&local->waiters)) != NULL) {
             request_fail(node, LIST_ENTRY(first, struct request, queue),
                          ERR_TIMEOUT);
         }
-        list_remove(&note->order_link);
-        restart_limit_leave(node, note);
-        missing_code_forget(&note->refused);
-        mem_free(note);
+        list_remove(&local->order_link);
+        restart_limit_leave(node, local);
+        missing_code_forget(&local->refused);
+        mem_free(local);
         sandbox->user_data = NULL;
     }
 }
@@ -37,21 +37,21 @@ static void free_note(struct node *node, struct sandbox *sandbox)
 void sandboxes_wait(struct node *node, struct request *request,
                     struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
 
-    if (note == NULL) {
+    if (local == NULL) {
         request_fail(node, request, ERR_NOMEM);
         return;
     }
-    if (failures_answer(node, request, note)) {
+    if (failures_answer(node, request, local)) {
         return;
     }
     request_phase(node, request,
                   request->api.type == API_STOP_SANDBOX ? PHASE_STOP
                                                         : PHASE_START);
     request->waits_for_sandbox = true;
-    list_append(&note->waiters, &request->queue);
-    restart_limit_await(node, note);
+    list_append(&local->waiters, &request->queue);
+    restart_limit_await(node, local);
 }
 
 static void state_leaves(struct node *node)
@@ -115,7 +115,7 @@ size_t sandboxes_choose_replicas(const struct node *node,
                                  uint64_t *chosen)
 {
     uint64_t ids[MEMBERSHIP_VOTERS_MAX];
-    uint32_t count = homes_members(node, api->rf, ids);
+    uint32_t count = replica_sets_members(node, api->rf, ids);
     size_t wanted = api->rf < count ? api->rf : count;
 
     if (postgres_is_chosen(node, api)) {
@@ -337,17 +337,18 @@ void sandboxes_changed(struct node *node, struct request *request,
     request_finish(node, request);
 }
 
-/* A running sandbox usually needs no note, and there may be a million. */
+/* A running sandbox usually needs no local record, and there may be a million.
+ */
 void sandboxes_free_idle_note(struct sandbox *sandbox)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
-    if (note != NULL && list_is_empty(&note->waiters) &&
-        list_is_empty(&note->order_link) && list_is_empty(&note->pace_link) &&
-        note->readoption == NULL && note->sealing_epoch == 0 &&
-        note->seen_in == 0) {
-        missing_code_forget(&note->refused);
-        mem_free(note);
+    if (local != NULL && list_is_empty(&local->waiters) &&
+        list_is_empty(&local->order_link) && list_is_empty(&local->pace_link) &&
+        local->readoption == NULL && local->sealing_epoch == 0 &&
+        local->seen_in == 0) {
+        missing_code_forget(&local->refused);
+        mem_free(local);
         sandbox->user_data = NULL;
     }
 }
@@ -375,13 +376,13 @@ static void finish_waiter(struct node *node, struct request *request,
 static void tell_waiters(struct node *node, struct sandbox *sandbox,
                          enum outcome outcome)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
     struct list *next;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return;
     }
-    for (struct list *item = note->waiters.next; item != &note->waiters;
+    for (struct list *item = local->waiters.next; item != &local->waiters;
          item = next) {
         struct request *request = LIST_ENTRY(item, struct request, queue);
 
@@ -486,7 +487,7 @@ static void on_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_REMOVED) {
         tell_waiters(node, sandbox, OUTCOME_GONE);
         /* If the queue is full, some unreachable bytes stay: a later sandbox of
-         * this id has a greater birth. */
+         * this id has a greater creation epoch. */
         if (states_forget(node, sandbox->id, sandbox->epoch, event->index) !=
             0) {
             log_line(LOG_WARN, "state_left_behind", "epoch=%llu",

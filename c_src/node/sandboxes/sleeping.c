@@ -100,16 +100,17 @@ void sleeping_begins(const struct node *node, struct sandbox *sandbox)
 
 void sleeping_note_waking(struct sandbox *sandbox, bool is_waking)
 {
-    struct sandbox_note *note = is_waking
-                                    ? sandbox_note(sandbox)
-                                    : (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local =
+        is_waking ? sandbox_local(sandbox)
+                  : (struct sandbox_local *)sandbox->user_data;
 
-    if (note != NULL) {
-        note->is_waking = is_waking;
+    if (local != NULL) {
+        local->is_waking = is_waking;
     }
 }
 
-/* Returns whether a worker has room for it now; another one may be faster. */
+/* Returns whether a worker has capacity for it now; another one may be faster.
+ */
 static int find_room(struct node *node, const struct request *request,
                      const struct sandbox *sandbox)
 {

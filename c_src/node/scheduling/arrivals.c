@@ -32,7 +32,7 @@ static struct bytes former_worker(const struct node *node,
 
     /* After a failed start, any worker will do. */
     return copy != NULL && copy->kind == COPY_MOVES &&
-                   sandbox->epoch == sandbox->birth
+                   sandbox->epoch == sandbox->created_epoch
                ? worker_in(copy->about)
                : bytes_of(NULL, 0);
 }

@@ -28,24 +28,24 @@ static void expire_leases(struct node *node)
         return; /* entries not applied yet may renew them */
     }
     while ((worker = map_next(workers, &position)) != NULL) {
-        struct worker_note *note = worker_note(node, worker);
+        struct worker_local *local = worker_local(node, worker);
         struct command command = {.type = COMMAND_EXPIRE,
                                   .worker = worker->name,
                                   .lease = worker->lease,
                                   .agent.renewed_index = worker->renewed_index};
         uint64_t since;
 
-        if (worker->lease == 0 || note == NULL ||
-            note->expire_index == worker->renewed_index) {
+        if (worker->lease == 0 || local == NULL ||
+            local->expire_index == worker->renewed_index) {
             continue;
         }
         /* A new leader first waits for a full term. */
-        since = note->renewed_ms > consensus_leader_since_ms(node)
-                    ? note->renewed_ms
+        since = local->renewed_ms > consensus_leader_since_ms(node)
+                    ? local->renewed_ms
                     : consensus_leader_since_ms(node);
         if (node->now_ms - since >= term_of(node, worker) &&
             consensus_propose(node, &command, NULL, NULL) == 0) {
-            note->expire_index = worker->renewed_index;
+            local->expire_index = worker->renewed_index;
             log_line(LOG_WARN, "lease_expires", "worker=%.*s lease=%llu",
                      (int)worker->name.size, worker->name.data,
                      (unsigned long long)worker->lease);
@@ -126,7 +126,7 @@ static void tick(struct node *node)
 
 static void role_changed(struct node *node)
 {
-    struct worker_note *note;
+    struct worker_local *local;
     size_t position = 0;
 
     node->scheduling->resumed_epoch = 0;
@@ -134,45 +134,45 @@ static void role_changed(struct node *node)
     if (!consensus_is_leader(node)) {
         plans_leave(node);
     }
-    while ((note = map_next(&node->worker_notes, &position)) != NULL) {
-        note->expire_index = 0;
+    while ((local = map_next(&node->worker_locals, &position)) != NULL) {
+        local->expire_index = 0;
     }
 }
 
-/* Returns the note of a removed worker, or NULL. */
-static struct worker_note *find_stray(const struct node *node)
+/* Returns the local record of a removed worker, or NULL. */
+static struct worker_local *find_stray(const struct node *node)
 {
-    struct worker_note *note;
+    struct worker_local *local;
     size_t position = 0;
 
-    while ((note = map_next(&node->worker_notes, &position)) != NULL) {
-        if (registry_worker(&node->machine.registry, note->name) == NULL) {
+    while ((local = map_next(&node->worker_locals, &position)) != NULL) {
+        if (registry_worker(&node->machine.registry, local->name) == NULL) {
             break;
         }
     }
-    return note;
+    return local;
 }
 
 static void restored(struct node *node)
 {
-    struct worker_note *note;
+    struct worker_local *local;
     size_t position = 0;
 
     memset(node->scheduling->from, 0, sizeof(node->scheduling->from));
     worker_table_reset(node);
-    while ((note = find_stray(node)) != NULL) {
-        mem_free(map_remove(&node->worker_notes, note->name));
+    while ((local = find_stray(node)) != NULL) {
+        mem_free(map_remove(&node->worker_locals, local->name));
     }
-    while ((note = map_next(&node->worker_notes, &position)) != NULL) {
-        note->renewed_ms = node->now_ms; /* the real time is unknown */
-        note->expire_index = 0;
+    while ((local = map_next(&node->worker_locals, &position)) != NULL) {
+        local->renewed_ms = node->now_ms; /* the real time is unknown */
+        local->expire_index = 0;
     }
 }
 
 static void count(struct node *node, const struct command_event *event)
 {
     struct scheduling *scheduling = node->scheduling;
-    const struct sandbox_note *note;
+    const struct sandbox_local *local;
 
     if (event->type == EVENT_LEASE_ENDED) {
         scheduling->leases_ended++;
@@ -187,18 +187,18 @@ static void count(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_STARTED &&
                event->sandbox->user_data != NULL) {
         /* restart_limit.c has stored the time of the placement. */
-        note = (const struct sandbox_note *)event->sandbox->user_data;
-        if (note->paced_ms != 0 && note->restart_ring != RESTART_WAITED) {
+        local = (const struct sandbox_local *)event->sandbox->user_data;
+        if (local->paced_ms != 0 && local->restart_ring != RESTART_WAITED) {
             histogram_count(
-                &scheduling->starts[note->restart_ring == RESTART_MOVED],
-                (node->now_ms - note->paced_ms) * 1000);
+                &scheduling->starts[local->restart_ring == RESTART_MOVED],
+                (node->now_ms - local->paced_ms) * 1000);
         }
     }
 }
 
 static void on_event(struct node *node, const struct command_event *event)
 {
-    struct worker_note *note;
+    struct worker_local *local;
 
     rebalancer_event(node, event);
     if (consensus_is_leader(node)) {
@@ -209,16 +209,16 @@ static void on_event(struct node *node, const struct command_event *event)
     }
     if (event->type == EVENT_LEASE_GRANTED ||
         event->type == EVENT_LEASE_RENEWED) {
-        note = worker_note(node, event->worker);
-        if (note != NULL) {
-            note->renewed_ms = node->now_ms;
+        local = worker_local(node, event->worker);
+        if (local != NULL) {
+            local->renewed_ms = node->now_ms;
         }
     } else if (event->type == EVENT_LEASE_ENDED) {
         if (node->machine.loss.is_death && event->worker->sandbox_count > 0) {
             node->scheduling->node_lost_ms = node->now_ms;
         }
     } else if (event->type == EVENT_WORKER_REMOVED) {
-        mem_free(map_remove(&node->worker_notes, event->worker->name));
+        mem_free(map_remove(&node->worker_locals, event->worker->name));
         event->worker->user_data = NULL;
         worker_table_reset(node);
     } else if (event->type == EVENT_WORKER_CHANGED) {

@@ -295,14 +295,14 @@ static void put_decision(struct buf *result, const struct node *node,
 static struct decision *why_it_waits(struct node *node, struct bytes id)
 {
     struct sandbox *sandbox = registry_sandbox(&node->machine.registry, id);
-    const struct sandbox_note *note =
+    const struct sandbox_local *local =
         sandbox != NULL && sandbox->status == SANDBOX_UNPLACED
-            ? sandbox_note(sandbox)
+            ? sandbox_local(sandbox)
             : NULL;
     struct placement_view view;
 
-    return note != NULL && !scheduler_is_proposed(node, note) &&
-                   scheduler_choose(node, sandbox, note, &view) ==
+    return local != NULL && !scheduler_is_proposed(node, local) &&
+                   scheduler_choose(node, sandbox, local, &view) ==
                        ERR_NO_CAPACITY
                ? record_selection(node, id)
                : NULL;

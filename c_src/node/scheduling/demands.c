@@ -99,7 +99,7 @@ static bool is_avoided(const struct node *node, size_t i,
            (row->is_old && options_have(choice->options, "periodic_timers")) ||
            (row->lacks_code &&
             missing_code_has(
-                &((const struct worker_note *)table->workers[i]->user_data)
+                &((const struct worker_local *)table->workers[i]->user_data)
                      ->missing,
                 choice->module, node->now_ms));
 }
@@ -260,15 +260,15 @@ static void put_beside(struct node *node, struct selection *selection,
 uint32_t selection_round_trip(const struct selection *selection,
                               const struct worker *worker)
 {
-    const struct worker_note *note =
-        (const struct worker_note *)worker->user_data;
+    const struct worker_local *local =
+        (const struct worker_local *)worker->user_data;
 
     if (members_id_of(worker->name) == selection->close_to) {
         return 0;
     }
-    return note == NULL
+    return local == NULL
                ? CLOSENESS_UNKNOWN
-               : closeness_find(note->round_trips, note->round_trip_count,
+               : closeness_find(local->round_trips, local->round_trip_count,
                                 selection->close_to);
 }
 

@@ -11,12 +11,12 @@
 
 enum {
     LOOK_MS = 10,
-    OUT_MAX = 4,         /* moves from a worker at a time */
-    TRIED_MAX = 16,      /* sandboxes of a worker per scan */
-    LOOKED_MAX = 100000, /* the same, that are only compared */
-    NO_PLACE_MS = 1000,  /* until another attempt */
-    STAYED_MS = 5000,    /* the same, after one that could not be saved */
-    HAND_OVER_MS = 5000, /* until the leadership is offered again */
+    OUT_MAX = 4,           /* moves from a worker at a time */
+    TRIED_MAX = 16,        /* sandboxes of a worker per scan */
+    EXAMINED_MAX = 100000, /* the same, that are only compared */
+    NO_PLACE_MS = 1000,    /* until another attempt */
+    STAYED_MS = 5000,      /* the same, after one that could not be saved */
+    HAND_OVER_MS = 5000,   /* until the leadership is offered again */
 };
 
 #define OWN_MEMBER "quorate-" /* then the name of the node that starts it */
@@ -41,12 +41,12 @@ static bool comes_before(const struct sandbox *a, const struct sandbox *b)
 
 static bool may_leave(const struct node *node, const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
 
     return !sandbox->is_moving && sandbox->status != SANDBOX_STOPPING &&
-           (note == NULL || (note->move_after_ms <= node->now_ms &&
-                             !scheduler_is_proposed(node, note)));
+           (local == NULL || (local->move_after_ms <= node->now_ms &&
+                              !scheduler_is_proposed(node, local)));
 }
 
 static struct sandbox *next_to_leave(const struct node *node,
@@ -58,7 +58,7 @@ static struct sandbox *next_to_leave(const struct node *node,
     LIST_FOREACH (link, &worker->sandboxes) {
         struct sandbox *sandbox = LIST_ENTRY(link, struct sandbox, worker_link);
 
-        if (looked++ == LOOKED_MAX) {
+        if (looked++ == EXAMINED_MAX) {
             break;
         }
         if (may_leave(node, sandbox) &&
@@ -73,10 +73,10 @@ static struct sandbox *next_to_leave(const struct node *node,
 static bool move_away(struct node *node, const struct worker *worker,
                       struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
     struct placement_view view;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return false;
     }
     if (!scheduler_lacks_store(node, sandbox) &&
@@ -85,7 +85,7 @@ static bool move_away(struct node *node, const struct worker *worker,
                           COMMAND_RELOCATE) == 0) {
         return true;
     }
-    note->move_after_ms = node->now_ms + NO_PLACE_MS;
+    local->move_after_ms = node->now_ms + NO_PLACE_MS;
     return false;
 }
 
@@ -190,10 +190,10 @@ void drains_turn(struct node *node)
 
 void drains_stayed(const struct node *node, struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
 
-    if (note != NULL) {
-        note->move_after_ms = node->now_ms + STAYED_MS;
+    if (local != NULL) {
+        local->move_after_ms = node->now_ms + STAYED_MS;
     }
 }
 

@@ -60,19 +60,19 @@ void scheduler_note_shortage(struct node *node)
     }
     rows = selector_explain(node);
     for (size_t i = 0; i < table->figures.count; i++) {
-        struct worker_note *note = table->workers[i]->user_data;
+        struct worker_local *local = table->workers[i]->user_data;
 
-        if (note != NULL && could_fit(&rows[i], request)) {
-            note->lacks_resources = true;
+        if (local != NULL && could_fit(&rows[i], request)) {
+            local->lacks_resources = true;
         }
     }
 }
 
-bool full_workers_note(struct node *node, struct sandbox_note *note,
+bool full_workers_note(struct node *node, struct sandbox_local *local,
                        struct worker *worker)
 {
-    struct worker_note *owner = worker_note(node, worker);
-    const char *lack = lack_of(note->sandbox->reason);
+    struct worker_local *owner = worker_local(node, worker);
+    const char *lack = lack_of(local->sandbox->reason);
 
     if (owner == NULL || lack == NULL) {
         return false;
@@ -84,10 +84,10 @@ bool full_workers_note(struct node *node, struct sandbox_note *note,
     owner->full_until_ms = node->now_ms + FULL_MS;
     registry_worker_changed(&node->machine.registry, worker);
     node->scheduling->refusals += consensus_is_leader(node);
-    note->refusal_count++;
-    if (note->refusal_count >= REFUSALS_MAX) {
-        note->refusal_count = 0;
-        note->place_after_ms = node->now_ms + WAIT_MS;
+    local->refusal_count++;
+    if (local->refusal_count >= REFUSALS_MAX) {
+        local->refusal_count = 0;
+        local->place_after_ms = node->now_ms + WAIT_MS;
     }
     return true;
 }

@@ -16,7 +16,7 @@
 #include "placement/restart_window.h"
 #include "placement/workers.h"
 
-/* Starts in progress (restart_limit.c). Lists of struct sandbox_note, the
+/* Starts in progress (restart_limit.c). Lists of struct sandbox_local, the
  * oldest first. */
 struct restart_limit {
     struct list fresh;  /* recent starts of new sandboxes */
@@ -178,20 +178,20 @@ struct worker *probation_choose(struct node *node,
 
 void scheduler_tick(struct node *node);
 /* Proposes a worker for a sandbox. ERR_NO_CAPACITY, ERR_NOT_LEADER. */
-int scheduler_place(struct node *node, struct sandbox_note *note) MUST_USE;
+int scheduler_place(struct node *node, struct sandbox_local *local) MUST_USE;
 /* Proposes to PLACE or RELOCATE a sandbox, and reserves room until that is
  * applied. */
 int scheduler_propose(struct node *node, struct sandbox *sandbox,
                       struct worker *worker, enum command_type type) MUST_USE;
 /* Returns whether such a proposal is pending. */
 bool scheduler_is_proposed(const struct node *node,
-                           const struct sandbox_note *note);
+                           const struct sandbox_local *local);
 /* Returns how many sandboxes are about to leave a worker, or proposed to. */
 uint32_t scheduler_leaving(const struct node *node,
                            const struct worker *worker);
 /* Chooses the next worker of a sandbox that has none. */
 int scheduler_choose(struct node *node, const struct sandbox *sandbox,
-                     const struct sandbox_note *note,
+                     const struct sandbox_local *local,
                      struct placement_view *ret_view) MUST_USE;
 /* Called when a sandbox may have been placed or removed. */
 void scheduler_left(struct node *node, const struct sandbox *sandbox);
@@ -209,7 +209,7 @@ struct worker *arrivals_worker(const struct node *node,
 
 /* Notes that the last owner refused to start a sandbox. False: it gave it back
  * for another reason. */
-bool full_workers_note(struct node *node, struct sandbox_note *note,
+bool full_workers_note(struct node *node, struct sandbox_local *local,
                        struct worker *worker);
 
 /* Returns the Unix time by which drains and pauses end. */
@@ -257,7 +257,7 @@ void standing_tick(struct node *node);
 
 void restart_limit_init(struct node *node);
 void restart_limit_event(struct node *node, const struct command_event *event);
-void restart_limit_leave_all(struct node *node); /* frees no note */
+void restart_limit_leave_all(struct node *node); /* frees no local record */
 /* Returns how many sandboxes that ran before may be placed now. */
 uint32_t restart_limit_budget(struct node *node) MUST_USE;
 

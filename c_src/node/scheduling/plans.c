@@ -135,10 +135,10 @@ static int read_moves(struct bytes map, struct planned_move *moves,
 static bool may_begin(struct node *node, const struct worker *from,
                       struct worker *to)
 {
-    const struct worker_note *note = worker_note(node, to);
+    const struct worker_local *local = worker_local(node, to);
 
-    return note != NULL && scheduler_leaving(node, from) < PLANNER_OUT_MAX &&
-           to->awaited_count + note->reserved_count < PLANNER_IN_MAX;
+    return local != NULL && scheduler_leaving(node, from) < PLANNER_OUT_MAX &&
+           to->awaited_count + local->reserved_count < PLANNER_IN_MAX;
 }
 
 static enum outcome begin(struct node *node, struct sandbox *sandbox,
@@ -171,15 +171,15 @@ static enum outcome look_at(struct node *node, const struct plan *plan,
 {
     struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, move->id);
-    const struct sandbox_note *note =
+    const struct sandbox_local *local =
         sandbox == NULL ? NULL
-                        : (const struct sandbox_note *)sandbox->user_data;
+                        : (const struct sandbox_local *)sandbox->user_data;
 
     if (sandbox == NULL || sandbox->worker == NULL) {
         return OUTDATED;
     }
     if (sandbox->is_moving ||
-        (note != NULL && scheduler_is_proposed(node, note))) {
+        (local != NULL && scheduler_is_proposed(node, local))) {
         return MOVING;
     }
     if (bytes_equal(sandbox->worker->name, move->to)) {
@@ -247,14 +247,14 @@ static void go_on(struct node *node, const struct plan *plan,
 {
     enum outcome before = move->outcome;
     struct sandbox *sandbox;
-    struct sandbox_note *note;
+    struct sandbox_local *local;
 
     move->outcome = look_at(node, plan, move);
     if (before == MOVING && move->outcome == MOVED) {
         sandbox = registry_sandbox(&node->machine.registry, move->id);
-        note = sandbox_note(sandbox);
-        if (note != NULL) {
-            note->balanced_ms = node->now_ms; /* it rests now */
+        local = sandbox_local(sandbox);
+        if (local != NULL) {
+            local->balanced_ms = node->now_ms; /* it rests now */
         }
     }
 }

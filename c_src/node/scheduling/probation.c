@@ -57,13 +57,13 @@ static uint32_t batch_of(struct node *node, const struct trouble_facts *facts)
 static void occupy(struct node *node, struct worker *worker,
                    const struct trouble_facts *facts)
 {
-    struct worker_note *note = worker_note(node, worker);
+    struct worker_local *local = worker_local(node, worker);
     uint32_t batch = batch_of(node, facts);
 
-    if (note != NULL) {
-        note->suspects++;
-        note->suspects_max =
-            batch < note->suspects_max ? batch : note->suspects_max;
+    if (local != NULL) {
+        local->suspects++;
+        local->suspects_max =
+            batch < local->suspects_max ? batch : local->suspects_max;
     }
 }
 
@@ -79,16 +79,16 @@ static bool is_silent(const struct node *node, const struct worker *worker)
 
 static bool has_room(const struct worker *worker, uint32_t batch)
 {
-    const struct worker_note *note = worker->user_data;
+    const struct worker_local *local = worker->user_data;
 
-    return note->suspects < batch && note->suspects < note->suspects_max;
+    return local->suspects < batch && local->suspects < local->suspects_max;
 }
 
 static uint32_t load_of(const struct worker *worker)
 {
-    const struct worker_note *note = worker->user_data;
+    const struct worker_local *local = worker->user_data;
 
-    return worker->sandbox_count + note->reserved_count;
+    return worker->sandbox_count + local->reserved_count;
 }
 
 /* A suspect goes to the newest worker, which has few neighbours to lose, and
@@ -194,13 +194,13 @@ static uint32_t count_room(struct node *node)
     }
     position = 0;
     while ((worker = map_next(workers, &position)) != NULL) {
-        struct worker_note *note = worker_note(node, worker);
+        struct worker_local *local = worker_local(node, worker);
 
-        if (note == NULL) {
+        if (local == NULL) {
             return 0;
         }
-        note->suspects = 0;
-        note->suspects_max = UINT32_MAX;
+        local->suspects = 0;
+        local->suspects_max = UINT32_MAX;
         LIST_FOREACH (item, &worker->troubles) {
             const struct trouble *trouble =
                 LIST_ENTRY(item, struct trouble, worker_link);
@@ -209,7 +209,7 @@ static uint32_t count_room(struct node *node)
                 occupy(node, worker, &trouble->facts);
             }
         }
-        room += worker->lease != 0 && note->suspects < note->suspects_max;
+        room += worker->lease != 0 && local->suspects < local->suspects_max;
     }
     return room > 0 ? PLACED_MAX : 0;
 }
@@ -218,19 +218,19 @@ static uint32_t count_room(struct node *node)
 enum rank { RANK_AWAITED, RANK_BATCH, RANK_SINGLE, RANKS };
 
 static enum rank rank_of(const struct node *node,
-                         const struct sandbox_note *note)
+                         const struct sandbox_local *local)
 {
-    if (!list_is_empty(&note->waiters)) {
+    if (!list_is_empty(&local->waiters)) {
         return RANK_AWAITED;
     }
-    return facts_of(node, note->sandbox).quick > 1 ? RANK_SINGLE : RANK_BATCH;
+    return facts_of(node, local->sandbox).quick > 1 ? RANK_SINGLE : RANK_BATCH;
 }
 
-static bool is_due(const struct node *node, const struct sandbox_note *note)
+static bool is_due(const struct node *node, const struct sandbox_local *local)
 {
-    return note->place_after_ms <= node->now_ms &&
-           !scheduler_is_proposed(node, note) &&
-           (facts_of(node, note->sandbox).quick <= 1 ||
+    return local->place_after_ms <= node->now_ms &&
+           !scheduler_is_proposed(node, local) &&
+           (facts_of(node, local->sandbox).quick <= 1 ||
             node->now_ms >= node->scheduling->node_lost_ms + CALM_MS);
 }
 
@@ -244,17 +244,19 @@ static void place(struct node *node, enum rank rank, uint32_t *budget)
     for (size_t left = node->machine.registry.troubles.count;
          left > 0 && *budget > 0; left--) {
         struct trouble *trouble = LIST_ENTRY(item, struct trouble, link);
-        struct sandbox_note *note =
+        struct sandbox_local *local =
             trouble->sandbox->status == SANDBOX_UNPLACED &&
                     trouble->facts.is_on_probation &&
                     !trouble_is_poison(&trouble->facts)
-                ? sandbox_note(trouble->sandbox)
+                ? sandbox_local(trouble->sandbox)
                 : NULL;
 
         item = item->next;
-        if (note != NULL && rank_of(node, note) == rank && is_due(node, note)) {
-            *budget =
-                scheduler_place(node, note) == ERR_NOT_LEADER ? 0 : *budget - 1;
+        if (local != NULL && rank_of(node, local) == rank &&
+            is_due(node, local)) {
+            *budget = scheduler_place(node, local) == ERR_NOT_LEADER
+                          ? 0
+                          : *budget - 1;
             list_remove(&trouble->link);
             list_append(troubled, &trouble->link);
         }

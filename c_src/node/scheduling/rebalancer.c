@@ -22,7 +22,7 @@ enum {
     LOOK_MS = 1000, /* between two plans without a move */
     NEXT_MS = 20,   /* while sandboxes move */
     TASKS_MS = 500, /* until the workers are asked for their tasks again */
-    LOOKED_MAX = 2 * PLANNER_OFFERS_MAX, /* sandboxes of a worker in a plan */
+    EXAMINED_MAX = 2 * PLANNER_OFFERS_MAX, /* sandboxes of a worker in a plan */
 };
 
 /* A move under way. */
@@ -52,16 +52,16 @@ static void end_moves(struct node *node)
         struct balancing *balancing = LIST_ENTRY(item, struct balancing, link);
         struct sandbox *sandbox =
             registry_sandbox(&node->machine.registry, balancing->id);
-        struct sandbox_note *note =
-            sandbox == NULL ? NULL : sandbox_note(sandbox);
+        struct sandbox_local *local =
+            sandbox == NULL ? NULL : sandbox_local(sandbox);
 
         next = item->next;
-        if (note != NULL &&
-            (sandbox->is_moving || scheduler_is_proposed(node, note))) {
+        if (local != NULL &&
+            (sandbox->is_moving || scheduler_is_proposed(node, local))) {
             continue;
         }
-        if (note != NULL) {
-            note->balanced_ms = node->now_ms;
+        if (local != NULL) {
+            local->balanced_ms = node->now_ms;
         }
         end_move(node, balancing);
     }
@@ -107,10 +107,10 @@ bool rebalancer_asks_for_tasks(struct node *node)
 
 void rebalancer_note_tasks(struct node *node, struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
 
-    if (note != NULL) {
-        note->tasks_ms = node->now_ms;
+    if (local != NULL) {
+        local->tasks_ms = node->now_ms;
     }
 }
 
@@ -213,21 +213,21 @@ static bool may_move(const struct node *node, const struct sandbox *sandbox)
 static void offer(const struct node *node, struct planner *planner,
                   struct sandbox *sandbox, bool is_asked)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
     const struct planner_sandbox offered = {
         .id = (uintptr_t)sandbox,
         .cpu = sandbox->need.cpu,
         .memory = sandbox->need.memory,
-        .moved_ms = note == NULL ? 0 : note->balanced_ms,
+        .moved_ms = local == NULL ? 0 : local->balanced_ms,
         .has_tasks =
-            note != NULL && note->tasks_ms != 0 &&
-            note->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
+            local != NULL && local->tasks_ms != 0 &&
+            local->tasks_ms >= node->scheduling->rebalancer.tasks_asked_ms,
         .is_pinned = sandbox->is_pinned,
         .is_forbidden = (!is_asked && !may_move(node, sandbox)) ||
                         scheduler_lacks_store(node, sandbox),
         .is_moving = sandbox->is_moving || sandbox->status != SANDBOX_RUNNING ||
-                     (note != NULL && scheduler_is_proposed(node, note))};
+                     (local != NULL && scheduler_is_proposed(node, local))};
 
     planner_offer(planner, &offered);
 }
@@ -266,7 +266,7 @@ static size_t choose_moves(struct node *node, struct planner *planner,
 
     if (rebalancer->rows[source] != NULL) {
         (void)rebalancer_offer(node, planner, rebalancer->rows[source],
-                               is_asked, LOOKED_MAX);
+                               is_asked, EXAMINED_MAX);
     }
     refresh(node);
     return planner_choose(planner, &rebalancer->workers, allows, node, moves);

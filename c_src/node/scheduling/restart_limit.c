@@ -45,37 +45,37 @@ void restart_limit_init(struct node *node)
     list_init(&node->scheduling->restarts.waited);
 }
 
-static void leave(struct node *node, struct sandbox_note *note)
+static void leave(struct node *node, struct sandbox_local *local)
 {
-    uint32_t *count = note->restart_ring == RESTART_MOVED
+    uint32_t *count = local->restart_ring == RESTART_MOVED
                           ? &node->scheduling->restarts.moved_count
                           : &node->scheduling->restarts.fresh_count;
 
-    if (list_is_empty(&note->pace_link)) {
+    if (list_is_empty(&local->pace_link)) {
         return;
     }
-    list_remove(&note->pace_link);
-    if (note->restart_ring != RESTART_WAITED) {
+    list_remove(&local->pace_link);
+    if (local->restart_ring != RESTART_WAITED) {
         ensure(*count > 0);
         *count -= 1;
     }
 }
 
-void restart_limit_leave(struct node *node, struct sandbox_note *note)
+void restart_limit_leave(struct node *node, struct sandbox_local *local)
 {
-    leave(node, note);
+    leave(node, local);
 }
 
 static void leave_until(struct node *node, struct list *ring, uint64_t from_ms)
 {
     while (!list_is_empty(ring)) {
-        struct sandbox_note *note =
-            LIST_ENTRY(ring->next, struct sandbox_note, pace_link);
+        struct sandbox_local *local =
+            LIST_ENTRY(ring->next, struct sandbox_local, pace_link);
 
-        if (note->paced_ms > from_ms) {
+        if (local->paced_ms > from_ms) {
             return; /* the oldest are first */
         }
-        leave(node, note);
+        leave(node, local);
     }
 }
 
@@ -88,34 +88,34 @@ void restart_limit_leave_all(struct node *node)
 
 static void join(struct node *node, struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
     struct restart_limit *restarts = &node->scheduling->restarts;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return; /* then it isn't counted */
     }
-    leave(node, note);
-    note->paced_ms = node->now_ms;
-    if (sandbox->birth != sandbox->epoch) {
-        note->restart_ring = RESTART_MOVED;
+    leave(node, local);
+    local->paced_ms = node->now_ms;
+    if (sandbox->created_epoch != sandbox->epoch) {
+        local->restart_ring = RESTART_MOVED;
         restarts->moved_count++;
         restarts->moved_ms = node->now_ms;
-        list_append(&restarts->moved, &note->pace_link);
+        list_append(&restarts->moved, &local->pace_link);
     } else {
-        note->restart_ring = RESTART_FRESH;
+        local->restart_ring = RESTART_FRESH;
         restarts->fresh_count++;
         restarts->created_ms = node->now_ms;
-        list_append(&restarts->fresh, &note->pace_link);
+        list_append(&restarts->fresh, &local->pace_link);
     }
 }
 
-void restart_limit_await(struct node *node, struct sandbox_note *note)
+void restart_limit_await(struct node *node, struct sandbox_local *local)
 {
-    if (note->sandbox->status == SANDBOX_UNPLACED &&
-        list_is_empty(&note->pace_link) && !list_is_empty(&note->waiters)) {
-        note->restart_ring = RESTART_WAITED;
-        note->paced_ms = node->now_ms;
-        list_append(&node->scheduling->restarts.waited, &note->pace_link);
+    if (local->sandbox->status == SANDBOX_UNPLACED &&
+        list_is_empty(&local->pace_link) && !list_is_empty(&local->waiters)) {
+        local->restart_ring = RESTART_WAITED;
+        local->paced_ms = node->now_ms;
+        list_append(&node->scheduling->restarts.waited, &local->pace_link);
     }
 }
 
@@ -125,13 +125,14 @@ static uint64_t before(const struct node *node, uint64_t ms)
 }
 
 /* Notes the time that a new sandbox has needed. */
-static void note_creation(struct node *node, const struct sandbox_note *note)
+static void note_creation(struct node *node, const struct sandbox_local *local)
 {
     struct restart_limit *restarts = &node->scheduling->restarts;
 
-    if (note->restart_ring == RESTART_FRESH &&
-        !list_is_empty(&note->pace_link)) {
-        restart_window_created(&restarts->window, node->now_ms - note->paced_ms,
+    if (local->restart_ring == RESTART_FRESH &&
+        !list_is_empty(&local->pace_link)) {
+        restart_window_created(&restarts->window,
+                               node->now_ms - local->paced_ms,
                                restarts->moved_ms > before(node, BESIDE_MS));
     }
 }
@@ -148,13 +149,14 @@ void restart_limit_event(struct node *node, const struct command_event *event)
             join(node, sandbox);
         }
     } else if (sandbox->user_data != NULL) {
-        struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+        struct sandbox_local *local =
+            (struct sandbox_local *)sandbox->user_data;
 
         if (event->type == EVENT_STARTED) {
-            note_creation(node, note);
+            note_creation(node, local);
         }
-        leave(node, note);
-        restart_limit_await(node, note);
+        leave(node, local);
+        restart_limit_await(node, local);
     }
 }
 

@@ -22,7 +22,7 @@ enum {
     BACKOFF_ISOLATED_STEPS = 4,
     AWAIT_AGAIN_MS = 20,   /* for the worker that it had in another cluster */
     LOOKED_AT_A_MS = 2000, /* a fifth of the possible speed */
-    LOOKED_MAX = 50000,    /* per tick; the next one continues there */
+    EXAMINED_MAX = 50000,  /* per tick; the next one continues there */
     DEMANDING = 50, /* placing a sandbox with constraints costs as much as this
                        many plain checks */
 };
@@ -52,10 +52,11 @@ static void placed(struct node *node, void *arg,
     node->scheduling->places_in_flight--;
     if (sandbox != NULL && sandbox->user_data != NULL &&
         (result == NULL || result->rv != 0 || place->is_move)) {
-        struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+        struct sandbox_local *local =
+            (struct sandbox_local *)sandbox->user_data;
 
-        if (note->placing_epoch == place->epoch) {
-            note->placing_epoch = 0;
+        if (local->placing_epoch == place->epoch) {
+            local->placing_epoch = 0;
         }
     }
     mem_free(place);
@@ -87,7 +88,7 @@ void scheduler_settled(struct node *node, struct bytes id)
 int scheduler_propose(struct node *node, struct sandbox *sandbox,
                       struct worker *worker, enum command_type type)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
     size_t size = sandbox->id.size + worker->name.size;
     struct place *place = mem_alloc(sizeof(*place) + size);
     uint8_t *text;
@@ -98,7 +99,7 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
                                     .epoch = sandbox->epoch};
     int rv;
 
-    if (place == NULL || note == NULL) {
+    if (place == NULL || local == NULL) {
         mem_free(place);
         return ERR_NOMEM;
     }
@@ -118,8 +119,8 @@ int scheduler_propose(struct node *node, struct sandbox *sandbox,
     rv = consensus_propose(node, &command, placed, place);
     if (rv == 0) {
         scheduler_placed(node, sandbox->id, sandbox->epoch, worker);
-        note->placing_epoch = sandbox->epoch;
-        note->placing_term = consensus_term(node);
+        local->placing_epoch = sandbox->epoch;
+        local->placing_term = consensus_term(node);
     } else {
         list_remove(&place->link);
         node->scheduling->places_in_flight--;
@@ -156,7 +157,7 @@ static uint64_t backoff_ms(uint32_t attempts)
 
 /* Returns whether all workers that accept sandboxes lack the code. */
 static bool is_refused_by_all(const struct node *node,
-                              const struct sandbox_note *note)
+                              const struct sandbox_local *local)
 {
     const struct map *workers = &node->machine.registry.workers;
     const struct worker *worker;
@@ -164,7 +165,7 @@ static bool is_refused_by_all(const struct node *node,
 
     while ((worker = map_next(workers, &position)) != NULL) {
         if (worker->lease != 0 && worker->serves != SERVES_NONE &&
-            !missing_code_refused(&note->refused, worker->lease)) {
+            !missing_code_refused(&local->refused, worker->lease)) {
             return false;
         }
     }
@@ -175,15 +176,15 @@ static bool is_refused_by_all(const struct node *node,
  * lack the code, a sandbox that never ran has failed. One that ran before is
  * tried again, since a rolling release can bring its code back. */
 static void wait_for_code(struct node *node, const struct sandbox *sandbox,
-                          struct sandbox_note *note)
+                          struct sandbox_local *local)
 {
     const struct command command = {
         .type = COMMAND_GIVE_UP, .id = sandbox->id, .epoch = sandbox->epoch};
 
-    note->return_count++;
-    note->place_after_ms = node->now_ms + backoff_ms(note->return_count);
-    if (is_refused_by_all(node, note)) {
-        missing_code_forget(&note->refused);
+    local->return_count++;
+    local->place_after_ms = node->now_ms + backoff_ms(local->return_count);
+    if (is_refused_by_all(node, local)) {
+        missing_code_forget(&local->refused);
         if (!sandbox->has_run) {
             consensus_submit(node, &command);
         }
@@ -192,12 +193,12 @@ static void wait_for_code(struct node *node, const struct sandbox *sandbox,
 
 /* Chooses a node that is still starting, if it waits for the sandbox: its start
  * may not end before. Its agent decides whether the sandbox runs that early. */
-static int choose_caller(struct node *node, const struct sandbox_note *note,
+static int choose_caller(struct node *node, const struct sandbox_local *local,
                          const struct placement_request *wanted,
                          struct selector_choice *choice,
                          struct placement_view *ret_view)
 {
-    LIST_FOREACH (item, &note->waiters) {
+    LIST_FOREACH (item, &local->waiters) {
         uint64_t origin = LIST_ENTRY(item, struct request, queue)->origin;
 
         if (origin != choice->origin) {
@@ -213,14 +214,14 @@ static int choose_caller(struct node *node, const struct sandbox_note *note,
 /* Avoids the worker of the last failed start, unless no other one can take
  * it. */
 int scheduler_choose(struct node *node, const struct sandbox *sandbox,
-                     const struct sandbox_note *note,
+                     const struct sandbox_local *local,
                      struct placement_view *ret_view)
 {
     struct placement_request wanted = {.cpu = sandbox->need.cpu,
                                        .memory = sandbox->need.memory,
                                        .profile = PLACEMENT_SPREAD};
-    struct selector_choice choice = {.excluded_lease = note->failed_lease,
-                                     .refused = &note->refused,
+    struct selector_choice choice = {.excluded_lease = local->failed_lease,
+                                     .refused = &local->refused,
                                      .module =
                                          missing_code_module(sandbox->spec),
                                      .options = sandbox->options,
@@ -233,30 +234,30 @@ int scheduler_choose(struct node *node, const struct sandbox *sandbox,
         rv = selector_choose(node, &wanted, &choice, ret_view);
     }
     if (rv == ERR_NO_CAPACITY && node->scheduling->table.starting_count > 0) {
-        rv = choose_caller(node, note, &wanted, &choice, ret_view);
+        rv = choose_caller(node, local, &wanted, &choice, ret_view);
     }
     return rv;
 }
 
-int scheduler_place(struct node *node, struct sandbox_note *note)
+int scheduler_place(struct node *node, struct sandbox_local *local)
 {
-    struct sandbox *sandbox = note->sandbox;
+    struct sandbox *sandbox = local->sandbox;
     bool is_awaited = false;
     struct worker *worker = arrivals_worker(node, sandbox, &is_awaited);
     struct placement_view view;
     int rv;
 
     if (is_awaited) {
-        note->place_after_ms = node->now_ms + AWAIT_AGAIN_MS;
+        local->place_after_ms = node->now_ms + AWAIT_AGAIN_MS;
         return 0;
     }
-    rv = scheduler_choose(node, sandbox, note, &view);
+    rv = scheduler_choose(node, sandbox, local, &view);
     if (rv == ERR_NO_CAPACITY) {
         scheduler_note_shortage(node);
     }
-    if (rv != 0 && note->refused.count != 0) {
+    if (rv != 0 && local->refused.count != 0) {
         /* Returns 0, since other sandboxes of this size may still fit. */
-        wait_for_code(node, sandbox, note);
+        wait_for_code(node, sandbox, local);
         return 0;
     }
     if (rv != 0) {
@@ -275,35 +276,35 @@ int scheduler_place(struct node *node, struct sandbox_note *note)
 /* Returns whether a placement is proposed. Proposals of earlier terms don't
  * count, since the log decides them. */
 bool scheduler_is_proposed(const struct node *node,
-                           const struct sandbox_note *note)
+                           const struct sandbox_local *local)
 {
-    return note->placing_epoch == note->sandbox->epoch &&
-           note->placing_term == consensus_term(node);
+    return local->placing_epoch == local->sandbox->epoch &&
+           local->placing_term == consensus_term(node);
 }
 
 static bool is_due(const struct node *node, const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
 
     if (sandbox->is_troubled && probation_holds(node, sandbox)) {
         return false;
     }
-    return note == NULL || (!scheduler_is_proposed(node, note) &&
-                            note->place_after_ms <= node->now_ms);
+    return local == NULL || (!scheduler_is_proposed(node, local) &&
+                             local->place_after_ms <= node->now_ms);
 }
 
 /* After a failure it is placed like any sandbox without a worker. */
 void scheduler_place_waking(struct node *node, struct sandbox *sandbox)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
     struct placement_view view;
 
-    if (note != NULL && !scheduler_is_proposed(node, note) &&
-        scheduler_choose(node, sandbox, note, &view) == 0 &&
+    if (local != NULL && !scheduler_is_proposed(node, local) &&
+        scheduler_choose(node, sandbox, local, &view) == 0 &&
         scheduler_propose(node, sandbox, view.workers[view.chosen],
                           COMMAND_PLACE) != 0) {
-        note->placing_epoch = 0;
+        local->placing_epoch = 0;
     }
 }
 
@@ -329,18 +330,18 @@ static bool look_at(struct node *node, struct sandbox *sandbox,
                     struct search *search)
 {
     struct resources need = sandbox->need;
-    struct sandbox_note *note;
+    struct sandbox_local *local;
 
     search->looked++;
     if (!is_due(node, sandbox) ||
         unschedulable_has(&search->unschedulable, need.cpu, need.memory)) {
         return true;
     }
-    note = sandbox_note(sandbox);
-    if (note == NULL || search->budget == 0) {
+    local = sandbox_local(sandbox);
+    if (local == NULL || search->budget == 0) {
         return false;
     }
-    if (scheduler_place(node, note) == 0) {
+    if (scheduler_place(node, local) == 0) {
         search->budget--;
         return true;
     }
@@ -361,11 +362,11 @@ static bool place_some(struct node *node, uint8_t priority,
     node->scheduling->from[priority] = NULL;
     for (struct list *item = is_behind ? from : ring->next; item != ring;
          item = item->next) {
-        goes_on = search->looked < LOOKED_MAX &&
+        goes_on = search->looked < EXAMINED_MAX &&
                   look_at(node, LIST_ENTRY(item, struct sandbox, worker_link),
                           search);
         if (!goes_on) {
-            if (is_behind || search->looked >= LOOKED_MAX) {
+            if (is_behind || search->looked >= EXAMINED_MAX) {
                 node->scheduling->from[priority] = item;
             }
             break;
@@ -391,19 +392,19 @@ static void place_waited(struct node *node, struct search *search)
 
     for (struct list *item = node->scheduling->restarts.waited.next;
          item != &node->scheduling->restarts.waited; item = next) {
-        struct sandbox_note *note =
-            LIST_ENTRY(item, struct sandbox_note, pace_link);
-        struct resources need = note->sandbox->need;
+        struct sandbox_local *local =
+            LIST_ENTRY(item, struct sandbox_local, pace_link);
+        struct resources need = local->sandbox->need;
 
         next = item->next;
         search->looked++;
-        if (list_is_empty(&note->waiters)) {
-            restart_limit_leave(node, note); /* nobody waits any more */
-        } else if (is_due(node, note->sandbox) &&
+        if (list_is_empty(&local->waiters)) {
+            restart_limit_leave(node, local); /* nobody waits any more */
+        } else if (is_due(node, local->sandbox) &&
                    !unschedulable_has(&search->unschedulable, need.cpu,
                                       need.memory) &&
-                   scheduler_place(node, note) != 0) {
-            (void)found_no_place(note->sandbox, search);
+                   scheduler_place(node, local) != 0) {
+            (void)found_no_place(local->sandbox, search);
         }
     }
 }
@@ -439,14 +440,14 @@ void scheduler_tick(struct node *node)
         }
     }
     node->scheduling->is_placing =
-        search.budget < budget || search.looked >= LOOKED_MAX;
+        search.budget < budget || search.looked >= EXAMINED_MAX;
     node->scheduling->due_ms = node->now_ms + search.looked / LOOKED_AT_A_MS;
 }
 
 void scheduler_start_failed(const struct node *node,
                             const struct command_event *event)
 {
-    struct sandbox_note *note = sandbox_note(event->sandbox);
+    struct sandbox_local *local = sandbox_local(event->sandbox);
     /* Unlike `failures`, they are not reset by a successful start. */
     uint8_t crashes =
         registry_facts(&node->machine.registry, event->sandbox).crashes;
@@ -457,30 +458,30 @@ void scheduler_start_failed(const struct node *node,
         options_have(event->sandbox->options, "isolation")) {
         attempts += BACKOFF_ISOLATED_STEPS;
     }
-    if (note != NULL) {
-        note->place_after_ms = node->now_ms + backoff_ms(attempts);
-        note->failed_lease = event->worker != NULL ? event->worker->lease : 0;
+    if (local != NULL) {
+        local->place_after_ms = node->now_ms + backoff_ms(attempts);
+        local->failed_lease = event->worker != NULL ? event->worker->lease : 0;
     }
 }
 
 void scheduler_returned(struct node *node, const struct command_event *event)
 {
-    struct sandbox_note *note = sandbox_note(event->sandbox);
+    struct sandbox_local *local = sandbox_local(event->sandbox);
     const struct sandbox *sandbox = event->sandbox;
     struct worker *worker = event->worker;
-    struct worker_note *owner;
+    struct worker_local *owner;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return;
     }
-    note->place_after_ms = 0;
+    local->place_after_ms = 0;
     if (worker == NULL) {
-        missing_code_forget(&note->refused); /* a user asks to try again */
-    } else if (full_workers_note(node, note, worker)) {
+        missing_code_forget(&local->refused); /* a user asks to try again */
+    } else if (full_workers_note(node, local, worker)) {
         return; /* the next one gets it */
     } else if (missing_code_is(sandbox->reason) &&
-               missing_code_refuse(&note->refused, worker->lease)) {
-        owner = worker_note(node, worker);
+               missing_code_refuse(&local->refused, worker->lease)) {
+        owner = worker_local(node, worker);
         if (owner != NULL) {
             missing_code_note(&owner->missing, sandbox->spec, sandbox->reason,
                               node->now_ms);
@@ -488,19 +489,19 @@ void scheduler_returned(struct node *node, const struct command_event *event)
     } else if (worker->serves != SERVES_NONE) {
         /* The worker continues, but can't run this sandbox now: avoid it for a
          * while. */
-        note->return_count++;
-        note->place_after_ms = node->now_ms + backoff_ms(note->return_count);
-        note->failed_lease = worker->lease;
+        local->return_count++;
+        local->place_after_ms = node->now_ms + backoff_ms(local->return_count);
+        local->failed_lease = worker->lease;
     }
 }
 
 void scheduler_started(const struct sandbox *sandbox)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
-    if (note != NULL) {
-        missing_code_forget(&note->refused);
-        note->return_count = 0;
-        note->refusal_count = 0;
+    if (local != NULL) {
+        missing_code_forget(&local->refused);
+        local->return_count = 0;
+        local->refusal_count = 0;
     }
 }

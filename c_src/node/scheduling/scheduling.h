@@ -21,7 +21,7 @@
 #include "base/attr.h"
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "placement/placement.h"
 #include "registry/registry.h"
 
@@ -103,10 +103,10 @@ void scheduler_started(const struct sandbox *sandbox);
 
 /* Called when a caller waits for a sandbox. If it is unplaced, it is placed
  * before sandboxes without callers. */
-void restart_limit_await(struct node *node, struct sandbox_note *note);
+void restart_limit_await(struct node *node, struct sandbox_local *local);
 
-/* Removes a note from its list before the note is freed. */
-void restart_limit_leave(struct node *node, struct sandbox_note *note);
+/* Removes a local record from its list before the local record is freed. */
+void restart_limit_leave(struct node *node, struct sandbox_local *local);
 
 /* Returns when the next batch of restarts is due; UINT64_MAX: none waits for a
  * time. */

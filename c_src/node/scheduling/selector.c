@@ -12,12 +12,12 @@
 void scheduler_reserve(struct node *node, struct worker *worker,
                        struct resources need)
 {
-    struct worker_note *note = worker_note(node, worker);
+    struct worker_local *local = worker_local(node, worker);
 
-    if (note != NULL) {
-        note->reserved.cpu += need.cpu;
-        note->reserved.memory += need.memory;
-        note->reserved_count++;
+    if (local != NULL) {
+        local->reserved.cpu += need.cpu;
+        local->reserved.memory += need.memory;
+        local->reserved_count++;
         registry_worker_changed(&node->machine.registry, worker);
     }
 }
@@ -30,13 +30,13 @@ static uint32_t less(uint32_t from, uint32_t amount)
 void scheduler_unreserve(struct node *node, struct bytes name,
                          struct resources need)
 {
-    struct worker_note *note = map_get(&node->worker_notes, name);
+    struct worker_local *local = map_get(&node->worker_locals, name);
     struct worker *worker = registry_worker(&node->machine.registry, name);
 
-    if (note != NULL) {
-        note->reserved.cpu = less(note->reserved.cpu, need.cpu);
-        note->reserved.memory = less(note->reserved.memory, need.memory);
-        note->reserved_count = less(note->reserved_count, 1);
+    if (local != NULL) {
+        local->reserved.cpu = less(local->reserved.cpu, need.cpu);
+        local->reserved.memory = less(local->reserved.memory, need.memory);
+        local->reserved_count = less(local->reserved_count, 1);
     }
     if (worker != NULL) {
         registry_worker_changed(&node->machine.registry, worker);

@@ -59,12 +59,12 @@ size_t worker_table_words(const struct worker_table *table)
 size_t worker_table_row(const struct worker_table *table,
                         const struct worker *worker)
 {
-    const struct worker_note *note =
-        (const struct worker_note *)worker->user_data;
+    const struct worker_local *local =
+        (const struct worker_local *)worker->user_data;
 
-    return note != NULL && note->row < table->figures.count &&
-                   table->workers[note->row] == worker
-               ? note->row
+    return local != NULL && local->row < table->figures.count &&
+                   table->workers[local->row] == worker
+               ? local->row
                : SIZE_MAX;
 }
 
@@ -94,7 +94,7 @@ static int grow(struct worker_table *table)
 }
 
 static int add_row(struct worker_table *table, struct worker *worker,
-                   struct worker_note *note)
+                   struct worker_local *local)
 {
     size_t row = table->figures.count;
     int rv = row < table->room ? 0 : grow(table);
@@ -104,7 +104,7 @@ static int add_row(struct worker_table *table, struct worker *worker,
     if (rv != 0) {
         return rv;
     }
-    note->row = (uint32_t)row;
+    local->row = (uint32_t)row;
     table->workers[row] = worker;
     table->rows[row] = (struct worker_row){.id = members_id_of(worker->name)};
     if (worker->labels.size > 0) {
@@ -129,7 +129,7 @@ static enum placement_condition condition_of(const struct worker *worker)
 void selector_describe(struct node *node, struct worker *worker,
                        struct placement_candidate *ret_candidate)
 {
-    const struct worker_note *note = worker_note(node, worker);
+    const struct worker_local *local = worker_local(node, worker);
 
     *ret_candidate = (struct placement_candidate){
         .cpu_capacity = worker->capacity.cpu,
@@ -141,21 +141,21 @@ void selector_describe(struct node *node, struct worker *worker,
         .is_ready = worker->lease != 0 && worker->serves == SERVES_ALL,
         .condition = condition_of(worker),
     };
-    if (note != NULL) {
-        ret_candidate->cpu_committed += note->reserved.cpu;
-        ret_candidate->memory_committed += note->reserved.memory;
-        ret_candidate->sandboxes += note->reserved_count;
-        load_describe(&note->load, ret_candidate);
+    if (local != NULL) {
+        ret_candidate->cpu_committed += local->reserved.cpu;
+        ret_candidate->memory_committed += local->reserved.memory;
+        ret_candidate->sandboxes += local->reserved_count;
+        load_describe(&local->load, ret_candidate);
         load_put_age(ret_candidate, worker_load_age(node, worker),
                      LOAD_PERIOD_MS);
     }
 }
 
 static void write_row(struct node *node, struct worker *worker,
-                      const struct worker_note *note)
+                      const struct worker_local *local)
 {
     struct worker_table *table = &node->scheduling->table;
-    struct worker_row *row = &table->rows[note->row];
+    struct worker_row *row = &table->rows[local->row];
     struct placement_candidate figures;
 
     selector_describe(node, worker, &figures);
@@ -171,9 +171,9 @@ static void write_row(struct node *node, struct worker *worker,
     row->lease = worker->lease;
     row->is_starting = worker->lease != 0 && worker->serves == SERVES_OWN;
     row->is_crowded =
-        worker->awaited_count + note->reserved_count >= MOVES_IN_MAX;
-    row->lacks_code = missing_code_is_known(&note->missing);
-    row->full_until_ms = note->full_until_ms;
+        worker->awaited_count + local->reserved_count >= MOVES_IN_MAX;
+    row->lacks_code = missing_code_is_known(&local->missing);
+    row->full_until_ms = local->full_until_ms;
     if (table->full_until_ms < row->full_until_ms) {
         table->full_until_ms = row->full_until_ms;
     }
@@ -182,10 +182,10 @@ static void write_row(struct node *node, struct worker *worker,
     table->old_count += row->is_old;
     /* Whether a starting worker is ready depends on the sandbox: demands.c. */
     figures.is_ready |= row->is_starting;
-    figures.domain = table->figures.rows[note->row].domain;
-    memcpy(figures.custom_free, table->figures.rows[note->row].custom_free,
+    figures.domain = table->figures.rows[local->row].domain;
+    memcpy(figures.custom_free, table->figures.rows[local->row].custom_free,
            sizeof(figures.custom_free));
-    placement_workers_set(&table->figures, note->row, &figures);
+    placement_workers_set(&table->figures, local->row, &figures);
 }
 
 int worker_table_refresh(struct node *node)
@@ -195,17 +195,17 @@ int worker_table_refresh(struct node *node)
     struct worker *worker;
 
     while ((worker = registry_take_changed(registry)) != NULL) {
-        struct worker_note *note = worker_note(node, worker);
-        int rv = note == NULL ? ERR_NOMEM : 0;
+        struct worker_local *local = worker_local(node, worker);
+        int rv = local == NULL ? ERR_NOMEM : 0;
 
         if (rv == 0 && worker_table_row(table, worker) == SIZE_MAX) {
-            rv = add_row(table, worker, note);
+            rv = add_row(table, worker, local);
         }
         if (rv != 0) {
             registry_worker_changed(registry, worker);
             return rv;
         }
-        write_row(node, worker, note);
+        write_row(node, worker, local);
     }
     return 0;
 }

@@ -39,7 +39,7 @@ struct label_index {
 struct resource_index {
     struct resource *all[RESOURCES_MAX]; /* owned */
     size_t count;
-    struct resource *columns[PLACEMENT_CUSTOM_MAX]; /* of the figures */
+    struct resource *columns[PLACEMENT_CUSTOM_MAX]; /* of the metrics */
     uint64_t choice_count;
 };
 

@@ -18,7 +18,7 @@ enum { IDS_SIZE_MAX = 128, ARGUMENT_SIZE_MAX = 1024 }; /* bytes */
 #define TOLD_UNATTACHED (UINT64_C(1) << 31)
 
 /* Returns a number that changes with the message; 0: there is none. */
-static uint64_t news_of(const struct node *node)
+static uint64_t updates_of(const struct node *node)
 {
     const struct revocations *revoked = trust_revoked(node);
 
@@ -27,7 +27,7 @@ static uint64_t news_of(const struct node *node)
 }
 
 /* Writes the message to node->result, and returns whether that has worked. */
-static bool put_news(struct node *node)
+static bool put_updates(struct node *node)
 {
     struct buf *body = result_begin(node);
 
@@ -39,16 +39,16 @@ static bool put_news(struct node *node)
     return buf_error(body) == 0;
 }
 
-static void tell(struct node *node, const struct agent *agent, uint64_t news)
+static void tell(struct node *node, const struct agent *agent, uint64_t updates)
 {
-    if (put_news(node)) {
+    if (put_updates(node)) {
         links_send_pid(node, agent->link, agent->pid, "security");
-        agent->link->security_told = news;
+        agent->link->security_told = updates;
     }
 }
 
-/* Their own member may be the revoked node. */
-static void tell_other_workers(struct node *node, uint64_t news)
+/* Their embedded member may be the revoked node. */
+static void tell_other_workers(struct node *node, uint64_t updates)
 {
     struct link *link = NULL;
 
@@ -56,10 +56,10 @@ static void tell_other_workers(struct node *node, uint64_t news)
         struct buf *out;
         size_t begin;
 
-        if ((link->security_told & ~TOLD_UNATTACHED) == news ||
+        if ((link->security_told & ~TOLD_UNATTACHED) == updates ||
             registry_worker(&node->machine.registry, link->inbox_peer.name) ==
                 NULL ||
-            !put_news(node)) {
+            !put_updates(node)) {
             continue;
         }
         out = peer_out(link->peer);
@@ -67,27 +67,27 @@ static void tell_other_workers(struct node *node, uint64_t news)
                              "security", out);
         buf_put_bytes(out, buf_bytes(&node->result.term));
         outbox_end(out, begin);
-        link->security_told = news | TOLD_UNATTACHED;
+        link->security_told = updates | TOLD_UNATTACHED;
     }
 }
 
 void security_tell_agents(struct node *node)
 {
-    uint64_t news = news_of(node);
+    uint64_t updates = updates_of(node);
     const struct agent *agent;
     size_t position = 0;
 
-    if (news == 0 && !node->security->had_news) {
+    if (updates == 0 && !node->security->had_updates) {
         return;
     }
-    node->security->had_news = news != 0;
+    node->security->had_updates = updates != 0;
     while ((agent = agents_next(node, &position)) != NULL) {
-        if (agent->link != NULL && agent->link->security_told != news) {
-            tell(node, agent, news);
+        if (agent->link != NULL && agent->link->security_told != updates) {
+            tell(node, agent, updates);
         }
     }
     if (trust_revoked(node)->count > 0) {
-        tell_other_workers(node, news);
+        tell_other_workers(node, updates);
     }
 }
 
@@ -97,12 +97,12 @@ void security_event(struct node *node, const struct command_event *event)
 {
     const struct agent *agent;
 
-    if (event->type != EVENT_LEASE_GRANTED || news_of(node) == 0) {
+    if (event->type != EVENT_LEASE_GRANTED || updates_of(node) == 0) {
         return;
     }
     agent = agents_find(node, event->worker->name);
     if (agent != NULL && agent->link != NULL) {
-        tell(node, agent, news_of(node));
+        tell(node, agent, updates_of(node));
     }
 }
 

@@ -18,7 +18,8 @@ struct security_part {
     uint64_t disconnect_ms;    /* when to cut the stale links; 0: never */
     uint64_t leave_ms;         /* when to cut all links; 0: never */
     struct revocations loaded; /* this member's certificates since its start */
-    bool had_news; /* agents.c: there was something to tell at the last tick */
+    bool had_updates; /* agents.c: there was something to tell at the last tick
+                       */
 };
 
 /* --- inquiry.c ------------------------------------------------------------ */

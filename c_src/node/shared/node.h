@@ -95,7 +95,7 @@ struct node {
     /* The replicated state. Only commands of the log change it. */
     struct command_machine machine;
     const struct command *command; /* the one being applied */
-    struct map worker_notes;       /* notes.h; by worker name */
+    struct map worker_locals;      /* locals.h; by worker name */
 
     struct result result; /* the term being built */
 
@@ -107,8 +107,8 @@ struct node {
         uint64_t forbidden; /* calls and messages refused by role */
         uint64_t unknown_messages;
         uint64_t moves_forbidden;  /* by modules of users */
-        uint64_t dropped_commands; /* no room; the senders repeat them */
-        uint64_t dropped_messages; /* to members; no room, repeated */
+        uint64_t dropped_commands; /* no capacity; the senders repeat them */
+        uint64_t dropped_messages; /* to members; no capacity, repeated */
         uint64_t bad_calls;        /* with a wrong argument or option */
         uint64_t workers_hung;     /* kept their lease for too long */
         uint64_t workers_killed;   /* hung ones that were killed */

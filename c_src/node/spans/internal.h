@@ -34,7 +34,7 @@ struct spans {
     uint64_t dropped;
 
     struct map ownerships;    /* that don't run yet, by sandbox id */
-    struct list oldest_first; /* the same */
+    struct list oldest_first; /* those ownerships */
     struct spans_budget routine_budget;
     struct spans_budget failover_budget;
     uint32_t loss_one_in; /* of the sandboxes of the last lost worker */

@@ -15,7 +15,7 @@
 #include "base/err.h"
 #include "base/mem.h"
 #include "node/consensus/consensus.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "node/spans/internal.h"
 
 enum {
@@ -179,7 +179,7 @@ static void link_epoch(const struct node *node, struct span *root,
 static void describe(const struct node *node, const struct ownership *ownership,
                      const struct command_event *event, struct span *root)
 {
-    uint64_t birth = event->sandbox->birth;
+    uint64_t created_epoch = event->sandbox->created_epoch;
 
     span_add_text(root, "cause", bytes_of_string(ownership->cause));
     span_add_number(root, "epoch", ownership->epoch);
@@ -190,8 +190,9 @@ static void describe(const struct node *node, const struct ownership *ownership,
     if (ownership->previous_epoch != 0) {
         link_epoch(node, root, "previous_ownership", ownership->previous_epoch);
     }
-    if (birth != ownership->epoch && birth != ownership->previous_epoch) {
-        link_epoch(node, root, "first_ownership", birth);
+    if (created_epoch != ownership->epoch &&
+        created_epoch != ownership->previous_epoch) {
+        link_epoch(node, root, "first_ownership", created_epoch);
     }
     if (trace_id_is_set(ownership->request.trace)) {
         span_add_link(root, "request", ownership->request.trace,
@@ -254,7 +255,7 @@ static struct ownership *begin_failover(struct node *node,
                                         const struct command_event *event)
 {
     const struct sandbox *sandbox = event->sandbox;
-    const struct worker_note *note = event->worker->user_data;
+    const struct worker_local *local = event->worker->user_data;
     bool has_expired = node->command->type == COMMAND_EXPIRE;
     uint32_t one_in = node->spans->loss_one_in;
     struct ownership *ownership;
@@ -266,11 +267,11 @@ static struct ownership *begin_failover(struct node *node,
     }
     ownership = begin(node, sandbox, event->worker,
                       has_expired ? "lease_expired" : "worker_exited", false);
-    if (ownership != NULL && has_expired && note != NULL &&
-        note->renewed_ms <= node->now_ms &&
-        node->now_ms - note->renewed_ms < ownership->began_us / 1000) {
+    if (ownership != NULL && has_expired && local != NULL &&
+        local->renewed_ms <= node->now_ms &&
+        node->now_ms - local->renewed_ms < ownership->began_us / 1000) {
         ownership->previous_ends = "lease_expiry";
-        ownership->began_us -= (node->now_ms - note->renewed_ms) * 1000;
+        ownership->began_us -= (node->now_ms - local->renewed_ms) * 1000;
     }
     return ownership;
 }
@@ -317,11 +318,11 @@ static void lost_owner(struct node *node, struct ownership *ownership,
 static void claimed(struct node *node, struct ownership *ownership,
                     const struct sandbox *sandbox)
 {
-    if (ownership == NULL && sandbox->birth == sandbox->epoch) {
+    if (ownership == NULL && sandbox->created_epoch == sandbox->epoch) {
         ownership = begin(node, sandbox, NULL, "created", true);
     }
     if (ownership != NULL) {
-        ownership->previous_epoch *= sandbox->birth != sandbox->epoch;
+        ownership->previous_epoch *= sandbox->created_epoch != sandbox->epoch;
         ownership->epoch = sandbox->epoch;
         ownership->claimed_us = loop_clock_us();
     }

@@ -16,8 +16,8 @@
 #include "registry/tables.h"
 
 enum {
-    CHECKS_MAX = 512,  /* begun in a tick, and held at a time */
-    LOOKED_MAX = 5000, /* sandboxes in a tick */
+    CHECKS_MAX = 512,    /* begun in a tick, and held at a time */
+    EXAMINED_MAX = 5000, /* sandboxes in a tick */
     /* Removals shift later entries of a map back, past a paused iteration. */
     REWIND = 16,
     ASKING_MAX = 64,
@@ -36,7 +36,7 @@ struct check {
     struct states_task task;
     struct list link; /* in one of the lists of struct catch_up */
     enum step step;
-    uint64_t birth;
+    uint64_t created_epoch;
     struct state_stamp wanted;
     struct bytes key; /* after this structure */
 };
@@ -55,11 +55,12 @@ static bool may_be_stale(const struct node *node, const uint64_t *replicas,
 
 static uint64_t count_stored(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
     uint64_t count = 0;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
         count += may_be_stale(node, set->members, set->count) ? set->states : 0;
     }
@@ -102,7 +103,7 @@ static void answered(struct node *node, struct states_task *task,
 {
     struct catch_up *up = &node->states->catch_up;
     struct check *check = LIST_ENTRY(task, struct check, task);
-    struct state_stamp found = {.home = done->found_home,
+    struct state_stamp found = {.replica_set = done->found_replica_set,
                                 .version = done->found};
     bool is_own = check->step == STEP_OWN || check->step == STEP_VERIFY;
 
@@ -140,7 +141,7 @@ static void ask(struct node *node, struct check *check)
     struct state_request read = {
         .type = STATE_READ,
         .id = check->key,
-        .birth = check->birth,
+        .created_epoch = check->created_epoch,
         .only_version = check->step != STEP_REPAIR,
         .is_repair = check->step == STEP_REPAIR,
         .deadline_ms = node->now_ms +
@@ -148,17 +149,17 @@ static void ask(struct node *node, struct check *check)
                         << (check->step == STEP_REPAIR ? up->doublings : 0)),
         .user = (uintptr_t)&check->task};
 
-    if (!states_find_home(node, &read) ||
+    if (!states_find_replica_set(node, &read) ||
         !may_be_stale(node, read.replicas, read.replica_count)) {
         finish(up, check, true); /* it was removed, or has moved away */
         return;
     }
-    if (!homes_has_majority(node, read.replicas, read.replica_count)) {
+    if (!replica_sets_has_majority(node, read.replicas, read.replica_count)) {
         finish(up, check, false);
         return;
     }
     if (check->step == STEP_OWN || check->step == STEP_VERIFY) {
-        read.home = STATE_HOME_ANY;
+        read.replica_set = STATE_REPLICA_SET_ANY;
         read.replicas[0] = node->self->id;
         read.replica_count = 1;
     }
@@ -190,12 +191,13 @@ void catch_up_turn(struct node *node)
 
 /* --- A pass over all states ----------------------------------------------- */
 
-static void add(struct node *node, struct bytes key, struct home home)
+static void add(struct node *node, struct bytes key,
+                struct replica_set replica_set)
 {
     struct catch_up *up = &node->states->catch_up;
     struct check *check;
 
-    if (!may_be_stale(node, home.replicas, home.count)) {
+    if (!may_be_stale(node, replica_set.replicas, replica_set.count)) {
         return;
     }
     check = mem_alloc(sizeof(*check) + key.size);
@@ -205,7 +207,7 @@ static void add(struct node *node, struct bytes key, struct home home)
     }
     memcpy(check + 1, key.data, key.size);
     check->key = bytes_of(check + 1, key.size);
-    check->birth = home.birth;
+    check->created_epoch = replica_set.created_epoch;
     check->task.done = answered;
     list_init(&check->link);
     list_append(&up->ready, &check->link);
@@ -234,13 +236,13 @@ static bool add_more(struct node *node)
     for (uint32_t i = 0; !up->has_sandboxes; i++) {
         const struct sandbox *sandbox;
 
-        if (i == LOOKED_MAX || up->check_count >= CHECKS_MAX) {
+        if (i == EXAMINED_MAX || up->check_count >= CHECKS_MAX) {
             return false;
         }
         sandbox = map_next(&registry->sandboxes, &up->position);
         up->has_sandboxes = sandbox == NULL;
         if (sandbox != NULL) {
-            add(node, sandbox->id, registry_home_of(sandbox));
+            add(node, sandbox->id, registry_replica_set_of(sandbox));
         }
         /* Some may have been missed; a routine pass soon finds them. */
         up->has_gaps = up->layout != layout_of(&registry->sandboxes);
@@ -253,7 +255,8 @@ static bool add_more(struct node *node)
         }
         if (copy->number > up->copy) {
             up->copy = copy->number;
-            add(node, registry_key_of_copy(copy), registry_home_of_copy(copy));
+            add(node, registry_key_of_copy(copy),
+                registry_replica_set_of_copy(copy));
         }
     }
     return true;

@@ -36,7 +36,7 @@ bool damaged_tell(struct node *node, struct bytes id)
         return false;
     }
     if (leader == node->self) {
-        rehoming_renew(node, id);
+        rereplication_renew(node, id);
     } else {
         links_send_member(node, leader->id, "damaged", id);
     }
@@ -49,12 +49,13 @@ void states_repair(struct node *node, struct bytes id)
                                  .id = id,
                                  .is_repair = true,
                                  .deadline_ms = node->now_ms + REPAIR_MS};
-    struct home home;
+    struct replica_set replica_set;
 
     if (node->is_ready &&
-        registry_find_home(&node->machine.registry, id, &home)) {
-        read.birth = home.birth;
-        (void)(states_find_home(node, &read) && states_start(node, &read) == 0);
+        registry_find_replica_set(&node->machine.registry, id, &replica_set)) {
+        read.created_epoch = replica_set.created_epoch;
+        (void)(states_find_replica_set(node, &read) &&
+               states_start(node, &read) == 0);
     }
 }
 
@@ -90,6 +91,6 @@ int damaged_receive(struct node *node, struct link *link, struct bytes message,
 {
     (void)link;
     (void)shared;
-    rehoming_renew(node, message);
+    rereplication_renew(node, message);
     return 0;
 }

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Members whose disks have no room for states. Each tells the leader when it
- * had to refuse one. For some seconds the leader then gives its states to
+ * Members whose disks have no capacity for states. Each tells the leader when
+ * it had to refuse one. For some seconds the leader then gives its states to
  * others, if there are any, and new ones too. */
 #include "base/err.h"
 #include "node/states/internal.h"
 
 enum {
     SAY_MS = 5000,
-    FORGET_MS = 10000 /* after its last word: it may have room again */
+    FORGET_MS = 10000 /* after its last word: it may have capacity again */
 };
 
 static void note(struct node *node, uint64_t member)

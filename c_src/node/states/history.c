@@ -133,7 +133,7 @@ bool states_may_lack_write(const struct sandbox *sandbox,
                            const struct state_completion *done)
 {
     return sandbox->is_chained && !chain_is(done->value) &&
-           (sandbox->next != NULL || sandbox->home != done->home);
+           (sandbox->next != NULL || sandbox->replica_set != done->replica_set);
 }
 
 /* A chain begins with this value, so the read waits for the move that ends the
@@ -166,8 +166,9 @@ static void read_value(struct node *node, struct request *request)
     }
     if (copy != NULL && bytes_equal(copy->id, request->api.id)) {
         read.id = registry_key_of_copy(copy);
-        read.birth = copy->number;
-        rv = states_find_home(node, &read) ? states_start(node, &read) : rv;
+        read.created_epoch = copy->number;
+        rv = states_find_replica_set(node, &read) ? states_start(node, &read)
+                                                  : rv;
     }
     if (rv != 0) {
         request_fail(node, request, rv);

@@ -5,16 +5,16 @@
 
 #include "base/map.h"
 #include "node/postgres/postgres.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "node/states/standby.h"
 #include "node/states/states.h"
 #include "store/state/state_db.h"
 
 #include <pthread.h>
 
-/* The leader's work on homes. */
-struct rehoming {
-    struct list moves; /* under way; rehoming.c */
+/* The leader's work on replica sets. */
+struct rereplication {
+    struct list moves; /* under way; rereplication.c */
     uint32_t count;
     size_t position;   /* of the scan */
     uint32_t left;     /* states to look at in this tick */
@@ -42,7 +42,7 @@ struct damaged {
     uint8_t ids[DAMAGED_MAX][REGISTRY_ID_SIZE_MAX];
 };
 
-/* A member that has no room for states; full.c */
+/* A member that has no capacity for states; full.c */
 enum { FULL_MEMBERS_MAX = MEMBERSHIP_VOTERS_MAX };
 
 struct full_member {
@@ -107,9 +107,9 @@ struct states {
     struct transfer transfer;
     struct standby standby;
     struct succession succession;
-    bool is_awaiting;       /* readiness.c: its check has not passed yet */
-    uint64_t home_asked;    /* the latest one of a write or promise here */
-    bool accepts_survivors; /* leader: survivors.c */
+    bool is_awaiting;           /* readiness.c: its check has not passed yet */
+    uint64_t replica_set_asked; /* the latest one of a write or promise here */
+    bool accepts_survivors;     /* leader: survivors.c */
     uint32_t lost_count;
     uint64_t lost[MEMBERS_MAX]; /* members that the operator has given up */
     struct state_db *db;
@@ -117,14 +117,15 @@ struct states {
     uint64_t db_unreadable;  /* last reported number of damaged blocks */
     uint64_t db_make_way_ms; /* earliest time to offer the leadership again */
     struct state_table *table;
-    struct rehoming rehoming;
+    struct rereplication rereplication;
     struct damaged damaged;
     struct full_member full[FULL_MEMBERS_MAX]; /* that the leader was told of */
     uint64_t full_said_ms;                     /* when to say so again */
     uint64_t full_refusals;     /* of values, when that was said last */
     uint64_t refusals_in_a_row; /* store.c: at the last tick */
     uint64_t refusing_until_ms;
-    uint64_t home_seen; /* the last one that a move was to, since the start */
+    uint64_t
+        replica_set_seen; /* the last one that a move was to, since the start */
     struct list waiting_applied; /* of struct request: for an index */
     struct sizes_look *sizes;    /* sizes.c; NULL: not yet */
     uint32_t values_lost;        /* found by the last scrub */
@@ -134,7 +135,7 @@ struct states {
 
 extern const struct handler appends_handlers[];
 extern const struct handler chain_handlers[];
-extern const struct handler homes_handlers[];
+extern const struct handler replica_sets_handlers[];
 extern const struct handler states_handlers[];
 extern const struct metric states_metrics[];
 
@@ -167,8 +168,8 @@ void appends_refused(struct node *node, struct bytes message);
 
 void folding_close(struct node *node);
 
-/* The state_home_cb of this member. */
-bool states_find_home(void *arg, struct state_request *request);
+/* The state_replica_set_cb of this member. */
+bool states_find_replica_set(void *arg, struct state_request *request);
 
 /* replica.c: passes a request to the store. Errors as of
  * state_db_submit_shared(). */
@@ -188,21 +189,23 @@ int states_sandbox_replaced(struct node *node,
                             const struct sandbox *was) MUST_USE;
 void states_close(struct node *node);
 
-/* homes.c: whether a state has all of its replicas, and whether most of these
- * are connected. */
-bool homes_are_to_move(const struct node *node);    /* whether there is work */
-bool homes_are_on_members(const struct node *node); /* any state */
+/* replica_sets.c: whether a state has all of its replicas, and whether most of
+ * these are connected. */
+bool replica_sets_are_to_move(
+    const struct node *node); /* whether there is work */
+bool replica_sets_are_on_members(const struct node *node); /* any state */
 /* Whether a leaver waits for the move of any state, or of those with these
  * replicas. */
-bool homes_are_urgent(const struct node *node);
-bool homes_is_urgent(const struct node *node, const uint64_t *replicas,
-                     size_t count);
+bool replica_sets_are_urgent(const struct node *node);
+bool replica_sets_is_urgent(const struct node *node, const uint64_t *replicas,
+                            size_t count);
 /* Whether most of these replicas are connected, and not stopping. */
-bool homes_keep_majority(const struct node *node, const uint64_t *replicas,
-                         size_t count);
-bool homes_is_complete(const struct node *node, const struct home *home);
-bool homes_has_majority(const struct node *node, const uint64_t *replicas,
-                        size_t count);
+bool replica_sets_keep_majority(const struct node *node,
+                                const uint64_t *replicas, size_t count);
+bool replica_sets_is_complete(const struct node *node,
+                              const struct replica_set *replica_set);
+bool replica_sets_has_majority(const struct node *node,
+                               const uint64_t *replicas, size_t count);
 
 void catch_up_open(struct node *node);
 void catch_up_close(struct node *node);
@@ -235,22 +238,22 @@ void damaged_tick(struct node *node);
 int damaged_receive(struct node *node, struct link *link, struct bytes message,
                     struct blob *shared) MUST_USE;
 
-/* full.c: tells the leader that this member has no room for states; whether the
- * leader was told so of a member. */
+/* full.c: tells the leader that this member has no capacity for states; whether
+ * the leader was told so of a member. */
 void full_tick(struct node *node);
 int full_receive(struct node *node, struct link *link, struct bytes message,
                  struct blob *shared) MUST_USE;
 bool full_is(const struct node *node, uint64_t member);
 
-/* rehoming.c: leader only: gives a damaged replica its state again. */
-void rehoming_renew(struct node *node, struct bytes key);
+/* rereplication.c: leader only: gives a damaged replica its state again. */
+void rereplication_renew(struct node *node, struct bytes key);
 
 /* Once a tick; when a move has ended; after entries; at an event of the log. */
-void rehoming_tick(struct node *node);
-void rehoming_go_on(struct node *node);
-void rehoming_applied(struct node *node);
-void rehoming_event(struct node *node, const struct command_event *event);
-void rehoming_close(struct node *node);
+void rereplication_tick(struct node *node);
+void rereplication_continue(struct node *node);
+void rereplication_applied(struct node *node);
+void rereplication_event(struct node *node, const struct command_event *event);
+void rereplication_close(struct node *node);
 
 /* sizes.c: once a tick; and before the store is closed. */
 void sizes_tick(struct node *node);
@@ -259,7 +262,7 @@ void sizes_close(struct node *node);
 /* Tells the log of what is wrong with the store, and lets another member lead.
  */
 void store_watch(struct node *node);
-void store_tick(struct node *node); /* notices that values find no room */
+void store_tick(struct node *node); /* notices that values find no capacity */
 
 /* merged.c. merged_find() points a read to the copy that has the sandbox's
  * state, if there is one. merged_take() turns the result into that of the

@@ -17,7 +17,7 @@ bool merged_find(const struct node *node, struct request *request,
     request->reads_copy = copy != NULL && request->api.type != API_STORED_VALUE;
     if (request->reads_copy) {
         read->id = registry_key_of_copy(copy);
-        read->birth = copy->number;
+        read->created_epoch = copy->number;
         /* It is above the versions of the other cluster. */
         request->sealed_epoch = sandbox->epoch;
     }

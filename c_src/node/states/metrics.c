@@ -2,12 +2,12 @@
 #include "node/shared/metric_read.h"
 #include "node/states/internal.h"
 
-METRIC_READ(states, homes_report(node, 0).states)
-METRIC_READ(states_complete, homes_report(node, 0).complete)
-METRIC_READ(states_moving, homes_report(node, 0).moving)
-METRIC_READ(states_waiting, homes_report(node, 0).waiting)
-METRIC_READ(states_unreachable, homes_report(node, 0).unreachable)
-METRIC_READ(states_moved, node->states->rehoming.done)
+METRIC_READ(states, replica_sets_report(node, 0).states)
+METRIC_READ(states_complete, replica_sets_report(node, 0).complete)
+METRIC_READ(states_moving, replica_sets_report(node, 0).moving)
+METRIC_READ(states_waiting, replica_sets_report(node, 0).waiting)
+METRIC_READ(states_unreachable, replica_sets_report(node, 0).unreachable)
+METRIC_READ(states_moved, node->states->rereplication.done)
 METRIC_READ(states_repaired, node->states->catch_up.repaired)
 METRIC_READ(states_copied, node->states->transfer.copied)
 METRIC_READ(has_copy, (node->self->flags & MEMBER_HAS_COPY) != 0)

@@ -9,14 +9,14 @@ static void open_states(struct node *node)
     transfer_open(node);
     list_init(&node->states->folds);
     list_init(&node->states->waiting_applied);
-    list_init(&node->states->rehoming.moves);
+    list_init(&node->states->rereplication.moves);
     (void)pthread_mutex_init(&node->states->damaged.lock, NULL);
 }
 
 static void close_states(struct node *node)
 {
     states_close(node);
-    rehoming_close(node);
+    rereplication_close(node);
     catch_up_close(node);
     appends_close(node);
     transfer_close(node);
@@ -32,7 +32,7 @@ static void tick(struct node *node)
     survivors_tick(node);
     takeover_tick(node);
     standby_tick(node);
-    rehoming_tick(node);
+    rereplication_tick(node);
     catch_up_tick(node);
     readiness_tick(node);
     appends_tick(node);
@@ -42,13 +42,13 @@ static void tick(struct node *node)
 static void on_applied(struct node *node)
 {
     states_applied(node);
-    rehoming_applied(node);
+    rereplication_applied(node);
 }
 
 static void on_event(struct node *node, const struct command_event *event)
 {
     node->states->catch_up.has_removed |= event->type == EVENT_REMOVED;
-    rehoming_event(node, event);
+    rereplication_event(node, event);
 }
 
 static const struct member_message messages[] = {
@@ -66,8 +66,8 @@ const struct part states_part = {
     .metrics = states_metrics,
     .place = offsetof(struct node, states),
     .handlers =
-        PART_HANDLERS(states_handlers, homes_handlers, survivors_handlers,
-                      appends_handlers, chain_handlers),
+        PART_HANDLERS(states_handlers, replica_sets_handlers,
+                      survivors_handlers, appends_handlers, chain_handlers),
     .messages = messages,
     .open = open_states,
     .close = close_states,

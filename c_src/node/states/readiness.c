@@ -51,17 +51,19 @@ int readiness_open(struct node *node, bool is_begun, struct buf *error)
  * `member`. Those without a majority may wait for ever, and don't count. */
 static uint64_t count_incomplete(const struct node *node, uint64_t member)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
     uint64_t count = 0;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
-        const struct home home = {.replicas = set->members,
-                                  .count = set->count,
-                                  .wanted = set->wanted};
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
+        const struct replica_set replica_set = {.replicas = set->members,
+                                                .count = set->count,
+                                                .wanted = set->wanted};
 
-        if (!home_set_has(set, member) && !homes_is_complete(node, &home) &&
-            homes_has_majority(node, set->members, set->count)) {
+        if (!replica_group_has(set, member) &&
+            !replica_sets_is_complete(node, &replica_set) &&
+            replica_sets_has_majority(node, set->members, set->count)) {
             count += set->states;
         }
     }
@@ -89,7 +91,7 @@ static enum awaited awaited_by_cluster(const struct node *node)
 {
     const struct member *standby = standby_chosen(node);
 
-    if (!homes_are_on_members(node)) {
+    if (!replica_sets_are_on_members(node)) {
         return AWAITS_NOTHING;
     }
     if (absent_voter(node) != NULL) {
@@ -186,7 +188,8 @@ bool states_are_ready(const struct node *node, struct buf *why)
             "this new voter waits for its replicas: %llu to be copied, %llu to "
             "be checked",
             (unsigned long long)count_incomplete(node, node->self->id),
-            (unsigned long long)homes_report(node, node->self->id).waiting);
+            (unsigned long long)replica_sets_report(node, node->self->id)
+                .waiting);
         break;
     case AWAITS_VOTER:
         buf_printf(why,

@@ -16,12 +16,14 @@ static uint64_t last_epoch(const struct node *node)
 static bool is_newest_move(const struct node *node,
                            const struct state_message *request)
 {
-    struct home home;
+    struct replica_set replica_set;
 
-    return registry_find_home(&node->machine.registry, request->id, &home) &&
-           home.birth == request->birth &&
-           (home.next != NULL ? home.next->number : home.number) ==
-               request->stamp.home;
+    return registry_find_replica_set(&node->machine.registry, request->id,
+                                     &replica_set) &&
+           replica_set.created_epoch == request->created_epoch &&
+           (replica_set.next != NULL
+                ? replica_set.next->number
+                : replica_set.number) == request->stamp.replica_set;
 }
 
 /* Returns whether the copy of a move is newer than all that a damaged record
@@ -29,11 +31,11 @@ static bool is_newest_move(const struct node *node,
 static bool is_newer_copy(const struct node *node,
                           const struct state_message *request)
 {
-    uint64_t seen = node->states->home_seen;
+    uint64_t seen = node->states->replica_set_seen;
 
     return node->is_ready &&
-           (request->stamp.home > last_epoch(node)
-                ? request->stamp.home >= seen
+           (request->stamp.replica_set > last_epoch(node)
+                ? request->stamp.replica_set >= seen
                 : seen <= last_epoch(node) && is_newest_move(node, request));
 }
 
@@ -60,15 +62,16 @@ static bool may_mend(const struct node *node,
 static bool is_misdirected(const struct node *node,
                            const struct state_message *request)
 {
-    struct home home;
+    struct replica_set replica_set;
 
     return node->machine.version >= COMMAND_VERSION_5 && !request->is_move &&
-           request->stamp.home != STATE_HOME_ANY &&
-           registry_find_home(&node->machine.registry, request->id, &home) &&
-           home.birth == request->birth &&
-           (request->stamp.home < home.number ||
-            (request->stamp.home == home.number &&
-             !home_has(&home, node->self->id)));
+           request->stamp.replica_set != STATE_REPLICA_SET_ANY &&
+           registry_find_replica_set(&node->machine.registry, request->id,
+                                     &replica_set) &&
+           replica_set.created_epoch == request->created_epoch &&
+           (request->stamp.replica_set < replica_set.number ||
+            (request->stamp.replica_set == replica_set.number &&
+             !replica_set_has(&replica_set, node->self->id)));
 }
 
 /* Returns whether a request has to wait: a successor is copying the records, or
@@ -79,7 +82,8 @@ static bool is_frozen(const struct node *node,
     if (request->kind != STATE_KIND_READ) {
         return !node->is_ready || node->machine.takeover.from == node->self->id;
     }
-    return !node->is_ready && request->stamp.home != STATE_HOME_ANY &&
+    return !node->is_ready &&
+           request->stamp.replica_set != STATE_REPLICA_SET_ANY &&
            membership_roles(consensus_membership(node), node->self->id) ==
                ROLE_LEARNER;
 }
@@ -101,11 +105,12 @@ int replica_submit(struct node *node, uint64_t from, struct bytes head,
             return 0; /* the coordinator repeats it */
         }
         if (request.kind != STATE_KIND_READ &&
-            request.stamp.home > node->states->home_asked) {
-            node->states->home_asked = request.stamp.home;
+            request.stamp.replica_set > node->states->replica_set_asked) {
+            node->states->replica_set_asked = request.stamp.replica_set;
         }
-        if (request.is_move && request.stamp.home > node->states->home_seen) {
-            node->states->home_seen = request.stamp.home;
+        if (request.is_move &&
+            request.stamp.replica_set > node->states->replica_set_seen) {
+            node->states->replica_set_seen = request.stamp.replica_set;
         }
         log.may_mend = may_mend(node, &request);
     }
@@ -123,8 +128,9 @@ static void refuse(struct node *node, const struct link *link,
     struct buf message;
 
     state_replica_refuse(request, status, &answer);
-    if (status == STATE_STATUS_STALE_HOME) {
-        answer.home = request->stamp.home + 1; /* the sender asks its log */
+    if (status == STATE_STATUS_STALE_REPLICA_SET) {
+        answer.replica_set =
+            request->stamp.replica_set + 1; /* the sender asks its log */
     } else {
         answer.promised = last_epoch(node);
     }
@@ -145,7 +151,7 @@ bool replica_refuses(struct node *node, const struct link *link,
         return false;
     }
     if (is_misdirected(node, &request)) {
-        refuse(node, link, &request, STATE_STATUS_STALE_HOME);
+        refuse(node, link, &request, STATE_STATUS_STALE_REPLICA_SET);
         return true;
     }
     if (request.kind == STATE_KIND_READ) {
@@ -155,7 +161,7 @@ bool replica_refuses(struct node *node, const struct link *link,
         return true;
     }
     if (request.is_move) {
-        return request.stamp.home <= last_epoch(node) &&
+        return request.stamp.replica_set <= last_epoch(node) &&
                !is_newest_move(node, &request);
     }
     if (!command_is_epoch_over(&node->machine, request.id,

@@ -52,10 +52,10 @@ static uint64_t round_max_ms(const struct node *node)
 
 /* Returns the member from which this round takes a state; 0: none. */
 static uint64_t source_of(const struct standby *standby,
-                          const struct home *home)
+                          const struct replica_set *replica_set)
 {
     for (uint32_t i = 0; i < standby->source_count; i++) {
-        if (home_has(home, standby->sources[i])) {
+        if (replica_set_has(replica_set, standby->sources[i])) {
             return standby->sources[i];
         }
     }
@@ -63,25 +63,28 @@ static uint64_t source_of(const struct standby *standby,
 }
 
 /* A state that has moved to the database is deleted here as at the source. */
-static bool is_from_source(const struct node *node, const struct home *home)
+static bool is_from_source(const struct node *node,
+                           const struct replica_set *replica_set)
 {
     const struct standby *standby = &node->states->standby;
 
     return node->states->transfer.job.source ==
-           (database_is_among(home->replicas, home->count)
+           (database_is_among(replica_set->replicas, replica_set->count)
                 ? standby->sources[0]
-                : source_of(standby, home));
+                : source_of(standby, replica_set));
 }
 
 static bool is_source(const struct node *node, uint64_t id)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home home = {.replicas = homes->sets[i].members,
-                                  .count = homes->sets[i].count};
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_set replica_set = {
+            .replicas = replica_sets->sets[i].members,
+            .count = replica_sets->sets[i].count};
 
-        if (source_of(&node->states->standby, &home) == id) {
+        if (source_of(&node->states->standby, &replica_set) == id) {
             return true;
         }
     }
@@ -153,10 +156,11 @@ static void begin_round(struct node *node)
 
 /* --- Copies that are left over -------------------------------------------- */
 
-static bool is_left_over(const struct node *node, const struct home *home)
+static bool is_left_over(const struct node *node,
+                         const struct replica_set *replica_set)
 {
     (void)node;
-    (void)home;
+    (void)replica_set;
     return true;
 }
 
@@ -176,13 +180,14 @@ static void resign(struct node *node)
     }
     *standby = (struct standby){.sweep_ms = standby->sweep_ms};
     if (membership_is_joint(consensus_membership(node)) ||
-        homes_are_urgent(node)) {
+        replica_sets_are_urgent(node)) {
         return; /* its flags choose it as the successor */
     }
     membership_set_flags(node, ALL_FLAGS, 0);
     if (transfer->has_copies && transfer->phase == TRANSFER_IDLE &&
         node->now_ms >= standby->sweep_ms && !node->is_leaving &&
-        homes_report(node, 0).complete == homes_report(node, 0).states) {
+        replica_sets_report(node, 0).complete ==
+            replica_sets_report(node, 0).states) {
         transfer_begin(
             node, (struct transfer_job){.wants = is_left_over, .done = swept});
     }
@@ -201,7 +206,8 @@ void standby_tick(struct node *node)
     if (node->states->succession.to == node->self->id) {
         return; /* takeover.c has the transfer */
     }
-    if (standby_chosen(node) != node->self || !homes_are_on_members(node)) {
+    if (standby_chosen(node) != node->self ||
+        !replica_sets_are_on_members(node)) {
         resign(node);
         return;
     }
@@ -232,9 +238,10 @@ void standby_explain(const struct node *node, struct buf *why)
             (unsigned long long)standby->took_ms,
             (unsigned long long)round_max_ms(node));
     } else {
-        buf_printf(why, "this standby is copying the states: %llu of %llu",
-                   (unsigned long long)size_min(node->states->transfer.copied,
-                                                homes_report(node, 0).states),
-                   (unsigned long long)homes_report(node, 0).states);
+        buf_printf(
+            why, "this standby is copying the states: %llu of %llu",
+            (unsigned long long)size_min(node->states->transfer.copied,
+                                         replica_sets_report(node, 0).states),
+            (unsigned long long)replica_sets_report(node, 0).states);
     }
 }

@@ -15,7 +15,8 @@ struct transfer_job {
     uint64_t source;   /* a member; 0: deletes the copies */
     uint64_t takeover; /* for which the source must be frozen; or 0 */
     /* Selects among the states that the log doesn't place on this member. */
-    bool (*wants)(const struct node *node, const struct home *home);
+    bool (*wants)(const struct node *node,
+                  const struct replica_set *replica_set);
     /* ERR_CORRUPT: all but damaged records were copied; ERR_BUSY: this member's
      * log was behind. May begin the next transfer. */
     void (*done)(struct node *node, int rv);

@@ -173,7 +173,7 @@ static bool is_overtaken(const struct node *node, const struct request *request,
 
     return done->type == STATE_WRITE && done->rv == ERR_NOT_FOUND &&
            sandbox != NULL && sandbox->is_chained &&
-           sandbox->birth <= request->api.epoch;
+           sandbox->created_epoch <= request->api.epoch;
 }
 
 /* The chain may begin with this write, if a minority has stored it. The writer
@@ -374,24 +374,24 @@ void states_turn(struct node *node)
     transfer_turn(node);
 }
 
-bool states_find_home(void *arg, struct state_request *request)
+bool states_find_replica_set(void *arg, struct state_request *request)
 {
     const struct registry *registry =
         &((const struct node *)arg)->machine.registry;
     const struct sandbox *sandbox =
         request->is_plain ? registry_sandbox(registry, request->id) : NULL;
-    struct home home;
+    struct replica_set replica_set;
 
     /* A plain write must not reach the replica set in which a chain begins. */
     if ((sandbox != NULL && sandbox->is_chained) ||
-        !registry_find_home(registry, request->id, &home) ||
-        home.birth != request->birth) {
+        !registry_find_replica_set(registry, request->id, &replica_set) ||
+        replica_set.created_epoch != request->created_epoch) {
         return false;
     }
-    request->home = home.number;
-    request->replica_count = home.count;
-    memcpy(request->replicas, home.replicas,
-           home.count * sizeof(home.replicas[0]));
+    request->replica_set = replica_set.number;
+    request->replica_count = replica_set.count;
+    memcpy(request->replicas, replica_set.replicas,
+           replica_set.count * sizeof(replica_set.replicas[0]));
     return true;
 }
 
@@ -431,7 +431,7 @@ void states_write(struct node *node, struct request *request,
     }
     write->type = STATE_WRITE;
     write->id = api->id;
-    write->birth = sandbox->birth;
+    write->created_epoch = sandbox->created_epoch;
     write->is_plain = !api->is_chain;
     write->epoch = api->epoch;
     write->seq = api->has_seq ? api->seq : 0;
@@ -440,7 +440,7 @@ void states_write(struct node *node, struct request *request,
     write->crc = request->crc;
     write->deadline_ms = request->deadline.key;
     write->user = request->number;
-    ensure(states_find_home(node, write));
+    ensure(states_find_replica_set(node, write));
     request_phase(node, request, PHASE_REPLICAS);
     rv = states_start(node, write);
     if (rv != 0) {
@@ -487,7 +487,7 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         registry_sandbox(&node->machine.registry, request->api.id);
     struct state_request read = {.type = STATE_READ,
                                  .id = request->api.id,
-                                 .home = STATE_HOME_ANY,
+                                 .replica_set = STATE_REPLICA_SET_ANY,
                                  .replicas = {node->self->id},
                                  .replica_count = 1,
                                  .deadline_ms = request->deadline.key,
@@ -498,15 +498,15 @@ static void read_state(struct node *node, struct request *request, bool is_own)
         request_fail(node, request, ERR_NOT_FOUND);
         return;
     }
-    read.birth = sandbox->birth;
+    read.created_epoch = sandbox->created_epoch;
     if (merged_find(node, request, sandbox, &read)) {
-        ensure(states_find_home(node, &read));
+        ensure(states_find_replica_set(node, &read));
     } else if (!is_own || postgres_stores(sandbox)) {
         bool is_sealed = sandbox->status == SANDBOX_RUNNING ||
                          sandbox->status == SANDBOX_SLEEPING;
 
         request->sealed_epoch = is_sealed ? sandbox->epoch : 0;
-        ensure(states_find_home(node, &read));
+        ensure(states_find_replica_set(node, &read));
     }
     request_phase(node, request, PHASE_REPLICAS);
     rv = states_start(node, &read);
@@ -532,7 +532,7 @@ static bool answer_own(struct node *node, const struct api_request *api,
 {
     const struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, api->id);
-    struct home home;
+    struct replica_set replica_set;
     struct buf value;
     uint64_t epoch;
     uint64_t seq;
@@ -545,15 +545,15 @@ static bool answer_own(struct node *node, const struct api_request *api,
     if (postgres_stores(sandbox) || sandbox->is_restoring) {
         return false;
     }
-    home = registry_home_of(sandbox);
-    if (!home_names(&home, node->self->id)) {
+    replica_set = registry_replica_set_of(sandbox);
+    if (!replica_set_names(&replica_set, node->self->id)) {
         /* It may have a copy, which is no replica. */
         results_put_error_code(result, ERR_NOT_FOUND);
         return true;
     }
     buf_init(&value, STATE_SHARED_MIN);
-    rv = state_db_get(node->states->db, sandbox->id, sandbox->birth, &epoch,
-                      &seq, &value);
+    rv = state_db_get(node->states->db, sandbox->id, sandbox->created_epoch,
+                      &epoch, &seq, &value);
     if (rv == ERR_LIMIT || rv == ERR_BUSY ||
         (rv == 0 && chain_is(buf_bytes(&value)))) {
         buf_close(&value);

@@ -1,24 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The replicated states of sandboxes.
  *
- *   states.c     reads and writes states through their replicas
- *   appends.c    writes of chains, and replicas that have missed an append
- *   history.c    calls about earlier versions and timers
- *   merged.c     reads of states that are still in the copy of a merge
- *   folding.c    makes a state of a chain
- *   replica.c    requests to the replicas on this member
- *   store.c      the replicas on this member
- *   homes.c      which states have all of their replicas
- *   rehoming.c   the leader gives them other replicas
- *   transfer.c   makes this member's records equal to another member's
- *   standby.c    one standby keeps a copy of all states
- *   takeover.c   a new voter takes over all replicas of a leaver
- *   readiness.c  a new member is ready when a voter could leave
- *   catch_up.c   repairs the replicas on this member that missed writes
- *   survivors.c  states that have lost a majority of their replicas
- *   damaged.c    damaged replicas on this member
- *   full.c       members whose disks are full
- *   sizes.c      the biggest states on this member, and the scrub */
+ *   states.c        reads and writes states through their replicas
+ *   appends.c       writes of chains, and replicas that have missed an append
+ *   history.c       calls about earlier versions and timers
+ *   merged.c        reads of states that are still in the copy of a merge
+ *   folding.c       makes a state of a chain
+ *   replica.c       requests to the replicas on this member
+ *   store.c         the replicas on this member
+ *   replica_sets.c  which states have all of their replicas
+ *   rereplication.c the leader gives them other replicas
+ *   transfer.c      makes this member's records equal to another member's
+ *   standby.c       one standby keeps a copy of all states
+ *   takeover.c      a new voter takes over all replicas of a leaver
+ *   readiness.c     a new member is ready when a voter could leave
+ *   catch_up.c      repairs the replicas on this member that missed writes
+ *   survivors.c     states that have lost a majority of their replicas
+ *   damaged.c       damaged replicas on this member
+ *   full.c          members whose disks are full
+ *   sizes.c         the biggest states on this member, and the scrub */
 #ifndef QUORATE_NODE_STATES_STATES_H
 #define QUORATE_NODE_STATES_STATES_H
 
@@ -54,7 +54,7 @@ struct states_file {
     uint64_t used_size; /* bytes that hold states */
     uint64_t size_max;
     uint64_t unreadable; /* blocks */
-    bool is_refusing;    /* all recent values found no room */
+    bool is_refusing;    /* all recent values found no capacity */
 };
 struct states_file states_file(const struct node *node);
 
@@ -116,25 +116,26 @@ void states_fold(struct node *node, struct request *request,
 
 /* How many states have all of their replicas, by the log; of those that this
  * member stores, or 0: of all. */
-struct homes_report {
+struct replica_sets_report {
     uint64_t states;      /* in all */
     uint64_t complete;    /* have as many replicas as there can be */
     uint64_t moving;      /* are getting others */
     uint64_t waiting;     /* for that */
     uint64_t unreachable; /* wait until most of their replicas are connected */
 };
-struct homes_report homes_report(const struct node *node, uint64_t member);
+struct replica_sets_report replica_sets_report(const struct node *node,
+                                               uint64_t member);
 
 /* The states that depend on this member, which is stopping. */
-struct homes_held {
+struct replica_sets_held {
     uint64_t to_move; /* the leader is to give them other replicas */
     uint64_t
         needed; /* the members that stay are no majority of their replicas */
 };
-struct homes_held homes_held(const struct node *node);
+struct replica_sets_held replica_sets_held(const struct node *node);
 
 /* Returns whether states would be lost if the leavers exited now. */
-bool homes_depend_on_leavers(const struct node *node);
+bool replica_sets_depend_on_leavers(const struct node *node);
 
 /* Returns whether a successor is taking over the replicas of a leaver. */
 bool states_are_taken_over(const struct node *node);
@@ -156,7 +157,8 @@ struct states_lag states_lag(const struct node *node,
 int states_delete(struct node *node, struct bytes key, uint64_t until) MUST_USE;
 
 /* Deletes this member's replica of a state that the entry `index` has ended,
- * with the promises: of its last epoch, and since version 3 of homes. ERR_BUSY.
+ * with the promises: of its last epoch, and since version 3 of replica sets.
+ * ERR_BUSY.
  */
 int states_forget(struct node *node, struct bytes key, uint64_t epoch,
                   uint64_t index) MUST_USE;
@@ -166,7 +168,7 @@ const struct heaviest *states_biggest(const struct node *node);
 
 /* Lists the members that may store a state with `wanted` replicas: without full
  * members, if there are enough others. Returns their number. */
-uint32_t homes_members(const struct node *node, uint32_t wanted,
-                       uint64_t ret_ids[MEMBERSHIP_VOTERS_MAX]);
+uint32_t replica_sets_members(const struct node *node, uint32_t wanted,
+                              uint64_t ret_ids[MEMBERSHIP_VOTERS_MAX]);
 
 #endif

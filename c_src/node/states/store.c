@@ -55,7 +55,7 @@ int states_open(struct node *node, bool is_begun, struct buf *error)
                              &node->states->table);
     }
     if (rv == 0) {
-        state_follow(node->states->table, states_find_home, node);
+        state_follow(node->states->table, states_find_replica_set, node);
         rv = readiness_open(node, is_begun, error);
     }
     return rv;
@@ -112,7 +112,8 @@ static bool is_replica(const struct node *node, const struct sandbox *sandbox)
 }
 
 /* Deletes the state of a sandbox that isn't in the restored registry, or has
- * got another home. If its id has a new sandbox, only older states are deleted.
+ * got another replica set. If its id has a new sandbox, only older states are
+ * deleted.
  */
 int states_sandbox_replaced(struct node *node, const struct sandbox *was)
 {
@@ -124,15 +125,16 @@ int states_sandbox_replaced(struct node *node, const struct sandbox *was)
     if (node->states->db == NULL || node->is_stopping) {
         return 0;
     }
-    if (now != NULL && now->birth == was->birth) {
+    if (now != NULL && now->created_epoch == was->created_epoch) {
         /* A successor may have copied the leaver's record by now. */
         return node->machine.takeover.to == node->self->id ||
-                       now->home == was->home || is_replica(node, now) ||
-                       !is_replica(node, was)
+                       now->replica_set == was->replica_set ||
+                       is_replica(node, now) || !is_replica(node, was)
                    ? 0
                    : state_db_retire(node->states->db, was->id, until);
     }
-    return states_delete(node, was->id, now != NULL ? now->birth - 1 : until);
+    return states_delete(node, was->id,
+                         now != NULL ? now->created_epoch - 1 : until);
 }
 
 /* Returns whether the store is damaged or fails. A full store doesn't count,

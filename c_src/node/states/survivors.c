@@ -15,7 +15,7 @@ bool survivors_give_up(const struct node *node, uint64_t id)
 {
     for (uint32_t i = 0; i < node->states->lost_count; i++) {
         if (node->states->lost[i] == id) {
-            return !homes_has_majority(node, &id, 1);
+            return !replica_sets_has_majority(node, &id, 1);
         }
     }
     return false;
@@ -44,12 +44,12 @@ static enum fate fate_of(const struct node *node, const uint64_t *replicas,
     size_t left = 0;
 
     if (count == 0 || database_is_among(replicas, count) ||
-        homes_has_majority(node, replicas, count)) {
+        replica_sets_has_majority(node, replicas, count)) {
         return FATE_SAFE;
     }
     for (size_t i = 0; i < count; i++) {
         if (is_member(node, replicas[i]) &&
-            !homes_has_majority(node, &replicas[i], 1)) {
+            !replica_sets_has_majority(node, &replicas[i], 1)) {
             return FATE_AWAITED;
         }
         left += is_member(node, replicas[i]);
@@ -59,10 +59,11 @@ static enum fate fate_of(const struct node *node, const uint64_t *replicas,
 
 static void count_fates(const struct node *node, uint64_t counts[FATES])
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
         counts[fate_of(node, set->members, set->count)] += set->states;
     }
@@ -84,7 +85,7 @@ static void add_survivor(const struct node *node, struct state_request *move,
         }
     }
     if (move->replica_count < STATE_REPLICAS_MAX &&
-        homes_has_majority(node, &id, 1)) {
+        replica_sets_has_majority(node, &id, 1)) {
         move->replicas[move->replica_count++] = id;
     }
 }
@@ -154,7 +155,7 @@ static void accept_survivors(struct node *node, const struct api_request *api,
     count_fates(node, counts);
     if (counts[FATE_SURVIVES] > 0) {
         node->states->accepts_survivors = true;
-        node->states->rehoming.due_ms = node->now_ms;
+        node->states->rereplication.due_ms = node->now_ms;
         log_line(LOG_WARN, "survivors_accepted", "states=%llu",
                  (unsigned long long)counts[FATE_SURVIVES]);
     }

@@ -7,7 +7,7 @@
  * The first transfer keeps the second one short, during which writes need the
  * other replicas. The leader begins no moves in that time. If the successor
  * fails or is silent, the takeover is cancelled, and the states move one by one
- * (rehoming.c), as do those that a takeover leaves out. */
+ * (rereplication.c), as do those that a takeover leaves out. */
 #include "base/err.h"
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
@@ -23,16 +23,18 @@ enum {
 /* Returns whether a member could take over most replicas of another member. */
 static bool lacks_most(const struct node *node, uint64_t from, uint64_t to)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
     uint64_t lacking = 0;
     uint64_t all = 0;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
-        if (home_set_has(set, from)) {
+        if (replica_group_has(set, from)) {
             all += set->states;
-            lacking += home_set_has(set, to) ? 0 : set->states - set->moving;
+            lacking +=
+                replica_group_has(set, to) ? 0 : set->states - set->moving;
         }
     }
     return lacking > all / 2;
@@ -123,9 +125,10 @@ static void cancel(struct node *node, int rv)
 
 /* --- The successor -------------------------------------------------------- */
 
-static bool is_of_leaver(const struct node *node, const struct home *home)
+static bool is_of_leaver(const struct node *node,
+                         const struct replica_set *replica_set)
 {
-    return home_names(home, node->states->transfer.job.source);
+    return replica_set_names(replica_set, node->states->transfer.job.source);
 }
 
 static void transferred(struct node *node, int rv)
@@ -193,7 +196,7 @@ static int find_failure(const struct node *node)
     const struct succession *succession = &node->states->succession;
 
     if (!member_leaves(members_by_id(&node->members, succession->from)) ||
-        !homes_has_majority(node, &succession->to, 1)) {
+        !replica_sets_has_majority(node, &succession->to, 1)) {
         return ERR_CLOSED;
     }
     return node->now_ms - succession->heard_ms > SILENT_MS ? ERR_TIMEOUT : 0;

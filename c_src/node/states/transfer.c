@@ -60,23 +60,23 @@ static void end_record(struct node *node, uint32_t size, int rv)
 }
 
 static bool is_wanted(const struct node *node, struct bytes key,
-                      struct home *ret_home)
+                      struct replica_set *ret_set)
 {
-    return registry_find_home(&node->machine.registry, key, ret_home) &&
-           !home_names(ret_home, node->self->id) &&
-           node->states->transfer.job.wants(node, ret_home);
+    return registry_find_replica_set(&node->machine.registry, key, ret_set) &&
+           !replica_set_names(ret_set, node->self->id) &&
+           node->states->transfer.job.wants(node, ret_set);
 }
 
 /* This member's log may be behind an entry that has made it a replica. After a
- * move it has been asked under a home that it doesn't know; for a new sandbox
- * it has promised an epoch that it doesn't know, which the store checks. And
- * once it may have proposed to finish a takeover, it keeps the leaver's
- * records. */
+ * move it has been asked under a replica set that it doesn't know; for a new
+ * sandbox it has promised an epoch that it doesn't know, which the store
+ * checks. And once it may have proposed to finish a takeover, it keeps the
+ * leaver's records. */
 static bool may_replace(const struct node *node, uint64_t epoch)
 {
     const struct takeover *open = &node->machine.takeover;
 
-    return node->is_ready && node->states->home_asked <= epoch &&
+    return node->is_ready && node->states->replica_set_asked <= epoch &&
            (open->to != node->self->id ||
             open->number == node->states->transfer.job.takeover);
 }
@@ -95,7 +95,7 @@ static void store(struct node *node, struct bytes key, uint32_t size,
         .stamp = record->stamp,
         .promised = record->promised,
         .promised_ballot = record->promised_ballot,
-        .home = record->home,
+        .replica_set = record->replica_set,
         .crc = record->crc,
         .id = key,
         .value = read->value};
@@ -104,10 +104,10 @@ static void store(struct node *node, struct bytes key, uint32_t size,
         .may_place = true,
         .epoch = command_epoch(&node->machine, node->machine.applied_index)};
     struct buf message;
-    struct home home;
+    struct replica_set replica_set;
     int rv;
 
-    if (!is_wanted(node, key, &home)) {
+    if (!is_wanted(node, key, &replica_set)) {
         end_record(node, size, 0);
         return;
     }
@@ -116,7 +116,9 @@ static void store(struct node *node, struct bytes key, uint32_t size,
         return;
     }
     /* The number of a conflict copy may be a little ahead of the log. */
-    log.epoch = home.birth > log.epoch ? home.birth : log.epoch;
+    log.epoch = replica_set.created_epoch > log.epoch
+                    ? replica_set.created_epoch
+                    : log.epoch;
     buf_init(&message, STATE_MESSAGE_SIZE_MAX);
     rv = read->blob != NULL ? state_message_encode_head(&copy, &message)
                             : state_message_encode(&copy, &message);
@@ -155,7 +157,7 @@ static int begin_fetch(struct node *node, const struct inventory_entry *entry)
     struct state_request read = {.type = STATE_READ,
                                  .id = entry->id,
                                  .has_task = true,
-                                 .home = STATE_HOME_ANY,
+                                 .replica_set = STATE_REPLICA_SET_ANY,
                                  .replicas = {transfer->job.source},
                                  .replica_count = 1,
                                  .deadline_ms =
@@ -186,10 +188,10 @@ static void equalize(struct node *node, const struct inventory_entry *entry,
 {
     static const struct state_replica none = {0};
     struct transfer *transfer = &node->states->transfer;
-    struct home home;
+    struct replica_set replica_set;
     int rv;
 
-    if (!is_wanted(node, entry->id, &home)) {
+    if (!is_wanted(node, entry->id, &replica_set)) {
         return;
     }
     transfer->count++;

@@ -38,7 +38,7 @@ static void remove_row(struct violation_table *table, struct violation_row *row)
     owner->objects -= row->violation.has_object ? 1 : 0;
     table->count--;
     list_remove(&row->link);
-    list_remove(&row->news);
+    list_remove(&row->updates);
     mem_free(row);
     if (list_is_empty(&owner->rows)) {
         (void)map_remove(&table->by_id, owner->id);
@@ -151,7 +151,7 @@ static struct violation_row *need_row(struct violation_table *table,
             copy_into(row->object, sizeof(row->object), violation->object),
         .has_object = violation->has_object,
         .first_ms = violation->first_ms};
-    list_init(&row->news);
+    list_init(&row->updates);
     list_append(&owner->rows, &row->link);
     owner->objects += violation->has_object ? 1 : 0;
     table->count++;
@@ -191,8 +191,8 @@ static int add(struct violation_table *table, const struct violation *report)
                                ? UINT64_MAX
                                : row->violation.count + report->count;
     update(table, row, report);
-    if (list_is_empty(&row->news)) {
-        list_append(&table->news, &row->news);
+    if (list_is_empty(&row->updates)) {
+        list_append(&table->updates, &row->updates);
     }
     return 0;
 }
@@ -218,7 +218,7 @@ void violation_table_init(struct violation_table *table, uint64_t seed)
 {
     map_init(&table->by_id, VIOLATION_ROWS_MAX, seed);
     list_init(&table->violators);
-    list_init(&table->news);
+    list_init(&table->updates);
     table->count = 0;
 }
 
@@ -236,7 +236,7 @@ void violation_table_close(struct violation_table *table)
         }
         mem_free(owner);
     }
-    list_init(&table->news);
+    list_init(&table->updates);
     map_close(&table->by_id);
 }
 
@@ -280,13 +280,14 @@ int violation_table_merge(struct violation_table *table,
     return 0;
 }
 
-const struct violation *violation_table_take_news(struct violation_table *table)
+const struct violation *
+violation_table_take_updates(struct violation_table *table)
 {
-    struct list *first = list_take_first(&table->news);
+    struct list *first = list_take_first(&table->updates);
 
     return first == NULL
                ? NULL
-               : &LIST_ENTRY(first, struct violation_row, news)->violation;
+               : &LIST_ENTRY(first, struct violation_row, updates)->violation;
 }
 
 static void visit_rows(const struct violator *owner, violation_visit_fn *visit,

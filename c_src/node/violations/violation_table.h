@@ -32,8 +32,8 @@ struct violator;
 struct violation_row {
     struct violation violation; /* borrows from the row and its owner */
     struct violator *owner;
-    struct list link; /* in the owner's rows, the oldest first */
-    struct list news; /* in the table's news, or unlinked */
+    struct list link;    /* in the owner's rows, the oldest first */
+    struct list updates; /* in the table's news, or unlinked */
     uint8_t kind[VIOLATION_KIND_SIZE_MAX];
     uint8_t object[VIOLATION_OBJECT_SIZE_MAX];
     uint8_t worker[REGISTRY_NODE_SIZE_MAX];
@@ -42,7 +42,7 @@ struct violation_row {
 struct violation_table {
     struct map by_id;      /* struct violator */
     struct list violators; /* the longest without a report first */
-    struct list news;      /* rows that violation_table_add() has changed */
+    struct list updates;   /* rows that violation_table_add() has changed */
     size_t count;          /* rows */
 };
 
@@ -65,7 +65,7 @@ int violation_table_merge(struct violation_table *table,
 
 /* Returns the next changed row, which is then no news any more; or NULL. */
 const struct violation *
-violation_table_take_news(struct violation_table *table);
+violation_table_take_updates(struct violation_table *table);
 
 /* Visits the rows of a sandbox, or with an empty id all rows. */
 typedef void violation_visit_fn(void *arg, const struct violation *violation);

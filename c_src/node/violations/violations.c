@@ -197,7 +197,7 @@ static void tick(struct node *node)
     struct buf rows;
     uint32_t count = 0;
 
-    LIST_FOREACH (item, &table->news) {
+    LIST_FOREACH (item, &table->updates) {
         count++;
     }
     if (count == 0) {
@@ -205,7 +205,7 @@ static void tick(struct node *node)
     }
     buf_init(&rows, ROWS_SIZE_MAX);
     etf_put_list(&rows, count);
-    while ((row = violation_table_take_news(table)) != NULL) {
+    while ((row = violation_table_take_updates(table)) != NULL) {
         put_row(&rows, row);
     }
     etf_put_nil(&rows);

@@ -117,7 +117,7 @@ static void receive_keepalive(struct node *node, struct link *link,
         } else if (rv == 0 && bytes_is(key, "heaviest")) {
             rv = read_heaviest(&reader, agent);
         } else if (rv == 0 && bytes_is(key, "config")) {
-            rv = config_news_read(node, agent, &reader);
+            rv = config_updates_read(node, agent, &reader);
         } else if (rv == 0 && bytes_is(key, "round_trips")) {
             rv = etf_read_raw(&reader, &round_trips);
         } else if (rv == 0 && bytes_is(key, "names")) {

@@ -179,7 +179,7 @@ void agents_link_up(struct node *node, struct link *link)
 
     if (agent != NULL && agent->link == NULL) {
         agent->link = link;
-        config_news_send(node, agent);
+        config_updates_send(node, agent);
     }
 }
 
@@ -356,7 +356,7 @@ void agents_event(struct node *node, const struct command_event *event)
             log_line(LOG_INFO, "worker_attached", "worker=%.*s lease=%llu",
                      (int)worker->name.size, worker->name.data,
                      (unsigned long long)worker->lease);
-            config_news_send(node, agent);
+            config_updates_send(node, agent);
             send_attached(node, agent);
             reconcile_begin(node, agent);
             attach_follow(node, agent, worker);

@@ -26,7 +26,7 @@ struct silence_watch {
     bool has_lost;           /* a packet stays unacknowledged */
 };
 
-/* What a worker has made of the cluster's configuration (config_news.c). */
+/* What a worker has made of the cluster's configuration (config_updates.c). */
 struct agent_config {
     bool is_supported;
     uint64_t applied;   /* the revision that its callbacks have finished */
@@ -65,7 +65,7 @@ struct agent {
     bool is_renew_due;   /* kept alive since the last renewal */
     bool asks_extension; /* the keep-alive with `clock` has asked for: */
     uint32_t extension_ms;
-    bool asks_names;        /* which were freed; see name_news.c */
+    bool asks_names;        /* which were freed; see name_updates.c */
     uint64_t names_index;   /* it knows those of entries until here */
     uint64_t renewed_ahead; /* last entry that renews it; see renewals.c */
     bool may_end_ahead;     /* an entry not yet applied may end its lease */

@@ -8,8 +8,8 @@
  * - the same process is attaching again, which ends everything of its old run
  *   first.
  *
- * Otherwise two nodes have the same name, briefly or for good. The second one
- * is told on which host the first one is. */
+ * Otherwise two nodes have the same name, briefly or permanently. The second
+ * one is told on which host the first one is. */
 #include "base/err.h"
 #include "base/mem.h"
 #include "cluster/descriptor.h"
@@ -192,14 +192,14 @@ static struct bytes host_or_unknown(struct bytes host)
 static void warn_name_in_use(struct node *node, struct worker *worker,
                              struct bytes holder, struct bytes host)
 {
-    struct worker_note *note = worker_note(node, worker);
+    struct worker_local *local = worker_local(node, worker);
 
-    if (note == NULL) {
+    if (local == NULL) {
         return;
     }
-    if (note->refused_ms == 0 ||
-        node->now_ms - note->refused_ms >= WARN_AGAIN_MS) {
-        note->refused_ms = node->now_ms;
+    if (local->refused_ms == 0 ||
+        node->now_ms - local->refused_ms >= WARN_AGAIN_MS) {
+        local->refused_ms = node->now_ms;
         log_line(LOG_WARN, "name_in_use",
                  "worker=%.*s holder=\"%.*s\" refused=\"%.*s\" why=\"two nodes "
                  "have this name; the holder keeps the lease until it stops or "
@@ -207,7 +207,7 @@ static void warn_name_in_use(struct node *node, struct worker *worker,
                  (int)worker->name.size, worker->name.data, (int)holder.size,
                  holder.data, (int)host.size, host.data);
     }
-    note->refused_last_ms = node->now_ms;
+    local->refused_last_ms = node->now_ms;
 }
 
 static void refuse_name(struct node *node, struct link *link,
@@ -230,11 +230,11 @@ static void refuse_name(struct node *node, struct link *link,
 
 bool workers_is_refused(const struct node *node, const struct worker *worker)
 {
-    const struct worker_note *note =
-        (const struct worker_note *)worker->user_data;
+    const struct worker_local *local =
+        (const struct worker_local *)worker->user_data;
 
-    return worker->lease != 0 && note != NULL && note->refused_last_ms != 0 &&
-           node->now_ms - note->refused_last_ms < WARN_AGAIN_MS;
+    return worker->lease != 0 && local != NULL && local->refused_last_ms != 0 &&
+           node->now_ms - local->refused_last_ms < WARN_AGAIN_MS;
 }
 
 /* --- Attaching ------------------------------------------------------------ */
@@ -289,7 +289,7 @@ static void submit(struct node *node, const struct agent *agent, uint64_t over)
         .agent.serves = served(agent)};
 
     submit_with_process(node, agent, &command);
-    release_news_offer(node, agent);
+    release_updates_offer(node, agent);
 }
 
 void attach_describe(struct node *node, const struct agent *agent)
@@ -311,7 +311,7 @@ void attach_follow(struct node *node, const struct agent *agent,
          ~worker_process_decode(worker->process).features) != 0) {
         attach_describe(node, agent);
     }
-    release_news_offer(node, agent);
+    release_updates_offer(node, agent);
 }
 
 void attach_describe_all(struct node *node)
@@ -321,7 +321,7 @@ void attach_describe_all(struct node *node)
 
     while ((agent = map_next(&node->workers->agents, &position)) != NULL) {
         attach_describe(node, agent);
-        release_news_offer(node, agent);
+        release_updates_offer(node, agent);
     }
 }
 

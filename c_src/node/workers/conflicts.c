@@ -27,8 +27,8 @@ static void fill(struct state_request *state, const struct request *request,
 {
     registry_copy_key(copy->number, key);
     state->id = bytes_of(key, REGISTRY_COPY_KEY_SIZE);
-    state->birth = copy->number;
-    state->home = copy->home;
+    state->created_epoch = copy->number;
+    state->replica_set = copy->replica_set;
     state->replica_count = copy->replica_count;
     for (uint32_t i = 0; i < copy->replica_count; i++) {
         state->replicas[i] = copy->replicas[i];

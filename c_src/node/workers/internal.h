@@ -9,7 +9,7 @@
 #include "node/calls/requests.h"
 #include "node/journal/recorder.h"
 #include "node/sandboxes/sandboxes.h"
-#include "node/shared/notes.h"
+#include "node/shared/locals.h"
 #include "node/spans/spans.h"
 #include "node/workers/agents.h"
 #include "node/workers/surveys.h"
@@ -29,7 +29,7 @@ struct workers {
     uint64_t turn_ms;          /* watchdog.c: time of the last turn */
     uint32_t smooth_turns;     /* turns on time, in a row */
     uint64_t ahead_index;      /* renewals.c: next entry to look at; 0: none */
-    struct list orders;        /* struct sandbox_note; the oldest first */
+    struct list orders;        /* struct sandbox_local; the oldest first */
     struct list seals;         /* seals.c: under way */
     struct list seals_waiting; /* the oldest first */
     struct list seals_bulk;    /* the same, of those that nobody waits for */
@@ -66,15 +66,16 @@ void conflicts_write(struct node *node, struct request *request,
                      const struct copy *copy,
                      const struct state_request *write);
 
-/* --- config_news.c -------------------------------------------------------- */
+/* --- config_updates.c --------------------------------------------------------
+ */
 
-void config_news_send(struct node *node, struct agent *agent);
+void config_updates_send(struct node *node, struct agent *agent);
 /* Sends a new revision, if there is one, to all agents. */
-void config_news_follow(struct node *node);
-void config_news_event(struct node *node, const struct command_event *event);
+void config_updates_follow(struct node *node);
+void config_updates_event(struct node *node, const struct command_event *event);
 /* Reads the value of `config` in a keep-alive. */
-int config_news_read(struct node *node, struct agent *agent,
-                     struct etf_reader *reader) MUST_USE;
+int config_updates_read(struct node *node, struct agent *agent,
+                        struct etf_reader *reader) MUST_USE;
 
 /* --- agents.c ------------------------------------------------------------- */
 
@@ -116,13 +117,13 @@ void agent_send(struct node *node, const struct agent *agent, const char *kind);
 void agent_order(struct node *node, const struct agent *agent,
                  const char *kind);
 
-/* release_news.c */
+/* release_updates.c */
 /* Proposes the agent's releases, unless the log has them. */
-void release_news_offer(struct node *node, const struct agent *agent);
+void release_updates_offer(struct node *node, const struct agent *agent);
 /* Appends the pair `deployment` of a start order; there must be releases. */
-void release_news_put(const struct node *node, struct buf *body,
-                      const struct sandbox *sandbox);
-void release_news_tick(struct node *node);
+void release_updates_put(const struct node *node, struct buf *body,
+                         const struct sandbox *sandbox);
+void release_updates_tick(struct node *node);
 
 /* agents.c */
 void agents_init(struct node *node);
@@ -142,7 +143,7 @@ void agents_event(struct node *node, const struct command_event *event);
 void agents_restored(struct node *node);
 
 /* loads.c */
-/* Reads the load in a keep-alive. Wrong figures are no error: the lease must
+/* Reads the load in a keep-alive. Wrong metrics are no error: the lease must
  * not depend on them. */
 int loads_read(struct node *node, struct agent *agent,
                struct etf_reader *reader) MUST_USE;
@@ -175,12 +176,12 @@ void attach_follow(struct node *node, const struct agent *agent,
 bool attach_keeps_link(const struct node *node, struct bytes name,
                        uint32_t creation);
 
-/* name_news.c */
-void name_news_event(struct node *node, const struct command_event *event);
+/* name_updates.c */
+void name_updates_event(struct node *node, const struct command_event *event);
 /* Appends a pair: what was freed before the entry `index`, as far as the agent
  * doesn't know it. */
-void name_news_put(struct node *node, const struct agent *agent,
-                   struct buf *body, uint64_t index);
+void name_updates_put(struct node *node, const struct agent *agent,
+                      struct buf *body, uint64_t index);
 
 /* renewals.c */
 /* Returns whether the cluster's version has extensions of the stop budget. */
@@ -229,7 +230,7 @@ void orders_send_stop(struct node *node, const struct agent *agent,
                       bool moves);
 void orders_yield(struct node *node, struct sandbox *sandbox);
 void orders_options(struct node *node, const struct sandbox *sandbox);
-/* Returns whether the owner has to end the sandbox, which then goes on. */
+/* Returns whether the owner has to end the sandbox, which then continues. */
 bool orders_has_to_yield(const struct node *node,
                          const struct sandbox *sandbox);
 void orders_confirm(struct node *node, struct sandbox *sandbox);
@@ -254,8 +255,8 @@ enum {
 };
 void seals_init(struct node *node);
 void seals_close(struct node *node);
-/* Recovers the state of a sandbox that has a note. orders_recovered() follows,
- * or nothing after an error: the order is repeated. */
+/* Recovers the state of a sandbox that has a local record. orders_recovered()
+ * follows, or nothing after an error: the order is repeated. */
 void seals_add(struct node *node, const struct sandbox *sandbox);
 /* Begins those that there is room for; once a turn, at its end. */
 void seals_turn(struct node *node);

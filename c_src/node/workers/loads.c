@@ -80,12 +80,12 @@ static void note_load(struct node *node, struct bytes name,
                       const struct load *load)
 {
     struct worker *worker = registry_worker(&node->machine.registry, name);
-    struct worker_note *note =
-        worker == NULL ? NULL : worker_note(node, worker);
+    struct worker_local *local =
+        worker == NULL ? NULL : worker_local(node, worker);
 
-    if (note != NULL) {
-        note->load = *load;
-        note->load_ms = node->now_ms;
+    if (local != NULL) {
+        local->load = *load;
+        local->load_ms = node->now_ms;
         registry_worker_changed(&node->machine.registry, worker);
     }
 }
@@ -234,12 +234,12 @@ static void find_old(struct node *node)
 /* A worker that is back has not missed any report. */
 void loads_event(struct node *node, const struct command_event *event)
 {
-    const struct worker_note *note = event->type == EVENT_LEASE_GRANTED
-                                         ? worker_note(node, event->worker)
-                                         : NULL;
+    const struct worker_local *local = event->type == EVENT_LEASE_GRANTED
+                                           ? worker_local(node, event->worker)
+                                           : NULL;
 
-    if (note != NULL) {
-        note_load(node, note->name, &note->load);
+    if (local != NULL) {
+        note_load(node, local->name, &local->load);
     }
 }
 

@@ -36,11 +36,11 @@ struct agent *orders_agent_of(const struct node *node,
 }
 
 /* Repeats the order after a while, unless it was carried out. */
-static void await_effect(struct node *node, struct sandbox_note *note)
+static void await_effect(struct node *node, struct sandbox_local *local)
 {
-    note->order_due_ms = node->now_ms + RETRY_MS;
-    list_remove(&note->order_link);
-    list_append(&node->workers->orders, &note->order_link);
+    local->order_due_ms = node->now_ms + RETRY_MS;
+    list_remove(&local->order_link);
+    list_append(&node->workers->orders, &local->order_link);
 }
 
 static void put_key(struct buf *body, const char *key)
@@ -86,12 +86,12 @@ static void put_restore(struct buf *body, const struct copy *copy)
  * known to wait for it. */
 static bool is_bulk(const struct node *node, const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
 
-    return sandbox->birth != sandbox->epoch &&
+    return sandbox->created_epoch != sandbox->epoch &&
            node->machine.registry.unplaced_count >= BULK_MIN &&
-           list_is_empty(&note->waiters);
+           list_is_empty(&local->waiters);
 }
 
 /* If the state is lost, the agent fails the start: only it knows that an
@@ -128,7 +128,7 @@ static void send_start(struct node *node, const struct agent *agent,
         etf_put_bool(body, true);
     }
     if (has_app) {
-        release_news_put(node, body, sandbox);
+        release_updates_put(node, body, sandbox);
     }
     if (is_traced) {
         const struct trace_text traceparent = traceparent_text(&context);
@@ -185,7 +185,7 @@ static void put_target(const struct node *node, struct buf *body,
     }
 }
 
-/* `moves`: it goes on elsewhere, or later. Older agents know only the reason,
+/* `moves`: it continues elsewhere, or later. Older agents know only the reason,
  * and do nearly the same. */
 void orders_send_stop(struct node *node, const struct agent *agent,
                       const struct sandbox *sandbox, const char *reason,
@@ -267,14 +267,14 @@ bool orders_has_to_yield(const struct node *node, const struct sandbox *sandbox)
 void orders_yield(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
 
-    if (agent != NULL && note != NULL && orders_has_to_yield(node, sandbox)) {
+    if (agent != NULL && local != NULL && orders_has_to_yield(node, sandbox)) {
         bool forces = is_forced(node, sandbox);
         bool reverts = forces && releases_is_reverted(&node->machine.registry,
                                                       sandbox->deployment);
 
-        await_effect(node, note);
+        await_effect(node, local);
         orders_send_stop(node, agent, sandbox, reverts ? "rollback" : "restore",
                          !forces);
     }
@@ -300,9 +300,9 @@ static void note_suspect(struct node *node, struct agent *agent,
 void orders_start(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
 
-    if (agent == NULL || note == NULL) {
+    if (agent == NULL || local == NULL) {
         return;
     }
     if (is_forced(node, sandbox)) {
@@ -310,16 +310,16 @@ void orders_start(struct node *node, struct sandbox *sandbox)
         return;
     }
     note_suspect(node, agent, sandbox);
-    await_effect(node, note);
-    note->start_again_ms = 0;
-    if (note->sealing_epoch == sandbox->epoch) {
+    await_effect(node, local);
+    local->start_again_ms = 0;
+    if (local->sealing_epoch == sandbox->epoch) {
         return;
     }
-    if (sandbox->birth == sandbox->epoch && !postgres_stores(sandbox) &&
+    if (sandbox->created_epoch == sandbox->epoch && !postgres_stores(sandbox) &&
         !(sandbox->is_chained && sandbox->has_changed)) {
-        /* No state is stored under an id before its birth. But a chain that was
-         * added since has to begin with any plain write, and the seal gives a
-         * database the sandbox's entry. */
+        /* No state is stored under an id before its creation epoch. But a chain
+         * that was added since has to begin with any plain write, and the seal
+         * gives a database the sandbox's entry. */
         send_start(node, agent, sandbox, NULL);
         return;
     }
@@ -329,10 +329,10 @@ void orders_start(struct node *node, struct sandbox *sandbox)
 void orders_stop(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
 
-    if (agent != NULL && note != NULL) {
-        await_effect(node, note);
+    if (agent != NULL && local != NULL) {
+        await_effect(node, local);
         orders_send_stop(node, agent, sandbox, "stopped", false);
     }
 }
@@ -343,14 +343,14 @@ void orders_stop(struct node *node, struct sandbox *sandbox)
 void orders_confirm(struct node *node, struct sandbox *sandbox)
 {
     struct agent *agent = orders_agent_of(node, sandbox);
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
     struct buf *body;
 
-    if (agent == NULL || note == NULL) {
+    if (agent == NULL || local == NULL) {
         return;
     }
-    note->confirm_epoch = sandbox->epoch;
-    await_effect(node, note);
+    local->confirm_epoch = sandbox->epoch;
+    await_effect(node, local);
     body = result_begin(node);
     etf_put_map(body, 2);
     put_key(body, "id");
@@ -362,20 +362,20 @@ void orders_confirm(struct node *node, struct sandbox *sandbox)
 
 void orders_confirmed(struct sandbox *sandbox, uint64_t epoch)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
-    if (note != NULL && note->confirm_epoch == epoch &&
+    if (local != NULL && local->confirm_epoch == epoch &&
         sandbox->status == SANDBOX_RUNNING) {
-        note->confirm_epoch = 0;
-        list_remove(&note->order_link);
+        local->confirm_epoch = 0;
+        list_remove(&local->order_link);
     }
 }
 
 void orders_event(struct node *node, const struct command_event *event)
 {
     struct sandbox *sandbox = event->sandbox;
-    struct sandbox_note *note =
-        sandbox == NULL ? NULL : (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local =
+        sandbox == NULL ? NULL : (struct sandbox_local *)sandbox->user_data;
 
     switch (event->type) {
     case EVENT_CLAIMED:
@@ -399,8 +399,8 @@ void orders_event(struct node *node, const struct command_event *event)
     case EVENT_START_FAILED:
     case EVENT_UNPLACED:
     case EVENT_REMOVED:
-        if (note != NULL) {
-            list_remove(&note->order_link);
+        if (local != NULL) {
+            list_remove(&local->order_link);
         }
         ensure(sandbox != NULL);
         if (event->type == EVENT_STARTED || event->type == EVENT_STAYING) {
@@ -442,19 +442,20 @@ void orders_leader_changed(struct node *node)
     uint64_t due_ms = node->now_ms + CHECK_MS;
 
     LIST_FOREACH (item, &node->workers->orders) {
-        struct sandbox_note *note =
-            LIST_ENTRY(item, struct sandbox_note, order_link);
+        struct sandbox_local *local =
+            LIST_ENTRY(item, struct sandbox_local, order_link);
 
-        note->start_again_ms = 0;
-        if (note->order_due_ms > due_ms) {
-            note->order_due_ms = due_ms;
+        local->start_again_ms = 0;
+        if (local->order_due_ms > due_ms) {
+            local->order_due_ms = due_ms;
         }
     }
 }
 
 void orders_leave(struct node *node)
 {
-    /* Only empties the list; the notes are freed with their sandboxes. */
+    /* Only empties the list; the local records are freed with their sandboxes.
+     */
     while (list_take_first(&node->workers->orders) != NULL) {
     }
     /* Reconciliations end, since the sandboxes are replaced. */
@@ -462,34 +463,34 @@ void orders_leave(struct node *node)
     }
 }
 
-static void repeat_start(struct node *node, struct sandbox_note *note)
+static void repeat_start(struct node *node, struct sandbox_local *local)
 {
-    if (node->now_ms < note->start_again_ms) {
-        await_effect(node, note);
+    if (node->now_ms < local->start_again_ms) {
+        await_effect(node, local);
     } else {
-        orders_start(node, note->sandbox);
+        orders_start(node, local->sandbox);
     }
 }
 
 void orders_tick(struct node *node)
 {
     while (!list_is_empty(&node->workers->orders)) {
-        struct sandbox_note *note = LIST_ENTRY(node->workers->orders.next,
-                                               struct sandbox_note, order_link);
+        struct sandbox_local *local = LIST_ENTRY(
+            node->workers->orders.next, struct sandbox_local, order_link);
 
-        if (note->order_due_ms > node->now_ms) {
+        if (local->order_due_ms > node->now_ms) {
             return; /* Sorted, since all delays are equal. */
         }
-        list_remove(&note->order_link);
-        if (note->sandbox->status == SANDBOX_STOPPING) {
-            orders_stop(node, note->sandbox);
-        } else if (orders_has_to_yield(node, note->sandbox)) {
-            orders_yield(node, note->sandbox);
-        } else if (note->sandbox->status == SANDBOX_STARTING) {
-            repeat_start(node, note);
-        } else if (note->sandbox->status == SANDBOX_RUNNING &&
-                   note->confirm_epoch == note->sandbox->epoch) {
-            orders_confirm(node, note->sandbox);
+        list_remove(&local->order_link);
+        if (local->sandbox->status == SANDBOX_STOPPING) {
+            orders_stop(node, local->sandbox);
+        } else if (orders_has_to_yield(node, local->sandbox)) {
+            orders_yield(node, local->sandbox);
+        } else if (local->sandbox->status == SANDBOX_STARTING) {
+            repeat_start(node, local);
+        } else if (local->sandbox->status == SANDBOX_RUNNING &&
+                   local->confirm_epoch == local->sandbox->epoch) {
+            orders_confirm(node, local->sandbox);
         }
     }
 }

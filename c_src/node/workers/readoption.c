@@ -24,7 +24,7 @@ enum {
 
 struct readoption {
     struct list link; /* in node->workers->readoptions */
-    struct sandbox_note *note;
+    struct sandbox_local *local;
     uint64_t epoch; /* epoch in which the sandbox runs */
     uint64_t lease; /* current lease of its worker */
     uint64_t due_ms;
@@ -44,7 +44,7 @@ void readoption_leave(struct node *node)
         struct readoption *readoption =
             LIST_ENTRY(first, struct readoption, link);
 
-        readoption->note->readoption = NULL;
+        readoption->local->readoption = NULL;
         mem_free(readoption);
     }
 }
@@ -52,7 +52,7 @@ void readoption_leave(struct node *node)
 static void end(struct readoption *readoption)
 {
     list_remove(&readoption->link);
-    readoption->note->readoption = NULL;
+    readoption->local->readoption = NULL;
     mem_free(readoption);
 }
 
@@ -68,7 +68,7 @@ static void submit(struct node *node, struct readoption *readoption)
     const struct command command = {.type = COMMAND_PLACE,
                                     .worker = readoption->worker,
                                     .lease = readoption->lease,
-                                    .id = readoption->note->sandbox->id,
+                                    .id = readoption->local->sandbox->id,
                                     .epoch = readoption->epoch};
 
     readoption->due_ms = node->now_ms + AGAIN_MS;
@@ -76,7 +76,7 @@ static void submit(struct node *node, struct readoption *readoption)
 }
 
 static void begin(struct node *node, const struct agent *agent,
-                  struct sandbox_note *note)
+                  struct sandbox_local *local)
 {
     struct readoption *readoption =
         mem_alloc(sizeof(*readoption) + agent->worker.size);
@@ -86,10 +86,10 @@ static void begin(struct node *node, const struct agent *agent,
     }
     memcpy(readoption + 1, agent->worker.data, agent->worker.size);
     readoption->worker = bytes_of(readoption + 1, agent->worker.size);
-    readoption->note = note;
-    readoption->epoch = note->sandbox->epoch;
+    readoption->local = local;
+    readoption->epoch = local->sandbox->epoch;
     readoption->lease = agent->lease;
-    note->readoption = readoption;
+    local->readoption = readoption;
     list_append(&node->workers->readoptions, &readoption->link);
     submit(node, readoption);
 }
@@ -97,33 +97,33 @@ static void begin(struct node *node, const struct agent *agent,
 bool readoption_running(struct node *node, const struct agent *agent,
                         const struct command *running, struct sandbox *sandbox)
 {
-    struct sandbox_note *note;
+    struct sandbox_local *local;
 
     if (sandbox == NULL || sandbox->mode != SANDBOX_AVAILABLE ||
         sandbox->is_restoring) {
         return false;
     }
-    note = sandbox_note(sandbox);
-    if (note == NULL) {
+    local = sandbox_local(sandbox);
+    if (local == NULL) {
         return false;
     }
     if (sandbox->status == SANDBOX_STARTING &&
         sandbox->worker->lease == agent->lease &&
         bytes_equal(sandbox->worker->name, agent->worker)) {
         /* It was placed there for this reason, as the start order says. */
-        return note->prior_epoch == running->epoch;
+        return local->prior_epoch == running->epoch;
     }
     if (!is_open(sandbox, running->epoch)) {
         return false;
     }
-    if (note->readoption != NULL) {
-        if (note->readoption->lease == agent->lease &&
-            bytes_equal(note->readoption->worker, agent->worker)) {
+    if (local->readoption != NULL) {
+        if (local->readoption->lease == agent->lease &&
+            bytes_equal(local->readoption->worker, agent->worker)) {
             return true;
         }
-        end(note->readoption); /* the worker has another lease now */
+        end(local->readoption); /* the worker has another lease now */
     }
-    begin(node, agent, note);
+    begin(node, agent, local);
     return true;
 }
 
@@ -142,7 +142,7 @@ static struct agent *agent_of(const struct node *node,
 static void lose(struct node *node, struct readoption *readoption,
                  const struct sandbox *sandbox)
 {
-    const struct command running = {.id = readoption->note->sandbox->id,
+    const struct command running = {.id = readoption->local->sandbox->id,
                                     .epoch = readoption->epoch};
     const struct agent *agent = agent_of(node, readoption);
 
@@ -153,10 +153,10 @@ static void lose(struct node *node, struct readoption *readoption,
 }
 
 static void claimed(struct node *node, const struct command_event *event,
-                    struct sandbox_note *note)
+                    struct sandbox_local *local)
 {
     const struct sandbox *sandbox = event->sandbox;
-    struct readoption *readoption = note->readoption;
+    struct readoption *readoption = local->readoption;
 
     if (readoption == NULL) {
         return;
@@ -177,39 +177,40 @@ void readoption_before(const struct node *node,
                        const struct command_event *event)
 {
     const struct command *command = node->command;
-    struct sandbox_note *note;
+    struct sandbox_local *local;
 
     if (event->sandbox == NULL || event->sandbox->mode != SANDBOX_AVAILABLE ||
         (event->type != EVENT_CLAIMED && event->type != EVENT_UNPLACED)) {
         return;
     }
-    note = sandbox_note(event->sandbox);
-    if (note == NULL) {
+    local = sandbox_local(event->sandbox);
+    if (local == NULL) {
         return;
     }
     if (event->type == EVENT_CLAIMED) {
-        note->prior_epoch = command->type == COMMAND_PLACE ? command->epoch : 0;
+        local->prior_epoch =
+            command->type == COMMAND_PLACE ? command->epoch : 0;
     } else if (command->type == COMMAND_ATTACH ||
                command->type == COMMAND_ATTACH_PROCESS) {
         /* Its worker is back, and will report soon what it still runs. */
-        note->place_after_ms = node->now_ms + WAIT_MS;
+        local->place_after_ms = node->now_ms + WAIT_MS;
     }
 }
 
 void readoption_event(struct node *node, const struct command_event *event)
 {
-    struct sandbox_note *note =
+    struct sandbox_local *local =
         event->sandbox == NULL
             ? NULL
-            : (struct sandbox_note *)event->sandbox->user_data;
+            : (struct sandbox_local *)event->sandbox->user_data;
 
-    if (note == NULL) {
+    if (local == NULL) {
         return;
     }
     if (event->type == EVENT_CLAIMED) {
-        claimed(node, event, note);
-    } else if (event->type == EVENT_REMOVED && note->readoption != NULL) {
-        lose(node, note->readoption, NULL);
+        claimed(node, event, local);
+    } else if (event->type == EVENT_REMOVED && local->readoption != NULL) {
+        lose(node, local->readoption, NULL);
     }
 }
 
@@ -218,14 +219,14 @@ void readoption_event(struct node *node, const struct command_event *event)
 static bool may_be_provisional(const struct sandbox *sandbox)
 {
     return sandbox->mode == SANDBOX_AVAILABLE &&
-           sandbox->birth == sandbox->epoch;
+           sandbox->created_epoch == sandbox->epoch;
 }
 
 void readoption_put(struct buf *body, const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
-    uint64_t prior = note == NULL ? 0 : note->prior_epoch;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
+    uint64_t prior = local == NULL ? 0 : local->prior_epoch;
 
     etf_put_atom(body, "mode");
     etf_put_atom(body, registry_mode_name(sandbox->mode));
@@ -245,7 +246,7 @@ void readoption_tick(struct node *node)
          item != &node->workers->readoptions; item = next) {
         struct readoption *readoption =
             LIST_ENTRY(item, struct readoption, link);
-        const struct sandbox *sandbox = readoption->note->sandbox;
+        const struct sandbox *sandbox = readoption->local->sandbox;
 
         next = item->next;
         if (agent_of(node, readoption) == NULL) {

@@ -25,7 +25,7 @@ static int look_at_running(struct node *node, const struct agent *agent,
 {
     struct command started = {.type = COMMAND_STARTED};
     struct sandbox *sandbox;
-    struct sandbox_note *note;
+    struct sandbox_local *local;
     int rv = etf_read_tuple_of(reader, 3);
 
     rv = rv == 0 ? etf_read_binary(reader, &started.id) : rv;
@@ -50,11 +50,11 @@ static int look_at_running(struct node *node, const struct agent *agent,
         return 0;
     }
     if (number != 0) {
-        note = sandbox_note(sandbox);
-        if (note == NULL) {
+        local = sandbox_local(sandbox);
+        if (local == NULL) {
             return ERR_NOMEM;
         }
-        note->seen_in = number;
+        local->seen_in = number;
     }
     /* Nothing to submit if the log knows it already. */
     if (sandbox->status == SANDBOX_STARTING ||
@@ -93,12 +93,12 @@ bool reconcile_some(struct node *node, const struct agent *agent,
 static void look_at_wanted(struct node *node, const struct agent *agent,
                            struct sandbox *sandbox)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
     bool is_seen =
-        note != NULL && note->seen_in == agent->reconciliation.number;
+        local != NULL && local->seen_in == agent->reconciliation.number;
 
-    if (note != NULL) {
-        note->seen_in = 0;
+    if (local != NULL) {
+        local->seen_in = 0;
     }
     if (is_seen) {
         orders_options(node, sandbox);

@@ -50,7 +50,7 @@ void agent_tell_renewed(struct node *node, struct agent *agent, uint64_t clock,
         agent_put_extension(node, agent, body);
     }
     if (has_names) {
-        name_news_put(node, agent, body, index);
+        name_updates_put(node, agent, body, index);
     }
     etf_put_atom(body, "lease");
     etf_put_u64(body, agent->lease);

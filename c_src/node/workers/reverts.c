@@ -26,8 +26,8 @@ enum {
 struct revert {
     struct list link;
     const struct request *request;
-    uint64_t birth;      /* of the sandbox that was read */
-    struct blob *single; /* held; the chain of one record, or NULL */
+    uint64_t created_epoch; /* of the sandbox that was read */
+    struct blob *single;    /* held; the chain of one record, or NULL */
 };
 
 static struct revert *revert_of(const struct node *node,
@@ -86,7 +86,7 @@ static void kept(struct node *node, struct request *request,
         result->rv == 0 ? registry_copy(registry, result->epoch) : NULL;
 
     if (copy == NULL || sandbox == NULL || revert == NULL ||
-        sandbox->birth != revert->birth) {
+        sandbox->created_epoch != revert->created_epoch) {
         request_fail(node, request,
                      result->rv == ERR_BUSY ? ERR_BUSY : ERR_NOT_FOUND);
         return;
@@ -149,7 +149,7 @@ static void keep(struct node *node, struct request *request,
     } else {
         blob_release(revert->single);
         revert->single = blob_hold(folded->single);
-        command.epoch = revert->birth;
+        command.epoch = revert->created_epoch;
         command.copy.about = buf_bytes(&about);
         command.replica_count = (uint8_t)sandboxes_choose_replicas(
             node, &request->api, command.replicas);
@@ -209,7 +209,7 @@ static void begin(struct node *node, struct request *request)
         return;
     }
     revert->request = request;
-    revert->birth = sandbox->birth;
+    revert->created_epoch = sandbox->created_epoch;
     list_append(&node->workers->reverts, &revert->link);
     request->forget = forget;
     states_read_history(node, request);

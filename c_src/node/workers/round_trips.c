@@ -29,8 +29,8 @@ static int read_trips(struct etf_reader *reader, struct round_trip *trips,
 static int note_report(struct node *node, struct bytes name, struct bytes raw)
 {
     struct worker *worker = registry_worker(&node->machine.registry, name);
-    struct worker_note *note =
-        worker == NULL ? NULL : worker_note(node, worker);
+    struct worker_local *local =
+        worker == NULL ? NULL : worker_local(node, worker);
     struct etf_reader reader = etf_reader_of(raw);
     struct round_trip trips[CLOSENESS_NODES_MAX];
     uint32_t count;
@@ -39,9 +39,9 @@ static int note_report(struct node *node, struct bytes name, struct bytes raw)
         read_trips(&reader, trips, count) != 0) {
         return ERR_MALFORMED;
     }
-    if (note != NULL) {
-        memcpy(note->round_trips, trips, count * sizeof(trips[0]));
-        note->round_trip_count = count;
+    if (local != NULL) {
+        memcpy(local->round_trips, trips, count * sizeof(trips[0]));
+        local->round_trip_count = count;
     }
     return 0;
 }

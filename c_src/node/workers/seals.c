@@ -62,16 +62,17 @@ static struct sandbox *needs(const struct node *node, const struct seal *seal)
 {
     struct sandbox *sandbox =
         registry_sandbox(&node->machine.registry, seal->id);
-    const struct sandbox_note *note =
-        sandbox == NULL ? NULL : (struct sandbox_note *)sandbox->user_data;
+    const struct sandbox_local *local =
+        sandbox == NULL ? NULL : (struct sandbox_local *)sandbox->user_data;
 
-    return note != NULL && note->sealing_epoch == seal->epoch ? sandbox : NULL;
+    return local != NULL && local->sealing_epoch == seal->epoch ? sandbox
+                                                                : NULL;
 }
 
 static void forget(struct seal *seal, struct sandbox *sandbox)
 {
     if (sandbox != NULL) {
-        ((struct sandbox_note *)sandbox->user_data)->sealing_epoch = 0;
+        ((struct sandbox_local *)sandbox->user_data)->sealing_epoch = 0;
     }
     list_remove(&seal->link);
     mem_free(seal);
@@ -98,13 +99,13 @@ static uint32_t count_reached(const struct node *node,
 static void note_outcome(const struct node *node, const struct sandbox *sandbox,
                          int rv)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
     if (rv != ERR_TIMEOUT ||
         2 * count_reached(node, sandbox) <= sandbox->replica_count) {
-        note->seal_timeouts = 0;
-    } else if (note->seal_timeouts < DOUBLINGS_MAX) {
-        note->seal_timeouts++;
+        local->seal_timeouts = 0;
+    } else if (local->seal_timeouts < DOUBLINGS_MAX) {
+        local->seal_timeouts++;
     }
 }
 
@@ -113,9 +114,9 @@ static void note_outcome(const struct node *node, const struct sandbox *sandbox,
 static void rest(const struct node *node, const struct seal *seal,
                  const struct sandbox *sandbox, size_t size)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
 
-    note->start_again_ms =
+    local->start_again_ms =
         node->now_ms +
         (size >= BIG_SIZE
              ? REST_FACTOR * (node->now_ms - seal->began_ms)
@@ -173,10 +174,10 @@ static void sealed(struct node *node, struct states_task *states,
  * would move such a state without its promises. */
 static bool may_keep(const struct node *node, const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
 
-    return note->is_waking && sandbox->next == NULL &&
+    return local->is_waking && sandbox->next == NULL &&
            node->machine.version >= COMMAND_VERSION_4 &&
            count_reached(node, sandbox) == sandbox->replica_count;
 }
@@ -186,15 +187,15 @@ static bool may_keep(const struct node *node, const struct sandbox *sandbox)
 static int start(struct node *node, struct seal *seal,
                  const struct sandbox *sandbox)
 {
-    const struct sandbox_note *note =
-        (const struct sandbox_note *)sandbox->user_data;
-    uint64_t timeout_ms = (uint64_t)TIMEOUT_MS << note->seal_timeouts;
+    const struct sandbox_local *local =
+        (const struct sandbox_local *)sandbox->user_data;
+    uint64_t timeout_ms = (uint64_t)TIMEOUT_MS << local->seal_timeouts;
     struct state_request request = {.type = STATE_SEAL,
                                     .id = sandbox->id,
-                                    .birth = sandbox->birth,
+                                    .created_epoch = sandbox->created_epoch,
                                     .epoch = sandbox->epoch,
                                     .may_keep = may_keep(node, sandbox),
-                                    .home = sandbox->home,
+                                    .replica_set = sandbox->replica_set,
                                     .replica_count = sandbox->replica_count,
                                     .deadline_ms = node->now_ms + timeout_ms,
                                     .user = (uint64_t)(uintptr_t)&seal->states};
@@ -223,7 +224,7 @@ static int start(struct node *node, struct seal *seal,
 
 void seals_add(struct node *node, const struct sandbox *sandbox)
 {
-    struct sandbox_note *note = (struct sandbox_note *)sandbox->user_data;
+    struct sandbox_local *local = (struct sandbox_local *)sandbox->user_data;
     struct seal *seal = mem_alloc(sizeof(*seal) + sandbox->id.size);
 
     if (seal == NULL) {
@@ -234,8 +235,8 @@ void seals_add(struct node *node, const struct sandbox *sandbox)
     seal->epoch = sandbox->epoch;
     seal->states.done = sealed;
     seal->added_ms = node->now_ms;
-    note->sealing_epoch = sandbox->epoch;
-    list_append(note->is_waking || !list_is_empty(&note->waiters)
+    local->sealing_epoch = sandbox->epoch;
+    list_append(local->is_waking || !list_is_empty(&local->waiters)
                     ? &node->workers->seals_waiting
                     : &node->workers->seals_bulk,
                 &seal->link);
@@ -276,8 +277,8 @@ void seals_turn(struct node *node)
     if (list_is_empty(&workers->seals_bulk)) {
         return;
     }
-    window =
-        homes_depend_on_leavers(node) ? SEALS_BULK_LEAVING_MAX : SEALS_BULK_MAX;
+    window = replica_sets_depend_on_leavers(node) ? SEALS_BULK_LEAVING_MAX
+                                                  : SEALS_BULK_MAX;
     while (!list_is_empty(&workers->seals_bulk) && has_room(workers) &&
            workers->seal_bulk_count < window) {
         start_first(node, &workers->seals_bulk, true);

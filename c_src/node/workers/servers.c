@@ -110,10 +110,10 @@ void servers_tick(struct node *node)
     while (node->workers->shortages_asked < ASKED_MAX &&
            (worker = map_next(&node->machine.registry.workers, &position)) !=
                NULL) {
-        struct worker_note *note = worker->user_data;
+        struct worker_local *local = worker->user_data;
 
-        if (note != NULL && note->lacks_resources && worker->lease != 0) {
-            note->lacks_resources = false;
+        if (local != NULL && local->lacks_resources && worker->lease != 0) {
+            local->lacks_resources = false;
             ask_to_free(node, worker);
         }
     }

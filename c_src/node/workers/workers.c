@@ -48,7 +48,7 @@ static void tick(struct node *node)
     orders_tick(node);
     fenced_tick(node);
     readoption_tick(node);
-    release_news_tick(node);
+    release_updates_tick(node);
     surveys_tick(node);
     if (consensus_is_leader(node) && consensus_is_caught_up(node)) {
         conflicts_tick(node);
@@ -77,8 +77,8 @@ static void on_event(struct node *node, const struct command_event *event)
     if (event->type == EVENT_VERSION_RAISED) {
         attach_describe_all(node);
     }
-    config_news_event(node, event);
-    name_news_event(node, event);
+    config_updates_event(node, event);
+    name_updates_event(node, event);
     loads_event(node, event);
     checkpoints_event(node, event);
     agents_event(node, event);
@@ -138,7 +138,7 @@ static void put_workers(struct node *node, const struct api_request *api,
     while ((worker = map_next(&registry->workers, &position)) != NULL) {
         const struct member *member =
             members_by_id(&node->members, worker->member);
-        const struct worker_note *note = worker_note(node, worker);
+        const struct worker_local *local = worker_local(node, worker);
         struct results_worker view = {
             .worker = worker,
             .member = member == NULL ? bytes_of(NULL, 0) : member->name,
@@ -146,8 +146,8 @@ static void put_workers(struct node *node, const struct api_request *api,
             .silent_ms = worker_silence(node, worker),
         };
 
-        if (note != NULL) {
-            view.load = note->load;
+        if (local != NULL) {
+            view.load = local->load;
             view.load_age_ms = worker_load_age(node, worker);
         }
         results_put_worker(result, &view);
@@ -179,7 +179,7 @@ const struct part workers_part = {
     .before_event = readoption_before,
     .event = on_event,
     .refused = agents_command_refused,
-    .applied = config_news_follow,
+    .applied = config_updates_follow,
     .leader_known = orders_leader_changed,
     .state_leaves = state_leaves,
     .state_restored = state_restored,

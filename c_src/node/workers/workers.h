@@ -1,27 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The workers and their sandboxes.
  *
- *   attach.c        grants leases
- *   agents.c        attached agents: keep-alives and renewals
- *   agent_input.c   messages of agents
- *   watchdog.c      finds hung workers
- *   renewals.c      renews leases while the log is busy
- *   name_news.c     names that nodes must not remember any more
- *   config_news.c   sends the cluster's configuration
- *   orders.c        start and stop orders
- *   release_news.c  releases of agents, and what they know of deployments
- *   seals.c         the states for start orders
- *   reconcile.c     compares an agent's sandboxes with the log
- *   readoption.c    available sandboxes that outlived a lease
- *   provisional.c   sandboxes started without a majority
- *   conflicts.c     duplicates, and the copies of their states
- *   reverts.c       restarts a sandbox with an earlier state
- *   surveys.c       questions to workers, through their members
- *   checkpoints.c   checkpoints on request, and their problems
- *   servers.c       problems of servers, and the resources of idle ones
- *   tasks.c         which servers have tasks, for the rebalancer
- *   differences.c   resolve_registry_conflicts
- *   workers.c       the part `workers` */
+ *   attach.c          grants leases
+ *   agents.c          attached agents: keep-alives and renewals
+ *   agent_input.c     messages of agents
+ *   watchdog.c        finds hung workers
+ *   renewals.c        renews leases while the log is busy
+ *   name_updates.c    names that nodes must not remember any more
+ *   config_updates.c  sends the cluster's configuration
+ *   orders.c          start and stop orders
+ *   release_updates.c releases of agents, and what they know of deployments
+ *   seals.c           the states for start orders
+ *   reconcile.c       compares an agent's sandboxes with the log
+ *   readoption.c      available sandboxes that outlived a lease
+ *   provisional.c     sandboxes started without a majority
+ *   conflicts.c       duplicates, and the copies of their states
+ *   reverts.c         restarts a sandbox with an earlier state
+ *   surveys.c         questions to workers, through their members
+ *   checkpoints.c     checkpoints on request, and their problems
+ *   servers.c         problems of servers, and the resources of idle ones
+ *   tasks.c           which servers have tasks, for the rebalancer
+ *   differences.c     resolve_registry_conflicts
+ *   workers.c         the part `workers` */
 #ifndef QUORATE_NODE_WORKERS_WORKERS_H
 #define QUORATE_NODE_WORKERS_WORKERS_H
 

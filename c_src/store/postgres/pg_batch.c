@@ -102,7 +102,7 @@ static void take_row(struct pg_slot *slot, const struct pg_result *result,
     struct pg_row *row = &slot->row;
 
     *row = (struct pg_row){.revision = pg_number(result, i, REVISION),
-                           .birth = pg_number(result, i, BIRTH),
+                           .created_epoch = pg_number(result, i, BIRTH),
                            .logged = pg_number(result, i, LOGGED),
                            .is_in_doubt = pg_number(result, i, IN_DOUBT) != 0};
     row->is_damaged = row->revision != 0 &&
@@ -179,7 +179,7 @@ static void add_rows(struct pg_lane *lane, size_t count,
 {
     struct buf *ids = pg_add_byte_strings(parameters, count);
     struct buf *revisions = pg_add_numbers(parameters, count);
-    struct buf *births = pg_add_numbers(parameters, count);
+    struct buf *creations = pg_add_numbers(parameters, count);
     struct buf *loggeds = pg_add_numbers(parameters, count);
     struct buf *flags = pg_add_numbers(parameters, count);
     struct buf *records = pg_add_byte_strings(parameters, count);
@@ -197,7 +197,7 @@ static void add_rows(struct pg_lane *lane, size_t count,
 
         buf_put_block(ids, job->id);
         pg_put_number(revisions, slot->row.revision);
-        pg_put_number(births, change->next.birth);
+        pg_put_number(creations, change->next.created_epoch);
         pg_put_number(loggeds, change->next.logged);
         pg_put_number(flags, flags_of(slot));
         buf_put_block(records, bytes_of(record, size));
@@ -282,7 +282,7 @@ static void decide_by_cache(struct pg_lane *lane)
             slot->change.rv == 0 && !slot->change.decision.shows_value &&
             (slot->row.revision != 0 ||
              (job->type == PG_REQUEST &&
-              job->request.stamp.version.epoch == job->request.birth));
+              job->request.stamp.version.epoch == job->request.created_epoch));
     }
     (void)pthread_mutex_unlock(&lane->store->lock);
 }

@@ -16,7 +16,7 @@ enum {
     PG_CLUSTERS_MAX = 64,
     PG_LOSSES_MAX = 1000, /* ids in an answer */
     PG_ENTRY_SIZE_MAX = 1024 * 1024,
-    PG_TABLE_BIRTH = 1, /* of a row that has a table of the cluster */
+    PG_TABLE_CREATED_EPOCH = 1, /* of a row that has a table of the cluster */
 };
 
 /* What a member expects of the database. Each statement checks it first. */
@@ -92,13 +92,13 @@ struct pg_job {
 
     /* What the log says about the id: all up to the epoch `logged`. */
     uint64_t logged;
-    uint64_t birth;
+    uint64_t created_epoch;
     struct buf entry; /* command/backup_record.h; REQUEST: may be empty */
     /* REQUEST of a move: afterwards the members may have a newer state.
      * ENTRY: they may have one now. */
     bool is_in_doubt;
-    bool must_have_row; /* otherwise the database has lost the state */
-    uint64_t home;      /* ENTRY: number of the replica set in force */
+    bool must_have_row;   /* otherwise the database has lost the state */
+    uint64_t replica_set; /* ENTRY: number of the replica set in force */
 
     struct state_message request; /* its blob is held */
     size_t size;                  /* of the value to write or to read */

@@ -8,14 +8,15 @@ static void take_entry(const struct pg_job *job, struct pg_change *change)
 {
     struct pg_row *next = &change->next;
 
-    if (next->birth != job->birth || job->birth == 0) {
-        uint64_t home = job->birth == 0    ? job->logged
-                        : next->birth != 0 ? job->birth
-                                           : next->record.replica.home;
+    if (next->created_epoch != job->created_epoch || job->created_epoch == 0) {
+        uint64_t replica_set = job->created_epoch == 0 ? job->logged
+                               : next->created_epoch != 0
+                                   ? job->created_epoch
+                                   : next->record.replica.replica_set;
 
-        *next = (struct pg_row){.birth = job->birth,
+        *next = (struct pg_row){.created_epoch = job->created_epoch,
                                 .is_in_doubt = job->is_in_doubt,
-                                .record.replica.home = home};
+                                .record.replica.replica_set = replica_set};
         change->sets_value = true;
     }
     next->logged = job->logged;
@@ -25,7 +26,7 @@ static void take_entry(const struct pg_job *job, struct pg_change *change)
 
 static bool is_lost(const struct pg_job *job, const struct pg_row *row)
 {
-    return job->must_have_row && row->birth != job->birth;
+    return job->must_have_row && row->created_epoch != job->created_epoch;
 }
 
 static void decide_entry(const struct pg_job *job, struct pg_change *change)
@@ -43,8 +44,8 @@ static void decide_entry(const struct pg_job *job, struct pg_change *change)
     take_entry(job, change);
     if (next->is_damaged) {
         change->writes = false; /* a new record would hide the damage */
-    } else if (next->record.replica.home <= job->home ||
-               next->record.replica.home <= next->birth) {
+    } else if (next->record.replica.replica_set <= job->replica_set ||
+               next->record.replica.replica_set <= next->created_epoch) {
         /* Otherwise a move has begun that the job doesn't know of. */
         next->is_in_doubt = job->is_in_doubt;
     }
@@ -100,7 +101,7 @@ static void decide_request(const struct pg_job *job, struct pg_change *change)
         change->writes = false;
         return;
     }
-    if (next->birth != request->birth) {
+    if (next->created_epoch != request->created_epoch) {
         change->rv = job->entry.size == 0 ? ERR_NOT_FOUND : ERR_STALE_EPOCH;
         return;
     }

@@ -19,8 +19,8 @@
 
 /* A row without its entry and its value. All zero: there is none. */
 struct pg_row {
-    uint64_t revision; /* random; another one after each write */
-    uint64_t birth;    /* 0: a tombstone */
+    uint64_t revision;      /* random; another one after each write */
+    uint64_t created_epoch; /* 0: a tombstone */
     uint64_t logged;
     bool is_in_doubt; /* the members may have a newer state */
     bool is_damaged;  /* `record` could not be read */

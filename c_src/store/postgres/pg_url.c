@@ -261,19 +261,20 @@ static const char *value_of(const struct libpq_option *option,
 
 static bool user_has_roots(void)
 {
-    const char *home = getenv("HOME");
+    const char *replica_set = getenv("HOME");
     char text[PATH_MAX];
     char path[PATH_MAX];
     struct passwd user;
     struct passwd *found = NULL;
 
-    if ((home == NULL || home[0] == '\0') &&
+    if ((replica_set == NULL || replica_set[0] == '\0') &&
         getpwuid_r(geteuid(), &user, text, sizeof(text), &found) == 0 &&
         found != NULL) {
-        home = found->pw_dir;
+        replica_set = found->pw_dir;
     }
-    return home != NULL &&
-           snprintf(path, sizeof(path), "%s/.postgresql/root.crt", home) > 0 &&
+    return replica_set != NULL &&
+           snprintf(path, sizeof(path), "%s/.postgresql/root.crt",
+                    replica_set) > 0 &&
            access(path, F_OK) == 0;
 }
 

@@ -9,7 +9,7 @@
  *
  * Requests are carried out in order. Once a snapshot is complete and on disk,
  * older ones and unfinished files are removed. A failed snapshot changes no
- * other one, and the member goes on without it.
+ * other one, and the member continues without it.
  *
  * At the start, snapshot_reader.h reads the newest one. */
 #ifndef QUORATE_STORE_SNAPSHOT_SNAPSHOTS_H

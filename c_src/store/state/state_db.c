@@ -459,9 +459,9 @@ int state_db_delete(struct state_db *db, struct bytes id, uint64_t epoch)
     return forget(db, id, epoch, false);
 }
 
-int state_db_retire(struct state_db *db, struct bytes id, uint64_t home)
+int state_db_retire(struct state_db *db, struct bytes id, uint64_t replica_set)
 {
-    return forget(db, id, home, true);
+    return forget(db, id, replica_set, true);
 }
 
 int state_db_take(struct state_db *db, uint64_t *ret_to,
@@ -489,7 +489,7 @@ int state_db_take(struct state_db *db, uint64_t *ret_to,
     return 0;
 }
 
-int state_db_get(struct state_db *db, struct bytes id, uint64_t birth,
+int state_db_get(struct state_db *db, struct bytes id, uint64_t created_epoch,
                  uint64_t *ret_epoch, uint64_t *ret_seq, struct buf *ret_value)
 {
     struct state_replica replica = {0};
@@ -506,7 +506,7 @@ int state_db_get(struct state_db *db, struct bytes id, uint64_t birth,
         return rv;
     }
     if (!replica.has_version || !replica.has_value ||
-        replica.stamp.version.epoch < birth) {
+        replica.stamp.version.epoch < created_epoch) {
         /* A predecessor's value is not shown. */
         ret_value->size = size;
         return ERR_NOT_FOUND;

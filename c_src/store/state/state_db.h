@@ -95,10 +95,10 @@ int state_db_list(struct state_db *db, uint64_t from,
 int state_db_delete(struct state_db *db, struct bytes id,
                     uint64_t epoch) MUST_USE;
 
-/* As state_db_delete(), for a state that has got another home by the entry
- * `home`: requests to earlier homes stay refused. */
+/* As state_db_delete(), for a state that has got another replica set by the
+ * entry `replica_set`: requests to earlier replica sets stay refused. */
 int state_db_retire(struct state_db *db, struct bytes id,
-                    uint64_t home) MUST_USE;
+                    uint64_t replica_set) MUST_USE;
 
 /* Wakes the writer for what was queued. Woken for the first request of a turn,
  * it would flush for that one alone while the others wait. */
@@ -114,7 +114,7 @@ int state_db_take(struct state_db *db, uint64_t *ret_to,
  * ERR_NOMEM; ERR_LIMIT, at little cost, if the value doesn't fit into
  * `ret_value`. ERR_BUSY: some changes are not in the table yet; a read request
  * finds them. */
-int state_db_get(struct state_db *db, struct bytes id, uint64_t birth,
+int state_db_get(struct state_db *db, struct bytes id, uint64_t created_epoch,
                  uint64_t *ret_epoch, uint64_t *ret_seq,
                  struct buf *ret_value) MUST_USE;
 
@@ -128,7 +128,7 @@ int state_db_trouble(const struct state_db *db,
 struct state_db_figures {
     struct histogram flushes;  /* until a batch was on disk */
     _Atomic uint64_t requests; /* in these batches */
-    _Atomic uint64_t no_room;  /* values refused, as there was no room */
+    _Atomic uint64_t no_room;  /* values refused, as there was no capacity */
     _Atomic uint64_t no_room_in_a_row; /* ... since the last stored value */
     _Atomic uint64_t used_size;        /* bytes that hold states */
     uint64_t

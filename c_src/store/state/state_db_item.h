@@ -21,7 +21,7 @@ struct state_item {
     uint64_t forget_epoch; /* a deletion: up to this epoch */
     bool is_inventory;     /* `data` asks for one; `request` is an empty READ */
     bool is_forget;        /* a deletion, which has no answer */
-    bool is_retire;        /* ... that keeps the promise of a home */
+    bool is_retire;        /* ... that keeps the promise of a replica set */
     struct state_db_log log; /* see state_db_submit_shared() */
     bool wants_room;         /* had a value to store */
     bool is_changed;         /* has changed the store */

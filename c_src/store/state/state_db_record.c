@@ -7,8 +7,8 @@
 
 enum {
     FORMAT = 1,
-    FORMAT_HOMES = 2,  /* with homes before the checksum */
-    FORMAT_PLACED = 3, /* with the place of the value after the homes */
+    FORMAT_REPLICA_SETS = 2, /* with replica sets before the checksum */
+    FORMAT_PLACED = 3, /* with the place of the value after the replica sets */
     FORMAT_PIECES = 4, /* with the number and size of the pieces after that */
     FLAG_VERSION = 1,
     FLAG_VALUE = 2,
@@ -36,8 +36,9 @@ static uint8_t format_of(const struct state_record *record)
     if (record->place != 0) {
         return FORMAT_PLACED;
     }
-    return record->replica.home != 0 || record->replica.stamp.home != 0
-               ? FORMAT_HOMES
+    return record->replica.replica_set != 0 ||
+                   record->replica.stamp.replica_set != 0
+               ? FORMAT_REPLICA_SETS
                : FORMAT;
 }
 
@@ -61,8 +62,8 @@ size_t state_record_encode(const struct state_record *record, struct bytes id,
     put_number(&next, replica->crc, 4);
     put_number(&next, replica->size, 4);
     if (format != FORMAT) {
-        put_number(&next, replica->stamp.home, 8);
-        put_number(&next, replica->home, 8);
+        put_number(&next, replica->stamp.replica_set, 8);
+        put_number(&next, replica->replica_set, 8);
     }
     if (format >= FORMAT_PLACED) {
         put_number(&next, record->place, 8);
@@ -96,8 +97,9 @@ int state_record_decode(struct bytes bytes, struct bytes id,
         cursor_u64(&cursor, &replica->stamp.ballot) != 0 ||
         cursor_u32(&cursor, &replica->crc) != 0 ||
         cursor_u32(&cursor, &replica->size) != 0 ||
-        (format != FORMAT && (cursor_u64(&cursor, &replica->stamp.home) != 0 ||
-                              cursor_u64(&cursor, &replica->home) != 0)) ||
+        (format != FORMAT &&
+         (cursor_u64(&cursor, &replica->stamp.replica_set) != 0 ||
+          cursor_u64(&cursor, &replica->replica_set) != 0)) ||
         (format >= FORMAT_PLACED && cursor_u64(&cursor, &record.place) != 0) ||
         (format == FORMAT_PIECES &&
          (cursor_u32(&cursor, &record.piece_count) != 0 ||

@@ -472,9 +472,10 @@ int state_txn_forget(struct state_txn *txn, struct bytes id, uint64_t epoch)
     return forget(txn, id, epoch, false);
 }
 
-int state_txn_retire(struct state_txn *txn, struct bytes id, uint64_t home)
+int state_txn_retire(struct state_txn *txn, struct bytes id,
+                     uint64_t replica_set)
 {
-    return forget(txn, id, home, true);
+    return forget(txn, id, replica_set, true);
 }
 
 static int get_both(const struct state_env *env, MDB_txn *txn, struct bytes id,

@@ -56,7 +56,7 @@ int state_txn_request(struct state_txn *txn,
 int state_txn_forget(struct state_txn *txn, struct bytes id,
                      uint64_t epoch) MUST_USE;
 int state_txn_retire(struct state_txn *txn, struct bytes id,
-                     uint64_t home) MUST_USE;
+                     uint64_t replica_set) MUST_USE;
 
 /* Returns whether the value of a record is missing, or fails its checksum. */
 bool state_txn_is_lost(const struct state_env *env, MDB_txn *txn,

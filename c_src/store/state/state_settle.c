@@ -208,8 +208,9 @@ static bool can_map(uint64_t size)
     return map != MAP_FAILED && munmap(map, (size_t)size) == 0;
 }
 
-/* Lowers the limit to what the address space has room for: under an emulator,
- * `ulimit -v`, or a kernel with 39-bit addresses. Leaves as much for the rest.
+/* Lowers the limit to what the address space has capacity for: under an
+ * emulator, `ulimit -v`, or a kernel with 39-bit addresses. Leaves as much for
+ * the rest.
  */
 static uint64_t mappable(uint64_t size)
 {

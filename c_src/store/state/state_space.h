@@ -14,7 +14,7 @@ struct state_space {
     size_t word_count; /* of `bits` */
     size_t size;       /* pages */
     size_t free_count; /* of them */
-    size_t next;       /* where the next search begins, so that writes go on */
+    size_t next; /* where the next search begins, so that writes continue */
 };
 
 void state_space_close(struct state_space *space);

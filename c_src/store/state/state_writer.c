@@ -120,7 +120,7 @@ static bool may_use_reserve(const struct state_item *item)
 }
 
 /* Carries out a range on the slow path. Returns the index of an item that
- * stores no value and finds no room nevertheless, or `count`. */
+ * stores no value and finds no capacity nevertheless, or `count`. */
 static size_t run_slowly(struct state_writer *writer, struct state_item **batch,
                          size_t begin, size_t count, state_writer_done_cb *done,
                          void *arg)

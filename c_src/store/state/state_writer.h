@@ -19,8 +19,8 @@
  * out, are flushed with its record, and never reach LMDB (state_values.h).
  *
  * While LMDB can't commit, for example on a full disk, the open transaction
- * goes on answering, and the log has room for promises and deletions. Values
- * are refused, and the commit is repeated after a pause. */
+ * continues answering, and the log has capacity for promises and deletions.
+ * Values are refused, and the commit is repeated after a pause. */
 #ifndef QUORATE_STORE_STATE_STATE_WRITER_H
 #define QUORATE_STORE_STATE_STATE_WRITER_H
 
@@ -108,7 +108,7 @@ void state_writer_make_room(struct state_writer *writer,
                             struct state_item **batch, size_t count);
 
 /* Returns the bytes of the table that were ever in use; UINT64_MAX: not known.
- * Tells the figures. */
+ * Tells the metrics. */
 uint64_t state_writer_used_size(struct state_writer *writer);
 
 /* Updates the bytes in use in `figures`, as of the last commit. */

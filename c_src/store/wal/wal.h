@@ -31,7 +31,7 @@ struct wal;
  * block. */
 typedef void wal_done_cb(void *arg, uint64_t seq, int status);
 
-/* Reports that the disk is full and writing waits, or that it goes on. Called
+/* Reports that the disk is full and writing waits, or that it continues. Called
  * on the writer thread. */
 typedef void wal_full_cb(void *arg, bool is_full);
 

@@ -3,7 +3,7 @@
  * without a gap, and passes each record to a visitor. Changes nothing.
  *
  * Where a record is not good:
- *   nothing valid follows                  torn tail: where writing goes on
+ *   nothing valid follows                  torn tail: where writing continues
  *   a later record says that this one      damage: ERR_CORRUPT
  *     was on disk, or a file follows
  *   only records of the same write follow  torn if a disk sector of it was

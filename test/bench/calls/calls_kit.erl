@@ -92,7 +92,7 @@ read(S, Got) ->
 number(Text) ->
     try binary_to_integer(Text) catch _:_ -> try binary_to_float(Text) catch _:_ -> 0 end end.
 
-%% Processor time (us) and times put on a processor, of all threads; bytes written; resident bytes.
+%% Processor time (us) and times put on a CPU, of all threads; bytes written; resident bytes.
 process(Pid) ->
     Rows = [[binary_to_integer(F) || F <- string:lexemes(Text, " \n")]
             || File <- filelib:wildcard("/proc/" ++ Pid ++ "/task/*/schedstat"),

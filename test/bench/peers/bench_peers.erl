@@ -72,7 +72,7 @@ is_whole(Node) ->
         error:{erpc, _} -> false
     end.
 
-%% The first node's own member leads, as ra is led from the first node.
+%% The first node's embedded member leads, as ra is led from the first node.
 lead_from(Node, Member) ->
     true = test_cluster:await("the leader", fun() ->
         case erpc:call(Node, quorate, transfer_leadership, [Member]) of

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Random runs of whole clusters, one after another, on all processors.
+ * Random runs of whole clusters, one after another, on all CPUs.
  *   sim FIRST COUNT [JOBS]
  * A seed that fails is named in one line that runs it again. Alone, it is told
  * what happened, and which of its faults are enough for that. With mutations
@@ -9,10 +9,10 @@
 #include "raft/internal.h"
 #include "sim/cluster.h"
 #include "sim/founding.h"
-#include "sim/homes.h"
 #include "sim/merging.h"
 #include "sim/owners.h"
 #include "sim/plan.h"
+#include "sim/replica_sets.h"
 #include "sim/timers.h"
 #include "state/mutation.h"
 #include "store/wal/wal_mutation.h"
@@ -115,7 +115,7 @@ static bool parts_fail(uint64_t seed, char *text, size_t text_size)
         const char *(*run)(uint64_t seed);
     } parts[] = {{"founding", founding_run},
                  {"merging", merging_run},
-                 {"homes", homes_run},
+                 {"homes", replica_sets_run},
                  {"timers", timers_run}};
 
     name_seed(seed);
@@ -254,7 +254,7 @@ static void print_totals(const char *what, uint64_t total, double since)
 }
 
 /* Waits for a job to end, with news now and then; 0, or it failed. */
-static int wait_for_job(uint64_t total, double since, double *news_at)
+static int wait_for_job(uint64_t total, double since, double *updates_at)
 {
     int status;
 
@@ -264,9 +264,9 @@ static int wait_for_job(uint64_t total, double since, double *news_at)
         if (pid != 0) {
             break;
         }
-        if (seconds() >= *news_at) {
+        if (seconds() >= *updates_at) {
             print_totals("sim", total, since);
-            *news_at += PROGRESS_SECONDS;
+            *updates_at += PROGRESS_SECONDS;
         }
         (void)usleep(20 * 1000);
     }
@@ -276,7 +276,7 @@ static int wait_for_job(uint64_t total, double since, double *news_at)
 static int run_many(uint64_t first, uint64_t total, uint64_t jobs)
 {
     double since = seconds();
-    double news_at = since + PROGRESS_SECONDS;
+    double updates_at = since + PROGRESS_SECONDS;
     int rv = 0;
 
     for (uint64_t job = 0; job < jobs; job++) {
@@ -293,7 +293,7 @@ static int run_many(uint64_t first, uint64_t total, uint64_t jobs)
         }
     }
     for (uint64_t job = 0; job < jobs; job++) {
-        if (wait_for_job(total, since, &news_at) != 0) {
+        if (wait_for_job(total, since, &updates_at) != 0) {
             totals->is_stopping = true;
             rv = 1;
         }

@@ -78,7 +78,7 @@ static void an_alert_fires_repeats_and_is_resolved(void **state)
     pass(table, "a", DELAY_S);
     assert_string_equal(deliver(table, true), "");
     pass(table, "a", 1);
-    assert_true(table->has_news);
+    assert_true(table->has_updates);
     assert_string_equal(deliver(table, false), "");
     assert_string_equal(deliver(table, true), "firing");
     pass(table, "a", REPEAT_S - 1);

@@ -82,10 +82,10 @@ static int reopen(struct fixture *f, bool may_create)
     return rv == 0 && may_create ? repository_create(&f->repository) : rv;
 }
 
-static struct backup_record record_of(const char *id, uint64_t birth)
+static struct backup_record record_of(const char *id, uint64_t created_epoch)
 {
     return (struct backup_record){.kind = BACKUP_SANDBOX,
-                                  .birth = birth,
+                                  .created_epoch = created_epoch,
                                   .id = bytes_of_string(id),
                                   .sandbox.spec = bytes_of_string("spec")};
 }
@@ -465,7 +465,7 @@ static void an_erasure_covers_what_was_born_before(void **state)
     assert_ok(notes_put_erasure(&f->repository, record.id, 0x100));
     assert_ok(repository_list(&f->repository, NOTES_ERASURES, &erasures));
     assert_true(notes_is_erased(&f->repository, &erasures, &record));
-    record.birth++;
+    record.created_epoch++;
     assert_false(notes_is_erased(&f->repository, &erasures, &record));
     record.kind = BACKUP_COPY;
     record.copy.epoch = 0xff;

@@ -104,7 +104,7 @@ static void random_operations_match_the_model(void **state)
 }
 
 /* Keys are numbers; `values` is the model. While entries move from one table to
- * the next, all operations go on. */
+ * the next, all operations continue. */
 static void a_big_map_grows_while_it_is_used(void **state)
 {
     enum { BIG = 60000, STEPS = 400000 };
@@ -241,7 +241,7 @@ static void failed_allocation_leaves_the_map_unchanged(void **state)
         }
         assert_true(i < KEY_COUNT);
         check_all(model);
-        /* It goes on once there is memory again. */
+        /* It continues once there is memory again. */
         mem_fail_after(UINT64_MAX);
         assert_ok(map_put(&model->map, key_of(model, i), model->targets));
         model->values[i] = model->targets;

@@ -53,7 +53,7 @@ static void add_sandbox(struct worker *owner, uint32_t memory,
     size_t number = registry.sandboxes.count + 1;
     struct sandbox values = {.id = bytes_of(&number, sizeof(number)),
                              .spec = bytes_of_string("j"),
-                             .birth = number,
+                             .created_epoch = number,
                              .epoch = number,
                              .need.memory = memory,
                              .replicas = &replica,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * The help texts: complete, and at home on a terminal. */
+ * The help texts: complete, and at replica set on a terminal. */
 #include "cli/ask.h"
 #include "cli/options.h"
 #include "cli/tables.h"

@@ -365,7 +365,7 @@ static void losses_and_pauses_are_no_partition_of_two(void **state)
 }
 
 /* A member that is stopped for longer is missed, and not called cut one way;
- * itself it accuses nobody when it goes on. */
+ * itself it accuses nobody when it continues. */
 static void stopped_member_is_missed(void **state)
 {
     struct world world;

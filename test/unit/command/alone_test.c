@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The state machine on the log of one member alone, and on that of three: the
  * same commands, the same state. Alone nothing is waited for: no election, no
- * message, no timer; and the same log goes on with three. */
+ * message, no timer; and the same log continues with three. */
 #include "base/ensure.h"
 #include "dump.h"
 #include "machine.h"

@@ -14,7 +14,7 @@ struct grants {
     uint64_t epochs[RANDOM_IDS];
     uint64_t name_epochs[RANDOM_NAMES];
     uint64_t count;
-    uint64_t failed_count; /* sandboxes given up for good */
+    uint64_t failed_count; /* sandboxes given up permanently */
 };
 
 static void note_grant(uint64_t *greatest, uint64_t grant, uint64_t *count)

@@ -65,7 +65,7 @@ static int send_record(struct fixture *f, enum command_type type, uint64_t run,
 static void import(struct fixture *f, uint64_t run, struct backup_record record)
 {
     assert_ok(send_record(f, COMMAND_IMPORT, run, &record));
-    record.birth = f->result.epoch;
+    record.created_epoch = f->result.epoch;
     assert_ok(send_record(f, COMMAND_IMPORTED, run, &record));
 }
 
@@ -93,8 +93,8 @@ static void a_restored_sandbox_has_the_record_of_the_backup(void **state)
         import(f, RUN, sent);
         found = backup_record_of_sandbox(&f->machine.registry,
                                          sandbox_of(f, ids[i]));
-        assert_true(found.birth > FLOOR);
-        sent.birth = found.birth;
+        assert_true(found.created_epoch > FLOOR);
+        sent.created_epoch = found.created_epoch;
         buf_init(&expected, BACKUP_RECORD_SIZE_MAX);
         buf_init(&actual, BACKUP_RECORD_SIZE_MAX);
         backup_record_encode(&expected, &sent);
@@ -169,7 +169,7 @@ static void nothing_runs_before_the_restore_is_complete(void **state)
     struct fixture *f = *state;
     struct backup_record late = record_of("late", BACKUP_ACTIVE);
     uint64_t lease = attach(f, INCARNATION_1, 0);
-    uint64_t first_birth;
+    uint64_t first_created_epoch;
 
     assert_ok(begin(f, RUN, "one"));
     import(f, RUN, record_of("x", BACKUP_ACTIVE));
@@ -179,7 +179,7 @@ static void nothing_runs_before_the_restore_is_complete(void **state)
     assert_err(end(f, RUN, 2, 0), ERR_NOT_FOUND);
 
     assert_ok(send_record(f, COMMAND_IMPORT, RUN, &late));
-    first_birth = f->result.epoch;
+    first_created_epoch = f->result.epoch;
     assert_ok(
         step(f, (struct command){.type = COMMAND_RETRY, .id = text("late")}));
     assert_true(backup_is_importing(sandbox_of(f, "late")));
@@ -187,7 +187,7 @@ static void nothing_runs_before_the_restore_is_complete(void **state)
 
     /* Another command continues, and shuts out the first command. */
     assert_ok(begin(f, RUN + 1, "one"));
-    late.birth = first_birth;
+    late.created_epoch = first_created_epoch;
     assert_err(send_record(f, COMMAND_IMPORTED, RUN, &late), ERR_IN_USE);
     assert_ok(send_record(f, COMMAND_IMPORT, RUN + 1, &late));
     assert_err(send_record(f, COMMAND_IMPORTED, RUN + 1, &late), ERR_NOT_FOUND);
@@ -218,7 +218,7 @@ static void copies_keep_their_numbers(void **state)
     struct fixture *f = *state;
     const struct backup_record copy = {
         .kind = BACKUP_COPY,
-        .birth = 77,
+        .created_epoch = 77,
         .id = text("gone"),
         .copy = {.epoch = 70, .size = 9, .about = text("about")}};
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/err.h"
 #include "machine.h"
-#include "registry/homes.h"
+#include "registry/replica_sets.h"
 
 /* Raw options: what the machine reads of them, and the map around it. */
 #define PRIORITY(digit)  "w\10priority" digit
@@ -128,19 +128,21 @@ static void state_gets_more_replicas(void **state)
 {
     struct fixture *f = *state;
     const uint64_t next[] = {7, 8, 9};
-    struct home home;
+    struct replica_set replica_set;
 
     given_sandbox(f, "s", 1);
     assert_ok(apply(f, (struct command){.type = COMMAND_MOVE,
                                         .id = text("s"),
-                                        .home.birth = sandbox_of(f, "s")->birth,
+                                        .replica_set.created_epoch =
+                                            sandbox_of(f, "s")->created_epoch,
                                         .replica_count = 3,
                                         .replicas = {7, 8, 9}}));
     assert_ok(apply(f, change_of("s", MAP("\1", RF("a\5")))));
-    assert_true(registry_find_home(&f->machine.registry, text("s"), &home));
-    assert_int_equal(home.wanted, 5);
-    assert_int_equal(home.count, 2);
-    assert_memory_equal(home.next->replicas, next, sizeof(next));
+    assert_true(registry_find_replica_set(&f->machine.registry, text("s"),
+                                          &replica_set));
+    assert_int_equal(replica_set.wanted, 5);
+    assert_int_equal(replica_set.count, 2);
+    assert_memory_equal(replica_set.next->replicas, next, sizeof(next));
 }
 
 static void what_is_refused(void **state)

@@ -117,7 +117,8 @@ static struct command full_command(enum command_type t)
                                        .outcome = text("the reason"),
                                        .how = 2};
     } else if (is_one_of(t, " move moved ")) {
-        c.home = (struct command_home){.birth = EPOCH, .number = EPOCH};
+        c.replica_set = (struct command_replica_set){.created_epoch = EPOCH,
+                                                     .number = EPOCH};
     } else if (t == COMMAND_TAKE_OVER) {
         c.takeover = (struct command_takeover){MEMBER, INSTANCE, 1};
     } else if (is_one_of(t, " put_member drop_member open_session ")) {

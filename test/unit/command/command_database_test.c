@@ -44,11 +44,11 @@ static int adopt(struct fixture *f, struct backup_record record)
     return rv;
 }
 
-static struct backup_record sandbox_record(uint64_t birth)
+static struct backup_record sandbox_record(uint64_t created_epoch)
 {
     return (struct backup_record){.kind = BACKUP_SANDBOX,
                                   .id = text("a"),
-                                  .birth = birth,
+                                  .created_epoch = created_epoch,
                                   .sandbox.status = BACKUP_SLEEPING};
 }
 
@@ -80,7 +80,7 @@ static void late_steps_change_nothing(void **state)
 static void adoption_keeps_births_and_raises_epochs(void **state)
 {
     const struct backup_record copy = {
-        .kind = BACKUP_COPY, .id = text("a"), .birth = BIRTH + 1};
+        .kind = BACKUP_COPY, .id = text("a"), .created_epoch = BIRTH + 1};
     struct fixture *f = *state;
     const struct sandbox *sandbox;
 
@@ -98,9 +98,9 @@ static void adoption_keeps_births_and_raises_epochs(void **state)
     assert_int_equal(f->machine.database.former_owner, FORMER);
     assert_int_equal(f->machine.registry.copy_count, 1);
     sandbox = registry_sandbox(&f->machine.registry, text("a"));
-    assert_int_equal(sandbox->birth, BIRTH);
+    assert_int_equal(sandbox->created_epoch, BIRTH);
     assert_int_equal(sandbox->status, SANDBOX_SLEEPING);
-    assert_true(sandbox->epoch > FLOOR && sandbox->home > FLOOR);
+    assert_true(sandbox->epoch > FLOOR && sandbox->replica_set > FLOOR);
 }
 
 static void a_recovery_keeps_the_states_and_fences(void **state)

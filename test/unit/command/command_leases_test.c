@@ -123,7 +123,7 @@ static void an_attach_that_comes_late_is_refused(void **state)
     assert_int_equal(worker_of(f, "a")->renewed_clock, 101);
     assert_int_equal(sandbox_of(f, "x")->status, SANDBOX_RUNNING);
     assert_events(f, "");
-    /* A host that was started anew counts from 0: once the lease is over. */
+    /* A host that was started again counts from 0: once the lease is over. */
     assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", lease)));
     assert_ok(apply(f, late));
     assert_int_equal(worker_of(f, "a")->renewed_clock, 100);

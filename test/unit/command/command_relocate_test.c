@@ -96,7 +96,7 @@ static void it_can_stay(void **state)
     assert_events(f, "");
     assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_RUNNING);
     assert_int_equal(worker_of(f, "b")->awaited_count, 0);
-    /* If its agent had begun to end it, it is placed anew. */
+    /* If its agent had begun to end it, it is placed again. */
     assert_ok(apply(f, returned_of("s", epoch)));
     assert_events(f, "unplaced s a\n");
 }

@@ -19,7 +19,7 @@ static void claim_gives_the_sandbox_to_the_worker(void **state)
     assert_ptr_equal(f->result.worker, worker_of(f, "a"));
     assert_ptr_equal(sandbox->worker, worker_of(f, "a"));
     assert_int_equal(sandbox->status, SANDBOX_STARTING);
-    assert_int_equal(sandbox->birth, f->index);
+    assert_int_equal(sandbox->created_epoch, f->index);
     assert_int_equal(sandbox->epoch, f->index);
     assert_bytes(sandbox->spec, "spec", 4);
     assert_bytes(sandbox->options, "options", 7);
@@ -131,14 +131,14 @@ static void placing_again_gives_a_greater_epoch(void **state)
     uint64_t lease_a = given_worker(f, "a");
     uint64_t lease_b = given_worker(f, "b");
     uint64_t epoch = given_running(f, "x", "a", lease_a);
-    uint64_t birth = sandbox_of(f, "x")->birth;
+    uint64_t created_epoch = sandbox_of(f, "x")->created_epoch;
 
     assert_ok(apply(f, lease_of(COMMAND_RELEASE, "a", lease_a)));
     buf_clear(&f->trace);
     assert_ok(apply(f, place_of("x", epoch, "b", lease_b)));
     assert_true(f->result.sandbox->epoch > epoch);
     assert_int_equal(f->result.sandbox->epoch, f->index);
-    assert_int_equal(f->result.sandbox->birth, birth);
+    assert_int_equal(f->result.sandbox->created_epoch, created_epoch);
     assert_int_equal(f->result.sandbox->status, SANDBOX_STARTING);
     assert_ptr_equal(f->result.worker, worker_of(f, "b"));
     assert_int_equal(f->machine.registry.unplaced_count, 0);

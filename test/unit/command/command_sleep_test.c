@@ -107,7 +107,7 @@ static void woken_before_it_sleeps_it_runs_on(void **state)
     assert_int_equal(sandbox_of(f, "s")->status, SANDBOX_UNPLACED);
 }
 
-/* Its state may lack something, so it goes on instead. */
+/* Its state may lack something, so it continues instead. */
 static void only_an_orderly_end_lets_it_sleep(void **state)
 {
     struct fixture *f = *state;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A snapshot has the state at its start, whatever is applied while it is made;
- * and what is restored goes on just as what it was made of. */
+ * and what is restored continues just as what it was made of. */
 #include "base/mem.h"
 #include "base/rng.h"
 #include "command/command_snapshot.h"
@@ -307,7 +307,7 @@ static void one_that_nobody_takes_fails(void **state)
     restore(&f, &restored);
     assert_dump(&restored, &f.before);
     command_machine_close(&restored);
-    /* Also if there is no room for the workers. */
+    /* Also if there is no capacity for the workers. */
     rv = command_snapshot_begin(&f.snapshot, &f.machine, 100);
     assert_err(rv, ERR_LIMIT);
     assert_null(f.snapshot.machine);

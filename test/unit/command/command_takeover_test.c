@@ -31,13 +31,14 @@ static void move(struct fixture *f, const char *id, uint64_t other, bool ends)
 {
     assert_ok(apply(f, (struct command){.type = COMMAND_MOVE,
                                         .id = text(id),
-                                        .home.birth = sandbox_of(f, id)->birth,
+                                        .replica_set.created_epoch =
+                                            sandbox_of(f, id)->created_epoch,
                                         .replica_count = 2,
                                         .replicas = {7, other}}));
     if (ends) {
         assert_ok(apply(f, (struct command){.type = COMMAND_MOVED,
                                             .id = text(id),
-                                            .home.number = f->index}));
+                                            .replica_set.number = f->index}));
     }
 }
 
@@ -61,7 +62,7 @@ static void all_replicas_change_in_short_steps(void **state)
     assert_int_equal(steps, 3);
     assert_int_equal(registry_states_at(&f->machine.registry, 7), 0);
     assert_int_equal(registry_states_at(&f->machine.registry, 9), 4);
-    assert_int_equal(sandbox_of(f, "x")->home, 0);
+    assert_int_equal(sandbox_of(f, "x")->replica_set, 0);
     through_a_snapshot(f);
     assert_err(apply(f, command), ERR_STALE_EPOCH);
     command.takeover = (struct command_takeover){8, 7, TAKEOVER_BEGIN};

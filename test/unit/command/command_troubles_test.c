@@ -301,7 +301,7 @@ static void snapshots_keep_the_evidence_and_the_specification(void **state)
 
 /* --- Version 5 ----------------------------------------------------------- */
 
-/* The worker is cut off while the others go on, and keeps its process. */
+/* The worker is cut off while the others continue, and keeps its process. */
 static void attach_as(struct fixture *f, const char *name)
 {
     struct command command;

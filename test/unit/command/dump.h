@@ -75,10 +75,10 @@ static inline void dump_worker(struct buf *out, const struct worker *worker)
     }
 }
 
-static inline void dump_home(struct buf *out, uint64_t home,
-                             const struct next_home *next)
+static inline void dump_replica_set(struct buf *out, uint64_t replica_set,
+                                    const struct next_set *next)
 {
-    buf_printf(out, " home=%" PRIu64, home);
+    buf_printf(out, " home=%" PRIu64, replica_set);
     for (uint8_t i = 0; next != NULL && i < next->count; i++) {
         buf_printf(out, " next=%" PRIu64 ":%" PRIu64, next->number,
                    next->replicas[i]);
@@ -87,7 +87,7 @@ static inline void dump_home(struct buf *out, uint64_t home,
 
 static inline void dump_sandbox(struct buf *out, const struct sandbox *sandbox)
 {
-    dump_home(out, sandbox->home, sandbox->next);
+    dump_replica_set(out, sandbox->replica_set, sandbox->next);
     dump_bytes(out, "id", sandbox->id);
     dump_bytes(out, "spec", sandbox->spec);
     dump_bytes(out, "options", sandbox->options);
@@ -99,7 +99,7 @@ static inline void dump_sandbox(struct buf *out, const struct sandbox *sandbox)
     buf_printf(out,
                " birth=%" PRIu64 " epoch=%" PRIu64 " order=%" PRIu64
                " need=%u/%u status=%d failures=%u priority=%u replicas=%u",
-               sandbox->birth, sandbox->epoch, sandbox->ring_order,
+               sandbox->created_epoch, sandbox->epoch, sandbox->ring_order,
                sandbox->need.cpu, sandbox->need.memory, (int)sandbox->status,
                sandbox->failures, sandbox->priority, sandbox->replica_count);
     for (size_t i = 0; i < sandbox->replica_count; i++) {

@@ -35,10 +35,10 @@ struct model_sandbox {
     bool is_moving;
     bool falls_asleep;
     int target; /* -1: none */
-    uint64_t birth;
+    uint64_t created_epoch;
     uint64_t epoch;
-    uint64_t home;
-    uint64_t next; /* home; 0: none */
+    uint64_t replica_set;
+    uint64_t next; /* replica set; 0: none */
     unsigned failures;
     bool has_run; /* told since version 2 */
     bool never_ran;
@@ -200,7 +200,7 @@ static inline int model_claim(struct model *m, const struct command *c, int w,
     }
     *s = (struct model_sandbox){.exists = true,
                                 .worker = w,
-                                .birth = m->index,
+                                .created_epoch = m->index,
                                 .epoch = m->index,
                                 .need = c->sandbox.need};
     return 0;
@@ -278,7 +278,7 @@ static inline int model_relocate(const struct model *m, const struct command *c,
     return 0;
 }
 
-/* Whether a worker has room for what is there, or has to give less than
+/* Whether a worker has capacity for what is there, or has to give less than
  * before. */
 static inline bool model_holds(const struct model *m, int w,
                                const struct resources *before,
@@ -403,8 +403,8 @@ static inline int model_report(struct model *m, const struct command *c,
     if (s->is_moving && !is_halt) {
         return model_pass_on(m, s);
     }
-    s->never_ran |=
-        m->is_2 && s->status == SANDBOX_STARTING && s->epoch == s->birth;
+    s->never_ran |= m->is_2 && s->status == SANDBOX_STARTING &&
+                    s->epoch == s->created_epoch;
     model_unplace(s);
     s->reason = c->report.reason;
     if (c->type == COMMAND_RETURN) {
@@ -412,8 +412,8 @@ static inline int model_report(struct model *m, const struct command *c,
     }
     s->failures += s->failures < 255;
     if (s->failures >= 5 &&
-        !(m->is_2 &&
-          (s->has_run || (s->birth <= m->raised_index && !s->never_ran)))) {
+        !(m->is_2 && (s->has_run || (s->created_epoch <= m->raised_index &&
+                                     !s->never_ran)))) {
         s->status = SANDBOX_FAILED;
     }
     s->status = is_halt ? SANDBOX_FAILED : s->status;
@@ -531,7 +531,7 @@ static inline int model_give_up(const struct model *m, const struct command *c,
         return ERR_NOT_FOUND;
     }
     if (s->status != SANDBOX_UNPLACED || s->epoch != c->epoch || s->has_run ||
-        (s->birth <= m->raised_index && !s->never_ran)) {
+        (s->created_epoch <= m->raised_index && !s->never_ran)) {
         return ERR_STALE_EPOCH;
     }
     s->status = SANDBOX_FAILED;
@@ -562,21 +562,22 @@ static inline int model_raise(struct model *m, const struct command *c)
 static inline int model_move(const struct model *m, const struct command *c,
                              struct model_sandbox *s)
 {
-    if (!s->exists || (c->type == COMMAND_MOVE && s->birth != c->home.birth)) {
+    if (!s->exists || (c->type == COMMAND_MOVE &&
+                       s->created_epoch != c->replica_set.created_epoch)) {
         return ERR_NOT_FOUND;
     }
     if (c->type == COMMAND_MOVE) {
-        if (m->index <= s->birth || m->index <= s->home ||
+        if (m->index <= s->created_epoch || m->index <= s->replica_set ||
             m->index <= s->next) {
             return ERR_BUSY;
         }
         s->next = m->index;
         return 0;
     }
-    if (s->next == 0 || s->next != c->home.number) {
+    if (s->next == 0 || s->next != c->replica_set.number) {
         return ERR_STALE_EPOCH;
     }
-    s->home = s->next;
+    s->replica_set = s->next;
     s->next = 0;
     return 0;
 }
@@ -726,7 +727,7 @@ static inline void model_compare_sandbox(const struct model_sandbox *want,
         return;
     }
     assert_int_equal(sandbox->status, want->status);
-    assert_int_equal(sandbox->birth, want->birth);
+    assert_int_equal(sandbox->created_epoch, want->created_epoch);
     assert_int_equal(sandbox->epoch, want->epoch);
     assert_int_equal(sandbox->failures, want->failures);
     assert_int_equal(sandbox->is_moving, want->is_moving);
@@ -734,7 +735,7 @@ static inline void model_compare_sandbox(const struct model_sandbox *want,
     assert_int_equal(sandbox->is_pinned, want->is_pinned);
     assert_int_equal(sandbox->need.cpu, want->need.cpu);
     assert_int_equal(sandbox->need.memory, want->need.memory);
-    assert_int_equal(sandbox->home, want->home);
+    assert_int_equal(sandbox->replica_set, want->replica_set);
     assert_int_equal(sandbox->next == NULL ? 0 : sandbox->next->number,
                      want->next);
     assert_int_equal(sandbox->worker == NULL, want->worker < 0);

@@ -50,7 +50,7 @@ static inline uint64_t random_near(struct rng *rng, uint64_t value)
     return dice == 0 ? value + 1 : dice == 1 && value > 0 ? value - 1 : value;
 }
 
-/* In a failing phase starts fail time and again; nothing else goes on. */
+/* In a failing phase starts fail time and again; nothing else continues. */
 static inline enum command_type random_type(struct rng *rng, bool is_failing)
 {
     static const enum command_type failing_types[] = {
@@ -59,7 +59,7 @@ static inline enum command_type random_type(struct rng *rng, bool is_failing)
         COMMAND_RETRY,  COMMAND_GIVE_UP,
     };
 
-    /* Leases end less often than work goes on. */
+    /* Leases end less often than work continues. */
     static const enum command_type types[] = {
         COMMAND_ATTACH,     COMMAND_ATTACH,     COMMAND_RENEW,
         COMMAND_EXPIRE,     COMMAND_RELEASE,    COMMAND_CLAIM,
@@ -163,16 +163,17 @@ static inline void random_name(struct rng *rng, const struct registry *registry,
     }
 }
 
-static inline void random_home(struct rng *rng, const struct sandbox *sandbox,
-                               struct command *c)
+static inline void random_replica_set(struct rng *rng,
+                                      const struct sandbox *sandbox,
+                                      struct command *c)
 {
     c->replica_count = (uint8_t)(1 + rng_below(rng, 7));
     for (uint8_t i = 0; i < c->replica_count; i++) {
         c->replicas[i] = i + 1 + rng_below(rng, 2) * 7;
     }
     if (sandbox != NULL) {
-        c->home.birth = random_near(rng, sandbox->birth);
-        c->home.number =
+        c->replica_set.created_epoch = random_near(rng, sandbox->created_epoch);
+        c->replica_set.number =
             random_near(rng, sandbox->next == NULL ? 0 : sandbox->next->number);
     }
 }
@@ -203,7 +204,7 @@ static inline struct command random_command(struct rng *rng,
     } else if (t == COMMAND_REGISTER || t == COMMAND_UNREGISTER) {
         random_name(rng, registry, &c);
     } else if (t == COMMAND_MOVE || t == COMMAND_MOVED) {
-        random_home(rng, sandbox, &c);
+        random_replica_set(rng, sandbox, &c);
     } else if (t == COMMAND_PAUSE) {
         c.cluster.paused_until = rng_below(rng, 1000);
     } else {

@@ -71,7 +71,7 @@ static struct chunks right_parts(void)
         .incarnation_size = REGISTRY_INCARNATION_SIZE,
         .sandbox = {.id = text("x"),
                     .pid = text("pid"),
-                    .birth = 7,
+                    .created_epoch = 7,
                     .epoch = 8,
                     .ring_order = 2,
                     .need = {.cpu = 5, .memory = 6},
@@ -141,7 +141,7 @@ static void put_sandbox(struct buf *out, const struct chunks *p)
     buf_put_block(out, x->pid);
     buf_put_block(out, x->reason);
     buf_put_u32(out, p->sandbox_worker);
-    buf_put_u64(out, x->birth);
+    buf_put_u64(out, x->created_epoch);
     buf_put_u64(out, x->epoch);
     buf_put_u64(out, x->ring_order);
     buf_put_u32(out, x->need.cpu);
@@ -393,8 +393,8 @@ static void sandboxes_are_valid(void **state)
     REFUSED(p.sandbox.pid = bytes_of(big, REGISTRY_PID_SIZE_MAX + 1));
     REFUSED(p.sandbox.reason = bytes_of(big, REGISTRY_REASON_SIZE_MAX + 1));
     REFUSED(p.sandbox.pid.size = 0);
-    REFUSED(p.sandbox.birth = 0);
-    REFUSED(p.sandbox.birth = 9);
+    REFUSED(p.sandbox.created_epoch = 0);
+    REFUSED(p.sandbox.created_epoch = 9);
     REFUSED(p.sandbox.epoch = 10);
     REFUSED(p.sandbox.status = SANDBOX_STARTING); /* with a pid */
     REFUSED(p.sandbox.status = SANDBOX_UNPLACED; p.sandbox.pid.size = 0);
@@ -412,7 +412,7 @@ static void sandboxes_are_valid(void **state)
     REFUSED(p.sandbox.replicas = with_zero);
 }
 
-/* That the sandbox begins anew with. */
+/* That the sandbox begins again with. */
 static struct chunks restoring_parts(void)
 {
     struct chunks p = right_parts();

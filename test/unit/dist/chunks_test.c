@@ -366,7 +366,7 @@ static void loss_of_the_link_drops_both_sides(void **state)
     buf_clear(&fixture->b.out);
     check_idle(&fixture->a);
     check_idle(&fixture->b);
-    /* The next link begins anew. */
+    /* The next link begins again. */
     assert_ok(send(&fixture->a, 300 * KIB, 3));
     settle(fixture);
     assert_int_equal(fixture->b.arrived_count, 1);

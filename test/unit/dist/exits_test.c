@@ -216,7 +216,7 @@ static void those_who_have_turned_away_do_not(void **state)
     world_close(&world);
 }
 
-/* The caller of erpc:call with a timeout drops its monitor; the call goes on,
+/* The caller of erpc:call with a timeout drops its monitor; the call continues,
  * as it does in a virtual machine. */
 static void a_caller_may_give_up(void **state)
 {
@@ -240,7 +240,7 @@ static void exit_signals_end_a_call(void **state)
         const char *give; /* operation 3 (link) or 8 (exit/2), fields */
         uint64_t op;
         bool is_linked;   /* the caller */
-        const char *told; /* the caller's monitor or link; NULL: it goes on */
+        const char *told; /* the caller's monitor or link; NULL: it continues */
     } rows[] = {
         {"psx", 3, true, NULL /* the caller is dead itself */},
         {"psn", 3, true, ""},
@@ -496,7 +496,7 @@ static void without_room_links_and_monitors_are_refused(void **state)
     (void)state;
     world_open(&world);
     spawn(&world, false, false);
-    /* The frames themselves have room. */
+    /* The frames themselves have capacity. */
     assert_non_null(buf_reserve(&world.first.out, 4096));
     assert_non_null(buf_reserve(&world.first.frame, 4096));
     mem_fail_after(0);

@@ -7,7 +7,8 @@ static bool a_dial_failed(struct fixture *fixture)
     return fixture->sides[0].failures > 0;
 }
 
-/* A socket that listens and has no room: what wants to connect is not answered.
+/* A socket that listens and has no capacity: what wants to connect is not
+ * answered.
  */
 static uint16_t fill_listener(int *ret_listener, int fillers[2])
 {

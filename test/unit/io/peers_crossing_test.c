@@ -83,7 +83,7 @@ static void a_dial_waits_for_the_attempt_of_the_peer(void **state)
     take_turns(fixture, 20);
     assert_int_equal(peers_counters(fixture->sides[1].peers)->accepted, 0);
     assert_int_equal(fixture->sides[0].failures, 0);
-    /* It came to nothing: the dial goes on at once. */
+    /* It came to nothing: the dial continues at once. */
     assert_int_equal(shutdown(fixture->puppet_fd, SHUT_RDWR), 0);
     wait_for(fixture, both_are_up);
     assert_one_link(fixture);
@@ -205,7 +205,7 @@ static void two_that_dial_each_other_always_meet(void **state)
         peer_cut(sides[first].peer, "enough");
         wait_for(fixture, both_are_down);
     }
-    /* z is the greater name: its own dials go on, those of m are refused if
+    /* z is the greater name: its own dials continue, those of m are refused if
      * they cross them. */
     assert_int_equal(sides[1].failures, 0);
     if (sides[0].failures > 0) {

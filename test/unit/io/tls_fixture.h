@@ -90,7 +90,7 @@ static inline void certificates_close(const struct certificates *all)
                FTW_DEPTH | FTW_PHYS);
 }
 
-/* Signs a node's certificate of `ours` anew, valid from and to so many seconds
+/* Signs a node's certificate of `ours` again, valid from and to so many seconds
  * from now. */
 static inline void certificates_redate(const struct certificates *all,
                                        const char *node, long from, long to)

@@ -330,7 +330,7 @@ static void a_new_certificate_counts_for_new_links(void **state)
     assert_true(bytes_is(tls_own_name(tls), "a@127.0.0.1"));
     certificates_issue(all, "ours", "a@127.0.0.1", "client");
     assert_ok(tls_reload(tls, &error));
-    /* The one that stands goes on. */
+    /* The one that stands continues. */
     seal_all(&fixture->ends[0], bytes_of_string("still here"));
     exchange(fixture, SIZE_MAX);
     assert_bytes(buf_bytes(&fixture->ends[1].plain), "still here", 10);

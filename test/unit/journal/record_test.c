@@ -249,7 +249,7 @@ static void what_is_too_long_is_cut(void **state)
         journal_record_read(JOURNAL_VERSION, buf_bytes(&buf), &read, &size));
     assert_int_equal(read.id.size, JOURNAL_TEXT_SIZE_MAX);
     buf_close(&buf);
-    /* What has no room is not there at all. */
+    /* What has no capacity is not there at all. */
     buf_init(&buf, JOURNAL_RECORD_HEAD_SIZE);
     journal_record_encode(&buf, &record);
     assert_err(buf_error(&buf), ERR_LIMIT);

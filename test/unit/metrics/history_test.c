@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0
- * metrics/history: the figures of the last 15 minutes. */
+ * metrics/history: the metrics of the last 15 minutes. */
 #include "base/mem.h"
 #include "lib/test.h"
 #include "metrics/history.h"

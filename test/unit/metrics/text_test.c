@@ -182,7 +182,7 @@ static void buckets_are_those_of_etcd_and_add_up(void **state)
                 "quorate_flush_seconds_count 5\n");
 }
 
-/* Each time falls into the first bucket that has room for it. */
+/* Each time falls into the first bucket that has capacity for it. */
 static void every_bound_belongs_to_the_bucket_below_it(void **state)
 {
     static const enum histogram_scale scales[] = {HISTOGRAM_DISK,

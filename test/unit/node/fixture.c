@@ -97,7 +97,7 @@ static void set_voters(struct fixture *f)
                            k + 1, (unsigned)f->members[k].port);
             fixture_set(f, i, "member", text);
         }
-        /* They share a processor, and wait for their disks. */
+        /* They share a CPU, and wait for their disks. */
         fixture_set(f, i, "election_timeout_ms", "200");
         fixture_set(f, i, "heartbeat_interval_ms", "40");
     }

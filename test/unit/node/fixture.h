@@ -106,7 +106,7 @@ struct node *fixture_leader(struct fixture *f);
 
 /* --- Other nodes ---------------------------------------------------------- */
 
-/* Begins anew under this name, with a link to the member. */
+/* Begins again under this name, with a link to the member. */
 struct remote *fixture_connect(struct fixture *f, size_t remote,
                                const char *name, size_t member);
 void fixture_disconnect(struct fixture *f, struct remote *remote);

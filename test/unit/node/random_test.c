@@ -424,12 +424,12 @@ static bool is_as_wanted(struct world *w)
 /* Returns whether a member holds nothing for finished calls and placements. */
 static bool is_idle(struct world *w, const struct node *node)
 {
-    const struct worker_note *note;
+    const struct worker_local *local;
     size_t position = 0;
 
     go_on(w);
-    while ((note = map_next(&node->worker_notes, &position)) != NULL) {
-        if (note->reserved_count != 0 || note->reserved.cpu != 0) {
+    while ((local = map_next(&node->worker_locals, &position)) != NULL) {
+        if (local->reserved_count != 0 || local->reserved.cpu != 0) {
             return false;
         }
     }

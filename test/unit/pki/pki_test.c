@@ -470,7 +470,7 @@ static void key_that_is_open_to_others_issues_nothing(void **state)
     assert_true(error_has(fixture, "quorate pki init --dir"));
 }
 
-/* It is signed anew with an end that is over. */
+/* It is signed again with an end that is over. */
 static void expired_authority_issues_nothing(void **state)
 {
     struct fixture *fixture = *state;

@@ -349,7 +349,8 @@ static void a_new_worker_gets_its_part_of_unequal_ones(void **state)
     fourth_joins(*state, 100, 1500);
 }
 
-/* The greatest load of a worker, and whether each has room for what it has. */
+/* The greatest load of a worker, and whether each has capacity for what it has.
+ */
 static double greatest_load(const struct cluster *cluster)
 {
     double greatest = 0;

@@ -28,8 +28,8 @@ static void judge(struct placement_candidate *candidate,
     }
 }
 
-/* Returns how good a candidate is. Those whose load leaves no room come after
- * all others, and suspects after these; -1: it can't be chosen. */
+/* Returns how good a candidate is. Those whose load leaves no capacity come
+ * after all others, and suspects after these; -1: it can't be chosen. */
 static int64_t merit_of(const struct placement_candidate *candidate)
 {
     int64_t merit = candidate->score_milli;

@@ -348,7 +348,7 @@ static void chunks_out_of_order_are_told_the_place(void **state)
     assert_ok(receive_chunk(fixture, 2, 3, 10, 0));
     assert_int_equal(fixture->effects.chunk.transfer, 0);
     assert_progress(fixture, CHUNK);
-    /* In a later term of the same leader it goes on there. */
+    /* In a later term of the same leader it continues there. */
     assert_ok(receive_chunk(fixture, 2, 5, 10, CHUNK));
     assert_int_equal(fixture->effects.chunk.offset, CHUNK);
     assert_ok(persisted(fixture));

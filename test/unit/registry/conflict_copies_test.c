@@ -12,7 +12,7 @@
 static struct sandbox *given_sandbox(struct registry *registry, unsigned number)
 {
     char id[16];
-    struct sandbox values = {.birth = 1, .epoch = 1};
+    struct sandbox values = {.created_epoch = 1, .epoch = 1};
     struct sandbox *sandbox = NULL;
 
     (void)snprintf(id, sizeof(id), "s%u", number);

@@ -66,7 +66,7 @@ static struct sandbox *add(struct fixture *f, const char *id, const char *group,
 {
     const struct sandbox values = {.id = text(id),
                                    .options = options_of(f, group),
-                                   .birth = 1,
+                                   .created_epoch = 1,
                                    .epoch = 1};
     struct sandbox *sandbox = NULL;
 

@@ -51,7 +51,7 @@ static struct sandbox *add(struct fixture *f, char kind, int i)
 {
     char id[2] = {kind, (char)('0' + i)};
     struct sandbox values = {
-        .id = bytes_of(id, 2), .birth = 1, .epoch = ++f->epoch};
+        .id = bytes_of(id, 2), .created_epoch = 1, .epoch = ++f->epoch};
     struct sandbox *sandbox = NULL;
 
     assert_ok(registry_add_sandbox(&f->registry, &values, f->worker, &sandbox));

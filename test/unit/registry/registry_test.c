@@ -28,7 +28,7 @@ static struct bytes text(const char *string)
 static struct sandbox *add_sandbox(struct fixture *f, const char *id)
 {
     struct sandbox values = {
-        .id = text(id), .birth = 1, .epoch = 1, .need = {.cpu = 1}};
+        .id = text(id), .created_epoch = 1, .epoch = 1, .need = {.cpu = 1}};
     struct sandbox *sandbox = NULL;
 
     assert_ok(registry_add_sandbox(&f->registry, &values, f->worker, &sandbox));

@@ -28,7 +28,7 @@ static const struct sandbox values_of_x = {
     .id = {(const uint8_t *)"x", 1},
     .spec = {(const uint8_t *)"the spec", 8},
     .options = {(const uint8_t *)"options", 7},
-    .birth = 5,
+    .created_epoch = 5,
     .epoch = 6,
     .need = {.cpu = 10, .memory = 20},
     .priority = 4,
@@ -132,7 +132,7 @@ static void sandbox_is_counted_by_its_owner(void **state)
     assert_ptr_equal(registry_sandbox(registry, text("x")), sandbox);
     assert_bytes(sandbox->spec, "the spec", 8);
     assert_bytes(sandbox->options, "options", 7);
-    assert_int_equal(sandbox->birth, 5);
+    assert_int_equal(sandbox->created_epoch, 5);
     assert_int_equal(sandbox->epoch, 6);
     assert_int_equal(sandbox->priority, 4);
     assert_int_equal(sandbox->replica_count, 3);

@@ -228,7 +228,7 @@ static void lists_of_patterns_are_kept_in_their_order(void **state)
     assert_int_equal(settings->roles[0].role, SETTINGS_ROLE_CLIENT);
     assert_int_equal(settings->roles[1].role, SETTINGS_ROLE_WORKER);
     assert_int_equal(settings->roles[2].role, SETTINGS_ROLE_MEMBER);
-    /* A stronger origin begins anew, for this list alone. */
+    /* A stronger origin begins again, for this list alone. */
     assert_ok(set(fixture, SETTINGS_FLAG, "role", "c@h=client"));
     assert_int_equal(settings->role_count, 1);
     assert_string_equal(settings->roles[0].pattern, "c@h");

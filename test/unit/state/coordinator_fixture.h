@@ -59,7 +59,7 @@ static inline struct state_request make_request(const struct fixture *fixture,
 {
     return (struct state_request){.type = type,
                                   .id = bytes_of_string("sandbox"),
-                                  .birth = 1,
+                                  .created_epoch = 1,
                                   .epoch = epoch,
                                   .is_brief = true,
                                   .replicas = {1, 2, 3},

@@ -3,10 +3,10 @@
  * meet, and whoever the replicas are, nothing acknowledged is lost and all see
  * one history.
  *
- * Method: some of the simulator's random runs (sim/homes.h), which have to be
- * worth something; and a broken rule, which they must notice. */
+ * Method: some of the simulator's random runs (sim/replica_sets.h), which have
+ * to be worth something; and a broken rule, which they must notice. */
 #include "lib/test.h"
-#include "sim/homes.h"
+#include "sim/replica_sets.h"
 
 enum {
     SEEDS = 400,
@@ -21,8 +21,8 @@ static void nothing_acknowledged_is_lost(void **state)
 
     (void)state;
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
-        struct homes_seen seen;
-        const char *fault = homes_run_with(seed, false, &seen);
+        struct replica_sets_seen seen;
+        const char *fault = replica_sets_run_with(seed, false, &seen);
 
         if (fault != NULL) {
             fail_msg("seed %llu: %s", (unsigned long long)seed, fault);
@@ -38,16 +38,16 @@ static void nothing_acknowledged_is_lost(void **state)
     assert_true(appends > (uint64_t)SEEDS);
 }
 
-static void a_broken_rule_of_homes_is_noticed(void **state)
+static void a_broken_rule_of_replica_sets_is_noticed(void **state)
 {
     const char *fault = NULL;
     uint64_t seed = 0;
 
     (void)state;
     for (; fault == NULL && seed < BROKEN_SEEDS; seed++) {
-        struct homes_seen seen;
+        struct replica_sets_seen seen;
 
-        fault = homes_run_with(seed, true, &seen);
+        fault = replica_sets_run_with(seed, true, &seen);
     }
     assert_non_null(fault);
     print_message("found by %llu seeds: %s\n", (unsigned long long)seed, fault);
@@ -57,7 +57,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(nothing_acknowledged_is_lost),
-        cmocka_unit_test(a_broken_rule_of_homes_is_noticed),
+        cmocka_unit_test(a_broken_rule_of_replica_sets_is_noticed),
     };
 
     return cmocka_run_group_tests_name("state_coordinator_random", tests, NULL,

@@ -329,12 +329,12 @@ static void a_predecessor_is_not_seen(void **state)
     struct state_request request = make_request(fixture, STATE_READ, 0);
 
     write_now(fixture, 3, 5, "five");
-    request.birth = 4;
+    request.created_epoch = 4;
     assert_ok(network_start(&fixture->network, 0, &request));
     run(fixture);
     assert_false(fixture->completions[0].has_value);
     assert_completed(fixture, 0, 0, 0);
-    request.birth = 3;
+    request.created_epoch = 3;
     assert_ok(network_start(&fixture->network, 0, &request));
     run(fixture);
     assert_value(fixture, "five");

@@ -15,7 +15,7 @@ static struct state_message make_write(void)
         .has_version = true,
         .has_value = true,
         .ticket = 0x0123456789abcdefU,
-        .birth = 7,
+        .created_epoch = 7,
         .stamp = {.version = {.epoch = 9, .seq = 4}},
         .id = bytes_of_string("user-1"),
         .value = bytes_of_string(value_text)};
@@ -50,11 +50,11 @@ static void assert_same(const struct state_message *a,
     assert_int_equal(a->has_version, b->has_version);
     assert_int_equal(a->has_value, b->has_value);
     assert_int_equal(a->ticket, b->ticket);
-    assert_int_equal(a->birth, b->birth);
+    assert_int_equal(a->created_epoch, b->created_epoch);
     assert_int_equal(state_stamp_compare(a->stamp, b->stamp), 0);
     assert_int_equal(a->promised, b->promised);
     assert_int_equal(a->promised_ballot, b->promised_ballot);
-    assert_int_equal(a->home, b->home);
+    assert_int_equal(a->replica_set, b->replica_set);
     assert_int_equal(a->is_move, b->is_move);
     assert_int_equal(a->is_brief, b->is_brief);
     assert_int_equal(a->crc, b->crc);
@@ -106,7 +106,7 @@ static void every_kind_survives_the_wire(void **state)
                                .id = bytes_of_string("x")};
     assert_round_trip(&message);
     message = (struct state_message){.kind = STATE_KIND_READ,
-                                     .birth = STATE_NUMBER_MAX,
+                                     .created_epoch = STATE_NUMBER_MAX,
                                      .id = bytes_of_string("x")};
     assert_round_trip(&message);
     message.is_brief = true;
@@ -120,7 +120,7 @@ static void every_kind_survives_the_wire(void **state)
     assert_round_trip(&message);
 }
 
-static void homes_take_a_longer_form(void **state)
+static void replica_sets_take_a_longer_form(void **state)
 {
     struct state_message message = make_write();
     struct buf buf;
@@ -129,7 +129,7 @@ static void homes_take_a_longer_form(void **state)
     encode(&message, &buf);
     assert_int_equal(buf.data[0], 1);
     buf_close(&buf);
-    message.stamp.home = 70;
+    message.stamp.replica_set = 70;
     assert_round_trip(&message);
     message.is_move = true;
     assert_round_trip(&message);
@@ -141,15 +141,15 @@ static void homes_take_a_longer_form(void **state)
     buf_close(&buf);
     message = (struct state_message){.kind = STATE_KIND_PROMISE,
                                      .is_move = true,
-                                     .stamp.home = STATE_NUMBER_MAX,
+                                     .stamp.replica_set = STATE_NUMBER_MAX,
                                      .id = bytes_of_string("x")};
     assert_round_trip(&message);
     message = make_answer(STATE_KIND_PROMISE_ACK);
-    message.home = 9;
+    message.replica_set = 9;
     assert_round_trip(&message);
-    message.stamp.home = 9;
+    message.stamp.replica_set = 9;
     assert_round_trip(&message);
-    message.status = STATE_STATUS_STALE_HOME;
+    message.status = STATE_STATUS_STALE_REPLICA_SET;
     assert_round_trip(&message);
 }
 
@@ -189,11 +189,12 @@ static void fields_out_of_bounds_are_malformed(void **state)
     assert_err(decode_with(&write, 1, 7), ERR_MALFORMED); /* kind */
     assert_err(decode_with(&write, 2, 1), ERR_MALFORMED); /* status */
     assert_err(decode_with(&ack, 2, STATE_STATUS_COUNT), ERR_MALFORMED);
-    assert_err(decode_with(&write, 3, 4), ERR_MALFORMED);     /* flags */
-    assert_err(decode_with(&write, 3, 1), ERR_MALFORMED);     /* no value */
-    assert_err(decode_with(&write, 3, 11), ERR_MALFORMED);    /* brief */
-    assert_err(decode_with(&write, 3, 2), ERR_MALFORMED);     /* no version */
-    assert_err(decode_with(&write, 12, 0x80), ERR_MALFORMED); /* birth */
+    assert_err(decode_with(&write, 3, 4), ERR_MALFORMED);  /* flags */
+    assert_err(decode_with(&write, 3, 1), ERR_MALFORMED);  /* no value */
+    assert_err(decode_with(&write, 3, 11), ERR_MALFORMED); /* brief */
+    assert_err(decode_with(&write, 3, 2), ERR_MALFORMED);  /* no version */
+    assert_err(decode_with(&write, 12, 0x80),
+               ERR_MALFORMED); /* creation epoch */
     assert_err(decode_with(&write, 20, 0x80), ERR_MALFORMED); /* epoch */
     assert_err(decode_with(&write, 27, 0), ERR_MALFORMED);    /* epoch 0 */
     assert_err(decode_with(&write, 28, 0x80), ERR_MALFORMED); /* seq */
@@ -217,10 +218,11 @@ static void answers_that_no_replica_gives_are_malformed(void **state)
     assert_err(decode_with(&ack, 27, 11), ERR_MALFORMED);
     ack = make_answer(STATE_KIND_WRITE_ACK);
     assert_err(decode_with(&ack, 3, 0), ERR_MALFORMED);
-    assert_err(decode_with(&ack, 2, STATE_STATUS_STALE_HOME), ERR_MALFORMED);
-    /* A version of a later home than the promised one, no home at all, a move
-     * in an answer. */
-    ack.home = 9;
+    assert_err(decode_with(&ack, 2, STATE_STATUS_STALE_REPLICA_SET),
+               ERR_MALFORMED);
+    /* A version of a later replica set than the promised one, no replica set at
+     * all, a move in an answer. */
+    ack.replica_set = 9;
     assert_err(decode_with(&ack, 76, 10), ERR_MALFORMED);
     assert_err(decode_with(&ack, 84, 0), ERR_MALFORMED);
     assert_err(decode_with(&ack, 3, 5), ERR_MALFORMED);
@@ -344,7 +346,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_kind_survives_the_wire),
-        cmocka_unit_test(homes_take_a_longer_form),
+        cmocka_unit_test(replica_sets_take_a_longer_form),
         cmocka_unit_test(an_empty_value_is_a_value),
         cmocka_unit_test(fields_out_of_bounds_are_malformed),
         cmocka_unit_test(answers_that_no_replica_gives_are_malformed),

@@ -124,14 +124,14 @@ static void a_predecessors_state_does_not_count(void **state)
     assert_true(decision.has_version);
     assert_false(decision.shows_value);
     request.is_brief = false;
-    request.birth = 3;
+    request.created_epoch = 3;
     assert_true(step(&replica, request).has_version);
-    request.birth = 4;
+    request.created_epoch = 4;
     decision = step(&replica, request);
     assert_false(decision.has_version);
     assert_false(decision.shows_value);
     request = make_write(4, 1, 0, "b");
-    request.birth = 4;
+    request.created_epoch = 4;
     assert_int_equal(step(&replica, request).status, STATE_STATUS_OK);
     assert_int_equal(replica.stamp.version.epoch, 4);
 }
@@ -236,14 +236,15 @@ static void forgetting_spares_what_is_newer(void **state)
     assert_int_equal(replica.promised, 0);
 }
 
-static struct state_message sent_to(uint64_t home, struct state_message message)
+static struct state_message sent_to(uint64_t replica_set,
+                                    struct state_message message)
 {
-    message.stamp.home = home;
-    message.birth = 2;
+    message.stamp.replica_set = replica_set;
+    message.created_epoch = 2;
     return message;
 }
 
-static void a_promised_home_shuts_out_earlier_ones(void **state)
+static void a_promised_replica_set_shuts_out_earlier_ones(void **state)
 {
     struct state_message promise = sent_to(7, make_promise(0, 0));
     struct state_replica replica = {0};
@@ -258,16 +259,17 @@ static void a_promised_home_shuts_out_earlier_ones(void **state)
     assert_false(step(&replica, promise).is_changed);
     assert_int_equal(
         step(&replica, sent_to(6, make_write(3, 6, 0, "c"))).status,
-        STATE_STATUS_STALE_HOME);
+        STATE_STATUS_STALE_REPLICA_SET);
     assert_int_equal(step(&replica, sent_to(0, make_promise(9, 1))).status,
-                     STATE_STATUS_STALE_HOME);
-    promise.stamp.home = 6;
-    assert_int_equal(step(&replica, promise).status, STATE_STATUS_STALE_HOME);
+                     STATE_STATUS_STALE_REPLICA_SET);
+    promise.stamp.replica_set = 6;
+    assert_int_equal(step(&replica, promise).status,
+                     STATE_STATUS_STALE_REPLICA_SET);
     /* A later sandbox with the same id knows nothing of it. */
     promise = make_promise(9, 1);
-    promise.birth = 8;
+    promise.created_epoch = 8;
     assert_int_equal(step(&replica, promise).status, STATE_STATUS_OK);
-    assert_int_equal(replica.home, 0);
+    assert_int_equal(replica.replica_set, 0);
 }
 
 static void a_copy_is_taken_whatever_was_promised(void **state)
@@ -283,7 +285,7 @@ static void a_copy_is_taken_whatever_was_promised(void **state)
     copy.is_move = true;
     assert_true(step(&replica, copy).takes_value);
     assert_int_equal(replica.stamp.version.seq, 4);
-    assert_int_equal(replica.home, 7);
+    assert_int_equal(replica.replica_set, 7);
     assert_int_equal(replica.promised, 6);
     assert_false(step(&replica, copy).is_changed);
 }
@@ -299,11 +301,11 @@ static void a_former_replica_keeps_the_promise_only(void **state)
     assert_true(state_replica_retire(&replica, 9));
     assert_false(replica.has_version);
     assert_int_equal(replica.promised, 0);
-    assert_int_equal(replica.home, 9);
+    assert_int_equal(replica.replica_set, 9);
     assert_false(state_replica_is_empty(&replica));
     assert_int_equal(
         step(&replica, sent_to(8, make_write(3, 6, 0, "c"))).status,
-        STATE_STATUS_STALE_HOME);
+        STATE_STATUS_STALE_REPLICA_SET);
     /* It becomes one again. */
     assert_int_equal(
         step(&replica, sent_to(10, make_write(3, 6, 0, "c"))).status,
@@ -325,7 +327,7 @@ int main(void)
         cmocka_unit_test(no_state_can_be_a_version),
         cmocka_unit_test(answers_carry_what_is_known),
         cmocka_unit_test(forgetting_spares_what_is_newer),
-        cmocka_unit_test(a_promised_home_shuts_out_earlier_ones),
+        cmocka_unit_test(a_promised_replica_set_shuts_out_earlier_ones),
         cmocka_unit_test(a_copy_is_taken_whatever_was_promised),
         cmocka_unit_test(a_former_replica_keeps_the_promise_only),
     };

@@ -290,7 +290,7 @@ static void worker_of_an_older_release_is_found(void **state)
     assert_int_equal(world->counts.unread, 0);
 }
 
-/* `quorate recover` gives the cluster another number, and the log goes on. */
+/* `quorate recover` gives the cluster another number, and the log continues. */
 static void recovered_cluster_is_compared_with_the_former(void **state)
 {
     struct world *world = *state;

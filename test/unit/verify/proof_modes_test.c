@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Available sandboxes: their owners may go on beside the next one, and nobody
- * else's may, whatever a journal says. */
+ * Available sandboxes: their owners may continue beside the next one, and
+ * nobody else's may, whatever a journal says. */
 #include "unit/verify/proof_fixture.h"
 
 /* Two owners: epoch 5 on w1, whose lease 3 expired at entry 8, then 9 on w2. */
@@ -72,7 +72,7 @@ static void provisional(struct world *world, uint8_t run, const char *name,
     starting(world, 0, A1, 0, clock);
 }
 
-/* Beside each other, beside an owner, and one that went on as the owner. */
+/* Beside each other, beside an owner, and one that continued as the owner. */
 static void provisional_ones_are_counted(void **state)
 {
     struct world *world = *state;
@@ -193,7 +193,7 @@ static void members_of_two_versions_agree(void **state)
     assert_int_equal(world->counts.together, 1);
 }
 
-/* Strong under 5, made anew as available under 7, which w2 ran for a moment,
+/* Strong under 5, made again as available under 7, which w2 ran for a moment,
  * and strong again under 9: what comes between 5 and 9 excuses nothing. */
 static void an_available_one_between_hides_no_overlap(void **state)
 {

@@ -150,7 +150,7 @@ static int on_disk(struct world *world, uint32_t having, uint32_t damaged,
                    uint32_t unread)
 {
     const struct proof_replicas replicas = {.id = bytes_of_string("box"),
-                                            .birth = 5,
+                                            .created_epoch = 5,
                                             .count = 3,
                                             .having = having,
                                             .damaged = damaged,

@@ -195,7 +195,7 @@ static void first_run_that_saw_it_gone_counts(void **state)
     assert_int_equal(world->counts.bases[PROOF_BY_DEATH], 1);
 }
 
-/* Fenced 2600 ms after its last renewal; a member went on for `gap` ms. */
+/* Fenced 2600 ms after its last renewal; a member continued for `gap` ms. */
 static void lease_over(struct world *world, uint64_t gap)
 {
     file(world, M1, "m1", "host3");

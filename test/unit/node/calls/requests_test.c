@@ -186,7 +186,7 @@ static void a_caller_that_is_gone_is_told_nothing(void **state)
 }
 
 /* Its process here was ended by a signal, of which the caller hears at once;
- * what the leader does goes on. */
+ * what the leader does continues. */
 static void a_call_that_is_killed_has_its_end(void **state)
 {
     struct stage *s = *state;

@@ -70,8 +70,8 @@ static int start_three(void **state)
     return rv;
 }
 
-/* It stood still while the others went on, and cut their logs. Its workers may
- * have missed something, and are to attach anew. */
+/* It stood still while the others continued, and cut their logs. Its workers
+ * may have missed something, and are to attach again. */
 static void who_lacks_what_was_cut_gets_all(void **state)
 {
     struct fixture *f = *state;
@@ -86,7 +86,7 @@ static void who_lacks_what_was_cut_gets_all(void **state)
     await(f, remote_heard(agent, "attached") != NULL);
     f->members[LAST].stands_still = true;
     for (size_t i = 0; i < LAST; i++) {
-        fixture_stop(f, i); /* else all is in its sockets when it goes on */
+        fixture_stop(f, i); /* else all is in its sockets when it continues */
     }
     for (size_t i = 0; i < LAST; i++) {
         fixture_start(f, i);

@@ -30,7 +30,7 @@ static void a_transfer_ends_with_its_term(void **state)
     number = remote_ask(caller, "quorum_manager", "transfer_leadership",
                         "['%s']", f->members[to].settings.name);
     await(f, leader->membership->transfer.request != 0);
-    leader->membership->transfer.term--; /* as if it was elected anew */
+    leader->membership->transfer.term--; /* as if it was elected again */
     fixture_turn(f);
     assert_int_equal(leader->membership->transfer.request, 0);
     assert_string_equal(fixture_await_answer(f, caller, number),

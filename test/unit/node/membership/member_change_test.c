@@ -143,7 +143,7 @@ static void states_go_before_a_member_does(void **state)
     assert_string_equal(text, "{ok,[q1@127.0.0.1]}");
     assert_int_equal(
         registry_states_at(&f->node->machine.registry, f->node->self->id), 1);
-    assert_int_equal(f->node->machine.registry.homes.count, 1);
+    assert_int_equal(f->node->machine.registry.replica_sets.count, 1);
 }
 
 int main(void)

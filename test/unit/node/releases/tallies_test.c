@@ -27,8 +27,9 @@ static struct sandbox *add_sandbox(struct node *node, unsigned number)
     /* #{app => shop} */
     static const uint8_t options[] = {116, 0,   0,   0, 1,   119, 3,   'a',
                                       'p', 'p', 119, 4, 's', 'h', 'o', 'p'};
-    struct sandbox values = {
-        .options = bytes_of(options, sizeof(options)), .birth = 1, .epoch = 1};
+    struct sandbox values = {.options = bytes_of(options, sizeof(options)),
+                             .created_epoch = 1,
+                             .epoch = 1};
     struct sandbox *sandbox;
     char id[16];
 

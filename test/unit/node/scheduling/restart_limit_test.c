@@ -62,7 +62,7 @@ static void tell(struct stage *s, size_t sandbox, enum command_event_type type)
 static void claim(struct stage *s, size_t count, bool is_new)
 {
     for (size_t i = 0; i < count; i++) {
-        s->sandboxes[i].birth = 1;
+        s->sandboxes[i].created_epoch = 1;
         s->sandboxes[i].epoch = is_new ? 1 : 2;
         tell(s, i, EVENT_CLAIMED);
     }
@@ -122,7 +122,7 @@ static void creations_come_first(void **state)
 
 static void create_last(struct stage *s)
 {
-    s->sandboxes[MANY - 1].birth = 1;
+    s->sandboxes[MANY - 1].created_epoch = 1;
     s->sandboxes[MANY - 1].epoch = 1;
     tell(s, MANY - 1, EVENT_CLAIMED);
 }
@@ -179,7 +179,7 @@ static void batches_grow_while_creations_are_as_fast_as_before(void **state)
         assert_in_range(size, before, ALONE);
         claim(s, size, false);
         for (size_t i = 0; i < 20; i++) { /* new ones */
-            s->sandboxes[ALONE + i].birth = 1;
+            s->sandboxes[ALONE + i].created_epoch = 1;
             s->sandboxes[ALONE + i].epoch = 1;
             tell(s, ALONE + i, EVENT_CLAIMED);
         }

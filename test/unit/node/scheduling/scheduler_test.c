@@ -47,7 +47,8 @@ static void what_is_proposed_counts(void **state)
     scheduler_reserve(f->node, worker, most);
     assert_string_equal(choose(f, 1, NULL), "w@127.0.0.1");
     assert_string_equal(choose(f, 2, NULL), "no_capacity");
-    /* One whose note was made anew meanwhile has less than is given back. */
+    /* One whose local record was made again meanwhile has less than is given
+     * back. */
     scheduler_unreserve(f->node, worker->name, more);
     scheduler_unreserve(f->node, worker->name, more);
     assert_string_equal(choose(f, ALL_CPU, NULL), "w@127.0.0.1");
@@ -95,14 +96,14 @@ static void a_start_that_fails_is_tried_ever_later(void **state)
     struct worker worker = {.lease = 3};
     const struct command_event event = {
         .type = EVENT_START_FAILED, .sandbox = &sandbox, .worker = &worker};
-    struct sandbox_note *note = sandbox_note(&sandbox);
+    struct sandbox_local *local = sandbox_local(&sandbox);
 
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         sandbox.failures = rows[i].failures;
         scheduler_start_failed(f->node, &event);
-        assert_int_equal(note->place_after_ms - f->node->now_ms, rows[i].ms);
+        assert_int_equal(local->place_after_ms - f->node->now_ms, rows[i].ms);
     }
-    assert_int_equal(note->failed_lease, 3);
+    assert_int_equal(local->failed_lease, 3);
     sandboxes_free_idle_note(&sandbox);
     assert_null(sandbox.user_data);
 }
@@ -143,14 +144,14 @@ static void a_lease_has_its_full_term(void **state)
     uint32_t term_ms = f->members[0].settings.ttl_leader_ms;
     struct remote *remote = fixture_worker(f, 0, "w@127.0.0.1", "[]");
     const struct worker *worker = worker_of(f, "w@127.0.0.1");
-    const struct worker_note *note = worker->user_data;
+    const struct worker_local *local = worker->user_data;
 
-    f->node->now_ms = note->renewed_ms + term_ms - 1;
+    f->node->now_ms = local->renewed_ms + term_ms - 1;
     controller_turn(f->node);
-    assert_int_equal(note->expire_index, 0);
+    assert_int_equal(local->expire_index, 0);
     f->node->now_ms++;
     controller_turn(f->node);
-    assert_int_equal(note->expire_index, worker->renewed_index);
+    assert_int_equal(local->expire_index, worker->renewed_index);
     await(f, remote_heard(remote, "lease_lost") != NULL);
     assert_int_equal(worker->lease, 0);
 }
@@ -161,19 +162,19 @@ static void the_leader_waits_for_the_extension(void **state)
     uint32_t term_ms = f->members[0].settings.ttl_leader_ms + 5150;
     struct remote *remote = fixture_worker(f, 0, "w@127.0.0.1", "[]");
     const struct worker *worker = worker_of(f, "w@127.0.0.1");
-    const struct worker_note *note = worker->user_data;
+    const struct worker_local *local = worker->user_data;
 
     remote_tell(
         remote, "quorate", "keepalive",
         "#{incarnation => \"%s\", clock => 2000, stop_extension => 5000}",
         WORKER_RUN);
     await(f, remote_heard(remote, "renewed") != NULL);
-    f->node->now_ms = note->renewed_ms + term_ms - 1;
+    f->node->now_ms = local->renewed_ms + term_ms - 1;
     controller_turn(f->node);
-    assert_int_equal(note->expire_index, 0);
+    assert_int_equal(local->expire_index, 0);
     f->node->now_ms++;
     controller_turn(f->node);
-    assert_int_equal(note->expire_index, worker->renewed_index);
+    assert_int_equal(local->expire_index, worker->renewed_index);
 }
 
 /* The leader hears of it late: what it has proposed is in vain then. */

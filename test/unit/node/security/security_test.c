@@ -67,7 +67,7 @@ static void a_worker_gets_the_list_before_its_lease(void **state)
     await(f, remote_heard(worker, "security") != NULL);
 }
 
-/* Its own member may be the revoked node. */
+/* Its embedded member may be the revoked node. */
 static void a_worker_gets_the_list_from_other_members(void **state)
 {
     struct fixture *f = *state;

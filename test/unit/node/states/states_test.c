@@ -119,7 +119,7 @@ static const char *write_lagging(struct fixture *f, struct remote *worker,
 {
     struct list *waiting = &f->node->states->waiting_applied;
     struct sandbox *sandbox = sandbox_a(f);
-    uint64_t home = sandbox->home;
+    uint64_t replica_set = sandbox->replica_set;
     bool is_chained = sandbox->is_chained;
     uint64_t calls = f->node->counters.calls;
     struct request *request;
@@ -131,17 +131,17 @@ static const char *write_lagging(struct fixture *f, struct remote *worker,
     request = LIST_ENTRY(waiting->prev, struct request, queue);
     list_remove(&request->queue);
     request->api.epoch = sandbox->epoch;
-    sandbox->home = 0;
+    sandbox->replica_set = 0;
     sandbox->is_chained = false;
     handler_of(f->node, &request->api)->start(f->node, request);
-    sandbox->home = home;
+    sandbox->replica_set = replica_set;
     sandbox->is_chained = is_chained;
     return fixture_await_answer(f, worker, number);
 }
 
 static void hold_moves(const struct fixture *f, bool are_held)
 {
-    f->node->states->rehoming.retry_ms = are_held ? UINT64_MAX : 0;
+    f->node->states->rereplication.retry_ms = are_held ? UINT64_MAX : 0;
 }
 
 static void no_plain_write_follows_the_read_for_a_chain(void **state)
@@ -200,8 +200,8 @@ static void a_start_order_has_the_last_plain_write(void **state)
     add_timers(f, worker);
     remote_forget(worker);
     orders_start(f->node, sandbox_a(f));
-    await(f,
-          ((struct sandbox_note *)sandbox_a(f)->user_data)->sealing_epoch == 0);
+    await(f, ((struct sandbox_local *)sandbox_a(f)->user_data)->sealing_epoch ==
+                 0);
     assert_has(
         write_lagging(f, worker, "replicate_state", ", late, #{seq => 9}"),
         "{ok,");
@@ -286,8 +286,8 @@ static void the_longest_head_is_sent_with_a_big_value(void **state)
     struct fixture *f = *state;
     const struct state_message write = {
         .kind = STATE_KIND_WRITE,
-        .birth = 1,
-        .stamp = {.home = 5, .version = {.epoch = 1, .seq = 2}},
+        .created_epoch = 1,
+        .stamp = {.replica_set = 5, .version = {.epoch = 1, .seq = 2}},
         .base = {.seq = 1, .size = 1},
         .has_value = true,
         .id = bytes_of(big('x'), STATE_ID_SIZE_MAX),

@@ -9,12 +9,13 @@ enum { PENDING = 12345 };
 static int outcome;
 static struct state_replica found;
 
-static struct home home_of(const struct node *node)
+static struct replica_set replica_set_of(const struct node *node)
 {
-    struct home home = {0};
+    struct replica_set replica_set = {0};
 
-    (void)registry_find_home(&node->machine.registry, bytes_of("a", 1), &home);
-    return home;
+    (void)registry_find_replica_set(&node->machine.registry, bytes_of("a", 1),
+                                    &replica_set);
+    return replica_set;
 }
 
 static void answered(struct node *node, struct states_task *task,
@@ -32,7 +33,7 @@ static struct state_replica record_at(struct fixture *f, struct node *node)
     const struct state_request read = {.type = STATE_READ,
                                        .id = bytes_of("a", 1),
                                        .has_task = true,
-                                       .home = STATE_HOME_ANY,
+                                       .replica_set = STATE_REPLICA_SET_ANY,
                                        .replicas = {node->self->id},
                                        .replica_count = 1,
                                        .deadline_ms = UINT64_MAX,
@@ -53,7 +54,7 @@ static int submit(struct node *node, struct state_message request,
     int rv;
 
     request.id = bytes_of("a", 1);
-    request.birth = home_of(node).birth;
+    request.created_epoch = replica_set_of(node).created_epoch;
     buf_init(&message, STATE_MESSAGE_HEAD_SIZE_MAX);
     assert_ok(state_message_encode(&request, &message));
     rv = is_checked ? replica_submit(node, node->self->id, buf_bytes(&message),
@@ -87,26 +88,28 @@ static uint64_t given_sandbox(struct fixture *f, const char *options)
                   "epoch");
     for (size_t i = 0; i < FIXTURE_MEMBERS; i++) {
         await(f, f->members[i].node->is_ready &&
-                     home_of(f->members[i].node).count > 0);
+                     replica_set_of(f->members[i].node).count > 0);
     }
     return epoch;
 }
 
 static struct node *find_member(struct fixture *f, bool is_replica)
 {
-    struct home home = home_of(f->node);
+    struct replica_set replica_set = replica_set_of(f->node);
     size_t i = 0;
 
-    while (home_has(&home, f->members[i].node->self->id) != is_replica) {
+    while (replica_set_has(&replica_set, f->members[i].node->self->id) !=
+           is_replica) {
         i++;
     }
     return f->members[i].node;
 }
 
-static bool wants_all(const struct node *node, const struct home *home)
+static bool wants_all(const struct node *node,
+                      const struct replica_set *replica_set)
 {
     (void)node;
-    (void)home;
+    (void)replica_set;
     return true;
 }
 
@@ -162,7 +165,7 @@ static void a_copy_never_replaces_a_replica(void **state)
     /* The same after a move. */
     assert_ok(submit(other, request, false));
     request = promise_of(epoch, 7);
-    request.stamp.home = unknown;
+    request.stamp.replica_set = unknown;
     assert_ok(submit(other, request, true));
     assert_err(transfer(f, other, replica->self->id), ERR_BUSY);
     assert_int_equal(record_at(f, other).promised_ballot, 7);

@@ -63,7 +63,7 @@ static void a_flood_keeps_its_count_and_spares_the_others(void **state)
     for (unsigned i = 0; i < 10000; i++) {
         assert_ok(report(&table, "loud", i));
         while (i % 100 == 99 &&
-               (row = violation_table_take_news(&table)) != NULL) {
+               (row = violation_table_take_updates(&table)) != NULL) {
             assert_ok(violation_table_merge(&copy, row));
             assert_ok(violation_table_merge(&copy, row));
         }

@@ -141,7 +141,7 @@ static void a_keepalive_does_not_cancel_an_attach(void **state)
     assert_int_equal(agent_of(f)->lease, worker_of(f)->lease);
 }
 
-/* It has gone to another member; its lease goes on. */
+/* It has gone to another member; its lease continues. */
 static void who_has_left_is_forgotten(void **state)
 {
     struct fixture *f = *state;

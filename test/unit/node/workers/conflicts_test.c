@@ -83,7 +83,7 @@ static void a_copy_that_is_thrown_away_is_gone(void **state)
         "{error,not_found}");
 }
 
-/* The owner ends, and begins anew with it; the caller is told then. */
+/* The owner ends, and begins again with it; the caller is told then. */
 static void the_sandbox_begins_anew_with_its_copy(void **state)
 {
     struct fixture *f = *state;

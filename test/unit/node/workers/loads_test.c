@@ -6,13 +6,13 @@
 #define A "a@127.0.0.1"
 #define B "b@127.0.0.1"
 
-static struct worker_note *note_of(struct fixture *f, const char *name)
+static struct worker_local *note_of(struct fixture *f, const char *name)
 {
-    struct worker_note *note =
-        map_get(&f->node->worker_notes, bytes_of_string(name));
+    struct worker_local *local =
+        map_get(&f->node->worker_locals, bytes_of_string(name));
 
-    assert_non_null(note);
-    return note;
+    assert_non_null(local);
+    return local;
 }
 
 /* Sends a keep-alive, and lets the member pass on what is due. */

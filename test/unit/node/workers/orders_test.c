@@ -236,7 +236,8 @@ static void a_long_list_takes_more_than_a_turn(void **state)
     assert_true(list_is_empty(&f->node->workers->reconciling));
 }
 
-/* --- Available sandboxes that went on ------------------------------------- */
+/* --- Available sandboxes that continued -------------------------------------
+ */
 
 /* Its lease has run out, and it is back. */
 static void lose_lease(struct fixture *f, struct remote *worker)
@@ -294,7 +295,7 @@ static void what_another_one_has_got_is_a_duplicate(void **state)
                      last_epoch(other));
 }
 
-/* Nobody may go on with a strong one. */
+/* Nobody may continue with a strong one. */
 static void a_strong_one_begins_anew(void **state)
 {
     struct fixture *f = *state;

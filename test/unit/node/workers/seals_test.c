@@ -31,16 +31,16 @@ static struct sandbox *given_sandbox(struct fixture *f)
 /* Begins a recovery that gets no answer, and checks when it is given up. */
 static void assert_gets(struct node *node, struct sandbox *sandbox, uint64_t ms)
 {
-    const struct sandbox_note *note = sandbox_note(sandbox);
+    const struct sandbox_local *local = sandbox_local(sandbox);
 
     seals_add(node, sandbox);
     seals_turn(node);
     node->now_ms += ms - 1;
     states_turn(node);
-    assert_int_equal(note->sealing_epoch, sandbox->epoch);
+    assert_int_equal(local->sealing_epoch, sandbox->epoch);
     node->now_ms += 1;
     states_turn(node);
-    assert_int_equal(note->sealing_epoch, 0);
+    assert_int_equal(local->sealing_epoch, 0);
 }
 
 static struct sandbox *given_cluster(struct fixture *f)
@@ -78,17 +78,17 @@ static void slow_replicas_get_more_time_and_lost_ones_none(void **state)
 /* Asks for recoveries of small states; returns how many are in progress. */
 static uint64_t add_many(struct node *node, struct sandbox *sandbox, int count)
 {
-    struct sandbox_note *note = sandbox_note(sandbox);
+    struct sandbox_local *local = sandbox_local(sandbox);
     struct list creator; /* waits at this member, if that is the leader */
 
-    assert_non_null(note);
+    assert_non_null(local);
     list_init(&creator);
-    list_append_all(&creator, &note->waiters);
+    list_append_all(&creator, &local->waiters);
     node->workers->seal_size = 1;
     for (int i = 0; i < count; i++) {
         seals_add(node, sandbox);
     }
-    list_append_all(&note->waiters, &creator);
+    list_append_all(&local->waiters, &creator);
     seals_turn(node);
     return node->workers->seal_count;
 }
@@ -105,9 +105,9 @@ static void bulk_recoveries_yield_to_leavers_and_callers(void **state)
                      SEALS_BULK_LEAVING_MAX);
     replica->flags = 0;
     assert_int_equal(add_many(f->node, sandbox, 0), SEALS_BULK_MAX);
-    sandbox_note(sandbox)->is_waking = true;
+    sandbox_local(sandbox)->is_waking = true;
     assert_int_equal(add_many(f->node, sandbox, 1), SEALS_BULK_MAX + 1);
-    sandbox_note(sandbox)->is_waking = false;
+    sandbox_local(sandbox)->is_waking = false;
 }
 
 /* Else they would keep sandboxes with reachable states from starting. */

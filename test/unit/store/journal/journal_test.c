@@ -262,7 +262,7 @@ static void old_files_go(void **state)
         for (int i = 0; i < 200; i++) {
             add(fixture, ++number);
         }
-        pause_ms(JOURNAL_WRITE_MS + 5); /* so that the buffer has room */
+        pause_ms(JOURNAL_WRITE_MS + 5); /* so that the buffer has capacity */
     }
     number = add_last(fixture, number);
     end(fixture);

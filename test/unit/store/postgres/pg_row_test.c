@@ -9,46 +9,50 @@ enum { BIRTH = 10 };
 
 static uint8_t entry_bytes[] = "entry";
 
-static struct pg_job with_entry(struct pg_job job, uint64_t birth,
+static struct pg_job with_entry(struct pg_job job, uint64_t created_epoch,
                                 uint64_t logged)
 {
-    job.entry = (struct buf){.data = entry_bytes, .size = birth == 0 ? 0 : 5};
-    job.birth = birth;
+    job.entry =
+        (struct buf){.data = entry_bytes, .size = created_epoch == 0 ? 0 : 5};
+    job.created_epoch = created_epoch;
     job.logged = logged;
     return job;
 }
 
-static struct pg_job entry(uint64_t birth, uint64_t logged)
+static struct pg_job entry(uint64_t created_epoch, uint64_t logged)
 {
-    return with_entry((struct pg_job){.type = PG_ENTRY}, birth, logged);
+    return with_entry((struct pg_job){.type = PG_ENTRY}, created_epoch, logged);
 }
 
-static struct pg_job request(enum state_kind kind, uint64_t birth, uint64_t seq)
+static struct pg_job request(enum state_kind kind, uint64_t created_epoch,
+                             uint64_t seq)
 {
     const struct bytes value = bytes_of_string("value");
 
     return (struct pg_job){
         .type = PG_REQUEST,
-        .logged = birth,
+        .logged = created_epoch,
         .request = {.kind = kind,
-                    .birth = birth,
-                    .stamp.version = {.epoch = birth, .seq = seq},
+                    .created_epoch = created_epoch,
+                    .stamp.version = {.epoch = created_epoch, .seq = seq},
                     .has_value = true,
                     .crc = crc32c(0, value),
                     .value = value}};
 }
 
-static struct pg_job seal(uint64_t birth)
+static struct pg_job seal(uint64_t created_epoch)
 {
-    return with_entry(request(STATE_KIND_PROMISE, birth, 0), birth, birth);
+    return with_entry(request(STATE_KIND_PROMISE, created_epoch, 0),
+                      created_epoch, created_epoch);
 }
 
-static struct pg_job move(enum state_kind kind, uint64_t home, bool is_in_doubt)
+static struct pg_job move(enum state_kind kind, uint64_t replica_set,
+                          bool is_in_doubt)
 {
-    struct pg_job job = with_entry(request(kind, BIRTH, 1), BIRTH, home);
+    struct pg_job job = with_entry(request(kind, BIRTH, 1), BIRTH, replica_set);
 
     job.request.is_move = true;
-    job.request.stamp.home = home;
+    job.request.stamp.replica_set = replica_set;
     job.is_in_doubt = is_in_doubt;
     return job;
 }
@@ -111,10 +115,11 @@ static void late_jobs_bring_back_nothing(void **state)
 
         assert_true(run(&row, entry(0, 20)).sets_value);
         change = run(&row, late[i]);
-        assert_int_equal(row.birth, 0);
+        assert_int_equal(row.created_epoch, 0);
         assert_false(row.record.replica.has_value);
         if (late[i].type == PG_REQUEST) {
-            assert_int_equal(change.decision.status, STATE_STATUS_STALE_HOME);
+            assert_int_equal(change.decision.status,
+                             STATE_STATUS_STALE_REPLICA_SET);
         }
         pg_row_decide(&swept, &late[i], 21, &change);
         assert_int_equal(change.rv, ERR_STALE_EPOCH);
@@ -131,7 +136,7 @@ static void a_successor_survives_the_late_deletion(void **state)
     assert_true(run(&row, request(STATE_KIND_WRITE, 30, 1)).sets_value);
     assert_false(run(&row, entry(0, 20)).sets_value);
     assert_false(run(&row, request(STATE_KIND_WRITE, BIRTH, 2)).writes);
-    assert_int_equal(row.birth, 30);
+    assert_int_equal(row.created_epoch, 30);
     assert_true(row.record.replica.has_value);
 }
 
@@ -160,8 +165,8 @@ static void a_state_that_arrives_is_in_doubt(void **state)
     assert_true(run(&row, move(STATE_KIND_WRITE, 30, true)).sets_value);
     assert_true(row.is_in_doubt);
     other = row;
-    write.request.stamp.home = 30;
-    moved.home = 30;
+    write.request.stamp.replica_set = 30;
+    moved.replica_set = 30;
     (void)run(&row, write);
     (void)run(&other, moved);
     assert_false(row.is_in_doubt);
@@ -171,8 +176,10 @@ static void a_state_that_arrives_is_in_doubt(void **state)
 
 static void damage_stays_until_a_whole_write(void **state)
 {
-    struct pg_row row = {
-        .revision = 1, .birth = BIRTH, .logged = BIRTH, .is_damaged = true};
+    struct pg_row row = {.revision = 1,
+                         .created_epoch = BIRTH,
+                         .logged = BIRTH,
+                         .is_damaged = true};
 
     (void)state;
     assert_int_equal(run(&row, seal(BIRTH)).decision.status,

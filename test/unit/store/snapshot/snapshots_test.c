@@ -191,7 +191,7 @@ static void a_leaders_one_is_stored_in_chunks(void **state)
     assert_ok(take_own(fixture, snapshots, 10));
     store(fixture, snapshots, &meta, 0, 1000, 1000);
     store(fixture, snapshots, &meta, 1000, 30000, 30000);
-    store(fixture, snapshots, &meta, 0, 2000, 2000); /* anew */
+    store(fixture, snapshots, &meta, 0, 2000, 2000); /* again */
     /* A gap cannot be filled, and what was there is of no use. */
     assert_ok(snapshots_store(snapshots, &meta, 5000,
                               bytes_of(fixture->state.data, 10), 6));

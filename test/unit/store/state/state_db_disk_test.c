@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The state store on a disk that is full or fails for a while: reads, promises
- * and deletes go on, writes come back without a restart, and no block that
+ * and deletes continue, writes come back without a restart, and no block that
  * cannot be read ends the process. */
 #include "unit/store/state/state_db_fixture.h"
 
@@ -76,7 +76,7 @@ static void await_written(struct fixture *fixture, const char *id,
     fail_msg("writes do not come back");
 }
 
-/* Writes big values until there is no room for another one; how many. */
+/* Writes big values until there is no capacity for another one; how many. */
 static char fill_disk(struct fixture *fixture, uint8_t *room)
 {
     for (char letter = 'a'; letter <= 'z'; letter++) {
@@ -194,7 +194,7 @@ static void a_failed_write_of_the_meta_page_is_no_end(void **state)
             (void)poll(NULL, 0, 10);
         }
         assert_stored(fixture, id, 3, 1, text("one"));
-        /* Other bytes than before: the same need no room. */
+        /* Other bytes than before: the same need no capacity. */
         await_written(fixture, "more", (uint64_t)failures,
                       big(room, id[0], sizeof(room)));
     }

@@ -82,7 +82,7 @@ static void a_full_map_keeps_all_and_can_forget(void **state)
     assert_filled(fixture, 0, count);
     make_id(id, count);
     assert_nothing(fixture, id);
-    /* Promises, and the same state under a seal's version, need no room. */
+    /* Promises, and the same state under a seal's version, need no capacity. */
     for (uint64_t i = 0; i < count; i++) {
         struct state_message seal;
 

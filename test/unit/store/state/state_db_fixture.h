@@ -194,11 +194,11 @@ static inline enum state_status promise(struct fixture *fixture, const char *id,
                                       .id = bytes_of_string(id)});
 }
 
-static inline enum state_status read_value(struct fixture *fixture,
-                                           const char *id, uint64_t birth)
+static inline enum state_status
+read_value(struct fixture *fixture, const char *id, uint64_t created_epoch)
 {
     return ask(fixture, (struct state_message){.kind = STATE_KIND_READ,
-                                               .birth = birth,
+                                               .created_epoch = created_epoch,
                                                .id = bytes_of_string(id)});
 }
 
@@ -216,15 +216,15 @@ static inline void assert_stored(struct fixture *fixture, const char *id,
 
 /* What the table has, once it has all that was written. */
 static inline int get_settled(struct fixture *fixture, const char *id,
-                              uint64_t birth, uint64_t *ret_epoch,
+                              uint64_t created_epoch, uint64_t *ret_epoch,
                               uint64_t *ret_seq, struct buf *ret_value)
 {
     int rv = ERR_BUSY;
 
     for (int i = 0; i < 2000 && rv == ERR_BUSY; i++) {
         (void)poll(NULL, 0, i == 0 ? 0 : 10);
-        rv = state_db_get(fixture->db, bytes_of_string(id), birth, ret_epoch,
-                          ret_seq, ret_value);
+        rv = state_db_get(fixture->db, bytes_of_string(id), created_epoch,
+                          ret_epoch, ret_seq, ret_value);
     }
     return rv;
 }

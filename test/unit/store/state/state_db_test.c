@@ -295,7 +295,7 @@ static void a_full_queue_is_busy(void **state)
     assert_ok(submit(fixture, &read));
 }
 
-/* More than may wait to be taken: the writer holds back, and goes on. */
+/* More than may wait to be taken: the writer holds back, and continues. */
 static void big_values_come_back_whole(void **state)
 {
     struct fixture *fixture = *state;

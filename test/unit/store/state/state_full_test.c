@@ -79,7 +79,7 @@ static void a_full_disk_deletes_and_uses_the_room_again(void **state)
                          STATE_STATUS_OK);
     }
     fill_disk(fixture);
-    /* More than the table has room for without the disk. */
+    /* More than the table has capacity for without the disk. */
     for (int i = 0; i < PROMISES; i++) {
         (void)snprintf(id, sizeof(id), "promise-%d", i);
         assert_int_equal(promise(fixture, id, 2), STATE_STATUS_OK);

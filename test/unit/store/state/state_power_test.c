@@ -4,7 +4,7 @@
  * values.
  *
  * Method: a process carries out random batches, and ends at a random call that
- * writes or flushes; the next one looks at all states, and goes on. */
+ * writes or flushes; the next one looks at all states, and continues. */
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"

@@ -18,12 +18,12 @@ int fdatasync(int fd)
 }
 
 static enum state_status ask_briefly(struct fixture *fixture, const char *id,
-                                     uint64_t birth)
+                                     uint64_t created_epoch)
 {
     enum state_status status =
         ask(fixture, (struct state_message){.kind = STATE_KIND_READ,
                                             .is_brief = true,
-                                            .birth = birth,
+                                            .created_epoch = created_epoch,
                                             .id = bytes_of_string(id)});
 
     assert_false(fixture->answer.has_value);

@@ -75,7 +75,7 @@ static void restore(const struct fixture *fixture, const uint8_t *data,
     assert_int_equal(close(fd), 0);
 }
 
-/* Records of many sizes go on after the repair and come back again. */
+/* Records of many sizes continue after the repair and come back again. */
 static void assert_usable(struct fixture *fixture, size_t count)
 {
     assert_recovered(fixture, count, ENTRY_SIZE);

@@ -1,24 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0
  * A state gets other replicas while its owners write: the production replicas,
  * coordinators and log under lost, doubled and reordered messages. */
-#ifndef QUORATE_TEST_SIM_HOMES_H
-#define QUORATE_TEST_SIM_HOMES_H
+#ifndef QUORATE_TEST_SIM_REPLICA_SETS_H
+#define QUORATE_TEST_SIM_REPLICA_SETS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-struct homes_seen {
+struct replica_sets_seen {
     uint32_t seals;
     uint32_t appends; /* that were acknowledged */
     uint32_t moves;   /* that came to their end */
 };
 
 /* One random run. Returns what is wrong, a static text, or NULL. */
-const char *homes_run(uint64_t seed);
+const char *replica_sets_run(uint64_t seed);
 
 /* The same. Also says how much succeeded. `is_version_first` breaks a rule: the
- * newer version wins, whatever its home. */
-const char *homes_run_with(uint64_t seed, bool is_version_first,
-                           struct homes_seen *ret_seen);
+ * newer version wins, whatever its replica set. */
+const char *replica_sets_run_with(uint64_t seed, bool is_version_first,
+                                  struct replica_sets_seen *ret_seen);
 
 #endif

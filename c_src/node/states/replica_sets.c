@@ -6,8 +6,8 @@
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
 
-uint32_t homes_members(const struct node *node, uint32_t wanted,
-                       uint64_t ret_ids[MEMBERSHIP_VOTERS_MAX])
+uint32_t replica_sets_members(const struct node *node, uint32_t wanted,
+                              uint64_t ret_ids[MEMBERSHIP_VOTERS_MAX])
 {
     const struct membership *now = consensus_membership(node);
     uint64_t leaving = membership_leaving(node);
@@ -48,8 +48,8 @@ static size_t count_up(const struct node *node, const uint64_t *replicas,
     return there;
 }
 
-bool homes_has_majority(const struct node *node, const uint64_t *replicas,
-                        size_t count)
+bool replica_sets_has_majority(const struct node *node,
+                               const uint64_t *replicas, size_t count)
 {
     return count_up(node, replicas, count) > count / 2;
 }
@@ -59,7 +59,8 @@ bool states_are_reachable(const struct node *node,
 {
     /* The database's own refusal says more. */
     return database_is_among(request->replicas, request->replica_count) ||
-           homes_has_majority(node, request->replicas, request->replica_count);
+           replica_sets_has_majority(node, request->replicas,
+                                     request->replica_count);
 }
 
 static size_t count_staying(const struct node *node, const uint64_t *replicas,
@@ -74,8 +75,8 @@ static size_t count_staying(const struct node *node, const uint64_t *replicas,
     return staying;
 }
 
-bool homes_keep_majority(const struct node *node, const uint64_t *replicas,
-                         size_t count)
+bool replica_sets_keep_majority(const struct node *node,
+                                const uint64_t *replicas, size_t count)
 {
     return count_staying(node, replicas, count) > count / 2;
 }
@@ -88,12 +89,12 @@ static bool keeps_waiting(const struct node *node, const uint64_t *replicas,
     return member_leaves(members_by_id(&node->members, id)) &&
            ((membership_roles(consensus_membership(node), id) & ROLE_VOTER) ==
                 0 ||
-            !homes_keep_majority(node, replicas, count)) &&
-           homes_has_majority(node, replicas, count);
+            !replica_sets_keep_majority(node, replicas, count)) &&
+           replica_sets_has_majority(node, replicas, count);
 }
 
-bool homes_is_urgent(const struct node *node, const uint64_t *replicas,
-                     size_t count)
+bool replica_sets_is_urgent(const struct node *node, const uint64_t *replicas,
+                            size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         if (keeps_waiting(node, replicas, count, replicas[i])) {
@@ -103,12 +104,13 @@ bool homes_is_urgent(const struct node *node, const uint64_t *replicas,
     return false;
 }
 
-bool homes_are_on_members(const struct node *node)
+bool replica_sets_are_on_members(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
         if (set->count > 0 && !database_is_among(set->members, set->count)) {
             return true;
@@ -117,52 +119,55 @@ bool homes_are_on_members(const struct node *node)
     return false;
 }
 
-bool homes_are_urgent(const struct node *node)
+bool replica_sets_are_urgent(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
         if (set->states > 0 &&
-            homes_is_urgent(node, set->members, set->count)) {
+            replica_sets_is_urgent(node, set->members, set->count)) {
             return true;
         }
     }
     return false;
 }
 
-bool homes_depend_on_leavers(const struct node *node)
+bool replica_sets_depend_on_leavers(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
         if (set->states > 0 &&
-            !homes_keep_majority(node, set->members, set->count) &&
-            homes_is_urgent(node, set->members, set->count)) {
+            !replica_sets_keep_majority(node, set->members, set->count) &&
+            replica_sets_is_urgent(node, set->members, set->count)) {
             return true;
         }
     }
     return false;
 }
 
-struct homes_held homes_held(const struct node *node)
+struct replica_sets_held replica_sets_held(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
-    struct homes_held held = {0};
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
+    struct replica_sets_held held = {0};
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
 
-        if (!home_set_has(set, node->self->id)) {
+        if (!replica_group_has(set, node->self->id)) {
             continue;
         }
         if (keeps_waiting(node, set->members, set->count, node->self->id)) {
             held.to_move += set->states + set->coming;
         }
-        if (!homes_keep_majority(node, set->members, set->count)) {
+        if (!replica_sets_keep_majority(node, set->members, set->count)) {
             held.needed += set->states;
         }
     }
@@ -186,27 +191,28 @@ static bool is_complete(const uint64_t *replicas, uint32_t count,
             there >= (wanted < member_count ? wanted : member_count));
 }
 
-bool homes_is_complete(const struct node *node, const struct home *home)
+bool replica_sets_is_complete(const struct node *node,
+                              const struct replica_set *replica_set)
 {
     uint64_t members[MEMBERSHIP_VOTERS_MAX];
-    uint32_t count = homes_members(node, home->wanted, members);
+    uint32_t count = replica_sets_members(node, replica_set->wanted, members);
 
-    return is_complete(home->replicas, home->count, home->wanted, members,
-                       count);
+    return is_complete(replica_set->replicas, replica_set->count,
+                       replica_set->wanted, members, count);
 }
 
 /* Returns how many of a set's `count` states lack an up-to-date replica.
  * Members report only totals, of which `lags` has what is left for further
  * sets. */
 static uint32_t take_lagging(const struct node *node,
-                             const struct home_set *set, uint32_t count,
+                             const struct replica_group *set, uint32_t count,
                              uint64_t lags[MEMBERS_MAX])
 {
     uint32_t most = 0;
 
     for (uint32_t i = 0; set->count > 2 && i < node->members.count; i++) {
         if (lags[i] > 0 &&
-            home_set_has(set, members_at(&node->members, i)->id)) {
+            replica_group_has(set, members_at(&node->members, i)->id)) {
             uint32_t taken = lags[i] < count ? (uint32_t)lags[i] : count;
 
             lags[i] -= taken;
@@ -216,24 +222,27 @@ static uint32_t take_lagging(const struct node *node,
     return most;
 }
 
-struct homes_report homes_report(const struct node *node, uint64_t member)
+struct replica_sets_report replica_sets_report(const struct node *node,
+                                               uint64_t member)
 {
-    const struct homes *homes = &node->machine.registry.homes;
-    struct homes_report report = {0};
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
+    struct replica_sets_report report = {0};
     uint64_t lags[MEMBERS_MAX] = {0};
 
     for (uint32_t i = 0; i < node->members.count; i++) {
         lags[i] = states_lag(node, members_at(&node->members, i)).count;
     }
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
         uint32_t still = set->states - set->moving;
         uint32_t lagging = take_lagging(node, set, still, lags);
         uint64_t members[MEMBERSHIP_VOTERS_MAX];
-        uint32_t count = homes_members(node, set->wanted, members);
+        uint32_t count = replica_sets_members(node, set->wanted, members);
 
         /* Without replicas there is no state. */
-        if (set->count == 0 || (member != 0 && !home_set_has(set, member))) {
+        if (set->count == 0 ||
+            (member != 0 && !replica_group_has(set, member))) {
             continue;
         }
         report.states += set->states;
@@ -244,7 +253,7 @@ struct homes_report homes_report(const struct node *node, uint64_t member)
             count_staying(node, set->members, set->count) == set->count) {
             report.complete += still - lagging;
             report.waiting += lagging;
-        } else if (!homes_has_majority(node, set->members, set->count)) {
+        } else if (!replica_sets_has_majority(node, set->members, set->count)) {
             report.unreachable += still;
         } else {
             report.waiting += still;
@@ -253,23 +262,24 @@ struct homes_report homes_report(const struct node *node, uint64_t member)
     return report;
 }
 
-bool homes_are_to_move(const struct node *node)
+bool replica_sets_are_to_move(const struct node *node)
 {
-    const struct homes *homes = &node->machine.registry.homes;
+    const struct replica_sets *replica_sets =
+        &node->machine.registry.replica_sets;
 
-    for (uint32_t i = 0; i < homes->count; i++) {
-        const struct home_set *set = &homes->sets[i];
+    for (uint32_t i = 0; i < replica_sets->count; i++) {
+        const struct replica_group *set = &replica_sets->sets[i];
         uint64_t members[MEMBERSHIP_VOTERS_MAX];
-        uint32_t count = homes_members(node, set->wanted, members);
+        uint32_t count = replica_sets_members(node, set->wanted, members);
 
         if (set->count > 0 && set->states > 0 &&
             !is_complete(set->members, set->count, set->wanted, members,
                          count) &&
-            homes_has_majority(node, set->members, set->count)) {
+            replica_sets_has_majority(node, set->members, set->count)) {
             return true;
         }
     }
-    return homes->moving > 0 || node->states->accepts_survivors;
+    return replica_sets->moving > 0 || node->states->accepts_survivors;
 }
 
 /* --- Answers -------------------------------------------------------------- */
@@ -283,7 +293,7 @@ static void put_number(struct buf *result, const char *key, uint64_t value)
 static void put_row(struct node *node, const struct member *member,
                     bool may_store, struct buf *result)
 {
-    struct homes_report report = homes_report(node, member->id);
+    struct replica_sets_report report = replica_sets_report(node, member->id);
 
     etf_put_map(result, 8);
     etf_put_atom(result, "name");
@@ -299,11 +309,11 @@ static void put_row(struct node *node, const struct member *member,
     put_number(result, "unreachable", report.unreachable);
 }
 
-static void put_homes(struct node *node, const struct api_request *api,
-                      struct buf *result)
+static void put_replica_sets(struct node *node, const struct api_request *api,
+                             struct buf *result)
 {
     uint64_t ids[MEMBERSHIP_VOTERS_MAX];
-    uint32_t count = homes_members(node, MEMBERSHIP_VOTERS_MAX, ids);
+    uint32_t count = replica_sets_members(node, MEMBERSHIP_VOTERS_MAX, ids);
 
     (void)api;
     etf_put_list(result, node->members.count);
@@ -319,7 +329,7 @@ static void put_homes(struct node *node, const struct api_request *api,
     etf_put_nil(result);
 }
 
-const struct handler homes_handlers[] = {
-    {.type = API_HOMES, .answer = put_homes},
+const struct handler replica_sets_handlers[] = {
+    {.type = API_REPLICA_SETS, .answer = put_replica_sets},
     {0},
 };

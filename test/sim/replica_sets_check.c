@@ -4,8 +4,8 @@
  *   - a seal gives the value of the newest that was complete, or a newer one
  *   - a write completes only if each seal above its epoch has found it */
 #include "base/ensure.h"
-#include "sim/homes.h"
-#include "sim/homes_world.h"
+#include "sim/replica_sets.h"
+#include "sim/replica_sets_world.h"
 
 static int origin_compare(struct origin a, struct origin b)
 {
@@ -16,7 +16,7 @@ static int origin_compare(struct origin a, struct origin b)
 }
 
 /* A version was returned to somebody, as this value. */
-static void show(struct homes_world *world, struct state_version version,
+static void show(struct replica_sets_world *world, struct state_version version,
                  struct origin origin)
 {
     struct epoch_seen *epoch;
@@ -36,7 +36,8 @@ static void show(struct homes_world *world, struct state_version version,
     }
 }
 
-void homes_check_write(struct homes_world *world, struct state_version version)
+void replica_sets_check_write(struct replica_sets_world *world,
+                              struct state_version version)
 {
     struct origin origin = {.epoch = (uint32_t)version.epoch,
                             .seq = (uint32_t)version.seq};
@@ -50,15 +51,15 @@ void homes_check_write(struct homes_world *world, struct state_version version)
     show(world, version, origin);
 }
 
-void homes_check_result(struct homes_world *world,
-                        const struct operation_seen *operation,
-                        const struct state_completion *completion)
+void replica_sets_check_result(struct replica_sets_world *world,
+                               const struct operation_seen *operation,
+                               const struct state_completion *completion)
 {
     struct epoch_seen *epoch = &world->epochs[operation->version.epoch];
     struct origin origin = {0};
 
     if (completion->has_value) {
-        origin = homes_origin_of(world, completion->value);
+        origin = replica_sets_origin_of(world, completion->value);
     }
     demand(world, origin_compare(origin, operation->floor_origin) >= 0,
            "an acknowledged write is lost");

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Who stores how many states, and how a state gets another home. */
+ * Who stores how many states, and how a state gets another replica set. */
 #include "base/mem.h"
 #include "lib/test.h"
 #include "registry/conflict_copies.h"
-#include "registry/homes.h"
+#include "registry/replica_sets.h"
 #include "registry/tables.h"
 #include "unit/registry/fixture.h"
 
@@ -21,7 +21,7 @@ static int add(struct registry *registry, struct worker *worker, const char *id,
                const uint64_t *replicas, uint8_t count)
 {
     const struct sandbox values = {.id = bytes_of_string(id),
-                                   .birth = 1,
+                                   .created_epoch = 1,
                                    .epoch = 1,
                                    .replicas = replicas,
                                    .replica_count = count};
@@ -55,7 +55,7 @@ static void states_are_counted_by_member(void **state)
     registry_free_copy(copy);
     assert_int_equal(registry_states_at(registry, 6), 0);
     sandbox = registry_sandbox(registry, bytes_of_string("a"));
-    assert_ok(registry_lone_home(registry, sandbox->id, 9, 10));
+    assert_ok(registry_lone_replica_set(registry, sandbox->id, 9, 10));
     assert_int_equal(registry_states_at(registry, 7), 0);
     assert_int_equal(registry_states_at(registry, 9), 1);
     assert_int_equal(registry_states_at(registry, 10), 1);
@@ -81,21 +81,22 @@ static void without_memory_nothing_is_counted(void **state)
     }
 }
 
-static void assert_home(const struct registry *registry, struct bytes key,
-                        uint64_t number, uint64_t first, uint8_t count)
+static void assert_replica_set(const struct registry *registry,
+                               struct bytes key, uint64_t number,
+                               uint64_t first, uint8_t count)
 {
-    struct home home;
+    struct replica_set replica_set;
 
     registry_check(registry);
-    assert_true(registry_find_home(registry, key, &home));
-    assert_int_equal(home.number, number);
-    assert_int_equal(home.count, count);
-    assert_int_equal(home.replicas[0], first);
-    assert_int_equal(home.replicas[count - 1], first + count - 1);
+    assert_true(registry_find_replica_set(registry, key, &replica_set));
+    assert_int_equal(replica_set.number, number);
+    assert_int_equal(replica_set.count, count);
+    assert_int_equal(replica_set.replicas[0], first);
+    assert_int_equal(replica_set.replicas[count - 1], first + count - 1);
 }
 
 /* More of them than there were, as many, fewer. */
-static void homes_of_any_size_follow_each_other(void **state)
+static void replica_sets_of_any_size_follow_each_other(void **state)
 {
     static const uint64_t seven[] = {10, 11, 12, 13, 14, 15, 16};
     struct registry *registry = *state;
@@ -124,13 +125,13 @@ static void homes_of_any_size_follow_each_other(void **state)
             /* One that is overtaken, then one that is not. */
             assert_ok(
                 registry_begin_move(registry, keys[i], ++number, seven, 7));
-            assert_int_equal(registry->homes.moving, i + 1);
+            assert_int_equal(registry->replica_sets.moving, i + 1);
             registry_check(registry);
             next = counts[j] > 4 ? seven : next;
             assert_ok(registry_begin_move(registry, keys[i], ++number, next,
                                           counts[j]));
             registry_end_move(registry, keys[i]);
-            assert_home(registry, keys[i], number, next[0], counts[j]);
+            assert_replica_set(registry, keys[i], number, next[0], counts[j]);
         }
         /* What is removed while it moves leaves nothing behind. */
         assert_ok(registry_begin_move(registry, keys[i], ++number, seven, 7));
@@ -140,8 +141,8 @@ static void homes_of_any_size_follow_each_other(void **state)
     registry_free_sandbox(sandbox);
     registry_take_copy(registry, copy);
     registry_free_copy(copy);
-    assert_int_equal(registry->homes.count, 0);
-    assert_int_equal(registry->homes.moving, 0);
+    assert_int_equal(registry->replica_sets.count, 0);
+    assert_int_equal(registry->replica_sets.moving, 0);
 }
 
 static void replicas_wanted_are_read_from_the_options(void **state)
@@ -176,8 +177,8 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(without_memory_nothing_is_counted,
                                         set_up, tear_down),
-        cmocka_unit_test_setup_teardown(homes_of_any_size_follow_each_other,
-                                        set_up, tear_down),
+        cmocka_unit_test_setup_teardown(
+            replica_sets_of_any_size_follow_each_other, set_up, tear_down),
         cmocka_unit_test(replicas_wanted_are_read_from_the_options),
     };
 

@@ -3,12 +3,12 @@
  * Owners of several epochs write at once, the stale ones too; epochs are sealed
  * by both coordinators, also again. Leaders begin moves, also over each other;
  * each coordinator and each replica has its own part of the log. Each value
- * names its write, and may be sent as an append. homes_check.c has what is
- * demanded. */
-#include "sim/homes.h"
+ * names its write, and may be sent as an append. replica_sets_check.c has what
+ * is demanded. */
+#include "sim/replica_sets.h"
 
 #include "base/err.h"
-#include "sim/homes_world.h"
+#include "sim/replica_sets_world.h"
 
 enum {
     STEPS = 1200,
@@ -18,24 +18,26 @@ enum {
     CALM_ROUNDS = 100,
 };
 
-static uint64_t draw(struct homes_world *world, uint64_t bound)
+static uint64_t draw(struct replica_sets_world *world, uint64_t bound)
 {
     return rng_below(&world->rng, bound);
 }
 
-static size_t some_coordinator(struct homes_world *world)
+static size_t some_coordinator(struct replica_sets_world *world)
 {
     return (size_t)draw(world, NETWORK_COORDINATORS);
 }
 
-static bool is_moving(const struct homes_world *world)
+static bool is_moving(const struct replica_sets_world *world)
 {
-    return home_log_last(&world->log)->next.count > 0;
+    return replica_set_log_last(&world->log)->next.count > 0;
 }
 
-/* --- Homes ---------------------------------------------------------------- */
+/* --- Replica sets
+ * ---------------------------------------------------------------- */
 
-static bool has_member(const struct home_replicas *replicas, uint64_t member)
+static bool has_member(const struct replica_set_replicas *replicas,
+                       uint64_t member)
 {
     for (uint32_t i = 0; i < replicas->count; i++) {
         if (replicas->members[i] == member) {
@@ -45,13 +47,14 @@ static bool has_member(const struct home_replicas *replicas, uint64_t member)
     return false;
 }
 
-static struct home_replicas choose_replicas(struct homes_world *world)
+static struct replica_set_replicas
+choose_replicas(struct replica_sets_world *world)
 {
     /* With few replicas, each of them counts. */
     static const uint32_t counts[] = {1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 5, 7};
     uint64_t wanted = counts[draw(world, 12)];
     uint64_t count = wanted < world->members ? wanted : world->members;
-    struct home_replicas replicas = {0};
+    struct replica_set_replicas replicas = {0};
 
     while (replicas.count < count) {
         uint64_t member = 1 + draw(world, world->members);
@@ -64,20 +67,20 @@ static struct home_replicas choose_replicas(struct homes_world *world)
 }
 
 /* The next replicas have the state. The log decides whether that counts. */
-static void end_move(struct homes_world *world, uint64_t number)
+static void end_move(struct replica_sets_world *world, uint64_t number)
 {
-    if (!home_log_is_full(&world->log) &&
-        home_log_moved(&world->log, ++world->index, number) == 0) {
+    if (!replica_set_log_is_full(&world->log) &&
+        replica_set_log_moved(&world->log, ++world->index, number) == 0) {
         world->seen->moves++;
     }
 }
 
 /* A member applies the next entry of the log. If it isn't a replica any
  * more, it forgets the state. */
-static void apply_entry(struct homes_world *world, uint64_t member)
+static void apply_entry(struct replica_sets_world *world, uint64_t member)
 {
     size_t *applied = &world->applied[member - 1];
-    const struct home_entry *entry = &world->log.entries[*applied];
+    const struct replica_set_entry *entry = &world->log.entries[*applied];
 
     if (*applied == world->log.count) {
         return;
@@ -91,22 +94,22 @@ static void apply_entry(struct homes_world *world, uint64_t member)
     ++*applied;
 }
 
-static bool find_home(void *arg, struct state_request *request)
+static bool find_replica_set(void *arg, struct state_request *request)
 {
     const struct follower *follower = (const struct follower *)arg;
-    const struct homes_world *world = follower->world;
-    const struct home_replicas *home =
+    const struct replica_sets_world *world = follower->world;
+    const struct replica_set_replicas *replica_set =
         &world->log.entries[world->known[follower->coordinator] - 1].in_force;
 
-    request->home = home->number;
-    request->replica_count = home->count;
-    memcpy(request->replicas, home->members, sizeof(request->replicas));
+    request->replica_set = replica_set->number;
+    request->replica_count = replica_set->count;
+    memcpy(request->replicas, replica_set->members, sizeof(request->replicas));
     return true;
 }
 
 /* --- Operations ----------------------------------------------------------- */
 
-static void write_is_over(struct homes_world *world,
+static void write_is_over(struct replica_sets_world *world,
                           const struct operation_seen *operation,
                           const struct state_completion *completion)
 {
@@ -114,7 +117,7 @@ static void write_is_over(struct homes_world *world,
 
     epoch->write_user = 0;
     if (completion->rv == 0) {
-        homes_check_write(world, operation->version);
+        replica_sets_check_write(world, operation->version);
         world->seen->appends += epoch->base != 0;
         epoch->base = (uint32_t)operation->version.seq;
     } else if (completion->rv == ERR_REFUSED) {
@@ -131,7 +134,7 @@ static void write_is_over(struct homes_world *world,
 
 static void on_completed(void *arg, const struct state_completion *completion)
 {
-    struct homes_world *world = (struct homes_world *)arg;
+    struct replica_sets_world *world = (struct replica_sets_world *)arg;
     struct operation_seen *operation = &world->operations[completion->user];
 
     demand(world, !operation->is_over, "an operation was completed twice");
@@ -142,20 +145,20 @@ static void on_completed(void *arg, const struct state_completion *completion)
     } else if (completion->rv == 0 && operation->type == STATE_MOVE) {
         end_move(world, operation->version.epoch);
     } else if (completion->rv == 0) {
-        homes_check_result(world, operation, completion);
+        replica_sets_check_result(world, operation, completion);
     }
 }
 
 /* `version`: what WRITE and SEAL ask for; of MOVE, the epoch is the number of
- * the next home. */
-static void start(struct homes_world *world, size_t coordinator,
+ * the next replica set. */
+static void start(struct replica_sets_world *world, size_t coordinator,
                   enum state_operation_type type, struct state_version version)
 {
     struct origin records[RECORDS_MAX];
     struct state_request request = {
         .type = type,
-        .id = bytes_of_string(HOME_LOG_ID),
-        .birth = HOME_LOG_BIRTH,
+        .id = bytes_of_string(REPLICA_SET_LOG_ID),
+        .created_epoch = REPLICA_SET_LOG_CREATED_EPOCH,
         .epoch = type == STATE_MOVE ? 0 : version.epoch,
         .seq = version.seq,
         .deadline_ms = world->network.now_ms + DEADLINE_MS,
@@ -170,18 +173,19 @@ static void start(struct homes_world *world, size_t coordinator,
                                 .version = version,
                                 .floor = world->newest,
                                 .floor_origin = world->newest_origin};
-    (void)find_home(&world->followers[coordinator], &request);
+    (void)find_replica_set(&world->followers[coordinator], &request);
     if (type == STATE_MOVE) {
-        const struct home_replicas *next = &home_log_last(&world->log)->next;
+        const struct replica_set_replicas *next =
+            &replica_set_log_last(&world->log)->next;
 
-        request.home = next->number;
+        request.replica_set = next->number;
         request.next_count = next->count;
         request.granted = world->epoch;
         memcpy(request.next, next->members, sizeof(request.next));
     } else if (type == STATE_SEAL) {
         request.may_keep = version.epoch % 2 == 0 && !is_moving(world);
     } else if (type == STATE_WRITE) {
-        homes_put_value(world, &request, records);
+        replica_sets_put_value(world, &request, records);
         world->epochs[version.epoch].write_user = request.user + 1;
     }
     rv = network_start(&world->network, coordinator, &request);
@@ -190,16 +194,16 @@ static void start(struct homes_world *world, size_t coordinator,
 
 /* By a leader, who knows the whole log. An earlier one may still be at it.
  * Returns whether there is room in the log. */
-static bool start_move(struct homes_world *world)
+static bool start_move(struct replica_sets_world *world)
 {
     size_t leader = some_coordinator(world);
-    struct home_replicas next = choose_replicas(world);
+    struct replica_set_replicas next = choose_replicas(world);
     int rv;
 
-    if (world->log.count + 2 > HOME_LOG_MAX) {
+    if (world->log.count + 2 > REPLICA_SET_LOG_MAX) {
         return false;
     }
-    rv = home_log_move(&world->log, ++world->index, &next);
+    rv = replica_set_log_move(&world->log, ++world->index, &next);
     ensure(rv == 0);
     world->known[leader] = world->log.count;
     start(world, leader, STATE_MOVE,
@@ -208,7 +212,7 @@ static bool start_move(struct homes_world *world)
 }
 
 /* Somebody learns more of the log. */
-static void follow(struct homes_world *world)
+static void follow(struct replica_sets_world *world)
 {
     uint64_t member = 1 + draw(world, world->members);
     size_t coordinator = some_coordinator(world);
@@ -221,7 +225,7 @@ static void follow(struct homes_world *world)
 }
 
 /* The owner of now, or one of its last predecessors. */
-static uint32_t some_epoch(struct homes_world *world)
+static uint32_t some_epoch(struct replica_sets_world *world)
 {
     uint64_t back = draw(world, 3);
     uint32_t number = world->epoch;
@@ -235,38 +239,38 @@ static uint32_t some_epoch(struct homes_world *world)
     return number;
 }
 
-static void start_write(struct homes_world *world)
+static void start_write(struct replica_sets_world *world)
 {
     uint32_t number = some_epoch(world);
     struct epoch_seen *epoch = &world->epochs[number];
 
     if (epoch->write_user == 0 && epoch->next_seq < SEQS_MAX &&
-        (epoch->is_sealed || number == HOME_LOG_BIRTH)) {
+        (epoch->is_sealed || number == REPLICA_SET_LOG_CREATED_EPOCH)) {
         start(world, epoch->coordinator, STATE_WRITE,
               (struct state_version){.epoch = number, .seq = epoch->next_seq});
     }
 }
 
 /* Returns whether there may be another epoch, whatever the log still gets. */
-static bool has_room(const struct homes_world *world)
+static bool has_room(const struct replica_sets_world *world)
 {
-    return world->index + HOME_LOG_MAX + 2 < EPOCHS_MAX;
+    return world->index + REPLICA_SET_LOG_MAX + 2 < EPOCHS_MAX;
 }
 
-static void next_epoch(struct homes_world *world)
+static void next_epoch(struct replica_sets_world *world)
 {
     world->epoch = (uint32_t)++world->index;
     world->epochs[world->epoch].coordinator = some_coordinator(world);
     world->epochs[world->epoch].next_seq = 1;
 }
 
-static void start_seal(struct homes_world *world)
+static void start_seal(struct replica_sets_world *world)
 {
     /* An epoch that is sealed may be sealed again; only then comes the next. */
     if (draw(world, 3) == 0 && has_room(world)) {
         next_epoch(world);
     }
-    if (world->epoch > HOME_LOG_BIRTH) {
+    if (world->epoch > REPLICA_SET_LOG_CREATED_EPOCH) {
         start(world, some_coordinator(world), STATE_SEAL,
               (struct state_version){.epoch = world->epoch});
     }
@@ -274,7 +278,8 @@ static void start_seal(struct homes_world *world)
 
 /* --- Faults --------------------------------------------------------------- */
 
-static void open_coordinator(struct homes_world *world, size_t coordinator)
+static void open_coordinator(struct replica_sets_world *world,
+                             size_t coordinator)
 {
     struct state_table **table = &world->network.tables[coordinator];
     int rv = state_table_new(NETWORK_FIRST_COORDINATOR + coordinator,
@@ -283,11 +288,11 @@ static void open_coordinator(struct homes_world *world, size_t coordinator)
     ensure(rv == 0);
     world->followers[coordinator] =
         (struct follower){.world = world, .coordinator = coordinator};
-    state_follow(*table, find_home, &world->followers[coordinator]);
+    state_follow(*table, find_replica_set, &world->followers[coordinator]);
 }
 
-/* A member starts anew: its operations are gone. */
-static void restart_coordinator(struct homes_world *world)
+/* A member starts again: its operations are gone. */
+static void restart_coordinator(struct replica_sets_world *world)
 {
     size_t coordinator = some_coordinator(world);
 
@@ -304,7 +309,7 @@ static void restart_coordinator(struct homes_world *world)
     }
 }
 
-static void change_replica(struct homes_world *world)
+static void change_replica(struct replica_sets_world *world)
 {
     struct network_replica *replica =
         network_replica(&world->network, 1 + draw(world, world->members));
@@ -314,7 +319,7 @@ static void change_replica(struct homes_world *world)
     replica->is_cut = draw(world, world->health) == 0;
 }
 
-static void deliver(struct homes_world *world)
+static void deliver(struct replica_sets_world *world)
 {
     struct network *network = &world->network;
     struct network_message chosen;
@@ -346,7 +351,7 @@ static void deliver_all(struct network *network)
 
 /* --- Runs ----------------------------------------------------------------- */
 
-static void step(struct homes_world *world)
+static void step(struct replica_sets_world *world)
 {
     uint64_t choice = draw(world, 100);
 
@@ -358,7 +363,7 @@ static void step(struct homes_world *world)
         world->network.now_ms += draw(world, 200);
         network_tick(&world->network);
     } else if (choice < 88) {
-        /* Another leader begins anew. */
+        /* Another leader begins again. */
         if (is_moving(world) && draw(world, world->patience) == 0) {
             (void)start_move(world);
         }
@@ -386,7 +391,7 @@ static void step(struct homes_world *world)
 }
 
 /* Returns whether an operation succeeds at once. */
-static bool succeeds(struct homes_world *world, size_t coordinator,
+static bool succeeds(struct replica_sets_world *world, size_t coordinator,
                      enum state_operation_type type,
                      struct state_version version)
 {
@@ -398,7 +403,7 @@ static bool succeeds(struct homes_world *world, size_t coordinator,
 }
 
 /* The network heals: what is under way ends, and all can be read. */
-static void finish(struct homes_world *world)
+static void finish(struct replica_sets_world *world)
 {
     for (uint64_t i = 1; i <= MEMBERS_MAX; i++) {
         network_replica(&world->network, i)->fault = STATE_STATUS_OK;
@@ -428,22 +433,22 @@ static void finish(struct homes_world *world)
            "all goes well, and an operation fails");
 }
 
-const char *homes_run_with(uint64_t seed, bool is_version_first,
-                           struct homes_seen *ret_seen)
+const char *replica_sets_run_with(uint64_t seed, bool is_version_first,
+                                  struct replica_sets_seen *ret_seen)
 {
-    static struct homes_world the_world;
-    struct homes_world *world = &the_world;
-    struct home_replicas first;
+    static struct replica_sets_world the_world;
+    struct replica_sets_world *world = &the_world;
+    struct replica_set_replicas first;
 
-    *ret_seen = (struct homes_seen){0};
+    *ret_seen = (struct replica_sets_seen){0};
     memset(world, 0, sizeof(*world));
     world->seen = ret_seen;
     rng_init(&world->rng, seed);
     world->members = MEMBERS_MIN + draw(world, MEMBERS_MAX - MEMBERS_MIN + 1);
     first = choose_replicas(world);
-    home_log_open(&world->log, &first);
-    world->index = HOME_LOG_BIRTH;
-    world->epoch = HOME_LOG_BIRTH;
+    replica_set_log_open(&world->log, &first);
+    world->index = REPLICA_SET_LOG_CREATED_EPOCH;
+    world->epoch = REPLICA_SET_LOG_CREATED_EPOCH;
     world->epochs[world->epoch].next_seq = 1;
     world->loss_percent = (uint32_t)draw(world, 25);
     world->double_percent = (uint32_t)draw(world, 20);
@@ -466,13 +471,13 @@ const char *homes_run_with(uint64_t seed, bool is_version_first,
         finish(world);
     }
     network_close(&world->network);
-    home_log_close(&world->log);
+    replica_set_log_close(&world->log);
     return world->fault;
 }
 
-const char *homes_run(uint64_t seed)
+const char *replica_sets_run(uint64_t seed)
 {
-    struct homes_seen seen;
+    struct replica_sets_seen seen;
 
-    return homes_run_with(seed, false, &seen);
+    return replica_sets_run_with(seed, false, &seen);
 }

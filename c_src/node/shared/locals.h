@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
- * A member's own notes on sandboxes and workers, which are not replicated. The
- * `user_data` of the registry's records points to them. */
-#ifndef QUORATE_NODE_SHARED_NOTES_H
-#define QUORATE_NODE_SHARED_NOTES_H
+ * A member's own local records on sandboxes and workers, which are not
+ * replicated. The `user_data` of the registry's records points to them. */
+#ifndef QUORATE_NODE_SHARED_LOCALS_H
+#define QUORATE_NODE_SHARED_LOCALS_H
 
 #include "base/bytes.h"
 #include "base/list.h"
@@ -20,8 +20,8 @@ struct readoption;
 /* The list of the restart limit that a sandbox is in. */
 enum restart_ring { RESTART_FRESH, RESTART_MOVED, RESTART_WAITED };
 
-struct sandbox_note {
-    struct sandbox *sandbox; /* the sandbox of this note */
+struct sandbox_local {
+    struct sandbox *sandbox; /* the sandbox of this local record */
     struct list waiters;     /* struct request, by queue */
     struct list order_link;  /* in the list of unanswered orders */
     uint64_t order_due_ms;   /* time to repeat the order */
@@ -36,7 +36,7 @@ struct sandbox_note {
     uint64_t placing_term;         /* term of that proposal */
     uint64_t place_after_ms;       /* leader: delay after a failed start */
     uint64_t move_after_ms; /* leader: no move from a drained worker before */
-    uint64_t balanced_ms;   /* leader: end of its last move for an even load */
+    uint64_t balanced_ms;   /* leader: end of its last move for rebalancing */
     uint64_t tasks_ms;      /* leader: when it last had tasks; 0: never */
     uint64_t failed_lease;  /* lease of the failed start; 0: none */
     uint32_t return_count;  /* leader: times it was given back */
@@ -49,13 +49,14 @@ struct sandbox_note {
     uint32_t seal_timeouts; /* recoveries in a row that took too long */
 };
 
-/* Returns the note, and creates it if needed. NULL: no memory. */
-struct sandbox_note *sandbox_note(struct sandbox *sandbox);
+/* Returns the local record, and creates it if needed. NULL: no memory. */
+struct sandbox_local *sandbox_local(struct sandbox *sandbox);
 
-/* Frees the notes of all sandboxes, and ignores requests that wait for them. */
-void sandbox_notes_free(struct node *node);
+/* Frees the local records of all sandboxes, and ignores requests that wait for
+ * them. */
+void sandbox_locals_free(struct node *node);
 
-struct worker_note {
+struct worker_local {
     struct bytes name;         /* owned */
     uint64_t renewed_ms;       /* time when a renewal was last applied */
     uint64_t expire_index;     /* a proposed EXPIRE for this renewal */
@@ -77,11 +78,11 @@ struct worker_note {
     struct round_trip round_trips[CLOSENESS_NODES_MAX]; /* sorted */
 };
 
-void worker_notes_init(struct node *node);
-void worker_notes_close(struct node *node);
+void worker_locals_init(struct node *node);
+void worker_locals_close(struct node *node);
 
-/* Returns the note, and creates it if needed. NULL: no memory. */
-struct worker_note *worker_note(struct node *node, struct worker *worker);
+/* Returns the local record, and creates it if needed. NULL: no memory. */
+struct worker_local *worker_local(struct node *node, struct worker *worker);
 
 /* Returns the age of a worker's measured load. */
 uint64_t worker_load_age(const struct node *node, const struct worker *worker);

@@ -133,6 +133,6 @@ int main(void)
         TEST(the_end_of_a_lease_is_told),
     };
 
-    return cmocka_run_group_tests_name("node/workers/name_news", tests, NULL,
+    return cmocka_run_group_tests_name("node/workers/name_updates", tests, NULL,
                                        NULL);
 }

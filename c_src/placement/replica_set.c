@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "placement/home.h"
+#include "placement/replica_set.h"
 
 #include "base/ensure.h"
 #include "placement/placement.h"
@@ -16,18 +16,18 @@ static bool is_among(uint64_t member, const uint64_t *members, size_t count)
     return false;
 }
 
-size_t placement_choose_home(const struct placement_home *state,
-                             uint64_t *ret_chosen)
+size_t placement_choose_replica_set(const struct placement_replica_set *state,
+                                    uint64_t *ret_chosen)
 {
-    uint64_t kept[PLACEMENT_HOME_MEMBERS_MAX] = {0};
-    uint64_t others[PLACEMENT_HOME_MEMBERS_MAX] = {0};
+    uint64_t kept[PLACEMENT_REPLICA_SET_MEMBERS_MAX] = {0};
+    uint64_t others[PLACEMENT_REPLICA_SET_MEMBERS_MAX] = {0};
     size_t kept_count = 0;
     size_t other_count = 0;
     size_t count = state->wanted < state->member_count ? state->wanted
                                                        : state->member_count;
     size_t first;
 
-    ensure(state->member_count <= PLACEMENT_HOME_MEMBERS_MAX);
+    ensure(state->member_count <= PLACEMENT_REPLICA_SET_MEMBERS_MAX);
     for (size_t i = 0; i < state->member_count; i++) {
         uint64_t member = state->members[i];
 

@@ -7,7 +7,7 @@
 #include "node/workers/internal.h"
 #include "registry/releases.h"
 
-void release_news_offer(struct node *node, const struct agent *agent)
+void release_updates_offer(struct node *node, const struct agent *agent)
 {
     const struct worker *worker =
         registry_worker(&node->machine.registry, agent->worker);
@@ -64,8 +64,8 @@ static void put_view(struct buf *body, const struct releases *releases)
     put_numbers(body, releases, "kept", true);
 }
 
-void release_news_put(const struct node *node, struct buf *body,
-                      const struct sandbox *sandbox)
+void release_updates_put(const struct node *node, struct buf *body,
+                         const struct sandbox *sandbox)
 {
     etf_put_atom(body, "deployment");
     etf_put_tuple(body, 2);
@@ -73,7 +73,7 @@ void release_news_put(const struct node *node, struct buf *body,
     put_view(body, node->machine.registry.releases);
 }
 
-void release_news_tick(struct node *node)
+void release_updates_tick(struct node *node)
 {
     const struct releases *releases = node->machine.registry.releases;
     struct agent *agent;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What operations do while their state gets another home: from replicas 1, 2
- * and 3 to 3, 4 and 5. */
+ * What operations do while their state gets another replica set: from replicas
+ * 1, 2 and 3 to 3, 4 and 5. */
 #include "unit/state/coordinator_fixture.h"
 
 enum { HOME = 9, LOOK_MS = 10, SOON_MS = 2 * LOOK_MS };
@@ -11,13 +11,13 @@ struct log {
     bool is_gone;
 };
 
-static bool find_home(void *arg, struct state_request *request)
+static bool find_replica_set(void *arg, struct state_request *request)
 {
     static const uint64_t replicas[2][STATE_REPLICAS_MAX] = {{1, 2, 3},
                                                              {3, 4, 5}};
     const struct log *log = arg;
 
-    request->home = log->is_moved ? HOME : 0;
+    request->replica_set = log->is_moved ? HOME : 0;
     memcpy(request->replicas, replicas[log->is_moved],
            sizeof(request->replicas));
     return !log->is_gone;
@@ -27,7 +27,7 @@ static void move(struct fixture *fixture)
 {
     struct state_request request = make_request(fixture, STATE_MOVE, 0);
 
-    request.home = HOME;
+    request.replica_set = HOME;
     request.granted = 5;
     request.next_count = 3;
     memcpy(request.next, (const uint64_t[]){3, 4, 5}, 3 * sizeof(uint64_t));
@@ -40,7 +40,7 @@ static void callers_see_a_delay_only(void **state)
     struct fixture *fixture = *state;
     struct log log = {0};
 
-    state_follow(fixture->network.tables[0], find_home, &log);
+    state_follow(fixture->network.tables[0], find_replica_set, &log);
     write_now(fixture, 1, 1, "one");
     move(fixture);
     assert_completed(fixture, 0, 1, 1);
@@ -51,11 +51,12 @@ static void callers_see_a_delay_only(void **state)
     log.is_moved = true;
     pass(fixture, SOON_MS);
     assert_completed(fixture, 0, 1, 2);
-    assert_int_equal(network_replica(&fixture->network, 1)->state.stamp.home,
-                     0);
-    assert_int_equal(network_replica(&fixture->network, 4)->state.stamp.home,
-                     HOME);
-    /* One that has an older log: begins at the old home, ends at the new one.
+    assert_int_equal(
+        network_replica(&fixture->network, 1)->state.stamp.replica_set, 0);
+    assert_int_equal(
+        network_replica(&fixture->network, 4)->state.stamp.replica_set, HOME);
+    /* One that has an older log: begins at the old replica set, ends at the new
+     * one.
      */
     start_other(fixture, 0, STATE_SEAL, 5);
     pass(fixture, SOON_MS);
@@ -73,7 +74,7 @@ static void a_number_is_given_once(void **state)
     struct fixture *fixture = *state;
     struct log log = {0};
 
-    state_follow(fixture->network.tables[0], find_home, &log);
+    state_follow(fixture->network.tables[0], find_replica_set, &log);
     write_now(fixture, 1, 1, "one");
     start_write(fixture, 1, 0, "two");
     /* The three questions and their answers; then the writes are under way. */
@@ -97,7 +98,7 @@ static void a_state_that_has_ended_is_not_found(void **state)
     struct fixture *fixture = *state;
     struct log log = {0};
 
-    state_follow(fixture->network.tables[0], find_home, &log);
+    state_follow(fixture->network.tables[0], find_replica_set, &log);
     write_now(fixture, 1, 1, "one");
     move(fixture);
     fixture->count = 0;
@@ -116,7 +117,7 @@ static void an_older_move_ends(void **state)
     write_now(fixture, 1, 1, "one");
     move(fixture);
     fixture->count = 0;
-    request.home = HOME - 1;
+    request.replica_set = HOME - 1;
     request.next[0] = 4;
     request.next_count = 1;
     assert_ok(network_start(&fixture->network, 0, &request));
@@ -134,8 +135,8 @@ static void nothing_moves_as_well(void **state)
     move(fixture);
     assert_completed(fixture, 0, 1, 0);
     for (uint64_t i = 3; i <= 5; i++) {
-        assert_int_equal(network_replica(&fixture->network, i)->state.home,
-                         HOME);
+        assert_int_equal(
+            network_replica(&fixture->network, i)->state.replica_set, HOME);
         assert_false(network_replica(&fixture->network, i)->state.has_value);
     }
 }
@@ -147,7 +148,7 @@ static void without_memory_it_follows_later(void **state)
     struct log log = {0};
     struct state_effects effects;
 
-    state_follow(fixture->network.tables[0], find_home, &log);
+    state_follow(fixture->network.tables[0], find_replica_set, &log);
     write_now(fixture, 1, 1, "one");
     move(fixture);
     fixture->count = 0;
@@ -168,7 +169,8 @@ static void without_memory_it_follows_later(void **state)
     assert_memory_equal(network_replica(&fixture->network, 5)->value, "two", 3);
 }
 
-/* Replicas 4 and 5 have promised nothing, and are a majority of the next home.
+/* Replicas 4 and 5 have promised nothing, and are a majority of the next
+ * replica set.
  */
 static void a_kept_state_moves_with_its_seal(void **state)
 {
@@ -187,7 +189,7 @@ static void a_kept_state_moves_with_its_seal(void **state)
     request = make_request(fixture, STATE_WRITE, 1);
     request.seq = 2;
     request.value = bytes_of_string("two");
-    assert_true(find_home(&log, &request));
+    assert_true(find_replica_set(&log, &request));
     assert_ok(network_start(&fixture->network, 0, &request));
     run(fixture);
     assert_completed(fixture, ERR_STALE_EPOCH, 5, 0);

@@ -12,7 +12,7 @@
 #include "etf/writer.h"
 #include "node/workers/internal.h"
 
-void name_news_event(struct node *node, const struct command_event *event)
+void name_updates_event(struct node *node, const struct command_event *event)
 {
     struct freed_names *freed = &node->workers->freed_names;
     const struct worker *worker = event->worker;
@@ -39,8 +39,8 @@ static void put_row(struct buf *body, const struct freed_name *row)
     }
 }
 
-void name_news_put(struct node *node, const struct agent *agent,
-                   struct buf *body, uint64_t index)
+void name_updates_put(struct node *node, const struct agent *agent,
+                      struct buf *body, uint64_t index)
 {
     const struct freed_names *freed = &node->workers->freed_names;
     uint32_t count;

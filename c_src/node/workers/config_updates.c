@@ -56,7 +56,7 @@ static void send_items(struct node *node, struct agent *agent,
     agent_send(node, agent, "config");
 }
 
-void config_news_send(struct node *node, struct agent *agent)
+void config_updates_send(struct node *node, struct agent *agent)
 {
     send_items(node, agent, NULL, buf_bytes(&node->machine.config.table));
 }
@@ -82,7 +82,7 @@ static bool put_last_change(const struct config_store *store, uint64_t base,
     return last->previous == base && buf_error(patch) == 0;
 }
 
-void config_news_follow(struct node *node)
+void config_updates_follow(struct node *node)
 {
     const struct config_store *store = &node->machine.config;
     const uint64_t base = node->workers->config_revision;
@@ -105,21 +105,21 @@ void config_news_follow(struct node *node)
     result_end(node);
 }
 
-void config_news_event(struct node *node, const struct command_event *event)
+void config_updates_event(struct node *node, const struct command_event *event)
 {
     struct agent *agent = event->type == EVENT_WORKER_CHANGED
                               ? agents_find(node, event->worker->name)
                               : NULL;
 
-    config_news_follow(node);
+    config_updates_follow(node);
     if (agent != NULL) { /* its labels may have changed */
         send_items(node, agent, &node->machine.config.revision,
                    bytes_of(NULL, 0));
     }
 }
 
-int config_news_read(struct node *node, struct agent *agent,
-                     struct etf_reader *reader)
+int config_updates_read(struct node *node, struct agent *agent,
+                        struct etf_reader *reader)
 {
     struct agent_config *config = &agent->config;
     struct etf_reader fields = *reader;
@@ -128,7 +128,7 @@ int config_news_read(struct node *node, struct agent *agent,
     size_t size;
 
     if (etf_take_atom(reader, "incomplete")) {
-        config_news_send(node, agent);
+        config_updates_send(node, agent);
         return 0;
     }
     if (etf_read_tuple_of(&fields, 2) != 0 ||

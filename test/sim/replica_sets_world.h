@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0
- * One state, its owners and its homes; and what must hold whenever an operation
- * is completed. Private to homes*.c. */
-#ifndef QUORATE_TEST_SIM_HOMES_WORLD_H
-#define QUORATE_TEST_SIM_HOMES_WORLD_H
+ * One state, its owners and its replica sets; and what must hold whenever an
+ * operation is completed. Private to replica sets*.c. */
+#ifndef QUORATE_TEST_SIM_REPLICA_SETS_WORLD_H
+#define QUORATE_TEST_SIM_REPLICA_SETS_WORLD_H
 
 #include "base/rng.h"
-#include "sim/home_log.h"
+#include "sim/replica_set_log.h"
 #include "sim/state_network.h"
 
 enum {
@@ -22,10 +22,10 @@ struct origin {
     uint32_t seq;
 };
 
-struct homes_world;
+struct replica_sets_world;
 
 struct follower {
-    struct homes_world *world;
+    struct replica_sets_world *world;
     size_t coordinator;
 };
 
@@ -50,15 +50,15 @@ struct epoch_seen {
     struct origin origins[SEQS_MAX]; /* ... as this value */
 };
 
-struct homes_world {
+struct replica_sets_world {
     struct network network;
-    struct home_log log;
+    struct replica_set_log log;
     struct rng rng;
     const char *fault; /* the first one, or NULL */
     struct follower followers[NETWORK_COORDINATORS];
     size_t known[NETWORK_COORDINATORS];   /* entries of the log */
     size_t applied[NETWORK_REPLICAS_MAX]; /* by each replica's member */
-    uint64_t index; /* of the log; epochs and homes are such */
+    uint64_t index; /* of the log; epochs and replica sets are such */
     uint32_t epoch; /* newest */
     struct epoch_seen epochs[EPOCHS_MAX];
     struct operation_seen operations[OPERATIONS_MAX];
@@ -73,10 +73,10 @@ struct homes_world {
     uint64_t haste;    /* entries of the log that are applied at once */
     uint64_t rest;     /* how rarely a move begins */
     uint64_t patience; /* how rarely a move overtakes another one */
-    struct homes_seen *seen;
+    struct replica_sets_seen *seen;
 };
 
-static inline void demand(struct homes_world *world, bool condition,
+static inline void demand(struct replica_sets_world *world, bool condition,
                           const char *fault)
 {
     if (!condition && world->fault == NULL) {
@@ -86,18 +86,21 @@ static inline void demand(struct homes_world *world, bool condition,
 
 /* Sets the value and the base of the owner's write. `records` holds the value.
  */
-void homes_put_value(struct homes_world *world, struct state_request *request,
-                     struct origin records[RECORDS_MAX]);
+void replica_sets_put_value(struct replica_sets_world *world,
+                            struct state_request *request,
+                            struct origin records[RECORDS_MAX]);
 
 /* Returns the write that made a value, and checks the value's bytes. */
-struct origin homes_origin_of(struct homes_world *world, struct bytes value);
+struct origin replica_sets_origin_of(struct replica_sets_world *world,
+                                     struct bytes value);
 
 /* A write was acknowledged. */
-void homes_check_write(struct homes_world *world, struct state_version version);
+void replica_sets_check_write(struct replica_sets_world *world,
+                              struct state_version version);
 
 /* A seal, read or move was complete. */
-void homes_check_result(struct homes_world *world,
-                        const struct operation_seen *operation,
-                        const struct state_completion *completion);
+void replica_sets_check_result(struct replica_sets_world *world,
+                               const struct operation_seen *operation,
+                               const struct state_completion *completion);
 
 #endif

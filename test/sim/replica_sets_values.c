@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The owners append and compact by the rules of quorate_chain_store. */
-#include "sim/homes_world.h"
+#include "sim/replica_sets_world.h"
 
 static struct bytes fill(const struct epoch_seen *epoch, struct origin write,
                          struct origin records[RECORDS_MAX])
@@ -15,8 +15,8 @@ static struct bytes fill(const struct epoch_seen *epoch, struct origin write,
 }
 
 /* A repeated write keeps its value. */
-static void choose_first(struct homes_world *world, struct epoch_seen *epoch,
-                         uint32_t seq)
+static void choose_first(struct replica_sets_world *world,
+                         struct epoch_seen *epoch, uint32_t seq)
 {
     uint32_t first = epoch->firsts[seq - 1];
 
@@ -31,8 +31,9 @@ static void choose_first(struct homes_world *world, struct epoch_seen *epoch,
     epoch->firsts[seq] = first;
 }
 
-void homes_put_value(struct homes_world *world, struct state_request *request,
-                     struct origin records[RECORDS_MAX])
+void replica_sets_put_value(struct replica_sets_world *world,
+                            struct state_request *request,
+                            struct origin records[RECORDS_MAX])
 {
     const struct origin write = {.epoch = (uint32_t)request->epoch,
                                  .seq = (uint32_t)request->seq};
@@ -61,7 +62,8 @@ void homes_put_value(struct homes_world *world, struct state_request *request,
         bytes_of(request->value.data + size, request->value.size - size);
 }
 
-struct origin homes_origin_of(struct homes_world *world, struct bytes value)
+struct origin replica_sets_origin_of(struct replica_sets_world *world,
+                                     struct bytes value)
 {
     struct origin records[RECORDS_MAX];
     struct origin last;

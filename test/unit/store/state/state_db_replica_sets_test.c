@@ -1,28 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0
- * What the store keeps of a state that gets another home. */
+ * What the store keeps of a state that gets another replica set. */
 #include "unit/store/state/state_db_fixture.h"
 
 #include <sys/wait.h>
 
-static enum state_status promise_home(struct fixture *fixture, const char *id,
-                                      uint64_t home)
+static enum state_status promise_replica_set(struct fixture *fixture,
+                                             const char *id,
+                                             uint64_t replica_set)
 {
     return ask(fixture, (struct state_message){.kind = STATE_KIND_PROMISE,
                                                .is_move = true,
-                                               .birth = 1,
-                                               .stamp.home = home,
+                                               .created_epoch = 1,
+                                               .stamp.replica_set = replica_set,
                                                .id = bytes_of_string(id)});
 }
 
 static enum state_status write_at(struct fixture *fixture, const char *id,
-                                  uint64_t home, bool is_move, uint64_t epoch)
+                                  uint64_t replica_set, bool is_move,
+                                  uint64_t epoch)
 {
     struct state_message write =
         make_write(id, epoch, 1, bytes_of_string("value"));
 
-    write.stamp.home = home;
+    write.stamp.replica_set = replica_set;
     write.is_move = is_move;
-    write.birth = 1;
+    write.created_epoch = 1;
     return ask(fixture, write);
 }
 
@@ -31,18 +33,18 @@ static void work_and_crash(struct fixture *fixture)
     open_db(fixture, MAP_SIZE);
     /* It moves away. */
     assert_int_equal(write_at(fixture, "gone", 0, false, 3), STATE_STATUS_OK);
-    assert_int_equal(promise_home(fixture, "gone", 7), STATE_STATUS_OK);
+    assert_int_equal(promise_replica_set(fixture, "gone", 7), STATE_STATUS_OK);
     assert_ok(state_db_retire(fixture->db, bytes_of_string("gone"), 8));
     /* It comes here, though a later epoch was promised. */
     assert_int_equal(promise(fixture, "come", 5), STATE_STATUS_OK);
     assert_int_equal(write_at(fixture, "come", 7, true, 3), STATE_STATUS_OK);
     /* It is about to move. */
     assert_int_equal(write_at(fixture, "here", 0, false, 3), STATE_STATUS_OK);
-    assert_int_equal(promise_home(fixture, "here", 7), STATE_STATUS_OK);
+    assert_int_equal(promise_replica_set(fixture, "here", 7), STATE_STATUS_OK);
     _exit(0);
 }
 
-static void promises_of_homes_survive_a_crash(void **state)
+static void promises_of_replica_sets_survive_a_crash(void **state)
 {
     struct fixture *fixture = *state;
     int status = 0;
@@ -61,17 +63,17 @@ static void promises_of_homes_survive_a_crash(void **state)
     for (int i = 0; i < 2; i++) {
         open_db(fixture, MAP_SIZE);
         assert_int_equal(write_at(fixture, "gone", 7, false, 4),
-                         STATE_STATUS_STALE_HOME);
+                         STATE_STATUS_STALE_REPLICA_SET);
         assert_false(fixture->answer.has_version);
-        assert_int_equal(fixture->answer.home, 8);
+        assert_int_equal(fixture->answer.replica_set, 8);
         assert_int_equal(write_at(fixture, "come", 7, false, 4),
                          STATE_STATUS_STALE_EPOCH);
-        assert_int_equal(fixture->answer.stamp.home, 7);
+        assert_int_equal(fixture->answer.stamp.replica_set, 7);
         assert_int_equal(fixture->answer.stamp.version.epoch, 3);
         assert_int_equal(write_at(fixture, "here", 0, false, 4),
-                         STATE_STATUS_STALE_HOME);
+                         STATE_STATUS_STALE_REPLICA_SET);
         assert_int_equal(read_value(fixture, "here", 1),
-                         STATE_STATUS_STALE_HOME);
+                         STATE_STATUS_STALE_REPLICA_SET);
         state_db_close(fixture->db);
     }
     open_db(fixture, MAP_SIZE);
@@ -86,9 +88,9 @@ static void a_copy_waits_for_the_log(void **state)
         make_write("x", 3, 1, bytes_of_string("of the first"));
     struct buf buf;
 
-    copy.stamp.home = 7;
+    copy.stamp.replica_set = 7;
     copy.is_move = true;
-    copy.birth = 2;
+    copy.created_epoch = 2;
     assert_int_equal(write_value(fixture, "x", 9, 1, bytes_of_string("new")),
                      STATE_STATUS_OK);
     buf_init(&buf, STATE_MESSAGE_SIZE_MAX);
@@ -107,13 +109,13 @@ static void a_removed_sandbox_leaves_no_promise(void **state)
     assert_int_equal(write_at(fixture, "x", 7, true, 3), STATE_STATUS_OK);
     assert_ok(state_db_delete(fixture->db, bytes_of_string("x"), 7));
     assert_nothing(fixture, "x");
-    assert_int_equal(fixture->answer.home, 0);
+    assert_int_equal(fixture->answer.replica_set, 0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(promises_of_homes_survive_a_crash),
+        TEST(promises_of_replica_sets_survive_a_crash),
         TEST(a_copy_waits_for_the_log),
         TEST(a_removed_sandbox_leaves_no_promise),
     };

@@ -2,12 +2,12 @@
 %% @private
 %% @doc Reports the violations and the output of an isolated virtual machine, and makes the exit
 %% reason of its proxy.
--module(quorate_isolated_news).
+-module(quorate_isolated_reports).
 
 -export([note/3, reason/4]).
 
 %% @doc Output that was dropped is a limit, and no denial.
--spec note(quorate_isolated_vm:news(), quorate:id(), quorate_policy:policy()) ->
+-spec note(quorate_isolated_vm:report(), quorate:id(), quorate_policy:policy()) ->
           ok | {halt, Reason :: term()}.
 note({violation, Kind, Object, Count}, Id, #{on_violation := Action}) ->
     ok = quorate_violations:report(Id, Kind, Object, Count),
@@ -24,14 +24,14 @@ note({Kind, Text}, Id, _) when Kind =:= output; Kind =:= failure ->
 note(_, _, _) ->
     ok.
 
-%% @doc Reports the last news. `Known' is why the proxy has ended the machine, or `unknown'.
--spec reason(Known :: term(), [quorate_isolated_vm:news(), ...], quorate:id(),
+%% @doc Reports the last reports. `Known' is why the proxy has ended the machine, or `unknown'.
+-spec reason(Known :: term(), [quorate_isolated_vm:report(), ...], quorate:id(),
              quorate_policy:policy()) -> term().
-reason(Known, News, Id, Policy) ->
-    case {[Reason || Each <- News, {halt, Reason} <- [note(Each, Id, Policy)]], Known} of
+reason(Known, Reports, Id, Policy) ->
+    case {[Reason || Each <- Reports, {halt, Reason} <- [note(Each, Id, Policy)]], Known} of
         {_, {shutdown, {quorate_halt, _}}} -> Known;
         {[Halt | _], _} -> Halt;
         {[], {child, Reason}} -> Reason;
-        {[], unknown} -> {isolated_vm, element(2, lists:last(News))};
+        {[], unknown} -> {isolated_vm, element(2, lists:last(Reports))};
         {[], _} -> Known
     end.

@@ -3,8 +3,8 @@
 #include "api/results.h"
 #include "base/mem.h"
 #include "lib/test.h"
+#include "node/shared/locals.h"
 #include "node/shared/node.h"
-#include "node/shared/notes.h"
 
 static void a_worker_keeps_its_note_under_its_name(void **state)
 {
@@ -12,18 +12,18 @@ static void a_worker_keeps_its_note_under_its_name(void **state)
     struct worker worker = {.name = bytes_of_string("w@h"), .lease = 1};
     struct worker again = worker;
     struct worker other = {.name = bytes_of_string("v@h"), .lease = 1};
-    struct worker_note *note;
+    struct worker_local *local;
 
     (void)state;
-    worker_notes_init(&node);
-    note = worker_note(&node, &worker);
-    assert_non_null(note);
-    note->reserved_count = 3;
-    assert_ptr_equal(worker_note(&node, &again), note);
-    assert_int_equal(((struct worker_note *)again.user_data)->reserved_count,
+    worker_locals_init(&node);
+    local = worker_local(&node, &worker);
+    assert_non_null(local);
+    local->reserved_count = 3;
+    assert_ptr_equal(worker_local(&node, &again), local);
+    assert_int_equal(((struct worker_local *)again.user_data)->reserved_count,
                      3);
-    assert_ptr_not_equal(worker_note(&node, &other), note);
-    worker_notes_close(&node);
+    assert_ptr_not_equal(worker_local(&node, &other), local);
+    worker_locals_close(&node);
 }
 
 static void silence_counts_from_the_last_renewal(void **state)
@@ -32,30 +32,30 @@ static void silence_counts_from_the_last_renewal(void **state)
     struct worker worker = {.name = bytes_of_string("w@h"), .lease = 1};
 
     (void)state;
-    worker_notes_init(&node);
+    worker_locals_init(&node);
     assert_true(worker_silence(&node, NULL) == RESULTS_NEVER_HEARD);
     assert_true(worker_silence(&node, &worker) == RESULTS_NEVER_HEARD);
-    assert_non_null(worker_note(&node, &worker));
+    assert_non_null(worker_local(&node, &worker));
     node.now_ms = 1200;
     assert_int_equal(worker_silence(&node, &worker), 700);
     worker.lease = 0;
     assert_true(worker_silence(&node, &worker) == RESULTS_NEVER_HEARD);
-    worker_notes_close(&node);
+    worker_locals_close(&node);
 }
 
 static void a_sandbox_has_one_note(void **state)
 {
     struct sandbox sandbox = {.epoch = 1};
-    struct sandbox_note *note = sandbox_note(&sandbox);
+    struct sandbox_local *local = sandbox_local(&sandbox);
 
     (void)state;
-    assert_non_null(note);
-    assert_ptr_equal(note->sandbox, &sandbox);
-    assert_true(list_is_empty(&note->waiters));
-    assert_true(list_is_empty(&note->order_link));
-    assert_true(list_is_empty(&note->pace_link));
-    assert_ptr_equal(sandbox_note(&sandbox), note);
-    mem_free(note);
+    assert_non_null(local);
+    assert_ptr_equal(local->sandbox, &sandbox);
+    assert_true(list_is_empty(&local->waiters));
+    assert_true(list_is_empty(&local->order_link));
+    assert_true(list_is_empty(&local->pace_link));
+    assert_ptr_equal(sandbox_local(&sandbox), local);
+    mem_free(local);
 }
 
 /* The bytes of a big value are held for as long as the term needs them. */
