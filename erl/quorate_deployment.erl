@@ -74,7 +74,7 @@ status(Target) -> call(repeatable, status, Target, #{}).
 await(Target, infinity) ->
     poll(Target, infinity);
 await(Target, Timeout) when is_integer(Timeout), Timeout >= 0 ->
-    poll(Target, erlang:monotonic_time(millisecond) + Timeout);
+    poll(Target, quorate_deadline:in(Timeout));
 await(_, _) ->
     {error, {badarg, timeout}}.
 
@@ -142,15 +142,15 @@ poll(Target, Until) ->
             Result;
         {ok, #{deployment := Number}} ->
             again(Number, Until);
-        {error, Reason} when Reason =:= timeout; Reason =:= no_quorum; Reason =:= no_member;
-                             Reason =:= busy ->
-            again(Target, Until);
         {error, Reason} ->
-            {error, Reason}
+            case quorate_deadline:is_temporary(Reason, repeatable) of
+                true -> again(Target, Until);
+                false -> {error, Reason}
+            end
     end.
 
 again(Target, Until) ->
-    case erlang:monotonic_time(millisecond) < Until of
+    case quorate_deadline:now_ms() < Until of
         true -> receive after ?POLL_MS -> poll(Target, Until) end;
         false -> {error, timeout}
     end.

@@ -23,7 +23,7 @@
     ONE(MEMBERS, 1, QUORATE, "members", 0, LOCAL, READ, A(0), 0)               \
     ONE(WORKERS, 1, QUORATE, "workers", 0, LOCAL, READ, A(0), 0)               \
     /* How many states have all of their replicas. */                          \
-    ONE(REPLICA_SETS, 3, QUORATE, "replicas", 0, LOCAL, READ, A(0), 0)             \
+    ONE(REPLICA_SETS, 3, QUORATE, "replicas", 0, LOCAL, READ, A(0), 0)         \
     BOTH(CREATE_SANDBOX, 1, QUORATE, "create_sandbox", 2, LEADER, SANDBOX,     \
          A(ID, SPEC), CREATE_OPTIONS, A(ID, SPEC, OPTIONS))                    \
     ONE(STOP_SANDBOX, 1, QUORATE, "stop_sandbox", 1, LEADER, SANDBOX, A(ID),   \

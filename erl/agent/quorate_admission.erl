@@ -54,7 +54,7 @@ put_cpu(Percent, Admission) ->
 %% @doc Returns what this node lacks for a sandbox beside the `Count' that are here.
 -spec check(non_neg_integer(), admission()) -> {ok | {lacks, lack()}, admission()}.
 check(Count, Admission) ->
-    Fresh = refresh(erlang:monotonic_time(millisecond), Admission),
+    Fresh = refresh(quorate_deadline:now_ms(), Admission),
     Processes = erlang:system_info(process_count),
     case judge({Count, Processes}, Fresh) of
         ok -> {ok, Fresh};

@@ -32,7 +32,8 @@ kill(Entry, Reason, State) ->
 -spec kill_late([quorate_sandbox_table:entry()], #state{}) -> #state{}.
 kill_late(Entries, #state{table = Table} = State) ->
     Late = [Entry || #{sandbox := Sandbox} <- Entries,
-                   {ok, #{lingers := false} = Entry} <- [quorate_sandbox_table:find(Sandbox, Table)]],
+                   {ok, #{lingers := false} = Entry}
+                       <- [quorate_sandbox_table:find(Sandbox, Table)]],
     Options = #{patience => ?PATIENCE_MS},
     End = case quorate_process_tree:reap([target(Entry) || Entry <- Late], Options) of
               ok -> fun gone/4;

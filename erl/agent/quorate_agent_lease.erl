@@ -169,9 +169,9 @@ effect({moving, From, Why}, State) ->
     State;
 effect({refused, {name_in_use, Holder, Refused} = Reason}, State)
   when is_binary(Holder), is_binary(Refused) ->
-    refused(Reason, erlang:monotonic_time(millisecond), State);
+    refused(Reason, quorate_deadline:now_ms(), State);
 effect({refused, other_cluster}, State) ->
-    refused(other_cluster, erlang:monotonic_time(millisecond), State);
+    refused(other_cluster, quorate_deadline:now_ms(), State);
 effect({refused, Reason}, State) ->
     logger:debug("quorate: attach refused: ~0tp", [Reason]),
     State.

@@ -20,7 +20,7 @@
 -spec hand_over(#state{}) -> #state{}.
 hand_over(#state{leave_until = undefined} = State) ->
     Ms = max(2 * ?TERMINATE_MS, quorate_leaving:left_ms()),
-    State1 = kill_after(Ms, State#state{leave_until = erlang:monotonic_time(millisecond) + Ms}),
+    State1 = kill_after(Ms, State#state{leave_until = quorate_deadline:in(Ms)}),
     case entries(State1) of
         [] ->
             accept_none(State1);
@@ -41,7 +41,7 @@ stop_accepting(#state{drain = Drain} = State) ->
 %% left have missed their deadlines.
 -spec drained(term(), #state{}) -> #state{}.
 drained(normal, #state{leave_until = Until} = State) ->
-    Left = max(0, Until - erlang:monotonic_time(millisecond)),
+    Left = quorate_deadline:left(Until),
     kill_after(min(Left, ?TERMINATE_MS), State#state{drain = undefined});
 drained(_, #state{leave_until = Until} = State) ->
     State1 = accept_none(State#state{drain = undefined}),
@@ -88,7 +88,7 @@ overdue(#state{drain = Drain} = State) ->
 -spec release(#state{}) -> ok.
 release(State) ->
     ok = detach(State),
-    await_release(erlang:monotonic_time(millisecond) + ?RELEASE_MS).
+    await_release(quorate_deadline:in(?RELEASE_MS)).
 
 %% Internals
 
@@ -140,7 +140,7 @@ detach(#state{lease = Lease, sender = Sender} = State) ->
 %% Waits until the log has released the lease, so that another node can get this node's names
 %% as soon as this one is gone. Names end with the lease, so a list of them shows it.
 await_release(Until) ->
-    case erlang:monotonic_time(millisecond) < Until andalso
+    case quorate_deadline:now_ms() < Until andalso
         quorate_call:repeatable(consistency_manager, names, [#{worker => node(), limit => 1}],
                                 ?RELEASE_MS) of
         [_ | _] ->

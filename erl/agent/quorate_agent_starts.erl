@@ -17,7 +17,7 @@
 ordered(#{bulk := true} = Order, #state{restarts = Restarts} = State) ->
     restart(State#state{restarts = quorate_restarts:add(Order, Restarts)});
 ordered(#{id := Id} = Order, #state{restarts = Restarts} = State) ->
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     carry_out(Order, State#state{restarts = quorate_restarts:created(Id, Now, Restarts)}).
 
 %% @doc Carries out an order to start a sandbox without a lease.
@@ -76,7 +76,7 @@ next_turn(#state{restarts = Restarts} = State) ->
 
 %% An order that has waited is like one that was longer on its way.
 restart(#state{restarts = Restarts} = State) ->
-    case quorate_restarts:next(erlang:monotonic_time(millisecond), Restarts) of
+    case quorate_restarts:next(quorate_deadline:now_ms(), Restarts) of
         {Order, Rest} ->
             restart(carry_out(Order, quorate_agent_lease:on_time(State#state{restarts = Rest})));
         none ->

@@ -35,13 +35,13 @@ serves() ->
 %% @doc Starts a process, linked to the caller, that ends when this node has started.
 -spec watch() -> pid().
 watch() ->
-    proc_lib:spawn_link(?MODULE, watch, [now_ms()]).
+    proc_lib:spawn_link(?MODULE, watch, [quorate_deadline:now_ms()]).
 
 %% @private
 -spec watch(integer()) -> ok.
 watch(Since) ->
     receive after ?LOOK_MS -> ok end,
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case look() of
         starting -> watch(Now);
         expected when Now - Since < ?QUIET_MS -> watch(Since);
@@ -49,8 +49,6 @@ watch(Since) ->
     end.
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 look() ->
     case init:get_status() of

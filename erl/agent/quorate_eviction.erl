@@ -57,7 +57,7 @@ lacks(What) ->
 %% After a restart the node may be full, and then nothing starts.
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     {ok, in(?CALM_MS, #state{lacked_at = Now - ?RECENT_MS, memory_at = Now, scan_at = Now})}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, {error, unknown}, #state{}}.
@@ -66,7 +66,7 @@ handle_call(_, _, State) ->
 
 -spec handle_cast(term(), #state{}) -> {noreply, #state{}}.
 handle_cast({lacks, What}, #state{lacks = Lacks, lacked_at = Before, timer = Timer} = State) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     Noted = State#state{lacks = lists:usort([What | Lacks]), lacked_at = Now},
     case Timer =:= undefined orelse Now - Before >= ?RECENT_MS of
         true -> {noreply, in(0, Noted)};
@@ -88,8 +88,6 @@ handle_info(_, State) ->
 
 %% Internals: choosing
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 in(Ms, State) -> State#state{timer = erlang:start_timer(Ms, self(), pass)}.
 
 pressure() ->
@@ -102,11 +100,11 @@ pass({Level, Excess}, #state{candidates = [_ | _], quota = Quota} = State) when 
     Wanted = Excess - map_size(State#state.helpers),
     next(Level, evict(State#state{quota = case Level of none -> Quota; _ -> max(1, Wanted) end}));
 pass({Level, _} = Pressure, #state{scan_at = At} = State) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case Now >= At of
         true ->
             Scanned = choose(Pressure, Now, State),
-            Took = now_ms() - Now,
+            Took = quorate_deadline:now_ms() - Now,
             next(Level, evict(Scanned#state{lacks = [], scan_at = Now + ?RESTS * Took}));
         false ->
             next(Level, State)
@@ -116,7 +114,8 @@ next(none, #state{lacks = [], candidates = Candidates, quota = Quota} = State)
   when Candidates =:= []; Quota =< 0 ->
     State#state{timer = undefined, candidates = []};
 next(_, #state{lacked_at = At} = State) ->
-    in(case now_ms() - At < ?RECENT_MS of true -> ?PASS_MS; false -> ?CALM_MS end, State).
+    IsRecent = quorate_deadline:now_ms() - At < ?RECENT_MS,
+    in(case IsRecent of true -> ?PASS_MS; false -> ?CALM_MS end, State).
 
 choose({full, Excess}, Now, State) ->
     take(Excess, idle(Now - ?FULL_IDLE_MS), State);
@@ -244,9 +243,9 @@ await(Ref, Ms, {Way, Hold} = Plan, #{id := Id, pid := Pid, use := Use} = Server)
 %% Only a running server removes itself.
 revisit(Id) ->
     case quorate_client:wake(Id, #{}) of
-        {error, Reason} when Reason =:= no_capacity; Reason =:= timeout; Reason =:= no_quorum;
-                             Reason =:= no_member; Reason =:= busy ->
-            erlang:send_after(rand:uniform(?REVISIT_MS), ?MODULE, {revisit, Id});
+        {error, Reason} ->
+            quorate_deadline:is_temporary(Reason, wake)
+                andalso erlang:send_after(rand:uniform(?REVISIT_MS), ?MODULE, {revisit, Id});
         _ ->
             done
     end.

@@ -95,7 +95,7 @@ lease(Fence, Lease, infinity) ->
     tell(Fence, {lease, Lease, infinity, infinity});
 lease(Fence, Lease, Left) ->
     tell(Fence, {lease, Lease, quorate_os:clock() + Left,
-                 erlang:monotonic_time(millisecond) + max(0, Left - ?CLOCK_STEP_MS)}).
+                 quorate_deadline:now_ms() + max(0, Left - ?CLOCK_STEP_MS)}).
 
 %% @doc Sets the time for killing after the end of the lease.
 -spec budget(pid(), quorate_stop_budget:limit()) -> ok.
@@ -253,7 +253,7 @@ target({Leader, #entry{sandbox = Sandbox, child = Child}}) ->
 %% If the agent has stopped, the lease may have time left. Otherwise it may have ended early.
 budget_begins(_, #state{due = infinity}) -> infinity;
 budget_begins(Why, #state{due = Due}) when Why =:= stopped; Why =:= killed -> Due;
-budget_begins(_, #state{due = Due}) -> min(Due, erlang:monotonic_time(millisecond)).
+budget_begins(_, #state{due = Due}) -> min(Due, quorate_deadline:now_ms()).
 
 watch(Begin, #state{overrun = Watchers, budget = Budget}) ->
     quorate_overrun:watch(Watchers, Begin, Budget).

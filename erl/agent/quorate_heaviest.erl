@@ -72,7 +72,7 @@ handle_info(_, State) ->
 
 %% Internals
 
-clock() -> erlang:monotonic_time(millisecond).
+clock() -> quorate_deadline:now_ms().
 
 look_at_some(#state{left = Left, weights = Weights, stuck = Stuck, began = Began} = State) ->
     {Pids, Rest} = take(?AT_ONCE, Left, []),

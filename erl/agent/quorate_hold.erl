@@ -59,7 +59,7 @@ run(Entries, Limits, {ask, _, Answer} = Ask) ->
         Unsaved ->
             Failed = save(Unsaved, Limits),
             self() ! Ask,
-            hold(0, Failed, erlang:monotonic_time(millisecond) + ?HOLD_MS)
+            hold(0, Failed, quorate_deadline:in(?HOLD_MS))
     end.
 
 %% Internals
@@ -79,7 +79,7 @@ save(Entries, Limits) ->
 
 %% `Running' counts the members that have asked and have not exited yet.
 hold(Running, Failed, Until) ->
-    Left = max(0, Until - erlang:monotonic_time(millisecond)),
+    Left = quorate_deadline:left(Until),
     receive
         {ask, none, Answer} ->
             ok = Answer(Failed),
@@ -87,7 +87,7 @@ hold(Running, Failed, Until) ->
         {ask, {Member, Ms}, Answer} ->
             _ = erlang:monitor(process, {quorate, Member}, [{tag, exited}]),
             ok = Answer(Failed),
-            hold(Running + 1, Failed, erlang:monotonic_time(millisecond) + max(Ms, ?HOLD_MS));
+            hold(Running + 1, Failed, quorate_deadline:now_ms() + max(Ms, ?HOLD_MS));
         {exited, _, process, _, _} ->
             hold(Running - 1, Failed, Until);
         _ ->

@@ -36,9 +36,9 @@ watch(Watchers, Begin, Limit) ->
 %% @private
 -spec loop(pos_integer(), {integer() | infinity, quorate_stop_budget:limit()}) -> no_return().
 loop(Scheduler, {Begin, {Budget, Action}}) when is_integer(Begin) ->
-    wait(Scheduler, Begin - now_ms(), fun() ->
+    wait(Scheduler, Begin - quorate_deadline:now_ms(), fun() ->
         %% A node that was paused for most of the budget still gets half of it.
-        Left = max(Begin + Budget - now_ms(), Budget div 2),
+        Left = max(Begin + Budget - quorate_deadline:now_ms(), Budget div 2),
         wait(Scheduler, Left - ?PRINT_MS, fun() ->
             ok = overrun(Action, Budget, Scheduler),
             loop(Scheduler, {infinity, none})
@@ -48,8 +48,6 @@ loop(Scheduler, _) ->
     receive {watch, Begin, Limit} -> ?MODULE:loop(Scheduler, {Begin, Limit}) end.
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 wait(Scheduler, Ms, Then) ->
     receive {watch, Begin, Limit} -> ?MODULE:loop(Scheduler, {Begin, Limit})

@@ -51,7 +51,7 @@
 %% @doc Returns the limits of a stop that begins now, and has this many ms in all.
 -spec limits(integer()) -> limits().
 limits(Ms) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     {Now, max(0, min(Ms, max(?PATIENCE_MS, Ms div 2 - 1000))), Now + Ms}.
 
 %% @doc Returns when this share of the time for one sandbox is over, counted from the beginning.
@@ -67,20 +67,18 @@ tasks_until(Count, {Since, _, Until}) ->
 
 %% @doc Returns the limits for the time that is left.
 -spec rest(limits()) -> limits().
-rest({_, _, Until}) -> limits(Until - now_ms()).
+rest({_, _, Until}) -> limits(Until - quorate_deadline:now_ms()).
 
 %% @doc Calls `Start' with the process and the deadline of each sandbox. Waits until each has
 %% exited or has sent `{held, Sandbox, IsSaved}', or until the last deadline. Returns how many have
 %% sent `false', or have not finished.
 -spec each(start(), [quorate_sandbox_table:entry()], limits()) -> non_neg_integer().
 each(Start, Entries, {_, _, Until} = Limits) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     run(#pacer{start = Start, rest = changed_first(Entries), look = Now, last = Now, until = Until,
                turn_ms = max(?TURN_MIN_MS, patience(100, Limits) - Now)}).
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 %% If the time runs out, the sandboxes that are left have the least to lose.
 changed_first(Entries) ->
@@ -89,7 +87,7 @@ changed_first(Entries) ->
     First ++ Last.
 
 run(Before) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     #pacer{open = Open, rest = Rest, failed = Failed} = Pacer = fill(Now, look(Now, Before)),
     case is_over(Now, Pacer) of
         true -> Failed + map_size(Open) + length(Rest);
@@ -122,7 +120,8 @@ await(#pacer{open = Open, failed = Failed} = Pacer) ->
     end.
 
 finished(Sandbox, #pacer{open = Open} = Pacer) ->
-    leave_window(Sandbox, now_ms(), Pacer#pacer{open = maps:remove(Sandbox, Open)}).
+    leave_window(Sandbox, quorate_deadline:now_ms(),
+                 Pacer#pacer{open = maps:remove(Sandbox, Open)}).
 
 leave_window(Sandbox, Now, #pacer{window = Window, size = Size, turn_ms = TurnMs} = Pacer) ->
     case maps:take(Sandbox, Window) of

@@ -18,7 +18,7 @@
 
 -spec run(Agent :: pid(), pos_integer()) -> [quorate:difference()] | no_answer.
 run(Agent, Timeout) ->
-    Until = erlang:monotonic_time(millisecond) + Timeout,
+    Until = quorate_deadline:in(Timeout),
     try lasting(Agent, Until) of
         Differences ->
             lists:sublist([(resolve(Difference, Agent))#{worker => node()}
@@ -41,7 +41,7 @@ differences(Agent, Until) ->
     Agent ! {survey, {entries, self()}},
     Entries = receive
                 {entries, All} -> maps:from_list([{Id, Entry} || #{id := Id} = Entry <- All])
-            after left(Until) ->
+            after quorate_deadline:left(Until) ->
                 throw({error, timeout})
             end,
     ordsets:from_list(
@@ -81,7 +81,7 @@ all(Function, Key, Until) ->
     all(Function, Key, #{worker => node(), limit => ?PAGE, consistency => linearizable}, Until).
 
 all(Function, Key, Options, Until) ->
-    case page(Function, Options#{timeout => max(1, left(Until))}) of
+    case page(Function, Options#{timeout => quorate_deadline:timeout(Until)}) of
         {error, _} = Error ->
             throw(Error);
         Rows when length(Rows) < ?PAGE ->
@@ -92,5 +92,3 @@ all(Function, Key, Options, Until) ->
 
 page(sandboxes, Options) -> quorate_client:sandboxes(Options);
 page(names, Options) -> quorate_client:names(Options).
-
-left(Until) -> max(0, Until - erlang:monotonic_time(millisecond)).

@@ -174,7 +174,8 @@ is_provisional(Id, Terms, #table{entries = Entries}) ->
 -spec told(quorate:id(), table()) -> table().
 told(Id, #table{entries = Entries} = Table) ->
     case Entries of
-        #{Id := #{asked := _} = Entry} -> Table#table{entries = Entries#{Id := Entry#{asked := []}}};
+        #{Id := #{asked := _} = Entry} ->
+            Table#table{entries = Entries#{Id := Entry#{asked := []}}};
         #{} -> Table
     end.
 

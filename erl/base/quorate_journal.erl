@@ -115,7 +115,7 @@ handle_cast(_, State) ->
 handle_info({?MODULE, Type, Clock, Fields}, #state{} = State) ->
     Records = gather({Type, Clock, Fields}, ?BATCH_MAX, State#state.starts_due),
     State1 = write(Records, State),
-    {noreply, State1#state{starts_due = erlang:monotonic_time(millisecond) + pause(Records)}};
+    {noreply, State1#state{starts_due = quorate_deadline:now_ms() + pause(Records)}};
 handle_info(_, State) ->
     {noreply, State}.
 
@@ -209,7 +209,7 @@ gather({Type, _, _} = Record, Count, Due)
     receive
         {?MODULE, Next, Clock, Fields} ->
             [Record | gather({Next, Clock, Fields}, Count - 1, Due)]
-    after max(0, Due - erlang:monotonic_time(millisecond)) ->
+    after quorate_deadline:left(Due) ->
         [Record]
     end;
 gather(Record, Count, _) ->
@@ -282,7 +282,7 @@ append(Bytes, #state{file = File, at = At} = State) ->
     end.
 
 complain(Reason, #state{dir = Dir, complained = Before} = State) ->
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     case Before =:= undefined orelse Now - Before >= ?COMPLAIN_MS of
         true ->
             logger:warning("quorate: the ownership journal in ~ts has a gap: ~0tp", [Dir, Reason]),

@@ -44,14 +44,14 @@ clear() ->
 is_ahead() ->
     case persistent_term:get(?MODULE, undefined) of
         undefined -> false;
-        Ref -> erlang:monotonic_time(millisecond) < atomics:get(Ref, ?END)
+        Ref -> quorate_deadline:now_ms() < atomics:get(Ref, ?END)
     end.
 
 %% @doc Returns how many ms of the lease are left, and a number that differs between leases.
 -spec left() -> {pos_integer(), quorate:epoch()} | none.
 left() ->
     Ref = persistent_term:get(?MODULE),
-    case atomics:get(Ref, ?END) - erlang:monotonic_time(millisecond) of
+    case atomics:get(Ref, ?END) - quorate_deadline:now_ms() of
         Left when Left > 0 -> {Left, atomics:get(Ref, ?FIRST)};
         _ -> none
     end.
@@ -64,4 +64,4 @@ has_granted(Epoch) ->
 %% Internals
 
 until(infinity) -> ?FOREVER;
-until(Left) -> erlang:monotonic_time(millisecond) + Left.
+until(Left) -> quorate_deadline:in(Left).

@@ -20,7 +20,7 @@ init(Config) ->
 announce() ->
     case read() of
         {TimeoutMs, undefined} ->
-            ok = persistent_term:put(?MODULE, {TimeoutMs, now_ms() + TimeoutMs}),
+            ok = persistent_term:put(?MODULE, {TimeoutMs, quorate_deadline:in(TimeoutMs)}),
             gen_server:cast(quorate_member, stopping);
         {_, _} ->
             ok
@@ -35,7 +35,7 @@ is_announced() ->
 left_ms() ->
     case read() of
         {TimeoutMs, undefined} -> TimeoutMs;
-        {_, Until} -> max(0, Until - now_ms())
+        {_, Until} -> quorate_deadline:left(Until)
     end.
 
 %% @doc Gives the node this exit code, if the whole node is stopping.
@@ -62,5 +62,3 @@ halt_last(Code) ->
 %% Internals
 
 read() -> persistent_term:get(?MODULE, {?DEFAULT_MS, undefined}).
-
-now_ms() -> erlang:monotonic_time(millisecond).

@@ -87,7 +87,7 @@ handle_call({candidates, Keys}, _, #state{is_complete = true} = State) ->
         false -> {reply, all, drop(State)}
     end;
 handle_call({candidates, _}, From, #state{built = Built} = State) ->
-    case Built =:= undefined orelse now_ms() - Built >= ?REBUILD_MS of
+    case Built =:= undefined orelse quorate_deadline:now_ms() - Built >= ?REBUILD_MS of
         true ->
             gen_server:reply(From, all),
             {noreply, build(State)};
@@ -149,8 +149,6 @@ examine(Pids, Table, MayBeSensitive) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 %% Trace messages may be under way. A scheduler in native code delays them.
 ask(Keys) ->
     Ref = erlang:trace_delivered(all),
@@ -210,7 +208,8 @@ examine_new(#state{table = Table, new = New, batches = Batches} = State) ->
 %% The processes are listed after the trace has begun, so that none is missed.
 build(#state{may_be_sensitive = Before} = State) ->
     MayBeSensitive = Before orelse not is_traced(?SENSITIVE),
-    State1 = (clear(State))#state{built = now_ms(), may_be_sensitive = MayBeSensitive},
+    State1 = (clear(State))#state{built = quorate_deadline:now_ms(),
+                                  may_be_sensitive = MayBeSensitive},
     case trace(?SENSITIVE ++ ?SPAWNS) of
         true -> start_helpers(processes(), MayBeSensitive, State1#state{is_complete = true});
         false -> drop(State1)

@@ -1,6 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc Logs and shortens the reason why a sandbox failed. The Raft log has no capacity for everything
+%% @doc Logs and shortens the reason why a sandbox failed. The Raft log has no space for everything
 %% that a crash may contain, for example a state or the arguments of each call.
 -module(quorate_reason).
 

@@ -78,4 +78,4 @@ idle(Use) ->
 
 %% @doc Has a server count as used until `Ms' from now.
 -spec postpone(use(), non_neg_integer()) -> ok.
-postpone(Use, Ms) -> atomics:put(Use, ?USED_AT, erlang:monotonic_time(millisecond) + Ms).
+postpone(Use, Ms) -> atomics:put(Use, ?USED_AT, quorate_deadline:in(Ms)).

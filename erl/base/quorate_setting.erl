@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Converts the application's settings from the forms that people type to the forms that
-%% {@link quorate_app_settings} checks. Values often come from environment variables, so the rules are
-%% those of a member's settings: blanks and line ends around a value are ignored; quotes around
+%% {@link quorate_app_settings} checks. Values often come from environment variables, so the rules
+%% are those of a member's settings: blanks and line ends around a value are ignored; quotes around
 %% it and `~' at the start of a path are refused; words, booleans, numbers and addresses may be
 %% strings. Elixir's `nil' means unset. A value of any other type is passed on unchanged.
 -module(quorate_setting).

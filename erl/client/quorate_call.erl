@@ -74,7 +74,7 @@ call(_, _, _) ->
 
 told(Mode, Request, To, Timeout) ->
     Since = quorate_telemetry:now(),
-    Until = erlang:monotonic_time(millisecond) + Timeout + ?GRACE_MS,
+    Until = quorate_deadline:now_ms() + Timeout + ?GRACE_MS,
     Answer = case To of
                  any -> quorate_trace:member_call(Request, fun(R) -> first(Mode, R, To, Until) end);
                  _ -> first(Mode, Request, To, Until)
@@ -96,7 +96,7 @@ first(Mode, Request, {at, Member}, Until) ->
 %% the peers only after this call.
 await_cluster(Mode, Request, Until) ->
     ok = gen_server:cast(quorate_neighbours, caller_waits),
-    case erlang:monotonic_time(millisecond) + ?GRACE_MS < Until of
+    case quorate_deadline:now_ms() + ?GRACE_MS < Until of
         true -> receive after ?UNDECIDED_LOOK_MS -> first(Mode, Request, any, Until) end;
         false -> {error, no_quorum}
     end.
@@ -104,7 +104,7 @@ await_cluster(Mode, Request, Until) ->
 next(_, _, [], _) ->
     {error, no_member};
 next(Mode, Request, [Member | Others], Until) ->
-    case max(0, Until - erlang:monotonic_time(millisecond)) of
+    case quorate_deadline:left(Until) of
         0 ->
             {error, timeout};
         Left ->

@@ -38,11 +38,12 @@ execute(_, _) ->
 proven(Module, Function, Args, Options) ->
     Timeout = maps:get(timeout, Options, ?TIMEOUT_MS),
     Node = maps:get(node, Options, node()),
-    Begin = erlang:monotonic_time(millisecond),
+    Begin = quorate_deadline:now_ms(),
     case is_atom(Node) andalso quorate_client:token(maps:remove(node, Options)) of
         {ok, Token} ->
             Until = Begin + Timeout,
-            case Node =:= node() orelse quorate_call:connected(Node, left(Until)) of
+            case Node =:= node()
+                orelse quorate_call:connected(Node, quorate_deadline:left(Until)) of
                 true -> run(Node, {Module, Function, Args}, Until, Token);
                 false -> {error, {not_connected, Node}}
             end;
@@ -52,11 +53,9 @@ proven(Module, Function, Args, Options) ->
             {error, {badarg, node}}
     end.
 
-left(Until) -> max(0, Until - erlang:monotonic_time(millisecond)).
-
 run(Node, {Module, Function, Args}, Until, Token) ->
     try
-        {ok, erpc:call(Node, Module, Function, Args, left(Until)), Token}
+        {ok, erpc:call(Node, Module, Function, Args, quorate_deadline:left(Until)), Token}
     catch
         throw:Reason -> {error, {exception, throw, Reason}};
         exit:{exception, Reason} -> {error, {exception, exit, Reason}};

@@ -28,12 +28,12 @@ names({Kind, Scope}, Filter) ->
 
 %% The matching rows are consecutive and begin after `After'.
 all(Read, Key, After, Filter, IsOne) ->
-    Until = erlang:monotonic_time(millisecond) + ?TIMEOUT_MS,
+    Until = quorate_deadline:in(?TIMEOUT_MS),
     Options = Filter#{consistency => linearizable, limit => ?PAGE},
     next({Read, Key, Options, IsOne}, After, Until, []).
 
 next({Read, Key, Options, IsOne} = What, After, Until, Done) ->
-    case max(0, Until - erlang:monotonic_time(millisecond)) of
+    case quorate_deadline:left(Until) of
         0 ->
             {error, timeout};
         Left ->

@@ -112,7 +112,7 @@ handle_cast(_, State) ->
           {noreply, #state{}} | {noreply, #state{}, {continue, started}}.
 handle_info({Port, {data, {eol, <<"ready ", Where/binary>>}}}, #state{port = Port} = State) ->
     ok = tell_where(Where, State),
-    {noreply, State#state{ready_at = erlang:monotonic_time(millisecond)}, {continue, started}};
+    {noreply, State#state{ready_at = quorate_deadline:now_ms()}, {continue, started}};
 handle_info({Port, {data, {eol, <<"leads ", Since/binary>>}}},
             #state{port = Port, member = #{name := Name}} = State) ->
     ok = quorate_agent:member_event({member_leads, Name, binary_to_integer(Since)}),
@@ -185,7 +185,7 @@ stopped(_, _) ->
 close_and_await(Port, TimeoutMs) ->
     OsPid = os_pid(Port),
     ok = close(Port),
-    await_exit(OsPid, erlang:monotonic_time(millisecond) + TimeoutMs).
+    await_exit(OsPid, quorate_deadline:in(TimeoutMs)).
 
 tell_stopping(State) ->
     case quorate_leaving:is_announced() of
@@ -279,13 +279,13 @@ start(#state{member = #{data_dir := Dir}} = State) ->
 %% Waits for a member at the start of the application. One that exits is started again for a
 %% short time: a previous member may still be using the data directory.
 await_ready(State) ->
-    await_ready(State, erlang:monotonic_time(millisecond) + ?READY_MS).
+    await_ready(State, quorate_deadline:in(?READY_MS)).
 
 await_ready(#state{port = Port} = State, Until) ->
     receive
         {Port, {data, {eol, <<"ready ", Where/binary>>}}} ->
             ok = tell_where(Where, State),
-            {ok, State#state{ready_at = erlang:monotonic_time(millisecond)}};
+            {ok, State#state{ready_at = quorate_deadline:now_ms()}};
         {Port, {data, {eol, <<"log ", Line/binary>>}}} ->
             ok = log(Line, State),
             await_ready(State, Until);
@@ -306,7 +306,7 @@ await_ready(#state{port = Port} = State, Until) ->
         {'EXIT', Port, epipe} ->
             %% It exited before the cookie was written, and the exit status is lost.
             start_again(State, 1, Until)
-    after left(Until) ->
+    after quorate_deadline:left(Until) ->
         ok = close(Port),
         {error, text(State, "did not become ready within 30 s")}
     end.
@@ -374,7 +374,7 @@ host(Host) when is_tuple(Host) -> Host;
 host(Host) -> string:trim(unicode:characters_to_list(Host), both, "[]").
 
 start_again(#state{pause = Pause} = State, Status, Until) ->
-    case left(Until) > Pause + ?READY_MS - ?START_AGAIN_MS of
+    case quorate_deadline:left(Until) > Pause + ?READY_MS - ?START_AGAIN_MS of
         true -> await_ready(open(after_pause(Status, State)), Until);
         false -> {error, failed(State, Status)}
     end.
@@ -384,13 +384,10 @@ after_pause(Status, #state{pause = Pause} = State) ->
     ok = timer:sleep(Pause),
     State#state{pause = min(2 * Pause, ?PAUSE_START_MAX_MS)}.
 
-left(Until) ->
-    max(0, Until - erlang:monotonic_time(millisecond)).
-
 pause(#state{ready_at = undefined, pause = Pause}) ->
     Pause;
 pause(#state{ready_at = ReadyAt, pause = Pause}) ->
-    case erlang:monotonic_time(millisecond) - ReadyAt > ?STABLE_MS of
+    case quorate_deadline:now_ms() - ReadyAt > ?STABLE_MS of
         true -> ?PAUSE_MIN_MS;
         false -> Pause
     end.
@@ -425,7 +422,7 @@ close(Port) ->
 await_exit(undefined, _) ->
     ok;
 await_exit(OsPid, Until) ->
-    case quorate_os:is_alive(OsPid) andalso left(Until) > 0 of
+    case quorate_os:is_alive(OsPid) andalso quorate_deadline:left(Until) > 0 of
         true -> ok = timer:sleep(20), await_exit(OsPid, Until);
         false -> ok
     end.

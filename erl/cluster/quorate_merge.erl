@@ -422,7 +422,7 @@ stop_workers(#{own := Own}) ->
     Workers = [Name || #{name := Name, up := true}
                            <- quorate_merge_call:rows(Own, quorate, workers, [])],
     _ = gen_server:multi_call(Workers, quorate_agent, hand_back, ?STOP_MS),
-    await_no_leases(Own, quorate_merge_call:until(?STOP_MS)).
+    await_no_leases(Own, quorate_deadline:in(?STOP_MS)).
 
 await_no_leases(Own, Until) ->
     case look(Own) of

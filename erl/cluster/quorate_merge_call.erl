@@ -4,10 +4,9 @@
 %% ends the attempt.
 -module(quorate_merge_call).
 
--export([settled/4, certain/4, rows/4, again/2, until/1]).
+-export([settled/4, certain/4, rows/4, again/2]).
 
 -type request() :: {module(), atom(), [term()]}.
--type deadline() :: integer().
 
 -define(ROWS_MS, 5000).
 -define(AGAIN_MS, 50).
@@ -15,14 +14,13 @@
 %% @doc Repeats a call after errors that may pass, for `Patience' ms.
 -spec settled(node(), request(), Timeout :: pos_integer(), Patience :: pos_integer()) -> term().
 settled(Member, Request, Timeout, Patience) ->
-    repeat([busy, timeout, no_quorum, in_use, store_unavailable], Member, Request, Timeout,
-           until(Patience)).
+    repeat(merge, Member, Request, Timeout, quorate_deadline:in(Patience)).
 
 %% @doc The same for a call that must have no effect after its answer. One that was not
 %% answered in time, or whose member has lost its majority, may still be carried out.
 -spec certain(node(), request(), Timeout :: pos_integer(), Patience :: pos_integer()) -> term().
 certain(Member, Request, Timeout, Patience) ->
-    repeat([busy], Member, Request, Timeout, until(Patience)).
+    repeat(merge_once, Member, Request, Timeout, quorate_deadline:in(Patience)).
 
 -spec rows(node(), module(), atom(), [term()]) -> list().
 rows(Member, Module, Function, Args) ->
@@ -32,9 +30,9 @@ rows(Member, Module, Function, Args) ->
     end.
 
 %% @doc Continues after a pause, unless the time is over.
--spec again(deadline(), fun(() -> Result)) -> Result.
+-spec again(quorate_deadline:deadline(), fun(() -> Result)) -> Result.
 again(Until, Continue) ->
-    case erlang:monotonic_time(millisecond) < Until of
+    case quorate_deadline:now_ms() < Until of
         true ->
             ok = timer:sleep(?AGAIN_MS),
             Continue();
@@ -42,16 +40,13 @@ again(Until, Continue) ->
             throw(timeout)
     end.
 
--spec until(non_neg_integer()) -> deadline().
-until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
-
 %% Internals
 
-repeat(Passing, Member, {Module, Function, Args} = Request, Timeout, Until) ->
+repeat(Kind, Member, {Module, Function, Args} = Request, Timeout, Until) ->
     case quorate_call:at(Member, Module, Function, Args, Timeout) of
         {error, Reason} ->
-            lists:member(Reason, Passing) orelse throw(Reason),
-            again(Until, fun() -> repeat(Passing, Member, Request, Timeout, Until) end);
+            quorate_deadline:is_temporary(Reason, Kind) orelse throw(Reason),
+            again(Until, fun() -> repeat(Kind, Member, Request, Timeout, Until) end);
         Answer ->
             Answer
     end.

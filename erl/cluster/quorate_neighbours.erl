@@ -62,7 +62,7 @@ start_link(Settings) ->
 init(#{wait_ms := WaitMs} = Settings) ->
     ok = net_kernel:monitor_nodes(true),
     Wait = case quorate_node_table:cluster() of
-               undecided -> quorate_bootstrap:new(WaitMs, now_ms());
+               undecided -> quorate_bootstrap:new(WaitMs, quorate_deadline:now_ms());
                _ -> over
            end,
     {ok, tell_soon(#state{settings = Settings, wait = Wait, peers = quorate_peers:new(Settings)})}.
@@ -79,7 +79,7 @@ handle_cast({cluster, Node, #{member := Member, name := Name, look := Look} = In
         false -> {noreply, State}
     end;
 handle_cast(caller_waits, #state{wait = Wait} = State) when Wait =/= over ->
-    {noreply, State#state{wait = quorate_bootstrap:caller_waits(Wait, now_ms())}};
+    {noreply, State#state{wait = quorate_bootstrap:caller_waits(Wait, quorate_deadline:now_ms())}};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -97,7 +97,7 @@ handle_info({'DOWN', Ref, process, Pid, Result}, #state{merge = {Pid, Ref, Targe
     ok = log_result(Result, Targets),
     {noreply, tell_soon(paused(Result, State#state{merge = undefined}))};
 handle_info(Message, #state{peers = Peers} = State) ->
-    case quorate_peers:handle(Message, need(State), now_ms(), Peers) of
+    case quorate_peers:handle(Message, need(State), quorate_deadline:now_ms(), Peers) of
         {changed, Peers1} -> {noreply, arm(0, review(State#state{peers = Peers1}))};
         {same, Peers1} -> {noreply, State#state{peers = Peers1}}
     end.
@@ -113,10 +113,8 @@ seek(Own, Look) ->
 
 %% Internals: sending the cluster info
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 tell_soon(State) ->
-    arm(0, State#state{active_until = now_ms() + ?ACTIVE_MS}).
+    arm(0, State#state{active_until = quorate_deadline:in(?ACTIVE_MS)}).
 
 arm(Delay, #state{timer = Timer} = State) ->
     _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
@@ -157,7 +155,8 @@ log_if_alone(State) ->
 
 log_awaited(#state{look = Look, logged = Logged} = State) ->
     Neighbours = [{Member, Theirs} || {_, Member, Theirs} <- discovered(State)],
-    {Lines, Logged1} = quorate_formation_log:next(Look, Neighbours, now_ms(), Logged),
+    {Lines, Logged1} = quorate_formation_log:next(Look, Neighbours, quorate_deadline:now_ms(),
+                                                  Logged),
     _ = [logger:log(Level, "~ts", [Text]) || {Level, Text} <- Lines],
     State#state{logged = Logged1}.
 
@@ -167,7 +166,7 @@ delay(#state{look = undefined}) ->
     ?TELL_MS; % the member may come back in another cluster
 delay(#state{active_until = Until, look = Look} = State) ->
     Decisions = lists:usort([Decision || {Decision, _, _} <- discovered(State)]) -- [same],
-    IsActive = now_ms() < Until orelse has_to_seek(State)
+    IsActive = quorate_deadline:now_ms() < Until orelse has_to_seek(State)
         orelse quorate_formation_log:is_waiting(Look),
     case {IsActive, Decisions} of
         {false, []} -> ?TELL_IDLE_MS;
@@ -211,7 +210,8 @@ wait(#state{wait = Wait, merge = Merge, look = Mine, peers = Peers} = State) ->
                       Decision =:= merges orelse is_established(Look)] =/= [],
     Facts = #{is_booting => quorate_node_table:is_booting(), has_target => HasTarget},
     case is_pid(whereis(quorate_agent))
-        andalso {HasJoined, quorate_bootstrap:step(Facts, now_ms(), Wait), must_join(State)} of
+        andalso {HasJoined, quorate_bootstrap:step(Facts, quorate_deadline:now_ms(), Wait),
+                 must_join(State)} of
         false ->
             State; % the agent starts after this process, and would miss the end of the wait
         {true, _, _} ->
@@ -236,7 +236,7 @@ must_join(#state{look = Mine, peers = Peers} = State) ->
     Existing = [Look || {Decision, _, Look} <- discovered(State), Decision =/= same, exists(Look)],
     quorate_peers:forbids_bootstrap(#{has_cluster => Existing =/= [],
                                       awaits_restore => maps:get(awaits_restore, Mine, false)},
-                                    now_ms(), Peers).
+                                    quorate_deadline:now_ms(), Peers).
 
 %% Also a cluster that has no majority now.
 exists(#{cluster := none}) -> false;
@@ -247,7 +247,7 @@ exists(Look) -> is_established(Look) orelse maps:get(has_data, Look, true).
 review(#state{look = undefined} = State) ->
     State;
 review(#state{others = Others, peers = Peers} = State) ->
-    Peers1 = quorate_peers:review(maps:keys(Others), need(State), now_ms(), Peers),
+    Peers1 = quorate_peers:review(maps:keys(Others), need(State), quorate_deadline:now_ms(), Peers),
     Clusters = [Cluster || {Decision, _, #{cluster := Cluster}} <- discovered(State),
                            Decision =/= same, Cluster =/= none],
     ok = quorate_node_table:put_peer_search(case quorate_peers:verdict(Peers1) of
@@ -404,7 +404,7 @@ report_unmerged(#state{look = undefined} = State) ->
     State;
 report_unmerged(#state{settings = #{own := Own}, look = Mine, seen = Seen, warned = Warned} =
                     State) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     Others = [{Cluster, Decision, Member}
               || {Decision, Member, #{cluster := Cluster} = Theirs} <- discovered(State),
                  Decision =:= apart orelse Decision =/= same andalso are_running(Mine, Theirs)],

@@ -42,13 +42,13 @@ family() ->
 %% Internals
 
 each(Fun, Items) ->
-    Until = erlang:monotonic_time(millisecond) + ?LIMIT_MS,
+    Until = quorate_deadline:in(?LIMIT_MS),
     Parent = self(),
     Jobs = [{Item, spawn_monitor(fun() -> Parent ! {self(), Fun(Item)} end)} || Item <- Items],
     [receive
          {Pid, Result} -> {Item, Result};
          {'DOWN', Ref, _, _, _} -> {Item, {unanswered, eproto}}
-     after max(0, Until - erlang:monotonic_time(millisecond)) ->
+     after quorate_deadline:left(Until) ->
          true = exit(Pid, kill),
          {Item, {unanswered, timeout}}
      end || {Item, {Pid, Ref}} <- Jobs].

@@ -76,8 +76,6 @@ started(Other) -> exit({bad_return, Other}).
 
 %% Internals: running
 
-until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
-
 loop(#parent{child = Child, options = Options} = Parent) ->
     receive
         {quorate_inside, Order} -> loop(order(Order, Parent));
@@ -109,7 +107,7 @@ order(stop, Parent) ->
     stop(resume(Parent)).
 
 suspend(#parent{child = Child} = Parent) ->
-    case quorate_handover:freeze([Child], until(?SUSPEND_MS)) of
+    case quorate_handover:freeze([Child], quorate_deadline:in(?SUSPEND_MS)) of
         {ok, Freeze} -> Parent#parent{freeze = Freeze};
         {error, _} -> Parent
     end.
@@ -146,7 +144,7 @@ read(#parent{child = Child, options = #{checkpoint := #{callback := {M, F}}}} = 
 read(#parent{child = Child, freeze = none} = Parent) ->
     {bounded(fun() -> quorate_checkpoint:take(Child, ?READ_MS) end), Parent};
 read(#parent{child = Child} = Parent) ->
-    Until = until(?READ_MS),
+    Until = quorate_deadline:in(?READ_MS),
     Call = fun(Pid, Request, _) -> quorate_freeze:call(Pid, Request, Until) end,
     {bounded(fun() ->
                      quorate_checkpoint:read(case quorate_checkpoint:tree(Child, Call, Until) of
@@ -184,7 +182,7 @@ stop(#parent{child = Child, freeze = Freeze}) ->
     true = exit(Child, shutdown),
     ok = quorate_handover:await_exit(Child, case Freeze of none -> quorate_freeze:new();
                                                            _ -> Freeze
-                                            end, until(?STOP_MS)),
+                                            end, quorate_deadline:in(?STOP_MS)),
     receive {'DOWN', Ref, process, _, Reason} -> finish(Reason) end.
 
 %% The worker doesn't know that the child is a supervisor, which has given up.

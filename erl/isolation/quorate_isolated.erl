@@ -147,8 +147,6 @@ system_code_change(Proxy, _, _, _) -> {ok, Proxy}.
 
 now_us() -> erlang:monotonic_time(microsecond).
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 later(Ms, Event) -> erlang:send_after(Ms, self(), {?MODULE, Event}).
 
 ask(Proxy, Request, Timeout) ->
@@ -490,13 +488,13 @@ end_task(Pid, #proxy{tasks = Tasks} = Proxy) -> Proxy#proxy{tasks = maps:remove(
 suspend(From, #proxy{mode = Mode, suspenders = Suspenders} = Before) ->
     Proxy = Before#proxy{suspenders = [From | Suspenders]},
     case Mode of
-        running -> drain(Proxy#proxy{mode = {draining, now_ms() + ?DRAIN_MS}});
+        running -> drain(Proxy#proxy{mode = {draining, quorate_deadline:in(?DRAIN_MS)}});
         suspended -> acknowledge(Proxy);
         _ -> Proxy
     end.
 
 drain(#proxy{mode = {draining, Until}, calls = Calls} = Proxy) ->
-    case now_ms() < Until andalso quorate_isolated_calls:are_awaited(Calls) of
+    case quorate_deadline:now_ms() < Until andalso quorate_isolated_calls:are_awaited(Calls) of
         true -> Proxy;
         false -> ask_suspension(Proxy#proxy{calls = quorate_isolated_calls:excuse(Calls)})
     end;
@@ -540,7 +538,8 @@ finish(Known, Ms, #proxy{vm = Vm, mode = Mode} = Proxy) ->
         _ -> exit(Reason)
     end.
 
-reason(Known, Reports, #proxy{id = Id, policy = Policy, tasks = Tasks, mode = Mode, store = Store}) ->
+reason(Known, Reports,
+       #proxy{id = Id, policy = Policy, tasks = Tasks, mode = Mode, store = Store}) ->
     lists:foreach(fun(Pid) -> true = exit(Pid, kill) end, maps:keys(Tasks)),
     Reason = quorate_isolated_reports:reason(Known, Reports, Id, Policy),
     _ = Mode =:= stopping orelse quorate_isolated_store:crashed(Reason, Store),

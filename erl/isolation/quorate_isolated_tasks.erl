@@ -49,7 +49,7 @@ function({Module, Function, Args}, Encoded, #{id := Id} = Context, Code) ->
                  non_neg_integer(), quorate_policy:policy()) -> pid().
 connection(Destination, Port, Ms, Policy) ->
     Proxy = self(),
-    Until = now_ms() + min(Ms, ?CONNECT_MAX_MS),
+    Until = quorate_deadline:now_ms() + min(Ms, ?CONNECT_MAX_MS),
     spawn_link(fun() ->
         try
             Outer = connect(addresses(Destination, Port, Until, Policy), Port, Until, nxdomain),
@@ -63,10 +63,6 @@ connection(Destination, Port, Ms, Policy) ->
     end).
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
-
-left(Until) -> max(0, Until - now_ms()).
 
 start(Task) ->
     Proxy = self(),
@@ -93,7 +89,7 @@ addresses({address, Address}, _, _, _) ->
 addresses({name, Name}, Port, Until, Policy) ->
     Found = [Address || Family <- [inet, inet6],
                         {ok, Addresses} <- [inet:getaddrs(binary_to_list(Name), Family,
-                                                          left(Until))],
+                                                          quorate_deadline:left(Until))],
                         Address <- Addresses],
     case [Each || Each <- Found, quorate_policy:allows_address(Name, Each, Port, Policy)] of
         [] when Found =/= [] ->
@@ -107,7 +103,7 @@ connect([], _, _, Reason) ->
     throw({answer, {error, Reason}});
 connect([Address | Others], Port, Until, _) ->
     quorate_lease_end:is_ahead() orelse throw({answer, {error, enetdown}}),
-    Ms = left(Until) div (1 + min(1, length(Others))),
+    Ms = quorate_deadline:left(Until) div (1 + min(1, length(Others))),
     case gen_tcp:connect(Address, Port, [{inet_backend, inet} | ?OPTIONS], Ms) of
         {ok, Socket} -> Socket;
         {error, Reason} -> connect(Others, Port, Until, Reason)
@@ -119,13 +115,13 @@ loopback() ->
     Listener = must(gen_tcp:listen(0, [{inet_backend, inet}, {ip, Loopback} | ?OPTIONS])),
     Far = must(gen_tcp:connect(Loopback, must(inet:port(Listener)),
                                [{inet_backend, inet}, {active, false}], ?LOOPBACK_MS)),
-    Near = accept(Listener, must(inet:sockname(Far)), now_ms() + ?LOOPBACK_MS),
+    Near = accept(Listener, must(inet:sockname(Far)), quorate_deadline:in(?LOOPBACK_MS)),
     ok = gen_tcp:close(Listener),
     {Near, Far}.
 
 %% Any process of this host may have connected.
 accept(Listener, Expected, Until) ->
-    Socket = must(gen_tcp:accept(Listener, left(Until))),
+    Socket = must(gen_tcp:accept(Listener, quorate_deadline:left(Until))),
     case inet:peername(Socket) of
         {ok, Expected} -> Socket;
         _ -> ok = gen_tcp:close(Socket), accept(Listener, Expected, Until)

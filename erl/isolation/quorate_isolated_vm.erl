@@ -115,11 +115,9 @@ keeper_says({data, _}) -> none.
 %% end with `ended' once no process of the machine is left.
 -spec close(non_neg_integer(), vm()) -> [report()].
 close(Ms, #vm{port = Port}) ->
-    close(Port, now_ms() + Ms, running).
+    close(Port, quorate_deadline:in(Ms), running).
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 kind(<<"read">>) -> read;
 kind(<<"write">>) -> write;
@@ -135,11 +133,11 @@ close(Port, Until, Phase) ->
                 {ended, _} = Ended -> [Ended];
                 Report -> [Report | close(Port, Until, Phase)]
             end
-    after max(0, Until - now_ms()) ->
+    after quorate_deadline:left(Until) ->
         case Phase of
             running ->
                 ok = quorate_keepers:command(Port, $Q, 0),
-                close(Port, now_ms() + ?CLOSE_MS, killed);
+                close(Port, quorate_deadline:in(?CLOSE_MS), killed);
             killed ->
                 [{ended, killed}]
         end
@@ -175,7 +173,7 @@ prove(#vm{port = Port} = Vm) ->
             quorate_isolated_host:cannot("a forbidden action was not denied: ~0tp", [Other])
     end.
 
-await(Wanted, Vm) -> await(Wanted, Vm, now_ms() + ?BOOT_MS, []).
+await(Wanted, Vm) -> await(Wanted, Vm, quorate_deadline:in(?BOOT_MS), []).
 
 %% The keeper explains a closed channel.
 await(Wanted, #vm{port = Port, channel = Channel} = Vm, Until, Said) ->
@@ -195,7 +193,7 @@ await(Wanted, #vm{port = Port, channel = Channel} = Vm, Until, Said) ->
                                                              "its boot (~0tp): ~ts", [Why, Said]);
                 _ -> await(Wanted, Vm, Until, Said)
             end
-    after max(0, Until - now_ms()) ->
+    after quorate_deadline:left(Until) ->
         quorate_isolated_host:cannot("the virtual machine has not booted in ~b ms: ~ts",
                                      [?BOOT_MS, Said])
     end.

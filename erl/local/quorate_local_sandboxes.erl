@@ -94,7 +94,8 @@ create(Function, AnyId, Spec, Given, From, #sandboxes{entries = Entries} = Befor
             wake(Id, From, Before);
         {none, _} ->
             {Number, All} = next_epoch(Before),
-            Entry = #entry{id = Id, number = Number, spec = Bytes, options = Options, epoch = Number,
+            Entry = #entry{id = Id, number = Number, spec = Bytes, options = Options,
+                           epoch = Number,
                        status = unplaced, waiting = [From]},
             {later, start(saved(Entry, All), All)}
     end.
@@ -133,7 +134,8 @@ wake(Id, From, All) ->
         #entry{status = {failed, Reason}} -> {{error, {start_failed, Reason}}, All};
         #entry{status = sleeping} = Entry ->
             {later, start(saved(Entry#entry{status = unplaced, waiting = [From]}, All), All)};
-        #entry{waiting = Waiting} = Entry -> {later, put(Entry#entry{waiting = [From | Waiting]}, All)}
+        #entry{waiting = Waiting} = Entry ->
+            {later, put(Entry#entry{waiting = [From | Waiting]}, All)}
     end.
 
 -spec retry(term(), sandboxes()) -> answer().
@@ -242,7 +244,8 @@ attached(Agent, #sandboxes{entries = Entries} = All) ->
 -spec lost(sandboxes()) -> sandboxes().
 lost(#sandboxes{entries = Entries} = All) ->
     lists:foldl(fun(Entry, Acc) -> reported(handed_over, lease_over, Entry, Acc) end,
-                All#sandboxes{agent = none}, lists:filter(fun is_placed/1, gb_trees:values(Entries))).
+                All#sandboxes{agent = none},
+                lists:filter(fun is_placed/1, gb_trees:values(Entries))).
 
 -spec report(atom(), {quorate:id(), quorate:epoch()}, term(), sandboxes()) -> sandboxes().
 report(Kind, {Id, Epoch}, Detail, #sandboxes{entries = Entries} = All) ->
@@ -308,9 +311,11 @@ look_at_alarm(#entry{alarm = Alarm} = Entry, All) ->
 put(#entry{id = Id} = Entry, #sandboxes{entries = Entries} = All) ->
     All#sandboxes{entries = gb_trees:enter(Id, Entry, Entries)}.
 
-remove(#entry{id = Id, number = Number} = Entry, #sandboxes{entries = Entries, store = Store} = All) ->
+remove(#entry{id = Id, number = Number} = Entry,
+       #sandboxes{entries = Entries, store = Store} = All) ->
     _ = quorate_local_store:delete_sandbox(Number, Store),
-    _ = tell(case Entry#entry.status of stopping -> ok; _ -> {error, not_found} end, in(never, Entry)),
+    _ = tell(case Entry#entry.status of stopping -> ok; _ -> {error, not_found} end,
+             in(never, Entry)),
     All#sandboxes{entries = gb_trees:delete(Id, Entries)}.
 
 saved(Entry, All) ->
@@ -371,7 +376,8 @@ start(Entry, #sandboxes{store = Store} = All) ->
     case quorate_local_store:next_epoch(Store) of
         {ok, Epoch, Next} ->
             Started = All#sandboxes{store = Next},
-            order(reverted(Entry#entry{status = starting, epoch = Epoch, seq = 0}, Started), Started);
+            order(reverted(Entry#entry{status = starting, epoch = Epoch, seq = 0}, Started),
+                  Started);
         {error, Reason} ->
             failed(Reason, Entry, All)
     end.

@@ -119,7 +119,7 @@ attached(Lease) ->
 %% @doc Applies invalidations. The remaining entries are valid for the given number of ms.
 -spec updates(updates(), non_neg_integer()) -> ok.
 updates(Updates, Left) ->
-    gen_server:cast(?MODULE, {updates, Updates, erlang:monotonic_time(millisecond) + Left}).
+    gen_server:cast(?MODULE, {updates, Updates, quorate_deadline:in(Left)}).
 
 %% @doc Forgets everything, because the lease is over.
 -spec clear() -> ok.
@@ -181,7 +181,7 @@ call(Request) ->
     end.
 
 if_valid(Ref, Value) ->
-    case erlang:monotonic_time(millisecond) < atomics:get(Ref, ?UNTIL) of
+    case quorate_deadline:now_ms() < atomics:get(Ref, ?UNTIL) of
         true -> Value;
         false when is_pid(Value) -> undefined;
         false -> none

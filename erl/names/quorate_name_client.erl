@@ -16,7 +16,7 @@
           quorate:result(quorate:epoch()) | {error, {badarg, not_a_worker | not_alive}}.
 register(Name, Pid, Meta) ->
     %% All calls of one registration share a deadline.
-    Until = erlang:monotonic_time(millisecond) + ?TIMEOUT_MS,
+    Until = quorate_deadline:in(?TIMEOUT_MS),
     ok = quorate_mode:await_member(?TIMEOUT_MS),
     case quorate_mode:can_call() andalso register_once(Name, Pid, Meta, Until) of
         false ->
@@ -107,7 +107,7 @@ reach(Node) ->
 instead(Other, _, Other, _, _) ->
     {error, {already_exists, Other}};
 instead(undefined, Name, Other, {Pid, Meta}, Until) ->
-    case unregister(Name, Other, left(Until)) of
+    case unregister(Name, Other, quorate_deadline:timeout(Until)) of
         {error, Reason} when Reason =/= not_found -> {error, Reason};
         _ -> register_once(Name, Pid, Meta, Until)
     end.
@@ -121,7 +121,8 @@ register_once(Name, Pid, Meta, Until) ->
     registered(ask(Name, Pid, Meta, Until), {Name, Pid}, none, Until).
 
 ask(Name, Pid, Meta, Until) ->
-    quorate_call:once(consistency_manager, register, [Name, Pid, Meta], left(Until)).
+    quorate_call:once(consistency_manager, register, [Name, Pid, Meta],
+                      quorate_deadline:timeout(Until)).
 
 free(Name, Pid, Timeout) ->
     quorate_call:repeatable(consistency_manager, unregister, [Name, Pid], Timeout, fun
@@ -134,9 +135,6 @@ free(Name, Pid, Timeout) ->
         (Answer) ->
             Answer
     end).
-
-left(Until) ->
-    max(1, Until - erlang:monotonic_time(millisecond)).
 
 %% After a timeout the registration may still happen, so the process stays watched.
 registered({ok, Epoch}, Named, Keeper, Until) ->
@@ -155,6 +153,6 @@ confirm(Epoch, {Name, Pid}, Keeper, Until) ->
         ok ->
             {ok, Epoch};
         {error, Reason} ->
-            _ = free(Name, Pid, left(Until)),
+            _ = free(Name, Pid, quorate_deadline:timeout(Until)),
             {error, Reason}
     end.

@@ -103,7 +103,7 @@ close(Id, Leader) ->
 await_callers(Id) ->
     case quorate_node_table:counters(Id) of
         {ok, Counters} ->
-            await_callers(Counters, erlang:monotonic_time(millisecond) + ?CALLERS_MAX_MS);
+            await_callers(Counters, quorate_deadline:in(?CALLERS_MAX_MS));
         error ->
             ok
     end.
@@ -162,7 +162,7 @@ enter_if(false, Counters) ->
 
 await_callers(Counters, Until) ->
     case quorate_node_table:callers(Counters) > 0
-        andalso erlang:monotonic_time(millisecond) < Until of
+        andalso quorate_deadline:now_ms() < Until of
         true -> receive after ?LOOK_MS -> await_callers(Counters, Until) end;
         false -> ok
     end.

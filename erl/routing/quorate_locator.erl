@@ -49,7 +49,7 @@ process(_, _) ->
 %% @doc Returns the sandbox once it runs and its process can be called.
 -spec await(quorate:any_id(), pos_integer()) -> quorate:result(quorate:sandbox()).
 await(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
-    sandbox(ask({Id, until(Timeout), fun look/1}, ?PAUSE_MIN_MS));
+    sandbox(ask({Id, quorate_deadline:in(Timeout), fun look/1}, ?PAUSE_MIN_MS));
 await(_, _) ->
     {error, {badarg, timeout}}.
 
@@ -64,17 +64,13 @@ await(Id, Sandbox, Until) ->
 -spec await_way(quorate:any_id(), pos_integer(), fun(() -> {ok, pid(), Way} | none), look()) ->
           {ok, pid(), Way} | {error, quorate:reason()}.
 await_way(Id, Timeout, Known, Look) ->
-    Until = until(Timeout),
+    Until = quorate_deadline:in(Timeout),
     case Known() of
         none -> way(guess(Id, Until), Known, {Id, Until, Look});
         Found -> Found
     end.
 
 %% Internals
-
-until(Timeout) -> erlang:monotonic_time(millisecond) + Timeout.
-
-left(Until) -> Until - erlang:monotonic_time(millisecond).
 
 look(Pid) ->
     case quorate_name_client:life(Pid) of
@@ -85,9 +81,10 @@ look(Pid) ->
 %% Asks the nearest member for its own copy, which needs no round trip to the leader. The copy
 %% may be old, but the leader checks a wake-up, and the owner a route.
 guess(Id, Until) ->
-    Ms = min(?GUESS_MS, left(Until) div 4),
+    Ms = min(?GUESS_MS, quorate_deadline:left(Until) div 4),
     case Ms > 0 andalso quorate_lookup:is_in_memory()
-        andalso quorate_client:sandbox(Id, #{consistency => local, timeout => max(1, left(Until))})
+        andalso quorate_client:sandbox(Id, #{consistency => local,
+                                             timeout => quorate_deadline:timeout(Until)})
     of
         {ok, #{status := sleeping} = Sandbox} -> {sleeping, Sandbox};
         {ok, #{moving := true}} -> unknown;
@@ -123,7 +120,7 @@ sandbox({ok, Sandbox, _}) -> {ok, Sandbox};
 sandbox({error, Reason}) -> {error, Reason}.
 
 ask({Id, Until, _} = Wanted, Pause) ->
-    case quorate_client:sandbox(Id, #{timeout => max(1, left(Until))}) of
+    case quorate_client:sandbox(Id, #{timeout => quorate_deadline:timeout(Until)}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, Reason} -> {error, Reason}
     end.
@@ -131,7 +128,7 @@ ask({Id, Until, _} = Wanted, Pause) ->
 consider(#{status := {failed, Reason}}, _, _) ->
     {error, {start_failed, Reason}};
 consider(#{status := sleeping}, {Id, Until, _} = Wanted, Pause) ->
-    case quorate_client:wake(Id, #{timeout => max(1, left(Until))}) of
+    case quorate_client:wake(Id, #{timeout => quorate_deadline:timeout(Until)}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, sleeping} -> again(Wanted, Pause); % it ran meanwhile
         {error, unsupported} -> again(Wanted, Pause); % an older member that is catching up
@@ -139,7 +136,7 @@ consider(#{status := sleeping}, {Id, Until, _} = Wanted, Pause) ->
     end;
 %% The leader places those first that somebody waits for there. Not every cluster and role can.
 consider(#{status := unplaced}, {Id, Until, _} = Wanted, Pause) ->
-    case quorate_client:wake(Id, #{timeout => max(1, left(Until))}) of
+    case quorate_client:wake(Id, #{timeout => quorate_deadline:timeout(Until)}) of
         {ok, Sandbox} -> consider(Sandbox, Wanted, Pause);
         {error, {start_failed, Reason}} -> {error, {start_failed, Reason}};
         _ -> again(Wanted, Pause)
@@ -151,7 +148,7 @@ consider(#{moving := true} = Sandbox, {Id, _, _} = Wanted, _) ->
         false -> again(Wanted, ?PAUSE_MIN_MS)
     end;
 consider(#{pid := Pid} = Sandbox, {_, Until, Look} = Wanted, Pause) when is_pid(Pid) ->
-    case {Look(Pid), left(Until) > Pause} of
+    case {Look(Pid), quorate_deadline:left(Until) > Pause} of
         {{alive, Way}, _} -> {ok, Sandbox, Way};
         %% No other worker owns the sandbox, and a call may still reach this one.
         {unknown, false} -> {ok, Sandbox, direct};
@@ -171,7 +168,7 @@ has_tasks(_, _) ->
     false.
 
 again({_, Until, _} = Wanted, Pause) ->
-    case left(Until) of
+    case quorate_deadline:left(Until) of
         Left when Left > Pause ->
             receive after Pause -> ask(Wanted, min(Pause + Pause div 2, ?PAUSE_MAX_MS)) end;
         Left ->

@@ -23,13 +23,11 @@
 %% @doc See {@link quorate:call/3}.
 -spec call(target(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.
 call(Target, Request, Timeout) when is_integer(Timeout), Timeout > 0 ->
-    deliver(Target, Request, erlang:monotonic_time(millisecond) + Timeout);
+    deliver(Target, Request, quorate_deadline:in(Timeout));
 call(_, _, _) ->
     {error, {badarg, timeout}}.
 
 %% Internals
-
-left(Until) -> max(1, Until - erlang:monotonic_time(millisecond)).
 
 deliver(Target, Request, Until) ->
     case owner(Target, Until) of
@@ -68,15 +66,15 @@ subject(_, _) ->
     {error, {badarg, via}}.
 
 owner_of(Id, Until) ->
-    Timeout = left(Until),
+    Timeout = quorate_deadline:timeout(Until),
     quorate_locator:await_way(Id, Timeout, fun() -> quorate_gate:known(Id, Timeout) end,
                               fun(Pid) -> quorate_gate:look(Id, Pid) end).
 
 %% The name of a process that has ended is about to be freed, or taken over.
 holder(Name, Until, Pause) ->
-    case quorate_client:whereis(Name, #{timeout => left(Until)}) of
+    case quorate_client:whereis(Name, #{timeout => quorate_deadline:timeout(Until)}) of
         {ok, Pid, _} ->
-            case {quorate_name_client:life(Pid), left(Until) > Pause} of
+            case {quorate_name_client:life(Pid), quorate_deadline:timeout(Until) > Pause} of
                 {alive, _} ->
                     {ok, Pid, direct};
                 {_, true} ->
@@ -97,7 +95,7 @@ send(Pid, Way, _, _) when Pid =:= self() ->
 send(Pid, Way, Request, Until) ->
     Ref = erlang:monitor(process, Pid, [{alias, reply_demonitor}]),
     ok = quorate_gate:send(Way, Pid, {'$gen_call', {self(), [alias | Ref]}, Request}),
-    Ms = left(Until),
+    Ms = quorate_deadline:timeout(Until),
     receive
         {[alias | Ref], {error, {unsafe_reply, _}} = Refused} -> % by quorate_isolated
             Refused;
@@ -106,7 +104,7 @@ send(Pid, Way, Request, Until) ->
         {'DOWN', Ref, process, _, noconnection} ->
             {error, {ended, {nodedown, node(Pid)}}};
         {'DOWN', Ref, process, _, Reason} ->
-            case quorate_gate:was_dead(Way, Reason, left(Until)) of
+            case quorate_gate:was_dead(Way, Reason, quorate_deadline:timeout(Until)) of
                 true -> undelivered;
                 false -> {error, {ended, quorate_reason:short(Reason)}}
             end

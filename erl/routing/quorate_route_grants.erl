@@ -33,10 +33,10 @@
 %% sessions have expired: after one round trip usually, and after one second at most.
 -spec revoke(quorate:id()) -> ok.
 revoke(Id) ->
-    Until = now_ms() + ?SESSION_MS + ?IN_FLIGHT_MS,
+    Until = quorate_deadline:now_ms() + ?SESSION_MS + ?IN_FLIGHT_MS,
     Requests = [gen_server:send_request(Server, {revoke, Id, Pid}) || [Server, Pid] <- grants(Id)],
     lists:foreach(fun(Request) ->
-                          _ = gen_server:receive_response(Request, max(0, Until - now_ms()))
+                          _ = gen_server:receive_response(Request, quorate_deadline:left(Until))
                   end, Requests).
 
 %% @doc Starts the process for a holder of another node.
@@ -65,7 +65,7 @@ handle_continue(monitor, #state{holder = Holder} = State) ->
 handle_call({revoke, Id, Pid}, From, #state{until = Until, revoking = Revoking} = State) ->
     true = ets:delete(?GRANTS, {Id, self(), Pid}),
     Ref = make_ref(),
-    _ = erlang:send_after(max(0, Until + ?IN_FLIGHT_MS - now_ms()), self(), {revoked, Ref}),
+    _ = erlang:send_after(quorate_deadline:left(Until + ?IN_FLIGHT_MS), self(), {revoked, Ref}),
     ok = tell({revoke, Pid, Ref}, State),
     {noreply, State#state{revoking = Revoking#{Ref => From}}}.
 
@@ -97,8 +97,6 @@ handle_info(_, State) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 grants(Id) ->
     try
         ets:match(?GRANTS, {{Id, '$1', '$2'}})
@@ -123,7 +121,7 @@ renew(SentAt, #state{lease = Before, until = Until} = State) ->
         {Left, Lease} when Before =:= undefined; Before =:= Lease ->
             Ms = min(Left, ?SESSION_MS),
             ok = tell({renewed, SentAt, Ms}, State),
-            {noreply, State#state{lease = Lease, until = max(Until, now_ms() + Ms)}};
+            {noreply, State#state{lease = Lease, until = max(Until, quorate_deadline:in(Ms))}};
         {_, _} ->
             stop(State);
         none ->

@@ -71,7 +71,7 @@ handle_call({fetch, _, _}, _, #state{grants = undefined} = State) ->
 handle_call({fetch, Id, Pid}, From, State) ->
     {noreply, fetch(Id, Pid, [From], State)};
 handle_call(renew, From, #state{renewing = {Since, Callers}} = State) ->
-    case now_ms() - Since < ?SESSION_MS of
+    case quorate_deadline:now_ms() - Since < ?SESSION_MS of
         true -> {noreply, State#state{renewing = {Since, [From | Callers]}}};
         false -> {reply, false, State} % the answer will be too late for a session
     end;
@@ -100,7 +100,7 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {stop, normal, #state{}}.
 handle_info({renewed, SentAt, Granted}, #state{session = Session} = State) ->
-    Ms = min(Granted, max(?TRUST_MS, ?TRUST_ROUND_TRIPS * (now_ms() - SentAt))),
+    Ms = min(Granted, max(?TRUST_MS, ?TRUST_ROUND_TRIPS * (quorate_deadline:now_ms() - SentAt))),
     ok = atomics:put(Session, ?UNTIL, SentAt + Ms),
     ok = atomics:put(Session, ?RENEW_AT, SentAt + Ms div 2),
     {noreply, renewed(State)};
@@ -117,10 +117,10 @@ handle_info({revoke, Pid, Ref}, #state{entries = Entries} = State) ->
     State1 = remove(Pid, false, State),
     %% Callers that have just found the process by a `via' name get their turn to send.
     true = erlang:yield(),
-    handle_info({drain, Route, Ref, now_ms() + ?SESSION_MS + ?IN_FLIGHT_MS}, State1);
+    handle_info({drain, Route, Ref, quorate_deadline:in(?SESSION_MS + ?IN_FLIGHT_MS)}, State1);
 handle_info({drain, Route, Ref, Until} = Drain, State) ->
     %% A caller that was killed never leaves.
-    _ = case has_senders(Route) andalso now_ms() < Until of
+    _ = case has_senders(Route) andalso quorate_deadline:now_ms() < Until of
             true -> erlang:send_after(?DRAIN_LOOK_MS, self(), Drain);
             false -> tell({revoked, Ref}, State)
         end,
@@ -147,10 +147,8 @@ terminate(_, #state{session = Session, entries = Entries}) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 renew(Callers, State) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     ok = tell({renew, Now}, State),
     State#state{renewing = {Now, Callers}}.
 
@@ -164,7 +162,7 @@ renewed(#state{renewing = {_, Callers}} = State) ->
 fetch(Id, Pid, Callers, #state{entries = Entries} = State) ->
     case Entries of
         #{Pid := #entry{fetching = false} = Entry} ->
-            ok = tell({grant, Id, Pid, now_ms()}, State),
+            ok = tell({grant, Id, Pid, quorate_deadline:now_ms()}, State),
             put_entry(Pid, Entry#entry{fetching = Callers}, State);
         #{Pid := #entry{fetching = Earlier} = Entry} ->
             put_entry(Pid, Entry#entry{fetching = Callers ++ Earlier}, State);

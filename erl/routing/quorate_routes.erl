@@ -129,7 +129,7 @@ is_connected(Pid) ->
     lists:member(node(Pid), nodes(connected)).
 
 has_session(#route{session = Session, holder = Holder}, Timeout) ->
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     RenewAt = atomics:get(Session, ?RENEW_AT),
     Until = atomics:get(Session, ?UNTIL),
     case Now < Until of
@@ -144,7 +144,7 @@ has_session(#route{session = Session, holder = Holder}, Timeout) ->
             %% A node that has answered a moment ago is unlikely to have a successor.
             Wait = max(?RENEW_MS, Until + ?SESSION_MS - Now),
             ask(Holder, renew, min(Wait, Timeout div 4), false)
-                andalso erlang:monotonic_time(millisecond) < atomics:get(Session, ?UNTIL)
+                andalso quorate_deadline:now_ms() < atomics:get(Session, ?UNTIL)
     end.
 
 %% A caller that has just seen the process crash wants its successor, but the holder may not have

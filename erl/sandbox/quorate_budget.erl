@@ -72,16 +72,14 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {noreply, #state{}, hibernate}.
 handle_info(pass, State) ->
-    Began = now_ms(),
+    Began = quorate_deadline:now_ms(),
     State1 = pass([Watched || Watched <- ets:tab2list(?MODULE), is_kept(Watched)], State),
-    Pause = min(?PAUSE_MAX_MS, max(?PAUSE_MIN_MS, ?PAUSES * (now_ms() - Began))),
+    Pause = min(?PAUSE_MAX_MS, max(?PAUSE_MIN_MS, ?PAUSES * (quorate_deadline:now_ms() - Began))),
     {noreply, plan(Pause, State1#state{is_due = false}), hibernate};
 handle_info(_, State) ->
     {noreply, State}.
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 plan(Ms, #state{is_due = false} = State) ->
     case ets:info(?MODULE, size) of
@@ -129,7 +127,7 @@ used(What, Sum) -> map_get(What, Sum).
 report(_, _, none) ->
     suspected;
 report(#watched{id = Id}, {What, Used, Limit}, Last) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case Last =:= suspected orelse Now - Last >= ?REPORT_AGAIN_MS of
         true ->
             {Kind, Unit} = name(What),

@@ -34,7 +34,7 @@ waiting(Pids) ->
     Watchers = [{Watcher, Leader} || {_, [{_, Monitors}, {_, Leader}, _]} <- Infos,
                                      Watcher <- Monitors, is_pid(Watcher), Watcher =/= self()],
     Asked = maps:from_list([{Watcher, ask(Watcher)} || Watcher <- lists:usort(keys(Watchers))]),
-    Until = erlang:monotonic_time(millisecond) + ?ASK_MS,
+    Until = quorate_deadline:in(?ASK_MS),
     Known = maps:map(fun(_, Request) -> answer(Request, Until) end, Asked),
     lists:usort(Busy ++ [Watcher || {Watcher, Leader} <- Watchers,
                                     is_caller(maps:get(Watcher, Known), Leader)]).
@@ -53,7 +53,7 @@ answer({known, Info}, _) ->
     Info;
 answer({asked, Request}, Until) ->
     try
-        erpc:receive_response(Request, max(0, Until - erlang:monotonic_time(millisecond)))
+        erpc:receive_response(Request, quorate_deadline:left(Until))
     catch
         _:_ -> undefined
     end.

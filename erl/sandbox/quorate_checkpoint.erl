@@ -30,7 +30,7 @@
 %% @doc Returns the state of a process. Exits after `Timeout' ms.
 -spec take(pid(), pos_integer()) -> term().
 take(Pid, Timeout) ->
-    Until = erlang:monotonic_time(millisecond) + Timeout,
+    Until = quorate_deadline:in(Timeout),
     read(tree(Pid, Until), Until).
 
 %% @doc Returns whether {@link take/2} works while this process is suspended.
@@ -72,8 +72,9 @@ omitted(_) -> [].
 -spec read(tree(), Until :: integer()) -> term().
 read({server, Pid}, Until) ->
     case get(?MODULE) of
-        {Pid, Probe} -> sys:replace_state(Pid, fun(State) -> ok = Probe(), State end, left(Until));
-        _ -> sys:get_state(Pid, left(Until))
+        {Pid, Probe} -> sys:replace_state(Pid, fun(State) -> ok = Probe(), State end,
+                                          quorate_deadline:left(Until));
+        _ -> sys:get_state(Pid, quorate_deadline:left(Until))
     end;
 read({named, _, Children}, Until) ->
     maps:from_list([{Id, State} || {Id, Tree} <- Children, State <- child(Id, Tree, Until)]);
@@ -93,11 +94,8 @@ with_probe(Server, Probe, Read) ->
 
 %% Internals
 
-left(Until) ->
-    max(0, Until - erlang:monotonic_time(millisecond)).
-
 supervisor(Pid, Call, Until) ->
-    Listed = Call(Pid, which_children, left(Until)),
+    Listed = Call(Pid, which_children, quorate_deadline:left(Until)),
     case has_ids(Pid, Listed, Until) of
         true ->
             {named, Pid, [{Id, subtree(Child, Call, Until)}
@@ -114,7 +112,7 @@ has_ids(_, [_, _ | _] = Listed, _) ->
 has_ids(Pid, _, Until) ->
     %% The state of a DynamicSupervisor is a map. That of a supervisor is a record with the
     %% strategy as its second field, in all releases of OTP.
-    State = sys:get_state(Pid, left(Until)),
+    State = sys:get_state(Pid, quorate_deadline:left(Until)),
     is_tuple(State) andalso element(3, State) =/= simple_one_for_one.
 
 subtree(Child, Call, Until) when is_pid(Child) -> tree(Child, Call, Until);

@@ -129,7 +129,7 @@ cancel(Watch, #checkpoints{saver = {Pid, Ref, _}, served = Served, waiting = Wai
 -spec start_final(pid(), quorate_checkpoint:tree(), Until :: integer(), checkpoints()) ->
           {pid(), reference()}.
 start_final(Child, Tree, Until, Checkpoints) ->
-    Timeout = fun() -> max(1, Until - now_ms()) end,
+    Timeout = fun() -> quorate_deadline:timeout(Until) end,
     spawn_for(fun() -> save(Child, Tree, Timeout, Checkpoints) end).
 
 %% @doc Returns whether a saver is running the user's callback.
@@ -167,8 +167,6 @@ take(Child, #checkpoints{config = Config}) ->
 
 %% Internals: in the sandbox's process
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 schedule(#checkpoints{config = #{interval := Interval}} = Checkpoints) ->
     Ms = case Checkpoints#checkpoints.is_parked of
              true -> max(Interval, ?PARKED_MS);
@@ -180,7 +178,7 @@ schedule(Checkpoints) ->
 
 %% A callback that never returns would prevent all further checkpoints.
 end_overdue(#checkpoints{saver = {Pid, _, Overdue}} = Checkpoints) ->
-    _ = now_ms() > Overdue andalso exit(Pid, {error, timeout}),
+    _ = quorate_deadline:now_ms() > Overdue andalso exit(Pid, {error, timeout}),
     Checkpoints;
 end_overdue(Checkpoints) ->
     Checkpoints.
@@ -193,7 +191,8 @@ start(Child, Watch, #checkpoints{saver = undefined, waiting = Waiting} = Checkpo
             {{Pid, Ref}, Watch1} =
                 quorate_idleness:start_save(fun() -> save(Child, unlisted, fun() -> Ms end, Bare)
                                             end, check(Child, Bare), Watch),
-            {ok, Watch1, Bare#checkpoints{saver = {Pid, Ref, now_ms() + 3 * Ms}, served = Waiting}};
+            {ok, Watch1, Bare#checkpoints{saver = {Pid, Ref, quorate_deadline:now_ms() + 3 * Ms},
+                                          served = Waiting}};
         false ->
             {reply(Waiting, {error, busy}), Watch, Checkpoints#checkpoints{waiting = []}}
     end;
@@ -256,7 +255,7 @@ reply(Waiters, Reply) ->
     lists:foreach(fun({From, _, _}) -> gen_server:reply(From, Reply) end, Waiters).
 
 current(Waiters) ->
-    [Waiter || {_, _, Until} = Waiter <- Waiters, Until > now_ms()].
+    [Waiter || {_, _, Until} = Waiter <- Waiters, Until > quorate_deadline:now_ms()].
 
 note({saved, Saved, Omitted}, #checkpoints{id = Id, epoch = Epoch} = Checkpoints) ->
     ok = quorate_checkpoint_health:omitted(Id, Epoch, Omitted),
@@ -302,7 +301,7 @@ save(Child, Tree, Timeout, #checkpoints{id = Id, epoch = Epoch, config = Config,
 is_saved(Child, {saved, Saved, _}, Checkpoints) ->
     is_saved(Child, unchanged, Checkpoints#checkpoints{saved = Saved});
 is_saved(Child, unchanged, #checkpoints{id = Id, epoch = Epoch, saved = {Mark, Digest}}) ->
-    Until = now_ms() + ?TAKE_MS,
+    Until = quorate_deadline:in(?TAKE_MS),
     try
         {ok, Counters} = quorate_node_table:counters(Id, Epoch),
         Tree = quorate_checkpoint:tree(Child, Until),
@@ -322,7 +321,7 @@ read(Child, _, #{callback := {Module, Function}}, _) ->
     _ = erase(?MODULE),
     {Value, []};
 read(Child, Listed, _, Timeout) ->
-    Until = now_ms() + Timeout,
+    Until = quorate_deadline:in(Timeout),
     Tree = case Listed of
                unlisted -> quorate_checkpoint:tree(Child, Until);
                _ -> Listed

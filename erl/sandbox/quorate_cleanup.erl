@@ -60,14 +60,14 @@ await_end(Caller, {Roots, Leader} = Target, Message) ->
 
 -spec init([]) -> {ok, #state{}}.
 init([]) ->
-    {ok, #state{due = erlang:monotonic_time(millisecond)}}.
+    {ok, #state{due = quorate_deadline:now_ms()}}.
 
 %% Collects the requests that are in the mailbox before the search starts.
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {noreply, #state{}} | {reply, {error, unknown}, #state{}}.
 handle_call({sweep, Target}, From, #state{asked = Asked, due = Due} = State) ->
     _ = Asked =:= [] andalso
-        erlang:send_after(max(0, Due - erlang:monotonic_time(millisecond)), self(), look),
+        erlang:send_after(quorate_deadline:left(Due), self(), look),
     {noreply, State#state{asked = [{From, Target} | Asked]}};
 handle_call(_, _, State) ->
     {reply, {error, unknown}, State}.
@@ -78,9 +78,9 @@ handle_cast(_, State) ->
 
 -spec handle_info(term(), #state{}) -> {noreply, #state{}}.
 handle_info(look, #state{asked = Asked} = State) ->
-    Begun = erlang:monotonic_time(millisecond),
+    Begun = quorate_deadline:now_ms(),
     ok = look(Asked),
-    Ended = erlang:monotonic_time(millisecond),
+    Ended = quorate_deadline:now_ms(),
     Pause = case length(Asked) < ?FEW of
                 true -> min(?PAUSES * (Ended - Begun), ?PAUSE_MAX_MS);
                 false -> 0

@@ -80,7 +80,7 @@ surrender(Duplicate, GroupLeader) ->
                      fun() ->
                              true = group_leader(GroupLeader, self()),
                              Self ! Ref,
-                             keep(Duplicate, until(?KEEP_MS))
+                             keep(Duplicate, quorate_deadline:in(?KEEP_MS))
                      end),
     receive
         Ref -> true = erlang:demonitor(Monitor, [flush]), ok;
@@ -94,7 +94,7 @@ surrender(Duplicate, GroupLeader) ->
 begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Registered) ->
     try
         {Given, Read} = read_copy(Beginning),
-        Record = record(Id, Copy, until(?RESTORE_MS)),
+        Record = record(Id, Copy, quorate_deadline:in(?RESTORE_MS)),
         Owner = #{epoch => owner_epoch(Record, Version), state => saved(Registered, Beginning)},
         Other = #{epoch => maps:get(epoch, Record), state => saved(Given, Beginning)},
         {{Kept, Outcome}, Chain} =
@@ -106,7 +106,7 @@ begin_with(#{id := Id, copy := Copy, recovered := {_, Version}} = Beginning, Reg
         {Taken, Able} = allow_timers(Kept, Chain, Beginning),
         Begun = write(Kept, {Taken, Record, Given}, Able),
         ok = again(restored, [Id, maps:get(epoch, Beginning), Copy, Outcome],
-                   until(?RESTORE_MS)),
+                   quorate_deadline:in(?RESTORE_MS)),
         _ = is_needless(Record, Other, Kept, Owner) andalso
             quorate_call:once(conflict_resolver, discard_copy, [Id, Copy], ?CALL_MS),
         {ok, Begun}
@@ -172,12 +172,13 @@ given(State) -> {ok, State}.
 
 %% Returns the state in the copy, and its chain if a chained sandbox can use that.
 read_copy(#{id := Id, copy := Copy, chain := _, options := Options}) ->
-    case carry(fun(Ms) -> quorate_chain_store:read(Id, Copy, Ms) end, until(?RESTORE_MS)) of
+    case carry(fun(Ms) -> quorate_chain_store:read(Id, Copy, Ms) end,
+               quorate_deadline:in(?RESTORE_MS)) of
         {ok, none, _} -> throw(not_found);
         {ok, Stored, _} -> quorate_chain_copy:open(Id, Stored, Options)
     end;
 read_copy(#{id := Id, copy := Copy}) ->
-    {ok, Stored, _} = carry(copy, [Id, Copy], until(?RESTORE_MS)),
+    {ok, Stored, _} = carry(copy, [Id, Copy], quorate_deadline:in(?RESTORE_MS)),
     {given(Stored), none}.
 
 %% A server that was only read, or was deleted, stores no more than its request ids.
@@ -209,7 +210,7 @@ allow_timers({value, {ok, {quorate_server, _, _}}}, Chain, Beginning) ->
         Lacking ->
             Wanted = maps:from_keys(Lacking, true),
             Load = fun(Ms) -> quorate_chain_store:load(Id, Epoch, Wanted, Ms) end,
-            {ok, Store, _} = carry(Load, until(?RESTORE_MS)),
+            {ok, Store, _} = carry(Load, quorate_deadline:in(?RESTORE_MS)),
             {Whole, Beginning#{chain => Store}}
     end;
 allow_timers(_, Chain, Beginning) ->
@@ -347,12 +348,12 @@ keep_registered({value, _}, #{id := Id, copy := Copy} = Beginning,
     Cause = maps:from_list([{backup, Name} || #{about := #{backup := Name}} <- [Record]]),
     About = Cause#{worker => node(), decision => replaced, replaced_by => Copy},
     {ok, _} = carry(keep_copy, [Id, Epoch, with_timers(State, Beginning), About],
-                    until(?RESTORE_MS)),
+                    quorate_deadline:in(?RESTORE_MS)),
     ok.
 
 with_timers(State, #{id := Id, chain := _}) ->
     {ok, Stored, _} =
-        carry(fun(Ms) -> quorate_chain_store:read(Id, 0, Ms) end, until(?RESTORE_MS)),
+        carry(fun(Ms) -> quorate_chain_store:read(Id, 0, Ms) end, quorate_deadline:in(?RESTORE_MS)),
     quorate_chain_copy:to_keep(Stored, State);
 with_timers(State, _) ->
     State.
@@ -374,7 +375,7 @@ write({value, {ok, State}}, _, #{id := Id, epoch := Epoch}) ->
     %% Continues the numbering of the writes from this node.
     {ok, #{version := Version}} =
         carry(fun(Ms) -> quorate_writer:write(Id, Epoch, State, #{timeout => Ms}) end,
-              until(?RESTORE_MS)),
+              quorate_deadline:in(?RESTORE_MS)),
     {{ok, State}, Version}.
 
 flush({ok, Store}, Ms) ->
@@ -393,8 +394,6 @@ flush({error, Reason}, _) ->
     throw(Reason).
 
 %% Internals: calls
-
-until(Ms) -> erlang:monotonic_time(millisecond) + Ms.
 
 again(Function, Args, Until) ->
     again(fun() -> quorate_call:once(conflict_resolver, Function, Args, ?CALL_MS) end, Until).
@@ -416,19 +415,10 @@ lengthen(Call, Ms) ->
 %% Repeats a call after errors that may pass; throws all others. An outage of the database has no
 %% limit, since it must not count as a crash.
 again(Call, Until) ->
-    case Call() of
+    case quorate_deadline:retry(Call, conflict, ?PAUSE_MS, Until) of
         {error, store_unavailable} ->
             ok = timer:sleep(?PAUSE_MS),
-            again(Call, max(Until, until(?RESTORE_MS)));
-        {error, Reason} when Reason =:= no_quorum; Reason =:= no_member; Reason =:= timeout;
-                             Reason =:= busy; Reason =:= no_space ->
-            case erlang:monotonic_time(millisecond) + ?PAUSE_MS < Until of
-                true ->
-                    ok = timer:sleep(?PAUSE_MS),
-                    again(Call, Until);
-                false ->
-                    throw(Reason)
-            end;
+            again(Call, max(Until, quorate_deadline:in(?RESTORE_MS)));
         {error, Reason} ->
             throw(Reason);
         Answer ->

@@ -14,7 +14,7 @@ create(Id, Spec, Options) ->
 %% @doc See {@link quorate:ensure_sandbox/3}.
 -spec ensure(quorate:any_id(), quorate:spec(), map()) -> quorate:result(quorate:sandbox()).
 ensure(Id, Spec, Options) ->
-    Asked = erlang:monotonic_time(millisecond),
+    Asked = quorate_deadline:now_ms(),
     case request(ensure_sandbox, Id, Spec, Options) of
         {ok, Sandbox} ->
             quorate_locator:await(Id, Sandbox, Asked + quorate_client:timeout(Options));

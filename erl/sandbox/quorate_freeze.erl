@@ -66,7 +66,7 @@ turn(Pids, Turn, {nowait, Until}, Freeze) ->
 call(Pid, Request, Until) ->
     Id = gen_server:send_request(Pid, Request),
     _ = exclusive_turn(Pid, #{self() => true}, unanswered(suspend), Until),
-    case gen_server:receive_response(Id, max(0, Until - now_ms())) of
+    case gen_server:receive_response(Id, quorate_deadline:left(Until)) of
         {reply, Reply} -> Reply;
         {error, {Reason, _}} -> exit({Reason, {?MODULE, call, [Pid, Request]}});
         timeout -> exit({timeout, {?MODULE, call, [Pid, Request]}})
@@ -89,8 +89,6 @@ thaw(Freeze) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 kind({'$gen_call', {Caller, _}, _}) -> [{call, Caller}];
 kind({'EXIT', _, _}) -> [exit];
 kind({system, _, _}) -> [];
@@ -104,11 +102,11 @@ unanswered(Request) ->
     {system, {self(), [alias | make_ref()]}, Request}.
 
 await(Until, Freeze) ->
-    await(Until, 1, {now_ms() + ?STUCK_MS, ?STUCK_MS}, Freeze).
+    await(Until, 1, {quorate_deadline:in(?STUCK_MS), ?STUCK_MS}, Freeze).
 
 await(Until, Poll, {Stuck, Period} = Escalation, Freeze) ->
     #freeze{busy = Busy} = Freeze1 = collect(Poll, Freeze),
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     Poll1 = min(2 * Poll, ?POLL_MAX_MS),
     if
         map_size(Busy) =:= 0 ->
@@ -173,7 +171,7 @@ exclusive_turn(Pid, Callers, Suspend, Until) ->
     receive
         {[alias | Alias], _} -> ok;
         {'DOWN', Alias, process, _, _} -> ok
-    after max(0, Until - now_ms()) ->
+    after quorate_deadline:left(Until) ->
         true = erlang:demonitor(Alias, [flush]),
         ok
     end,

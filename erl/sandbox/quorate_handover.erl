@@ -68,7 +68,7 @@ settle(Child, #{id := Id, until := Until, purpose := Purpose, checkpoints := Che
     ok = let_callers_arrive(),
     ok = quorate_gate:await_callers(Id),
     run(#handover{roots = [Child], purpose = Purpose, checkpoints = Checkpoints,
-                  since = now_ms(), until = Until,
+                  since = quorate_deadline:now_ms(), until = Until,
                   turns = case Purpose of quiesced -> 2 * ?TURNS; _ -> 0 end}).
 
 %% @doc Suspends the children of many sandboxes together, so that they can finish their calls to
@@ -83,7 +83,8 @@ quiesce(Children, Until) ->
 %% @doc As {@link quiesce/2}, for a caller that may resume the servers.
 -spec freeze([pid()], Until :: integer()) -> {ok, quorate_freeze:freeze()} | {error, term()}.
 freeze(Children, Until) ->
-    run(#handover{roots = Children, purpose = leave, since = now_ms(), until = Until}).
+    run(#handover{roots = Children, purpose = leave, since = quorate_deadline:now_ms(),
+                  until = Until}).
 
 %% @doc Waits until the servers of these children have handled the messages that they have now.
 %% They keep running.
@@ -101,17 +102,13 @@ await_exit(Child, Freeze, Until) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
-left(Until) -> max(0, Until - now_ms()).
-
 pause(Ms) -> receive after Ms -> ok end.
 
 let_callers_arrive() ->
-    Since = now_ms(),
+    Since = quorate_deadline:now_ms(),
     ok = pause(?GRACE_MS),
     %% One millisecond is due to rounding.
-    Late = max(0, now_ms() - Since - ?GRACE_MS - 1),
+    Late = max(0, quorate_deadline:now_ms() - Since - ?GRACE_MS - 1),
     pause(min(2 * Late, ?GRACE_MAX_MS)).
 
 run(Handover) ->
@@ -166,7 +163,7 @@ retry(Reason, #handover{purpose = Purpose, since = Since, until = Until} = Hando
                    _ -> Since
                end,
     Pause = case Reason of superseded -> 1; _ -> ?RETRY_MS end,
-    case left(Patience) > Pause of
+    case quorate_deadline:left(Patience) > Pause of
         true -> ok = pause(Pause), cycle(Handover);
         false -> fail(Reason, Handover)
     end.
@@ -206,7 +203,7 @@ tree(Root, #handover{until = Until, freeze = Freeze, purpose = Purpose} = Handov
         quorate_checkpoint:tree(Root, Call, Until)
     catch
         exit:_ -> % a supervisor has exited, or doesn't answer
-            left(Until) > 0 orelse fail(timeout, Handover),
+            quorate_deadline:left(Until) > 0 orelse fail(timeout, Handover),
             ok = pause(1),
             tree(Root, Handover)
     end.
@@ -231,8 +228,9 @@ turn(Pids, Turn, #handover{until = Until, freeze = Freeze} = Handover) ->
 
 %% A turn may take as long as all turns before it, and has to leave time for the save.
 serves_all(#handover{turns = Turns, since = Since, until = Until}) ->
-    Spent = now_ms() - Since,
-    Turns < ?TURNS andalso (Turns < 2 orelse Spent < ?TURNS_MS) andalso Spent < left(Until).
+    Spent = quorate_deadline:now_ms() - Since,
+    Turns < ?TURNS andalso (Turns < 2 orelse Spent < ?TURNS_MS)
+        andalso Spent < quorate_deadline:left(Until).
 
 only_own(#handover{freeze = Freeze}) ->
     {only, maps:from_keys(quorate_freeze:pids(Freeze), true)}.
@@ -253,7 +251,7 @@ having(Is, Freeze) ->
 has_deferred_replies(#handover{purpose = quiesced}) ->
     false;
 has_deferred_replies(#handover{purpose = Purpose, until = Until} = Handover) ->
-    case {left(Until) > ?SAVE_MS, Purpose} of
+    case {quorate_deadline:left(Until) > ?SAVE_MS, Purpose} of
         {true, _} -> deferred(Handover) =/= [];
         {false, sleep} -> deferred(Handover) =/= [] andalso fail(in_use, Handover);
         {false, _} -> false
@@ -298,7 +296,7 @@ save([Tree], #handover{roots = [Child], checkpoints = Checkpoints, until = Until
     case quorate_checkpoint_scheduler:is_automatic(Checkpoints) of
         true ->
             Saver = quorate_checkpoint_scheduler:start_final(Child, Tree, Until, Checkpoints),
-            {Result, Handover1} = await_saver(Saver, now_ms() + ?INDIRECT_MS, Handover),
+            {Result, Handover1} = await_saver(Saver, quorate_deadline:in(?INDIRECT_MS), Handover),
             {Outcome, Checkpoints1} = quorate_checkpoint_scheduler:final(Result, Checkpoints),
             {Outcome, Handover1#handover{checkpoints = Checkpoints1}};
         false ->
@@ -315,13 +313,14 @@ await_saver({Pid, Ref} = Saver, Indirect, #handover{until = Until} = Handover) -
     receive
         {'DOWN', Ref, process, Pid, Result} ->
             {Result, turn([], full, Handover)}
-    after min(Poll, left(Until)) ->
-        case left(Until) of
+    after min(Poll, quorate_deadline:left(Until)) ->
+        case quorate_deadline:left(Until) of
             0 ->
                 true = exit(Pid, kill),
                 receive {'DOWN', Ref, process, Pid, _} -> fail(timeout, Handover) end;
             _ ->
-                await_saver(Saver, Indirect, serve_callback(Pid, left(Indirect) =:= 0, Handover))
+                await_saver(Saver, Indirect,
+                            serve_callback(Pid, quorate_deadline:left(Indirect) =:= 0, Handover))
         end
     end.
 
@@ -359,12 +358,12 @@ helps(Caller, Saver, IsIndirect) ->
 await_exit(Child, Own, Poll, Freeze, Until) ->
     receive
         {'EXIT', Child, _} -> ok
-    after min(Poll, left(Until)) ->
+    after min(Poll, quorate_deadline:left(Until)) ->
         Pids = having(fun({call, Caller}) -> is_map_key(Caller, Own); (Kind) -> Kind =:= exit end,
                       Freeze),
         {ok, Freeze1} = quorate_freeze:turn([Pid || Pid <- Pids, is_suspended(Pid)], {only, Own},
-                                            {nowait, now_ms() + ?RETRY_MS}, Freeze),
-        case {left(Until), Pids} of
+                                            {nowait, quorate_deadline:in(?RETRY_MS)}, Freeze),
+        case {quorate_deadline:left(Until), Pids} of
             {0, _} -> ok;
             {_, []} -> await_exit(Child, Own, min(2 * Poll, ?PAUSE_MAX_MS), Freeze1, Until);
             _ -> await_exit(Child, Own, 1, Freeze1, Until)
@@ -408,7 +407,7 @@ await_answers(Requests, Until) ->
             await_answers(maps:remove(Alias, Requests), Until);
         {'DOWN', Alias, process, _, _} when is_map_key(Alias, Requests) ->
             await_answers(maps:remove(Alias, Requests), Until)
-    after left(Until) ->
+    after quorate_deadline:left(Until) ->
         maps:foreach(fun(Alias, _) -> true = erlang:demonitor(Alias, [flush]) end, Requests),
         timeout
     end.

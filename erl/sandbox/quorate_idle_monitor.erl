@@ -90,7 +90,7 @@ handle_cast(_, Periods) ->
 %% One batch for each message, so that a long pass doesn't delay shorter periods.
 -spec handle_info(term(), [pos_integer()]) -> {noreply, [pos_integer()]}.
 handle_info({pass, Period}, Periods) ->
-    Next = erlang:monotonic_time(millisecond) + Period,
+    Next = quorate_deadline:in(Period),
     case ets:select(?MODULE, [{{{Period, '_'}, '_', '_'}, [], ['$_']}], ?BATCH) of
         '$end_of_table' -> {noreply, lists:delete(Period, Periods)};
         Selected -> batch(Selected, Period, Next), {noreply, Periods}

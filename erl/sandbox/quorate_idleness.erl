@@ -61,7 +61,7 @@
 watch(Id, After, Child, Before) when is_pid(Child) ->
     none = stop(Before),
     start_timer(#watch{id = Id, 'after' = After, child = Child, sandbox = self(),
-                       since = now_ms()});
+                       since = quorate_deadline:now_ms()});
 watch(_, _, _, Before) ->
     stop(Before).
 
@@ -135,8 +135,6 @@ save(Save, Check, #watch{seen = Earlier} = Watch) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 stop(none) ->
     none;
 stop(Watch) ->
@@ -207,7 +205,7 @@ restart_timer(Watch) -> start_timer(without_timer(Watch)).
 
 start_timer(#watch{timer = undefined, 'after' = After, since = Since} = Watch)
   when is_integer(After) ->
-    Left = max(1, Since + After - now_ms()),
+    Left = max(1, Since + After - quorate_deadline:now_ms()),
     Ms = case Watch#watch.parked of
              undefined -> min(Left, look_ms(Watch));
              _ -> min(Left, ?PARKED_MAX_MS)
@@ -220,13 +218,13 @@ look_ms(#watch{'after' = infinity}) -> ?LOOK_MAX_MS;
 look_ms(#watch{'after' = After}) -> min(?LOOK_MAX_MS, After div 2).
 
 looked({idle, Seen}, Watch) -> Watch#watch{seen = Seen};
-looked({used, Seen}, Watch) -> Watch#watch{seen = Seen, since = now_ms()};
-looked(_, Watch) -> Watch#watch{since = now_ms()}.
+looked({used, Seen}, Watch) -> Watch#watch{seen = Seen, since = quorate_deadline:now_ms()};
+looked(_, Watch) -> Watch#watch{since = quorate_deadline:now_ms()}.
 
 %% Whatever the answer is, it asks again after a while, if the sandbox still runs and is idle.
 %% A sandbox that owes a caller a reply is in use.
 sleep_if_due(#watch{id = Id, 'after' = After, since = Since, seen = Seen} = Watch) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case Now - Since >= After of
         true ->
             _ = spawn(fun() ->

@@ -16,7 +16,7 @@ enforce(Id, Given) ->
     case quorate_policy:parse(Given) of
         {ok, Policy} ->
             case store(Id, Policy) of
-                ok -> await(Id, Policy, erlang:monotonic_time(millisecond) + ?ENFORCE_MS);
+                ok -> await(Id, Policy, quorate_deadline:in(?ENFORCE_MS));
                 {error, Reason} -> {error, Reason}
             end;
         {error, Reason} ->
@@ -74,7 +74,7 @@ ask(Function, Args) ->
 
 await(Id, Policy, Until) ->
     Found = quorate_client:sandbox(Id, #{}),
-    case {Found, describe(Found), erlang:monotonic_time(millisecond) < Until} of
+    case {Found, describe(Found), quorate_deadline:now_ms() < Until} of
         {_, {ok, #{isolation := Policy}}, _} -> ok;
         {{ok, #{status := sleeping}}, _, _} -> ok;
         {{ok, #{status := {failed, Reason}}}, _, _} -> {error, {start_failed, Reason}};

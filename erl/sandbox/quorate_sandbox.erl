@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
 %% @doc Runs one sandbox on this node, under one epoch: starts the user's child, restarts it
-%% a few times if it fails, and stops it. {@link quorate_checkpoint_scheduler} takes its checkpoints, and
-%% {@link quorate_handover} prepares a graceful stop.
+%% a few times if it fails, and stops it. {@link quorate_checkpoint_scheduler} takes its
+%% checkpoints, and {@link quorate_handover} prepares a graceful stop.
 %%
 %% After each start of the child it sends the agent `{sandbox, self(), {started, Child}}'. Its
 %% exit reason tells how the sandbox stopped: `{shutdown, End}', or `{shutdown, {left, End}}' if
@@ -125,7 +125,7 @@ change_spec(Sandbox, Spec) ->
 -spec checkpoint(pid(), pos_integer()) -> ok | {error, term()}.
 checkpoint(Sandbox, Timeout) ->
     try
-        gen_server:call(Sandbox, {checkpoint, until(Timeout)}, Timeout)
+        gen_server:call(Sandbox, {checkpoint, quorate_deadline:in(Timeout)}, Timeout)
     catch
         exit:{timeout, _} -> {error, timeout};
         exit:_ -> {error, busy} % it has just stopped
@@ -150,7 +150,8 @@ init(#{id := Id, epoch := Epoch, mode := Mode, agent := Agent, leader := Leader}
     ok = quorate_origin:adopt(Id),
     gen_server:enter_loop(?MODULE, [], #state{id = Id, epoch = Epoch, mode = Mode, agent = Agent,
                                               leader = Leader,
-                                              checkpoints = quorate_checkpoint_scheduler:new(Id, Epoch)}).
+                                              checkpoints =
+                                                  quorate_checkpoint_scheduler:new(Id, Epoch)}).
 
 -spec handle_call(term(), gen_server:from(), #state{}) ->
           {reply, ok | {error, unknown}, #state{}} | {noreply, #state{}}
@@ -212,9 +213,9 @@ handle_cast({change_spec, Spec}, State) ->
 handle_cast({halt, Why}, State) ->
     failed({quorate_halt, Why}, State);
 handle_cast({stop, restore}, State) ->
-    stop_gracefully(leave, until(?MOVE_MS), restore, State);
+    stop_gracefully(leave, quorate_deadline:in(?MOVE_MS), restore, State);
 handle_cast({stop, rollback}, State) ->
-    stop_gracefully(leave, until(?ROLLBACK_MS), rollback, State);
+    stop_gracefully(leave, quorate_deadline:in(?ROLLBACK_MS), rollback, State);
 handle_cast({surrender, OwnerEpoch, OwnerMode}, State) ->
     give_up(OwnerEpoch, OwnerMode, State);
 handle_cast({stop, Reason}, #state{id = Id, leader = Leader} = State) ->
@@ -323,7 +324,7 @@ started(Pid, {Version, Since}, #state{id = Id, epoch = Epoch, agent = Agent} = S
     true = link(Pid),
     ok = quorate_origin:pass_on(Id, Pid),
     Child = quorate_spec:adapt(State#state.child, Pid),
-    Loop = quorate_crash_loop:started(until(0), State#state.loop),
+    Loop = quorate_crash_loop:started(quorate_deadline:in(0), State#state.loop),
     State1 = note_unsaved(State#state{pid = Pid, last = [Pid], child = Child, loop = Loop}),
     Agent ! {sandbox, self(), {started, Pid}},
     ok = quorate_start_state:started(Id, State#state.options, Pid),
@@ -338,14 +339,15 @@ watch(#state{id = Id, pid = Pid, options = Options, idleness = Before} = State) 
     put_watch(quorate_idleness:watch(Id, After, Pid, Before), State#state.checkpoints, State).
 
 put_watch(Watch, Checkpoints, State) ->
-    State#state{idleness = Watch, checkpoints = quorate_checkpoint_scheduler:follow(Watch, Checkpoints)}.
+    State#state{idleness = Watch,
+                checkpoints = quorate_checkpoint_scheduler:follow(Watch, Checkpoints)}.
 
 watch_budget(Child, #state{id = Id, leader = Leader, options = Options}) ->
     quorate_budget:watch({Id, Leader}, Options, Child).
 
 %% Another worker would be no help, so a sandbox that restarts too often is halted.
 over_budget(Action, Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     Recent = [At || At <- State#state.overruns, Now - At < max(Period, ?BUDGET_RESTARTS_MS)],
     case Action =:= restart andalso Restart =/= temporary andalso length(Recent) < Max of
         true ->
@@ -371,7 +373,7 @@ ended({shutdown, {quorate_halt, _}} = Reason, State) ->
     failed(Reason, State);
 ended(Reason, #state{child = #{restart := Restart}, limit = {Max, Period}} = State) ->
     #state{id = Id, epoch = Epoch} = State,
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     Recent = [At || At <- State#state.restarts, Now - At < Period],
     Restarts = quorate_spec:restarts(during_stop(Restart), Reason),
     ok = quorate_deployment_table:count(Id, case Restarts of true -> crashes; false -> exits end),
@@ -452,12 +454,9 @@ stop_child(Freeze, #state{pid = Pid, child = #{shutdown := Shutdown}, checkpoint
                true -> Freeze;
                false -> ok = quorate_freeze:thaw(Freeze), quorate_freeze:new()
            end,
-    quorate_handover:await_exit(Pid, Held, until(min(Shutdown, ?SHUTDOWN_MAX_MS)));
+    quorate_handover:await_exit(Pid, Held, quorate_deadline:in(min(Shutdown, ?SHUTDOWN_MAX_MS)));
 stop_child(_, _) ->
     ok.
-
-until(Ms) ->
-    erlang:monotonic_time(millisecond) + Ms.
 
 %% Internals: checkpoints
 
@@ -479,13 +478,14 @@ configure(Given, #state{options = Options, checkpoints = Checkpoints} = State) -
                      {#{}, #{isolation := _}} -> Given#{callback := {quorate_isolated, take}};
                      _ -> Given
                  end,
-    note_unsaved(State#state{checkpoints = quorate_checkpoint_scheduler:configure(Checkpoint, Checkpoints)}).
+    note_unsaved(State#state{checkpoints = quorate_checkpoint_scheduler:configure(Checkpoint,
+                                                                                  Checkpoints)}).
 
 %% Restarts the child under a new policy, which applies even if other options are invalid.
 isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Leader} = Before) ->
     ok = quorate_node_table:delete_child(Id, Leader),
     Running = without_saver(release(Before)),
-    Stopped = case settle(leave, until(?MOVE_MS), Running) of
+    Stopped = case settle(leave, quorate_deadline:in(?MOVE_MS), Running) of
                   {ok, Freeze} ->
                       ok = quorate_chain_writer:settle(Id, quorate_freeze:pids(Freeze)),
                       ok = stop_child(Freeze, Running),
@@ -504,7 +504,8 @@ isolate(#{isolation := Policy} = Options, #state{id = Id, pid = Pid, leader = Le
 %% The agent reports a sandbox that is handed over while this is set.
 note_unsaved(#state{id = Id, checkpoints = Checkpoints} = State) ->
     ok = quorate_node_table:put_unsaved(
-           Id, is_pid(running(State)) andalso quorate_checkpoint_scheduler:is_automatic(Checkpoints)),
+           Id, is_pid(running(State))
+               andalso quorate_checkpoint_scheduler:is_automatic(Checkpoints)),
     State.
 
 %% The child, if a checkpoint can be taken of it now.
@@ -512,7 +513,8 @@ running(#state{held = none, pid = Pid}) -> Pid;
 running(_) -> undefined.
 
 request_checkpoint(Caller, #state{idleness = Watch, checkpoints = Checkpoints} = State) ->
-    checkpoint_step(quorate_checkpoint_scheduler:request(Caller, running(State), Watch, Checkpoints), State).
+    checkpoint_step(quorate_checkpoint_scheduler:request(Caller, running(State), Watch,
+                                                         Checkpoints), State).
 
 checkpoint_step({ok, Watch, Checkpoints}, State) ->
     {noreply, put_watch(Watch, Checkpoints, State), hibernate};
@@ -550,7 +552,7 @@ move_now(Purpose, End, #state{id = Id, leader = Leader} = State) ->
     _ = quorate_node_table:child(Id) =:= error orelse quorate_task_wait:before_move(Id),
     ok = quorate_node_table:delete_child(Id, Leader),
     State1 = without_saver(State),
-    case settle(Purpose, until(?MOVE_MS), State1) of
+    case settle(Purpose, quorate_deadline:in(?MOVE_MS), State1) of
         {ok, Freeze} ->
             stop_settled(Freeze, End, State1);
         {error, {stale_epoch, _}} ->
@@ -573,7 +575,8 @@ stop_settled(Freeze, End, #state{id = Id} = State) ->
     finish({stopped, End}, State).
 
 save_and_hold(Holder, Purpose, Until, #state{mode = Mode, checkpoints = Checkpoints} = State) ->
-    case quorate_checkpoint_scheduler:is_automatic(Checkpoints) andalso settle(Purpose, Until, State) of
+    case quorate_checkpoint_scheduler:is_automatic(Checkpoints)
+        andalso settle(Purpose, Until, State) of
         false ->
             {true, State};
         {ok, Freeze} when Mode =:= strong ->

@@ -46,7 +46,7 @@ report(Id, Kind, earlier) ->
                      end);
 report(Id, Kind, Text) ->
     Table = table(Kind),
-    _ = [ets:insert(Table, {Id, binary:copy(Text), Epoch, now_ms()})
+    _ = [ets:insert(Table, {Id, binary:copy(Text), Epoch, quorate_deadline:now_ms()})
          || ets:info(Table, size) < ?ENTRIES_MAX orelse ets:member(Table, Id),
             {ok, _, Epoch} <- [quorate_node_table:sandbox(Id)]],
     gen_server:cast(?MODULE, reported).
@@ -88,8 +88,6 @@ handle_info(_, Positions) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 table(timer) -> quorate_timers_failing;
 table(load) -> quorate_servers_not_loading.
 
@@ -120,6 +118,6 @@ is_over({Id, _, Epoch, At}) ->
                 {error, not_found} -> true;
                 {ok, #{epoch := Later, status := Status}}
                   when Later > Epoch, Status =/= starting, Status =/= unplaced -> true;
-                _ -> now_ms() - At > ?KEEP_MS
+                _ -> quorate_deadline:now_ms() - At > ?KEEP_MS
             end
     end.

@@ -31,7 +31,8 @@ start_link() ->
 sleep(Id) ->
     case whereis(?MODULE) of
         undefined -> not_running;
-        Pid -> gen_server:cast(Pid, {sleep, {Id, self(), quorate_server_use:own(), now_ms()}})
+        Pid -> gen_server:cast(Pid, {sleep, {Id, self(), quorate_server_use:own(),
+                                             quorate_deadline:now_ms()}})
     end.
 
 %% @doc Returns how many processes may wait for the cluster on behalf of sleeping servers. A full
@@ -65,8 +66,6 @@ handle_info(_, State) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 add(Wish, #state{waiting = Waiting} = State) -> ask(State#state{waiting = queue:in(Wish, Waiting)}).
 
 ask(#state{waiting = Waiting, asking = Asking, known = Known} = State) ->
@@ -89,7 +88,7 @@ start({Id, _, _, _} = Wish, #state{asking = Asking} = State) ->
 request(Id) -> exit(quorate_client:sleep(Id)).
 
 is_wanted({_, Pid, Use, At}) ->
-    now_ms() - At < ?FRESH_MS
+    quorate_deadline:now_ms() - At < ?FRESH_MS
         orelse (is_process_alive(Pid)
                 andalso element(2, quorate_server_use:idle(Use)) =< At + ?SAME_USE_MS).
 

@@ -36,7 +36,8 @@ open(Id, Epoch, Options, #{state := Stored} = Order) ->
 recover(_, 0, _, _) ->
     {ok, {undefined, undefined}};
 recover(Id, Epoch, Options, Timeout) ->
-    case quorate_chain:is_chained(Options) orelse is_chained(Id, Epoch) of
+    %% A server adds the options itself, and may crash before this process has them.
+    case quorate_chain:is_chained(Options) orelse quorate_writer:is_chained(Id, Epoch) of
         true -> recover_chain(Id, Epoch, Timeout);
         false ->
             case quorate_writer:recover(Id, Epoch, Timeout) of
@@ -134,13 +135,6 @@ admit(Opened) ->
 role(_, #{start := {quorate_server, start_link, _}}) -> server;
 role(0, _) -> closed;
 role(_, _) -> open.
-
-%% A server adds the options itself, and may crash before this process has them.
-is_chained(Id, Epoch) ->
-    case quorate_node_table:counters(Id, Epoch) of
-        {ok, Counters} -> quorate_node_table:is_chained(Counters);
-        error -> false
-    end.
 
 recover_chain(Id, Epoch, Timeout) ->
     case quorate_chain_store:load(Id, Epoch, #{}, Timeout) of

@@ -15,7 +15,7 @@
 %% servers at a time, so the time of all tasks begins with its first wait.
 -spec before_move(quorate:id()) -> ok.
 before_move(Id) ->
-    Until = now_ms() + ?MOVE_MS,
+    Until = quorate_deadline:in(?MOVE_MS),
     Marks = quorate_task_table:mark([Id]),
     case Marks =/= [] andalso is_draining() of
         true ->
@@ -32,7 +32,7 @@ before_move(Id) ->
 -spec await([quorate_task_table:mark()], Until :: integer()) -> ok.
 await(Marks, Until) ->
     case {lists:dropwhile(fun(Mark) -> not quorate_task_table:is_running(Mark) end, Marks),
-          Until - now_ms()} of
+          Until - quorate_deadline:now_ms()} of
         {[_ | _] = Running, Left} when Left > 0 ->
             receive after min(Left, ?LOOK_MS) -> await(Running, Until) end;
         _ ->
@@ -40,8 +40,6 @@ await(Marks, Until) ->
     end.
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 is_draining() ->
     case quorate_client:repeatable(quorate, workers, [], ?ASK_MS) of

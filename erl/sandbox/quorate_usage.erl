@@ -77,7 +77,7 @@ new() ->
 %% @doc Examines all processes of this node, and returns the sums by group leader.
 -spec measure(targets(), usage()) -> {#{pid() => sum()}, usage()}.
 measure(Targets, #usage{last = Last, this = This} = Usage) ->
-    Began = now_ms(),
+    Began = quorate_deadline:now_ms(),
     ok = ask([Pid || map_size(Targets) > 0, Pid <- processes()], Targets, Usage),
     {Tables, Known} = tables(Targets, Usage),
     Groups = maps:groups_from_list(fun(#process{leader = Leader}) -> Leader end,
@@ -114,14 +114,12 @@ examine(Pids, Position, Targets, Usage) ->
 list_binaries(Table, Listings) ->
     try
         Memory = memory(0, ets:info(Table, binary)),
-        ets:insert(Listings, {self(), Memory, now_ms()})
+        ets:insert(Listings, {self(), Memory, quorate_deadline:now_ms()})
     catch
         error:_ -> false % It was deleted just now.
     end.
 
 %% Internals: processes
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 ask([], _, _) ->
     ok;
@@ -208,7 +206,7 @@ rate(_, _, _, _) ->
 
 %% Returns the memory of the tables by group leader, and what is known of each table.
 tables(Targets, #usage{this = This, tables = Before, listings = Listings}) ->
-    Until = now_ms() + ?TABLES_MS,
+    Until = quorate_deadline:in(?TABLES_MS),
     Found = [{Leader, Id, Words * erlang:system_info(wordsize),
               refresh(Id, Rows, maps:get(Id, Before, none), Until, Listings)}
              || lists:keymember(true, 1, maps:values(Targets)), Name <- ets:all(),
@@ -227,7 +225,7 @@ tables(Targets, #usage{this = This, tables = Before, listings = Listings}) ->
      Known}.
 
 refresh(Id, Rows, none, Until, Listings) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     refresh(Id, Rows, #table{began = Now, due = Now}, Until, Listings);
 %% A table that has lost most of its rows may have lost all its binaries.
 refresh(Id, Rows, #table{rows = Before, helper = Helper}, Until, Listings)
@@ -235,7 +233,7 @@ refresh(Id, Rows, #table{rows = Before, helper = Helper}, Until, Listings)
     _ = [end_helper(Pid, Listings) || {Pid, _} <- [Helper]],
     refresh(Id, Rows, none, Until, Listings);
 refresh(Id, Rows, Before, Until, Listings) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case collect(Before, Listings) of
         #table{helper = none, due = Due} = Table when Due =< Now ->
             try spawn_opt(?MODULE, list_binaries, [Id, Listings], [link, monitor]) of
@@ -260,7 +258,7 @@ refresh(Id, Rows, Before, Until, Listings) ->
 collect(#table{helper = none} = Table, _) ->
     Table;
 collect(#table{helper = {Pid, Deadline}, last = Last} = Table, Listings) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case ets:take(Listings, Pid) of
         [{_, Memory, When}] ->
             {_, Smaller} = lists:min([{bytes([Each]), Each} || Each <- [Memory, Last]]),

@@ -25,7 +25,7 @@
 
 -record(files,
         {seen :: term(),  % the contents at the last poll
-         load_at = erlang:monotonic_time(millisecond) :: integer(), % when they count, if they stay
+         load_at = quorate_deadline:now_ms() :: integer(), % when they count, if they stay
          tried :: term(), % the contents that were last loaded, or refused
          retry_at = infinity :: integer() | infinity,
          loaded = #{} :: #{server | client => quorate_certificate:credentials()},
@@ -50,7 +50,7 @@ new() ->
 -spec poll(files()) -> files().
 poll(#files{seen = Seen, tried = Tried, load_at = LoadAt, retry_at = RetryAt} = Files) ->
     ok = forbid_resumption(),
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     case read() of
         Tried when Now < RetryAt -> Files#files{seen = Tried, load_at = Now};
         Seen when Now >= LoadAt -> load(Seen, Files);
@@ -260,7 +260,7 @@ load({_, ByRole} = Contents, #files{loaded = Before} = Files) ->
                                                   || {Role, {ok, Credentials}} <- Results]),
                          history = with_loaded(Results, Files#files.history), error = undefined};
         [Why | _] ->
-            refuse(Why, Files1#files{retry_at = erlang:monotonic_time(millisecond) + ?RETRY_MS})
+            refuse(Why, Files1#files{retry_at = quorate_deadline:in(?RETRY_MS)})
     end.
 
 with_loaded(Results, History) ->

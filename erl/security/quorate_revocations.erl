@@ -34,7 +34,7 @@ add(_) ->
 %% @doc Adds the entries of another worker for so long, and returns whether any of them is new.
 -spec add_unconfirmed(term(), Ms :: non_neg_integer()) -> boolean().
 add_unconfirmed(Entries, Ms) when is_binary(Entries), byte_size(Entries) rem ?ENTRY_SIZE =:= 0 ->
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     New = [{Serial, Now + Ms} || <<Serial:160, _:64>> <= Entries, not is_revoked(Serial)],
     Kept = [Entry || {_, Until} = Entry <- maps:to_list(unconfirmed()), Until > Now],
     All = lists:sublist(New ++ Kept, ?ENTRIES_MAX),
@@ -54,7 +54,7 @@ is_empty() ->
 
 -spec is_revoked(Serial :: non_neg_integer()) -> boolean().
 is_revoked(Serial) ->
-    Now = erlang:monotonic_time(millisecond),
+    Now = quorate_deadline:now_ms(),
     is_map_key(Serial, known()) orelse maps:get(Serial, unconfirmed(), Now) > Now.
 
 %% @doc See {@link quorate_security:verify_certificate/3}.

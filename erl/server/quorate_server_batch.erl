@@ -60,7 +60,7 @@ delete(#server{data = #data{store = Store} = Data} = Server) ->
     Changed#server{batch = Batch#batch{count = ?BATCH_MAX}}.
 
 change(Data, #server{batch = none, data = Before} = Server) ->
-    Server#server{data = Data, batch = #batch{before = Before, began = now_ms()}};
+    Server#server{data = Data, batch = #batch{before = Before, began = quorate_deadline:now_ms()}};
 change(Data, Server) ->
     Server#server{data = Data}.
 
@@ -143,8 +143,8 @@ roll_back(Reason, #server{batch = #batch{before = Before, replies = Replies}} = 
 %% @doc Notes a caller that gets its reply later.
 -spec wait(ticket(), caller(), map(), #server{}) -> #server{}.
 wait(Ticket, Caller, Meta, #server{waiting = Waiting} = Server) ->
-    {Until, Callers} = maps:get(Ticket, Waiting, {now_ms(), []}),
-    Later = max(Until, now_ms() + maps:get(timeout, Meta, ?CALL_MS)),
+    {Until, Callers} = maps:get(Ticket, Waiting, {quorate_deadline:now_ms(), []}),
+    Later = max(Until, quorate_deadline:now_ms() + maps:get(timeout, Meta, ?CALL_MS)),
     Server#server{waiting = Waiting#{Ticket => {Later, [Caller | Callers]}}}.
 
 -spec answer_later(ticket(), term(), #server{}) -> #server{}.
@@ -186,5 +186,3 @@ abandon_waiting(Reason, #server{waiting = Waiting} = Server) ->
     _ = [send(Caller, {error, {ended, Reason}})
          || {_, Callers} <- maps:values(Waiting), Caller <- Callers],
     Server#server{waiting = #{}}.
-
-now_ms() -> erlang:monotonic_time(millisecond).

@@ -95,7 +95,7 @@ prepare(Server, Body, Options, Allowed) ->
     case quorate_server_options:address(Server) of
         {ok, #{module := Module} = Address} ->
             Meta = with_context(#{module => Module}),
-            Now = erlang:monotonic_time(millisecond),
+            Now = quorate_deadline:now_ms(),
             options(pairs(Options), Allowed, Now,
                     #call{address = Address, body = Body, meta = Meta, until = Now + ?TIMEOUT_MS});
         {error, Reason} ->
@@ -148,7 +148,7 @@ option(_, _, _, _) ->
 
 %% Internals: attempts
 
-left(#call{until = Until}) -> Until - erlang:monotonic_time(millisecond).
+left(#call{until = Until}) -> Until - quorate_deadline:now_ms().
 
 attempt(Call) -> attempt(Call, left(Call)).
 
@@ -224,12 +224,11 @@ failed({ended, _} = Reason, #call{meta = #{id := _}} = Call) ->
     again(Reason, Call#call{unknown = Reason});
 failed(no_capacity, Call) ->
     await_capacity(wake, no_capacity, Call);
-failed(Reason, #call{meta = #{id := _}} = Call)
-  when Reason =:= no_quorum; Reason =:= no_member; Reason =:= busy;
-       Reason =:= store_unavailable ->
-    again(Reason, Call);
-failed(Reason, Call) ->
-    give_up(Reason, Call).
+failed(Reason, #call{meta = Meta} = Call) ->
+    case is_map_key(id, Meta) andalso quorate_deadline:is_temporary(Reason, server_call) of
+        true -> again(Reason, Call);
+        false -> give_up(Reason, Call)
+    end.
 
 create(#call{address = #{id := Id, module := Module} = Address} = Call) ->
     case quorate_server_options:read(Module) of

@@ -18,7 +18,7 @@ waits(IsWorking, #server{is_used = IsUsed} = Server) ->
 -spec may_go(IsWorking :: boolean(), #server{}) -> boolean().
 may_go(false, #server{batch = none, effects = []}) ->
     {_, UsedAt} = quorate_server_use:idle(quorate_server_use:own()),
-    erlang:monotonic_time(millisecond) - UsedAt >= ?IDLE_MS
+    quorate_deadline:now_ms() - UsedAt >= ?IDLE_MS
         andalso process_info(self(), message_queue_len) =:= {message_queue_len, 0};
 may_go(_, _) ->
     false.

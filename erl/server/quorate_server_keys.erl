@@ -65,12 +65,12 @@ less(Limit, Count) -> Limit - Count.
 with_state(Rows) ->
     Running = maps:groups_from_list(fun(#{pid := Pid}) -> node(Pid) end, fun(#{id := Id}) -> Id end,
                                     [Row || #{pid := Pid} = Row <- Rows, is_pid(Pid)]),
-    Until = erlang:monotonic_time(millisecond) + ?ASK_MS,
+    Until = quorate_deadline:in(?ASK_MS),
     Requests = [erpc:send_request(Node, quorate_server_table, empty, [Ids])
                 || {Node, Ids} <- maps:to_list(Running)],
     [Id || #{id := Id} <- Rows] -- lists:append([empty(Request, Until) || Request <- Requests]).
 
 empty(Request, Until) ->
-    try erpc:receive_response(Request, max(0, Until - erlang:monotonic_time(millisecond)))
+    try erpc:receive_response(Request, quorate_deadline:left(Until))
     catch _:_ -> []
     end.

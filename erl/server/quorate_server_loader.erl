@@ -42,8 +42,6 @@ update(Term, #server{module = Module} = Server) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 unload(#server{data = Data} = Server) ->
     Server#server{data = Data#data{state = unloaded, renewals = #{}}}.
 
@@ -136,7 +134,7 @@ relocate(Reason, #server{id = Id, module = Module, relocation = Last} = Server) 
                                                {no_code, _} -> no_code;
                                                _ -> failed_calls
                                            end),
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     {_, IsMoving} = Relocation =
         case {Reason, Last} of
             {_, {At, _}} when Now - At < ?RELOCATE_MS -> Last;

@@ -50,8 +50,6 @@ former(Id, #{module := Stored} = Arguments) ->
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
 name(Id, #{scope := Scope}) ->
     hd(binary:split(binary_part(Id, byte_size(Scope), byte_size(Id) - byte_size(Scope)), <<"/">>)).
 
@@ -95,7 +93,9 @@ await(Pid) ->
 
 index_alone() ->
     try register(?MODULE, self()) of
-        true -> now_ms() < persistent_term:get({?MODULE, until}, now_ms()) orelse index(now_ms())
+        true ->
+            Now = quorate_deadline:now_ms(),
+            Now < persistent_term:get({?MODULE, until}, Now) orelse index(Now)
     catch
         error:badarg -> await(whereis(?MODULE))
     end.
@@ -104,7 +104,8 @@ index(Began) ->
     Named = [{Name, Module} || Module <- candidates(), {ok, Name} <- [name(Module)]],
     ok = persistent_term:put(?MODULE, maps:groups_from_list(fun({Name, _}) -> Name end,
                                                             fun({_, Module}) -> Module end, Named)),
-    persistent_term:put({?MODULE, until}, now_ms() + ?AGAIN_MS + 10 * (now_ms() - Began)).
+    Now = quorate_deadline:now_ms(),
+    persistent_term:put({?MODULE, until}, Now + ?AGAIN_MS + 10 * (Now - Began)).
 
 %% Loads no module without the exports of a server, and doesn't read the files of OTP. In a release
 %% the user's applications are in the same directory.

@@ -73,7 +73,7 @@ from_server({error, Reason}, _, _) ->
     {error, {not_saved, Reason}}.
 
 deadlock({Id, Target, Until} = Edge, Before) ->
-    case erlang:monotonic_time(millisecond) < Until andalso follow(Target, Id, Until, []) of
+    case quorate_deadline:now_ms() < Until andalso follow(Target, Id, Until, []) of
         [_ | _] = Path ->
             case Path =:= Before andalso lists:all(fun({_, _, IsBlocked}) -> IsBlocked end, Path) of
                 true -> [Server || {Server, _, _} <- Path];
@@ -88,7 +88,7 @@ follow(Id, Id, _, Path) ->
 follow(_, _, _, Path) when length(Path) >= ?CYCLE_MAX ->
     [];
 follow(Server, Id, Until, Path) ->
-    case wait(Server, max(1, min(?LOOK_MS, Until - erlang:monotonic_time(millisecond)))) of
+    case wait(Server, max(1, min(?LOOK_MS, Until - quorate_deadline:now_ms()))) of
         {{Ref, Next}, IsBlocked} -> follow(Next, Id, Until, [{Server, Ref, IsBlocked} | Path]);
         {none, _} -> []
     end.

@@ -57,7 +57,8 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     {ok, Defaults} = quorate_server_options:check(#{}),
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
-                     module = Module, options = Defaults, data = Data, used_at = now_ms()},
+                     module = Module, options = Defaults, data = Data,
+                     used_at = quorate_deadline:now_ms()},
     loop(arm(quorate_server_loader:start(Creator, Server))).
 
 -spec loop(#server{}) -> no_return().
@@ -74,7 +75,8 @@ loop(#server{batch = none, effects = [], options = #{sleep_after := SleepAfter}}
         end
     end;
 loop(#server{batch = #batch{count = Count, began = Began} = Batch} = Server) ->
-    case Count < ?BATCH_MAX andalso now_ms() - Began < ?BATCH_MS andalso next_message() of
+    case Count < ?BATCH_MAX andalso quorate_deadline:now_ms() - Began < ?BATCH_MS
+        andalso next_message() of
         {ok, Message} ->
             loop(handle(Message, Server#server{batch = Batch#batch{count = Count + 1}}));
         _ ->
@@ -105,8 +107,6 @@ system_replace_state(Replace, Server) ->
 system_code_change(Server, _, _, _) -> {ok, Server}.
 
 %% Internals: messages
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 %% Callers that have just got their replies may be about to call again.
 next_message() ->
@@ -270,7 +270,7 @@ task_done(Task, Result, Before) ->
 ring(#server{alarm = {paused, _, _}} = Server) ->
     arm(fire_singly(?TIMERS_MAX, settle(Server#server{alarm = none})));
 ring(Server) ->
-    arm(fire_due(?TIMERS_MAX, now_ms() + ?TIMERS_MS, Server#server{alarm = none})).
+    arm(fire_due(?TIMERS_MAX, quorate_deadline:in(?TIMERS_MS), Server#server{alarm = none})).
 
 %% Slow timers take turns with calls. The failure of a timer that has ended the previous process is
 %% saved at once, since the next timer may end this process.
@@ -278,7 +278,7 @@ fire_due(Left, Until, Before) ->
     case Left > 0 andalso quorate_server_timers:next_due(Before) of
         {Name, Timer} ->
             {Began, Server} = begin_timer(Name, Timer, Before),
-            case Began =:= ok andalso now_ms() < Until of
+            case Began =:= ok andalso quorate_deadline:now_ms() < Until of
                 true -> fire_due(Left - 1, Until, Server);
                 false -> settle(Server)
             end;
@@ -414,7 +414,7 @@ is_removable(#server{options = #{sleep_after := SleepAfter}, data = Data} = Serv
         andalso (is_integer(SleepAfter) orelse Server#server.is_deleted).
 
 tick(#server{options = #{sleep_after := SleepAfter}} = Before) ->
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     UsedAt = case Before#server.is_used orelse is_working(Before) of
                  true -> Now;
                  false -> Before#server.used_at

@@ -64,7 +64,7 @@ pause(Server) ->
 
 %% @doc Returns whether the message of the alarm was sent. A callback may have received it.
 -spec has_rung(#server{}) -> boolean().
-has_rung(#server{alarm = {_, _, Rings}}) -> erlang:monotonic_time(millisecond) >= Rings;
+has_rung(#server{alarm = {_, _, Rings}}) -> quorate_deadline:now_ms() >= Rings;
 has_rung(#server{alarm = none}) -> false.
 
 -spec next_due(#server{}) -> {Name :: term(), quorate_timers:timer()} | none.
@@ -155,4 +155,4 @@ start(At, Ms, #server{alarm = Alarm, options = #{sleep_after := SleepAfter}} = S
            end,
     Wait = min(Ms, Look),
     Server#server{alarm = {At, erlang:start_timer(Wait, self(), ?ALARM),
-                           erlang:monotonic_time(millisecond) + Wait}}.
+                           quorate_deadline:in(Wait)}}.

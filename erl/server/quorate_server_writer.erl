@@ -62,12 +62,12 @@ delete_history(Storage) -> Storage#storage{change = #{deleted => true}}.
 -spec write(term(), Size :: pos_integer(), quorate_timers:timers(), storage()) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write(Value, Size, Timers, Storage) ->
-    Until = now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
+    Until = quorate_deadline:now_ms() + ?WRITE_MS + 1000 * Size div ?MIB,
     case maps:merge(needs(Size, Timers, Storage), needs_to_repeat(Timers, Storage)) of
         Wanted when map_size(Wanted) =:= 0 ->
             send({Value, Timers}, Until, Storage);
         #{patches := true} = Wanted ->
-            case chain(Wanted, now_ms() + ?ENABLE_PATCHES_MS, Storage) of
+            case chain(Wanted, quorate_deadline:in(?ENABLE_PATCHES_MS), Storage) of
                 {ok, Chained} -> send({Value, Timers}, at_least(Until), Chained);
                 {error, _} -> send({Value, Timers}, Until, Storage#storage{may_patch = false})
             end;
@@ -83,17 +83,13 @@ write(Value, Size, Timers, Storage) ->
           {ok, storage()} | {refused | unknown, Reason :: term()}.
 write_timers(Timers, #storage{chain = Chain} = Storage) when Chain =/= none ->
     case quorate_chain_store:put(#{timers => Timers}, Chain) of
-        {ok, Next} -> flush(now_ms() + ?WRITE_MS, Storage#storage{chain = Next});
+        {ok, Next} -> flush(quorate_deadline:in(?WRITE_MS), Storage#storage{chain = Next});
         {error, Reason} -> {refused, Reason}
     end.
 
 %% Internals
 
-now_ms() -> erlang:monotonic_time(millisecond).
-
-left(Until) -> max(1, Until - now_ms()).
-
-at_least(Until) -> max(Until, now_ms() + ?WRITE_MS).
+at_least(Until) -> max(Until, quorate_deadline:in(?WRITE_MS)).
 
 %% Returns the options that the sandbox may lack.
 needs(_, Timers, #storage{chain = none, history = History}) when map_size(Timers) > 0 ->
@@ -117,13 +113,13 @@ needs_to_repeat(Timers, #storage{may_repeat = MayRepeat}) ->
     end.
 
 chain(Wanted, Until, #storage{id = Id, epoch = Epoch} = Storage) ->
-    case quorate_chain_store:load(Id, Epoch, Wanted, left(Until)) of
+    case retry(fun(Ms) -> quorate_chain_store:load(Id, Epoch, Wanted, Ms) end, Until) of
         {ok, Chain, Options} ->
             {ok, with_history(Storage#storage{chain = Chain,
                                               may_repeat = is_map_key(periodic_timers, Options)})};
         %% Members of an earlier release.
         {error, {badarg, {unknown_option, periodic_timers}}} -> {error, unsupported};
-        {error, Reason} -> again(Reason, Until, fun(Next) -> chain(Wanted, Next, Storage) end)
+        {error, Reason} -> {error, Reason}
     end.
 
 with_history(#storage{chain = Chain, history = #{history := _} = History} = Storage)
@@ -133,7 +129,7 @@ with_history(Storage) ->
     Storage.
 
 send({Value, _} = Content, Until, #storage{id = Id, epoch = Epoch, chain = none} = Storage) ->
-    case plain(Id, Epoch, Value, Until) of
+    case retry(fun(Ms) -> quorate_writer:write(Id, Epoch, Value, #{timeout => Ms}) end, Until) of
         {ok, _} ->
             {ok, Storage#storage{change = #{}}};
         {error, {badarg, Reason}} ->
@@ -154,14 +150,8 @@ send({Value, Timers}, Until, #storage{chain = Chain, change = Given} = Storage) 
         {error, {badarg, Reason}} -> {refused, Reason}
     end.
 
-plain(Id, Epoch, Value, Until) ->
-    case quorate_writer:write(Id, Epoch, Value, #{timeout => left(Until)}) of
-        {error, Reason} -> again(Reason, Until, fun(Next) -> plain(Id, Epoch, Value, Next) end);
-        Written -> Written
-    end.
-
 flush(Until, #storage{chain = Chain} = Storage) ->
-    case quorate_chain_store:flush(left(Until), Chain) of
+    case quorate_chain_store:flush(quorate_deadline:timeout(Until), Chain) of
         {ok, Written} -> {ok, Storage#storage{chain = Written}};
         {{error, store_unavailable}, Pending} ->
             flush(outwait(Until), Storage#storage{chain = Pending});
@@ -176,11 +166,10 @@ outwait(Until) ->
     after ?OUTAGE_PAUSE_MS -> at_least(Until)
     end.
 
-again(store_unavailable, Until, Retry) ->
-    Retry(outwait(Until));
-again(Reason, Until, Retry) ->
-    case lists:member(Reason, [timeout, no_quorum, no_member, busy])
-         andalso left(Until) > ?PAUSE_MS of
-        true -> receive after ?PAUSE_MS -> Retry(Until) end;
-        false -> {error, Reason}
+%% `Call' gets its timeout.
+retry(Call, Until) ->
+    case quorate_deadline:retry(fun() -> Call(quorate_deadline:timeout(Until)) end,
+                                repeatable, ?PAUSE_MS, Until) of
+        {error, store_unavailable} -> retry(Call, outwait(Until));
+        Result -> Result
     end.

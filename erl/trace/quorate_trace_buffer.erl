@@ -67,7 +67,7 @@ init([]) ->
     _ = process_flag(trap_exit, true),
     _ = process_flag(message_queue_data, off_heap),
     _ = renew(),
-    {ok, #state{renewed_at = now_ms()}}.
+    {ok, #state{renewed_at = quorate_deadline:now_ms()}}.
 
 -spec handle_call(term(), gen_server:from(), #state{}) -> {reply, ok, #state{}}.
 handle_call(_, _, State) ->
@@ -84,7 +84,7 @@ handle_cast(_, State) ->
 -spec handle_info(term(), #state{}) -> {noreply, #state{}} | {noreply, #state{}, hibernate}.
 handle_info({timeout, Timer, flush}, #state{timer = Timer, renewed_at = At} = Before) ->
     State = report(Before#state{timer = undefined}),
-    Now = now_ms(),
+    Now = quorate_deadline:now_ms(),
     case Now - At >= ?BUDGET_MS andalso renew() of
         false -> {noreply, arm(State)};
         0 when State#state.spans =:= [] -> {noreply, State#state{renewed_at = Now}, hibernate};
@@ -98,8 +98,6 @@ terminate(_, State) ->
     report(State).
 
 %% Internals
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 index(sampled) -> 1;
 index(problem) -> 2;

@@ -538,7 +538,8 @@ with_voters(Config, Names) ->
 supervised_with_voters(Config) ->
     Context = ?config(context, Config),
     [One | _] = Nodes = with_voters(Config, ["v1", "v2", "v3"]),
-    %% Each is at home with its embedded member, though another one may have granted its first lease.
+    %% Each is at home with its embedded member, though another one may have granted its first
+    %% lease.
     Homes = [{N, list_to_atom("m-" ++ atom_to_list(N))} || #{node := N} <- Nodes],
     true = quorate_ct:await(at_home, fun() ->
         Rows = quorate_ct:call(One, quorate, workers, []),

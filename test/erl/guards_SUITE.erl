@@ -143,5 +143,6 @@ the_url_is_hidden(_) ->
     Defaults = #{data_dir => fun(_) -> "/data" end, host => fun(_) -> "127.0.0.1" end,
                  temporary => fun() -> "/tmp" end, owner => fun(_) -> none end},
     #{start := {_, _, [Hidden]}} = quorate:child_spec([{postgres_url, Url}]),
-    {ok, #{own := #{postgres_url := Read}}} = quorate_app_settings:read(Hidden, a@localhost, Defaults),
+    {ok, #{own := #{postgres_url := Read}}} = quorate_app_settings:read(Hidden, a@localhost,
+                                                                        Defaults),
     ?assertEqual(Url, Read()).

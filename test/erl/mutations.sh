@@ -28,9 +28,9 @@ try remembered_for_ever erl/names/quorate_name_cache.erl \
     quorate_name_cache_SUITE it_is_good_for_a_term
 try late_answer_counts erl/names/quorate_name_cache.erl \
     's/atomics:add(Ref, ?ROUND, 1)/atomics:add(Ref, ?ROUND, 0)/' \
-    quorate_name_cache_SUITE what_was_asked_before_news_is_not_remembered
+    quorate_name_cache_SUITE what_was_asked_before_updates_is_not_remembered
 try gap_ignored erl/names/quorate_name_cache.erl 's/^    forget_all();/    ok;/' \
-    quorate_name_cache_SUITE unknown_news_forget_all
+    quorate_name_cache_SUITE unknown_updates_forget_all
 try freed_stays erl/names/quorate_name_cache.erl 's/Before =< Epoch/Before > Epoch/' \
     lookups_SUITE a_moved_name_is_seen
 try start_from_memory erl/names/quorate_lookup_caller.erl \
@@ -85,10 +85,10 @@ try little_time_to_stop erl/agent/quorate_agent_leaving.erl \
     's/limits(Ms - ?TERMINATE_MS)/limits(1000)/' \
     worker_property_SUITE long_calls
 try callee_stops_first erl/agent/quorate_agent_leaving.erl \
-    's/quorate_node_drain:start_link(Boxes, Limits)/spawn_link(erlang, exit, [{Boxes, Limits}])/' \
+    's/quorate_node_drain:start_link(Entries, Limits)/spawn_link(erlang, exit, [{Entries, Limits}])/' \
     worker_property_SUITE stopping_nodes
 try majority_ends_unsaved erl/agent/quorate_agent_surveys.erl \
-    's/quorate_hold:ask(Boxes,/quorate_hold:ask([],/' \
+    's/quorate_hold:ask(Entries,/quorate_hold:ask([],/' \
     worker_property_SUITE ending_majority
 
 # Servers. The random sequences of their property test have to find each of these.
@@ -103,7 +103,7 @@ try saved_under_the_old_version erl/server/quorate_server_version.erl \
     server_property_SUITE in_local_mode
 
 # States that return. A short chaos run has to find each of these.
-try timers_do_not_return erl/sandbox/quorate_chain_copy.erl \
+try timers_do_not_return erl/state/quorate_chain_copy.erl \
     "s/quorate_timers:decode(Bytes)/maps:with(['\$delete_after'], &)/" \
     chaos_SUITE some_seconds_of_faults
 try delete_after_returns_unchanged erl/base/quorate_timers.erl 's/{Now + Ms, Ms, 0}/{At, Ms, 0}/' \

@@ -104,7 +104,8 @@ certificates_become_arguments(_) ->
 a_cluster_grows_by_itself(_) ->
     Voters = fun(Settings) ->
         {ok, #{own := Own}} = read([{data_dir, "/d"} | Settings]),
-        case lists:dropwhile(fun(Word) -> Word =/= "--voters" end, quorate_app_settings:arguments(Own)) of
+        case lists:dropwhile(fun(Word) -> Word =/= "--voters" end,
+                             quorate_app_settings:arguments(Own)) of
             [_, Count | Rest] -> {Count, lists:member("--voters", Rest)};
             [] -> none
         end
@@ -214,7 +215,8 @@ mistakes_are_one_line(_) ->
 %% As in a container whose environment is empty.
 without_a_home_a_directory_must_be_given(_) ->
     Read = fun(Settings) ->
-        quorate_app_settings:read(Settings, ?NODE, #{data_dir => fun(_) -> error({badmatch, error}) end,
+        quorate_app_settings:read(Settings, ?NODE,
+                                  #{data_dir => fun(_) -> error({badmatch, error}) end,
                                                owner => fun owner/1, host => fun(Host) -> Host end})
     end,
     ?assertMatch({error, "quorate: HOME is not set" ++ _}, Read([])),

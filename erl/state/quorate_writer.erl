@@ -22,7 +22,7 @@
 -module(quorate_writer).
 
 -export([write/4, delete/2, change_timers/3, receive_timers/2, mark/2, write_after/5,
-         is_acknowledged_after/3, recover/3]).
+         is_acknowledged_after/3, recover/3, is_chained/2]).
 
 -export_type([mark/0]).
 
@@ -137,6 +137,10 @@ recover(Id, Epoch, Timeout) ->
         Answer ->
             Answer
     end.
+
+%% @doc Returns whether the writes of a sandbox on this node go into a chain.
+-spec is_chained(quorate:id(), quorate:epoch()) -> boolean().
+is_chained(Id, Epoch) -> is_chained(quorate_node_table:counters(Id, Epoch)).
 
 %% Internals: chained sandboxes
 

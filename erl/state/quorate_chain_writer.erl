@@ -85,7 +85,7 @@ request(Id, Epoch, Request, Timeout) ->
                 _ -> on_demand(Id, Epoch)
             end,
     case Found of
-        {ok, Writer} -> call(Writer, {Request, now_ms() + Timeout}, Timeout + ?GRACE_MS);
+        {ok, Writer} -> call(Writer, {Request, quorate_deadline:in(Timeout)}, Timeout + ?GRACE_MS);
         {error, Reason} -> {error, Reason}
     end.
 
@@ -105,7 +105,7 @@ cut(Writer) -> call(Writer, cut, ?CUT_MS).
 %% and saves every change itself. Otherwise they would wake the sandbox again.
 -spec settle(quorate:id(), [pid()]) -> ok.
 settle(Id, Suspended) ->
-    _ = [call(Writer, {{settle, Suspended}, now_ms() + ?CUT_MS}, ?CUT_MS)
+    _ = [call(Writer, {{settle, Suspended}, quorate_deadline:in(?CUT_MS)}, ?CUT_MS)
          || {ok, Writer, _} <- [quorate_node_table:writer(Id)]],
     ok.
 
@@ -140,7 +140,7 @@ handle_call(receiver, From, #state{options = Options, delivery = Delivery} = Sta
 handle_call(cut, {Pid, _} = From, #state{delivery = Delivery} = State) ->
     next(answer(From, {ok, quorate_chain_timers:cut(Pid, Delivery)}, State));
 handle_call({Request, Until}, From, Before) ->
-    case Until > now_ms() andalso prepare(Request, Until, Before) of
+    case Until > quorate_deadline:now_ms() andalso prepare(Request, Until, Before) of
         {ok, State} -> next(carry_out(Request, From, Until, State));
         {error, Reason} -> next(answer(From, {error, Reason}, Before));
         false -> next(answer(From, {error, timeout}, Before))
@@ -175,8 +175,6 @@ handle_info(_, State) ->
     next(State).
 
 %% Internals: in callers
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 spawn_writer(Id, Epoch, Store) ->
     case gen_server:start(?MODULE, {Id, Epoch, Store}, [{hibernate_after, ?HIBERNATE_MS}]) of
@@ -224,14 +222,14 @@ prepare(Request, Until, #state{store = unloaded} = State) ->
                  {write, #{expect := _}} -> #{patches => true};
                  _ -> #{}
              end,
-    case load(Wanted, max(1, Until - now_ms()), State) of
+    case load(Wanted, quorate_deadline:timeout(Until), State) of
         {error, not_chained} -> {error, {badarg, no_timers}};
         {error, Reason} -> {error, Reason};
         {ok, Loaded} -> prepare(Request, Until, Loaded)
     end;
 prepare(Request, Until, #state{id = Id, options = Options} = State) ->
     case not is_map_key(timers, Options) andalso needs_timers(Request)
-        andalso quorate_chain_store:read(Id, 0, max(1, Until - now_ms())) of
+        andalso quorate_chain_store:read(Id, 0, quorate_deadline:timeout(Until)) of
         false -> {ok, State};
         {ok, _, #{timers := _} = Current} -> {ok, configure(Current, State)};
         {ok, _, _} -> {error, {badarg, no_timers}};
@@ -255,7 +253,7 @@ carry_out({write, Write}, {Pid, _} = From, Until, #state{store = Store} = State)
     IsExpected = not is_map_key(expect, Write)
         orelse quorate_chain_store:is_at(map_get(expect, Write), Store),
     %% After its timeout the caller may have received more timers.
-    case {Until > now_ms(), IsExpected} of
+    case {Until > quorate_deadline:now_ms(), IsExpected} of
         {false, _} ->
             answer(From, {error, timeout}, State);
         {true, true} ->
@@ -328,7 +326,7 @@ configure(Options, #state{store = Store, options = Before} = State) ->
 flush(#state{store = Store, waiting = Waiting} = State) ->
     Timeout = case Waiting of
                   [] -> ?WRITE_MS;
-                  _ -> max(1, lists:max([Until || {_, Until, _} <- Waiting]) - now_ms())
+                  _ -> quorate_deadline:timeout(lists:max([Until || {_, Until, _} <- Waiting]))
               end,
     {Result, Next} = quorate_chain_store:flush(Timeout, Store),
     lists:foreach(fun({From, _, Answer}) -> gen_server:reply(From, result(Result, Answer, Next))
@@ -377,7 +375,7 @@ has_checkpoints(#state{options = Options}) -> is_map(maps:get(checkpoint, Option
 ask_checkpoint(#state{checkpoint = undefined, sandbox = Sandbox, is_stale = false} = State) ->
     case quorate_chain_timers:is_unsaved(State#state.delivery) andalso has_checkpoints(State) of
         true ->
-            Request = {checkpoint, now_ms() + ?CHECKPOINT_MS},
+            Request = {checkpoint, quorate_deadline:in(?CHECKPOINT_MS)},
             {_, Ref} = spawn_monitor(erlang, apply, [fun exit_with_answer/2, [Sandbox, Request]]),
             State#state{checkpoint = Ref};
         false ->

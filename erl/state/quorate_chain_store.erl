@@ -235,13 +235,11 @@ flush(Timeout, #store{status = new, history = History, bases = Bases} = Store) -
                        false -> Store#store{status = sent}
                    end);
 flush(Timeout, #store{status = sent} = Store) ->
-    send(base(Store), now_ms() + Timeout, Store).
+    send(base(Store), quorate_deadline:in(Timeout), Store).
 
 %% Internals
 
 unix_ms() -> os:system_time(millisecond).
-
-now_ms() -> erlang:monotonic_time(millisecond).
 
 content(#store{history = History}) ->
     case quorate_history:newest(History) of
@@ -316,7 +314,7 @@ base(#store{bases = [Last | _], behind = none}) ->
     Last;
 base(#store{bases = Bases, behind = Behind, whole_until = Until} = Store) ->
     %% Appends overtake a large whole write, so another one would only be overtaken again.
-    case {base_of(Behind, Store), now_ms() < Until} of
+    case {base_of(Behind, Store), quorate_deadline:now_ms() < Until} of
         {none, true} -> lists:last(Bases);
         {Base, _} -> Base
     end.
@@ -331,7 +329,7 @@ base_of(_, _) ->
 
 send(Base, Until, #store{id = Id, version = {Epoch, Seq}, history = History} = Store) ->
     Bytes = quorate_history:bytes_from(case Base of {_, Size, _} -> Size; none -> 0 end, History),
-    Timeout = max(1, Until - now_ms()),
+    Timeout = quorate_deadline:timeout(Until),
     sent(quorate_client:repeatable(state_replicator, write_chain,
                                    [Id, Epoch, Bytes, Base, #{seq => Seq, timeout => Timeout}],
                                    Timeout), Base, Until, Store).
@@ -340,7 +338,7 @@ sent({ok, Crc, Replicas, Behind}, Base, _, #store{version = {_, Seq}} = Before) 
     Size = quorate_history:size(Before#store.history),
     #store{bases = Bases} = Store =
         case Base of
-            none -> Before#store{bases = [], whole_until = now_ms() + ?TRANSIT_MS
+            none -> Before#store{bases = [], whole_until = quorate_deadline:in(?TRANSIT_MS)
                                                  + Size div ?TRANSIT_BYTES_PER_MS};
             _ -> Before
         end,
@@ -354,12 +352,10 @@ sent({error, {behind, Behind}}, {Tried, _, _}, Until, Store) ->
              {Seq, _, _} = Earlier when Seq < Tried -> Earlier;
              _ -> none
          end, Until, Store);
-%% The member may not have applied the options yet, or the cluster version.
-sent({error, Reason}, Base, Until, Store)
-  when Reason =:= busy; Reason =:= unsupported; Reason =:= no_quorum; Reason =:= no_member ->
-    case Until - now_ms() > ?PAUSE_MS of
-        true -> receive after ?PAUSE_MS -> send(Base, Until, Store) end;
-        false -> {{error, timeout}, Store}
-    end;
-sent({error, Reason}, _, _, Store) ->
-    {{error, Reason}, Store}.
+sent({error, Reason}, Base, Until, Store) ->
+    case {quorate_deadline:is_temporary(Reason, chain_write), quorate_deadline:left(Until)} of
+        {true, Left} when Left > ?PAUSE_MS ->
+            receive after ?PAUSE_MS -> send(Base, Until, Store) end;
+        {true, _} -> {{error, timeout}, Store};
+        {false, _} -> {{error, Reason}, Store}
+    end.
