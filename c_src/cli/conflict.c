@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate conflict list` and `discard`, which select the same copies. */
 #include "base/err.h"
-#include "cli/backup_job.h"
 #include "cli/fields.h"
+#include "cli/job.h"
 #include "etf/writer.h"
 #include "settings/value.h"
 

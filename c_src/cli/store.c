@@ -3,8 +3,8 @@
  * work of a migration and of an adoption; these commands only repeat their call
  * until it says that it is done, so they can be interrupted and repeated. */
 #include "base/err.h"
-#include "cli/backup_job.h"
 #include "cli/fields.h"
+#include "cli/job.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "settings/text.h"

@@ -57,7 +57,7 @@ struct backups {
 };
 
 /* The repositories that the cluster has used, the latest first. Since cluster
- * version 5. cli/backup_location.c gives the fields their meaning. */
+ * version 5. cli/backup/location.c gives the fields their meaning. */
 struct backups_repositories {
     struct backups_repository {
         uint64_t id;

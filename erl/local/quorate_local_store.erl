@@ -11,7 +11,7 @@
 %% '''
 %%
 %% Each file is `<<"QLM", 1, Crc32:32, Term/binary>>', and is replaced by a rename after an
-%% fsync. A temporary directory gets no fsync. c_src/cli/backup_load.c writes this format too.
+%% fsync. A temporary directory gets no fsync. c_src/cli/backup/load.c writes this format too.
 -module(quorate_local_store).
 
 -export([open/1, close/1, dir/1, next_epoch/1, last_epoch/1]).

@@ -2,7 +2,7 @@
  * `quorate backup find`, `show` and `export`, which only read a repository. */
 #include "backup/notes.h"
 #include "base/err.h"
-#include "cli/backup_states.h"
+#include "cli/backup/states.h"
 #include "cli/state_value.h"
 #include "etf/writer.h"
 

@@ -5,7 +5,7 @@
 #define QUORATE_CLI_BACKUP_POLICIES_H
 
 #include "backup/manifest.h"
-#include "cli/backup_job.h"
+#include "cli/job.h"
 #include "registry/enforced.h"
 
 /* Appends them to a manifest, after the sandboxes, so that it has the policy of

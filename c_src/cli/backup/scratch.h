@@ -6,7 +6,7 @@
 #ifndef QUORATE_CLI_BACKUP_SCRATCH_H
 #define QUORATE_CLI_BACKUP_SCRATCH_H
 
-#include "cli/backup_job.h"
+#include "cli/job.h"
 
 #include <sys/types.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_export.h"
+#include "cli/backup/export.h"
 
 #include "base/ensure.h"
 #include "base/err.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_sandboxes.h"
+#include "cli/backup/sandboxes.h"
 
 #include "base/err.h"
-#include "cli/backup_export.h"
-#include "cli/backup_policies.h"
-#include "cli/backup_transfer.h"
+#include "cli/backup/export.h"
+#include "cli/backup/policies.h"
+#include "cli/backup/transfer.h"
 #include "cli/fields.h"
 #include "etf/writer.h"
 

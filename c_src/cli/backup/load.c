@@ -3,8 +3,8 @@
  * format of erl/local/quorate_local_store.erl. The directory gets its name once
  * it is complete. */
 #include "base/err.h"
-#include "cli/backup_policies.h"
-#include "cli/backup_states.h"
+#include "cli/backup/policies.h"
+#include "cli/backup/states.h"
 #include "etf/writer.h"
 #include "io/sys.h"
 #include "registry/config_items.h"

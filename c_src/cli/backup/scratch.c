@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_scratch.h"
+#include "cli/backup/scratch.h"
 
 #include "base/err.h"
 #include "base/mem.h"

@@ -6,7 +6,7 @@
 
 #include "backup/reader.h"
 #include "base/map.h"
-#include "cli/backup_job.h"
+#include "cli/job.h"
 
 enum import_progress { IMPORT_DUE, IMPORT_DONE, IMPORT_LEFT_OUT };
 

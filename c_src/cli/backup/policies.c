@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_policies.h"
+#include "cli/backup/policies.h"
 
 #include "base/err.h"
 #include "etf/reader.h"

@@ -6,10 +6,10 @@
 #include "backup/reader.h"
 #include "backup/upkeep.h"
 #include "base/err.h"
-#include "cli/backup_cluster.h"
-#include "cli/backup_copy.h"
-#include "cli/backup_job.h"
+#include "cli/backup/cluster.h"
+#include "cli/backup/copy.h"
 #include "cli/fields.h"
+#include "cli/job.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_location.h"
+#include "cli/backup/location.h"
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "cli/backup_copy.h"
+#include "cli/backup/copy.h"
 #include "command/command.h"
 #include "settings/text.h"
 

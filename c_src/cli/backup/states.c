@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_states.h"
+#include "cli/backup/states.h"
 
 #include "base/err.h"
 #include "base/mem.h"

@@ -3,8 +3,8 @@
 #ifndef QUORATE_CLI_BACKUP_SANDBOXES_H
 #define QUORATE_CLI_BACKUP_SANDBOXES_H
 
-#include "cli/backup_cluster.h"
-#include "cli/backup_import.h"
+#include "cli/backup/cluster.h"
+#include "cli/backup/import.h"
 
 /* Creates the selected sandboxes in a running cluster. Those that exist restart
  * with the state in the backup. */

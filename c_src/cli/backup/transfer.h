@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Sends records and their states to a cluster. Errors as in backup_job.h.
+ * Sends records and their states to a cluster. Errors as in cli/job.h.
  * Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_TRANSFER_H
 #define QUORATE_CLI_BACKUP_TRANSFER_H
 
-#include "cli/backup_import.h"
+#include "cli/backup/import.h"
 
 /* Sends the entries that are IMPORT_DUE, which become IMPORT_DONE. In a running
  * cluster, sandboxes that exist stay IMPORT_DUE. */

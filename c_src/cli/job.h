@@ -4,8 +4,8 @@
  * cli/.
  *
  * Functions that fail append a sentence to `error`. */
-#ifndef QUORATE_CLI_BACKUP_JOB_H
-#define QUORATE_CLI_BACKUP_JOB_H
+#ifndef QUORATE_CLI_JOB_H
+#define QUORATE_CLI_JOB_H
 
 #include "backup/repository.h"
 #include "cli/commands.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Reads the states of a backup as their owners would see them, without a
- * cluster. Errors as in backup_job.h. Private to cli/. */
+ * cluster. Errors as in cli/job.h. Private to cli/. */
 #ifndef QUORATE_CLI_BACKUP_STATES_H
 #define QUORATE_CLI_BACKUP_STATES_H
 
-#include "cli/backup_import.h"
+#include "cli/backup/import.h"
 #include "registry/releases.h"
 #include "state/chain.h"
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_import.h"
+#include "cli/backup/import.h"
 
 #include "backup/notes.h"
 #include "base/err.h"
 #include "base/mem.h"
-#include "cli/backup_cluster.h"
-#include "cli/backup_export.h"
-#include "cli/backup_policies.h"
-#include "cli/backup_transfer.h"
+#include "cli/backup/cluster.h"
+#include "cli/backup/export.h"
+#include "cli/backup/policies.h"
+#include "cli/backup/transfer.h"
 #include "etf/writer.h"
 #include "io/sys.h"
 #include "state/timers.h"

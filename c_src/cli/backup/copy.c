@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_copy.h"
+#include "cli/backup/copy.h"
 
 #include "base/err.h"
 #include "cli/fields.h"

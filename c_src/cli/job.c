@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_job.h"
+#include "cli/job.h"
 
 #include "base/err.h"
 #include "cli/render.h"

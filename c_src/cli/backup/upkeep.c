@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0
  * `quorate backup list`, `verify` and `prune`, which need no cluster. */
 #include "backup/upkeep.h"
+
 #include "base/err.h"
-#include "cli/backup_cluster.h"
-#include "cli/backup_job.h"
+#include "cli/backup/cluster.h"
+#include "cli/job.h"
 #include "etf/writer.h"
 
 #include <inttypes.h>

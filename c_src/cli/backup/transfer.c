@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Each entry of the manifest takes two calls: its record, then its state. Many
  * entries are under way at a time, in the order of the packs. */
-#include "cli/backup_transfer.h"
+#include "cli/backup/transfer.h"
 
 #include "base/err.h"
 #include "base/mem.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cli/backup_cluster.h"
+#include "cli/backup/cluster.h"
 
 #include "api/serials.h"
 #include "base/err.h"
-#include "cli/backup_policies.h"
+#include "cli/backup/policies.h"
 #include "cli/fields.h"
 #include "command/command.h"
 #include "etf/reader.h"
