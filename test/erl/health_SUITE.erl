@@ -10,15 +10,6 @@
 %% An answer that names who is missing; measured: 10 ms.
 -define(ANSWER_MS, 1000).
 
-%% A pause of the machine rightly causes findings for a moment, such as no_quorum.
--define(awaitMatch(Pattern, Expression),
-        quorate_ct:await(??Pattern, fun() ->
-            case Expression of
-                Pattern = Match__ -> {true, Match__};
-                Other__ -> ct:log("~p", [Other__]), false
-            end
-        end)).
-
 suite() ->
     [{timetrap, {seconds, 90}}].
 

@@ -52,6 +52,8 @@ end_per_suite(Config) ->
 init_per_testcase(_, Config) ->
     _ = cut(Config, []),
     _ = await_sight(Config, []),
+    %% A member sees the other members before it has caught up with the log.
+    [?awaitMatch({0, _, _}, run(Config, I, "wait")) || I <- ?MEMBERS],
     Config.
 
 end_per_testcase(_, Config) ->
@@ -150,6 +152,8 @@ await_sight(Config, Cuts, BeginMs) ->
         Wrong = [{I, seen(R), model(I, Cuts)} || {_, I, R} <- Rows, seen(R) =/= model(I, Cuts)],
         TookMs = now_ms() - BeginMs,
         TookMs < 12000 orelse ct:pal("wrong after ~b ms: ~p", [TookMs, Wrong]),
+        %% A round starts five programs. The times of the verdicts come from `since'.
+        Wrong =:= [] orelse timer:sleep(200),
         Wrong =:= [] andalso
             {true, {lists:max([At - S - BeginMs || {At, _, #{<<"since">> := S}} <- Rows]), TookMs}}
     end).
@@ -193,17 +197,15 @@ a_dead_and_a_silent_host_are_named(Config) ->
     ok = cut(Config, Cuts),
     BeginMs = now_ms(),
     Names = [list_to_binary(member(I)) || I <- [4, 5]],
-    {Took, Findings} = quorate_ct:await(named, fun() ->
+    Took = quorate_ct:await(named, fun() ->
         {Ms, {_, Json, <<>>}} = quorate_ct:take_time(fun() -> run(Config, 1, "health") end),
         #{<<"findings">> := Found} = ct_json:decode(Json),
         Absent = [{About, Name} || #{<<"name">> := <<"member_", Name/binary>>,
                                      <<"about">> := About} <- Found],
-        lists:sort([About || {About, _} <- Absent]) =:= Names andalso {true, {Ms, Absent}}
+        lists:sort(Absent) =:= lists:zip(Names, [<<"silent">>, <<"down">>]) andalso {true, Ms}
     end),
     ct:pal("named after ~b ms, in an answer that took ~b ms", [now_ms() - BeginMs, Took]),
     ?assertWithin(1000, Took),
-    ?assertEqual([{hd(Names), <<"silent">>}, {lists:last(Names), <<"down">>}],
-                 lists:sort(Findings)),
     start(Config, 5).
 
 %% By one that reaches both.
@@ -216,14 +218,9 @@ members_that_are_apart_are_named(Config) ->
     end,
     quorate_ct:await(well, fun() -> Found() =:= [] end),
     ok = cut(Config, [{1, 2}, {2, 1}]),
-    Apart = quorate_ct:await(apart, fun() ->
-        Now = Found(),
-        %% These two come and go with a pause of any member.
-        IsPause = lists:keymember(<<"member_silent">>, 1, Now)
-            orelse lists:keymember(<<"no_quorum">>, 1, Now),
-        Now =/= [] andalso not IsPause andalso {true, Now}
-    end),
-    [{<<"members_apart">>, About, <<"it does not reach ", Other/binary>>}] = Apart,
+    %% If one of the two was the leader, other findings come and go during the election.
+    [{_, About, <<"it does not reach ", Other/binary>>}] =
+        ?awaitMatch([{<<"members_apart">>, _, _}], Found()),
     ?assertEqual([list_to_binary(member(I)) || I <- [1, 2]], lists:sort([About, Other])).
 
 full_cuts(Config) ->
@@ -263,6 +260,7 @@ all_is_quiet(Config, BeginMs, Disturb) ->
          ?assertMatch({"no_partition", [?MEMBERS], [], [], []}, seen(Report)),
          ?assert(Since >= AskedMs - BeginMs - 500)
      end || I <- ?MEMBERS],
+    timer:sleep(250),
     now_ms() - BeginMs > ?QUIET_MS orelse all_is_quiet(Config, BeginMs, Disturb).
 
 %% It is missed, but nothing is called cut in one direction; and it accuses nobody.

@@ -468,9 +468,12 @@ hang_in_native_code(Pid) ->
     {Us, _} = timer:tc(Hash, [Some]),
     Much = lists:duplicate(2000000 div Us + 1, Some),
     Other = 1 + scheduler_of(whereis(quorate_agent)) rem erlang:system_info(schedulers_online),
-    monitor(process, in_child(Pid, fun() ->
-        spawn_opt(fun() -> Hash(Much) end, [{scheduler, Other}])
-    end)).
+    Test = self(),
+    Hang = fun() -> receive monitored -> Test ! {self(), hangs}, Hash(Much) end end,
+    Hanging = in_child(Pid, fun() -> spawn_opt(Hang, [{scheduler, Other}]) end),
+    Ref = monitor(process, Hanging),
+    Hanging ! monitored,
+    receive {Hanging, hangs} -> Ref after ?WAIT_MS -> ct:fail(does_not_hang) end.
 
 %% Where it ran last: it is given a message that it does not know.
 scheduler_of(Pid) ->
@@ -486,8 +489,9 @@ scheduler_of(Pid) ->
 last_scheduler(Pid, Last) ->
     receive {trace, Pid, _, _, Scheduler} -> last_scheduler(Pid, Scheduler) after 0 -> Last end.
 
+%% The agent's `DOWN' may overtake this process's. The wait is much shorter than the hang.
 has_ended(Ref) ->
-    receive {'DOWN', Ref, process, _, _} -> ended after 0 -> runs end.
+    receive {'DOWN', Ref, process, _, _} -> ended after 200 -> runs end.
 
 %% Attaches of the old incarnation may still be on their way.
 new_incarnation(Config, Old) ->
