@@ -66,7 +66,7 @@ create(Node, N, File) ->
         quorate_ct:call(Node, quorate, create_sandbox, [Id, ct_tenant:spec(File, ?STATE_SIZE)])
     end,
     %% The cluster may not be bootstrapped yet, or the member restarts to join another cluster.
-    case quorate_ct:retry({created, Id}, [no_quorum, timeout], Create, 60000) of
+    case quorate_ct:retry({created, Id}, [no_quorum, no_member, timeout], Create, 60000) of
         {ok, _} -> Id;
         {error, {already_exists, _}} -> Id % by a call that timed out
     end.

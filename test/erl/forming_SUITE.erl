@@ -157,7 +157,7 @@ kept(Id, Counts, [Node | _] = Nodes) ->
     try quorate_ct:await({kept, Id}, fun() -> (catch check(Id, Counts, Node)) =:= ok end) of
         true -> ok
     catch
-        exit:_ -> check(Id, Counts, Node) % says what is missing
+        throw:{failed, _} -> check(Id, Counts, Node) % says what is missing
     end.
 
 check(Id, Counts, Node) ->

@@ -54,7 +54,7 @@ await_found(Client, M, Found) ->
 await_just(Client, M, Found) ->
     Sorted = lists:sort(Found),
     try quorate_ct:await({just, Sorted}, fun() -> found(Client, M) =:= Sorted end)
-    catch exit:Reason -> ct:fail({Reason, findings(Client, M)})
+    catch throw:{failed, Reason} -> ct:fail({Reason, findings(Client, M)})
     end.
 
 command(Config, #{node := Node, port := Port}, Args) ->

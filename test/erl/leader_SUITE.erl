@@ -32,7 +32,8 @@ end_per_suite(Config) ->
     quorate_ct:stop(?config(context, Config), ?config(priv_dir, Config)).
 
 init_per_testcase(_, Config) ->
-    _ = quorate_ct:await_leader(?config(client, Config), ?config(members, Config)),
+    %% A member that the case before has restarted can't take over before it has caught up.
+    _ = ct_cluster:settled(Config),
     Config.
 
 %% Reads

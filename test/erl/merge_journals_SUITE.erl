@@ -115,7 +115,7 @@ forge(Config, Epoch, Cluster) ->
 await_verdict(Config, Names) ->
     quorate_ct:await(verdict, fun() ->
         case verify(Config, files(Config, Names)) of
-            {2, _} -> false;
+            {2, _} -> ok = timer:sleep(200), false;
             Verdict -> {true, Verdict}
         end
     end).

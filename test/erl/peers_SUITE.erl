@@ -74,7 +74,9 @@ another_cookie(Config) ->
     Settings = [?SOON, {peers_timeout, 0}],
     [First, Second] = [start(Config, Name, #{}, Settings) || Name <- ["newa", "newb"]],
     ok = await_log(Config, First, "old at 127.0.0.1 .it has another cookie.*RELEASE_COOKIE"),
-    true = await(finding, fun() -> has(cli(Config, First, ["health"]), "peer_refuses") end),
+    true = await(finding, fun() ->
+        has(cli(Config, First, ["health"]), "peer_refuses") orelse timer:sleep(200)
+    end),
     ?assert(has(cli(Config, First, ["probe", "ready"]), "refuses this node")),
     %% Its disk has files now, and still counts as empty.
     ok = call(Second, application, stop, [quorate]),

@@ -328,6 +328,7 @@ a_frozen_member(Config) ->
     reconnect(Config, [A], test_postgres:url(Proxy)),
     Save = fun(State) -> ask(Config, A, state_replicator, replicate_state, [Id, Epoch, State]) end,
     {ok, _} = quorate_ct:retry(saved, [store_unavailable, timeout], fun() -> Save(kept) end),
+    await_status(Config, ready), % the other members have lost their connections too
     ok = ct_sync_proxy:hold(Proxy, <<"never committed">>),
     Stuck = async(fun() -> Save(<<"never committed">>) end),
     await(locked, fun() ->
@@ -352,6 +353,7 @@ a_synchronous_failover(Config) ->
     ok = test_postgres:set(Primary, "synchronous_standby_names", "*"),
     reconnect(Config, ?config(members, Config), test_postgres:url([Standby, Primary])),
     await(synchronous, fun() -> maps:get(synchronous, status(Config)) end),
+    await_status(Config, ready),
     Load = start_load(Config, lists:seq(41, 56)),
     ok = test_postgres:stop(Standby),
     await_why(Config, hd(?config(members, Config)), "wait for a synchronous standby"),
@@ -419,7 +421,9 @@ an_asynchronous_failover(Config) ->
     ?assertMatch({ok, #{pid := Pid}}, ask(Config, quorate, sandbox, [<<"running">>])),
     _ = refused(Config, ["store", "accept"], {78, "nothing to accept"}),
     %% A restored disk has the same timeline.
-    await(beats, fun() -> sql("SELECT max(beat) > 3 FROM quorate.clusters") =:= <<"t">> end),
+    await(beats, fun() ->
+        sql("SELECT max(beat) > 3 FROM quorate.clusters") =:= <<"t">> orelse timer:sleep(200)
+    end),
     sql("UPDATE quorate.clusters SET beat = 0"),
     await_status(Config, suspect),
     _ = block(Config, ?RECOVERY_PAGE, "accept"),
@@ -443,7 +447,7 @@ embedded_members_merge(Config) ->
     ok = ct_nodes:connect(Nodes),
     true = ct_nodes:await_one(Nodes),
     _ = [ok = ct_nodes:kept(Node, Box) || Node <- Nodes, Box <- Kept],
-    await(rows_of_the_source_are_deleted, fun() -> Keys() =:= <<"2">> end),
+    await(rows_of_the_source_are_deleted, fun() -> Keys() =:= <<"2">> orelse timer:sleep(200) end),
     ?assertEqual(<<"2">>, sql("SELECT count(*) FROM quorate.states WHERE birth <> 0 AND "
                               "id IN ('\"left\"', '\"right\"') AND NOT in_doubt AND key <> "
                               ++ key(Config))),
@@ -472,9 +476,11 @@ adoption(Config) ->
     ok = ask(Config, security, revoke, [[<<"0A1B">>]]),
     await(tables_are_stored, fun() ->
         sql("SELECT count(*) FROM quorate.states WHERE birth = 1") =:= <<"2">>
+            orelse timer:sleep(200)
     end),
     await(counted, fun() ->
         sql(["SELECT elsewhere FROM quorate.clusters WHERE key = ", key(Config)]) =:= <<"1">>
+            orelse timer:sleep(200)
     end),
     #{cluster := Cluster, timeline := Timeline} = status(Config),
     Key = key(Config),
@@ -519,7 +525,7 @@ adoption(Config) ->
                    <<"unreadable">> := [<<"deployments">>, <<"refused">>, <<"torn">>],
                    <<"lost_on_members">> := 1, <<"server_changed">> := true},
                  ct_json:decode(Report)),
-    await(scanned, fun() -> Rows("states") =:= <<>> end),
+    await(scanned, fun() -> Rows("states") =:= <<>> orelse timer:sleep(200) end),
     ?assertEqual(Before, Rows("unadopted")),
     {_, [Follower | _]} = quorate_ct:leader(?config(client, Config), New),
     transfer(Next, Follower),

@@ -97,6 +97,7 @@ crash(#{os_pid := OsPid} = Pod) ->
 await_probes(Pod, Wanted) ->
     true = quorate_ct:await({probes, Wanted}, fun() ->
         maps:map(fun(Probe, _) -> passes(Pod, Probe) end, Wanted) =:= Wanted
+            orelse timer:sleep(200) % a probe may start a program
     end, 60000),
     ok.
 

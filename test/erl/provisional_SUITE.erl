@@ -85,6 +85,8 @@ both(Config, Id, Options) ->
         quorate_ct:await({created, Id}, fun() ->
             case create(B, Id, Options) of
                 {ok, _} = Created -> {true, Created};
+                %% By an attempt that timed out while the leader still counted on the first host.
+                {error, {already_exists, #{status := running} = Sandbox}} -> {true, {ok, Sandbox}};
                 {error, _} -> false
             end
         end, ?WAIT_MS),

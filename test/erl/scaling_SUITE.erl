@@ -31,7 +31,7 @@ eleventh_node_is_a_plain_worker(Config) ->
     ok = ct_fleet:await_complete(Context, Node),
     ok = ct_fleet:fill(Node, 1),
     true = quorate_ct:await(healthy, fun() ->
-        element(1, ct_fleet:cli(Context, Node, ["health"])) =:= 0
+        element(1, ct_fleet:cli(Context, Node, ["health"])) =:= 0 orelse timer:sleep(200)
     end),
     %% After a restart only its member knows the others.
     ok = ct_fleet:stop([Node]),
