@@ -10,6 +10,8 @@
 
 -define(STATE_SIZE, 4096).
 -define(CALLERS, 8).
+%% Without a pause the callers take a whole core from the members.
+-define(PAUSE_MS, 20).
 %% A worker that exits gracefully waits for no lease; this much is left for a busy machine.
 -define(GAP_MAX_MS, 5000).
 
@@ -132,7 +134,7 @@ stop_load(Load) ->
                 end, #{}, ets:tab2list(Load)).
 
 write(Load) ->
-    receive stop -> ok after 0 ->
+    receive stop -> ok after ?PAUSE_MS ->
         [{nodes, Nodes}] = ets:lookup(Load, nodes),
         [{ids, Ids}] = ets:lookup(Load, ids),
         Id = element(rand:uniform(tuple_size(Ids)), Ids),
