@@ -29,6 +29,8 @@
 -define(PATIENCE, 64).
 %% What a difference costs besides its bytes.
 -define(OVERHEAD, 12).
+%% Equal blocks are skipped first: the functions of `binary' compare one byte at a time.
+-define(BLOCK, 2048).
 
 %% @doc Returns a patch that makes `New' of `Base', or `none' if it would not save half the bytes.
 -spec diff(Base :: binary(), New :: binary()) -> {ok, patch()} | none.
@@ -69,16 +71,28 @@ diff(_, _, N, {Count, Cost}, _) when Count > ?PATIENCE, 4 * Cost > 3 * N ->
 diff({_, New}, _, N, _, Operations) when N =:= byte_size(New) ->
     {ok, encode(lists:reverse(Operations))};
 diff({Base, New} = Both, B, N, {Count, Cost}, Operations) ->
-    Same = binary:longest_common_prefix([from(B, Base), from(N, New)]),
+    Same = common_prefix(from(B, Base), from(N, New), 0),
     Begin = N + Same,
     {AnchorB, AnchorN} = anchor(Both, B + Same, Begin, ?SKIP_FIRST),
-    Back = binary:longest_common_suffix([binary_part(Base, 0, AnchorB),
-                                         binary_part(New, Begin, AnchorN - Begin)]),
+    Back = common_suffix(binary_part(Base, 0, AnchorB), binary_part(New, Begin, AnchorN - Begin),
+                         0),
     Inserted = binary_part(New, Begin, AnchorN - Back - Begin),
     diff(Both, AnchorB - Back, AnchorN - Back, {Count + 1, Cost + ?OVERHEAD + byte_size(Inserted)},
          [Inserted, {B, Same} | Operations]).
 
 from(At, Binary) -> binary_part(Binary, At, byte_size(Binary) - At).
+
+common_prefix(<<Block:?BLOCK/binary, A/binary>>, <<Block:?BLOCK/binary, B/binary>>, Size) ->
+    common_prefix(A, B, Size + ?BLOCK);
+common_prefix(A, B, Size) ->
+    Size + binary:longest_common_prefix([A, B]).
+
+common_suffix(A, B, Size)
+  when binary_part(A, byte_size(A), -?BLOCK) =:= binary_part(B, byte_size(B), -?BLOCK) ->
+    common_suffix(binary_part(A, 0, byte_size(A) - ?BLOCK),
+                  binary_part(B, 0, byte_size(B) - ?BLOCK), Size + ?BLOCK);
+common_suffix(A, B, Size) ->
+    Size + binary:longest_common_suffix([A, B]).
 
 %% The ends of the binaries are the last anchor.
 anchor({Base, New}, _, N, Skip) when N + Skip + ?ANCHOR > byte_size(New) ->
