@@ -101,6 +101,8 @@ await_cluster(Mode, Request, Until) ->
         false -> {error, no_quorum}
     end.
 
+next({repeated, First}, _, [], _) ->
+    First({error, no_member});
 next(_, _, [], _) ->
     {error, no_member};
 next(Mode, Request, [Member | Others], Until) ->

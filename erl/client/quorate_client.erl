@@ -5,7 +5,7 @@
 -module(quorate_client).
 -compile({no_auto_import, [whereis/1]}).
 
--export([read/3, read/4, repeatable/4, once/4, timeout/1, no_member/0]).
+-export([read/3, read/4, repeatable/4, write/4, once/4, timeout/1, no_member/0]).
 -export([sandbox/2, sandboxes/1, check_epoch/2, sleep/1, wake/2, recover_state/2]).
 -export([whereis/1, whereis/2, names/1, token/1]).
 
@@ -24,6 +24,15 @@ read(Module, Function, Args, Options) -> repeatable(Module, Function, Args, time
 -spec repeatable(module(), atom(), [term()], timeout()) -> term().
 repeatable(Module, Function, Args, Timeout) ->
     answer(quorate_call:repeatable(Module, Function, Args, Timeout)).
+
+%% @doc As {@link repeatable/4}, for a call that changes something. After a lost attempt its error
+%% never says that nothing was changed.
+-spec write(module(), atom(), [term()], timeout()) -> term().
+write(Module, Function, Args, Timeout) ->
+    answer(quorate_call:repeatable(Module, Function, Args, Timeout, fun
+        ({error, Reason}) when Reason =:= no_member; Reason =:= no_quorum -> {error, timeout};
+        (Answer) -> Answer
+    end)).
 
 %% @doc See {@link quorate_call:once/4}.
 -spec once(module(), atom(), [term()], timeout()) -> term().

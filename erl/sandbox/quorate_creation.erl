@@ -36,7 +36,7 @@ change(Id, Changes) ->
 %% The first policy of a sandbox needs no right to manage.
 ask_change(Id, Changes) ->
     Ms = quorate_client:timeout(#{}),
-    case {quorate_client:repeatable(quorate, change_sandbox, [Id, Changes], Ms), Changes} of
+    case {quorate_client:write(quorate, change_sandbox, [Id, Changes], Ms), Changes} of
         {{error, forbidden}, #{isolation := Policy}} ->
             case first_policy(Id, Policy, Changes, Ms) of
                 ok -> ask_change(Id, maps:remove(isolation, Changes));
@@ -50,7 +50,7 @@ ask_change(Id, Changes) ->
 %% The policy of a server's code gets no record. Nor does any policy before cluster version 5.
 first_policy(Id, Policy, Changes, Ms) ->
     Ask = fun(Function) ->
-                  quorate_client:repeatable(isolation_enforcer, Function, [Id, Policy], Ms)
+                  quorate_client:write(isolation_enforcer, Function, [Id, Policy], Ms)
           end,
     case is_of_code(Policy, Changes) andalso Ask(set_code_policy) of
         false -> Ask(enforce_sandbox_isolation);

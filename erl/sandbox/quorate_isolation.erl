@@ -57,8 +57,8 @@ remove(Id) -> ask(remove_enforced_policy, [Id]).
 store(Id, Policy) ->
     case ask(enforce_sandbox_isolation, [Id, Policy]) of
         {error, already_isolated} ->
-            case quorate_client:repeatable(quorate, change_sandbox, [Id, #{isolation => Policy}],
-                                           ?CALL_MS) of
+            case quorate_client:write(quorate, change_sandbox, [Id, #{isolation => Policy}],
+                                      ?CALL_MS) of
                 ok -> ask(enforce_sandbox_isolation, [Id, Policy]);
                 {error, Reason} -> {error, Reason}
             end;
@@ -67,7 +67,7 @@ store(Id, Policy) ->
     end.
 
 ask(Function, Args) ->
-    case quorate_client:repeatable(isolation_enforcer, Function, Args, ?CALL_MS) of
+    case quorate_client:write(isolation_enforcer, Function, Args, ?CALL_MS) of
         {error, {undef, _}} -> {error, unsupported};
         Answer -> Answer
     end.

@@ -52,7 +52,8 @@ delete(Id, Epoch) ->
     Local = quorate_node_table:counters(Id, Epoch),
     IsChained = is_chained(Local),
     _ = [quorate_node_table:next_write(Counters) || not IsChained, {ok, Counters} <- [Local]],
-    case IsChained orelse quorate_client:read(state_replicator, delete_state, [Id, Epoch]) of
+    case IsChained orelse quorate_client:write(state_replicator, delete_state, [Id, Epoch],
+                                               quorate_client:timeout(#{})) of
         Answer when Answer =:= true; Answer =:= {error, not_owner} ->
             without_version(write_chained(Id, Epoch, #{state => <<>>}, #{}));
         Answer ->
@@ -235,8 +236,8 @@ send(Counters, Args, #{seq := Seq} = Options) ->
     end.
 
 call(repeatable, Args, Options) ->
-    quorate_client:repeatable(state_replicator, replicate_state, Args ++ [Options],
-                              quorate_client:timeout(Options));
+    quorate_client:write(state_replicator, replicate_state, Args ++ [Options],
+                         quorate_client:timeout(Options));
 call(once, Args, Options) ->
     quorate_client:once(state_replicator, replicate_state, Args ++ [Options],
                         quorate_client:timeout(Options)).

@@ -13,7 +13,7 @@
 all() ->
     [a_lost_request_is_not_sent_again, an_older_member_gets_each_call_alone,
      a_name_of_an_earlier_lease_is_refused, an_older_member_gets_no_timeout,
-     an_older_member_lists_by_prefix].
+     an_older_member_lists_by_prefix, a_lost_write_may_have_happened].
 
 init_per_suite(Config) ->
     Config.
@@ -56,6 +56,18 @@ a_lost_request_is_not_sent_again(Config) ->
     ?assert(length(waiting(Pid)) < ?CALLERS - 1),
     ok = quorate_member_double:stop(First),
     ?assertEqual([{error, timeout}], answers(Callers)).
+
+a_lost_write_may_have_happened(Config) ->
+    [First, Second] = ?config(doubles, Config),
+    Write = fun() -> quorate:replicate_state(<<"a">>, 1, state, #{seq => 1}) end,
+    Crash = #{answer => fun(_, replicate_state, _) -> halt(); (_, _, _) -> {error, busy} end},
+    ok = quorate_member_double:set(First, Crash),
+    ok = quorate_member_double:set(Second, #{answer => fun(_, _, _) -> {error, no_quorum} end}),
+    ?assertEqual({error, timeout}, Write()),
+    ?assertEqual({error, no_quorum}, quorate_ct:retry(unsent, [timeout], Write)),
+    ok = quorate_member_double:set(Second, Crash),
+    ?assertEqual({error, timeout}, Write()),
+    ?assertEqual({error, no_member}, quorate_ct:retry(unsent, [timeout], Write)).
 
 %% It would never answer those that come together.
 an_older_member_gets_each_call_alone(Config) ->

@@ -49,7 +49,10 @@ released_while_the_holder_is_down(Config) ->
     ok = restart(Config, [B, C], All),
     ok = stays(Config, All),
     [ok = quorate_ct:kill_member(Context, Member) || Member <- [A, C]],
-    ?assertEqual({error, no_quorum}, ask(Config, B, release_cluster_version)),
+    %% `timeout' while B still knows a leader.
+    ?assertEqual({error, no_quorum}, quorate_ct:retry(refusal, [timeout], fun() ->
+        ask(Config, B, release_cluster_version)
+    end)),
     _ = quorate_ct:start_member(Context, C),
     _ = quorate_ct:await_leader(?config(client, Config), [B, C]),
     ?assertMatch(#{held := false}, ask(Config, B, release_cluster_version)),

@@ -212,7 +212,8 @@ static void follow_log(struct node *node)
     }
 }
 
-/* A hold that is not committed stays in the file. A release is given up. */
+/* A hold that is not committed stays in the file. A release is given up, but
+ * may still be committed if it was submitted. */
 static void answer_calls(struct node *node)
 {
     struct version_hold *hold = hold_of(node);
@@ -226,7 +227,8 @@ static void answer_calls(struct node *node)
         struct request *request = LIST_ENTRY(first, struct request, queue);
 
         if (has_failed) {
-            request_fail(node, request, ERR_NO_QUORUM);
+            request_fail(node, request,
+                         hold->submit_ms == 0 ? ERR_NO_QUORUM : ERR_TIMEOUT);
         } else {
             versions_put_info(node, result_begin(node));
             request_finish(node, request);
