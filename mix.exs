@@ -87,28 +87,63 @@ defmodule Quorate.MixProject do
 
   # For `mix docs`. ExDoc is not a dependency; install it as an archive or an escript.
   defp docs do
+    sections = sections()
+    first = ["README.md", "docs/guides/servers.md"]
+    listed = Enum.flat_map(sections, &elem(&1, 1))
+
     [
       main: "readme",
+      # ExDoc resolves a link by the file's name; of the two READMEs it takes the last.
       extras:
-        ["README.md", "CHANGELOG.md", "docs/README.md": [filename: "manual"]]
-        |> Enum.concat(Path.wildcard("docs/**/*.md") -- ["docs/README.md"]),
-      groups_for_extras: [
-        Start: ~r"^docs/start/",
-        Guides: ~r"^docs/(guides/|fencing)",
-        Operations: ~r"^docs/operations",
-        Reference: ~r"^docs/(reference/|guarantees|bench)",
-        Internals: ~r"^docs/(internals/|architecture|testing|contributing)"
-      ],
-      groups_for_modules: [
-        Servers: [Quorate.Server, Quorate.Case, Quorate.History, Quorate.Error],
-        Releases: [Quorate.Release],
-        "Horde replacements": [Quorate.Registry, Quorate.Supervisor],
-        Erlang: ~r"^:?quorate"
-      ],
+        Enum.uniq(first ++ listed) ++ ["CHANGELOG.md", "docs/README.md": [filename: "manual"]],
+      groups_for_extras: for({title, pages} <- sections, do: {title, pages -- first}),
+      # Pages name an image from their own folder, and the README from the top.
+      assets:
+        Path.wildcard("docs/**/images")
+        |> Enum.flat_map(&[{&1, "images"}, {"./" <> &1, &1}])
+        |> Map.new(),
+      groups_for_modules: groups_for_modules(),
       # Internal Erlang modules have no documentation chunk.
       filter_modules: fn module, _ ->
         match?({:docs_v1, _, _, _, %{"en" => _}, _, _}, Code.fetch_docs(module))
       end
+    ]
+  end
+
+  # The sidebar follows the manual's table of contents.
+  defp sections do
+    for section <- "docs/README.md" |> File.read!() |> String.split(~r/^##+ /m) |> tl() do
+      {section |> String.split("\n") |> hd(),
+       for([_, page] <- Regex.scan(~r/\]\((\S+\.md)\)/, section), do: "docs/" <> page)}
+    end
+  end
+
+  # ExDoc sorts the modules of a group by name.
+  defp groups_for_modules do
+    [
+      Servers: [Quorate.Server],
+      "Working with servers": [Quorate.Case, Quorate.Dashboard, Quorate.Error, Quorate.History],
+      Sandboxes: [Quorate, Quorate.Registry, Quorate.Supervisor],
+      Operations: [
+        Quorate.ConfigSync,
+        Quorate.Deployment,
+        Quorate.Release,
+        Quorate.Security,
+        Quorate.Tracing
+      ],
+      Components: [
+        Quorate.ConflictResolver,
+        Quorate.ConsistencyManager,
+        Quorate.HealthChecker,
+        Quorate.IsolationEnforcer,
+        Quorate.LoadRebalancer,
+        Quorate.NodeSelector,
+        Quorate.PartitionDetector,
+        Quorate.QuorumManager,
+        Quorate.StateCheckpointer,
+        Quorate.StateReplicator
+      ],
+      Erlang: ~r"^:?quorate"
     ]
   end
 

@@ -1,6 +1,7 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private
-%% @doc What this node knows of deployments (docs/internals/releases.md), for all of its processes:
+%% @doc What this node knows of deployments (docs/internals/release-protocol.md),
+%% for all of its processes:
 %% the member's view, the deployment of each sandbox here, and which sandboxes have failed since
 %% an open deployment began. The leader asks for these counts, and compares them.
 %%

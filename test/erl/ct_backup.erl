@@ -48,7 +48,7 @@ flip(File) ->
 %% The shell blocks of a page of the manual, by their names.
 blocks(Page) ->
     {ok, Text} = file:read_file(filename:join([quorate_ct:top(), "docs/operations", Page])),
-    {match, Found} = re:run(Text, "^```sh ([a-z-]+)\n(.*?)^```",
+    {match, Found} = re:run(Text, "^<!-- example: ([a-z-]+) -->\n\n```sh\n(.*?)^```",
                             [global, multiline, dotall, {capture, all_but_first, list}]),
     maps:from_list([{Name, Commands} || [Name, Commands] <- Found]).
 

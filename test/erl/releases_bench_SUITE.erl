@@ -1,5 +1,6 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% Measures deployments for docs/internals/releases.md: three members, a worker of each release, and
+%% Measures deployments for docs/internals/release-protocol.md:
+%% three members, a worker of each release, and
 %% default settings. RELEASE_SANDBOXES sets the number of sandboxes, and RELEASE_RUNS the runs.
 -module(releases_bench_SUITE).
 -include_lib("common_test/include/ct.hrl").

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * States in PostgreSQL (docs/internals/postgres.md). The database is one more
- * replica, DATABASE_REPLICA, which each member reaches by its own connections.
+ * States in PostgreSQL (docs/internals/postgres-store.md). The database is one
+ * more replica, DATABASE_REPLICA, which each member reaches by its own
+ * connections.
  *
  *   watch.c     probes the database, and decides whether it can be used
  *   requests.c  requests to that replica

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
- * Deployments of users' releases (docs/internals/releases.md). The log has the
- * decisions (command/command_releases.c); a new leader needs nothing else.
+ * Deployments of users' releases (docs/internals/release-protocol.md). The log
+ * has the decisions (command/command_releases.c); a new leader needs nothing
+ * else.
  *
  *   calls.c       the module `deployment`
  *   report.c      its answers
