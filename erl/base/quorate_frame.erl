@@ -27,6 +27,7 @@
                  | has_pins | {failed, failed_calls | failed_checkpoints | no_code}
                  | {write, map(), [timer()], Received :: non_neg_integer() | none}
                  | {timers, [timer()]} | {tasks, quorate_task_table:tasks()}
+                 | publish
                  | idle | {mailbox, Length :: non_neg_integer()} | {firing, Key :: binary()}
                  | {finding, timer | load, binary() | earlier | clear}
                  | {server_write,
@@ -108,6 +109,7 @@ frame(Kind, Number, Term, Tail) ->
 head(<<>>) -> {error, too_large};
 head(Bytes) -> quorate_untrusted:decode(Bytes).
 
+is_message(publish, _) -> true;
 is_message(Word, _) when is_atom(Word) ->
     lists:member(Word, [booted, started, no_code, state, active, receiver, sleep, recover,
                         check_epoch, has_pins, idle]);

@@ -5,7 +5,7 @@
 %%
 %% A scope is a prefix of ids that gives a test keys of its own. It belongs to the test's process,
 %% to the processes that have that process in `$callers' or `$ancestors', and to the servers that
-%% they start.
+%% they start. A scope `manual-UNIXMS-...' has a clock that stands still at that time, on all nodes.
 -module(quorate_server_table).
 -compile({no_auto_import, [now/0]}).
 
@@ -13,7 +13,7 @@
 -export([put_passed/2, passed/2, put_firing/2]).
 -export([put_options/3, evictable/0]).
 -export([scope/0, adopt_scope/1, put_scope/2, scope_users/1, delete_scope/1]).
--export([now/0, offset/0, put_offset/1]).
+-export([now/0, is_manual/0, offset/0, put_offset/1]).
 
 -export_type([wait/0, server/0]).
 
@@ -162,7 +162,19 @@ delete_scope(Scope) ->
 
 %% @doc Returns the Unix time in ms for the timers of servers. A test may have advanced it.
 -spec now() -> integer().
-now() -> os:system_time(millisecond) + offset().
+now() ->
+    case scope() of
+        <<>> -> os:system_time(millisecond);
+        <<"manual-", UnixMs:13/binary, _/binary>> -> binary_to_integer(UnixMs) + offset();
+        _ -> os:system_time(millisecond) + offset()
+    end.
+
+-spec is_manual() -> boolean().
+is_manual() ->
+    case scope() of
+        <<"manual-", _/binary>> -> true;
+        _ -> false
+    end.
 
 %% @doc Returns how far the clock of the calling process's scope is ahead, in ms.
 -spec offset() -> non_neg_integer().

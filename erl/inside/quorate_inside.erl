@@ -174,6 +174,9 @@ order({timer, Key, Message}, #state{receiver = Receiver, delivered = Count} = St
     Timer = {quorate_timer, quorate_untrusted:trust(Key), quorate_untrusted:trust(Message)},
     _ = [Receiver ! Timer || is_pid(Receiver)],
     State#state{delivered = Count + 1, timers = [{Count + 1, Timer} | State#state.timers]};
+order({watched, IsWatched}, State) ->
+    ok = persistent_term:put(quorate_is_watched, IsWatched),
+    State;
 order(prove, State) ->
     Proof = {proof, refusal(prim_file:list_dir("/")), refusal(gen_udp:open(0))},
     put_frame(quorate_frame:message(0, Proof, <<>>), State);
@@ -251,6 +254,7 @@ replace_modules() ->
                   [{quorate_inside_api, [quorate]},
                    {quorate_inside_call, [quorate_call]},
                    {quorate_inside_tcp, [inet_tcp, inet6_tcp]},
+                   {quorate_inside_watchers, [quorate_server_watchers]},
                    {quorate_inside_udp, [inet_udp]},
                    {quorate_inside_server, [quorate_server_writer, quorate_server_code,
                                             quorate_server_client, quorate_server_findings]}]).

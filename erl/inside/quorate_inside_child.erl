@@ -19,7 +19,8 @@
 -define(LOOK_MAX_MS, 5000).
 %% As in quorate_idleness.
 -define(NOISE, 8).
--define(SERVER_MODULES, [quorate_server_batch, quorate_inside_state, quorate_trace]).
+-define(SERVER_MODULES, [quorate_server_batch, quorate_inside_state, quorate_trace,
+                         quorate_server_feed]).
 
 -spec init(map()) -> no_return().
 init(#{child := #{start := {Module, Function, Args}} = Spec, options := Options} = Order) ->

@@ -300,6 +300,7 @@ delete(From, #proxy{calls = Calls, store = Before} = Proxy) ->
         {ok, Reason, Store} ->
             _ = [gen_server:reply(Caller, {error, {ended, deleted}})
                  || {_, Tag} = Caller <- quorate_isolated_calls:askers(Calls), not ?IS_OWN(Tag)],
+            ok = quorate_server_watchers:changed(Proxy#proxy.id, Proxy#proxy.epoch, deleted),
             ok = gen_server:reply(From, {ok, ok}),
             finish(Reason, 0, Proxy#proxy{store = Store});
         {error, Reason} ->
@@ -364,6 +365,7 @@ pace(Frame, Us, #proxy{busy_until = Before} = Proxy) ->
     Proxy#proxy{busy_until = Until}.
 
 message(started, _, _, #proxy{mode = starting} = Proxy) ->
+    ok = quorate_server_watchers:started(Proxy#proxy.id),
     ok = proc_lib:init_ack({ok, self()}),
     true = erlang:garbage_collect(),
     Proxy#proxy{mode = running};
@@ -411,6 +413,9 @@ message({finding, Kind, Text}, _, _, #proxy{id = Id, start = {quorate_server, _,
              _ -> quorate_server_findings:report(Id, Kind, Text)
          end,
     Proxy;
+message(publish, _, Bytes, #proxy{id = Id, start = {quorate_server, _, _}} = Proxy) ->
+    ok = quorate_isolated_feed:publish(Id, Proxy#proxy.epoch, Bytes, modules(Proxy)),
+    Proxy;
 message({denied, Function}, _, _, Proxy) ->
     violation(api, Function, Proxy);
 message({function, Name, Ms}, Number, Argument, Proxy) ->
@@ -436,7 +441,9 @@ message({connect, Host, Port, Ms}, Number, _, #proxy{policy = Policy} = Proxy) -
     end;
 message(Request, Number, Tail, #proxy{store = Before} = Proxy) ->
     case quorate_isolated_store:carry_out(Request, Tail, Before) of
-        {Answer, Store} -> send({answer, Number, Answer}, Proxy#proxy{store = Store});
+        {Answer, Store} ->
+            ok = quorate_isolated_feed:update(Proxy#proxy.id, Proxy#proxy.vm),
+            send({answer, Number, Answer}, Proxy#proxy{store = Store});
         error -> broken(<<"unexpected frame">>, Proxy)
     end.
 

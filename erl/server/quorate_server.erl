@@ -31,6 +31,8 @@
 -compile({no_auto_import, [now/0]}).
 
 -export([call/2, call/3, cast/2, cast/3, delete/1, delete/2, keys/1, keys/2]).
+-export([subscribe/1, subscribe/2, unsubscribe/1, publish/1, peek/1, peek/2]).
+-export([stream/1, stream/2, next/1]).
 -export([history/1, state_at/2, revert/2, revert/3, timers/1, now/0]).
 -export([id/1, request_id/0, outcome/1]).
 -export([start_link/2]).
@@ -38,6 +40,12 @@
 -export_type([server/0, key/0, options/0, call_options/0, request_id/0, from/0, action/0,
               context/0, reason/0, result/1, call_result/0]).
 
+-export_type([notice/0, stream/0]).
+
+-type notice() :: {quorate_server, {module(), Key :: binary()},
+                   {changed, View :: term()} | {event, term()} | deleted}.
+%% What a subscriber receives.
+-type stream() :: quorate_server_stream:stream().
 -type server() :: {module(), key()}.
 -type key() :: binary() | string() | integer().
 %% `42' and `<<"42">>' are the same key. Callbacks and {@link keys/1} get a binary.
@@ -65,6 +73,7 @@
 -type from() :: gen_server:from().
 %% For the action `reply', or `gen_server:reply/2'. Its pid is not the caller's.
 -type action() :: {reply, from(), Reply :: term()}
+                | {publish, Event :: term()}
                 | {after_save, fun(() -> term())}
                 | {async, Name :: term(), fun(() -> term())}
                 | {cancel_task, Name :: term()}
@@ -77,7 +86,7 @@
 %% write as the state, and `cancel' removes it. With `every' the timer repeats.
 -type context() :: #{key := binary(), id := quorate:id(), epoch := quorate:epoch()}.
 -type reason() :: {exception, error | exit | throw, term(), erlang:stacktrace()}
-                | {not_saved, term()} | expired | reply_lost | {deadlock, [quorate:id()]}
+                | {not_saved, term()} | expired | reply_lost | isolated | {deadlock, [quorate:id()]}
                 | {newer_state | older_state, Saved :: term(), Code :: term()}
                 | {no_code, module()} | quorate:reason().
 %% {@link outcome/1} tells whether the call has taken effect.
@@ -89,6 +98,7 @@
                      | {delete, Reply :: term()} | result(term()).
 
 -callback options() -> options() | [{atom(), term()}].
+-callback view(State :: term()) -> View :: term().
 -callback init(Key :: binary()) -> {ok, State :: term()}.
 -callback resume(State, context()) -> {ok, State} | {ok, State, [action()]}.
 -callback handle_call(Request :: term(), from(), State :: term()) -> call_result().
@@ -99,6 +109,7 @@
 -callback save(State :: term()) -> Saved :: term().
 -callback load(Vsn :: non_neg_integer(), Saved :: term()) -> State :: term().
 
+-optional_callbacks([view/1]).
 -optional_callbacks([options/0, resume/2, handle_cast/2, handle_info/2, handle_async/3,
                      handle_timer/3, save/1, load/2]).
 
@@ -142,6 +153,54 @@ keys(Module) -> keys(Module, #{}).
 -spec keys(module(), #{limit => pos_integer(), 'after' => key()} | [{atom(), term()}]) ->
           {ok, [binary()]} | {error, reason()}.
 keys(Module, Options) -> quorate_server_keys:list(Module, Options).
+
+%% @equiv subscribe(Server, 5000)
+-spec subscribe(server()) -> {ok, View :: term()} | {error, reason()}.
+subscribe(Server) -> subscribe(Server, #{}).
+
+%% @doc Returns the current view of a server, and sends the calling process a {@link notice()} for
+%% later views and for events. The view is what `view/1' makes of the state, or else the state. A
+%% subscriber sees only durable states, in order, and in the end the newest; it may skip states. A
+%% key without a saved state has the view of what `init/1' returns.
+-spec subscribe(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+          {ok, View :: term()} | {error, reason()}.
+subscribe(Server, Options) -> quorate_server_relay:subscribe(Server, Options).
+
+%% @doc Ends a subscription of the calling process, and removes its unread notices.
+-spec unsubscribe(server()) -> ok | {error, reason()}.
+unsubscribe(Server) -> quorate_server_relay:unsubscribe(Server).
+
+%% @doc In a task or a job: sends an event to the server's subscribers, at once and at most once.
+%% Callbacks return the action `publish', which waits for their write.
+-spec publish(term()) -> ok | {error, {badarg, not_in_server}}.
+publish(Event) -> quorate_server_feed:publish(Event).
+
+%% @equiv peek(Server, 5000)
+-spec peek(server()) -> {ok, View :: term()} | {error, reason()}.
+peek(Server) -> peek(Server, #{}).
+
+%% @doc Returns the view of the last acknowledged state, or `not_found'. It doesn't wake the server
+%% or renew `delete_after': `load/2' and `view/1' run in the caller. So an isolated server gives
+%% `isolated'.
+-spec peek(server(), timeout() | quorate:opts(#{timeout => timeout()})) ->
+          {ok, View :: term()} | {error, reason()}.
+peek(Server, Options) -> quorate_server_view:peek(Server, Options).
+
+%% @equiv stream(Module, #{})
+-spec stream(module()) -> {ok, stream()} | {error, reason()}.
+stream(Module) -> stream(Module, #{}).
+
+%% @doc Returns an iterator for {@link next/1} over the keys that have a saved state, sorted as
+%% binaries, and beginning after the key `after'. It needs no cleanup.
+-spec stream(module(), quorate:opts(#{'after' => key()})) -> {ok, stream()} | {error, reason()}.
+stream(Module, Options) -> quorate_server_stream:new(Module, Options).
+
+%% @doc Returns the next key with its result of {@link peek/1}, or an error if the keys can't be
+%% listed.
+-spec next(stream()) ->
+          {Key :: binary(), {ok, View :: term()} | {error, reason()}, stream()} | done
+        | {error, reason()}.
+next(Stream) -> quorate_server_stream:next(Stream).
 
 %% @doc Lists the kept versions of a server with the option `history'; see {@link
 %% quorate:state_history/2}.

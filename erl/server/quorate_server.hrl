@@ -1,8 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% Private to the modules of quorate_server: what callers and servers send each other.
 
-%% A call is `{?REQUEST, {call, Request} | delete | {clock, Offset}, Meta}'. The answer is
-%% `{ok, Reply}',
+%% A call is `{?REQUEST, {call, Request} | delete | view | tasks | {clock, Offset}, Meta}'.
+%% The answer is `{ok, Reply}',
 %% `{error, Reason}', or `{retry, Reason}' if the request didn't run and may succeed soon. A cast
 %% is `{?REQUEST, Request, Meta}'.
 -define(REQUEST, '$quorate_server').

@@ -95,6 +95,7 @@ commit(#server{id = Id, batch = #batch{replies = Replies}, data = Data} = Server
     case write(Server) of
         {ok, Store} ->
             ok = quorate_server_table:put_empty(Id, quorate_server_value:is_empty(Store)),
+            ok = quorate_server_feed:committed(Store, Server),
             lists:foreach(fun({Caller, Result, _}) -> ok = send(Caller, Result) end,
                           lists:reverse(Replies)),
             {ok, Server#server{batch = none, committed = length(Server#server.effects),

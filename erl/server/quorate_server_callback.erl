@@ -164,6 +164,7 @@ parse(_, _) -> error.
 
 are_actions([]) -> true;
 are_actions([{reply, {Pid, _}, _} | Rest]) when is_pid(Pid) -> are_actions(Rest);
+are_actions([{publish, _} | Rest]) -> are_actions(Rest);
 are_actions([{after_save, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
 are_actions([{async, _, Fun} | Rest]) when is_function(Fun, 0) -> are_actions(Rest);
 are_actions([{timer, _, {every, Ms}, _} | Rest]) ->

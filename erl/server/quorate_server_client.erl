@@ -154,12 +154,15 @@ attempt(Call) -> attempt(Call, left(Call)).
 
 attempt(#call{attempt_ms = Ms} = Call, Left) ->
     case send(Call, max(1, min(Ms, Left))) of
-        {ok, {ok, Reply}} -> {ok, Reply};
+        {ok, {ok, Reply}} -> ok = catch_up(Call), {ok, Reply};
         {ok, {retry, Reason}} -> again(Reason, Call);
         {ok, {error, Reason}} -> refused(Reason, Call);
         {ok, Other} -> {error, {ended, {not_a_server, Other}}};
         {error, Reason} -> failed(Reason, Call)
     end.
+
+catch_up(#call{body = {cast, _}}) -> ok;
+catch_up(#call{address = #{id := Id}, until = Until}) -> quorate_server_relay:catch_up(Id, Until).
 
 send(#call{address = #{id := Id, module := Module}, body = {cast, Request}, meta = Meta}, Ms) ->
     ok = quorate_node_table:creating(Id),

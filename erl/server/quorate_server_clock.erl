@@ -2,13 +2,15 @@
 %% @private
 %% @doc Advances the clock of the servers of one test (quorate_server_table). It stops at each
 %% timer on the way, so timers fire in their order, and those that their callbacks set fire too.
+%% It also waits for the work of these servers.
 -module(quorate_server_clock).
 
 -include("quorate_server.hrl").
 
--export([advance/1]).
+-export([advance/1, await_tasks/1, share/2]).
 
 -define(CALL_MS, 15000).
+-define(LOOK_MS, 2).
 
 %% @doc Returns once the effects of all timers up to the new time are saved.
 -spec advance(non_neg_integer()) -> ok | {error, quorate_server:reason()}.
@@ -18,18 +20,57 @@ advance(Ms) when is_integer(Ms), Ms >= 0 ->
             {error, {badarg, no_test}};
         Scope ->
             %% A delay is rounded up by a millisecond.
-            try step(Scope, quorate_server_table:offset() + Ms + 1)
+            Rounding = case quorate_server_table:is_manual() of true -> 0; false -> 1 end,
+            try step(Scope, quorate_server_table:offset() + Ms + Rounding)
             catch throw:{error, Reason} -> {error, Reason}
             end
     end.
 
+%% @doc Returns once no server of the test is working, and all results are saved.
+-spec await_tasks(pos_integer()) -> ok | {error, {busy, [quorate:id()]} | quorate_server:reason()}.
+await_tasks(Timeout) ->
+    case quorate_server_table:scope() of
+        <<>> ->
+            {error, {badarg, no_test}};
+        Scope ->
+            try await_tasks(Scope, [], quorate_deadline:in(Timeout))
+            catch throw:{error, Reason} -> {error, Reason}
+            end
+    end.
+
+%% @doc Sets the clock of a scope on this node, before a server moves here.
+-spec share(Scope :: binary(), Offset :: non_neg_integer()) -> ok.
+share(Scope, Offset) ->
+    ok = quorate_server_table:adopt_scope(Scope),
+    quorate_server_table:put_offset(Offset).
+
 %% Internals
+
+%% A server may pass work to a server that was asked before it, so two passes have to agree.
+await_tasks(Scope, Before, Until) ->
+    Now = [{Id, activity(Server)} || #{id := Id} = Server <- servers(Scope, Scope)],
+    Changed = [Id || {Id, _} <- (Now -- Before) ++ (Before -- Now)],
+    case {lists:usort([Id || {Id, busy} <- Now] ++ Changed), quorate_deadline:left(Until)} of
+        {[], _} -> ok;
+        {Busy, 0} when Before =/= [] -> {error, {busy, Busy}};
+        _ -> receive after ?LOOK_MS -> await_tasks(Scope, Now, Until) end
+    end.
+
+activity(#{id := Id, status := sleeping}) ->
+    stored_work(Id);
+activity(#{id := Id}) ->
+    case quorate:call(Id, {?REQUEST, tasks, #{}}, ?CALL_MS) of
+        {ok, {ok, 0}} -> stored_work(Id);
+        _ -> busy
+    end.
+
+stored_work(Id) -> quorate:recover_state(Id).
 
 step(Scope, Target) ->
     Servers = servers(Scope, Scope),
     ok = tell([Id || #{id := Id, status := Status} <- Servers, Status =/= sleeping]),
     Offset = quorate_server_table:offset(),
-    Now = os:system_time(millisecond),
+    Now = quorate_server_table:now() - Offset,
     case lists:sort([{At - Now, Id} || #{id := Id} <- Servers, #{at := At} <- timers(Id)]) of
         [{Ahead, Id} | _] when Ahead =< Target ->
             ok = quorate_server_table:put_offset(max(Offset, Ahead)),

@@ -55,6 +55,7 @@ init(Parent, #{module := Module, key := Key, scope := Scope} = Arguments, Contex
     Data = #data{store = Store, requests = quorate_server_value:requests(Store),
                  must_write = Start =:= restarted},
     {ok, Defaults} = quorate_server_options:check(#{}),
+    ok = quorate_server_watchers:started(Id),
     ok = proc_lib:init_ack({ok, self()}),
     Server = #server{parent = Parent, id = Id, epoch = Epoch, arguments = Arguments,
                      module = Module, options = Defaults, data = Data,
@@ -185,6 +186,13 @@ unless_full(Callback, Message, #server{id = Id, dropped = Dropped} = Server) ->
 request(delete, Caller, _, #server{data = #data{requests = Requests}} = Server) ->
     Forgotten = put_requests(quorate_server_requests:forget_replies(Requests), Server),
     answer(Caller, {ok, ok}, delete(Forgotten));
+request(view, Caller, Meta, Before) ->
+    {Loaded, Resumed} = load(Meta, Before),
+    Server = settle(Resumed),
+    answer(Caller, case Loaded of ok -> quorate_server_feed:view(Server); _ -> Loaded end, Server);
+request(tasks, Caller, _, Before) ->
+    Server = settle(Before),
+    answer(Caller, {ok, map_size(Server#server.tasks)}, Server);
 request({clock, Offset}, Caller, _, Server) ->
     ok = quorate_server_table:put_offset(Offset),
     answer(Caller, {ok, ok}, ring(Server));
@@ -379,6 +387,8 @@ run_effects(#server{effects = Effects} = Server) ->
 run_effect({{after_save, Fun}, Meta}, Server) ->
     _ = quorate_server_callback:run(after_save, Meta, Fun),
     Server;
+run_effect({{publish, _}, _}, Server) ->
+    Server; % with the commit
 run_effect({{async, Name, Fun}, Meta}, Server) ->
     quorate_server_tasks:start(Name, Fun, Meta, Server);
 run_effect({{cancel_task, Name}, _}, Server) ->

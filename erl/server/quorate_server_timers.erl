@@ -89,7 +89,7 @@ failed(Name, Timer, Server) -> change(Name, quorate_timers:failed(unix_ms(), Tim
 %% postpones it by a tenth more, so that most reads need no write.
 -spec touch(#server{}) -> #server{}.
 touch(#server{options = #{delete_after := Ms}, data = #data{state = {loaded, _}}} = Server) ->
-    Due = unix_ms() + Ms + 1,
+    Due = delay_start() + Ms + 1,
     case {timers(Server), quorate_server_batch:has_state(Server), Server#server.batch} of
         {#{?DELETE := {At, Ms, _}}, _, _} when At >= Due -> Server;
         {_, false, _} -> Server;
@@ -117,6 +117,13 @@ expire(_, Server) ->
 
 unix_ms() -> quorate_server_table:now().
 
+%% Delays are rounded up by a millisecond, which a manual clock doesn't need.
+delay_start() ->
+    case quorate_server_table:is_manual() of
+        true -> unix_ms() - 1;
+        false -> unix_ms()
+    end.
+
 timers(#server{data = #data{store = Store}}) -> quorate_server_value:timers(Store).
 
 is_timer(Action) -> element(1, Action) =:= cancel orelse sets(Action).
@@ -138,10 +145,10 @@ is_same(_, _) ->
 timer({timer, Name, {every, Ms}, Payload}, #data{store = Store}) ->
     case quorate_server_value:timers(Store) of
         #{Name := {_, Payload, _, {Ms, _}} = Same} -> Same;
-        #{} -> quorate_timers:every(Ms, Payload, unix_ms())
+        #{} -> quorate_timers:every(Ms, Payload, delay_start())
     end;
 timer({timer, _, Time, Payload}, _) ->
-    {quorate_timers:time(Time, unix_ms()), Payload, 0};
+    {quorate_timers:time(Time, delay_start()), Payload, 0};
 timer({cancel, _}, _) ->
     cancel.
 
@@ -153,6 +160,9 @@ start(At, Ms, #server{alarm = Alarm, options = #{sleep_after := SleepAfter}} = S
                infinity -> ?LOOK_MS;
                _ -> 2 * SleepAfter + ?LOOK_MS
            end,
-    Wait = min(Ms, Look),
+    Wait = case Ms > 0 andalso At =/= paused andalso quorate_server_table:is_manual() of
+               true -> Look;
+               false -> min(Ms, Look)
+           end,
     Server#server{alarm = {At, erlang:start_timer(Wait, self(), ?ALARM),
                            quorate_deadline:in(Wait)}}.

@@ -13,39 +13,50 @@ defmodule Quorate.Case do
         end
       end
 
-  Each test has keys of its own, so tests may use the same keys at the same time. Its servers are
-  deleted when it ends. The keys are shared with the servers that the test calls, with its tasks,
-  with processes from `start_supervised/2`, and with those given to `allow/1`.
+  Each test has keys and subscriptions of its own, so tests may use the same keys at the same time.
+  Its servers are deleted when it ends. The keys are shared with the servers that the test calls,
+  with its tasks, with processes from `start_supervised/2`, and with those given to `allow/1`.
 
-  The options are those of `ExUnit.Case`. After `use MyApp.DataCase` or another case template,
-  write `use Quorate.Case` without options. Plain sandboxes and names are not isolated.
+  With `clock: :manual`, as an option or as a tag, only `advance/1` moves the clock of the servers.
+  The other options are those of `ExUnit.Case`. After `use MyApp.DataCase` or another case template,
+  write `use Quorate.Case` without them. Plain sandboxes and names are not isolated.
   """
 
   @wait_ms 15_000
 
   defmacro __using__(options) do
     is_case = Keyword.has_key?(__CALLER__.macros, ExUnit.Case)
+    clock = if Keyword.keyword?(options), do: options[:clock]
+    options = if Keyword.keyword?(options), do: Keyword.delete(options, :clock), else: options
 
     quote do
       unquote(unless is_case, do: quote(do: use(ExUnit.Case, unquote(options))))
       import Quorate.Case
 
-      setup do
-        on_exit(Quorate.Case.__isolate__())
+      setup context do
+        on_exit(Quorate.Case.__isolate__(unquote(clock), context[:clock]))
       end
     end
   end
 
   @doc false
-  @spec __isolate__() :: (() -> :ok)
-  def __isolate__ do
+  @spec __isolate__(term(), term()) :: (() -> :ok)
+  def __isolate__(option \\ nil, tag \\ nil) do
     # Waits for the member after a Node.start/1 in test_helper.exs.
     with {:error, reason} <- Quorate.version() do
       raise "Quorate.Case needs a running Quorate, but calls answer #{inspect(reason)}; " <>
               "start the application :quorate, and don't set autostart: false"
     end
 
-    scope = "test-#{System.os_time(:second)}-#{System.unique_integer([:positive])}:"
+    # The context of a test may have a :clock of its own.
+    start =
+      case if(tag in [:manual, :running], do: tag, else: option || :running) do
+        :manual -> "manual-#{System.os_time(:millisecond)}"
+        :running -> "test-#{System.os_time(:second)}"
+        other -> raise ArgumentError, ":clock is :manual or :running, got: #{inspect(other)}"
+      end
+
+    scope = "#{start}-#{System.unique_integer([:positive])}:"
     :ok = :quorate_server_table.put_scope(self(), scope)
 
     fn ->
@@ -74,14 +85,46 @@ defmodule Quorate.Case do
   @spec sleep!(module(), Quorate.Server.key()) :: :ok
   def sleep!(module, key) do
     id = Quorate.Server.id({module, key})
+    %{epoch: epoch} = ok!(Quorate.sandbox(id), id)
+    # The cluster wakes a server at once if its timer is due by the real clock.
+    may_wake = :quorate_server_table.is_manual()
 
     await(id, "sleep", fn ->
       case ok!(Quorate.sandbox(id), id) do
         %{status: :sleeping} -> true
+        %{epoch: later} when may_wake and later > epoch -> true
         %{moving: true} -> false
         %{} -> Quorate.sleep(id) && false
       end
     end)
+  end
+
+  @doc "Moves a server to another node, and returns that node. Raises without a second node."
+  @spec move!(module(), Quorate.Server.key()) :: node()
+  def move!(module, key) do
+    id = Quorate.Server.id({module, key})
+    %{worker: from} = running!(id)
+    workers = with {:error, _} = error <- Quorate.workers(), do: ok!(error, id)
+    nodes = for %{name: node, up: true, serves: :all, standing: :open} <- workers, do: node
+    to = List.first(nodes -- [from]) || raise "move!/2 needs a second node that runs Quorate"
+    clock = [:quorate_server_table.scope(), :quorate_server_table.offset()]
+    :ok = :erpc.call(to, :quorate_server_clock, :share, clock, @wait_ms)
+    ok!(:quorate.move_sandbox(id, to, %{timeout: @wait_ms}), id).worker
+  end
+
+  @doc """
+  Waits until the tasks, jobs, messages and projections of this test's servers are done, with all
+  that they cause, and their results are saved. Raises after `timeout` milliseconds.
+
+  It doesn't wait for held work, or for the pause after a failed attempt; `advance/1` ends that.
+  """
+  @spec await_tasks(pos_integer()) :: :ok
+  def await_tasks(timeout \\ @wait_ms) do
+    case :quorate_server_clock.await_tasks(timeout) do
+      :ok -> :ok
+      {:error, {:busy, ids}} -> raise "still working after #{timeout} ms: #{Enum.join(ids, ", ")}"
+      {:error, reason} -> raise "the servers could not be asked: #{inspect(reason)}"
+    end
   end
 
   @doc """

@@ -98,6 +98,7 @@ defmodule Quorate.Error do
       "(see `quorate health`); try again later"
   end
 
+  defp explain(:isolated), do: "the server is isolated, so its view can't be made outside"
   defp explain(:not_found), do: "the key has no saved state"
 
   defp explain({:deadlock, ids}),

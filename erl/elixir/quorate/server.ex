@@ -71,7 +71,8 @@ defmodule Quorate.Server do
   Actions are carried out once the state is durable, at most once.
 
     * `{:reply, from, reply}` answers a call that got `:noreply` earlier.
-    * `{:after_save, fun}` runs `fun` in the server, for example to broadcast the change.
+    * `{:publish, event}` sends an event to the subscribers; see `subscribe/2`.
+    * `{:after_save, fun}` runs `fun` in the server.
     * `{:async, name, fun}` runs slow work in a process of its own, and `c:handle_async/3` gets
       the result. The task keeps the server awake. A task with the same name cancels it, and so
       does a crash of the server. A move or a graceful stop waits a few seconds for it.
@@ -83,6 +84,7 @@ defmodule Quorate.Server do
   """
   @type action ::
           {:reply, from(), term()}
+          | {:publish, term()}
           | {:after_save, (() -> term())}
           | {:async, term(), (() -> term())}
           | {:cancel_task, term()}
@@ -130,6 +132,14 @@ defmodule Quorate.Server do
   """
   @callback resume(state(), :quorate_server.context()) ::
               {:ok, state()} | {:ok, state(), [action()]}
+
+  @doc """
+  Returns what subscribers, `peek/2`, `stream/2` and projections get; by default the whole state.
+
+  It also runs outside of the server, so it may depend only on what `c:save/1` keeps.
+  """
+  @callback view(state()) :: term()
+  @optional_callbacks view: 1
 
   @doc "Returns what is saved of the state: leave out pids and caches."
   @callback save(state()) :: term()
@@ -269,6 +279,70 @@ defmodule Quorate.Server do
   @spec keys(module(), keyword()) :: {:ok, [String.t()]} | {:error, reason()}
   def keys(module, options \\ []),
     do: module |> :quorate_server.keys(options) |> checked({module, options[:after]})
+
+  @doc """
+  Returns the current `c:view/1` of a server, and sends the calling process its later views and
+  its events, until `unsubscribe/1` or the exit of the process. The option is `:timeout`.
+
+  The messages are `{:quorate_server, {module, key}, notice}`, with the key as a string, and
+  `{:changed, view}`, `{:event, event}` or `:deleted` as the notice. A subscriber sees only durable
+  states, in order, and in the end the newest; see [the guide](subscriptions.md).
+
+      iex> Quorate.Server.subscribe({Shop.Cart, "carol"})
+      {:ok, []}
+      iex> Shop.Cart.add("carol", :plums)
+      iex> receive do: ({:quorate_server, {Shop.Cart, "carol"}, notice} -> notice)
+      {:changed, [:plums]}
+  """
+  @spec subscribe(server(), timeout() | keyword()) :: {:ok, term()} | {:error, reason()}
+  def subscribe(server, options \\ []),
+    do: server |> check_key() |> :quorate_server.subscribe(options) |> checked(server)
+
+  @doc "Ends a subscription of the calling process, and removes its unread messages."
+  @spec unsubscribe(server()) :: :ok
+  def unsubscribe(server),
+    do: server |> check_key() |> :quorate_server.unsubscribe() |> checked(server)
+
+  @doc """
+  In a task or a job: sends an event to the server's subscribers, at once and at most once.
+
+  Callbacks return the action `{:publish, event}`, which waits for their write.
+  """
+  @spec publish(term()) :: :ok
+  def publish(event) do
+    with {:error, _} <- :quorate_server.publish(event),
+         do: raise(ArgumentError, "publish/1 works only in a task or a job of a server")
+  end
+
+  @doc """
+  Returns the view of the last acknowledged state, or `{:error, :not_found}`.
+
+  It doesn't wake the server or renew `:delete_after`: `c:load/2` and `c:view/1` run in the caller.
+  So an isolated server gives `{:error, :isolated}`. The option is `:timeout`.
+  """
+  @spec peek(server(), timeout() | keyword()) :: {:ok, term()} | {:error, reason()}
+  def peek(server, options \\ []),
+    do: server |> check_key() |> :quorate_server.peek(options) |> checked(server)
+
+  @doc """
+  Returns a lazy stream of `{key, view}`, read as by `peek/2`, in the order of `keys/2`.
+
+  It begins after the key `:after`, and raises a `Quorate.Error` for a key that can't be read.
+  """
+  @spec stream(module(), keyword()) :: Enumerable.t() | {:error, reason()}
+  def stream(module, options \\ []) do
+    with {:ok, stream} <-
+           module |> :quorate_server.stream(options) |> checked({module, options[:after]}) do
+      Stream.unfold(stream, fn stream ->
+        case :quorate_server.next(stream) do
+          {key, {:ok, view}, rest} -> {{key, view}, rest}
+          {key, {:error, reason}, _} -> raise Quorate.Error, reason: reason, server: {module, key}
+          {:error, reason} -> raise Quorate.Error, reason: reason, server: {module, "*"}
+          :done -> nil
+        end
+      end)
+    end
+  end
 
   @doc "Lists the kept versions of a server with the option `:history`, the newest first."
   @spec history(server()) :: {:ok, [Quorate.History.version()]} | {:error, reason()}

@@ -1,0 +1,65 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Publishes the views and the events of a server. A part of the server's process.
+-module(quorate_server_feed).
+
+-include("quorate_server_process.hrl").
+
+-export([committed/2, view/1, publish/1]).
+
+%% Set while view/1 fails, so that only the first failure is logged.
+-define(FAILING, '$quorate_view_fails').
+
+%% @doc Runs after the write of a batch, and before its replies.
+-spec committed(Written :: quorate_server_value:store(), #server{}) -> ok.
+committed(Store, #server{id = Id} = Server) ->
+    _ = quorate_server_watchers:is_watched(Id)
+        andalso changed(quorate_server_value:is_empty(Store), Server),
+    events(Server).
+
+%% @doc Answers a relay that can't make the view from the stored value. No batch may be open.
+-spec view(#server{}) -> {ok, {changed | initial, term()}} | {error, quorate_server:reason()}.
+view(#server{data = #data{state = unloaded}}) ->
+    {error, busy};
+view(#server{module = Module, data = #data{state = {loaded, State}, store = Store}}) ->
+    Kind = case quorate_server_value:is_empty(Store) of
+               true -> initial;
+               false -> changed
+           end,
+    quorate_server_view:guarded(fun() -> {ok, {Kind, quorate_server_view:of_state(Module, State)}}
+                                end).
+
+%% @doc See {@link quorate_server:publish/1}.
+-spec publish(term()) -> ok | {error, {badarg, not_in_server}}.
+publish(Event) ->
+    try quorate_server_watchers:event(quorate:sandbox_id(), quorate:epoch(), Event)
+    catch error:not_in_sandbox -> {error, {badarg, not_in_server}}
+    end.
+
+%% Internals
+
+changed(true, #server{id = Id, epoch = Epoch}) ->
+    quorate_server_watchers:changed(Id, Epoch, deleted);
+changed(false, #server{data = #data{state = unloaded}}) ->
+    ok;
+changed(false, #server{id = Id, epoch = Epoch} = Server) ->
+    %% A view/1 that calls a server must not commit this batch again.
+    _ = quorate_server_nested:after_callback(),
+    case view(Server) of
+        {ok, {_, View}} ->
+            _ = erase(?FAILING),
+            quorate_server_watchers:changed(Id, Epoch, {changed, View});
+        {error, {exception, _, _, _} = Exception} ->
+            _ = put(?FAILING, true) =:= true orelse
+                logger:error("quorate: view/1 of server ~ts failed; the state is saved, and "
+                             "subscribers keep their last view~n~ts",
+                             [Id, quorate_server_callback:describe(Exception)]),
+            quorate_server_code:count_failure(failed_calls)
+    end.
+
+events(#server{effects = []}) ->
+    ok;
+events(#server{id = Id, epoch = Epoch, effects = Effects, committed = Earlier}) ->
+    _ = [quorate_server_watchers:event(Id, Epoch, Event)
+         || {{publish, Event}, _} <- lists:nthtail(Earlier, lists:reverse(Effects))],
+    ok.

@@ -1,0 +1,147 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc One refresh of a relay, in a process of its own: finds the server's owner, registers the
+%% relay there, and reads the stored value. It asks the server itself only for a view that this node
+%% can't make: that of an isolated server, or of a state from newer code.
+-module(quorate_server_refresh).
+
+-export([run/3]).
+
+-export_type([known/0, found/0]).
+
+%% `digest' is that of the saved state, and `unknown' after a notice. `announce': other workers
+%% don't know the relay. `initial': a new subscriber needs a view even without a saved state.
+-type known() :: #{version := quorate:version() | none, digest := binary() | unknown,
+                   announce := boolean(), initial := boolean()}.
+%% No owner has an epoch below `epoch'. `owner' is the process of its sandbox, `none' if the server
+%% doesn't run, and `unknown' if it may change without a notice.
+-type found() :: #{epoch := non_neg_integer(), owner := pid() | none | unknown,
+                   version := quorate:version() | none, digest := binary(),
+                   size := non_neg_integer(),
+                   content := quorate_server_watchers:content() | {initial, term()} | same}.
+
+-define(ANNOUNCE_MS, 250).
+-define(WATCH_MS, 1000).
+-define(READ_MS, 5000).
+%% An isolated server has to boot.
+-define(ASK_MS, 30000).
+
+-include("quorate_server.hrl").
+
+%% @doc Exits with `{refreshed, {ok, found()} | {error, Reason}}'.
+-spec run(quorate_server_options:address(), Relay :: pid(), known()) -> no_return().
+run(#{id := Id, module := Module, key := Key, scope := Scope} = Address, Relay, Known) ->
+    exit({refreshed,
+          try
+              _ = whereis(quorate_server_watchers) =:= undefined andalso throw({error, no_member}),
+              ok = quorate_server_callback:become(Id, Module, Key, Scope),
+              ok = quorate_server_table:adopt_scope(Scope),
+              _ = map_get(announce, Known) andalso announce(Id, Relay),
+              {ok, refresh(Address, Relay, Known)}
+          catch
+              throw:{error, Reason} -> {error, Reason};
+              Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
+          end}).
+
+%% Internals
+
+ok({ok, Value}) -> Value;
+ok({error, Reason}) -> throw({error, Reason}).
+
+%% Any worker may be the next owner. A full connection blocks its senders.
+announce(Id, Relay) ->
+    Nodes = case quorate:workers() of
+                {error, Reason} -> throw({error, Reason});
+                Workers -> lists:usort([node() | [Node || #{name := Node, up := true} <- Workers]])
+            end,
+    {_, Ref} = spawn_monitor(quorate_server_watchers, watch, [Nodes, Id, Relay, ?WATCH_MS]),
+    receive {'DOWN', Ref, process, _, _} -> ok after ?ANNOUNCE_MS -> ok end.
+
+refresh(#{id := Id} = Address, Relay, Known) ->
+    #{epoch := Epoch} = Sandbox = sandbox(Id),
+    Owner = owner(Sandbox, Id, Relay),
+    #{version := Version, value := Value} = Stored = ok(quorate_server_view:read(Id, ?READ_MS)),
+    %% Without a version only the epoch tells which notices are older.
+    _ = Version =:= none andalso is_map_key(status, Sandbox)
+        andalso map_get(epoch, sandbox(Id)) =/= Epoch andalso throw({error, busy}),
+    %% A rollback changes the state of a sleeping server, and not its version.
+    IsFinal = is_pid(Owner) orelse not map_get(has_app, Stored),
+    Bytes = term_to_binary(Value, [deterministic]),
+    Digest = erlang:md5(Bytes),
+    #{epoch => Epoch, owner => Owner, version => Version, digest => Digest,
+      size => byte_size(Bytes),
+      content => case Known of
+                     #{initial := false} when Value =:= undefined -> deleted;
+                     #{} when Value =:= undefined -> view(initial, Address, Relay, Stored);
+                     #{digest := Digest} -> same;
+                     #{digest := unknown, version := Version} when IsFinal -> same;
+                     #{} -> view(changed, Address, Relay, Stored)
+                 end}.
+
+%% If there is no sandbox after the token, all owners before the token are gone.
+sandbox(Id) ->
+    case quorate_client:sandbox(Id, #{}) of
+        {error, not_found} ->
+            Token = ok(quorate_client:token(#{})),
+            case quorate_client:sandbox(Id, #{}) of
+                {error, not_found} -> #{epoch => Token};
+                Created -> ok(Created)
+            end;
+        Found ->
+            ok(Found)
+    end.
+
+owner(#{status := running, worker := Node}, Id, Relay) ->
+    case quorate_server_watchers:watch([Node], Id, Relay, ?WATCH_MS) of
+        [{ok, Sandbox}] when is_pid(Sandbox) -> Sandbox;
+        _ -> unknown
+    end;
+owner(#{status := Status}, _, _) when is_atom(Status), Status =/= sleeping -> unknown;
+owner(_, _, _) -> none.
+
+view(Kind, #{id := Id, module := Module} = Address, Relay, Stored) ->
+    Result = case quorate_server_view:vsn(Module) of
+                 {ok, Vsn} ->
+                     case Kind =:= initial andalso is_enforced(Id) of
+                         true -> {error, isolated};
+                         false -> quorate_server_view:of_stored(Address, Vsn, Stored)
+                     end;
+                 Error ->
+                     Error
+             end,
+    case Result of
+        {error, isolated} -> ask(start(Kind, Address), Address, Relay);
+        {error, {newer_state, _, _}} -> ask(start(Kind, Address), Address, Relay);
+        _ -> {Kind, ok(Result)}
+    end.
+
+%% An enforced policy outlives its sandbox.
+is_enforced(Id) ->
+    case quorate_client:read(isolation_enforcer, enforced_policies, []) of
+        {error, unsupported} -> false;
+        {error, {undef, _}} -> false;
+        {error, Reason} -> throw({error, Reason});
+        Records -> lists:any(fun(#{id := Each}) -> Each =:= Id end, Records)
+    end.
+
+start(initial, #{id := Id, module := Module} = Address) ->
+    {Spec, Options} = quorate_server_options:sandbox(Address,
+                                                     ok(quorate_server_options:read(Module))),
+    quorate:ensure_sandbox(Id, Spec, Options#{timeout => ?ASK_MS});
+start(changed, #{id := Id}) ->
+    quorate_locator:await(Id, ?ASK_MS).
+
+%% A server of an earlier release would crash at this request.
+ask({ok, #{pid := Pid}}, #{id := Id, module := Module}, Relay) when is_pid(Pid) ->
+    _ = ok(hd(quorate_server_watchers:watch([node(Pid)], Id, Relay, ?WATCH_MS))),
+    try gen_server:call(Pid, {?REQUEST, view, #{module => Module}}, ?ASK_MS) of
+        {ok, {Kind, View}} when Kind =:= changed; Kind =:= initial -> {Kind, View};
+        {error, Reason} -> throw({error, Reason});
+        _ -> throw({error, busy})
+    catch
+        exit:_ -> throw({error, busy})
+    end;
+ask({error, Reason}, _, _) when Reason =/= not_found ->
+    throw({error, Reason});
+ask(_, _, _) ->
+    throw({error, busy}).

@@ -1,0 +1,342 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Passes the views and events of one server to its subscribers on this node.
+%%
+%% Notices of the owner are the fast way, and their versions order them. The stored value is the
+%% truth: the relay refreshes its view from it (quorate_server_refresh) for each new subscriber,
+%% when an owner starts or is lost, and every few seconds. A read that no notice has overlapped wins
+%% whatever its version, since a rollback or a restore can lower versions.
+%%
+%% A relay belongs to its subscribers, which are linked to it, and not to the application. So it
+%% outlives a restart of Quorate.
+-module(quorate_server_relay).
+-behaviour(gen_server).
+
+-export([subscribe/2, unsubscribe/1, catch_up/2]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+
+%% In a subscriber's dictionary: its relays by id.
+-define(RELAYS, '$quorate_subscriptions').
+%% The pauses between refreshes: after a loss, without notices, and otherwise.
+-define(PAUSE_MIN_MS, 20).
+-define(POLL_MS, 500).
+-define(VERIFY_MS, 5000).
+%% Longer pauses limit the reads of all relays, and the bytes that each relay reads.
+-define(MS_PER_RELAY, 2).
+-define(BYTES_PER_MS, 200).
+-define(REFRESH_MAX_MS, 90000).
+-define(SHOW_AGAIN_MS, 50).
+%% With this many messages of its own a relay skips views, and drops events.
+-define(SKIP_AT, 256).
+-define(DROP_AT, 10000).
+
+-type waiter() :: {gen_server:from(), {subscribe, module()} | catch_up}.
+
+-record(relay, {address :: quorate_server_options:address(),
+                subscribers = #{} :: #{pid() => quorate_server_subscriber:subscriber()},
+                content = deleted :: quorate_server_watchers:content(),
+                version = none :: quorate:version() | none, % `none' sorts first
+                digest = unknown :: binary() | unknown,
+                epoch = 0 :: non_neg_integer(),             % earlier owners are ignored
+                owner = none :: {pid(), reference()} | none,
+                watchers = none :: reference() | none,      % `none': they have to learn of it
+                reader = none :: pid() | none,
+                is_overlapped = false :: boolean(),         % by a notice
+                %% `wanted': another refresh has to follow.
+                doubt = none :: none | wanted | reading,
+                served = [] :: [waiter()],                  % by this refresh
+                waiting = [] :: [waiter()],                 % for the next refresh
+                pause = ?PAUSE_MIN_MS :: pos_integer(),
+                timer :: reference() | undefined,
+                will_show = false :: boolean(),
+                logged = [] :: [refresh | events]}).
+
+%% @doc See {@link quorate_server:subscribe/2}.
+-spec subscribe(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
+subscribe(Server, Options) ->
+    case quorate_server_view:prepare(Server, Options) of
+        {ok, Address, Timeout} ->
+            Until = quorate_deadline:in(Timeout),
+            ok = quorate_mode:await_member(Timeout),
+            join(Address, Until);
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+-spec unsubscribe(term()) -> ok | {error, {badarg, term()}}.
+unsubscribe(Server) ->
+    case quorate_server_options:address(Server) of
+        {ok, #{id := Id} = Address} ->
+            _ = [leave(Relay, Address) || #{Id := Relay} <- [relays()]],
+            ok;
+        {error, Reason} ->
+            {error, Reason}
+    end.
+
+%% @doc After a reply: waits until the caller has the notice, if it is a subscriber.
+-spec catch_up(quorate:id(), quorate_deadline:deadline()) -> ok.
+catch_up(Id, Until) ->
+    case get(?RELAYS) of
+        #{Id := Relay} -> _ = call(Relay, catch_up, quorate_deadline:timeout(Until)), ok;
+        _ -> ok
+    end.
+
+-spec init(quorate_server_options:address()) -> {ok, #relay{}}.
+init(#{id := Id} = Address) ->
+    _ = process_flag(trap_exit, true),
+    _ = [group_leader(Leader, self())
+         || Kernel <- [whereis(kernel_sup)], is_pid(Kernel),
+            {_, Leader} <- [process_info(Kernel, group_leader)]],
+    _ = put('$process_label', {?MODULE, Id}),
+    {ok, after_ms(?VERIFY_MS, #relay{address = Address})}.
+
+-spec handle_call(term(), gen_server:from(), #relay{}) ->
+          {reply, ok, #relay{}} | {noreply, #relay{}} | {stop, normal, #relay{}}.
+handle_call(catch_up, {Pid, _}, #relay{owner = {_, _}, doubt = none} = Relay) ->
+    {reply, ok, show_to(Pid, Relay)};
+handle_call(unsubscribe, {Pid, _} = From, Relay) ->
+    true = unlink(Pid),
+    ok = gen_server:reply(From, ok),
+    unless_unused(remove(Pid, Relay));
+handle_call(Request, From, #relay{waiting = Waiting} = Relay) ->
+    {noreply, refresh(Relay#relay{waiting = [{From, Request} | Waiting]})}.
+
+-spec handle_cast(term(), #relay{}) -> {noreply, #relay{}}.
+handle_cast(_, Relay) -> {noreply, Relay}.
+
+-spec handle_info(term(), #relay{}) -> {noreply, #relay{}} | {stop, normal, #relay{}}.
+handle_info({notice, {Epoch, _} = Version, Content}, #relay{version = Known} = Before)
+  when Version > Known, Epoch >= Before#relay.epoch ->
+    Relay = Before#relay{content = Content, version = Version, digest = unknown, epoch = Epoch,
+                         is_overlapped = true},
+    {noreply, case backlog() < ?SKIP_AT of
+                  true -> show(Relay);
+                  false -> show_later(Relay)
+              end};
+handle_info({event, Epoch, Event}, #relay{epoch = Known} = Relay) when Epoch >= Known ->
+    {noreply, case backlog() < ?DROP_AT of
+                  true -> event({event, Event}, Relay#relay{epoch = Epoch});
+                  false -> log(events, "miss events, because it publishes too fast", Relay)
+              end};
+handle_info(show, Relay) ->
+    {noreply, show(Relay#relay{will_show = false})};
+handle_info(refresh, Relay) ->
+    {noreply, doubt(Relay)};
+handle_info({'DOWN', Ref, process, _, _}, #relay{owner = {_, Ref}} = Relay) ->
+    {noreply, doubt(Relay#relay{owner = none})};
+handle_info({'DOWN', Ref, process, _, _}, #relay{watchers = Ref} = Relay) ->
+    {noreply, doubt(Relay#relay{watchers = none})};
+handle_info({timeout, Timer, _}, #relay{timer = Timer, reader = none} = Relay) ->
+    unless_unused(refresh(Relay));
+handle_info({timeout, Timer, _}, #relay{timer = Timer, reader = Reader} = Relay) ->
+    true = exit(Reader, kill),
+    {noreply, Relay};
+handle_info({'EXIT', Reader, Reason}, #relay{reader = Reader} = Before) ->
+    Relay = refreshed(case Reason of
+                          {refreshed, Result} -> Result;
+                          _ -> {error, {ended, Reason}}
+                      end, Before#relay{reader = none}),
+    unless_unused(case Relay of
+                      #relay{doubt = Doubt, waiting = []} when Doubt =/= wanted ->
+                          Relay#relay{doubt = none};
+                      #relay{} ->
+                          refresh(Relay)
+                  end);
+handle_info({'EXIT', Pid, _}, Relay) ->
+    unless_unused(remove(Pid, Relay));
+handle_info(_, Relay) ->
+    {noreply, Relay}.
+
+%% Internals: the subscriber
+
+relays() ->
+    case get(?RELAYS) of
+        undefined -> #{};
+        Relays -> Relays
+    end.
+
+join(#{id := Id} = Address, Until) ->
+    Start = fun() -> {ok, _} = gen_server:start(?MODULE, Address, [{hibernate_after, 1000}]) end,
+    Found = case relays() of
+                #{Id := Known} -> {ok, Known};
+                #{} -> quorate_server_watchers:relay(Id, Start)
+            end,
+    case Found of
+        {ok, Relay} -> join(Relay, Address, Until);
+        {error, Reason} -> {error, Reason}
+    end.
+
+join(Relay, #{id := Id, module := Module} = Address, Until) ->
+    case call(Relay, {subscribe, Module}, quorate_deadline:timeout(Until)) of
+        {ok, View} ->
+            _ = put(?RELAYS, (relays())#{Id => Relay}),
+            {ok, View};
+        {error, Reason} ->
+            _ = is_map_key(Id, relays()) andalso is_process_alive(Relay)
+                orelse leave(Relay, Address),
+            case quorate_deadline:is_temporary(Reason, repeatable) andalso Reason =/= no_quorum
+                andalso quorate_deadline:left(Until) > ?PAUSE_MIN_MS of
+                true -> receive after ?PAUSE_MIN_MS -> join(Address, Until) end;
+                false -> {error, Reason}
+            end
+    end.
+
+leave(Relay, #{id := Id, module := Module, key := Key}) ->
+    _ = call(Relay, unsubscribe, infinity),
+    _ = put(?RELAYS, maps:remove(Id, relays())),
+    discard({Module, Key}).
+
+discard(Server) ->
+    receive {quorate_server, Server, _} -> discard(Server) after 0 -> ok end.
+
+call(Relay, Request, Timeout) ->
+    try
+        gen_server:call(Relay, Request, Timeout)
+    catch
+        exit:{timeout, _} -> {error, timeout};
+        exit:_ -> {error, busy} % its last subscriber has just left
+    end.
+
+%% Internals: refreshing
+
+doubt(Relay) -> refresh(Relay#relay{doubt = wanted, pause = ?PAUSE_MIN_MS}).
+
+refresh(#relay{reader = none, address = Address, waiting = Waiting, doubt = Doubt} = Relay) ->
+    Known = #{version => Relay#relay.version, digest => Relay#relay.digest,
+              announce => Relay#relay.watchers =:= none,
+              initial => lists:any(fun({_, Request}) -> Request =/= catch_up end, Waiting)},
+    Reader = spawn_link(quorate_server_refresh, run, [Address, self(), Known]),
+    after_ms(?REFRESH_MAX_MS,
+             Relay#relay{reader = Reader, is_overlapped = false, served = Waiting, waiting = [],
+                         doubt = case Doubt of wanted -> reading; _ -> none end});
+refresh(Relay) ->
+    Relay.
+
+refreshed({ok, #{owner := Owner, content := Content} = Found}, #relay{served = Served} = Before) ->
+    Watchers = case Before#relay.watchers of
+                   none -> erlang:monitor(process, quorate_server_watchers);
+                   Ref -> Ref
+               end,
+    Shown = show(adopt(Found, follow(Owner, Before#relay{watchers = Watchers, served = [],
+                                                         logged = []}))),
+    Relay = lists:foldl(fun(Waiter, R) -> serve(Waiter, Content, R) end, Shown, Served),
+    Ms = lists:max([?VERIFY_MS, ?MS_PER_RELAY * quorate_server_watchers:count(),
+                    map_get(size, Found) div ?BYTES_PER_MS]),
+    case Owner of
+        unknown -> back_off(Ms * ?POLL_MS div ?VERIFY_MS, Relay);
+        _ -> after_ms(Ms - erlang:phash2(make_ref(), Ms div 4), Relay)
+    end;
+refreshed({error, Reason}, #relay{served = Served} = Before) ->
+    lists:foreach(fun({From, _}) -> gen_server:reply(From, {error, Reason}) end, Served),
+    Relay = follow(none, Before#relay{served = []}),
+    Ms = max(?VERIFY_MS, ?MS_PER_RELAY * quorate_server_watchers:count()),
+    case quorate_deadline:is_temporary(Reason, repeatable) orelse Relay#relay.subscribers =:= #{} of
+        true ->
+            back_off(Ms * ?POLL_MS div ?VERIFY_MS, Relay);
+        false ->
+            Text = io_lib:format("keep their last view, because the current view can't be read: "
+                                 "~0tP", [Reason, 30]),
+            back_off(Ms, log(refresh, Text, Relay))
+    end.
+
+adopt(#{version := Version, content := Content}, #relay{is_overlapped = true} = Relay)
+  when Version =< Relay#relay.version; Content =:= same ->
+    case Version =:= none orelse Version > Relay#relay.version of
+        true -> Relay#relay{doubt = wanted};
+        false -> Relay
+    end;
+adopt(#{version := Version, digest := Digest, epoch := Epoch, content := Content}, Relay) ->
+    Relay#relay{version = Version, digest = Digest, epoch = Epoch,
+                content = case Content of
+                              same -> Relay#relay.content;
+                              {initial, _} -> deleted;
+                              _ -> Content
+                          end}.
+
+%% A monitor on the server itself would count as a waiting caller, and keep it awake.
+follow(Sandbox, #relay{owner = {Sandbox, _}} = Relay) ->
+    Relay;
+follow(Sandbox, #relay{owner = {_, Ref}} = Relay) ->
+    true = erlang:demonitor(Ref, [flush]),
+    follow(Sandbox, Relay#relay{owner = none});
+follow(Sandbox, Relay) when is_pid(Sandbox) ->
+    Relay#relay{owner = {Sandbox, erlang:monitor(process, Sandbox)}};
+follow(_, Relay) ->
+    Relay.
+
+back_off(Max, #relay{pause = Pause} = Relay) ->
+    after_ms(min(Pause, Max), Relay#relay{pause = min(2 * Pause, Max)}).
+
+after_ms(Ms, #relay{timer = Timer} = Relay) ->
+    _ = Timer =:= undefined orelse erlang:cancel_timer(Timer),
+    Relay#relay{timer = erlang:start_timer(Ms, self(), refresh)}.
+
+log(Kind, Text, #relay{address = #{id := Id}, logged = Logged} = Relay) ->
+    _ = lists:member(Kind, Logged)
+        orelse logger:error("quorate: the subscribers of server ~ts ~ts", [Id, Text]),
+    Relay#relay{logged = lists:usort([Kind | Logged])}.
+
+%% Internals: subscribers
+
+serve({From, catch_up}, _, Relay) ->
+    ok = gen_server:reply(From, ok),
+    Relay;
+serve({From, {subscribe, Module}}, _, #relay{content = {changed, _} = Content} = Relay) ->
+    add(From, Module, Content, Relay);
+serve({From, {subscribe, Module}}, {initial, _} = Initial, Relay) ->
+    add(From, Module, Initial, Relay);
+serve({From, _}, _, Relay) -> % deleted during the refresh
+    ok = gen_server:reply(From, {error, busy}),
+    Relay.
+
+add({Pid, _} = From, Module, {_, View} = Seen, #relay{address = #{key := Key}} = Relay) ->
+    true = link(Pid),
+    ok = gen_server:reply(From, {ok, View}),
+    New = quorate_server_subscriber:new(Pid, {Module, Key}, Seen),
+    Relay#relay{subscribers = maps:merge(#{Pid => New}, Relay#relay.subscribers)}.
+
+remove(Pid, #relay{subscribers = Subscribers, served = Served, waiting = Waiting} = Relay) ->
+    IsOther = fun({{Other, _}, _}) -> Other =/= Pid end,
+    Relay#relay{subscribers = maps:remove(Pid, Subscribers), served = lists:filter(IsOther, Served),
+                waiting = lists:filter(IsOther, Waiting)}.
+
+unless_unused(#relay{subscribers = None, served = [], waiting = [], reader = Reader} = Relay)
+  when map_size(None) =:= 0 ->
+    _ = is_pid(Reader) andalso exit(Reader, kill),
+    {stop, normal, Relay};
+unless_unused(Relay) ->
+    {noreply, Relay}.
+
+show(#relay{content = Content, subscribers = Before} = Relay) ->
+    Limit = quorate_server_subscriber:limit(Content),
+    All = maps:map(fun(_, Each) -> quorate_server_subscriber:show(Content, Limit, Each) end,
+                   Before),
+    case lists:any(fun quorate_server_subscriber:is_behind/1, maps:values(All)) of
+        true -> show_later(Relay#relay{subscribers = All});
+        false -> Relay#relay{subscribers = All}
+    end.
+
+show_to(Pid, #relay{will_show = true, content = Content, subscribers = All} = Relay)
+  when is_map_key(Pid, All) ->
+    Shown = quorate_server_subscriber:show(Content, quorate_server_subscriber:limit(Content),
+                                           quorate_server_subscriber:recount(map_get(Pid, All))),
+    Relay#relay{subscribers = All#{Pid := Shown}};
+show_to(_, Relay) ->
+    Relay.
+
+show_later(#relay{will_show = WillShow} = Relay) ->
+    _ = WillShow orelse erlang:send_after(?SHOW_AGAIN_MS, self(), show),
+    Relay#relay{will_show = true}.
+
+event(Event, #relay{will_show = WillShow} = Before) ->
+    Relay = case WillShow of
+                true -> show(Before);
+                false -> Before
+            end,
+    Limit = quorate_server_subscriber:limit(Event),
+    Send = fun(_, Each) -> quorate_server_subscriber:event(Event, Limit, Each) end,
+    Relay#relay{subscribers = maps:map(Send, Relay#relay.subscribers)}.
+
+backlog() ->
+    {message_queue_len, Length} = process_info(self(), message_queue_len),
+    Length.

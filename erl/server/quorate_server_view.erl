@@ -1,0 +1,130 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Makes the view of a server from its stored value, in the calling process.
+-module(quorate_server_view).
+
+-export([peek/2, prepare/2, vsn/1, read/2, of_stored/3, of_state/2, guarded/1]).
+
+-export_type([stored/0]).
+
+%% `value' is `undefined' without a saved state.
+-type stored() :: #{value := {ok, term()} | undefined, version := quorate:version() | none,
+                    is_isolated := boolean(), has_app := boolean()}.
+
+-define(TIMEOUT_MS, 5000).
+-define(TIMEOUT_MAX_MS, 3600000).
+
+%% @doc See {@link quorate_server:peek/2}.
+-spec peek(term(), term()) -> {ok, term()} | {error, quorate_server:reason()}.
+peek(Server, Options) ->
+    case prepare(Server, Options) of
+        {ok, #{module := Module} = Address, Timeout} -> peek(vsn(Module), Address, Timeout);
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Checks a server, and a timeout or options with a timeout.
+-spec prepare(term(), term()) ->
+          {ok, quorate_server_options:address(), pos_integer()} | {error, {badarg, term()}}.
+prepare(Server, Timeout) when is_integer(Timeout); Timeout =:= infinity ->
+    prepare(Server, #{timeout => Timeout});
+prepare(Server, Given) ->
+    case {quorate_server_options:address(Server), quorate_input:options(Given)} of
+        {{ok, Address}, #{} = Options} ->
+            case {maps:keys(Options) -- [timeout], maps:get(timeout, Options, ?TIMEOUT_MS)} of
+                {[], Ms} when is_integer(Ms), Ms > 0; Ms =:= infinity ->
+                    {ok, Address, min(Ms, ?TIMEOUT_MAX_MS)};
+                {[], _} -> {error, {badarg, timeout}};
+                {[Key | _], _} -> {error, {badarg, {unknown_option, Key}}}
+            end;
+        {{error, Reason}, _} -> {error, Reason};
+        _ -> {error, {badarg, options}}
+    end.
+
+%% @doc Returns the version of a module's states, if its code may run on this node.
+-spec vsn(module()) -> {ok, non_neg_integer()} | {error, quorate_server:reason()}.
+vsn(Module) ->
+    case quorate_server_options:read(Module) of
+        {ok, #{isolation := _}} -> {error, isolated};
+        {ok, #{vsn := Vsn}} -> {ok, Vsn};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Reads from a majority. Only the members know what a rollback has dropped, and what a merge
+%% has brought for a server that has not started since.
+-spec read(quorate:id(), pos_integer()) -> {ok, stored()} | {error, quorate:reason()}.
+read(Id, Timeout) ->
+    Until = quorate_deadline:in(Timeout),
+    case quorate_chain_store:read(Id, 0, Timeout) of
+        {ok, Stored, Options} when Stored =:= none; is_map_key(app, Options) ->
+            recover(Id, Options, Until);
+        {ok, {Version, _} = Stored, Options} ->
+            try {ok, stored(newest(Stored), Version, Options)}
+            catch error:badarg -> {error, corrupt}
+            end;
+        {error, unsupported} -> recover(Id, #{}, Until);
+        {error, not_found} -> {ok, stored(undefined, none, #{})};
+        {error, Reason} -> {error, Reason}
+    end.
+
+%% @doc Without a saved state it is the view of what `init/1' returns.
+-spec of_stored(quorate_server_options:address(), Vsn :: non_neg_integer(), stored()) ->
+          {ok, term()} | {error, quorate_server:reason()}.
+of_stored(_, _, #{is_isolated := true}) ->
+    {error, isolated};
+of_stored(#{id := Id, module := Module, key := Key, scope := Scope}, Vsn, #{value := Value}) ->
+    Arguments = #{module => Module, key => Key, scope => Scope, options => #{}},
+    Renames = {Module, quorate_server_modules:former(Id, Arguments)},
+    Store = quorate_server_value:new(#{id => Id, epoch => 0, state => Value}),
+    guarded(fun() ->
+                    case quorate_server_value:load(Module, Key, Vsn, Renames, Store) of
+                        {ok, State, _} -> {ok, of_state(Module, State)};
+                        {error, Reason} -> {error, Reason}
+                    end
+            end).
+
+-spec of_state(module(), State :: term()) -> View :: term().
+of_state(Module, State) ->
+    case erlang:function_exported(Module, view, 1) of
+        true -> Module:view(State);
+        false -> State
+    end.
+
+-spec guarded(fun(() -> Result)) -> Result | {error, quorate_server_callback:exception()}.
+guarded(Fun) ->
+    try Fun()
+    catch Class:Reason:Stack -> {error, {exception, Class, Reason, Stack}}
+    end.
+
+%% Internals
+
+peek({ok, Vsn}, #{id := Id} = Address, Timeout) ->
+    case read(Id, Timeout) of
+        {ok, #{value := undefined}} -> {error, not_found};
+        {ok, Stored} -> of_stored(Address, Vsn, Stored);
+        {error, Reason} -> {error, Reason}
+    end;
+peek({error, Reason}, _, _) ->
+    {error, Reason}.
+
+newest(Stored) ->
+    case quorate_history:newest(quorate_history:open(Stored, none, 0)) of
+        {_, {<<_, _/binary>> = Bytes, _}} -> {ok, quorate_etf:decode(Bytes)};
+        _ -> undefined
+    end.
+
+recover(Id, Options, Until) ->
+    case quorate_client:recover_state(Id, quorate_deadline:timeout(Until)) of
+        {ok, Value, Version} -> {ok, stored({ok, Value}, Version, Options)};
+        {error, not_found} -> {ok, stored(undefined, none, Options)};
+        {error, Reason} -> {error, Reason}
+    end.
+
+stored(Found, Version, Options) ->
+    Stored = #{value => Found, version => Version, is_isolated => is_map_key(isolation, Options),
+               has_app => is_map_key(app, Options)},
+    case Found of
+        {ok, {quorate_server, 1, #{state := Saved} = Value}} ->
+            Stored#{value := {ok, quorate_server_value:wrap(maps:get(vsn, Value, 1), Saved)}};
+        {ok, {quorate_server, 1, #{}}} -> Stored#{value := undefined};
+        _ -> Stored
+    end.

@@ -1,0 +1,168 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private
+%% @doc Knows the relays (quorate_server_relay) of all nodes, and sends them the notices of the
+%% servers on this node. A server writes, and then looks for relays; a relay registers, and then
+%% reads. So no change falls between the two.
+%%
+%% A notice never blocks its server, and may be lost. An isolated virtual machine has another module
+%% of this name. Other nodes use the registered name and the messages.
+-module(quorate_server_watchers).
+-behaviour(gen_server).
+
+-export([start_link/0, relay/2, watch/4, count/0]).
+-export([is_watched/1, started/1, changed/3, event/3, version/2]).
+-export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
+
+-export_type([content/0]).
+
+-type content() :: {changed, View :: term()} | deleted.
+-type relays() :: #{pid() => quorate:id()}.
+
+%% In a server's dictionary: its last notice, and the relays that got it.
+-define(LAST, '$quorate_last_notice').
+
+-spec start_link() -> gen_server:start_ret().
+start_link() -> gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+
+%% For relays
+
+%% @doc Returns this node's relay for a server, and starts it if necessary.
+-spec relay(quorate:id(), Start :: fun(() -> {ok, pid()})) -> {ok, pid()} | {error, term()}.
+relay(Id, Start) ->
+    try gen_server:call(?MODULE, {relay, Id, Start}, infinity)
+    catch exit:_ -> {error, quorate_client:no_member()}
+    end.
+
+%% @doc Registers a relay on these nodes. Each answers with the process of the server's sandbox, if
+%% it has one. `unsupported': the node has an earlier release, or Quorate has stopped there.
+-spec watch([node()], quorate:id(), pid(), pos_integer()) ->
+          [{ok, pid() | none} | {error, unsupported | timeout}].
+watch(Nodes, Id, Relay, Timeout) ->
+    Until = quorate_deadline:in(Timeout),
+    Requests = [gen_server:send_request({?MODULE, Node}, {watch, Id, Relay}) || Node <- Nodes],
+    [case gen_server:receive_response(Request, quorate_deadline:left(Until)) of
+         {reply, Sandbox} -> {ok, Sandbox};
+         {error, {noproc, _}} -> {error, unsupported};
+         _ -> {error, timeout}
+     end || Request <- Requests].
+
+%% @doc Returns the number of relays in the cluster.
+-spec count() -> non_neg_integer().
+count() ->
+    case ets:info(?MODULE, size) of
+        undefined -> 0;
+        Count -> Count
+    end.
+
+%% For a server, or its proxy
+
+-spec is_watched(quorate:id()) -> boolean().
+is_watched(Id) ->
+    case relays(Id) of
+        [] -> _ = erase(?LAST), false;
+        _ -> true
+    end.
+
+%% @doc The previous owner may have died between a write and its notice.
+-spec started(quorate:id()) -> ok.
+started(Id) ->
+    _ = send(relays(Id), refresh),
+    ok.
+
+%% @doc Announces what the last acknowledged write has stored.
+-spec changed(quorate:id(), quorate:epoch(), content()) -> ok.
+changed(Id, Epoch, Content) ->
+    Relays = relays(Id),
+    _ = get(?LAST) =:= {Relays, Content}
+        orelse put(?LAST, {send(Relays, {notice, version(Id, Epoch), Content}), Content}),
+    ok.
+
+-spec event(quorate:id(), quorate:epoch(), term()) -> ok.
+event(Id, Epoch, Event) ->
+    _ = send(relays(Id), {event, Epoch, Event}),
+    ok.
+
+%% @doc Returns the version of the last acknowledged write of a server on this node.
+-spec version(quorate:id(), quorate:epoch()) -> quorate:version().
+version(Id, Epoch) ->
+    case quorate_node_table:counters(Id, Epoch) of
+        {ok, Counters} -> {Epoch, quorate_node_table:writes(Counters, acknowledged)};
+        error -> {Epoch, 0}
+    end.
+
+%% The process
+
+-spec init([]) -> {ok, relays()}.
+init([]) ->
+    ?MODULE = ets:new(?MODULE, [named_table, bag, {read_concurrency, true}]),
+    ok = net_kernel:monitor_nodes(true),
+    _ = send([{?MODULE, Node} || Node <- nodes()], {hello, self()}),
+    {ok, #{}}.
+
+-spec handle_call(term(), gen_server:from(), relays()) -> {reply, term(), relays()}.
+handle_call({relay, Id, Start}, _, Relays) ->
+    case [Pid || Pid <- relays(Id), node(Pid) =:= node(), is_process_alive(Pid)] of
+        [Relay | _] -> {reply, {ok, Relay}, Relays};
+        [] -> start(Id, Start, Relays)
+    end;
+handle_call({watch, Id, Relay}, _, Relays) when is_pid(Relay) ->
+    Added = add(Id, Relay, Relays),
+    {reply, sandbox(Id), Added};
+handle_call(_, _, Relays) ->
+    {reply, {error, unknown}, Relays}.
+
+-spec handle_cast(term(), relays()) -> {noreply, relays()}.
+handle_cast(_, Relays) -> {noreply, Relays}.
+
+-spec handle_info(term(), relays()) -> {noreply, relays()}.
+handle_info({nodeup, Node}, Relays) ->
+    _ = send([{?MODULE, Node} || Node =/= node()], {hello, self()}),
+    {noreply, Relays};
+handle_info({hello, Peer}, Relays) when is_pid(Peer) ->
+    Own = maps:filter(fun(Relay, _) -> node(Relay) =:= node() end, Relays),
+    _ = send([Peer || map_size(Own) > 0], {relays, Own}),
+    {noreply, Relays};
+handle_info({relays, #{} = Others}, Relays) ->
+    {noreply, maps:fold(fun(Relay, Id, All) -> add(Id, Relay, All) end, Relays, Others)};
+handle_info({'DOWN', _, process, Relay, _}, Relays) when is_map_key(Relay, Relays) ->
+    true = ets:delete_object(?MODULE, {map_get(Relay, Relays), Relay}),
+    {noreply, maps:remove(Relay, Relays)};
+handle_info(_, Relays) ->
+    {noreply, Relays}.
+
+%% Internals
+
+start(Id, Start, Relays) ->
+    try Start() of
+        {ok, Relay} -> {reply, {ok, Relay}, insert(Id, Relay, Relays)}
+    catch
+        error:system_limit -> {reply, {error, busy}, Relays}
+    end.
+
+%% The relay may have stopped waiting for the answer, and have read too early.
+add(_, Relay, Relays) when is_map_key(Relay, Relays) ->
+    Relays;
+add(Id, Relay, Relays) ->
+    Added = insert(Id, Relay, Relays),
+    _ = send([Relay || sandbox(Id) =/= none], refresh),
+    Added.
+
+insert(Id, Relay, Relays) ->
+    _ = erlang:monitor(process, Relay),
+    true = ets:insert(?MODULE, {Id, Relay}),
+    Relays#{Relay => Id}.
+
+sandbox(Id) ->
+    case quorate_node_table:sandbox(Id) of
+        {ok, Sandbox, _} -> Sandbox;
+        error -> none
+    end.
+
+relays(Id) ->
+    try [Relay || {_, Relay} <- ets:lookup(?MODULE, Id)]
+    catch error:badarg -> [] % this process is restarting
+    end.
+
+%% Returns the receivers whose connections took the message.
+send(Receivers, Message) ->
+    [To || To <- Receivers, erlang:send(To, Message, [noconnect, nosuspend]) =:= ok].
