@@ -3,11 +3,29 @@
 
 #include "backup/object.h"
 #include "base/ensure.h"
+#include "base/fields.h"
 #include "base/mem.h"
-#include "command/snapshot_fields.h"
 #include "state/coordinator.h"
 
 #include <stdlib.h>
+
+static const struct field entry_fields[] = {
+    FIELD_BYTES(manifest_entry, record, 1, BACKUP_RECORD_SIZE_MAX),
+    FIELD_U64_IN(manifest_entry, version.epoch, 0, STATE_NUMBER_MAX),
+    FIELD_U64_IN(manifest_entry, version.seq, 0, STATE_NUMBER_MAX),
+    FIELD_BOOL(manifest_entry, is_unreadable),
+    FIELD_U32_IN(manifest_entry, size, 0, STATE_SIZE_MAX),
+    {0},
+};
+
+/* They follow unless the size is 0. */
+static const struct field state_fields[] = {
+    FIELD_U32(manifest_entry, pack),
+    FIELD_U32(manifest_entry, offset),
+    FIELD_U32(manifest_entry, frame_size),
+    FIELD_BLOCK(manifest_entry, digest.bytes),
+    {0},
+};
 
 /* --- Writing -------------------------------------------------------------- */
 
@@ -15,15 +33,7 @@
 static size_t begin_item(struct buf *out, enum manifest_type type)
 {
     buf_put_u8(out, (uint8_t)type);
-    buf_put_u32(out, 0);
-    return out->size;
-}
-
-static void end_item(struct buf *out, size_t start)
-{
-    if (buf_error(out) == 0) {
-        buf_patch_u32(out, start - 4, (uint32_t)(out->size - start));
-    }
+    return block_begin(out);
 }
 
 void manifest_put_item(struct buf *out, enum manifest_type type,
@@ -40,25 +50,18 @@ void manifest_put_pack(struct buf *out, const struct manifest_pack *pack)
     buf_put_block(out, bytes_of_string(pack->backup.text));
     buf_put_u32(out, pack->number);
     buf_put_u64(out, pack->size);
-    end_item(out, start);
+    block_end(out, start);
 }
 
 void manifest_put_entry(struct buf *out, const struct manifest_entry *entry)
 {
     size_t start = begin_item(out, MANIFEST_ENTRY);
 
-    buf_put_block(out, entry->record);
-    buf_put_u64(out, entry->version.epoch);
-    buf_put_u64(out, entry->version.seq);
-    buf_put_u8(out, entry->is_unreadable);
-    buf_put_u32(out, entry->size);
+    fields_put(out, entry_fields, entry);
     if (entry->size > 0) {
-        buf_put_u32(out, entry->pack);
-        buf_put_u32(out, entry->offset);
-        buf_put_u32(out, entry->frame_size);
-        buf_put_block(out, digest_bytes(&entry->digest));
+        fields_put(out, state_fields, entry);
     }
-    end_item(out, start);
+    block_end(out, start);
 }
 
 /* --- Reading -------------------------------------------------------------- */
@@ -66,24 +69,22 @@ void manifest_put_entry(struct buf *out, const struct manifest_entry *entry)
 static bool take_item(struct bytes bytes, size_t *position, uint8_t *ret_type,
                       struct bytes *ret_content)
 {
-    struct cursor cursor;
+    struct fields fields = fields_of(bytes);
+    struct bytes content;
 
-    if (*position >= bytes.size) {
-        return false;
+    take_bytes(&fields, *position);
+    *ret_type = take_u8(&fields);
+    content = take_block(&fields, 0, SIZE_MAX);
+    if (fields.rv == 0) {
+        *ret_content = content;
+        *position = bytes.size - cursor_left(&fields.cursor);
     }
-    cursor =
-        cursor_of(bytes_of(bytes.data + *position, bytes.size - *position));
-    if (cursor_u8(&cursor, ret_type) != 0 ||
-        cursor_block(&cursor, ret_content) != 0) {
-        return false;
-    }
-    *position = bytes.size - cursor_left(&cursor);
-    return true;
+    return fields.rv == 0;
 }
 
 static bool take_pack(struct bytes content, struct manifest_pack *ret_pack)
 {
-    struct fields fields = {.cursor = cursor_of(content)};
+    struct fields fields = fields_of(content);
     struct bytes name = take_block(&fields, BACKUP_NAME_SIZE, BACKUP_NAME_SIZE);
 
     ret_pack->number = take_u32(&fields);
@@ -94,29 +95,14 @@ static bool take_pack(struct bytes content, struct manifest_pack *ret_pack)
 
 static bool take_entry(struct bytes content, struct manifest_entry *ret_entry)
 {
-    struct fields fields = {.cursor = cursor_of(content)};
-    struct manifest_entry entry = {
-        .record = take_block(&fields, 1, BACKUP_RECORD_SIZE_MAX)};
+    struct fields fields = fields_of(content);
 
-    entry.version.epoch = take_u64(&fields);
-    entry.version.seq = take_u64(&fields);
-    entry.is_unreadable = take_u8(&fields) != 0;
-    entry.size = take_u32(&fields);
-    if (entry.size > 0) {
-        struct bytes digest;
-
-        entry.pack = take_u32(&fields);
-        entry.offset = take_u32(&fields);
-        entry.frame_size = take_u32(&fields);
-        digest = take_block(&fields, CRYPTO_DIGEST_SIZE, CRYPTO_DIGEST_SIZE);
-        if (fields.rv == 0) {
-            memcpy(entry.digest.bytes, digest.data, CRYPTO_DIGEST_SIZE);
-        }
+    *ret_entry = (struct manifest_entry){0};
+    fields_take(&fields, entry_fields, ret_entry);
+    if (ret_entry->size > 0) {
+        fields_take(&fields, state_fields, ret_entry);
     }
-    *ret_entry = entry;
-    return fields_end(&fields) && entry.size <= STATE_SIZE_MAX &&
-           entry.version.epoch <= STATE_NUMBER_MAX &&
-           entry.version.seq <= STATE_NUMBER_MAX;
+    return fields_end(&fields);
 }
 
 static int count_items(struct manifest *manifest)

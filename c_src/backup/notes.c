@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "backup/notes.h"
 
+#include "base/numbers.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -33,15 +35,12 @@ static struct object_name erasure_name(const struct repository *repository,
                                        struct bytes id, uint64_t epoch)
 {
     const struct digest hash = crypto_derive(&repository->key, "erasure", id);
-    uint64_t halves[2] = {0};
     struct object_name name;
 
-    for (size_t i = 0; i < 16; i++) {
-        halves[i / 8] = halves[i / 8] << 8 | hash.bytes[i];
-    }
     (void)snprintf(name.text, sizeof(name.text),
                    NOTES_ERASURES "%016" PRIx64 "%016" PRIx64 "-%016" PRIx64,
-                   halves[0], halves[1], epoch);
+                   big_endian_get(hash.bytes, 8),
+                   big_endian_get(hash.bytes + 8, 8), epoch);
     return name;
 }
 

@@ -4,6 +4,7 @@
 #include "backup/object.h"
 
 #include "base/err.h"
+#include "base/fields.h"
 #include "io/sys.h"
 
 #define MAGIC "QRBACKUP"
@@ -99,14 +100,12 @@ static int open_encrypted(const struct backup_key *key, const char *name,
 int object_open(const struct backup_key *key, const char *name,
                 struct buf *object, struct bytes *ret_payload)
 {
-    struct cursor cursor = cursor_of(buf_bytes(object));
-    struct bytes magic;
-    uint16_t format = 0;
-    uint16_t cipher = 0;
+    struct fields fields = fields_of(buf_bytes(object));
+    struct bytes magic = take_bytes(&fields, MAGIC_SIZE);
+    uint16_t format = take_u16(&fields);
+    uint16_t cipher = take_u16(&fields);
 
-    if (cursor_take(&cursor, MAGIC_SIZE, &magic) != 0 ||
-        !bytes_is(magic, MAGIC) || cursor_u16(&cursor, &format) != 0 ||
-        cursor_u16(&cursor, &cipher) != 0 || format == 0) {
+    if (fields.rv != 0 || !bytes_is(magic, MAGIC) || format == 0) {
         return ERR_CORRUPT;
     }
     if (format > OBJECT_FORMAT) {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "backup/repository.h"
 
+#include "base/fields.h"
 #include "base/mem.h"
-#include "command/snapshot_fields.h"
 #include "io/sys.h"
 #include "settings/text.h"
 #include "settings/value.h"
@@ -309,7 +309,7 @@ static struct digest check_of(const struct backup_key *key, uint64_t id)
 
 static int take_description(struct repository *repository, struct bytes payload)
 {
-    struct fields fields = {.cursor = cursor_of(payload)};
+    struct fields fields = fields_of(payload);
     uint64_t id = take_u64(&fields);
     bool is_encrypted = take_u8(&fields) != 0;
     struct bytes check =

@@ -2,7 +2,7 @@
 #include "backup/summary.h"
 
 #include "backup/object.h"
-#include "command/snapshot_fields.h"
+#include "base/fields.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -68,55 +68,40 @@ uint64_t backup_name_time_s(const struct backup_name *name)
     return time < 0 ? 0 : (uint64_t)time;
 }
 
-#define NUMBERS(X)  \
-    X(cluster.id)   \
-    X(cluster.born) \
-    X(epoch)        \
-    X(stop_epoch)   \
-    X(began_ms)     \
-    X(duration_ms)  \
-    X(sandboxes)    \
-    X(copies)       \
-    X(unreadable)   \
-    X(states_size)  \
-    X(written_size) \
-    X(manifest_size)
+static const struct field summary_fields[] = {
+    FIELD_U64(backup_summary, cluster.id),
+    FIELD_U64(backup_summary, cluster.born),
+    FIELD_U64_IN(backup_summary, epoch, 0, INT64_MAX),
+    FIELD_U64(backup_summary, stop_epoch),
+    FIELD_U64(backup_summary, began_ms),
+    FIELD_U64(backup_summary, duration_ms),
+    FIELD_U64(backup_summary, sandboxes),
+    FIELD_U64(backup_summary, copies),
+    FIELD_U64(backup_summary, unreadable),
+    FIELD_U64(backup_summary, states_size),
+    FIELD_U64(backup_summary, written_size),
+    FIELD_U64_IN(backup_summary, manifest_size, 0, OBJECT_SIZE_MAX),
+    FIELD_BLOCK(backup_summary, manifest_digest.bytes),
+    FIELD_LIST(backup_summary, cluster.ancestors, cluster.ancestor_count, 0,
+               u64_item),
+    {0},
+};
 
 void summary_encode(struct buf *out, const struct backup_summary *summary)
 {
-#define PUT(field) buf_put_u64(out, summary->field);
-    NUMBERS(PUT)
-#undef PUT
-    buf_put_block(out, digest_bytes(&summary->manifest_digest));
-    buf_put_u8(out, summary->cluster.ancestor_count);
-    for (uint8_t i = 0; i < summary->cluster.ancestor_count; i++) {
-        buf_put_u64(out, summary->cluster.ancestors[i]);
-    }
+    fields_put(out, summary_fields, summary);
 }
 
 int summary_decode(struct bytes bytes, struct backup_summary *ret_summary)
 {
-    struct fields fields = {.cursor = cursor_of(bytes)};
+    struct fields fields = fields_of(bytes);
     struct backup_summary summary = {.series = ret_summary->series,
                                      .name = ret_summary->name};
-    struct bytes digest;
 
-#define TAKE(field) summary.field = take_u64(&fields);
-    NUMBERS(TAKE)
-#undef TAKE
-    digest = take_block(&fields, CRYPTO_DIGEST_SIZE, CRYPTO_DIGEST_SIZE);
-    summary.cluster.ancestor_count = take_u8(&fields);
-    if (summary.cluster.ancestor_count > BACKUPS_ANCESTORS_MAX) {
+    fields_take(&fields, summary_fields, &summary);
+    if (!fields_end(&fields)) {
         return ERR_CORRUPT;
     }
-    for (uint8_t i = 0; i < summary.cluster.ancestor_count; i++) {
-        summary.cluster.ancestors[i] = take_u64(&fields);
-    }
-    if (!fields_end(&fields) || summary.manifest_size > OBJECT_SIZE_MAX ||
-        summary.epoch > INT64_MAX) {
-        return ERR_CORRUPT;
-    }
-    memcpy(summary.manifest_digest.bytes, digest.data, CRYPTO_DIGEST_SIZE);
     *ret_summary = summary;
     return 0;
 }

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -93,17 +94,14 @@ void buf_put_bytes(struct buf *buf, struct bytes bytes)
     buf_put(buf, bytes.data, bytes.size);
 }
 
-static void put_big_endian(struct buf *buf, uint64_t value, size_t size)
+static inline void put_big_endian(struct buf *buf, uint64_t value, size_t size)
 {
     uint8_t *room = buf_reserve(buf, size);
 
-    if (room == NULL) {
-        return;
+    if (room != NULL) {
+        big_endian_put(room, value, size);
+        buf->size += size;
     }
-    for (size_t i = 0; i < size; i++) {
-        room[i] = (uint8_t)(value >> (8 * (size - 1 - i)));
-    }
-    buf->size += size;
 }
 
 void buf_put_u8(struct buf *buf, uint8_t value)
@@ -167,9 +165,7 @@ void buf_patch_u32(struct buf *buf, size_t offset, uint32_t value)
     }
     ensure(offset <= buf->size);
     ensure(buf->size - offset >= 4);
-    for (size_t i = 0; i < 4; i++) {
-        buf->data[offset + i] = (uint8_t)(value >> (8 * (3 - i)));
-    }
+    big_endian_put(buf->data + offset, value, 4);
 }
 
 void buf_truncate(struct buf *buf, size_t size)

@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 
 int bytes_compare(struct bytes a, struct bytes b)
 {
@@ -27,19 +28,14 @@ bool bytes_equal_secret(struct bytes a, struct bytes b)
     return difference == 0;
 }
 
-static int read_big_endian(struct cursor *cursor, size_t size,
-                           uint64_t *ret_value)
+static inline int read_big_endian(struct cursor *cursor, size_t size,
+                                  uint64_t *ret_value)
 {
-    uint64_t value = 0;
-
     if (cursor_left(cursor) < size) {
         return ERR_TRUNCATED;
     }
-    for (size_t i = 0; i < size; i++) {
-        value = (value << 8) | cursor->next[i];
-    }
+    *ret_value = big_endian_get(cursor->next, size);
     cursor->next += size;
-    *ret_value = value;
     return 0;
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0
  * Packs the sandboxes that a loss displaces into the remaining workers. */
+#include "base/fields.h"
 #include "capacity/internal.h"
 #include "registry/custom.h"
 
@@ -10,17 +11,16 @@ static bool remains(const struct row *row, size_t loss)
 
 static bool has_labels(const struct worker *worker, struct bytes labels)
 {
-    struct cursor cursor = cursor_of(labels);
-    uint8_t is_required;
-    struct bytes key;
-    struct bytes wanted;
-    struct bytes value;
+    struct fields fields = fields_of(labels);
 
-    while (cursor_u8(&cursor, &is_required) == 0 &&
-           cursor_block(&cursor, &key) == 0 &&
-           cursor_block(&cursor, &wanted) == 0) {
+    while (fields_more(&fields)) {
+        bool is_required = take_u8(&fields) != 0;
+        struct bytes key = take_block(&fields, 0, SIZE_MAX);
+        struct bytes wanted = take_block(&fields, 0, SIZE_MAX);
+        struct bytes value;
+
         if ((registry_find_label(worker, key, &value) &&
-             bytes_equal(value, wanted)) != (is_required != 0)) {
+             bytes_equal(value, wanted)) != is_required) {
             return false;
         }
     }

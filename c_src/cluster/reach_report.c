@@ -3,44 +3,37 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 
 #include <stdbool.h>
 
-static uint32_t bits_of(uint32_t count)
-{
-    return (1U << count) - 1;
-}
+/* After the version; then each member has its id and its row. */
+static const struct field head_fields[] = {
+    FIELD_U64(reach_report, stamp_us),
+    FIELD_U64(reach_report, echo_us),
+    FIELD_U32(reach_report, held_us),
+    FIELD_U8_IN(reach_report, count, 1, REACH_MAX),
+    {0},
+};
+
+static const struct field row_fields[] = {
+    FIELD_U64(reach_row, number),
+    FIELD_U32(reach_row, age_ms),
+    FIELD_U16(reach_row, heard),
+    FIELD_U16(reach_row, arriving),
+    {0},
+};
 
 void reach_report_encode(struct buf *out, const struct reach_report *probe)
 {
     ensure(probe->count > 0);
     ensure(probe->count <= REACH_MAX);
     buf_put_u8(out, REACH_PROBE_VERSION);
-    buf_put_u64(out, probe->stamp_us);
-    buf_put_u64(out, probe->echo_us);
-    buf_put_u32(out, probe->held_us);
-    buf_put_u8(out, (uint8_t)probe->count);
+    fields_put(out, head_fields, probe);
     for (uint32_t i = 0; i < probe->count; i++) {
         buf_put_u64(out, probe->ids[i]);
-        buf_put_u64(out, probe->rows[i].number);
-        buf_put_u32(out, probe->rows[i].age_ms);
-        buf_put_u16(out, probe->rows[i].heard);
-        buf_put_u16(out, probe->rows[i].arriving);
+        fields_put(out, row_fields, &probe->rows[i]);
     }
-}
-
-static int decode_row(struct cursor *cursor, uint32_t count,
-                      struct reach_row *row)
-{
-    int rv = cursor_u64(cursor, &row->number);
-
-    rv = rv == 0 ? cursor_u32(cursor, &row->age_ms) : rv;
-    rv = rv == 0 ? cursor_u16(cursor, &row->heard) : rv;
-    rv = rv == 0 ? cursor_u16(cursor, &row->arriving) : rv;
-    if (rv == 0 && ((row->heard | row->arriving) & ~bits_of(count)) != 0) {
-        rv = ERR_MALFORMED;
-    }
-    return rv;
 }
 
 static bool is_new_id(const struct reach_report *probe, uint32_t before,
@@ -54,41 +47,25 @@ static bool is_new_id(const struct reach_report *probe, uint32_t before,
     return id != 0;
 }
 
-static int decode_body(struct cursor *cursor, struct reach_report *probe)
-{
-    uint8_t count = 0;
-    int rv = cursor_u64(cursor, &probe->stamp_us);
-
-    rv = rv == 0 ? cursor_u64(cursor, &probe->echo_us) : rv;
-    rv = rv == 0 ? cursor_u32(cursor, &probe->held_us) : rv;
-    rv = rv == 0 ? cursor_u8(cursor, &count) : rv;
-    if (rv != 0 || count == 0 || count > REACH_MAX) {
-        return ERR_MALFORMED;
-    }
-    probe->count = count;
-    for (uint32_t i = 0; i < count; i++) {
-        if (cursor_u64(cursor, &probe->ids[i]) != 0 ||
-            !is_new_id(probe, i, probe->ids[i]) ||
-            decode_row(cursor, count, &probe->rows[i]) != 0) {
-            return ERR_MALFORMED;
-        }
-    }
-    return probe->rows[0].number == 0 ? ERR_MALFORMED : cursor_end(cursor);
-}
-
 int reach_report_decode(struct bytes bytes, struct reach_report *ret_probe)
 {
-    struct cursor cursor = cursor_of(bytes);
+    struct fields fields = fields_of(bytes);
     struct reach_report probe = {0};
-    uint8_t version;
 
-    if (cursor_u8(&cursor, &version) != 0) {
-        return ERR_MALFORMED;
-    }
-    if (version != REACH_PROBE_VERSION) {
+    if (take_u8(&fields) != REACH_PROBE_VERSION && fields.rv == 0) {
         return ERR_UNSUPPORTED;
     }
-    if (decode_body(&cursor, &probe) != 0) {
+    fields_take(&fields, head_fields, &probe);
+    for (uint32_t i = 0; i < probe.count; i++) {
+        struct reach_row *row = &probe.rows[i];
+
+        probe.ids[i] = take_u64(&fields);
+        fields_take(&fields, row_fields, row);
+        fields_require(&fields,
+                       is_new_id(&probe, i, probe.ids[i]) &&
+                           (row->heard | row->arriving) >> probe.count == 0);
+    }
+    if (!fields_end(&fields) || probe.rows[0].number == 0) {
         return ERR_MALFORMED;
     }
     *ret_probe = probe;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/worker_process.h"
 
-#include "base/err.h"
+#include "base/fields.h"
 
 static void put_text(struct buf *buf, struct bytes text)
 {
@@ -23,33 +23,22 @@ void worker_process_encode(struct buf *buf,
     }
 }
 
-static int take_text(struct cursor *cursor, struct bytes *ret_text)
-{
-    int rv = cursor_block(cursor, ret_text);
-
-    return rv == 0 && ret_text->size > WORKER_PROCESS_TEXT_MAX ? ERR_MALFORMED
-                                                               : rv;
-}
-
 struct worker_process worker_process_decode(struct bytes bytes)
 {
-    struct cursor cursor = cursor_of(bytes);
-    struct worker_process process = {.pid = 0};
-    int rv = take_text(&cursor, &process.boot_id);
+    struct fields fields = fields_of(bytes);
+    struct worker_process process = {0};
 
-    rv = rv == 0 ? take_text(&cursor, &process.space) : rv;
-    rv = rv == 0 ? cursor_u64(&cursor, &process.pid) : rv;
-    rv = rv == 0 ? cursor_u64(&cursor, &process.start_time) : rv;
-    rv = rv == 0 ? cursor_u32(&cursor, &process.creation) : rv;
-    rv = rv == 0 ? take_text(&cursor, &process.host) : rv;
-    if (rv == 0 && cursor_left(&cursor) > 0) {
-        rv = cursor_u8(&cursor, &process.features);
-        rv = process.features == 0 ? ERR_MALFORMED : rv;
+    process.boot_id = take_block(&fields, 0, WORKER_PROCESS_TEXT_MAX);
+    process.space = take_block(&fields, 0, WORKER_PROCESS_TEXT_MAX);
+    process.pid = take_u64(&fields);
+    process.start_time = take_u64(&fields);
+    process.creation = take_u32(&fields);
+    process.host = take_block(&fields, 0, WORKER_PROCESS_TEXT_MAX);
+    if (fields_more(&fields)) {
+        process.features = take_u8(&fields);
+        fields_require(&fields, process.features != 0);
     }
-    if (rv != 0 || cursor_end(&cursor) != 0) {
-        return (struct worker_process){.pid = 0};
-    }
-    return process;
+    return fields_end(&fields) ? process : (struct worker_process){0};
 }
 
 bool worker_process_reads_chains(struct bytes bytes)

@@ -3,10 +3,41 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "command/snapshot_fields.h"
+#include "base/fields.h"
+#include "etf/keys.h"
+#include "etf/reader.h"
 #include "registry/troubles.h"
 
 enum { HAS_RUN = 1, IS_PINNED = 2, KEY_HEAD_SIZE = 1 + 8 + 4 };
+
+static const struct field key_fields[] = {
+    FIELD_U8_IN(backup_record, kind, BACKUP_SANDBOX, BACKUP_COPY),
+    FIELD_U64_IN(backup_record, created_epoch, 0, INT64_MAX),
+    FIELD_BYTES(backup_record, id, 1, REGISTRY_ID_SIZE_MAX),
+    {0},
+};
+
+/* They follow the status and the flags. */
+static const struct field sandbox_fields[] = {
+    FIELD_U8_IN(backup_record, sandbox.priority, 0, REGISTRY_PRIORITY_MAX),
+    FIELD_U8(backup_record, sandbox.failures),
+    FIELD_U32(backup_record, sandbox.need.cpu),
+    FIELD_U32(backup_record, sandbox.need.memory),
+    FIELD_BYTES(backup_record, sandbox.spec, 0, REGISTRY_SPEC_SIZE_MAX),
+    FIELD_BYTES(backup_record, sandbox.options, 0, REGISTRY_OPTIONS_SIZE_MAX),
+    FIELD_BYTES(backup_record, sandbox.reason, 0, REGISTRY_REASON_SIZE_MAX),
+    {0},
+};
+
+static const struct field copy_fields[] = {
+    FIELD_U64(backup_record, copy.epoch),
+    FIELD_U64(backup_record, copy.time_s),
+    FIELD_U64_IN(backup_record, copy.size, 0, REGISTRY_COPY_SIZE_MAX),
+    FIELD_U8_IN(backup_record, copy.lasts, 0, 1),
+    FIELD_BYTES(backup_record, copy.about, 0, REGISTRY_COPY_ABOUT_SIZE_MAX),
+    FIELD_BYTES(backup_record, copy.outcome, 0, REGISTRY_REASON_SIZE_MAX),
+    {0},
+};
 
 struct bytes backup_importing_reason(void)
 {
@@ -69,31 +100,18 @@ struct backup_record backup_record_of_copy(const struct copy *copy)
 
 void backup_record_encode(struct buf *out, const struct backup_record *record)
 {
-    buf_put_u8(out, (uint8_t)record->kind);
-    buf_put_u64(out, record->created_epoch);
-    buf_put_block(out, record->id);
+    fields_put(out, key_fields, record);
     if (record->kind == BACKUP_COPY) {
-        buf_put_u64(out, record->copy.epoch);
-        buf_put_u64(out, record->copy.time_s);
-        buf_put_u64(out, record->copy.size);
-        buf_put_u8(out, record->copy.lasts);
-        buf_put_block(out, record->copy.about);
-        buf_put_block(out, record->copy.outcome);
+        fields_put(out, copy_fields, record);
         return;
     }
     buf_put_u8(out, (uint8_t)record->sandbox.status);
     buf_put_u8(out, (uint8_t)((record->sandbox.has_run ? HAS_RUN : 0) |
                               (record->sandbox.is_pinned ? IS_PINNED : 0)));
-    buf_put_u8(out, record->sandbox.priority);
-    buf_put_u8(out, record->sandbox.failures);
-    buf_put_u32(out, record->sandbox.need.cpu);
-    buf_put_u32(out, record->sandbox.need.memory);
-    buf_put_block(out, record->sandbox.spec);
-    buf_put_block(out, record->sandbox.options);
-    buf_put_block(out, record->sandbox.reason);
+    fields_put(out, sandbox_fields, record);
 }
 
-static bool take_sandbox(struct fields *fields, struct backup_record *record)
+static void take_sandbox(struct fields *fields, struct backup_record *record)
 {
     uint8_t status = take_u8(fields);
     uint8_t flags = take_u8(fields);
@@ -101,45 +119,23 @@ static bool take_sandbox(struct fields *fields, struct backup_record *record)
     record->sandbox.status = (enum backup_status)status;
     record->sandbox.has_run = (flags & HAS_RUN) != 0;
     record->sandbox.is_pinned = (flags & IS_PINNED) != 0;
-    record->sandbox.priority = take_u8(fields);
-    record->sandbox.failures = take_u8(fields);
-    record->sandbox.need.cpu = take_u32(fields);
-    record->sandbox.need.memory = take_u32(fields);
-    record->sandbox.spec = take_block(fields, 0, REGISTRY_SPEC_SIZE_MAX);
-    record->sandbox.options = take_block(fields, 0, REGISTRY_OPTIONS_SIZE_MAX);
-    record->sandbox.reason = take_block(fields, 0, REGISTRY_REASON_SIZE_MAX);
-    return status <= BACKUP_IMPORTING && flags <= (HAS_RUN | IS_PINNED) &&
-           record->sandbox.priority <= REGISTRY_PRIORITY_MAX;
-}
-
-static bool take_copy(struct fields *fields, struct backup_record *record)
-{
-    uint8_t lasts;
-
-    record->copy.epoch = take_u64(fields);
-    record->copy.time_s = take_u64(fields);
-    record->copy.size = take_u64(fields);
-    lasts = take_u8(fields);
-    record->copy.lasts = lasts != 0;
-    record->copy.about = take_block(fields, 0, REGISTRY_COPY_ABOUT_SIZE_MAX);
-    record->copy.outcome = take_block(fields, 0, REGISTRY_REASON_SIZE_MAX);
-    return lasts <= 1 && record->copy.size <= REGISTRY_COPY_SIZE_MAX;
+    fields_require(fields, status <= BACKUP_IMPORTING &&
+                               flags <= (HAS_RUN | IS_PINNED));
+    fields_take(fields, sandbox_fields, record);
 }
 
 int backup_record_decode(struct bytes bytes, struct backup_record *ret_record)
 {
-    struct fields fields = {.cursor = cursor_of(bytes)};
-    uint8_t kind = take_u8(&fields);
-    struct backup_record record = {.kind = (enum backup_kind)kind};
-    bool is_valid;
+    struct fields fields = fields_of(bytes);
+    struct backup_record record = {0};
 
-    record.created_epoch = take_u64(&fields);
-    record.id = take_block(&fields, 1, REGISTRY_ID_SIZE_MAX);
-    is_valid = kind == BACKUP_SANDBOX
-                   ? take_sandbox(&fields, &record)
-                   : kind == BACKUP_COPY && take_copy(&fields, &record);
-    if (!is_valid || !fields_end(&fields) || record.created_epoch > INT64_MAX ||
-        registry_id_is_reserved(record.id)) {
+    fields_take(&fields, key_fields, &record);
+    if (record.kind == BACKUP_COPY) {
+        fields_take(&fields, copy_fields, &record);
+    } else {
+        take_sandbox(&fields, &record);
+    }
+    if (!fields_end(&fields) || registry_id_is_reserved(record.id)) {
         return ERR_MALFORMED;
     }
     *ret_record = record;
@@ -152,4 +148,13 @@ struct bytes backup_record_key(struct bytes record)
     /* An id has less than 256 bytes. */
     return bytes_of(record.data,
                     (size_t)KEY_HEAD_SIZE + record.data[KEY_HEAD_SIZE - 1]);
+}
+
+bool backup_is_term(struct bytes raw, uint64_t seed)
+{
+    const struct etf_limits limits = etf_limits_default(raw.size);
+    size_t size = 0;
+
+    return etf_validate(raw, &limits, &size) == 0 && size == raw.size &&
+           etf_keys_differ(raw, seed) == 0;
 }

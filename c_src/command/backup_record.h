@@ -68,6 +68,9 @@ void backup_record_encode(struct buf *out, const struct backup_record *record);
 int backup_record_decode(struct bytes bytes,
                          struct backup_record *ret_record) MUST_USE;
 
+/* Returns whether bytes are one raw term that a worker can decode. */
+bool backup_is_term(struct bytes raw, uint64_t seed);
+
 /* Returns the beginning of a valid record, which identifies it: kind, creation
  * epoch and id. */
 struct bytes backup_record_key(struct bytes record);

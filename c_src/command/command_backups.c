@@ -9,6 +9,7 @@
  * can't reach a later one. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/numbers.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "registry/alarms.h"
@@ -158,12 +159,9 @@ int apply_backup_resume(struct apply *apply)
 
 static void take_ancestors(struct backups *backups, struct bytes ids)
 {
-    struct cursor cursor = cursor_of(ids);
-    uint64_t cluster;
-
-    backups->ancestor_count = 0;
-    while (cursor_u64(&cursor, &cluster) == 0) {
-        backups->ancestors[backups->ancestor_count++] = cluster;
+    backups->ancestor_count = (uint8_t)(ids.size / 8);
+    for (size_t i = 0; i < backups->ancestor_count; i++) {
+        backups->ancestors[i] = big_endian_get(ids.data + 8 * i, 8);
     }
 }
 

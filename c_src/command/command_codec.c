@@ -24,47 +24,25 @@ _Static_assert((int)COMMAND_TYPE_LAST < (int)HAS_REQUEST, "a type has 7 bits");
 #define FIELDS(name, number, since, apply, fields, ...) \
     [COMMAND_##name] = LIST fields,
 
-/* By type; each list ends with FIELD_END. */
-static const struct field *const fields_of[] = {COMMAND_TABLE(FIELDS)};
+/* The fields of each type. */
+static const struct field *const tables[] = {COMMAND_TABLE(FIELDS)};
 
-static const void *field_at(const struct command *command,
-                            const struct field *field)
-{
-    return (const uint8_t *)command + field->offset;
-}
-
-static bool in_range(const struct field *field, uint64_t value)
-{
-    return value >= field->min && value <= field->max;
-}
+static const struct field request_fields[] = {
+    FIELD_U64_IN(request_id, member, 1, UINT64_MAX),
+    FIELD_U64_IN(request_id, session, 1, UINT64_MAX),
+    FIELD_U64_IN(request_id, number, 1, UINT64_MAX),
+    {0},
+};
 
 static bool field_is_valid(const struct command *command,
                            const struct field *field)
 {
-    const void *at = field_at(command, field);
-    struct bytes bytes;
-    uint64_t u64;
-    uint32_t u32;
+    uint64_t value = field_value(field, command);
 
-    switch (field->kind) {
-    case FIELD_BYTES:
-        memcpy(&bytes, at, sizeof(bytes));
-        return in_range(field, bytes.size);
-    case FIELD_U8:
-        return in_range(field, *(const uint8_t *)at);
-    case FIELD_U32:
-        memcpy(&u32, at, sizeof(u32));
-        return in_range(field, u32);
-    case FIELD_U64:
-        memcpy(&u64, at, sizeof(u64));
-        return in_range(field, u64);
-    case FIELD_REPLICAS:
-        return registry_replicas_are_valid(command->replicas,
-                                           command->replica_count);
-    case FIELD_END:
-        break;
-    }
-    unreachable();
+    return field->item == replica_item
+               ? registry_replicas_are_valid(command->replicas,
+                                             command->replica_count)
+               : value >= field->min && value <= field->max;
 }
 
 static bool type_is_known(unsigned type)
@@ -99,62 +77,13 @@ int command_validate(const struct command *command)
     if (!request_is_valid(command)) {
         return ERR_LIMIT;
     }
-    for (const struct field *field = fields_of[command->type];
-         field->kind != FIELD_END; field++) {
+    for (const struct field *field = tables[command->type];
+         field->encoding != ENCODING_END; field++) {
         if (!field_is_valid(command, field)) {
             return ERR_LIMIT;
         }
     }
     return 0;
-}
-
-static void put_field(struct buf *batch, const struct command *command,
-                      const struct field *field)
-{
-    const void *at = field_at(command, field);
-    struct bytes bytes;
-    uint64_t u64;
-    uint32_t u32;
-
-    switch (field->kind) {
-    case FIELD_BYTES:
-        memcpy(&bytes, at, sizeof(bytes));
-        buf_put_block(batch, bytes);
-        return;
-    case FIELD_U8:
-        buf_put_u8(batch, *(const uint8_t *)at);
-        return;
-    case FIELD_U32:
-        memcpy(&u32, at, sizeof(u32));
-        buf_put_u32(batch, u32);
-        return;
-    case FIELD_U64:
-        memcpy(&u64, at, sizeof(u64));
-        buf_put_u64(batch, u64);
-        return;
-    case FIELD_REPLICAS:
-        for (size_t i = 0; i < command->replica_count; i++) {
-            buf_put_u64(batch, command->replicas[i]);
-        }
-        return;
-    case FIELD_END:
-        break;
-    }
-    unreachable();
-}
-
-static void put_type(struct buf *batch, const struct command *command)
-{
-    const struct request_id *id = &command->request;
-
-    if (id->number == 0) {
-        buf_put_u8(batch, (uint8_t)command->type);
-        return;
-    }
-    buf_put_u8(batch, (uint8_t)((unsigned)command->type | HAS_REQUEST));
-    buf_put_u64(batch, id->member);
-    buf_put_u64(batch, id->session);
-    buf_put_u64(batch, id->number);
 }
 
 void command_encode(struct buf *batch, const struct command *command)
@@ -169,11 +98,13 @@ void command_encode(struct buf *batch, const struct command *command)
         return;
     }
     buf_put_u32(batch, 0); /* the length, known at the end */
-    put_type(batch, command);
-    for (const struct field *field = fields_of[command->type];
-         field->kind != FIELD_END; field++) {
-        put_field(batch, command, field);
+    if (command->request.number == 0) {
+        buf_put_u8(batch, (uint8_t)command->type);
+    } else {
+        buf_put_u8(batch, (uint8_t)((unsigned)command->type | HAS_REQUEST));
+        fields_put(batch, request_fields, &command->request);
     }
+    fields_put(batch, tables[command->type], command);
     if (buf_error(batch) != 0) {
         batch->size = start;
         return;
@@ -181,103 +112,26 @@ void command_encode(struct buf *batch, const struct command *command)
     buf_patch_u32(batch, start, (uint32_t)(batch->size - start - 4));
 }
 
-static int take_replicas(struct cursor *cursor, struct command *command)
-{
-    if (command->replica_count > REGISTRY_REPLICAS_MAX) {
-        return ERR_MALFORMED;
-    }
-    for (size_t i = 0; i < command->replica_count; i++) {
-        int rv = cursor_u64(cursor, &command->replicas[i]);
-
-        if (rv != 0) {
-            return rv;
-        }
-    }
-    return 0;
-}
-
-static int take_field(struct cursor *cursor, struct command *command,
-                      const struct field *field)
-{
-    uint8_t *at = (uint8_t *)command + field->offset;
-    struct bytes bytes;
-    uint64_t u64;
-    uint32_t u32;
-    int rv;
-
-    switch (field->kind) {
-    case FIELD_BYTES:
-        rv = cursor_block(cursor, &bytes);
-        if (rv == 0) {
-            memcpy(at, &bytes, sizeof(bytes));
-        }
-        return rv;
-    case FIELD_U8:
-        return cursor_u8(cursor, at);
-    case FIELD_U32:
-        rv = cursor_u32(cursor, &u32);
-        if (rv == 0) {
-            memcpy(at, &u32, sizeof(u32));
-        }
-        return rv;
-    case FIELD_U64:
-        rv = cursor_u64(cursor, &u64);
-        if (rv == 0) {
-            memcpy(at, &u64, sizeof(u64));
-        }
-        return rv;
-    case FIELD_REPLICAS:
-        return take_replicas(cursor, command);
-    case FIELD_END:
-        break;
-    }
-    unreachable();
-}
-
-static int take_type(struct cursor *cursor, struct command *command)
-{
-    struct request_id id = {0};
-    uint8_t byte;
-    unsigned type;
-    int rv = cursor_u8(cursor, &byte);
-
-    if (rv == 0 && (byte & HAS_REQUEST) != 0) {
-        rv = cursor_u64(cursor, &id.member);
-        rv = rv == 0 ? cursor_u64(cursor, &id.session) : rv;
-        rv = rv == 0 ? cursor_u64(cursor, &id.number) : rv;
-        if (id.number == 0) {
-            return ERR_MALFORMED;
-        }
-    }
-    if (rv != 0) {
-        return rv;
-    }
-    type = byte & ~(unsigned)HAS_REQUEST;
-    if (!type_is_known(type)) {
-        return ERR_MALFORMED;
-    }
-    *command = (struct command){.type = (enum command_type)type, .request = id};
-    return 0;
-}
-
 /* Decodes one command, which must fill `block`. */
 static int decode_block(struct bytes block, struct command *command)
 {
-    struct cursor cursor = cursor_of(block);
+    struct fields fields = fields_of(block);
+    uint8_t byte = take_u8(&fields);
+    unsigned type = byte & ~(unsigned)HAS_REQUEST;
 
-    if (take_type(&cursor, command) != 0) {
+    if (!type_is_known(type)) {
         return ERR_MALFORMED;
     }
-    for (const struct field *field = fields_of[command->type];
-         field->kind != FIELD_END; field++) {
-        if (take_field(&cursor, command, field) != 0) {
-            return ERR_MALFORMED;
-        }
+    *command = (struct command){.type = (enum command_type)type};
+    if ((byte & HAS_REQUEST) != 0) {
+        fields_take(&fields, request_fields, &command->request);
     }
-    if (cursor_end(&cursor) != 0 || command_validate(command) != 0) {
-        return ERR_MALFORMED;
-    }
-    return 0;
+    fields_take(&fields, tables[type], command);
+    return fields_end(&fields) && request_is_valid(command) &&
+                   registry_replicas_are_valid(command->replicas,
+                                               command->replica_count)
+               ? 0
+               : ERR_MALFORMED;
 }
 
 int command_decode(struct cursor *batch, struct command *ret_command)

@@ -5,45 +5,27 @@
 #ifndef QUORATE_COMMAND_COMMAND_FIELDS_H
 #define QUORATE_COMMAND_COMMAND_FIELDS_H
 
+#include "base/fields.h"
 #include "command/backup_record.h"
 #include "command/command.h"
 #include "registry/conflict_copies.h"
 
-#include <stddef.h>
+#define BYTES(at, min, max) FIELD_BYTES(command, at, min, max)
+#define U8(at, min, max)    FIELD_U8_IN(command, at, min, max)
+#define U32(at, min, max)   FIELD_U32_IN(command, at, min, max)
+#define U64(at, min, max)   FIELD_U64_IN(command, at, min, max)
+#define NO_FIELDS           FIELD_ROW(END, command, type, 0, 0, NULL)
 
-enum field_kind {
-    FIELD_END,
-    FIELD_BYTES, /* 32-bit length, bytes */
-    FIELD_U8,
-    FIELD_U32,
-    FIELD_U64,
-    FIELD_REPLICAS, /* replica_count ids */
+static const struct field replica_item[] = {
+    {ENCODING_U64, .size = sizeof(uint64_t), .min = 1, .max = UINT64_MAX},
+    {0},
 };
 
-struct field {
-    enum field_kind kind;
-    size_t offset; /* in struct command */
-    uint64_t min;  /* of the value, or of the size in bytes */
-    uint64_t max;
-};
-
-#define FIELD(kind, at, min, max)                    \
-    {                                                \
-        kind, offsetof(struct command, at), min, max \
-    }
-#define BYTES(at, min, max) FIELD(FIELD_BYTES, at, min, max)
-#define U8(at, min, max)    FIELD(FIELD_U8, at, min, max)
-#define U32(at, min, max)   FIELD(FIELD_U32, at, min, max)
-#define U64(at, min, max)   FIELD(FIELD_U64, at, min, max)
-#define NO_FIELDS           FIELD(FIELD_END, type, 0, 0)
-
-#define WORKER BYTES(worker, 1, REGISTRY_NODE_SIZE_MAX)
-#define LEASE  U64(lease, 0, UINT64_MAX)
-#define ID     BYTES(id, 1, REGISTRY_ID_SIZE_MAX)
-#define EPOCH  U64(epoch, 0, UINT64_MAX)
-#define REPLICAS                                 \
-    U8(replica_count, 0, REGISTRY_REPLICAS_MAX), \
-        FIELD(FIELD_REPLICAS, replicas, 1, UINT64_MAX)
+#define WORKER   BYTES(worker, 1, REGISTRY_NODE_SIZE_MAX)
+#define LEASE    U64(lease, 0, UINT64_MAX)
+#define ID       BYTES(id, 1, REGISTRY_ID_SIZE_MAX)
+#define EPOCH    U64(epoch, 0, UINT64_MAX)
+#define REPLICAS FIELD_LIST(command, replicas, replica_count, 0, replica_item)
 
 #define INCARNATION                                     \
     BYTES(agent.incarnation, REGISTRY_INCARNATION_SIZE, \

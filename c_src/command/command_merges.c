@@ -10,6 +10,7 @@
  * accept the new owners, and refuse all earlier owners. */
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
@@ -217,17 +218,15 @@ static int settle(struct apply *apply, const struct merge_sandbox *received)
 }
 
 /* Notes that a cluster belongs to this one, so that it gets its answer here. */
-static int take_merged(struct apply *apply, struct cursor *merged)
+static int take_merged(struct apply *apply, struct fields *merged)
 {
     struct merge_sources *sources = &apply->machine->sources;
-    uint64_t cluster = 0;
-    uint64_t attempt = 0;
-    struct merge_source *source;
-    int rv = cursor_u64(merged, &cluster);
+    uint64_t cluster = take_u64(merged);
+    uint64_t attempt = take_u64(merged);
+    struct merge_source *source = merge_sources_find(sources, cluster);
+    int rv = 0;
 
-    rv = rv == 0 ? cursor_u64(merged, &attempt) : rv;
-    ensure(rv == 0); /* check_limits() has checked the size */
-    source = merge_sources_find(sources, cluster);
+    ensure(merged->rv == 0); /* check_limits() has checked the size */
     if (source == NULL) {
         rv = merge_sources_add(sources, cluster, attempt, &source);
     } else if (source->answer == SOURCE_OPEN) {
@@ -299,7 +298,7 @@ int apply_admit(struct apply *apply)
     const struct command *command = apply->command;
     struct merge_source *source =
         merge_sources_find(&apply->machine->sources, command->merge.cluster);
-    struct cursor merged = cursor_of(command->merge.merged);
+    struct fields merged = fields_of(command->merge.merged);
     /* A target that is merging itself says no: it may be waiting for this very
      * source. Before version 4 apply_is_allowed() lets the source wait. */
     bool is_running = apply->machine->outgoing.phase == MERGE_NONE ||
@@ -347,7 +346,7 @@ int apply_admit(struct apply *apply)
             mem_free(received);
         }
     }
-    while (rv == 0 && cursor_left(&merged) > 0) {
+    while (rv == 0 && fields_more(&merged)) {
         rv = take_merged(apply, &merged);
     }
     if (rv == 0) {

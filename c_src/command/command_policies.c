@@ -3,6 +3,7 @@
  * whose id has a record never has a policy that allows more than the record.
  * command_change.c makes the records. */
 #include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
 #include "command/apply.h"
 #include "etf/writer.h"
@@ -272,13 +273,14 @@ static int record_found(struct enforced *present, struct bytes found,
                         size_t count)
 {
     struct enforced_record *records = mem_alloc_array(count, sizeof(*records));
-    struct cursor cursor = cursor_of(found);
+    struct fields fields = fields_of(found);
     struct enforced next;
     int rv = records == NULL ? ERR_NOMEM : 0;
 
     for (size_t i = 0; rv == 0 && i < count; i++) {
-        rv = cursor_block(&cursor, &records[i].id);
-        rv = rv == 0 ? cursor_block(&cursor, &records[i].policy) : rv;
+        records[i].id = take_block(&fields, 0, SIZE_MAX);
+        records[i].policy = take_block(&fields, 0, SIZE_MAX);
+        rv = fields.rv;
     }
     if (rv == 0) {
         qsort(records, count, sizeof(*records), compare_ids);

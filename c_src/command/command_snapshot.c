@@ -5,7 +5,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
-#include "command/config_record.h"
+#include "command/cluster_tables.h"
 #include "command/merges_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
@@ -57,6 +57,16 @@ static void close_record(struct command_snapshot *snapshot, size_t start)
     }
 }
 
+static void put_record(struct command_snapshot *snapshot,
+                       enum snapshot_record kind, const struct field *fields,
+                       const void *item)
+{
+    size_t start = open_record(snapshot, kind);
+
+    fields_put(&snapshot->bytes, fields, item);
+    close_record(snapshot, start);
+}
+
 static void put_extras(struct command_snapshot *snapshot,
                        const struct extra *table, const void *item)
 {
@@ -86,31 +96,25 @@ static void put_header(struct command_snapshot *snapshot)
     close_record(snapshot, start);
 }
 
-static void put_version(struct command_snapshot *snapshot)
-{
-    size_t start;
-
-    if (snapshot->version < SNAPSHOT_STATE_VERSION_2) {
-        return;
-    }
-    start = open_record(snapshot, SNAPSHOT_VERSION);
-    buf_put_u32(&snapshot->bytes, snapshot->machine->version);
-    buf_put_u64(&snapshot->bytes, snapshot->machine->raised_epoch);
-    close_record(snapshot, start);
-}
-
-static void put_recovery(struct command_snapshot *snapshot)
+/* Appends the small records about the whole cluster. */
+static void put_cluster(struct command_snapshot *snapshot)
 {
     const struct command_machine *machine = snapshot->machine;
-    size_t start;
 
-    if (machine->epoch_base == 0) {
-        return;
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_2) {
+        put_record(snapshot, SNAPSHOT_VERSION, snapshot_version_fields,
+                   machine);
     }
-    start = open_record(snapshot, SNAPSHOT_RECOVERY);
-    buf_put_u64(&snapshot->bytes, machine->epoch_base);
-    buf_put_u64(&snapshot->bytes, machine->held_epoch);
-    close_record(snapshot, start);
+    if (machine->epoch_base != 0) {
+        put_record(snapshot, SNAPSHOT_RECOVERY, snapshot_recovery_fields,
+                   machine);
+    }
+    if (snapshot->version >= SNAPSHOT_STATE_VERSION_3) {
+        put_record(snapshot, SNAPSHOT_MERGE, snapshot_merge_fields, machine);
+    }
+    if (machine->paused_until != 0) { /* it needs version 3 */
+        put_record(snapshot, SNAPSHOT_PAUSE, snapshot_pause_fields, machine);
+    }
 }
 
 static void put_member(struct command_snapshot *snapshot,
@@ -132,16 +136,7 @@ static void put_worker(struct command_snapshot *snapshot,
     struct buf *bytes = &snapshot->bytes;
 
     buf_put_block(bytes, worker->name);
-    buf_put_block(bytes,
-                  bytes_of(worker->incarnation, REGISTRY_INCARNATION_SIZE));
-    buf_put_u64(bytes, worker->lease);
-    buf_put_u64(bytes, worker->renewed_index);
-    buf_put_u64(bytes, worker->renewed_clock);
-    buf_put_u64(bytes, worker->member);
-    buf_put_u32(bytes, worker->term_ms);
-    buf_put_u32(bytes, worker->capacity.cpu);
-    buf_put_u32(bytes, worker->capacity.memory);
-    buf_put_u32(bytes, worker->sandboxes_max);
+    fields_put(bytes, snapshot_worker_fields, worker);
     if (snapshot->version >= SNAPSHOT_STATE_VERSION_2) {
         buf_put_block(bytes, worker->process);
         buf_put_u8(bytes, (uint8_t)worker->serves);
@@ -317,47 +312,11 @@ static void put_copy(struct command_snapshot *snapshot, const struct copy *copy)
     size_t start = open_record(snapshot, SNAPSHOT_COPY);
     struct buf *bytes = &snapshot->bytes;
 
-    buf_put_u64(bytes, copy->number);
-    buf_put_u64(bytes, copy->epoch);
-    buf_put_u64(bytes, copy->time_s);
-    buf_put_u64(bytes, copy->size);
-    buf_put_u64(bytes, copy->restore_epoch);
-    buf_put_u8(bytes, (uint8_t)copy->how);
-    buf_put_block(bytes, copy->id);
-    buf_put_block(bytes, copy->about);
-    buf_put_block(bytes, copy->outcome);
-    buf_put_u8(bytes, copy->replica_count);
-    for (size_t i = 0; i < copy->replica_count; i++) {
-        buf_put_u64(bytes, copy->replicas[i]);
-    }
+    fields_put(bytes, snapshot_copy_fields, copy);
     if (snapshot->version >= SNAPSHOT_STATE_VERSION_3) {
         buf_put_u8(bytes, (uint8_t)copy->kind);
     }
     put_replica_set(snapshot, copy->replica_set, copy->next);
-    close_record(snapshot, start);
-}
-
-static void put_merge(struct command_snapshot *snapshot)
-{
-    size_t start;
-
-    if (snapshot->version < SNAPSHOT_STATE_VERSION_3) {
-        return;
-    }
-    start = open_record(snapshot, SNAPSHOT_MERGE);
-    merges_put_outgoing(&snapshot->bytes, snapshot->machine);
-    close_record(snapshot, start);
-}
-
-static void put_pause(struct command_snapshot *snapshot)
-{
-    size_t start;
-
-    if (snapshot->machine->paused_until == 0) {
-        return; /* it needs version 3 */
-    }
-    start = open_record(snapshot, SNAPSHOT_PAUSE);
-    buf_put_u64(&snapshot->bytes, snapshot->machine->paused_until);
     close_record(snapshot, start);
 }
 
@@ -371,10 +330,9 @@ static void put_sources(struct command_snapshot *snapshot)
         merges_put_source(&snapshot->bytes, sources->items[i]);
         close_record(snapshot, start);
         LIST_FOREACH (link, &sources->items[i]->sandboxes) {
-            start = open_record(snapshot, SNAPSHOT_SOURCE_SANDBOX);
-            merges_put_sandbox(&snapshot->bytes,
-                               LIST_ENTRY(link, struct merge_sandbox, link));
-            close_record(snapshot, start);
+            put_record(snapshot, SNAPSHOT_SOURCE_SANDBOX,
+                       snapshot_source_sandbox_fields,
+                       LIST_ENTRY(link, struct merge_sandbox, link));
         }
     }
 }
@@ -391,18 +349,45 @@ static void put_machine_extras(struct command_snapshot *snapshot)
     close_record(snapshot, start);
 }
 
-static void put_policies(struct command_snapshot *snapshot)
+static void put_pieces(struct command_snapshot *snapshot,
+                       enum snapshot_record kind, const struct buf *whole)
 {
-    const struct buf *table = &snapshot->machine->enforced.table;
     const size_t piece = SNAPSHOT_RECORD_SIZE_MAX / 2;
 
-    for (size_t at = 0; at < table->size; at += piece) {
-        size_t start = open_record(snapshot, SNAPSHOT_POLICIES);
+    for (size_t at = 0; at < whole->size; at += piece) {
+        size_t start = open_record(snapshot, kind);
 
         buf_put_block(
             &snapshot->bytes,
-            bytes_of(table->data + at, size_min(piece, table->size - at)));
+            bytes_of(whole->data + at, size_min(piece, whole->size - at)));
         close_record(snapshot, start);
+    }
+}
+
+/* From the last table to the first, which is the configuration; then the
+ * history of the configuration. */
+static void put_tables(struct command_snapshot *snapshot)
+{
+    const struct config_store *config = &snapshot->machine->config;
+
+    for (size_t i = cluster_table_count; i > 0; i--) {
+        const struct cluster_table *table = &cluster_tables[i - 1];
+        struct buf whole;
+
+        buf_init(&whole, table->size_max);
+        if (table->snapshot_record != 0) {
+            table->encode(snapshot->machine, &whole);
+            put_pieces(snapshot, table->snapshot_record, &whole);
+        }
+        if (buf_error(&whole) != 0) {
+            snapshot->bytes.error = buf_error(&whole);
+        }
+        buf_close(&whole);
+    }
+    for (uint32_t i = 0; i < config->change_count; i++) {
+        put_record(snapshot, SNAPSHOT_CONFIG_CHANGE,
+                   snapshot_config_change_fields, &config->changes[i]);
+        put_pieces(snapshot, SNAPSHOT_CONFIG_ITEMS, &config->changes[i].undo);
     }
 }
 
@@ -424,19 +409,14 @@ int command_snapshot_begin(struct command_snapshot *snapshot,
         .machine = machine, .version = format_for(machine->version)};
     buf_init(&snapshot->bytes, size_max);
     put_header(snapshot);
-    put_version(snapshot);
-    put_recovery(snapshot);
-    put_merge(snapshot);
-    put_pause(snapshot);
+    put_cluster(snapshot);
     for (uint32_t i = 0; i < machine->directory.count; i++) {
         put_member(snapshot, &machine->directory.entries[i]);
     }
     put_sessions(snapshot);
     put_workers(snapshot);
     put_machine_extras(snapshot);
-    put_policies(snapshot);
-    snapshot->record_count +=
-        config_put_records(&snapshot->bytes, &machine->config);
+    put_tables(snapshot);
     LIST_FOREACH (link, &machine->registry.copies) {
         put_copy(snapshot, LIST_ENTRY(link, struct copy, link));
     }

@@ -1,20 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "command/merges_record.h"
 
-void merges_put_outgoing(struct buf *bytes,
-                         const struct command_machine *machine)
-{
-    const struct outgoing_merge *outgoing = &machine->outgoing;
-
-    buf_put_u8(bytes, (uint8_t)outgoing->phase);
-    buf_put_u64(bytes, outgoing->cluster);
-    buf_put_u64(bytes, outgoing->attempt);
-    buf_put_u8(bytes, outgoing->has_grown ? 1 : 0);
-    buf_put_u64(bytes, outgoing->agreed);
-    buf_put_u32(bytes, machine->awaited_members);
-    buf_put_u8(bytes, machine->is_bootstrapped ? 1 : 0);
-}
-
 void merges_put_source(struct buf *bytes, const struct merge_source *source)
 {
     buf_put_u64(bytes, source->cluster);
@@ -23,52 +9,15 @@ void merges_put_source(struct buf *bytes, const struct merge_source *source)
     buf_put_u32(bytes, (uint32_t)source->by_id.count);
 }
 
-void merges_put_sandbox(struct buf *bytes, const struct merge_sandbox *sandbox)
-{
-    const struct copy *copy = &sandbox->copy;
-
-    buf_put_u64(bytes, copy->number);
-    buf_put_u64(bytes, copy->epoch);
-    buf_put_u64(bytes, copy->time_s);
-    buf_put_u64(bytes, copy->size);
-    buf_put_block(bytes, copy->id);
-    buf_put_block(bytes, copy->about);
-    buf_put_block(bytes, sandbox->spec);
-    buf_put_block(bytes, sandbox->options);
-    buf_put_u32(bytes, sandbox->need.cpu);
-    buf_put_u32(bytes, sandbox->need.memory);
-    buf_put_u8(bytes, sandbox->priority);
-    buf_put_u8(bytes, sandbox->has_run ? 1 : 0);
-    buf_put_u8(bytes, copy->replica_count);
-    for (size_t i = 0; i < copy->replica_count; i++) {
-        buf_put_u64(bytes, copy->replicas[i]);
-    }
-}
-
-/* Returns the errors of a record that breaks a limit as those of its bytes. */
-static int blame_bytes(int rv)
-{
-    return rv == ERR_LIMIT ? ERR_MALFORMED : rv;
-}
-
 static int take_outgoing(struct command_machine *machine, struct fields *fields)
 {
-    struct outgoing_merge outgoing = {.phase =
-                                          (enum merge_phase)take_u8(fields)};
+    const struct outgoing_merge *outgoing = &machine->outgoing;
 
-    outgoing.cluster = take_u64(fields);
-    outgoing.attempt = take_u64(fields);
-    outgoing.has_grown = take_u8(fields) != 0;
-    outgoing.agreed = take_u64(fields);
-    machine->awaited_members = take_u32(fields);
-    machine->is_bootstrapped = take_u8(fields) != 0;
-    if (!fields_end(fields) || outgoing.phase > MERGE_WAITING ||
-        (outgoing.phase == MERGE_NONE) != (outgoing.cluster == 0) ||
-        machine->awaited_members > MERGE_SANDBOXES_MAX) {
-        return ERR_MALFORMED;
-    }
-    machine->outgoing = outgoing;
-    return 0;
+    fields_take(fields, snapshot_merge_fields, machine);
+    return fields_end(fields) &&
+                   (outgoing->phase == MERGE_NONE) == (outgoing->cluster == 0)
+               ? 0
+               : ERR_MALFORMED;
 }
 
 static int take_source(struct command_machine *machine, struct fields *fields)
@@ -91,7 +40,7 @@ static int take_source(struct command_machine *machine, struct fields *fields)
         source->answer = (enum merge_answer)answer;
         source->expected = count;
     }
-    return blame_bytes(rv);
+    return rv;
 }
 
 static int take_sandbox(struct command_machine *machine, struct fields *fields)
@@ -99,39 +48,19 @@ static int take_sandbox(struct command_machine *machine, struct fields *fields)
     struct merge_sources *sources = &machine->sources;
     struct merge_source *source =
         sources->count == 0 ? NULL : sources->items[sources->count - 1];
-    struct merge_sandbox values = {.copy = {.number = take_u64(fields),
-                                            .how = COPY_TAKE,
-                                            .kind = COPY_MOVES}};
+    struct merge_sandbox values = {
+        .copy = {.how = COPY_TAKE, .kind = COPY_MOVES}};
     struct copy *copy = &values.copy;
 
-    copy->epoch = take_u64(fields);
-    copy->time_s = take_u64(fields);
-    copy->size = take_u64(fields);
-    copy->id = take_block(fields, 1, REGISTRY_ID_SIZE_MAX);
-    copy->about = take_block(fields, 0, REGISTRY_COPY_ABOUT_SIZE_MAX);
-    values.spec = take_block(fields, 0, REGISTRY_SPEC_SIZE_MAX);
-    values.options = take_block(fields, 0, REGISTRY_OPTIONS_SIZE_MAX);
-    values.need.cpu = take_u32(fields);
-    values.need.memory = take_u32(fields);
-    values.priority = take_u8(fields);
-    values.has_run = take_u8(fields) != 0;
-    copy->replica_count = take_u8(fields);
-    if (copy->replica_count > REGISTRY_REPLICAS_MAX) {
-        return ERR_MALFORMED;
-    }
-    for (size_t i = 0; i < copy->replica_count; i++) {
-        copy->replicas[i] = take_u64(fields);
-    }
+    fields_take(fields, snapshot_source_sandbox_fields, &values);
     if (!fields_end(fields) || source == NULL ||
-        source->by_id.count == source->expected || copy->number == 0 ||
+        source->by_id.count == source->expected ||
         copy->number > machine->registry.copy_number_last ||
-        copy->size > REGISTRY_COPY_SIZE_MAX ||
-        values.priority > REGISTRY_PRIORITY_MAX ||
         !registry_replicas_are_valid(copy->replicas, copy->replica_count) ||
         merge_source_sandbox(source, copy->id) != NULL) {
         return ERR_MALFORMED;
     }
-    return blame_bytes(merge_sources_receive(sources, source, &values));
+    return merge_sources_receive(sources, source, &values);
 }
 
 int merges_take_record(struct command_machine *machine,

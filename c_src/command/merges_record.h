@@ -6,18 +6,15 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/fields.h"
 #include "command/command.h"
-#include "command/snapshot_fields.h"
 #include "command/snapshot_record.h"
 
 #include <stdbool.h>
 
-void merges_put_outgoing(struct buf *bytes,
-                         const struct command_machine *machine);
 void merges_put_source(struct buf *bytes, const struct merge_source *source);
-void merges_put_sandbox(struct buf *bytes, const struct merge_sandbox *sandbox);
 
-/* Restores one of these records. ERR_MALFORMED, ERR_NOMEM. */
+/* Restores one of these records. ERR_MALFORMED, ERR_LIMIT, ERR_NOMEM. */
 int merges_take_record(struct command_machine *machine,
                        enum snapshot_record kind,
                        struct fields *fields) MUST_USE;

@@ -50,15 +50,14 @@ static uint8_t code_of(int rv)
     unreachable();
 }
 
-static void put_session(const struct session *session, struct buf *record)
-{
-    buf_put_u8(record, SNAPSHOT_SESSION);
-    buf_put_u64(record, session->member);
-    buf_put_u64(record, session->index);
-    buf_put_u64(record, session->nonce);
-    buf_put_u64(record, session->used_index);
-    buf_put_u64(record, session->newest);
-}
+static const struct field session_fields[] = {
+    FIELD_U64_IN(session, member, 1, UINT64_MAX),
+    FIELD_U64_IN(session, index, 1, UINT64_MAX),
+    FIELD_U64_IN(session, nonce, 1, UINT64_MAX),
+    FIELD_U64(session, used_index),
+    FIELD_U64(session, newest),
+    {0},
+};
 
 /* Encodes outcomes from `position` on, and returns the next position. Skips
  * outcomes below the window, whose slots are still in use. */
@@ -92,7 +91,8 @@ bool sessions_put_record(const struct sessions *sessions,
     while (place->session < sessions->count) {
         session = &sessions->items[place->session];
         if (!place->is_begun) {
-            put_session(session, record);
+            buf_put_u8(record, SNAPSHOT_SESSION);
+            fields_put(record, session_fields, session);
             place->is_begun = true;
             return true;
         }
@@ -105,20 +105,15 @@ bool sessions_put_record(const struct sessions *sessions,
     return false;
 }
 
-int sessions_take_session(struct sessions *sessions, struct cursor *fields,
+int sessions_take_session(struct sessions *sessions, struct fields *fields,
                           uint64_t epoch_max)
 {
     struct session session = {0};
-    int rv = cursor_u64(fields, &session.member);
+    int rv = 0;
 
-    rv = rv == 0 ? cursor_u64(fields, &session.index) : rv;
-    rv = rv == 0 ? cursor_u64(fields, &session.nonce) : rv;
-    rv = rv == 0 ? cursor_u64(fields, &session.used_index) : rv;
-    rv = rv == 0 ? cursor_u64(fields, &session.newest) : rv;
-    if (rv != 0 || cursor_end(fields) != 0 || session.member == 0 ||
-        session.index == 0 || session.nonce == 0 ||
-        session.used_index < session.index || session.used_index > epoch_max ||
-        sessions->count == SESSIONS_MAX ||
+    fields_take(fields, session_fields, &session);
+    if (!fields_end(fields) || session.used_index < session.index ||
+        session.used_index > epoch_max || sessions->count == SESSIONS_MAX ||
         sessions_of(sessions, session.member) != NULL ||
         (sessions->count > 0 &&
          sessions->items[sessions->count - 1].index > session.index)) {
@@ -134,20 +129,19 @@ int sessions_take_session(struct sessions *sessions, struct cursor *fields,
     return rv;
 }
 
-static int take_outcome(struct session *session, struct cursor *fields)
+static int take_outcome(struct session *session, struct fields *fields)
 {
     struct session_outcome outcome;
     const struct session_outcome *other;
-    uint16_t behind = 0;
-    uint8_t code = 0;
-    int rv = cursor_u16(fields, &behind);
+    uint16_t behind = take_u16(fields);
+    uint8_t code;
 
-    rv = rv == 0 ? cursor_u64(fields, &outcome.index) : rv;
-    rv = rv == 0 ? cursor_u64(fields, &outcome.epoch) : rv;
-    rv = rv == 0 ? cursor_u8(fields, &code) : rv;
-    if (rv != 0 || behind >= SESSION_WINDOW || behind >= session->newest ||
-        code >= CODE_COUNT || outcome.index < session->index ||
-        outcome.index > session->used_index) {
+    outcome.index = take_u64(fields);
+    outcome.epoch = take_u64(fields);
+    code = take_u8(fields);
+    if (fields->rv != 0 || behind >= SESSION_WINDOW ||
+        behind >= session->newest || code >= CODE_COUNT ||
+        outcome.index < session->index || outcome.index > session->used_index) {
         return ERR_MALFORMED;
     }
     outcome.number = session->newest - behind;
@@ -161,14 +155,14 @@ static int take_outcome(struct session *session, struct cursor *fields)
     return 0;
 }
 
-int sessions_take_outcomes(struct sessions *sessions, struct cursor *fields)
+int sessions_take_outcomes(struct sessions *sessions, struct fields *fields)
 {
     int rv = 0;
 
     if (sessions->count == 0) {
         return ERR_MALFORMED;
     }
-    while (rv == 0 && cursor_left(fields) > 0) {
+    while (rv == 0 && fields_more(fields)) {
         rv = take_outcome(&sessions->items[sessions->count - 1], fields);
     }
     return rv;

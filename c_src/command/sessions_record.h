@@ -4,8 +4,7 @@
 #define QUORATE_COMMAND_SESSIONS_RECORD_H
 
 #include "base/attr.h"
-#include "base/buf.h"
-#include "base/bytes.h"
+#include "base/fields.h"
 #include "command/sessions.h"
 
 #include <stdbool.h>
@@ -26,9 +25,9 @@ bool sessions_put_record(const struct sessions *sessions,
 /* Decode the fields of a SNAPSHOT_SESSION, or of a SNAPSHOT_OUTCOMES for the
  * last session. The fields are checked: after success sessions_check() holds,
  * and no epoch is above `epoch_max`. ERR_MALFORMED, ERR_NOMEM. */
-int sessions_take_session(struct sessions *sessions, struct cursor *fields,
+int sessions_take_session(struct sessions *sessions, struct fields *fields,
                           uint64_t epoch_max) MUST_USE;
 int sessions_take_outcomes(struct sessions *sessions,
-                           struct cursor *fields) MUST_USE;
+                           struct fields *fields) MUST_USE;
 
 #endif

@@ -2,8 +2,6 @@
 #include "command/snapshot_extras.h"
 
 #include "command/apply.h"
-#include "command/backups_extra.h"
-#include "command/database_extra.h"
 #include "command/releases_record.h"
 #include "command/snapshot_record.h"
 #include "registry/alarms.h"
@@ -14,31 +12,80 @@ enum { HEAD_SIZE = 1 + 4 }; /* bytes of a tag and a length */
 
 /* --- The cluster ---------------------------------------------------------- */
 
-static void put_first_epoch(const struct command_machine *machine,
-                            struct buf *bytes, const void *item)
+static const struct field first_epoch_fields[] = {
+    FIELD_U64_IN(command_machine, first_epoch, 1, UINT64_MAX),
+    {0},
+};
+
+static const struct field result_fields[] = {
+    FIELD_U64(backups_result, time_ms),
+    FIELD_U64(backups_result, duration_ms),
+    FIELD_U64(backups_result, sandboxes),
+    FIELD_U64(backups_result, size),
+    FIELD_TEXT(backups_result, name),
+    FIELD_U64(backups_result, failed_ms),
+    {0},
+};
+
+static const struct field backups_fields[] = {
+    FIELD_U8_IN(backups, phase, 0, BACKUPS_RESTORING),
+    FIELD_U64(backups, since),
+    FIELD_U64(backups, run),
+    FIELD_TEXT(backups, restored_name),
+    FIELD_U64(backups, restored_ms),
+    FIELD_U64(backups, first_ms),
+    FIELD_LIST(backups, ancestors, ancestor_count, 0, u64_item),
+    FIELD_ARRAY(backups, last, result_fields),
+    {0},
+};
+
+static void put_backups(const struct command_machine *machine,
+                        struct buf *bytes, const void *item)
 {
     (void)item;
-    if (machine->first_epoch != 0) {
-        buf_put_u64(bytes, machine->first_epoch);
+    if (machine->backups.since != 0 || machine->backups.first_ms != 0) {
+        fields_put(bytes, backups_fields, &machine->backups);
     }
 }
 
-static int take_first_epoch(struct command_machine *machine,
-                            struct fields *fields, void *item)
+static int take_backups(struct command_machine *machine, struct fields *fields,
+                        void *item)
 {
+    struct backups *backups = &machine->backups;
+
     (void)item;
-    machine->first_epoch = take_u64(fields);
-    return machine->first_epoch == 0 ? ERR_MALFORMED : 0;
+    fields_take(fields, backups_fields, backups);
+    return backups->since != 0 || backups->first_ms != 0 ? 0 : ERR_MALFORMED;
 }
 
-static struct bytes take_rest(struct fields *fields)
-{
-    struct bytes rest = bytes_of(NULL, 0);
+static const struct field repository_fields[] = {
+    FIELD_U64(backups_repository, id),
+    FIELD_U64(backups_repository, place),
+    FIELD_TEXT(backups_repository, name),
+    FIELD_TEXT(backups_repository, location),
+    {0},
+};
 
-    fields->rv =
-        cursor_take(&fields->cursor, cursor_left(&fields->cursor), &rest);
-    return rest;
-}
+static const struct field repositories_fields[] = {
+    FIELD_LIST(command_machine, repositories.entries, repositories.count, 1,
+               repository_fields),
+    {0},
+};
+
+static const struct field database_fields[] = {
+    FIELD_U64_IN(command_machine, database.key, 1, UINT64_MAX),
+    FIELD_U64(command_machine, database.owner),
+    FIELD_U64(command_machine, database.former_owner),
+    FIELD_U64(command_machine, database.generation),
+    FIELD_U64(command_machine, database.server.system),
+    FIELD_U32(command_machine, database.server.timeline),
+    FIELD_BOOL(command_machine, database.server.is_synchronous),
+    FIELD_U64(command_machine, database.beat),
+    FIELD_BOOL(command_machine, database.is_suspect),
+    FIELD_BOOL(command_machine, database.is_adopting),
+    FIELD_U8_IN(command_machine, database.target, 0, STORE_POSTGRES),
+    {0},
+};
 
 static void put_releases(const struct command_machine *machine,
                          struct buf *bytes, const void *item)
@@ -77,30 +124,20 @@ static int take_revocations(struct command_machine *machine,
                            : revocations_add(&machine->revocations, entries, 0);
 }
 
-static void put_loss_tags(const struct command_machine *machine,
-                          struct buf *bytes, const void *item)
-{
-    const struct command_loss_tags *tags = &machine->loss_tags;
+static const struct field loss_tags_fields[] = {
+    FIELD_U8_IN(command_machine, loss_tags.last, 1, UINT8_MAX),
+    FIELD_RAW(command_machine, loss_tags.outlived),
+    {0},
+};
 
-    (void)item;
-    if (tags->last != 0) {
-        buf_put_u8(bytes, tags->last);
-        buf_put(bytes, tags->outlived, sizeof(tags->outlived));
-    }
-}
-
-static int take_loss_tags(struct command_machine *machine,
-                          struct fields *fields, void *item)
-{
-    struct command_loss_tags *tags = &machine->loss_tags;
-
-    (void)item;
-    tags->last = take_u8(fields);
-    for (size_t i = 0; i < sizeof(tags->outlived); i++) {
-        tags->outlived[i] = take_u8(fields);
-    }
-    return tags->last == 0 ? ERR_MALFORMED : 0;
-}
+static const struct field takeover_fields[] = {
+    FIELD_U64(takeover, number),
+    FIELD_U64(takeover, from),
+    FIELD_U64(takeover, to),
+    FIELD_U64(takeover, cancelled),
+    FIELD_ARRAY(takeover, leavers, u64_item),
+    {0},
+};
 
 static void put_takeover(const struct command_machine *machine,
                          struct buf *bytes, const void *item)
@@ -108,15 +145,8 @@ static void put_takeover(const struct command_machine *machine,
     const struct takeover *takeover = &machine->takeover;
 
     (void)item;
-    if ((takeover->number | takeover->cancelled | takeover->leavers[0]) == 0) {
-        return;
-    }
-    buf_put_u64(bytes, takeover->number);
-    buf_put_u64(bytes, takeover->from);
-    buf_put_u64(bytes, takeover->to);
-    buf_put_u64(bytes, takeover->cancelled);
-    for (size_t i = 0; i < TAKEOVER_LEAVERS_MAX; i++) {
-        buf_put_u64(bytes, takeover->leavers[i]);
+    if ((takeover->number | takeover->cancelled | takeover->leavers[0]) != 0) {
+        fields_put(bytes, takeover_fields, takeover);
     }
 }
 
@@ -126,64 +156,43 @@ static int take_takeover(struct command_machine *machine, struct fields *fields,
     struct takeover *takeover = &machine->takeover;
 
     (void)item;
-    takeover->number = take_u64(fields);
-    takeover->from = take_u64(fields);
-    takeover->to = take_u64(fields);
-    takeover->cancelled = take_u64(fields);
-    for (size_t i = 0; i < TAKEOVER_LEAVERS_MAX; i++) {
-        takeover->leavers[i] = take_u64(fields);
-    }
+    fields_take(fields, takeover_fields, takeover);
     return (takeover->number == 0) == (takeover->from == 0) &&
                    (takeover->number == 0) == (takeover->to == 0)
                ? 0
                : ERR_MALFORMED;
 }
 
-/* The last column is the largest size of the value, in bytes. The encodings of
- * the two structures add at most the lengths of three names. */
-#define MACHINE_EXTRAS(ROW)                                                   \
-    ROW(10, put_first_epoch, take_first_epoch, 8)                             \
-    ROW(20, backups_extra_put, backups_extra_take,                            \
-        sizeof(struct backups) + 12)                                          \
-    ROW(30, put_loss_tags, take_loss_tags, sizeof(struct command_loss_tags))  \
-    ROW(60, put_releases, take_releases, RELEASE_TABLE_SIZE_MAX)              \
-    ROW(70, put_revocations, take_revocations, 4 + REVOCATIONS_SIZE_MAX)      \
-    ROW(80, database_extra_put, database_extra_take, sizeof(struct database)) \
-    ROW(100, put_takeover, take_takeover, sizeof(struct takeover))            \
-    ROW(115, repositories_extra_put, repositories_extra_take,                 \
-        sizeof(struct backups_repositories))
+/* The second column is the largest size of the value, in bytes. The encodings
+ * of the two structures add at most the lengths of three names. */
+#define MACHINE_EXTRAS(ROW)                                               \
+    ROW(10, 8, .fields = first_epoch_fields)                              \
+    ROW(20, sizeof(struct backups) + 12, .put = put_backups,              \
+        .take = take_backups)                                             \
+    ROW(30, sizeof(struct command_loss_tags), .fields = loss_tags_fields) \
+    ROW(60, RELEASE_TABLE_SIZE_MAX, .put = put_releases,                  \
+        .take = take_releases)                                            \
+    ROW(70, 4 + REVOCATIONS_SIZE_MAX, .put = put_revocations,             \
+        .take = take_revocations)                                         \
+    ROW(80, sizeof(struct database), .fields = database_fields)           \
+    ROW(100, sizeof(struct takeover), .put = put_takeover,                \
+        .take = take_takeover)                                            \
+    ROW(115, sizeof(struct backups_repositories), .fields = repositories_fields)
 
-#define AS_EXTRA(tag, put, take, size_max) {tag, put, take},
+#define AS_EXTRA(tag, size_max, ...) {tag, __VA_ARGS__},
 const struct extra machine_extras[] = {MACHINE_EXTRAS(AS_EXTRA){0}};
 
-#define AS_ROOM(tag, put, take, size_max) \
-    uint8_t room_##tag[HEAD_SIZE + (size_max)];
+#define AS_ROOM(tag, size_max, ...) uint8_t room_##tag[HEAD_SIZE + (size_max)];
 _Static_assert(1 + sizeof(struct {MACHINE_EXTRAS(AS_ROOM)}) <=
                    SNAPSHOT_RECORD_SIZE_MAX,
                "all extras of the cluster fit into their one record");
 
 /* --- Workers -------------------------------------------------------------- */
 
-static void put_extension(const struct command_machine *machine,
-                          struct buf *bytes, const void *item)
-{
-    const struct worker *worker = (const struct worker *)item;
-
-    (void)machine;
-    if (worker->extension_ms != 0) {
-        buf_put_u32(bytes, worker->extension_ms);
-    }
-}
-
-static int take_extension(struct command_machine *machine, struct fields *value,
-                          void *item)
-{
-    uint32_t ms = take_u32(value);
-
-    (void)machine;
-    ((struct worker *)item)->extension_ms = ms;
-    return ms > 0 && ms <= REGISTRY_EXTENSION_MS_MAX ? 0 : ERR_MALFORMED;
-}
+static const struct field extension_fields[] = {
+    FIELD_U32_IN(worker, extension_ms, 1, REGISTRY_EXTENSION_MS_MAX),
+    {0},
+};
 
 /* ordered_epoch:64 loss_tag:8 */
 static void put_losses(const struct command_machine *machine, struct buf *bytes,
@@ -227,9 +236,9 @@ static int take_offer(struct command_machine *machine, struct fields *value,
 }
 
 const struct extra worker_extras[] = {
-    {1, put_extension, take_extension},
-    {30, put_losses, take_losses},
-    {60, put_offer, take_offer},
+    {1, .fields = extension_fields},
+    {30, .put = put_losses, .take = take_losses},
+    {60, .put = put_offer, .take = take_offer},
     {0},
 };
 
@@ -259,8 +268,20 @@ static int take_start(struct command_machine *machine, struct fields *value,
     return 0;
 }
 
-/* The fields of struct trouble_facts, in their order; `batch` unless it is 0.
- */
+/* `batch` follows unless it is 0. */
+static const struct field trouble_fields[] = {
+    FIELD_U8(trouble_facts, crashes),
+    FIELD_U8(trouble_facts, restarts),
+    FIELD_U8(trouble_facts, losses),
+    FIELD_U8(trouble_facts, quick),
+    FIELD_U8(trouble_facts, alone),
+    FIELD_BOOL(trouble_facts, is_on_probation),
+    FIELD_BOOL(trouble_facts, is_quarantined),
+    FIELD_U32_IN(trouble_facts, age_ms, 0, TROUBLE_STABLE_MS),
+    FIELD_U32(trouble_facts, process),
+    {0},
+};
+
 static void put_trouble(const struct command_machine *machine,
                         struct buf *bytes, const void *item)
 {
@@ -268,15 +289,7 @@ static void put_trouble(const struct command_machine *machine,
     struct trouble_facts facts = registry_facts(&machine->registry, sandbox);
 
     if (sandbox->is_troubled) {
-        buf_put_u8(bytes, facts.crashes);
-        buf_put_u8(bytes, facts.restarts);
-        buf_put_u8(bytes, facts.losses);
-        buf_put_u8(bytes, facts.quick);
-        buf_put_u8(bytes, facts.alone);
-        buf_put_u8(bytes, facts.is_on_probation);
-        buf_put_u8(bytes, facts.is_quarantined);
-        buf_put_u32(bytes, facts.age_ms);
-        buf_put_u32(bytes, facts.process);
+        fields_put(bytes, trouble_fields, &facts);
     }
     if (facts.batch != 0) {
         buf_put_u32(bytes, facts.batch);
@@ -287,18 +300,11 @@ static int take_trouble(struct command_machine *machine, struct fields *value,
                         void *item)
 {
     struct sandbox *sandbox = item;
-    struct trouble_facts facts = {.crashes = take_u8(value)};
+    struct trouble_facts facts = {0};
 
-    facts.restarts = take_u8(value);
-    facts.losses = take_u8(value);
-    facts.quick = take_u8(value);
-    facts.alone = take_u8(value);
-    facts.is_on_probation = take_u8(value) != 0;
-    facts.is_quarantined = take_u8(value) != 0;
-    facts.age_ms = take_u32(value);
-    facts.process = take_u32(value);
-    facts.batch = cursor_left(&value->cursor) > 0 ? take_u32(value) : 0;
-    if (facts.age_ms > TROUBLE_STABLE_MS ||
+    fields_take(value, trouble_fields, &facts);
+    facts.batch = fields_more(value) ? take_u32(value) : 0;
+    if (value->rv != 0 ||
         (facts.is_quarantined && sandbox->status != SANDBOX_FAILED)) {
         return ERR_MALFORMED;
     }
@@ -375,11 +381,11 @@ static int take_deployment(struct command_machine *machine,
 }
 
 const struct extra sandbox_extras[] = {
-    {30, put_start, take_start},
-    {31, put_trouble, take_trouble},
-    {32, put_tags, take_tags},
-    {40, put_alarm, take_alarm},
-    {60, put_deployment, take_deployment},
+    {30, .put = put_start, .take = take_start},
+    {31, .put = put_trouble, .take = take_trouble},
+    {32, .put = put_tags, .take = take_tags},
+    {40, .put = put_alarm, .take = take_alarm},
+    {60, .put = put_deployment, .take = take_deployment},
     {0},
 };
 
@@ -393,7 +399,11 @@ void extras_put(const struct command_machine *machine, struct buf *bytes,
 
         buf_put_u8(bytes, row->tag);
         buf_put_u32(bytes, 0);
-        row->put(machine, bytes, item);
+        if (row->fields == NULL) {
+            row->put(machine, bytes, item);
+        } else if (field_value(row->fields, item) != 0) {
+            fields_put(bytes, row->fields, item);
+        }
         if (buf_error(bytes) != 0) {
             return;
         }
@@ -409,15 +419,14 @@ void extras_put(const struct command_machine *machine, struct buf *bytes,
 int extras_take(struct command_machine *machine, struct bytes bytes,
                 const struct extra *table, void *item)
 {
-    struct fields fields = {.cursor = cursor_of(bytes)};
+    struct fields fields = fields_of(bytes);
     const struct extra *row = table;
     uint8_t last = 0;
 
     while (cursor_left(&fields.cursor) > 0) {
         uint8_t tag = take_u8(&fields);
-        struct fields value = {
-            .cursor = cursor_of(take_block(&fields, 1, bytes.size))};
-        int rv;
+        struct fields value = fields_of(take_block(&fields, 1, bytes.size));
+        int rv = 0;
 
         if (fields.rv != 0 || tag <= last) {
             return ERR_MALFORMED;
@@ -426,7 +435,12 @@ int extras_take(struct command_machine *machine, struct bytes bytes,
         while (row->tag != 0 && row->tag != tag) {
             row++;
         }
-        rv = row->tag == 0 ? ERR_UNSUPPORTED : row->take(machine, &value, item);
+        if (row->fields != NULL) {
+            fields_take(&value, row->fields, item);
+        } else {
+            rv = row->tag == 0 ? ERR_UNSUPPORTED
+                               : row->take(machine, &value, item);
+        }
         if (rv != 0 || !fields_end(&value)) {
             return rv != 0 ? rv : ERR_MALFORMED;
         }

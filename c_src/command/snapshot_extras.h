@@ -11,8 +11,8 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
+#include "base/fields.h"
 #include "command/command.h"
-#include "command/snapshot_fields.h"
 
 /* A row of a table, which ends with a row of zeros. `item` is the machine, the
  * worker or the sandbox. */
@@ -25,6 +25,9 @@ struct extra {
      * ERR_MALFORMED, ERR_NOMEM. The caller checks fields_end(). */
     int (*take)(struct command_machine *machine, struct fields *value,
                 void *item);
+    /* In place of the functions: fields of the item. The default is that the
+     * first field is 0. */
+    const struct field *fields;
 };
 
 extern const struct extra machine_extras[];

@@ -3,12 +3,11 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
-#include "command/config_record.h"
 #include "command/merges_record.h"
 #include "command/sessions_record.h"
 #include "command/snapshot_extras.h"
-#include "command/snapshot_fields.h"
 #include "command/snapshot_load_copies.h"
 #include "command/snapshot_load_replicas.h"
 #include "command/snapshot_record.h"
@@ -23,12 +22,6 @@ static uint64_t last_epoch(const struct snapshot_load *load)
     return command_epoch(load->machine, load->machine->applied_index);
 }
 
-/* Turns errors of the tables into errors of the snapshot. */
-static int blame_bytes(int rv)
-{
-    return rv == ERR_EXISTS || rv == ERR_LIMIT ? ERR_MALFORMED : rv;
-}
-
 /* Reserves room for all records at once, so that the tables don't grow step by
  * step. */
 static int make_room(struct snapshot_load *load)
@@ -36,8 +29,7 @@ static int make_room(struct snapshot_load *load)
     struct registry *registry = &load->machine->registry;
     int rv = map_reserve(&registry->sandboxes, load->sandbox_total);
 
-    rv = rv == 0 ? map_reserve(&registry->names, load->name_total) : rv;
-    return blame_bytes(rv);
+    return rv == 0 ? map_reserve(&registry->names, load->name_total) : rv;
 }
 
 static int load_header(struct snapshot_load *load, struct fields *fields)
@@ -86,21 +78,15 @@ static bool has_version_3(const struct snapshot_load *load)
 static struct bytes take_extras(const struct snapshot_load *load,
                                 struct fields *fields)
 {
-    struct bytes rest = bytes_of(NULL, 0);
-
-    if (fields->rv == 0 && load->version >= SNAPSHOT_STATE_VERSION_4) {
-        fields->rv =
-            cursor_take(&fields->cursor, cursor_left(&fields->cursor), &rest);
-    }
-    return rest;
+    return load->version >= SNAPSHOT_STATE_VERSION_4 ? take_rest(fields)
+                                                     : bytes_of(NULL, 0);
 }
 
 static int load_version(struct snapshot_load *load, struct fields *fields)
 {
     struct command_machine *machine = load->machine;
 
-    machine->version = take_u32(fields);
-    machine->raised_epoch = take_u64(fields);
+    fields_take(fields, snapshot_version_fields, machine);
     if (!fields_end(fields) || !has_version_2(load) ||
         load->record_count != 1 || machine->version < load->version) {
         return ERR_MALFORMED;
@@ -114,11 +100,9 @@ static int load_recovery(struct snapshot_load *load, struct fields *fields)
 {
     struct command_machine *machine = load->machine;
 
-    machine->epoch_base = take_u64(fields);
-    machine->held_epoch = take_u64(fields);
+    fields_take(fields, snapshot_recovery_fields, machine);
     if (!fields_end(fields) ||
         load->record_count != (has_version_2(load) ? 2 : 1) ||
-        machine->epoch_base == 0 || machine->epoch_base > COMMAND_EPOCH_MAX ||
         machine->applied_index > COMMAND_EPOCH_MAX - machine->epoch_base ||
         machine->held_epoch > last_epoch(load)) {
         return ERR_MALFORMED;
@@ -128,18 +112,47 @@ static int load_recovery(struct snapshot_load *load, struct fields *fields)
 
 static int load_pause(struct snapshot_load *load, struct fields *fields)
 {
-    load->machine->paused_until = take_u64(fields);
+    fields_take(fields, snapshot_pause_fields, load->machine);
     return fields_end(fields) ? 0 : ERR_MALFORMED;
 }
 
-static int load_policies(struct snapshot_load *load, struct fields *fields)
+static int load_config_change(struct config_store *store, struct fields *fields)
 {
-    struct buf *table = &load->machine->enforced.table;
+    struct config_change change = {0};
 
-    buf_put_bytes(table, take_block(fields, 1, SNAPSHOT_RECORD_SIZE_MAX));
-    return fields_end(fields) && load->machine->version >= COMMAND_VERSION_5
-               ? blame_bytes(buf_error(table))
-               : ERR_MALFORMED;
+    fields_take(fields, snapshot_config_change_fields, &change);
+    if (!fields_end(fields) || store->change_count == CONFIG_HISTORY_MAX) {
+        return ERR_MALFORMED;
+    }
+    buf_init(&change.undo, CONFIG_PATCH_SIZE_MAX);
+    store->changes[store->change_count++] = change;
+    store->revision = change.revision;
+    return 0;
+}
+
+/* Reads a piece of a table of the cluster, or of the configuration's last
+ * change. */
+static int load_piece(struct snapshot_load *load, uint8_t kind,
+                      struct fields *fields)
+{
+    struct config_store *config = &load->machine->config;
+    struct bytes piece = take_block(fields, 1, SNAPSHOT_RECORD_SIZE_MAX);
+    struct buf *whole = NULL;
+
+    for (size_t i = 0; kind != 0 && i < cluster_table_count; i++) {
+        if (kind == cluster_tables[i].snapshot_record &&
+            load->machine->version >= cluster_tables[i].since) {
+            whole = &load->tables[i];
+        }
+    }
+    if (kind == SNAPSHOT_CONFIG_ITEMS && config->change_count > 0) {
+        whole = &config->changes[config->change_count - 1].undo;
+    }
+    if (whole == NULL || !fields_end(fields)) {
+        return ERR_MALFORMED;
+    }
+    buf_put_bytes(whole, piece);
+    return buf_error(whole);
 }
 
 static int load_member(struct snapshot_load *load, struct fields *fields)
@@ -163,64 +176,42 @@ static int load_worker(struct snapshot_load *load, struct fields *fields)
 {
     struct registry *registry = &load->machine->registry;
     struct bytes name = take_block(fields, 1, REGISTRY_NODE_SIZE_MAX);
-    struct bytes incarnation = take_block(fields, REGISTRY_INCARNATION_SIZE,
-                                          REGISTRY_INCARNATION_SIZE);
-    struct worker values = {.lease = take_u64(fields)};
-    uint8_t serves = SERVES_ALL;
-    uint8_t standing = WORKER_OPEN;
     struct worker *worker;
     struct bytes extras;
     int rv;
 
-    values.renewed_index = take_u64(fields);
-    values.renewed_clock = take_u64(fields);
-    values.member = take_u64(fields);
-    values.term_ms = take_u32(fields);
-    values.capacity.cpu = take_u32(fields);
-    values.capacity.memory = take_u32(fields);
-    values.sandboxes_max = take_u32(fields);
-    if (has_version_2(load)) {
-        values.process = take_block(fields, 0, REGISTRY_PROCESS_SIZE_MAX);
-        serves = take_u8(fields);
-    }
-    if (has_version_3(load)) {
-        standing = take_u8(fields);
-        values.standing_since = take_u64(fields);
-        values.drain_until = take_u64(fields);
-        values.labels = take_block(fields, 0, REGISTRY_LABELS_SIZE_MAX);
-    }
-    extras = take_extras(load, fields);
-    if (!fields_end(fields) || serves > SERVES_NONE ||
-        standing > WORKER_DRAINING ||
-        values.standing_since > last_epoch(load) ||
-        values.lease > values.renewed_index ||
-        values.term_ms > REGISTRY_TERM_MS_MAX ||
-        values.renewed_index > last_epoch(load) ||
-        load->worker_count == load->worker_total ||
+    if (fields->rv != 0 || load->worker_count == load->worker_total ||
         registry_worker(registry, name) != NULL) {
         return ERR_MALFORMED;
     }
     rv = registry_add_worker(registry, name, &worker);
-    rv = rv == 0 ? registry_put_process(worker, values.process) : rv;
-    rv = rv == 0 ? registry_put_labels(worker, values.labels) : rv;
     if (rv != 0) {
         return rv;
     }
-    worker->serves = (enum worker_serves)serves;
-    worker->standing = (enum worker_standing)standing;
-    worker->standing_since = values.standing_since;
-    worker->drain_until = values.drain_until;
-    memcpy(worker->incarnation, incarnation.data, incarnation.size);
-    worker->lease = values.lease;
-    worker->renewed_index = values.renewed_index;
-    worker->renewed_clock = values.renewed_clock;
-    worker->member = values.member;
-    worker->term_ms = values.term_ms;
-    worker->capacity = values.capacity;
-    worker->sandboxes_max = values.sandboxes_max;
-    load->workers[load->worker_count] = worker;
-    load->worker_count++;
-    return extras_take(load->machine, extras, worker_extras, worker);
+    load->workers[load->worker_count++] = worker;
+    fields_take(fields, snapshot_worker_fields, worker);
+    if (has_version_2(load)) {
+        rv = registry_put_process(
+            worker, take_block(fields, 0, REGISTRY_PROCESS_SIZE_MAX));
+        worker->serves = (enum worker_serves)take_u8(fields);
+    }
+    if (rv == 0 && has_version_3(load)) {
+        worker->standing = (enum worker_standing)take_u8(fields);
+        worker->standing_since = take_u64(fields);
+        worker->drain_until = take_u64(fields);
+        rv = registry_put_labels(
+            worker, take_block(fields, 0, REGISTRY_LABELS_SIZE_MAX));
+    }
+    extras = take_extras(load, fields);
+    if (rv == 0 && (!fields_end(fields) || worker->serves > SERVES_NONE ||
+                    worker->standing > WORKER_DRAINING ||
+                    worker->standing_since > last_epoch(load) ||
+                    worker->lease > worker->renewed_index ||
+                    worker->renewed_index > last_epoch(load))) {
+        return ERR_MALFORMED;
+    }
+    return rv != 0 ? rv
+                   : extras_take(load->machine, extras, worker_extras, worker);
 }
 
 /* Returns the worker with this number, which must have a lease to be an
@@ -229,17 +220,13 @@ static struct worker *take_owner(struct snapshot_load *load,
                                  struct fields *fields)
 {
     uint32_t number = take_u32(fields);
-    struct worker *worker;
 
-    if (fields->rv != 0 || number == 0) {
+    if (number == 0 ||
+        !fields_require(fields, number <= load->worker_count &&
+                                    load->workers[number - 1]->lease != 0)) {
         return NULL;
     }
-    if (number > load->worker_count || load->workers[number - 1]->lease == 0) {
-        fields->rv = ERR_MALFORMED;
-        return NULL;
-    }
-    worker = load->workers[number - 1];
-    return worker;
+    return load->workers[number - 1];
 }
 
 static bool sandbox_is_valid(const struct snapshot_load *load,
@@ -282,7 +269,7 @@ static int load_relocation(struct snapshot_load *load,
         return ERR_MALFORMED;
     }
     sandbox = registry_sandbox(registry, values->id);
-    rv = blame_bytes(registry_relocate(registry, sandbox, target));
+    rv = registry_relocate(registry, sandbox, target);
     if (rv == 0) {
         sandbox->falls_asleep = values->falls_asleep;
     }
@@ -343,8 +330,7 @@ static int load_sandbox(struct snapshot_load *load, struct fields *fields)
         (values.falls_asleep && !is_moving)) {
         return ERR_MALFORMED;
     }
-    rv = blame_bytes(
-        registry_restore_sandbox(&load->machine->registry, &values));
+    rv = registry_restore_sandbox(&load->machine->registry, &values);
     if (rv == 0 && is_moving) {
         rv = load_relocation(load, &values, target);
     }
@@ -372,8 +358,7 @@ static int load_name(struct snapshot_load *load, struct fields *fields)
         values.epoch > last_epoch(load) || values.ring_order == 0) {
         return ERR_MALFORMED;
     }
-    return blame_bytes(
-        registry_restore_name(&load->machine->registry, &values));
+    return registry_restore_name(&load->machine->registry, &values);
 }
 
 /* Checks that all announced records were there. */
@@ -382,8 +367,16 @@ static int load_end(struct snapshot_load *load, struct fields *fields)
     const struct command_machine *machine = load->machine;
     const struct registry *registry = &machine->registry;
     uint64_t record_count = take_u64(fields);
-    int rv;
 
+    for (size_t i = 0; i < cluster_table_count; i++) {
+        struct bytes whole = buf_bytes(&load->tables[i]);
+        int rv =
+            whole.size == 0 ? 0 : cluster_tables[i].load(load->machine, whole);
+
+        if (rv != 0) {
+            return rv;
+        }
+    }
     if (!fields_end(fields) || record_count != load->record_count ||
         (has_version_2(load) && machine->version < COMMAND_VERSION_2) ||
         machine->raised_epoch > last_epoch(load) ||
@@ -398,14 +391,13 @@ static int load_end(struct snapshot_load *load, struct fields *fields)
         !snapshot_load_has_copies(load)) {
         return ERR_MALFORMED;
     }
-    rv = enforced_read(&load->machine->enforced);
-    load->is_whole = rv == 0;
-    return rv;
+    load->is_whole = true;
+    return 0;
 }
 
 static int load_record(struct snapshot_load *load, struct bytes record)
 {
-    struct fields fields = {.cursor = cursor_of(record)};
+    struct fields fields = fields_of(record);
     uint8_t kind = take_u8(&fields);
     int rv = ERR_MALFORMED;
 
@@ -441,23 +433,22 @@ static int load_record(struct snapshot_load *load, struct bytes record)
                load->version >= SNAPSHOT_STATE_VERSION_4) {
         rv = extras_take(load->machine, take_extras(load, &fields),
                          machine_extras, load->machine);
-    } else if ((kind == SNAPSHOT_CONFIG_ITEMS ||
-                kind == SNAPSHOT_CONFIG_CHANGE) &&
+    } else if (kind == SNAPSHOT_CONFIG_CHANGE &&
                load->version >= SNAPSHOT_STATE_VERSION_4) {
-        rv = config_take_record(&load->machine->config,
-                                (enum snapshot_record)kind, &fields);
-    } else if (kind == SNAPSHOT_POLICIES) {
-        rv = load_policies(load, &fields);
+        rv = load_config_change(&load->machine->config, &fields);
     } else if (kind == SNAPSHOT_SESSION) {
-        rv = sessions_take_session(&load->machine->sessions, &fields.cursor,
+        rv = sessions_take_session(&load->machine->sessions, &fields,
                                    last_epoch(load));
     } else if (kind == SNAPSHOT_OUTCOMES) {
-        rv = sessions_take_outcomes(&load->machine->sessions, &fields.cursor);
+        rv = sessions_take_outcomes(&load->machine->sessions, &fields);
     } else if (kind == SNAPSHOT_END) {
         rv = load_end(load, &fields);
+    } else if (load->version >= SNAPSHOT_STATE_VERSION_4) {
+        rv = load_piece(load, kind, &fields);
     }
     load->record_count++;
-    return rv;
+    /* What the tables refuse is an error of the snapshot. */
+    return rv == ERR_EXISTS || rv == ERR_LIMIT ? ERR_MALFORMED : rv;
 }
 
 void snapshot_load_begin(struct snapshot_load *load,
@@ -465,16 +456,16 @@ void snapshot_load_begin(struct snapshot_load *load,
 {
     *load = (struct snapshot_load){.machine = machine};
     buf_init(&load->record, SNAPSHOT_RECORD_SIZE_MAX + 4);
+    for (size_t i = 0; i < cluster_table_count; i++) {
+        buf_init(&load->tables[i], cluster_tables[i].size_max);
+    }
     command_machine_init(machine, seed, NULL, NULL);
 }
 
 /* Returns the size of the record with this beginning, as far as known. */
 static size_t record_size(const struct buf *record)
 {
-    struct cursor head = cursor_of(buf_bytes(record));
-    uint32_t size;
-
-    return cursor_u32(&head, &size) == 0 ? 4 + (size_t)size : 4;
+    return record->size < 4 ? 4 : 4 + (size_t)big_endian_get(record->data, 4);
 }
 
 /* Continues a record that arrives in pieces. */
@@ -529,6 +520,9 @@ int snapshot_load_finish(struct snapshot_load *load)
 void snapshot_load_close(struct snapshot_load *load)
 {
     buf_close(&load->record);
+    for (size_t i = 0; i < cluster_table_count; i++) {
+        buf_close(&load->tables[i]);
+    }
     mem_free((void *)load->workers);
     load->workers = NULL;
 }

@@ -9,7 +9,7 @@
 
 #include "base/attr.h"
 #include "base/buf.h"
-#include "command/command.h"
+#include "command/cluster_tables.h"
 
 #include <stdbool.h>
 
@@ -17,6 +17,8 @@ struct snapshot_load {
     struct command_machine *machine; /* the caller's */
     struct buf record;               /* the beginning of the next record */
     struct worker **workers;         /* by number - 1; owned */
+    /* The pieces of each table of the cluster so far. */
+    struct buf tables[CLUSTER_TABLES_MAX];
     uint64_t record_count;
     uint32_t version;      /* enum of snapshot_record.h */
     uint32_t worker_count; /* restored so far; the `total` ones are expected */

@@ -17,11 +17,9 @@ static bool copy_is_valid(const struct snapshot_load *load,
             ? NULL
             : LIST_ENTRY(registry->copies.prev, struct copy, link);
 
-    return copy->number > 0 && copy->number <= registry->copy_number_last &&
+    return copy->number <= registry->copy_number_last &&
            (last == NULL || copy->number > last->number) &&
            copy->epoch <= last_epoch && copy->restore_epoch <= last_epoch &&
-           copy->size <= REGISTRY_COPY_SIZE_MAX &&
-           (copy->how == COPY_TAKE || copy->how == COPY_RESOLVE) &&
            copy->kind <= COPY_MOVES &&
            registry->copy_count < load->copy_total &&
            registry_replicas_are_valid(copy->replicas, copy->replica_count);
@@ -29,28 +27,14 @@ static bool copy_is_valid(const struct snapshot_load *load,
 
 int snapshot_load_add_copy(struct snapshot_load *load, struct fields *fields)
 {
-    struct copy values = {.number = take_u64(fields)};
+    struct copy values = {0};
     struct loaded_set replica_set = {0};
     uint64_t last_epoch =
         command_epoch(load->machine, load->machine->applied_index);
     struct copy *copy;
     int rv;
 
-    values.epoch = take_u64(fields);
-    values.time_s = take_u64(fields);
-    values.size = take_u64(fields);
-    values.restore_epoch = take_u64(fields);
-    values.how = (enum copy_restore)take_u8(fields);
-    values.id = take_block(fields, 1, REGISTRY_ID_SIZE_MAX);
-    values.about = take_block(fields, 0, REGISTRY_COPY_ABOUT_SIZE_MAX);
-    values.outcome = take_block(fields, 0, REGISTRY_REASON_SIZE_MAX);
-    values.replica_count = take_u8(fields);
-    if (values.replica_count > REGISTRY_REPLICAS_MAX) {
-        return ERR_MALFORMED;
-    }
-    for (size_t i = 0; i < values.replica_count; i++) {
-        values.replicas[i] = take_u64(fields);
-    }
+    fields_take(fields, snapshot_copy_fields, &values);
     if (load->version >= SNAPSHOT_STATE_VERSION_3) {
         values.kind = (enum copy_kind)take_u8(fields);
         take_replica_set(fields, values.number, last_epoch, &replica_set);
@@ -60,10 +44,9 @@ int snapshot_load_add_copy(struct snapshot_load *load, struct fields *fields)
     }
     values.replica_set = replica_set.number;
     rv = registry_add_copy(&load->machine->registry, &values, &copy);
-    return rv == 0           ? load_next_set(&load->machine->registry,
-                                             registry_key_of_copy(copy), &replica_set)
-           : rv == ERR_LIMIT ? ERR_MALFORMED
-                             : rv;
+    return rv == 0 ? load_next_set(&load->machine->registry,
+                                   registry_key_of_copy(copy), &replica_set)
+                   : rv;
 }
 
 bool snapshot_load_has_copies(const struct snapshot_load *load)

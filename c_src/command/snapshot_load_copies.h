@@ -4,12 +4,12 @@
 #define QUORATE_COMMAND_SNAPSHOT_LOAD_COPIES_H
 
 #include "base/attr.h"
-#include "command/snapshot_fields.h"
+#include "base/fields.h"
 #include "command/snapshot_load.h"
 
 #include <stdbool.h>
 
-/* Adds the copy of a record. ERR_MALFORMED, ERR_NOMEM. */
+/* Adds the copy of a record. ERR_MALFORMED, ERR_LIMIT, ERR_NOMEM. */
 int snapshot_load_add_copy(struct snapshot_load *load,
                            struct fields *fields) MUST_USE;
 

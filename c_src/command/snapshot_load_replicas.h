@@ -4,7 +4,7 @@
 #define QUORATE_COMMAND_SNAPSHOT_LOAD_REPLICAS_H
 
 #include "base/attr.h"
-#include "command/snapshot_fields.h"
+#include "base/fields.h"
 #include "registry/registry.h"
 
 struct loaded_set {

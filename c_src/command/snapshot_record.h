@@ -11,6 +11,8 @@
 #ifndef QUORATE_COMMAND_SNAPSHOT_RECORD_H
 #define QUORATE_COMMAND_SNAPSHOT_RECORD_H
 
+#include "base/fields.h"
+
 enum {
     SNAPSHOT_STATE_VERSION = 1,   /* of a cluster of version 1 */
     SNAPSHOT_STATE_VERSION_2 = 2, /* of version 2: fields after a `|` */
@@ -78,8 +80,8 @@ enum snapshot_record {
     SNAPSHOT_CONFIG_ITEMS = 50,
     /* revision previous time_ms, 64 bits each; action:8. The oldest first. */
     SNAPSHOT_CONFIG_CHANGE = 51,
-    /* A block with a piece of the table of registry/enforced.h. */
-    SNAPSHOT_POLICIES = 70,
+    /* The records of cluster_tables.c, from 70 on, have a block with a piece of
+     * their table. */
 };
 
 /* The history of a sandbox, and what is wanted of it, as bits. */
@@ -90,5 +92,16 @@ enum snapshot_past {
     SNAPSHOT_CHANGED = 8,      /* || */
     SNAPSHOT_FALLS_ASLEEP = 16 /* || */
 };
+
+/* The fields of records. A WORKER has its name before them, and a WORKER and a
+ * COPY have the fields of later versions after them. */
+extern const struct field snapshot_version_fields[];
+extern const struct field snapshot_recovery_fields[];
+extern const struct field snapshot_pause_fields[];
+extern const struct field snapshot_merge_fields[];
+extern const struct field snapshot_worker_fields[];
+extern const struct field snapshot_copy_fields[];
+extern const struct field snapshot_source_sandbox_fields[];
+extern const struct field snapshot_config_change_fields[];
 
 #endif

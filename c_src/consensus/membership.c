@@ -2,7 +2,7 @@
 #include "consensus/membership.h"
 
 #include "base/ensure.h"
-#include "base/err.h"
+#include "base/fields.h"
 
 static bool list_has(const uint64_t *ids, uint32_t count, uint64_t id)
 {
@@ -49,15 +49,11 @@ int membership_check(const struct membership *membership)
 
 static size_t put_list(uint8_t *bytes, const uint64_t *ids, uint32_t count)
 {
-    size_t size = 0;
-
-    bytes[size++] = (uint8_t)count;
-    for (uint32_t i = 0; i < count; i++) {
-        for (int shift = 56; shift >= 0; shift -= 8) {
-            bytes[size++] = (uint8_t)(ids[i] >> shift);
-        }
+    bytes[0] = (uint8_t)count;
+    for (size_t i = 0; i < count; i++) {
+        big_endian_put(bytes + 1 + 8 * i, ids[i], 8);
     }
-    return size;
+    return 1 + 8 * (size_t)count;
 }
 
 size_t membership_encode(const struct membership *membership, uint8_t *bytes)
@@ -75,37 +71,21 @@ size_t membership_encode(const struct membership *membership, uint8_t *bytes)
     return size;
 }
 
-static int take_list(struct cursor *cursor, uint64_t *ids, uint32_t max,
-                     uint32_t *ret_count)
-{
-    uint8_t count;
-
-    if (cursor_u8(cursor, &count) != 0 || count > max) {
-        return ERR_MALFORMED;
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        if (cursor_u64(cursor, &ids[i]) != 0) {
-            return ERR_MALFORMED;
-        }
-    }
-    *ret_count = count;
-    return 0;
-}
+static const struct field list_fields[] = {
+    FIELD_LIST(membership, voters, voter_count, 0, u64_item),
+    FIELD_LIST(membership, voters_old, voter_old_count, 0, u64_item),
+    FIELD_LIST(membership, learners, learner_count, 0, u64_item),
+    {0},
+};
 
 int membership_decode(struct bytes bytes, struct membership *ret_membership)
 {
     struct membership membership = {.voter_count = 0};
-    struct cursor cursor = cursor_of(bytes);
-    uint8_t version;
+    struct fields fields = fields_of(bytes);
 
-    if (cursor_u8(&cursor, &version) != 0 || version != MEMBERSHIP_VERSION ||
-        take_list(&cursor, membership.voters, MEMBERSHIP_VOTERS_MAX,
-                  &membership.voter_count) != 0 ||
-        take_list(&cursor, membership.voters_old, MEMBERSHIP_VOTERS_MAX,
-                  &membership.voter_old_count) != 0 ||
-        take_list(&cursor, membership.learners, MEMBERSHIP_LEARNERS_MAX,
-                  &membership.learner_count) != 0 ||
-        cursor_end(&cursor) != 0 || membership_check(&membership) != 0) {
+    fields_require(&fields, take_u8(&fields) == MEMBERSHIP_VERSION);
+    fields_take(&fields, list_fields, &membership);
+    if (!fields_end(&fields) || membership_check(&membership) != 0) {
         return ERR_MALFORMED;
     }
     *ret_membership = membership;

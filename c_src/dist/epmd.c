@@ -4,7 +4,7 @@
 #include "dist/epmd.h"
 
 #include "base/ensure.h"
-#include "base/err.h"
+#include "base/fields.h"
 #include "dist/node_name.h"
 
 enum {
@@ -36,42 +36,20 @@ void epmd_encode_alive(struct buf *out, struct bytes alive, uint16_t port)
 int epmd_decode_alive(struct bytes input, uint32_t *ret_creation,
                       size_t *ret_used)
 {
-    struct cursor cursor = cursor_of(input);
-    uint8_t tag;
-    uint8_t result;
-    uint16_t short_creation;
+    struct fields fields = fields_of(input);
+    uint8_t tag = take_u8(&fields);
     uint32_t creation;
-    int rv;
 
-    rv = cursor_u8(&cursor, &tag);
-    if (rv != 0) {
-        return rv;
-    }
-    if (tag != ALIVE2_X_RESP && tag != ALIVE2_RESP) {
-        return ERR_MALFORMED;
-    }
-    rv = cursor_u8(&cursor, &result);
-    if (rv != 0) {
-        return rv;
-    }
-    if (result != 0) {
+    fields_require(&fields, tag == ALIVE2_X_RESP || tag == ALIVE2_RESP);
+    if (take_u8(&fields) != 0) {
         return ERR_REFUSED;
     }
-    if (tag == ALIVE2_RESP) {
-        rv = cursor_u16(&cursor, &short_creation);
-        if (rv != 0) {
-            return rv;
-        }
-        creation = short_creation;
-    } else {
-        rv = cursor_u32(&cursor, &creation);
-        if (rv != 0) {
-            return rv;
-        }
+    creation = tag == ALIVE2_RESP ? take_u16(&fields) : take_u32(&fields);
+    if (fields.rv == 0) {
+        *ret_creation = creation;
+        *ret_used = input.size - cursor_left(&fields.cursor);
     }
-    *ret_creation = creation;
-    *ret_used = input.size - cursor_left(&cursor);
-    return 0;
+    return fields.rv;
 }
 
 void epmd_encode_port(struct buf *out, struct bytes alive)
@@ -85,69 +63,41 @@ void epmd_encode_port(struct buf *out, struct bytes alive)
 }
 
 /* The part after the result byte. */
-static int decode_node(struct cursor *cursor, struct epmd_node *ret_node)
+static void take_node(struct fields *fields, struct epmd_node *ret_node)
 {
-    struct bytes extra;
     uint16_t size;
-    int rv;
 
-    rv = cursor_u16(cursor, &ret_node->port);
-    rv = rv != 0 ? rv : cursor_u8(cursor, &ret_node->type);
-    rv = rv != 0 ? rv : cursor_u8(cursor, &ret_node->protocol);
-    rv = rv != 0 ? rv : cursor_u16(cursor, &ret_node->version_high);
-    rv = rv != 0 ? rv : cursor_u16(cursor, &ret_node->version_low);
-    rv = rv != 0 ? rv : cursor_u16(cursor, &size);
-    if (rv != 0) {
-        return rv;
-    }
-    if (size == 0 || size > NODE_NAME_SIZE_MAX) {
-        return ERR_MALFORMED;
-    }
-    rv = cursor_take(cursor, size, &ret_node->alive);
-    rv = rv != 0 ? rv : cursor_u16(cursor, &size);
-    if (rv != 0) {
-        return rv;
-    }
-    if (size > EPMD_RESPONSE_MAX) {
-        return ERR_MALFORMED;
-    }
-    return cursor_take(cursor, size, &extra);
+    ret_node->port = take_u16(fields);
+    ret_node->type = take_u8(fields);
+    ret_node->protocol = take_u8(fields);
+    ret_node->version_high = take_u16(fields);
+    ret_node->version_low = take_u16(fields);
+    size = take_u16(fields);
+    fields_require(fields, size > 0 && size <= NODE_NAME_SIZE_MAX);
+    ret_node->alive = take_bytes(fields, size);
+    size = take_u16(fields);
+    fields_require(fields, size <= EPMD_RESPONSE_MAX);
+    take_bytes(fields, size); /* the field Extra */
 }
 
 int epmd_decode_port(struct bytes input, struct epmd_node *ret_node,
                      size_t *ret_used)
 {
-    struct cursor cursor = cursor_of(input);
+    struct fields fields = fields_of(input);
     struct epmd_node node;
-    uint8_t tag;
-    uint8_t result;
-    int rv;
 
-    rv = cursor_u8(&cursor, &tag);
-    if (rv != 0) {
-        return rv;
-    }
-    if (tag != PORT2_RESP) {
-        return ERR_MALFORMED;
-    }
-    rv = cursor_u8(&cursor, &result);
-    if (rv != 0) {
-        return rv;
-    }
-    if (result != 0) {
+    fields_require(&fields, take_u8(&fields) == PORT2_RESP);
+    if (take_u8(&fields) != 0) {
         return ERR_NOT_FOUND;
     }
-    rv = decode_node(&cursor, &node);
-    if (rv != 0) {
-        return rv;
-    }
-    if (node.port == 0) {
-        return ERR_MALFORMED;
+    take_node(&fields, &node);
+    if (!fields_require(&fields, node.port != 0)) {
+        return fields.rv;
     }
     if (node.version_high < EPMD_VERSION || node.version_low > EPMD_VERSION) {
         return ERR_UNSUPPORTED;
     }
     *ret_node = node;
-    *ret_used = input.size - cursor_left(&cursor);
+    *ret_used = input.size - cursor_left(&fields.cursor);
     return 0;
 }

@@ -3,14 +3,14 @@
 
 #include "base/crc32c.h"
 #include "base/ensure.h"
-#include "base/err.h"
+#include "base/fields.h"
 
 enum { TYPES = 128, CRC_SIZE = 4, SIZE_OFFSET = CRC_SIZE };
 
 static const uint8_t magic[JOURNAL_MAGIC_SIZE] = {'Q', 'U', 'O', 'R',
                                                   'A', 'T', 'E', 'J'};
 
-enum field {
+enum {
 #define X(kind, name) FIELD_##name,
     JOURNAL_FIELDS(X)
 #undef X
@@ -137,22 +137,7 @@ const char *journal_mode_name(uint8_t mode)
 
 /* --- Writing -------------------------------------------------------------- */
 
-static void put_u8(struct buf *buf, uint8_t value)
-{
-    buf_put_u8(buf, value);
-}
-
-static void put_u32(struct buf *buf, uint32_t value)
-{
-    buf_put_u32(buf, value);
-}
-
-static void put_u64(struct buf *buf, uint64_t value)
-{
-    buf_put_u64(buf, value);
-}
-
-static void put_text(struct buf *buf, struct bytes value)
+static void buf_put_text(struct buf *buf, struct bytes value)
 {
     size_t size = size_min(value.size, JOURNAL_TEXT_SIZE_MAX);
 
@@ -160,7 +145,7 @@ static void put_text(struct buf *buf, struct bytes value)
     buf_put(buf, value.data, size);
 }
 
-static void put_run(struct buf *buf, struct bytes value)
+static void buf_put_run(struct buf *buf, struct bytes value)
 {
     static const uint8_t zeros[JOURNAL_RUN_SIZE];
 
@@ -181,9 +166,9 @@ void journal_record_encode(struct buf *buf, const struct journal_record *record)
     buf_put_u16(buf, 0);
     buf_put_u8(buf, (uint8_t)record->type);
     buf_put_u64(buf, record->clock);
-#define X(kind, name)                    \
-    if ((fields & F(name)) != 0) {       \
-        put_##kind(buf, (record)->name); \
+#define X(kind, name)                        \
+    if ((fields & F(name)) != 0) {           \
+        buf_put_##kind(buf, (record)->name); \
     }
     JOURNAL_FIELDS(X)
 #undef X
@@ -193,8 +178,7 @@ void journal_record_encode(struct buf *buf, const struct journal_record *record)
     }
     size = buf->size - begin - JOURNAL_RECORD_HEAD_SIZE;
     ensure(size <= JOURNAL_FIELDS_SIZE_MAX);
-    buf->data[begin + SIZE_OFFSET] = (uint8_t)(size >> 8);
-    buf->data[begin + SIZE_OFFSET + 1] = (uint8_t)size;
+    big_endian_put(buf->data + begin + SIZE_OFFSET, size, 2);
     buf_patch_u32(buf, begin,
                   crc32c(0, bytes_of(buf->data + begin + CRC_SIZE,
                                      buf->size - begin - CRC_SIZE)));
@@ -208,50 +192,30 @@ void journal_file_head(struct buf *buf)
 
 /* --- Reading -------------------------------------------------------------- */
 
-static int read_u8(struct cursor *cursor, uint8_t *ret_value)
+static struct bytes take_text(struct fields *fields)
 {
-    return cursor_u8(cursor, ret_value);
+    return take_bytes(fields, take_u8(fields));
 }
 
-static int read_u32(struct cursor *cursor, uint32_t *ret_value)
+static struct bytes take_run(struct fields *fields)
 {
-    return cursor_u32(cursor, ret_value);
+    return take_bytes(fields, JOURNAL_RUN_SIZE);
 }
 
-static int read_u64(struct cursor *cursor, uint64_t *ret_value)
-{
-    return cursor_u64(cursor, ret_value);
-}
-
-static int read_text(struct cursor *cursor, struct bytes *ret_value)
-{
-    uint8_t size;
-    int rv = cursor_u8(cursor, &size);
-
-    return rv == 0 ? cursor_take(cursor, size, ret_value) : rv;
-}
-
-static int read_run(struct cursor *cursor, struct bytes *ret_value)
-{
-    return cursor_take(cursor, JOURNAL_RUN_SIZE, ret_value);
-}
-
-static int read_fields(struct cursor cursor, uint32_t fields,
+static int read_fields(struct fields fields, uint32_t present,
                        struct journal_record *record)
 {
-    int rv = 0;
-
-#define X(kind, name)                             \
-    if (rv == 0 && (fields & F(name)) != 0) {     \
-        rv = read_##kind(&cursor, &record->name); \
+#define X(kind, name)                        \
+    if ((present & F(name)) != 0) {          \
+        record->name = take_##kind(&fields); \
     }
     JOURNAL_FIELDS(X)
 #undef X
-    return rv == 0 && cursor_end(&cursor) == 0 ? 0 : ERR_MALFORMED;
+    return fields_end(&fields) ? 0 : ERR_MALFORMED;
 }
 
 /* Returns the fields of a record type in a file of this version, as bits. */
-static uint32_t fields_of(uint8_t type, uint16_t version)
+static uint32_t fields_in(uint8_t type, uint16_t version)
 {
     uint32_t later =
         (version < 2 ? F(mode) : 0) | (version < 3 ? F(cluster) | F(other) : 0);
@@ -262,26 +226,20 @@ static uint32_t fields_of(uint8_t type, uint16_t version)
 int journal_record_read(uint16_t version, struct bytes bytes,
                         struct journal_record *ret_record, size_t *ret_size)
 {
-    struct cursor cursor = cursor_of(bytes);
-    struct journal_record record = {.clock = 0};
-    struct bytes fields;
-    uint32_t crc;
-    uint16_t size;
-    uint8_t type;
-    size_t whole;
-    int rv = cursor_u32(&cursor, &crc);
+    struct fields head = fields_of(bytes);
+    uint32_t crc = take_u32(&head);
+    uint16_t size = take_u16(&head);
+    uint8_t type = take_u8(&head);
+    struct journal_record record = {.clock = take_u64(&head)};
+    size_t whole = JOURNAL_RECORD_HEAD_SIZE + (size_t)size;
+    struct bytes body;
+    int rv;
 
-    rv = rv == 0 ? cursor_u16(&cursor, &size) : rv;
-    rv = rv == 0 ? cursor_u8(&cursor, &type) : rv;
-    rv = rv == 0 ? cursor_u64(&cursor, &record.clock) : rv;
-    if (rv == 0 && size > JOURNAL_FIELDS_SIZE_MAX) {
-        return ERR_MALFORMED;
+    fields_require(&head, size <= JOURNAL_FIELDS_SIZE_MAX);
+    body = take_bytes(&head, size);
+    if (head.rv != 0) {
+        return head.rv;
     }
-    rv = rv == 0 ? cursor_take(&cursor, size, &fields) : rv;
-    if (rv != 0) {
-        return ERR_TRUNCATED;
-    }
-    whole = JOURNAL_RECORD_HEAD_SIZE + size;
     if (crc32c(0, bytes_of(bytes.data + CRC_SIZE, whole - CRC_SIZE)) != crc) {
         return ERR_CORRUPT;
     }
@@ -289,7 +247,7 @@ int journal_record_read(uint16_t version, struct bytes bytes,
         return ERR_UNSUPPORTED;
     }
     record.type = (enum journal_type)type;
-    rv = read_fields(cursor_of(fields), fields_of(type, version), &record);
+    rv = read_fields(fields_of(body), fields_in(type, version), &record);
     if (rv == 0) {
         *ret_record = record;
         *ret_size = whole;
@@ -299,17 +257,14 @@ int journal_record_read(uint16_t version, struct bytes bytes,
 
 int journal_file_check(struct bytes bytes, uint16_t *ret_version)
 {
-    struct cursor cursor = cursor_of(bytes);
-    struct bytes start;
+    struct fields fields = fields_of(bytes);
+    struct bytes start = take_bytes(&fields, sizeof(magic));
     uint16_t version;
-    int rv = cursor_take(&cursor, sizeof(magic), &start);
 
-    if (rv == 0 && !bytes_equal(start, bytes_of(magic, sizeof(magic)))) {
-        return ERR_MALFORMED;
-    }
-    rv = rv == 0 ? cursor_u16(&cursor, &version) : rv;
-    if (rv != 0) {
-        return rv;
+    fields_require(&fields, bytes_equal(start, bytes_of(magic, sizeof(magic))));
+    version = take_u16(&fields);
+    if (fields.rv != 0) {
+        return fields.rv;
     }
     if (version < JOURNAL_VERSION_MIN || version > JOURNAL_VERSION) {
         return ERR_UNSUPPORTED;

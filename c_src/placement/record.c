@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "placement/record.h"
 
-#include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
 #include "placement/explain.h"
 
@@ -22,38 +22,27 @@ static void put_number(struct buf *buf, uint64_t value)
     buf_put_u8(buf, (uint8_t)value);
 }
 
-static int take_number(struct cursor *cursor, uint64_t max, uint64_t *ret_value)
+static uint64_t take_number(struct fields *fields, uint64_t max)
 {
     uint64_t value = 0;
     uint8_t byte = 0x80;
-    int rv = 0;
 
-    for (unsigned shift = 0; rv == 0 && (byte & 0x80) != 0; shift += 7) {
-        rv = cursor_u8(cursor, &byte);
-        if (rv == 0 && shift == 63 && byte > 1) {
-            return ERR_MALFORMED; /* it has more than 64 bits */
-        }
-        value |= rv == 0 ? (uint64_t)(byte & 0x7f) << shift : 0;
+    for (unsigned shift = 0; fields->rv == 0 && byte > 0x7f; shift += 7) {
+        byte = take_u8(fields);
+        fields_require(fields, shift < 63 || byte <= 1); /* at most 64 bits */
+        value |= (uint64_t)(byte & 0x7f) << shift;
     }
-    if (rv == 0 && value > max) {
-        return ERR_MALFORMED;
-    }
-    *ret_value = rv == 0 ? value : *ret_value;
-    return rv;
+    return fields_require(fields, value <= max) ? value : 0;
 }
 
-static int take_u32(struct cursor *cursor, uint32_t max, uint32_t *ret_value)
+static uint32_t take_number32(struct fields *fields)
 {
-    uint64_t value = 0;
-    int rv = take_number(cursor, max, &value);
-
-    *ret_value = rv == 0 ? (uint32_t)value : *ret_value;
-    return rv;
+    return (uint32_t)take_number(fields, UINT32_MAX);
 }
 
 /* --- Workers -------------------------------------------------------------- */
 
-static void fields_of(const struct placement_candidate *row, uint32_t *fields)
+static void numbers_of(const struct placement_candidate *row, uint32_t *numbers)
 {
     const uint32_t first[] = {
         row->cpu_capacity,
@@ -71,30 +60,30 @@ static void fields_of(const struct placement_candidate *row, uint32_t *fields)
         row->age_ms,
     };
 
-    memcpy(fields, first, sizeof(first));
-    memcpy(fields + sizeof(first) / sizeof(first[0]), row->custom_free,
+    memcpy(numbers, first, sizeof(first));
+    memcpy(numbers + sizeof(first) / sizeof(first[0]), row->custom_free,
            sizeof(row->custom_free));
 }
 
-static struct placement_candidate row_of(const uint32_t *fields)
+static struct placement_candidate row_of(const uint32_t *numbers)
 {
     struct placement_candidate row = {
-        .cpu_capacity = fields[0],
-        .memory_capacity = fields[1],
-        .cpu_committed = fields[2],
-        .memory_committed = fields[3],
-        .sandboxes = fields[4],
-        .sandboxes_max = fields[5],
-        .cpu_load_permille = (uint16_t)fields[6],
-        .memory_load_permille = (uint16_t)fields[7],
-        .domain = (uint16_t)fields[8],
-        .condition = (enum placement_condition)(fields[9] >> STATE_BITS),
-        .is_ready = (fields[9] & IS_READY) != 0,
-        .is_excluded = (fields[9] & IS_EXCLUDED) != 0,
-        .age_ms = fields[10],
+        .cpu_capacity = numbers[0],
+        .memory_capacity = numbers[1],
+        .cpu_committed = numbers[2],
+        .memory_committed = numbers[3],
+        .sandboxes = numbers[4],
+        .sandboxes_max = numbers[5],
+        .cpu_load_permille = (uint16_t)numbers[6],
+        .memory_load_permille = (uint16_t)numbers[7],
+        .domain = (uint16_t)numbers[8],
+        .condition = (enum placement_condition)(numbers[9] >> STATE_BITS),
+        .is_ready = (numbers[9] & IS_READY) != 0,
+        .is_excluded = (numbers[9] & IS_EXCLUDED) != 0,
+        .age_ms = numbers[10],
     };
 
-    memcpy(row.custom_free, fields + ROW_FIELDS - PLACEMENT_CUSTOM_MAX,
+    memcpy(row.custom_free, numbers + ROW_FIELDS - PLACEMENT_CUSTOM_MAX,
            sizeof(row.custom_free));
     return row;
 }
@@ -104,42 +93,40 @@ static void put_rows(struct buf *buf, const struct placement_workers *workers)
     uint32_t last[ROW_FIELDS] = {0};
 
     for (size_t i = 0; i < workers->count; i++) {
-        uint32_t fields[ROW_FIELDS];
+        uint32_t numbers[ROW_FIELDS];
         uint32_t changed = 0;
 
-        fields_of(&workers->rows[i], fields);
+        numbers_of(&workers->rows[i], numbers);
         for (size_t j = 0; j < ROW_FIELDS; j++) {
-            changed |= (uint32_t)(fields[j] != last[j]) << j;
+            changed |= (uint32_t)(numbers[j] != last[j]) << j;
         }
         put_number(buf, changed);
         for (size_t j = 0; j < ROW_FIELDS; j++) {
-            if (fields[j] != last[j]) {
-                put_number(buf, fields[j]);
+            if (numbers[j] != last[j]) {
+                put_number(buf, numbers[j]);
             }
         }
-        memcpy(last, fields, sizeof(last));
+        memcpy(last, numbers, sizeof(last));
     }
 }
 
-static int take_rows(struct cursor *cursor, struct placement_workers *workers)
+static int take_rows(struct fields *fields, struct placement_workers *workers)
 {
-    uint32_t fields[ROW_FIELDS] = {0};
-    int rv = 0;
+    uint32_t numbers[ROW_FIELDS] = {0};
 
-    for (size_t i = 0; rv == 0 && i < workers->count; i++) {
+    for (size_t i = 0; fields->rv == 0 && i < workers->count; i++) {
+        uint64_t changed = take_number(fields, (1U << ROW_FIELDS) - 1);
         struct placement_candidate row;
-        uint32_t changed = 0;
 
-        rv = take_u32(cursor, (1U << ROW_FIELDS) - 1, &changed);
-        for (size_t j = 0; rv == 0 && j < ROW_FIELDS; j++) {
+        for (size_t j = 0; j < ROW_FIELDS; j++) {
             if ((changed >> j & 1) != 0) {
-                rv = take_u32(cursor, UINT32_MAX, &fields[j]);
+                numbers[j] = take_number32(fields);
             }
         }
-        row = row_of(fields);
+        row = row_of(numbers);
         placement_workers_set(workers, i, &row);
     }
-    return rv;
+    return fields->rv;
 }
 
 /* --- The request ---------------------------------------------------------- */
@@ -185,102 +172,82 @@ static void put_request(struct buf *buf,
     }
 }
 
-static int take_rule(struct cursor *cursor, struct placement_rule *rule,
-                     uint64_t *set, size_t words)
-{
-    uint32_t kind = 0;
-    uint32_t refusal = 0;
-    uint32_t preference = 0;
-    int rv = take_u32(cursor, PLACEMENT_PREFERRED, &kind);
-
-    rv = rv != 0 ? rv : take_u32(cursor, PLACEMENT_VERDICTS - 1, &refusal);
-    rv = rv != 0 ? rv : take_u32(cursor, UINT32_MAX, &preference);
-    for (size_t i = 0; rv == 0 && i < words; i++) {
-        rv = take_number(cursor, UINT64_MAX, &set[i]);
-    }
-    *rule = (struct placement_rule){
-        .workers = set,
-        .kind = (enum placement_rule_kind)kind,
-        .refusal = (enum placement_verdict)refusal,
-        .preference = (int32_t)preference,
-    };
-    return rv;
-}
-
-static int take_rules(struct cursor *cursor,
+static int take_rules(struct fields *fields,
                       struct placement_decision *decision, size_t worker_count)
 {
     size_t words = words_of(worker_count);
-    uint32_t count = 0;
-    int rv = take_u32(cursor, PLACEMENT_RULES_MAX + 1, &count);
+    size_t count = take_number(fields, PLACEMENT_RULES_MAX + 1);
 
-    if (rv != 0 || count == 0) {
-        return rv;
+    if (count == 0) {
+        return fields->rv;
     }
     decision->sets = mem_alloc_array(count * words, sizeof(*decision->sets));
     if (decision->sets == NULL) {
         return ERR_NOMEM;
     }
-    for (size_t i = 0; rv == 0 && i < count; i++) {
-        rv = take_rule(cursor, &decision->rules[i], decision->sets + i * words,
-                       words);
+    for (size_t i = 0; i < count; i++) {
+        struct placement_rule *rule = &decision->rules[i];
+        uint64_t *set = decision->sets + i * words;
+
+        rule->kind =
+            (enum placement_rule_kind)take_number(fields, PLACEMENT_PREFERRED);
+        rule->refusal =
+            (enum placement_verdict)take_number(fields, PLACEMENT_VERDICTS - 1);
+        rule->preference = (int32_t)take_number32(fields);
+        rule->workers = set;
+        for (size_t j = 0; j < words; j++) {
+            set[j] = take_number(fields, UINT64_MAX);
+        }
     }
     decision->request.rules = decision->rules;
     decision->request.rule_count = count;
-    return rv;
+    return fields->rv;
 }
 
-static int take_group(struct cursor *cursor,
+static int take_group(struct fields *fields,
                       struct placement_decision *decision)
 {
     struct placement_group *group = &decision->group;
-    uint32_t has_group = 0;
-    uint64_t count = 0;
-    int rv = take_u32(cursor, 1, &has_group);
+    size_t count;
 
-    if (rv != 0 || has_group == 0) {
-        return rv;
+    if (take_number(fields, 1) == 0) {
+        return fields->rv;
     }
-    rv = take_u32(cursor, UINT32_MAX, &group->worker_max);
-    rv = rv != 0 ? rv : take_u32(cursor, UINT32_MAX, &group->skew_max);
-    rv = rv != 0 ? rv : take_u32(cursor, UINT32_MAX, &group->unavailable_max);
+    group->worker_max = take_number32(fields);
+    group->skew_max = take_number32(fields);
+    group->unavailable_max = take_number32(fields);
     /* Each of them has at least two bytes. */
-    rv = rv != 0 ? rv : take_number(cursor, cursor_left(cursor) / 2, &count);
-    if (rv != 0) {
-        return rv;
-    }
+    count = take_number(fields, cursor_left(&fields->cursor) / 2);
     decision->members = mem_alloc_array(count, sizeof(*decision->members));
     if (decision->members == NULL) {
         return ERR_NOMEM;
     }
-    for (size_t i = 0; rv == 0 && i < count; i++) {
-        rv = take_u32(cursor, UINT32_MAX, &decision->members[i].worker);
-        rv = rv != 0
-                 ? rv
-                 : take_u32(cursor, UINT32_MAX, &decision->members[i].count);
+    for (size_t i = 0; i < count; i++) {
+        decision->members[i].worker = take_number32(fields);
+        decision->members[i].count = take_number32(fields);
     }
     group->members = decision->members;
     group->member_count = count;
     decision->request.group = group;
-    return rv;
+    return fields->rv;
 }
 
-static int take_request(struct cursor *cursor,
+static int take_request(struct fields *fields,
                         struct placement_decision *decision,
                         size_t worker_count)
 {
     struct placement_request *request = &decision->request;
-    uint32_t profile = 0;
-    int rv = take_u32(cursor, PLACEMENT_PROFILES - 1, &profile);
+    int rv;
 
-    request->profile = (enum placement_profile)profile;
-    rv = rv != 0 ? rv : take_u32(cursor, UINT32_MAX, &request->cpu);
-    rv = rv != 0 ? rv : take_u32(cursor, UINT32_MAX, &request->memory);
-    for (size_t i = 0; rv == 0 && i < PLACEMENT_CUSTOM_MAX; i++) {
-        rv = take_u32(cursor, UINT32_MAX, &request->custom[i]);
+    request->profile =
+        (enum placement_profile)take_number(fields, PLACEMENT_PROFILES - 1);
+    request->cpu = take_number32(fields);
+    request->memory = take_number32(fields);
+    for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
+        request->custom[i] = take_number32(fields);
     }
-    rv = rv != 0 ? rv : take_rules(cursor, decision, worker_count);
-    return rv != 0 ? rv : take_group(cursor, decision);
+    rv = take_rules(fields, decision, worker_count);
+    return rv != 0 ? rv : take_group(fields, decision);
 }
 
 /* --- The whole record ----------------------------------------------------- */
@@ -298,38 +265,37 @@ void placement_record_put(struct buf *buf,
     put_rows(buf, workers);
 }
 
-static int take_all(struct cursor *cursor, struct placement_decision *decision)
+static int take_all(struct fields *fields, struct placement_decision *decision)
 {
-    uint64_t count = 0;
-    uint64_t chosen = 0;
-    uint8_t version;
-    int rv = cursor_u8(cursor, &version);
+    uint64_t count;
+    uint64_t chosen;
+    int rv;
 
-    if (rv == 0 && version != PLACEMENT_RECORD_VERSION) {
+    if (take_u8(fields) != PLACEMENT_RECORD_VERSION && fields->rv == 0) {
         return ERR_UNSUPPORTED;
     }
-    rv = rv != 0 ? rv : cursor_u64(cursor, &decision->rng.state);
-    rv = rv != 0 ? rv
-                 : take_number(cursor, PLACEMENT_RECORD_WORKERS_MAX, &count);
-    rv = rv != 0 ? rv : take_number(cursor, count, &chosen);
-    if (rv == 0 && count > cursor_left(cursor)) {
-        return ERR_TRUNCATED; /* before there is memory for all of them */
+    decision->rng.state = take_u64(fields);
+    count = take_number(fields, PLACEMENT_RECORD_WORKERS_MAX);
+    chosen = take_number(fields, count);
+    if (fields->rv != 0 || count > cursor_left(&fields->cursor)) {
+        /* Before there is memory for all of them. */
+        return fields->rv != 0 ? fields->rv : ERR_TRUNCATED;
     }
     decision->chosen = chosen == 0 ? SIZE_MAX : chosen - 1;
-    rv = rv != 0 ? rv : placement_workers_resize(&decision->workers, count);
-    rv = rv != 0 ? rv : take_request(cursor, decision, count);
-    rv = rv != 0 ? rv : take_rows(cursor, &decision->workers);
-    return rv != 0 ? rv : cursor_end(cursor);
+    rv = placement_workers_resize(&decision->workers, count);
+    rv = rv != 0 ? rv : take_request(fields, decision, count);
+    rv = rv != 0 ? rv : take_rows(fields, &decision->workers);
+    return rv != 0 ? rv : cursor_end(&fields->cursor);
 }
 
 int placement_decision_open(struct placement_decision *decision,
                             struct bytes record)
 {
-    struct cursor cursor = cursor_of(record);
+    struct fields fields = fields_of(record);
     int rv;
 
     *decision = (struct placement_decision){0};
-    rv = take_all(&cursor, decision);
+    rv = take_all(&fields, decision);
     if (rv != 0) {
         placement_decision_close(decision);
     }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "registry/config_items.h"
 
+#include "base/fields.h"
+
 bool config_key_is_valid(struct bytes key)
 {
     for (size_t i = 0; i < key.size; i++) {
@@ -28,30 +30,29 @@ bool config_label_split(struct bytes label, struct bytes *ret_name,
     return true;
 }
 
+static const struct field item_fields[] = {
+    FIELD_BYTES(config_item, key, 0, UINT32_MAX),
+    FIELD_BYTES(config_item, label, 0, UINT32_MAX),
+    FIELD_U64(config_item, revision),
+    FIELD_U8_IN(config_item, is_hidden, 0, 1),
+    FIELD_BYTES(config_item, value, 0, UINT32_MAX),
+    {0},
+};
+
 void config_item_put(struct buf *items, const struct config_item *item)
 {
-    buf_put_block(items, item->key);
-    buf_put_block(items, item->label);
-    buf_put_u64(items, item->revision);
-    buf_put_u8(items, item->is_hidden);
-    buf_put_block(items, item->value);
+    fields_put(items, item_fields, item);
 }
 
 bool config_item_next(struct cursor *items, struct config_item *ret_item)
 {
-    struct cursor cursor = *items;
+    struct fields fields = {.cursor = *items};
     struct config_item item;
-    uint8_t is_hidden;
 
-    if (cursor_block(&cursor, &item.key) != 0 ||
-        cursor_block(&cursor, &item.label) != 0 ||
-        cursor_u64(&cursor, &item.revision) != 0 ||
-        cursor_u8(&cursor, &is_hidden) != 0 || is_hidden > 1 ||
-        cursor_block(&cursor, &item.value) != 0) {
+    if (!fields_take(&fields, item_fields, &item)) {
         return false;
     }
-    item.is_hidden = is_hidden != 0;
-    *items = cursor;
+    *items = fields.cursor;
     *ret_item = item;
     return true;
 }

@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "registry/iterator.h"
 #include "registry/options.h"
 
@@ -301,9 +302,7 @@ void registry_free_copies(struct registry *registry)
 void registry_copy_key(uint64_t number, uint8_t ret_key[REGISTRY_COPY_KEY_SIZE])
 {
     memcpy(ret_key, KEY_PREFIX, KEY_PREFIX_SIZE);
-    for (int i = 0; i < 8; i++) {
-        ret_key[KEY_PREFIX_SIZE + i] = (uint8_t)(number >> (56 - 8 * i));
-    }
+    big_endian_put(ret_key + KEY_PREFIX_SIZE, number, 8);
 }
 
 bool registry_id_is_reserved(struct bytes id)

@@ -3,6 +3,7 @@
 
 #include "base/crc32c.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
 #include "etf/keys.h"
 #include "etf/reader.h"
@@ -33,32 +34,26 @@ void enforced_replace(struct enforced *enforced, struct enforced *next)
 /* --- Reading -------------------------------------------------------------- */
 
 /* `record` has the record before, or zeros. */
-static bool take_record(struct cursor *cursor, struct enforced_record *record)
+static bool take_record(struct fields *fields, struct enforced_record *record)
 {
     struct bytes policy;
-    uint8_t id_size;
-    uint16_t size;
 
-    if (cursor_u8(cursor, &id_size) != 0 ||
-        cursor_take(cursor, id_size, &record->id) != 0 ||
-        cursor_u16(cursor, &size) != 0 ||
-        cursor_take(cursor, size, &policy) != 0) {
-        return false;
-    }
-    record->policy = size > 0 ? policy : record->policy;
-    return record->policy.size > 0;
+    record->id = take_bytes(fields, take_u8(fields));
+    policy = take_bytes(fields, take_u16(fields));
+    record->policy = policy.size > 0 ? policy : record->policy;
+    return fields_require(fields, record->policy.size > 0);
 }
 
 static int find_records(struct enforced *enforced)
 {
-    struct cursor cursor = cursor_of(buf_bytes(&enforced->table));
+    struct fields fields = fields_of(buf_bytes(&enforced->table));
     struct enforced_record record = {.id.size = 0};
     size_t count = 0;
 
-    for (; cursor_left(&cursor) > 0; count++) {
+    for (; fields_more(&fields); count++) {
         struct bytes before = record.id;
 
-        if (!take_record(&cursor, &record) ||
+        if (!take_record(&fields, &record) ||
             bytes_compare(before, record.id) >= 0) {
             return ERR_MALFORMED;
         }
@@ -68,8 +63,8 @@ static int find_records(struct enforced *enforced)
     if (enforced->records == NULL) {
         return ERR_NOMEM;
     }
-    cursor = cursor_of(buf_bytes(&enforced->table));
-    while (enforced->count < count && take_record(&cursor, &record)) {
+    fields = fields_of(buf_bytes(&enforced->table));
+    while (enforced->count < count && take_record(&fields, &record)) {
         enforced->records[enforced->count++] = record;
     }
     enforced->sum = crc32c(0, buf_bytes(&enforced->table));

@@ -3,6 +3,7 @@
 
 #include "base/crc32c.h"
 #include "base/ensure.h"
+#include "base/fields.h"
 #include "etf/reader.h"
 #include "registry/options.h"
 
@@ -164,48 +165,41 @@ enum schema_change release_compare(const struct release *from,
 }
 
 /* Names appear in log lines, findings and labels. */
-static bool take_text(struct cursor *cursor, size_t size_max,
-                      struct bytes *ret_text)
+static struct bytes take_text(struct fields *fields, size_t size_max)
 {
-    if (cursor_block(cursor, ret_text) != 0 || ret_text->size == 0 ||
-        ret_text->size > size_max) {
-        return false;
+    struct bytes text = take_block(fields, 1, size_max);
+
+    for (size_t i = 0; i < text.size; i++) {
+        fields_require(fields, text.data[i] > ' ' && text.data[i] <= '~');
     }
-    for (size_t i = 0; i < ret_text->size; i++) {
-        if (ret_text->data[i] <= ' ' || ret_text->data[i] > '~') {
-            return false;
-        }
-    }
-    return true;
+    return text;
 }
 
 bool release_offer_next(struct cursor *offer, struct bytes *ret_app,
                         struct release *ret_release)
 {
-    struct release_id *id = &ret_release->id;
-    struct cursor pairs;
-    struct bytes servers;
-    struct bytes digest;
-    struct bytes vsn;
+    struct fields fields = {.cursor = *offer};
+    struct bytes app = take_text(&fields, RELEASE_APP_SIZE_MAX);
+    struct bytes vsn = take_text(&fields, RELEASE_VSN_SIZE_MAX);
+    struct bytes digest = take_bytes(&fields, RELEASE_DIGEST_SIZE);
+    uint32_t size;
 
-    *id = (struct release_id){.schema = 0};
-    if (!take_text(offer, RELEASE_APP_SIZE_MAX, ret_app) ||
-        !take_text(offer, RELEASE_VSN_SIZE_MAX, &vsn) ||
-        cursor_take(offer, RELEASE_DIGEST_SIZE, &digest) != 0 ||
-        cursor_u32(offer, &id->schema) != 0 ||
-        cursor_block(offer, &servers) != 0 || servers.size % SERVER_SIZE != 0 ||
-        servers.size / SERVER_SIZE > RELEASE_SERVERS_MAX) {
+    ret_release->id = (struct release_id){.schema = take_u32(&fields)};
+    size = take_u32(&fields);
+    if (fields.rv != 0 || size % SERVER_SIZE != 0 ||
+        size / SERVER_SIZE > RELEASE_SERVERS_MAX) {
         return false;
     }
-    memcpy(id->vsn, vsn.data, vsn.size);
-    memcpy(id->digest, digest.data, digest.size);
-    ret_release->server_count = (uint32_t)(servers.size / SERVER_SIZE);
-    pairs = cursor_of(servers);
+    memcpy(ret_release->id.vsn, vsn.data, vsn.size);
+    memcpy(ret_release->id.digest, digest.data, digest.size);
+    ret_release->server_count = size / SERVER_SIZE;
     for (uint32_t i = 0; i < ret_release->server_count; i++) {
-        ensure(cursor_u32(&pairs, &ret_release->servers[i].name) == 0);
-        ensure(cursor_u32(&pairs, &ret_release->servers[i].vsn) == 0);
+        ret_release->servers[i].name = take_u32(&fields);
+        ret_release->servers[i].vsn = take_u32(&fields);
     }
-    return true;
+    *ret_app = app;
+    *offer = fields.cursor;
+    return fields.rv == 0;
 }
 
 bool release_offer_is_valid(struct bytes offer)

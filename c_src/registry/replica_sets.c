@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "etf/reader.h"
 #include "registry/conflict_copies.h"
 #include "registry/iterator.h"
@@ -310,14 +311,9 @@ uint8_t registry_wanted_replicas(struct bytes options)
 /* Returns the copy with this key, or NULL. */
 static struct copy *copy_of(const struct registry *registry, struct bytes key)
 {
-    struct cursor cursor = cursor_of(key);
-    struct bytes prefix;
-    uint64_t number;
-
-    return registry_id_is_reserved(key) && key.size == REGISTRY_COPY_KEY_SIZE &&
-                   cursor_take(&cursor, key.size - 8, &prefix) == 0 &&
-                   cursor_u64(&cursor, &number) == 0
-               ? registry_copy(registry, number)
+    return registry_id_is_reserved(key) && key.size == REGISTRY_COPY_KEY_SIZE
+               ? registry_copy(registry,
+                               big_endian_get(key.data + key.size - 8, 8))
                : NULL;
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 
 enum {
     FORMAT = 1,
@@ -25,68 +26,64 @@ static size_t content_size(const struct chain_record *record)
 
 /* --- Heads ---------------------------------------------------------------- */
 
-static bool read_version(struct cursor *cursor, struct state_version *version)
-{
-    return cursor_u64(cursor, &version->epoch) == 0 &&
-           cursor_u64(cursor, &version->seq) == 0;
-}
+/* Between the flags of a record and the sizes of its extras and its body. */
+static const struct field head_fields[] = {
+    FIELD_U64(chain_record, version.epoch),
+    FIELD_U64(chain_record, version.seq),
+    FIELD_U64(chain_record, time_ms),
+    FIELD_U32(chain_record, state_size),
+    FIELD_U32(chain_record, timers_size),
+    {0},
+};
 
-static int read_extra(uint8_t tag, struct cursor value,
+static int read_extra(uint8_t tag, struct fields value,
                       struct chain_record *record)
 {
-    bool is_read = true;
-
     if (tag == EXTRA_TIMERS) {
-        is_read = cursor_u32(&value, &record->timer_count) == 0 &&
-                  cursor_u64(&value, &record->timer_ms) == 0;
+        record->timer_count = take_u32(&value);
+        record->timer_ms = take_u64(&value);
     } else if (tag == EXTRA_REVERT) {
-        is_read = read_version(&value, &record->reverted_to);
+        record->reverted_to.epoch = take_u64(&value);
+        record->reverted_to.seq = take_u64(&value);
     } else if (tag == EXTRA_RELEASE) {
-        is_read = cursor_u64(&value, &record->deployment) == 0 &&
-                  cursor_u32(&value, &record->schema) == 0;
+        record->deployment = take_u64(&value);
+        record->schema = take_u32(&value);
         record->has_schema = true;
     } else if (tag >= EXTRA_REQUIRED) {
         return ERR_UNSUPPORTED;
     }
-    return is_read ? 0 : ERR_CORRUPT;
+    return value.rv == 0 ? 0 : ERR_CORRUPT;
 }
 
 static int read_extras(struct chain_record *record)
 {
-    struct cursor cursor = cursor_of(record->extras);
+    struct fields fields = fields_of(record->extras);
     int rv = 0;
 
-    while (rv == 0 && cursor_left(&cursor) > 0) {
-        struct bytes value;
-        uint8_t tag;
-        uint8_t size;
+    while (rv == 0 && fields_more(&fields)) {
+        uint8_t tag = take_u8(&fields);
+        struct bytes value = take_bytes(&fields, take_u8(&fields));
 
-        if (cursor_u8(&cursor, &tag) != 0 || cursor_u8(&cursor, &size) != 0 ||
-            cursor_take(&cursor, size, &value) != 0) {
-            return ERR_CORRUPT;
-        }
-        rv = read_extra(tag, cursor_of(value), record);
+        rv = fields.rv != 0 ? ERR_CORRUPT
+                            : read_extra(tag, fields_of(value), record);
     }
     return rv;
 }
 
-static int read_record(struct cursor *cursor, struct chain_record *record)
+static int read_record(struct fields *fields, struct chain_record *record)
 {
     uint16_t extras_size;
     uint32_t body_size;
-    uint8_t kind;
-    uint8_t flags;
+    uint8_t kind = take_u8(fields);
+    uint8_t flags = take_u8(fields);
 
     *record = (struct chain_record){.kind = CHAIN_WHOLE};
-    if (cursor_u8(cursor, &kind) != 0 || cursor_u8(cursor, &flags) != 0 ||
-        !read_version(cursor, &record->version) ||
-        cursor_u64(cursor, &record->time_ms) != 0 ||
-        cursor_u32(cursor, &record->state_size) != 0 ||
-        cursor_u32(cursor, &record->timers_size) != 0 ||
-        cursor_u16(cursor, &extras_size) != 0 ||
-        cursor_u32(cursor, &body_size) != 0 ||
-        cursor_take(cursor, extras_size, &record->extras) != 0 ||
-        cursor_take(cursor, body_size, &record->body) != 0) {
+    fields_take(fields, head_fields, record);
+    extras_size = take_u16(fields);
+    body_size = take_u32(fields);
+    record->extras = take_bytes(fields, extras_size);
+    record->body = take_bytes(fields, body_size);
+    if (fields->rv != 0) {
         return ERR_CORRUPT;
     }
     if (kind > CHAIN_FROM_NEXT || (flags & ~FLAG_GAP) != 0) {
@@ -116,23 +113,19 @@ static bool is_grounded(const struct chain *chain)
 
 int chain_read(struct bytes value, struct chain *ret_chain)
 {
-    struct cursor cursor = cursor_of(value);
-    struct bytes mark;
-    uint8_t format;
-    int rv;
+    struct fields fields = fields_of(value);
+    struct bytes mark = take_bytes(&fields, sizeof(magic));
+    int rv = take_u8(&fields) == FORMAT ? 0 : ERR_UNSUPPORTED;
 
-    if (cursor_take(&cursor, sizeof(magic), &mark) != 0 ||
-        !bytes_equal(mark, bytes_of(magic, sizeof(magic))) ||
-        cursor_u8(&cursor, &format) != 0) {
+    if (fields.rv != 0 || !bytes_equal(mark, bytes_of(magic, sizeof(magic)))) {
         return ERR_CORRUPT;
     }
-    rv = format == FORMAT ? 0 : ERR_UNSUPPORTED;
     ret_chain->count = 0;
-    while (rv == 0 && cursor_left(&cursor) > 0) {
+    while (rv == 0 && fields_more(&fields)) {
         rv =
             ret_chain->count == CHAIN_RECORDS_MAX
                 ? ERR_CORRUPT
-                : read_record(&cursor, &ret_chain->records[ret_chain->count++]);
+                : read_record(&fields, &ret_chain->records[ret_chain->count++]);
     }
     return rv == 0 && !is_grounded(ret_chain) ? ERR_CORRUPT : rv;
 }
@@ -203,42 +196,37 @@ uint64_t chain_work(const struct chain *chain, uint32_t index)
     return work;
 }
 
-/* Reads the next operation of a patch, and returns the bytes that it adds. */
-static bool read_operation(struct cursor *patch, struct bytes base,
-                           struct bytes *ret_bytes)
+/* Reads the next operation of a patch, and returns the bytes that it adds:
+ * none if it is invalid. */
+static struct bytes read_operation(struct fields *patch, struct bytes base)
 {
-    uint32_t size;
+    uint32_t size = take_u32(patch);
     uint32_t offset;
 
-    if (cursor_u32(patch, &size) != 0 || (size & ~OPERATION_INSERT) == 0) {
-        return false;
-    }
     if ((size & OPERATION_INSERT) != 0) {
-        return cursor_take(patch, size & ~OPERATION_INSERT, ret_bytes) == 0;
+        return take_bytes(patch, size & ~OPERATION_INSERT);
     }
-    if (cursor_u32(patch, &offset) != 0 || offset > base.size ||
-        size > base.size - offset) {
-        return false;
-    }
-    *ret_bytes = bytes_of(base.data + offset, size);
-    return true;
+    offset = take_u32(patch);
+    return patch->rv == 0 && offset < base.size && size <= base.size - offset
+               ? bytes_of(base.data + offset, size)
+               : bytes_of(NULL, 0);
 }
 
 /* Appends the content of a record. `base` is that of its neighbour. */
 static int put_content(const struct chain_record *record, struct bytes base,
                        struct buf *out)
 {
-    struct cursor patch = cursor_of(record->body);
+    struct fields patch = fields_of(record->body);
     size_t left = content_size(record);
 
     if (record->kind == CHAIN_WHOLE) {
         buf_put_bytes(out, record->body);
         return buf_error(out);
     }
-    while (cursor_left(&patch) > 0) {
-        struct bytes bytes;
+    while (fields_more(&patch)) {
+        struct bytes bytes = read_operation(&patch, base);
 
-        if (!read_operation(&patch, base, &bytes) || bytes.size > left) {
+        if (bytes.size == 0 || bytes.size > left) {
             return ERR_CORRUPT;
         }
         buf_put_bytes(out, bytes);
@@ -258,11 +246,7 @@ static void put_head(const struct chain_record *record, size_t body_size,
 {
     buf_put_u8(out, (uint8_t)record->kind);
     buf_put_u8(out, record->follows_gap ? FLAG_GAP : 0);
-    buf_put_u64(out, record->version.epoch);
-    buf_put_u64(out, record->version.seq);
-    buf_put_u64(out, record->time_ms);
-    buf_put_u32(out, record->state_size);
-    buf_put_u32(out, record->timers_size);
+    fields_put(out, head_fields, record);
     buf_put_u16(out, (uint16_t)record->extras.size);
     buf_put_u32(out, (uint32_t)body_size);
     buf_put_bytes(out, record->extras);
@@ -353,19 +337,20 @@ static void put_state_patch(const struct chain_record *record,
                             const uint8_t *content, uint32_t base_state_size,
                             struct buf *out)
 {
-    struct cursor patch = cursor_of(record->body);
-    uint32_t word;
+    struct fields patch = fields_of(record->body);
 
-    for (uint32_t at = 0;
-         at < record->state_size && cursor_u32(&patch, &word) == 0;) {
+    for (uint32_t at = 0; at < record->state_size && fields_more(&patch);) {
+        uint32_t word = take_u32(&patch);
         uint32_t size = (uint32_t)size_min(word & ~OPERATION_INSERT,
                                            record->state_size - at);
         uint32_t offset = base_state_size;
-        struct bytes inserted;
 
-        ensure(((word & OPERATION_INSERT) != 0
-                    ? cursor_take(&patch, size, &inserted)
-                    : cursor_u32(&patch, &offset)) == 0);
+        if ((word & OPERATION_INSERT) != 0) {
+            take_bytes(&patch, size);
+        } else {
+            offset = take_u32(&patch);
+        }
+        ensure(patch.rv == 0);
         if (offset + size <= base_state_size) {
             buf_put_u32(out, size);
             buf_put_u32(out, offset);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "state/inventory.h"
 
-#include "base/err.h"
+#include "base/fields.h"
 #include "base/map.h"
 
 enum { REQUEST = 128, ANSWER = 129, STATUS_AT = 1, HEAD_SIZE = 10 };
@@ -29,18 +29,15 @@ void inventory_put_request(struct buf *buf,
 int inventory_decode_request(struct bytes message,
                              struct inventory_request *ret_request)
 {
-    struct cursor cursor = cursor_of(message);
-    uint8_t kind = 0;
+    struct fields fields = fields_of(message);
 
-    return message.size <= INVENTORY_REQUEST_SIZE_MAX &&
-                   cursor_u8(&cursor, &kind) == 0 && kind == REQUEST &&
-                   cursor_u64(&cursor, &ret_request->ticket) == 0 &&
-                   cursor_u64(&cursor, &ret_request->takeover) == 0 &&
-                   cursor_u64(&cursor, &ret_request->digest) == 0 &&
-                   cursor_take(&cursor, cursor_left(&cursor),
-                               &ret_request->after) == 0
-               ? 0
-               : ERR_MALFORMED;
+    fields_require(&fields, message.size <= INVENTORY_REQUEST_SIZE_MAX &&
+                                take_u8(&fields) == REQUEST);
+    ret_request->ticket = take_u64(&fields);
+    ret_request->takeover = take_u64(&fields);
+    ret_request->digest = take_u64(&fields);
+    ret_request->after = take_rest(&fields);
+    return fields.rv == 0 ? 0 : ERR_MALFORMED;
 }
 
 /* Each step is the finalizer of SplitMix64, a bijection: records that differ in
@@ -93,19 +90,14 @@ uint64_t inventory_digest(const struct inventory *inventory)
 
 static bool decode_head(struct bytes message, struct inventory *ret_inventory)
 {
-    struct cursor cursor = cursor_of(message);
-    uint8_t kind = 0;
-    uint8_t status = 0;
+    struct fields fields = fields_of(message);
+    uint8_t kind = take_u8(&fields);
 
-    if (message.size > INVENTORY_SIZE_MAX || cursor_u8(&cursor, &kind) != 0 ||
-        kind != ANSWER || cursor_u8(&cursor, &status) != 0 ||
-        status > INVENTORY_FAILED) {
-        return false;
-    }
-    ret_inventory->status = (enum inventory_status)status;
-    return cursor_u64(&cursor, &ret_inventory->ticket) == 0 &&
-           cursor_take(&cursor, cursor_left(&cursor),
-                       &ret_inventory->entries) == 0;
+    ret_inventory->status = (enum inventory_status)take_u8(&fields);
+    ret_inventory->ticket = take_u64(&fields);
+    ret_inventory->entries = take_rest(&fields);
+    return fields.rv == 0 && message.size <= INVENTORY_SIZE_MAX &&
+           kind == ANSWER && ret_inventory->status <= INVENTORY_FAILED;
 }
 
 void inventory_end(struct buf *buf, enum inventory_status status,
@@ -129,14 +121,17 @@ void inventory_end(struct buf *buf, enum inventory_status status,
 bool inventory_next(struct inventory *inventory,
                     struct inventory_entry *ret_entry)
 {
-    struct cursor cursor = cursor_of(inventory->entries);
-    uint8_t size = 0;
+    struct fields fields = fields_of(inventory->entries);
+    struct inventory_entry entry = {.id =
+                                        take_bytes(&fields, take_u8(&fields))};
 
-    return cursor_u8(&cursor, &size) == 0 &&
-           cursor_take(&cursor, size, &ret_entry->id) == 0 &&
-           cursor_u32(&cursor, &ret_entry->size) == 0 &&
-           cursor_u64(&cursor, &ret_entry->hash) == 0 &&
-           cursor_take(&cursor, cursor_left(&cursor), &inventory->entries) == 0;
+    entry.size = take_u32(&fields);
+    entry.hash = take_u64(&fields);
+    if (fields.rv == 0) {
+        *ret_entry = entry;
+        inventory->entries = take_rest(&fields);
+    }
+    return fields.rv == 0;
 }
 
 int inventory_decode(struct bytes message, struct inventory *ret_inventory)

@@ -21,20 +21,23 @@ static const struct {
     const struct field *fields;
 } commands[] = {COMMAND_TABLE(ROW)};
 
-static const char *const kinds[] = {[FIELD_BYTES] = "bytes",
-                                    [FIELD_U8] = "u8",
-                                    [FIELD_U32] = "u32",
-                                    [FIELD_U64] = "u64",
-                                    [FIELD_REPLICAS] = "replicas"};
+static const char *const kinds[] = {[ENCODING_BYTES] = "bytes",
+                                    [ENCODING_U8] = "u8",
+                                    [ENCODING_U32] = "u32",
+                                    [ENCODING_U64] = "u64",
+                                    [ENCODING_LIST] = "replicas"};
 
 int main(void)
 {
     for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++) {
         printf("%d %s", commands[i].version, commands[i].row);
         for (const struct field *field = commands[i].fields;
-             field->kind != FIELD_END; field++) {
-            printf(" %s %" PRIx64 "..%" PRIx64, kinds[field->kind], field->min,
-                   field->max);
+             field->encoding != ENCODING_END; field++) {
+            const struct field *limits =
+                field->item != NULL ? field->item : field;
+
+            printf(" %s %" PRIx64 "..%" PRIx64, kinds[field->encoding],
+                   limits->min, limits->max);
         }
         printf("\n");
     }

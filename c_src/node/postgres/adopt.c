@@ -11,7 +11,6 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/backup_record.h"
-#include "etf/keys.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/postgres/internal.h"
@@ -31,29 +30,20 @@ static const char in_doubt[] = "w\016state_in_doubt";
 
 /* --- Rows ----------------------------------------------------------------- */
 
-bool adopt_is_term(struct node *node, struct bytes raw)
-{
-    const struct etf_limits limits = etf_limits_default(raw.size);
-    size_t size = 0;
-
-    return etf_validate(raw, &limits, &size) == 0 && size == raw.size &&
-           etf_keys_differ(raw, rng_next(&node->rng)) == 0;
-}
-
 static bool is_sound(struct node *node, const struct pg_listed *listed,
                      const struct backup_record *record)
 {
     if (record->kind == BACKUP_COPY) {
-        return adopt_is_term(node, record->copy.about) &&
+        return backup_is_term(record->copy.about, rng_next(&node->rng)) &&
                (record->copy.outcome.size == 0 ||
-                adopt_is_term(node, record->copy.outcome));
+                backup_is_term(record->copy.outcome, rng_next(&node->rng)));
     }
     return bytes_equal(record->id, listed->id) &&
            record->sandbox.status != BACKUP_IMPORTING &&
-           adopt_is_term(node, record->sandbox.spec) &&
-           adopt_is_term(node, record->sandbox.options) &&
+           backup_is_term(record->sandbox.spec, rng_next(&node->rng)) &&
+           backup_is_term(record->sandbox.options, rng_next(&node->rng)) &&
            (record->sandbox.reason.size == 0 ||
-            adopt_is_term(node, record->sandbox.reason));
+            backup_is_term(record->sandbox.reason, rng_next(&node->rng)));
 }
 
 /* Takes a job of the type PG_SET_ASIDE, or NULL. */

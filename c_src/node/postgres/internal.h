@@ -4,6 +4,7 @@
 #define QUORATE_NODE_POSTGRES_INTERNAL_H
 
 #include "command/backup_record.h"
+#include "command/cluster_tables.h"
 #include "node/postgres/postgres.h"
 #include "store/postgres/pg_store.h"
 
@@ -55,14 +56,6 @@ struct listing {
     uint8_t after[REGISTRY_ID_SIZE_MAX];
 };
 
-enum {
-    TABLE_CONFIG,
-    TABLE_REVOCATIONS,
-    TABLE_RELEASES,
-    TABLE_POLICIES,
-    TABLE_COUNT
-};
-
 struct entries {
     struct list marks; /* of struct mark, the oldest first */
     struct map newest; /* the last one of each id */
@@ -75,7 +68,7 @@ struct entries {
     bool has_scanned;    /* since this member leads: all rows, */
     bool has_copies;     /* or those of conflict copies */
     bool is_scan_spoilt; /* a mark got lost during this scan */
-    uint64_t table_revisions[TABLE_COUNT]; /* that were marked */
+    uint64_t table_revisions[CLUSTER_TABLES_MAX]; /* that were marked */
 };
 
 struct adoption {
@@ -229,7 +222,6 @@ struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
 void adopt_continue(struct node *node);
 void adopt_done(struct node *node, struct pg_job *job); /* takes the job */
 /* Checks a term from the database, which members pass on to other nodes. */
-bool adopt_is_term(struct node *node, struct bytes raw);
 
 /* others.c */
 int others_receive(struct node *node, struct link *link, struct bytes message,

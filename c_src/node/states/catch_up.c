@@ -9,6 +9,7 @@
  * Until a state is checked, it counts as lacking this replica. The member tells
  * the other members how many such states it has. */
 #include "base/err.h"
+#include "base/fields.h"
 #include "base/mem.h"
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
@@ -410,19 +411,17 @@ int catch_up_receive(struct node *node, struct link *link, struct bytes message,
                      struct blob *shared)
 {
     struct peer_lag *peer = take_peer(node, link->member->id);
-    struct cursor cursor = cursor_of(message);
-    uint64_t count;
-    uint8_t has_stale;
+    struct fields fields = fields_of(message);
+    uint64_t count = take_u64(&fields);
+    bool has_stale = take_u8(&fields) != 0;
 
     (void)shared;
-    if (cursor_u64(&cursor, &count) != 0 ||
-        cursor_u8(&cursor, &has_stale) != 0) {
+    if (fields.rv != 0) {
         return ERR_MALFORMED;
     }
     if (peer != NULL) {
         peer->is_known = true;
-        peer->lag =
-            (struct states_lag){.count = count, .has_stale = has_stale != 0};
+        peer->lag = (struct states_lag){.count = count, .has_stale = has_stale};
     }
     return 0;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/results.h"
 #include "base/err.h"
+#include "base/numbers.h"
 #include "cluster/descriptor.h"
 #include "etf/reader.h"
 #include "node/membership/membership.h"
@@ -56,15 +57,11 @@ static bool read_type(struct bytes raw, struct span *event)
  * Workers derive the same id. */
 static struct trace_id trace_of_operation(struct bytes id)
 {
-    struct trace_id trace = {.low = 0};
     uint8_t digest[16];
 
     sys_md5(id, digest);
-    for (size_t i = 0; i < 8; i++) {
-        trace.high = trace.high << 8 | digest[i];
-        trace.low = trace.low << 8 | digest[8 + i];
-    }
-    return trace;
+    return (struct trace_id){.high = big_endian_get(digest, 8),
+                             .low = big_endian_get(digest + 8, 8)};
 }
 
 static void trace_operation(struct node *node, const struct api_request *api,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/postgres/pg_job.h"
 
+#include "base/fields.h"
 #include "base/mem.h"
 #include "store/state/state_db_record.h"
 
@@ -50,17 +51,18 @@ bool pg_job_next(struct cursor *answer, struct pg_listed *ret_listed)
 {
     struct state_record record = {.place = 0};
     struct pg_listed listed = {.is_damaged = false};
+    struct fields fields = {.cursor = *answer};
     struct bytes encoded;
-    uint8_t is_in_doubt;
 
-    if (cursor_block(answer, &listed.id) != 0 ||
-        cursor_block(answer, &listed.entry) != 0 ||
-        cursor_block(answer, &encoded) != 0 ||
-        cursor_u8(answer, &is_in_doubt) != 0) {
+    listed.id = take_block(&fields, 0, SIZE_MAX);
+    listed.entry = take_block(&fields, 0, SIZE_MAX);
+    encoded = take_block(&fields, 0, SIZE_MAX);
+    listed.is_in_doubt = take_u8(&fields) != 0;
+    if (fields.rv != 0) {
         return false;
     }
     listed.is_damaged = state_record_decode(encoded, listed.id, &record) != 0;
-    listed.is_in_doubt = is_in_doubt != 0;
+    *answer = fields.cursor;
     *ret_listed = listed;
     return true;
 }

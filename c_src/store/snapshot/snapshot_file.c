@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/snapshot/snapshot_file.h"
 
-#include "base/buf.h"
 #include "base/crc32c.h"
 #include "base/ensure.h"
-#include "base/err.h"
+#include "base/fields.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -77,20 +76,6 @@ uint64_t snapshot_chunk_offset(uint64_t number)
            number * (SNAPSHOT_CHUNK_SIZE + SNAPSHOT_CHUNK_HEADER_SIZE);
 }
 
-static uint8_t *put_u32(uint8_t *next, uint32_t value)
-{
-    for (int i = 0; i < 4; i++) {
-        next[i] = (uint8_t)(value >> (24 - 8 * i));
-    }
-    return next + 4;
-}
-
-static uint8_t *put_u64(uint8_t *next, uint64_t value)
-{
-    next = put_u32(next, (uint32_t)(value >> 32));
-    return put_u32(next, (uint32_t)value);
-}
-
 /* --- Header -------------------------------------------------------------- */
 
 void snapshot_header_encode(const struct snapshot_meta *meta,
@@ -100,69 +85,48 @@ void snapshot_header_encode(const struct snapshot_meta *meta,
 
     ensure(meta->configuration_size <= SNAPSHOT_CONFIGURATION_MAX);
     memset(ret_header, 0, SNAPSHOT_HEADER_SIZE);
-    next = put_u64(next, MAGIC);
-    next = put_u32(next, SNAPSHOT_VERSION);
-    next = put_u32(next, 0);
-    next = put_u64(next, meta->index);
-    next = put_u64(next, meta->term);
-    next = put_u64(next, meta->size);
-    next = put_u32(next, meta->checksum);
-    next = put_u32(next, meta->configuration_size);
+    next = big_endian_put(next, MAGIC, 8);
+    next = big_endian_put(next, SNAPSHOT_VERSION, 4);
+    next = big_endian_put(next, 0, 4);
+    next = big_endian_put(next, meta->index, 8);
+    next = big_endian_put(next, meta->term, 8);
+    next = big_endian_put(next, meta->size, 8);
+    next = big_endian_put(next, meta->checksum, 4);
+    next = big_endian_put(next, meta->configuration_size, 4);
     memcpy(next, meta->configuration, meta->configuration_size);
-    (void)put_u32(ret_header + HEADER_COVERED_SIZE,
-                  crc32c(0, bytes_of(ret_header, HEADER_COVERED_SIZE)));
+    big_endian_put(ret_header + HEADER_COVERED_SIZE,
+                   crc32c(0, bytes_of(ret_header, HEADER_COVERED_SIZE)), 4);
 }
 
 /* Returns whether the last 4 bytes are the crc of the bytes before them. */
 static bool is_intact(struct bytes bytes, size_t covered)
 {
-    struct cursor cursor =
-        cursor_of(bytes_of(bytes.data + covered, bytes.size - covered));
-    uint32_t crc;
-
-    return cursor_u32(&cursor, &crc) == 0 &&
-           crc == crc32c(0, bytes_of(bytes.data, covered));
-}
-
-static int decode_fields(struct cursor *cursor, struct snapshot_meta *meta)
-{
-    struct bytes configuration;
-
-    if (cursor_u64(cursor, &meta->index) != 0 ||
-        cursor_u64(cursor, &meta->term) != 0 ||
-        cursor_u64(cursor, &meta->size) != 0 ||
-        cursor_u32(cursor, &meta->checksum) != 0 ||
-        cursor_u32(cursor, &meta->configuration_size) != 0 ||
-        meta->index == 0 || meta->size > SNAPSHOT_SIZE_MAX ||
-        meta->configuration_size > SNAPSHOT_CONFIGURATION_MAX ||
-        cursor_take(cursor, meta->configuration_size, &configuration) != 0) {
-        return ERR_MALFORMED;
-    }
-    if (configuration.size > 0) {
-        memcpy(meta->configuration, configuration.data, configuration.size);
-    }
-    return 0;
+    return bytes.size == covered + CRC_SIZE &&
+           big_endian_get(bytes.data + covered, CRC_SIZE) ==
+               crc32c(0, bytes_of(bytes.data, covered));
 }
 
 int snapshot_header_decode(struct bytes header, struct snapshot_meta *ret_meta)
 {
-    struct cursor cursor = cursor_of(header);
-    struct snapshot_meta meta = {.index = 0};
-    uint64_t magic;
-    uint32_t version;
-    uint32_t reserved;
+    struct fields fields = fields_of(header);
+    struct snapshot_meta meta = {0};
+    uint8_t *configuration = meta.configuration;
 
-    if (header.size != SNAPSHOT_HEADER_SIZE ||
-        !is_intact(header, HEADER_COVERED_SIZE) ||
-        cursor_u64(&cursor, &magic) != 0 || magic != MAGIC ||
-        cursor_u32(&cursor, &version) != 0 ||
-        cursor_u32(&cursor, &reserved) != 0) {
+    if (!is_intact(header, HEADER_COVERED_SIZE) || take_u64(&fields) != MAGIC) {
         return ERR_MALFORMED;
     }
-    if (version != SNAPSHOT_VERSION || reserved != 0) {
+    if (take_u32(&fields) != SNAPSHOT_VERSION ||
+        take_u32(&fields) != 0 /* reserved */) {
         return ERR_UNSUPPORTED;
     }
-    if (decode_fields(&cursor, &meta) != 0) {
+    meta.index = take_u64(&fields);
+    meta.term = take_u64(&fields);
+    meta.size = take_u64(&fields);
+    meta.checksum = take_u32(&fields);
+    bytes_copy_to(&configuration,
+                  take_block(&fields, 0, SNAPSHOT_CONFIGURATION_MAX));
+    meta.configuration_size = (uint32_t)(configuration - meta.configuration);
+    if (fields.rv != 0 || meta.index == 0 || meta.size > SNAPSHOT_SIZE_MAX) {
         return ERR_MALFORMED;
     }
     *ret_meta = meta;
@@ -177,7 +141,7 @@ static uint32_t chunk_crc(uint64_t index, const uint8_t *header,
     uint8_t prefix[8];
     uint32_t crc;
 
-    (void)put_u64(prefix, index);
+    big_endian_put(prefix, index, 8);
     crc = crc32c(0, bytes_of(prefix, sizeof(prefix)));
     crc = crc32c(crc, bytes_of(header + CRC_SIZE,
                                SNAPSHOT_CHUNK_HEADER_SIZE - CRC_SIZE));
@@ -190,23 +154,21 @@ void snapshot_chunk_encode(uint64_t index, uint64_t number, struct bytes data,
     uint8_t *next = ret_header + CRC_SIZE;
 
     ensure(data.size <= SNAPSHOT_CHUNK_SIZE);
-    next = put_u32(next, (uint32_t)data.size);
-    (void)put_u64(next, number);
-    (void)put_u32(ret_header, chunk_crc(index, ret_header, data));
+    next = big_endian_put(next, (uint32_t)data.size, 4);
+    big_endian_put(next, number, 8);
+    big_endian_put(ret_header, chunk_crc(index, ret_header, data), 4);
 }
 
 int snapshot_chunk_decode(struct bytes chunk, uint64_t index, uint64_t number,
                           struct bytes *ret_data, uint32_t *ret_crc)
 {
-    struct cursor cursor = cursor_of(chunk);
-    struct bytes data;
-    uint32_t crc;
-    uint32_t size;
-    uint64_t its_number;
+    struct fields fields = fields_of(chunk);
+    uint32_t crc = take_u32(&fields);
+    uint32_t size = take_u32(&fields);
+    uint64_t its_number = take_u64(&fields);
+    struct bytes data = take_bytes(&fields, size);
 
-    if (cursor_u32(&cursor, &crc) != 0 || cursor_u32(&cursor, &size) != 0 ||
-        cursor_u64(&cursor, &its_number) != 0 || size != cursor_left(&cursor) ||
-        its_number != number || cursor_take(&cursor, size, &data) != 0 ||
+    if (!fields_end(&fields) || its_number != number ||
         crc != chunk_crc(index, chunk.data, data)) {
         return ERR_CORRUPT;
     }
@@ -219,7 +181,7 @@ uint32_t snapshot_checksum(uint32_t checksum, uint32_t chunk_crc)
 {
     uint8_t bytes[CRC_SIZE];
 
-    (void)put_u32(bytes, chunk_crc);
+    big_endian_put(bytes, chunk_crc, 4);
     return crc32c(checksum, bytes_of(bytes, sizeof(bytes)));
 }
 
@@ -230,11 +192,12 @@ void snapshot_footer_encode(const struct snapshot_meta *meta,
 {
     uint8_t *next = ret_footer;
 
-    next = put_u64(next, FOOTER_MAGIC);
-    next = put_u64(next, snapshot_chunk_count(meta->size));
-    next = put_u64(next, meta->size);
-    next = put_u32(next, meta->checksum);
-    (void)put_u32(next, crc32c(0, bytes_of(ret_footer, FOOTER_COVERED_SIZE)));
+    next = big_endian_put(next, FOOTER_MAGIC, 8);
+    next = big_endian_put(next, snapshot_chunk_count(meta->size), 8);
+    next = big_endian_put(next, meta->size, 8);
+    next = big_endian_put(next, meta->checksum, 4);
+    big_endian_put(next, crc32c(0, bytes_of(ret_footer, FOOTER_COVERED_SIZE)),
+                   4);
 }
 
 int snapshot_footer_check(struct bytes footer, const struct snapshot_meta *meta)

@@ -5,6 +5,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/numbers.h"
 #include "store/wal/wal_segment.h"
 
 #include <errno.h>
@@ -178,14 +179,12 @@ static int write_chunk(struct snapshot_writer *writer)
     uint8_t header[SNAPSHOT_CHUNK_HEADER_SIZE];
     struct bytes data = buf_bytes(&writer->chunk);
     uint64_t offset = snapshot_chunk_offset(writer->chunk_count);
-    struct cursor cursor = cursor_of(bytes_of(header, sizeof(header)));
-    uint32_t crc = 0;
+    uint32_t crc;
     int rv;
 
     snapshot_chunk_encode(writer->meta.index, writer->chunk_count, data,
                           header);
-    rv = cursor_u32(&cursor, &crc);
-    ensure(rv == 0);
+    crc = (uint32_t)big_endian_get(header, sizeof(crc));
     rv = write_all(writer->fd, bytes_of(header, sizeof(header)), offset);
     if (rv == 0) {
         rv = write_all(writer->fd, data, offset + sizeof(header));

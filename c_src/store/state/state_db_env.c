@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "store/state/state_places.h"
 #include "store/state/state_values_mutation.h"
 #include "store/unreadable.h"
@@ -406,14 +407,15 @@ int state_env_get_log_end(const struct state_env *env, MDB_txn *txn,
 {
     MDB_val key = state_val_of(log_end_key, strlen(log_end_key));
     struct state_log_end end = {0};
-    struct cursor cursor;
     MDB_val value;
     int status = mdb_get(txn, env->dbi, &key, &value);
 
     if (status == 0) {
-        cursor = cursor_of(state_bytes_of_val(&value));
-        if (cursor_u64(&cursor, &end.generation) != 0 ||
-            cursor_u64(&cursor, &end.number) != 0 || cursor_end(&cursor) != 0) {
+        struct fields fields = fields_of(state_bytes_of_val(&value));
+
+        end.generation = take_u64(&fields);
+        end.number = take_u64(&fields);
+        if (!fields_end(&fields)) {
             return ERR_CORRUPT;
         }
     } else if (status != MDB_NOTFOUND) {
@@ -433,10 +435,8 @@ int state_env_put_log_end(const struct state_env *env, MDB_txn *txn,
     uint8_t bytes[16];
     MDB_val value = state_val_of(bytes, sizeof(bytes));
 
-    for (int i = 0; i < 8; i++) {
-        bytes[i] = (uint8_t)(end.generation >> (56 - 8 * i));
-        bytes[8 + i] = (uint8_t)(end.number >> (56 - 8 * i));
-    }
+    big_endian_put(bytes, end.generation, 8);
+    big_endian_put(bytes + 8, end.number, 8);
     return state_env_error(mdb_put(txn, env->dbi, &key, &value, 0));
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/numbers.h"
 #include "state/message.h"
 #include "store/state/state_sizes.h"
 
@@ -17,9 +18,7 @@ static MDB_val make_key(uint8_t key[KEY_SIZE_MAX], struct bytes id,
     ensure(id.size > 0);
     ensure(id.size <= STATE_ID_SIZE_MAX);
     memcpy(key, id.data, id.size);
-    for (size_t i = 0; i < 4; i++) {
-        key[id.size + i] = (uint8_t)(number >> (24 - 8 * i));
-    }
+    big_endian_put(key + id.size, number, 4);
     key[id.size + 4] = KEY_PIECE;
     return state_val_of(key, id.size + 5);
 }

@@ -27,13 +27,13 @@ static size_t move(const struct sessions *from, struct sessions *to)
 
     buf_init(&record, RECORD_MAX);
     while (sessions_put_record(from, &place, &record)) {
-        struct cursor fields;
+        struct fields fields;
         uint8_t kind;
 
         assert_ok(buf_error(&record));
         assert_true(record.size <= SNAPSHOT_RECORD_SIZE_MAX);
-        fields = cursor_of(buf_bytes(&record));
-        assert_ok(cursor_u8(&fields, &kind));
+        fields = fields_of(buf_bytes(&record));
+        kind = take_u8(&fields);
         assert_ok(kind == SNAPSHOT_SESSION
                       ? sessions_take_session(to, &fields, APPLIED)
                       : sessions_take_outcomes(to, &fields));
@@ -130,7 +130,7 @@ static struct bytes session_fields(struct buf *buf, uint64_t member,
 
 static int take_session(struct sessions *sessions, struct bytes bytes)
 {
-    struct cursor fields = cursor_of(bytes);
+    struct fields fields = fields_of(bytes);
     int rv = sessions_take_session(sessions, &fields, 20);
 
     sessions_check(sessions);
@@ -140,7 +140,7 @@ static int take_session(struct sessions *sessions, struct bytes bytes)
 static int take_outcome(struct sessions *sessions, uint16_t behind,
                         uint64_t index, uint8_t code)
 {
-    struct cursor fields;
+    struct fields fields;
     struct buf buf;
     int rv;
 
@@ -149,7 +149,7 @@ static int take_outcome(struct sessions *sessions, uint16_t behind,
     buf_put_u64(&buf, index);
     buf_put_u64(&buf, 0);
     buf_put_u8(&buf, code);
-    fields = cursor_of(buf_bytes(&buf));
+    fields = fields_of(buf_bytes(&buf));
     rv = sessions_take_outcomes(sessions, &fields);
     sessions_check(sessions);
     buf_close(&buf);
