@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "alerts/table.h"
 
+#include "base/ascii.h"
 #include "base/ensure.h"
 
 const char *alert_status_name(enum alert_status status)
@@ -10,16 +11,6 @@ const char *alert_status_name(enum alert_status status)
                                         [ALERT_RESOLVED] = "resolved"};
 
     return names[status];
-}
-
-static void copy_text(char *target, size_t target_size, struct bytes text)
-{
-    size_t size = size_min(text.size, target_size - 1);
-
-    if (size > 0) {
-        memcpy(target, text.data, size);
-    }
-    target[size] = '\0';
 }
 
 static void remove_at(struct alert_table *table, size_t index)
@@ -97,8 +88,8 @@ void alert_table_see(struct alert_table *table,
                         .advice = finding->advice};
     struct alert *alert;
 
-    copy_text(key.name, sizeof(key.name), finding->name);
-    copy_text(key.about, sizeof(key.about), finding->about);
+    ascii_copy(key.name, sizeof(key.name), finding->name);
+    ascii_copy(key.about, sizeof(key.about), finding->about);
     alert = find_open(table, &key);
     if (alert != NULL && alert->is_seen) {
         alert->finding_count++;
@@ -109,7 +100,7 @@ void alert_table_see(struct alert_table *table,
     } else if ((alert = add(table, &key, finding->since_ms)) == NULL) {
         return;
     }
-    copy_text(alert->detail, sizeof(alert->detail), finding->detail);
+    ascii_copy(alert->detail, sizeof(alert->detail), finding->detail);
     if (alert->status == ALERT_PENDING && alert->present_ms >= delay_ms) {
         make_due(alert, ALERT_FIRING);
         alert->cluster = table->round.cluster;

@@ -302,6 +302,10 @@
         MANAGE, A(BACKUP), 0)                                                  \
     /* LOCAL: a cluster that still waits for members must be able to merge. */ \
     ONE(BACKUP_POLICIES, 1, BACKUPS, "policies", 0, LOCAL, READ, A(0), 0)      \
+    ONE(BACKUP_TABLES, 1, BACKUPS, "tables", 0, LOCAL, READ, A(0), 0)          \
+    ONE(BACKUP_TABLE, 1, BACKUPS, "table", 1, READ, READ, A(BACKUP), 0)        \
+    ONE(BACKUP_IMPORT_TABLE, 5, BACKUPS, "import_table", 1, LEADER, MANAGE,    \
+        A(BACKUP), 0)                                                          \
     ONE(BACKUP_IMPORT_POLICIES, 5, BACKUPS, "import_policies", 1, LEADER,      \
         MANAGE, A(BACKUP), 0)                                                  \
     BOTH(DEPLOY_LIST, 1, DEPLOYMENT, "list", 0, READ, READ, A(0),              \

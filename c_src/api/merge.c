@@ -2,6 +2,7 @@
 #include "api/merge.h"
 
 #include "api/arguments.h"
+#include "base/ascii.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "etf/reader.h"
@@ -17,14 +18,6 @@ enum {
     RECORD_ARITY = 6, /* without the worker */
 };
 
-static int digit_of(uint8_t c)
-{
-    if (c >= '0' && c <= '9') {
-        return c - '0';
-    }
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* Reads the number of a cluster. ERR_BADARG: it is none. */
 static int read_cluster(struct etf_reader *reader, uint64_t *ret_cluster)
 {
@@ -35,7 +28,7 @@ static int read_cluster(struct etf_reader *reader, uint64_t *ret_cluster)
         return ERR_BADARG;
     }
     for (size_t i = 0; i < text.size; i++) {
-        int digit = digit_of(text.data[i]);
+        int digit = ascii_hex_value(text.data[i]);
 
         if (digit < 0) {
             return ERR_BADARG;

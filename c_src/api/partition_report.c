@@ -3,12 +3,8 @@
 
 #include "api/results.h"
 #include "base/ensure.h"
+#include "base/numbers.h"
 #include "etf/writer.h"
-
-static bool has_bit(uint32_t set, uint32_t i)
-{
-    return (set & (1U << i)) != 0;
-}
 
 static void put_set(struct buf *buf, const struct partition_report *report,
                     uint16_t set)

@@ -5,6 +5,7 @@
 #include "base/ensure.h"
 #include "base/fields.h"
 #include "base/mem.h"
+#include "command/cluster_tables.h"
 #include "state/coordinator.h"
 
 #include <stdlib.h>
@@ -112,7 +113,7 @@ static int count_items(struct manifest *manifest)
     uint8_t type = 0;
 
     while (take_item(manifest->bytes, &position, &type, &content)) {
-        if (type == 0 || type >= MANIFEST_TYPES_END) {
+        if (type == 0 || type >= MANIFEST_TABLES + cluster_table_count) {
             return ERR_CORRUPT;
         }
         manifest->pack_count += type == MANIFEST_PACK;
@@ -234,4 +235,17 @@ bool manifest_next(const struct manifest *manifest, enum manifest_type type,
         }
     }
     return false;
+}
+
+struct bytes manifest_table(const struct manifest *manifest, const char *name)
+{
+    const struct cluster_table *table =
+        cluster_table_find(bytes_of_string(name));
+    struct bytes content;
+    size_t position = 0;
+
+    ensure(table != NULL);
+    return manifest_next(manifest, table->manifest_item, &position, &content)
+               ? content
+               : bytes_of(NULL, 0);
 }

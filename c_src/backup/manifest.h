@@ -12,13 +12,9 @@
 enum manifest_type {
     MANIFEST_PACK = 1,
     MANIFEST_ENTRY = 2,
-    MANIFEST_MEMBERS = 3,     /* the text of cluster/descriptor.h */
-    MANIFEST_LABELS = 4,      /* two blocks: a worker's name, and a raw map */
-    MANIFEST_REVOCATIONS = 5, /* entries of security/revocations.h */
-    MANIFEST_CONFIG = 6,      /* the table of registry/config_items.h */
-    MANIFEST_RELEASES = 7,    /* command/releases_record.h */
-    MANIFEST_POLICIES = 8,    /* the table of registry/enforced.h */
-    MANIFEST_TYPES_END
+    MANIFEST_MEMBERS = 3, /* the text of cluster/descriptor.h */
+    MANIFEST_LABELS = 4,  /* two blocks: a worker's name, and a raw map */
+    MANIFEST_TABLES = 5,  /* the first of command/cluster_tables.h */
 };
 
 /* A pack of the series. Entries refer to packs by their position. */
@@ -70,5 +66,8 @@ struct manifest_entry manifest_entry(const struct manifest *manifest,
 /* Finds the next item of a type. `position` begins with 0. */
 bool manifest_next(const struct manifest *manifest, enum manifest_type type,
                    size_t *position, struct bytes *ret_content);
+
+/* Returns the table of the cluster with this name; empty if there is none. */
+struct bytes manifest_table(const struct manifest *manifest, const char *name);
 
 #endif

@@ -96,7 +96,9 @@ void buf_put_bytes(struct buf *buf, struct bytes bytes)
 
 static inline void put_big_endian(struct buf *buf, uint64_t value, size_t size)
 {
-    uint8_t *room = buf_reserve(buf, size);
+    bool fits = buf->error == 0 &&
+                buf->size + size <= size_min(buf->capacity, buf->size_max);
+    uint8_t *room = fits ? buf->data + buf->size : buf_reserve(buf, size);
 
     if (room != NULL) {
         big_endian_put(room, value, size);

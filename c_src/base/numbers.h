@@ -9,6 +9,44 @@
 #include <stdint.h>
 #include <string.h>
 
+static inline uint64_t u64_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* Returns a - b, or 0 if b is greater. */
+static inline uint64_t u64_minus(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+static inline uint32_t u32_minus(uint32_t a, uint32_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+/* Returns -1, 0 or 1. */
+static inline int u64_compare(uint64_t a, uint64_t b)
+{
+    return (a > b) - (a < b);
+}
+
+static inline bool u64_is_among(uint64_t value, const uint64_t *values,
+                                size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (values[i] == value) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static inline bool has_bit(uint32_t set, uint32_t i)
+{
+    return (set & (1U << i)) != 0;
+}
+
 /* Writes the lowest `size` bytes of a number, 1 to 8, and returns their end. */
 static inline uint8_t *big_endian_put(uint8_t *at, uint64_t value, size_t size)
 {

@@ -41,7 +41,7 @@ static void measure_rows(struct failover *failover)
             bool is_limited = capacity[k] != 0;
 
             row->free[k] =
-                is_limited ? difference(capacity[k], used[k]) : UNLIMITED;
+                is_limited ? u64_minus(capacity[k], used[k]) : UNLIMITED;
             row->size += is_limited ? capacity[k] / failover->totals[k] : 1;
         }
     }
@@ -148,7 +148,7 @@ static size_t find_custom(struct failover *failover, struct bytes name)
 
         if (row != NULL) {
             row->free[kind] =
-                difference(row->free[kind], users->workers[i].count);
+                u64_minus(row->free[kind], users->workers[i].count);
         }
     }
     return kind;

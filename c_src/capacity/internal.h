@@ -4,6 +4,7 @@
 #define QUORATE_CAPACITY_INTERNAL_H
 
 #include "base/buf.h"
+#include "base/numbers.h"
 #include "capacity/failover.h"
 
 #define UNLIMITED (UINT64_C(1) << 48) /* sums of it don't overflow */
@@ -64,11 +65,6 @@ struct failover {
     size_t next_loss;
     size_t next_class;
 };
-
-static inline uint64_t difference(uint64_t capacity, uint64_t used)
-{
-    return capacity > used ? capacity - used : 0;
-}
 
 /* Packs the next class for the current loss, or completes that loss. Returns
  * the work that it took. */

@@ -73,7 +73,7 @@ static void pack_rest(struct failover *failover, size_t index)
 
         for (size_t i = 0; i < failover->row_count && rest > 0; i++) {
             if (remains(&failover->rows[i], index)) {
-                rest = difference(rest, failover->rows[i].left[k]);
+                rest = u64_minus(rest, failover->rows[i].left[k]);
             }
         }
         if (rest > 0 && (double)rest / (double)loss->rest[k] > missing) {

@@ -4,6 +4,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/numbers.h"
 
 #include <string.h>
 
@@ -28,11 +29,6 @@ const struct reach_peer *reach_peer(const struct reach *reach, uint64_t id)
     uint32_t i = position_of(reach, id);
 
     return i < reach->count ? &reach->peers[i] : NULL;
-}
-
-static bool has_bit(uint32_t set, uint32_t i)
-{
-    return (set & (1U << i)) != 0;
 }
 
 /* Moves the members of a set to their new positions: member i is now at map[i];
@@ -105,15 +101,10 @@ static int set_members(struct reach *reach, const struct reach_event *event)
 
 /* --- The matrix ----------------------------------------------------------- */
 
-static uint64_t since(uint64_t now_ms, uint64_t then_ms)
-{
-    return now_ms > then_ms ? now_ms - then_ms : 0;
-}
-
 static bool is_answering(const struct reach_peer *peer, uint64_t now_ms)
 {
     return peer->acked_ms != 0 &&
-           since(now_ms, peer->acked_ms) < REACH_ANSWERED_MS;
+           u64_minus(now_ms, peer->acked_ms) < REACH_ANSWERED_MS;
 }
 
 /* Returns whether a member says that it doesn't hear this one, and acknowledges
@@ -134,19 +125,19 @@ static bool is_to_be_heard(const struct reach *reach,
     uint64_t limit_ms = REACH_SILENCE_MS;
 
     if (is_answering(peer, now_ms)) {
-        bool is_stopped =
-            reach->count > 2 && since(now_ms, peer->row_ms) >= REACH_STOPPED_MS;
+        bool is_stopped = reach->count > 2 &&
+                          u64_minus(now_ms, peer->row_ms) >= REACH_STOPPED_MS;
 
         limit_ms = is_stopped ? REACH_STOPPED_MS : REACH_DELAYED_MS;
     } else if (peer->acked_ms != 0) {
         limit_ms = REACH_DOUBT_MS;
     }
     if (peer->heard_ms == 0 || is_disowned(reach, peer, now_ms) ||
-        since(now_ms, peer->heard_ms) >= limit_ms) {
+        u64_minus(now_ms, peer->heard_ms) >= limit_ms) {
         return false;
     }
     return peer->down_ms < peer->heard_ms ||
-           since(now_ms, peer->down_ms) < REACH_DOWN_MS;
+           u64_minus(now_ms, peer->down_ms) < REACH_DOWN_MS;
 }
 
 /* Returns whether the last report of a member is still valid. */
@@ -157,7 +148,7 @@ static bool is_fresh(const struct reach *reach, const struct reach_peer *peer,
         return true;
     }
     return peer->row.number != 0 &&
-           since(now_ms, peer->row_ms) <
+           u64_minus(now_ms, peer->row_ms) <
                (peer->is_heard ? REACH_STOPPED_MS : REACH_ROW_MS);
 }
 
@@ -365,7 +356,7 @@ static void judge(struct reach *reach, uint64_t now_ms, uint16_t *ret_cut)
         peer->is_heard = is_to_be_heard(reach, peer, now_ms);
         peer->is_arriving = !peer->is_heard && is_cut_one_way(peer);
         if (!peer->is_heard && peer->was_heard && !is_answering(peer, now_ms) &&
-            since(now_ms, peer->heard_ms) >= REACH_CUT_MS) {
+            u64_minus(now_ms, peer->heard_ms) >= REACH_CUT_MS) {
             peer->was_heard = false;
             *ret_cut |= (uint16_t)(1U << i);
         }
@@ -375,7 +366,7 @@ static void judge(struct reach *reach, uint64_t now_ms, uint16_t *ret_cut)
 static void tick(struct reach *reach, const struct reach_event *event,
                  struct reach_effects *effects)
 {
-    uint64_t pause_ms = since(event->now_ms, reach->ticked_ms);
+    uint64_t pause_ms = u64_minus(event->now_ms, reach->ticked_ms);
     struct reach_row before = own_row(reach);
     struct reach_row after;
 
@@ -391,7 +382,7 @@ static void tick(struct reach *reach, const struct reach_event *event,
     reach->is_due |=
         before.heard != after.heard || before.arriving != after.arriving;
     if (reach->is_due ||
-        since(event->now_ms, reach->sent_ms) + REACH_TICK_MS / 2 >
+        u64_minus(event->now_ms, reach->sent_ms) + REACH_TICK_MS / 2 >
             REACH_PROBE_MS) {
         reach->is_due = false;
         reach->sent_ms = event->now_ms;
@@ -473,7 +464,7 @@ void reach_put_probe(const struct reach *reach, uint64_t to, uint64_t now_ms,
     probe.rows[0] = own_row(reach);
     for (uint32_t i = 0; i < reach->count; i++) {
         const struct reach_peer *peer = &reach->peers[i];
-        uint64_t age_ms = since(now_ms, peer->row_ms);
+        uint64_t age_ms = u64_minus(now_ms, peer->row_ms);
 
         map[i] = peer->id == reach->self ? 0 : probe.count;
         if (map[i] != 0) {

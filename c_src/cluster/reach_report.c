@@ -36,17 +36,6 @@ void reach_report_encode(struct buf *out, const struct reach_report *probe)
     }
 }
 
-static bool is_new_id(const struct reach_report *probe, uint32_t before,
-                      uint64_t id)
-{
-    for (uint32_t i = 0; i < before; i++) {
-        if (probe->ids[i] == id) {
-            return false;
-        }
-    }
-    return id != 0;
-}
-
 int reach_report_decode(struct bytes bytes, struct reach_report *ret_probe)
 {
     struct fields fields = fields_of(bytes);
@@ -62,7 +51,8 @@ int reach_report_decode(struct bytes bytes, struct reach_report *ret_probe)
         probe.ids[i] = take_u64(&fields);
         fields_take(&fields, row_fields, row);
         fields_require(&fields,
-                       is_new_id(&probe, i, probe.ids[i]) &&
+                       probe.ids[i] != 0 &&
+                           !u64_is_among(probe.ids[i], probe.ids, i) &&
                            (row->heard | row->arriving) >> probe.count == 0);
     }
     if (!fields_end(&fields) || probe.rows[0].number == 0) {

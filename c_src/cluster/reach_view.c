@@ -4,6 +4,7 @@
  * 1973), with a pivot (Tomita, Tanaka and Takahashi, 2006): a complete graph
  * takes as many steps as it has members. */
 #include "base/ensure.h"
+#include "base/numbers.h"
 #include "cluster/reach.h"
 
 static uint32_t size_of(uint32_t set)
@@ -15,11 +16,6 @@ static uint32_t lowest(uint32_t set)
 {
     ensure(set != 0);
     return (uint32_t)__builtin_ctz(set);
-}
-
-static bool has_bit(uint32_t set, uint32_t i)
-{
-    return (set & (1U << i)) != 0;
 }
 
 /* Returns whether group `a` comes before `b`. */

@@ -192,11 +192,15 @@ int apply_raise_epochs(struct apply *apply, uint64_t past) MUST_USE;
  * command. `only_ends`: its effect is ENDS. */
 bool apply_backups_allow(const struct apply *apply, bool only_ends);
 
-/* For an adoption as for a restore: adds a conflict copy with the command's
- * replicas; and gives a failed sandbox the status in its record. */
+/* For an adoption as for a restore: adds a conflict copy or a failed sandbox
+ * with the command's replicas; and gives the sandbox the status in its record.
+ */
 struct backup_record;
 int apply_import_copy(struct apply *apply,
                       const struct backup_record *record) MUST_USE;
+int apply_import_sandbox(struct apply *apply,
+                         const struct backup_record *record,
+                         uint64_t created_epoch, uint64_t replica_set) MUST_USE;
 int apply_release_imported(struct apply *apply, struct sandbox *sandbox,
                            const struct backup_record *record) MUST_USE;
 

@@ -97,11 +97,8 @@ static void put_policies(const struct command_machine *machine, struct buf *out)
 
 static int load_policies(struct command_machine *machine, struct bytes bytes)
 {
-    struct buf *table = &machine->enforced.table;
-
-    buf_put_bytes(table, bytes);
-    return buf_error(table) != 0 ? buf_error(table)
-                                 : enforced_read(&machine->enforced);
+    buf_put_bytes(&machine->enforced.table, bytes);
+    return enforced_read(&machine->enforced);
 }
 
 static bool import_policies(const struct table_import *import,

@@ -284,21 +284,6 @@ static inline bool command_is_unfinished(const struct command_machine *machine)
     return machine->ending != NULL || machine->takeover.is_finishing;
 }
 
-/* Returns whether sandboxes may get owners: the cluster is not stopped for a
- * merge or a final backup, and is not being restored. */
-static inline bool command_may_place(const struct command_machine *machine)
-{
-    return machine->outgoing.phase == MERGE_NONE &&
-           machine->backups.phase == BACKUPS_RUNNING;
-}
-
-/* Returns whether the cluster may create sandboxes and names. */
-static inline bool command_may_create(const struct command_machine *machine)
-{
-    return machine->outgoing.phase == MERGE_NONE &&
-           machine->awaited_members == 0;
-}
-
 /* Returns whether epochs begin at the first index still. Users have epochs in
  * their databases, to refuse former owners. After all disks were lost, a new
  * cluster would grant smaller ones, and be refused. So it begins at the time of

@@ -7,6 +7,7 @@
  *
  * So no sandbox starts without its state, and a write of an interrupted restore
  * can't reach a later one. */
+#include "base/ascii.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/numbers.h"
@@ -71,15 +72,6 @@ bool apply_backups_allow(const struct apply *apply, bool only_ends)
 
 /* --- Backups -------------------------------------------------------------- */
 
-static void put_name(char name[BACKUPS_NAME_SIZE_MAX + 1], struct bytes text)
-{
-    ensure(text.size <= BACKUPS_NAME_SIZE_MAX);
-    memset(name, 0, BACKUPS_NAME_SIZE_MAX + 1);
-    if (text.size > 0) {
-        memcpy(name, text.data, text.size);
-    }
-}
-
 static void note_first(struct backups *backups, uint64_t time_ms)
 {
     backups->first_ms = backups->first_ms != 0 ? backups->first_ms : time_ms;
@@ -100,7 +92,7 @@ int apply_backup_note(struct apply *apply)
                                     .duration_ms = note->duration_ms,
                                     .sandboxes = note->sandboxes,
                                     .size = note->size};
-    put_name(last->name, note->name);
+    ascii_copy(last->name, sizeof(last->name), note->name);
     return 0;
 }
 
@@ -123,7 +115,7 @@ int apply_note_repository(struct apply *apply)
     *entries =
         (struct backups_repository){.id = note->run, .place = note->place};
     memcpy(entries->location, note->location.data, note->location.size);
-    put_name(entries->name, note->name);
+    ascii_copy(entries->name, sizeof(entries->name), note->name);
     return 0;
 }
 
@@ -190,7 +182,8 @@ int apply_import_begin(struct apply *apply)
             return rv;
         }
         backups->since = apply->index;
-        put_name(backups->restored_name, begin->name);
+        ascii_copy(backups->restored_name, sizeof(backups->restored_name),
+                   begin->name);
         take_ancestors(backups, begin->ancestors);
     }
     backups->phase = BACKUPS_RESTORING;
@@ -298,15 +291,15 @@ int apply_import_copy(struct apply *apply, const struct backup_record *record)
     return rv;
 }
 
-static int import_sandbox(struct apply *apply,
-                          const struct backup_record *record)
+int apply_import_sandbox(struct apply *apply,
+                         const struct backup_record *record,
+                         uint64_t created_epoch, uint64_t replica_set)
 {
-    struct registry *registry = &apply->machine->registry;
-    struct sandbox *sandbox = registry_sandbox(registry, record->id);
     const struct sandbox values = {.id = record->id,
                                    .spec = record->sandbox.spec,
                                    .options = record->sandbox.options,
-                                   .created_epoch = apply->index,
+                                   .created_epoch = created_epoch,
+                                   .replica_set = replica_set,
                                    .epoch = apply->index,
                                    .need = record->sandbox.need,
                                    .priority = record->sandbox.priority,
@@ -314,6 +307,23 @@ static int import_sandbox(struct apply *apply,
                                    .replica_count =
                                        apply->command->replica_count,
                                    .replicas = apply->command->replicas};
+    struct sandbox *sandbox;
+    int rv = apply_add_sandbox(apply, &values, NULL, &sandbox);
+
+    if (rv == 0) {
+        registry_fail_sandbox(&apply->machine->registry, sandbox);
+        sandbox->is_pinned = record->sandbox.is_pinned;
+        apply->result->sandbox = sandbox;
+        apply_emit_sandbox(apply, EVENT_IMPORTED, sandbox, NULL);
+    }
+    return rv;
+}
+
+static int import_sandbox(struct apply *apply,
+                          const struct backup_record *record)
+{
+    struct registry *registry = &apply->machine->registry;
+    const struct sandbox *sandbox = registry_sandbox(registry, record->id);
     int rv = 0;
 
     if (sandbox != NULL && !backup_is_importing(sandbox)) {
@@ -325,16 +335,10 @@ static int import_sandbox(struct apply *apply,
     if (rv == 0 && !apply_may_grant(apply)) {
         rv = ERR_BUSY;
     }
-    rv = rv == 0 ? apply_add_sandbox(apply, &values, NULL, &sandbox) : rv;
-    if (rv != 0) {
-        return rv;
-    }
-    registry_fail_sandbox(registry, sandbox);
-    sandbox->is_pinned = record->sandbox.is_pinned;
-    apply->result->sandbox = sandbox;
-    apply_emit_sandbox(apply, EVENT_IMPORTED, sandbox, NULL);
-    return registry_put_failures(registry, sandbox, 0,
-                                 backup_importing_reason());
+    rv = rv != 0 ? rv : apply_import_sandbox(apply, record, apply->index, 0);
+    return rv != 0 ? rv
+                   : registry_put_failures(registry, apply->result->sandbox, 0,
+                                           backup_importing_reason());
 }
 
 int apply_import(struct apply *apply)

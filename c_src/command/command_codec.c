@@ -37,12 +37,17 @@ static const struct field request_fields[] = {
 static bool field_is_valid(const struct command *command,
                            const struct field *field)
 {
-    uint64_t value = field_value(field, command);
+    uint64_t value;
 
-    return field->item == replica_item
-               ? registry_replicas_are_valid(command->replicas,
-                                             command->replica_count)
-               : value >= field->min && value <= field->max;
+    if (field->min == 0 && field->max == UINT64_MAX) {
+        return true;
+    }
+    if (field->item == replica_item) {
+        return registry_replicas_are_valid(command->replicas,
+                                           command->replica_count);
+    }
+    value = field_value(field, command);
+    return value >= field->min && value <= field->max;
 }
 
 static bool type_is_known(unsigned type)

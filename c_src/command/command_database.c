@@ -7,13 +7,12 @@
  * Each step names the generation that its proposer has seen, so a step that is
  * late or repeated changes nothing. An adoption counts as a restore: nothing is
  * created or placed until it ends. */
+#include "base/ascii.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
 #include "command/backup_record.h"
 #include "registry/tables.h"
-
-static const uint64_t replicas[] = {DATABASE_REPLICA};
 
 static void bind(struct apply *apply)
 {
@@ -82,7 +81,6 @@ int apply_database(struct apply *apply)
 
 int apply_adopt_begin(struct apply *apply)
 {
-    static const char name[] = "postgres";
     const struct command_database *step = &apply->command->database;
     struct command_machine *machine = apply->machine;
     struct backups *backups = &machine->backups;
@@ -111,8 +109,8 @@ int apply_adopt_begin(struct apply *apply)
     backups->since = apply->index;
     backups->run = step->owner;
     backups->restored_ms = 0;
-    memset(backups->restored_name, 0, sizeof(backups->restored_name));
-    memcpy(backups->restored_name, name, sizeof(name));
+    ascii_copy(backups->restored_name, sizeof(backups->restored_name),
+               bytes_of_string("postgres"));
     backups->ancestors[0] = step->ancestor;
     backups->ancestor_count = step->ancestor != 0;
     return 0;
@@ -122,22 +120,9 @@ int apply_adopt_begin(struct apply *apply)
 static int adopt_sandbox(struct apply *apply,
                          const struct backup_record *record)
 {
-    struct registry *registry = &apply->machine->registry;
-    struct sandbox *sandbox = registry_sandbox(registry, record->id);
-    const struct sandbox values = {.id = record->id,
-                                   .spec = record->sandbox.spec,
-                                   .options = record->sandbox.options,
-                                   .created_epoch = record->created_epoch,
-                                   .epoch = apply->index,
-                                   .replica_set = apply->index,
-                                   .need = record->sandbox.need,
-                                   .priority = record->sandbox.priority,
-                                   .has_run = record->sandbox.has_run,
-                                   .replica_count = 1,
-                                   .replicas = replicas};
     int rv;
 
-    if (sandbox != NULL) {
+    if (registry_sandbox(&apply->machine->registry, record->id) != NULL) {
         return 0;
     }
     if (record->created_epoch == 0 ||
@@ -145,15 +130,11 @@ static int adopt_sandbox(struct apply *apply,
         record->sandbox.status == BACKUP_IMPORTING) {
         return ERR_BADARG;
     }
-    rv = apply_add_sandbox(apply, &values, NULL, &sandbox);
-    if (rv != 0) {
-        return rv;
-    }
-    registry_fail_sandbox(registry, sandbox);
-    sandbox->is_pinned = record->sandbox.is_pinned;
-    apply->result->sandbox = sandbox;
-    apply_emit_sandbox(apply, EVENT_IMPORTED, sandbox, NULL);
-    return apply_release_imported(apply, sandbox, record);
+    rv = apply_import_sandbox(apply, record, record->created_epoch,
+                              apply->index);
+    return rv != 0
+               ? rv
+               : apply_release_imported(apply, apply->result->sandbox, record);
 }
 
 /* Its replica set is that of this entry, which supersedes a move of the former

@@ -6,6 +6,7 @@
  *
  * Steps name their deployment, and count only while it is open. So a late
  * proposal of a former leader, or of a second operator, changes nothing. */
+#include "base/ascii.h"
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -15,15 +16,6 @@
 #include "registry/iterator.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
-
-static void put_text(char *text, size_t room, struct bytes bytes)
-{
-    ensure(bytes.size < room);
-    memset(text, 0, room);
-    if (bytes.size > 0) {
-        memcpy(text, bytes.data, bytes.size);
-    }
-}
 
 /* --- Offers --------------------------------------------------------------- */
 
@@ -41,7 +33,7 @@ static void add_apps(struct registry *registry, struct bytes offer)
             releases_app(registry, name) == NULL) {
             struct app *app = &releases->apps[releases->app_count++];
 
-            put_text(app->name, sizeof(app->name), name);
+            ascii_copy(app->name, sizeof(app->name), name);
             app->current = release;
             app->next = release;
             releases->revision++;
@@ -164,7 +156,7 @@ int apply_deploy(struct apply *apply)
                                       .started_ms = given->time_ms,
                                       .changed_ms = given->time_ms,
                                       .widened_ms = given->time_ms};
-    put_text(deployment->app, sizeof(deployment->app), name);
+    ascii_copy(deployment->app, sizeof(deployment->app), name);
     app->next = to;
     releases->revision++;
     apply->result->epoch = deployment->number;
@@ -253,7 +245,7 @@ static int step_open(struct registry *registry,
             deployment->has_failed && step->is_automatic == 0;
         deployment->has_failed = step->is_automatic != 0 && !goes_forward;
         deployment->changed_ms = step->time_ms;
-        put_text(deployment->reason, sizeof(deployment->reason), step->text);
+        ascii_copy(deployment->reason, sizeof(deployment->reason), step->text);
     }
     return rv;
 }

@@ -11,6 +11,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "command/apply.h"
+#include "command/modes.h"
 #include "registry/releases.h"
 #include "registry/relocations.h"
 #include "registry/tables.h"
@@ -101,7 +102,7 @@ void apply_pass_on(struct apply *apply, struct sandbox *sandbox)
     /* The move may have begun before a deployment, or before its rollback. */
     if (target != NULL && target->serves != SERVES_NONE &&
         releases_allow(registry, target, sandbox) &&
-        sandbox->epoch < apply->index && command_may_place(apply->machine)) {
+        sandbox->epoch < apply->index && mode_may_place(apply->machine)) {
         registry_place_sandbox(registry, sandbox, target, apply->index);
         troubles_start(apply, sandbox);
         apply_emit_sandbox(apply, EVENT_CLAIMED, sandbox, target);

@@ -4,23 +4,13 @@
 #include "base/ensure.h"
 #include "base/fields.h"
 
-static bool list_has(const uint64_t *ids, uint32_t count, uint64_t id)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (ids[i] == id) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool is_list_good(const uint64_t *ids, uint32_t count, uint32_t max)
 {
     if (count > max) {
         return false;
     }
     for (uint32_t i = 0; i < count; i++) {
-        if (ids[i] == 0 || list_has(ids, i, ids[i])) {
+        if (ids[i] == 0 || u64_is_among(ids[i], ids, i)) {
             return false;
         }
     }
@@ -39,8 +29,8 @@ int membership_check(const struct membership *membership)
         return ERR_MALFORMED;
     }
     for (uint32_t i = 0; i < membership->learner_count; i++) {
-        if (list_has(membership->voters, membership->voter_count,
-                     membership->learners[i])) {
+        if (u64_is_among(membership->learners[i], membership->voters,
+                         membership->voter_count)) {
             return ERR_MALFORMED;
         }
     }
@@ -96,13 +86,13 @@ uint32_t membership_roles(const struct membership *membership, uint64_t id)
 {
     uint32_t roles = 0;
 
-    if (list_has(membership->voters, membership->voter_count, id)) {
+    if (u64_is_among(id, membership->voters, membership->voter_count)) {
         roles |= ROLE_VOTER;
     }
-    if (list_has(membership->voters_old, membership->voter_old_count, id)) {
+    if (u64_is_among(id, membership->voters_old, membership->voter_old_count)) {
         roles |= ROLE_VOTER_OLD;
     }
-    if (list_has(membership->learners, membership->learner_count, id)) {
+    if (u64_is_among(id, membership->learners, membership->learner_count)) {
         roles |= ROLE_LEARNER;
     }
     return roles;
@@ -112,7 +102,7 @@ static bool is_part(const uint64_t *ids, uint32_t count,
                     const uint64_t *whole_ids, uint32_t whole_count)
 {
     for (uint32_t i = 0; i < count; i++) {
-        if (!list_has(whole_ids, whole_count, ids[i])) {
+        if (!u64_is_among(ids[i], whole_ids, whole_count)) {
             return false;
         }
     }

@@ -14,18 +14,6 @@
 
 /* --- Copies --------------------------------------------------------------- */
 
-/* Appends `source` to the memory at *place, which has capacity. */
-static struct bytes copy_bytes(struct bytes source, uint8_t **place)
-{
-    struct bytes copy = bytes_of(*place, source.size);
-
-    if (source.size > 0) {
-        memcpy(*place, source.data, source.size);
-    }
-    *place += source.size;
-    return copy;
-}
-
 /* A copied call with its process. */
 struct kept {
     struct process process;
@@ -63,10 +51,10 @@ struct call *call_copy(struct inbox *inbox, struct inbox_peer *peer,
     place = (uint8_t *)(kept + 1);
     copy = &kept->call;
     *copy = *call;
-    copy->from = copy_bytes(call->from, &place);
-    copy->leader = copy_bytes(call->leader, &place);
-    copy->tag = copy_bytes(call->tag, &place);
-    copy->result = copy_bytes(call->result, &place);
+    copy->from = bytes_copy_to(&place, call->from);
+    copy->leader = bytes_copy_to(&place, call->leader);
+    copy->tag = bytes_copy_to(&place, call->tag);
+    copy->result = bytes_copy_to(&place, call->result);
     copy->module = bytes_of(NULL, 0);
     copy->function = bytes_of(NULL, 0);
     copy->args = bytes_of(NULL, 0);

@@ -6,6 +6,7 @@
 
 #include "base/ensure.h"
 #include "base/err.h"
+#include "base/fields.h"
 #include "dist/flags.h"
 #include "dist/handshake_digest.h"
 #include "dist/node_name.h"
@@ -81,16 +82,12 @@ static void put_status(const struct handshake *handshake, struct buf *out,
 
 /* Reads a length and a name at the end of a packet. Further bytes are for later
  * versions, and ignored, as in a virtual machine. */
-static int take_name(struct handshake *handshake, struct cursor *cursor,
+static int take_name(struct handshake *handshake, struct fields *fields,
                      struct bytes *ret_name)
 {
-    struct bytes name;
-    uint16_t size;
-    int rv;
+    struct bytes name = take_bytes(fields, take_u16(fields));
 
-    rv = cursor_u16(cursor, &size);
-    rv = rv != 0 ? rv : cursor_take(cursor, size, &name);
-    if (rv != 0) {
+    if (fields->rv != 0) {
         return fail(handshake, ERR_MALFORMED, "the packet is too short");
     }
     if (!node_name_is_valid(name)) {
@@ -142,10 +139,10 @@ static bool has_link(const struct handshake *handshake)
            config->is_linked(config->is_linked_arg);
 }
 
-static int on_status(struct handshake *handshake, struct cursor *cursor,
+static int on_status(struct handshake *handshake, struct fields *fields,
                      struct buf *out)
 {
-    struct bytes status = bytes_of(cursor->next, cursor_left(cursor));
+    struct bytes status = take_rest(fields);
 
     if (bytes_is(status, "ok") || bytes_is(status, "ok_simultaneous")) {
         handshake->state = HANDSHAKE_RECV_CHALLENGE;
@@ -172,23 +169,16 @@ static int on_status(struct handshake *handshake, struct cursor *cursor,
     return fail(handshake, ERR_MALFORMED, "the status is not known");
 }
 
-static int on_challenge(struct handshake *handshake, struct cursor *cursor,
+static int on_challenge(struct handshake *handshake, struct fields *fields,
                         struct buf *out)
 {
     uint8_t digest[HANDSHAKE_DIGEST_SIZE];
     struct bytes name = {0};
-    uint64_t flags = 0;
-    uint32_t challenge = 0;
-    uint32_t creation = 0;
-    int rv;
+    uint64_t flags = take_u64(fields);
+    uint32_t challenge = take_u32(fields);
+    uint32_t creation = take_u32(fields);
+    int rv = take_name(handshake, fields, &name);
 
-    rv = cursor_u64(cursor, &flags);
-    rv = rv != 0 ? rv : cursor_u32(cursor, &challenge);
-    rv = rv != 0 ? rv : cursor_u32(cursor, &creation);
-    if (rv != 0) {
-        return fail(handshake, ERR_MALFORMED, "the packet is too short");
-    }
-    rv = take_name(handshake, cursor, &name);
     if (rv != 0) {
         return rv;
     }
@@ -211,16 +201,16 @@ static int on_challenge(struct handshake *handshake, struct cursor *cursor,
     return 0;
 }
 
-static int on_ack(struct handshake *handshake, struct cursor *cursor,
+static int on_ack(struct handshake *handshake, struct fields *fields,
                   struct buf *out)
 {
     struct bytes digest;
 
     (void)out; /* the last packet: nothing to answer */
-    if (cursor_left(cursor) != HANDSHAKE_DIGEST_SIZE) {
+    if (cursor_left(&fields->cursor) != HANDSHAKE_DIGEST_SIZE) {
         return fail(handshake, ERR_MALFORMED, "the digest has a wrong size");
     }
-    digest = bytes_of(cursor->next, HANDSHAKE_DIGEST_SIZE);
+    digest = take_rest(fields);
     if (!handshake_verify(handshake, digest)) {
         return fail(handshake, ERR_AUTH, "the peer has another cookie");
     }
@@ -256,24 +246,19 @@ static int answer_name(struct handshake *handshake, struct bytes name,
     return 0;
 }
 
-static int on_name(struct handshake *handshake, struct cursor *cursor,
+static int on_name(struct handshake *handshake, struct fields *fields,
                    struct buf *out)
 {
     struct bytes name = {0};
-    uint64_t flags = 0;
-    uint32_t creation = 0;
+    uint64_t flags = take_u64(fields);
+    uint32_t creation = take_u32(fields);
     int rv;
 
-    rv = cursor_u64(cursor, &flags);
-    rv = rv != 0 ? rv : cursor_u32(cursor, &creation);
-    if (rv != 0) {
-        return fail(handshake, ERR_MALFORMED, "the packet is too short");
-    }
-    if ((flags & DIST_FLAG_NAME_ME) != 0) {
+    if (fields->rv == 0 && (flags & DIST_FLAG_NAME_ME) != 0) {
         return refuse(handshake, out, "not_allowed", ERR_UNSUPPORTED,
                       "the peer wants to be given a name");
     }
-    rv = take_name(handshake, cursor, &name);
+    rv = take_name(handshake, fields, &name);
     if (rv != 0) {
         return rv;
     }
@@ -290,10 +275,10 @@ static int on_name(struct handshake *handshake, struct cursor *cursor,
     return answer_name(handshake, name, out);
 }
 
-static int on_alive_reply(struct handshake *handshake, struct cursor *cursor,
+static int on_alive_reply(struct handshake *handshake, struct fields *fields,
                           struct buf *out)
 {
-    struct bytes status = bytes_of(cursor->next, cursor_left(cursor));
+    struct bytes status = take_rest(fields);
 
     if (bytes_is(status, "true")) {
         put_challenge(handshake, out);
@@ -306,18 +291,16 @@ static int on_alive_reply(struct handshake *handshake, struct cursor *cursor,
     return fail(handshake, ERR_MALFORMED, "the status is not known");
 }
 
-static int on_response(struct handshake *handshake, struct cursor *cursor,
+static int on_response(struct handshake *handshake, struct fields *fields,
                        struct buf *out)
 {
     uint8_t digest[HANDSHAKE_DIGEST_SIZE];
-    uint32_t challenge;
+    uint32_t challenge = take_u32(fields);
 
-    if (cursor_u32(cursor, &challenge) != 0 ||
-        cursor_left(cursor) != HANDSHAKE_DIGEST_SIZE) {
+    if (cursor_left(&fields->cursor) != HANDSHAKE_DIGEST_SIZE) {
         return fail(handshake, ERR_MALFORMED, "the digest has a wrong size");
     }
-    if (!handshake_verify(handshake,
-                          bytes_of(cursor->next, HANDSHAKE_DIGEST_SIZE))) {
+    if (!handshake_verify(handshake, take_rest(fields))) {
         return fail(handshake, ERR_AUTH, "the peer has another cookie");
     }
     handshake_prove(handshake, challenge, digest);
@@ -332,7 +315,7 @@ static int on_response(struct handshake *handshake, struct cursor *cursor,
 
 struct row {
     uint8_t tag; /* first byte of the expected packet; 0: none */
-    int (*handle)(struct handshake *handshake, struct cursor *cursor,
+    int (*handle)(struct handshake *handshake, struct fields *fields,
                   struct buf *out);
 };
 
@@ -380,41 +363,30 @@ int handshake_init(struct handshake *handshake,
 static int next_packet(const struct handshake *handshake, struct cursor *cursor,
                        struct bytes *ret_packet)
 {
-    struct cursor ahead = *cursor;
-    uint16_t narrow = 0;
-    uint32_t size = 0;
-    int rv;
+    struct fields ahead = {.cursor = *cursor};
+    uint32_t size =
+        handshake->config.is_wide ? take_u32(&ahead) : take_u16(&ahead);
 
-    if (handshake->config.is_wide) {
-        rv = cursor_u32(&ahead, &size);
-    } else {
-        rv = cursor_u16(&ahead, &narrow);
-        size = narrow;
-    }
-    if (rv != 0) {
-        return rv;
-    }
     if (size > HANDSHAKE_PACKET_MAX) {
         return ERR_LIMIT;
     }
-    rv = cursor_take(&ahead, size, ret_packet);
-    if (rv != 0) {
-        return rv;
+    *ret_packet = take_bytes(&ahead, size);
+    if (ahead.rv == 0) {
+        *cursor = ahead.cursor;
     }
-    *cursor = ahead;
-    return 0;
+    return ahead.rv;
 }
 
 static int handle_packet(struct handshake *handshake, struct bytes packet,
                          struct buf *out)
 {
     const struct row *row = &rows[handshake->state];
-    struct cursor cursor = cursor_of(packet);
-    uint8_t tag;
+    struct fields fields = fields_of(packet);
+    uint8_t tag = take_u8(&fields);
     int rv;
 
     ensure(row->handle != NULL);
-    if (cursor_u8(&cursor, &tag) != 0) {
+    if (fields.rv != 0) {
         return fail(handshake, ERR_MALFORMED, "the packet is empty");
     }
     if (tag == TAG_NAME_OLD && row->tag == TAG_NAME) {
@@ -424,7 +396,7 @@ static int handle_packet(struct handshake *handshake, struct bytes packet,
     if (tag != row->tag) {
         return fail(handshake, ERR_MALFORMED, "the packet is not awaited now");
     }
-    rv = row->handle(handshake, &cursor, out);
+    rv = row->handle(handshake, &fields, out);
     if (rv == 0 && buf_error(out) != 0) {
         rv = fail(handshake, buf_error(out), "no room for the packet");
     }

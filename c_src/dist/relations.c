@@ -89,18 +89,6 @@ static void enter_peer(struct inbox_peer *peer, struct relation *relation)
     peer->relation_count++;
 }
 
-/* Copies bytes to `*place`, which has capacity, and moves it. */
-static struct bytes put_bytes(uint8_t **place, struct bytes source)
-{
-    struct bytes copy = bytes_of(*place, source.size);
-
-    if (source.size > 0) {
-        memcpy(*place, source.data, source.size);
-    }
-    *place += source.size;
-    return copy;
-}
-
 /* Allocates a relation with copies of all three terms. NULL: no memory. */
 static struct relation *new_relation(struct bytes key, struct bytes remote,
                                      struct bytes reference)
@@ -113,9 +101,9 @@ static struct relation *new_relation(struct bytes key, struct bytes remote,
         return NULL;
     }
     place = (uint8_t *)(relation + 1);
-    relation->key = put_bytes(&place, key);
-    relation->remote = put_bytes(&place, remote);
-    relation->reference = put_bytes(&place, reference);
+    relation->key = bytes_copy_to(&place, key);
+    relation->remote = bytes_copy_to(&place, remote);
+    relation->reference = bytes_copy_to(&place, reference);
     return relation;
 }
 

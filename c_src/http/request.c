@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http/request.h"
 
+#include "base/ascii.h"
 #include "base/ensure.h"
 
 #include <string.h>
@@ -14,11 +15,6 @@ enum {
     STATUS_VERSION = 505,
 };
 
-static int lower(char c)
-{
-    return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c;
-}
-
 /* Compares without regard to case. `text` must be lower case. */
 static bool is_text(const char *data, size_t size, const char *text)
 {
@@ -26,7 +22,7 @@ static bool is_text(const char *data, size_t size, const char *text)
         return false;
     }
     for (size_t i = 0; i < size; i++) {
-        if (lower(data[i]) != text[i]) {
+        if (ascii_lower((uint8_t)data[i]) != text[i]) {
             return false;
         }
     }
@@ -247,11 +243,7 @@ bool http_request_query(const struct http_request *request, const char *name,
 
 static int hex_value(uint8_t digit)
 {
-    if (digit >= '0' && digit <= '9') {
-        return digit - '0';
-    }
-    digit |= 'a' - 'A';
-    return digit >= 'a' && digit <= 'f' ? digit - 'a' + 10 : -1;
+    return ascii_hex_value(ascii_lower(digit));
 }
 
 /* Decodes %XX and `+`. Returns the size, which is at most that of `value`. */

@@ -424,9 +424,7 @@ void dials_settle(struct peers *peers)
     /* The callback may start a new attempt that fails at once; the next turn
      * reports it. */
     list_init(&failed);
-    while ((node = list_take_first(&peers->dials_failed)) != NULL) {
-        list_append(&failed, node);
-    }
+    list_append_all(&failed, &peers->dials_failed);
     while ((node = list_take_first(&failed)) != NULL) {
         struct dial *dial = LIST_ENTRY(node, struct dial, link);
 

@@ -106,9 +106,7 @@ static void flush(void *arg)
     peers->turn_frames = 0;
     /* Peers with more output than their share continue in the next turn. */
     list_init(&dirty);
-    while ((node = list_take_first(&peers->dirty)) != NULL) {
-        list_append(&dirty, node);
-    }
+    list_append_all(&dirty, &peers->dirty);
     while ((node = list_take_first(&dirty)) != NULL) {
         peer_flush(LIST_ENTRY(node, struct peer, dirty));
     }

@@ -38,7 +38,8 @@ static void lost(struct registration *registration, const char *reason)
      * same time. */
     registration->retry_ms =
         loop_now_ms(peers->loop) + half_ms + chance % (half_ms + 1);
-    registration->pause_ms *= 2;
+    /* The start of an application may be waiting for the name. */
+    registration->pause_ms *= reason == name_taken ? 1 : 2;
     if (registration->pause_ms > peers->timing.epmd_retry_max_ms) {
         registration->pause_ms = peers->timing.epmd_retry_max_ms;
     }

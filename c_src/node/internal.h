@@ -32,6 +32,7 @@ struct supervisor {
     size_t size;
     uint64_t invite_ms; /* earliest time of the next `serves` */
     uint64_t pause_ms;  /* after it */
+    bool has_no_epmd;   /* the node finds its member in another way */
 };
 
 /* State from the start of the member to its end. */

@@ -6,6 +6,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "base/version.h"
 #include "cluster/descriptor.h"
 #include "node/audit_log/audit_log.h"
@@ -46,9 +47,8 @@ enum {
     EXIT_CONFIG = 78,
     MAPPED_SIZE_MIN = 1024 * 1024,
     KEPT_SIZE_MAX = 16 * 1024 * 1024,
-    TICK_MS = 50,         /* interval of parts_tick() */
-    ALONE_MS = 20000,     /* less than the application waits for a member */
-    NAME_WAIT_MS = 10000, /* more than an orphaned member needs to exit */
+    TICK_MS = 50,     /* interval of parts_tick() */
+    ALONE_MS = 20000, /* less than the application waits for a member */
 };
 
 static const struct part lifecycle_part = {
@@ -75,11 +75,6 @@ static void command_event(void *arg, const struct command_event *event)
     parts_event((struct node *)arg, event);
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* The member of a killed node runs a little longer. Until it has left epmd, the
  * new node would connect to that member, and join the cluster of its data. A
  * member with workers never waits: its node may hold a lease until `leads`. */
@@ -87,7 +82,7 @@ static bool awaits_name(const struct node *node)
 {
     return links_name_may_be_taken(node) &&
            node->machine.registry.workers.count == 0 &&
-           node->now_ms - node->started_ms < NAME_WAIT_MS;
+           !node->lifecycle->supervisor.has_no_epmd;
 }
 
 /* Informs the supervisor once calls are answered, even if only with
@@ -197,9 +192,9 @@ void member_turn(struct node *node)
     announce_serving(node);
     shutdown_turn(node);
     loop_set_deadline(node->loop,
-                      earlier(earlier(node->lifecycle->tick_due_ms,
+                      u64_min(u64_min(node->lifecycle->tick_due_ms,
                                       restart_limit_deadline_ms(node)),
-                              earlier(consensus_deadline_ms(node),
+                              u64_min(consensus_deadline_ms(node),
                                       states_deadline_ms(node))));
 }
 

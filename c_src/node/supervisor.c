@@ -73,6 +73,8 @@ static void take_line(struct node *node, const char *line)
         take_cookies(node, line + sizeof(cookies) - 1);
     } else if (strncmp(line, peers, sizeof(peers) - 1) == 0) {
         take_peers(node, line + sizeof(peers) - 1);
+    } else if (strcmp(line, "no epmd") == 0) {
+        node->lifecycle->supervisor.has_no_epmd = true;
     } else if (strcmp(line, "stop") == 0) {
         say("stops");
         shutdown_begin(node, true);

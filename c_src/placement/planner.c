@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 
 #include <string.h>
 
@@ -66,11 +67,6 @@ static uint64_t load_of(const struct planner *planner,
                                        part_of(memory, row->memory_capacity);
 }
 
-static uint64_t less(uint64_t from, uint64_t amount)
-{
-    return from > amount ? from - amount : 0;
-}
-
 static uint64_t load_of_worker(const struct planner *planner,
                                const struct placement_workers *workers,
                                size_t index)
@@ -78,9 +74,10 @@ static uint64_t load_of_worker(const struct planner *planner,
     const struct placement_candidate *row = &workers->rows[index];
     const struct planner_worker *worker = &planner->workers[index];
 
-    return load_of(planner, row, less(row->cpu_committed, worker->cpu_leaving),
-                   less(row->memory_committed, worker->memory_leaving),
-                   less(row->sandboxes, worker->out));
+    return load_of(planner, row,
+                   u64_minus(row->cpu_committed, worker->cpu_leaving),
+                   u64_minus(row->memory_committed, worker->memory_leaving),
+                   u64_minus(row->sandboxes, worker->out));
 }
 
 /* The others neither get nor give: a cordoned worker keeps its sandboxes, and a
@@ -322,7 +319,7 @@ static uint64_t load_after(const struct planner *planner,
                            size_t target, const struct planner_offered *offer)
 {
     uint64_t load = planner->workers[planner->source].load;
-    uint64_t from = less(load, offer->load);
+    uint64_t from = u64_minus(load, offer->load);
     uint64_t to =
         planner->workers[target].load +
         load_of(planner, &workers->rows[target], offer->cpu, offer->memory, 1);
@@ -347,7 +344,7 @@ best_offer(const struct planner *planner,
 
     for (size_t i = 0; i < planner->offer_count; i++) {
         struct planner_offered *offer = &planner->offers[i];
-        uint64_t from_load = less(load, offer->load);
+        uint64_t from_load = u64_minus(load, offer->load);
         uint64_t after;
 
         if (offer->is_taken || offer->has_tasks != has_tasks ||
@@ -398,7 +395,7 @@ static void begin_move(struct planner *planner,
     struct planner_worker *from = &planner->workers[planner->source];
     struct planner_worker *to = &planner->workers[target];
 
-    from->load = less(from->load, offer->load);
+    from->load = u64_minus(from->load, offer->load);
     from->out++;
     from->cpu_leaving += offer->cpu;
     from->memory_leaving += offer->memory;

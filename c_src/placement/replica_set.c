@@ -2,19 +2,10 @@
 #include "placement/replica_set.h"
 
 #include "base/ensure.h"
+#include "base/numbers.h"
 #include "placement/placement.h"
 
 #include <stdbool.h>
-
-static bool is_among(uint64_t member, const uint64_t *members, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (members[i] == member) {
-            return true;
-        }
-    }
-    return false;
-}
 
 size_t placement_choose_replica_set(const struct placement_replica_set *state,
                                     uint64_t *ret_chosen)
@@ -31,7 +22,7 @@ size_t placement_choose_replica_set(const struct placement_replica_set *state,
     for (size_t i = 0; i < state->member_count; i++) {
         uint64_t member = state->members[i];
 
-        if (is_among(member, state->replicas, state->replica_count)) {
+        if (u64_is_among(member, state->replicas, state->replica_count)) {
             kept[kept_count++] = member;
         } else {
             others[other_count++] = member;

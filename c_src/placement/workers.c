@@ -4,6 +4,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "placement/judge.h"
 #include "placement/load.h"
 #include "placement/scores.h"
@@ -172,11 +173,6 @@ static uint32_t sum(uint32_t a, uint32_t b)
     return a <= UINT32_MAX - b ? a + b : UINT32_MAX;
 }
 
-static uint32_t difference(uint32_t a, uint32_t b)
-{
-    return a > b ? a - b : 0;
-}
-
 void placement_workers_report(struct placement_workers *workers, size_t index,
                               uint16_t cpu_permille, uint16_t memory_permille)
 {
@@ -233,7 +229,7 @@ void placement_workers_reserve(struct placement_workers *workers, size_t index,
         at_most_16_bits(row.memory_load_permille +
                         permille_of(request->memory, row.memory_capacity));
     for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
-        row.custom_free[i] = difference(row.custom_free[i], request->custom[i]);
+        row.custom_free[i] = u32_minus(row.custom_free[i], request->custom[i]);
     }
     placement_workers_set(workers, index, &row);
 }
@@ -243,14 +239,14 @@ void placement_workers_release(struct placement_workers *workers, size_t index,
 {
     struct placement_candidate row = workers->rows[index];
 
-    row.cpu_committed = difference(row.cpu_committed, request->cpu);
-    row.memory_committed = difference(row.memory_committed, request->memory);
-    row.sandboxes = difference(row.sandboxes, 1);
-    row.cpu_load_permille = (uint16_t)difference(
+    row.cpu_committed = u32_minus(row.cpu_committed, request->cpu);
+    row.memory_committed = u32_minus(row.memory_committed, request->memory);
+    row.sandboxes = u32_minus(row.sandboxes, 1);
+    row.cpu_load_permille = (uint16_t)u32_minus(
         row.cpu_load_permille, permille_of(request->cpu, row.cpu_capacity));
     row.memory_load_permille =
-        (uint16_t)difference(row.memory_load_permille,
-                             permille_of(request->memory, row.memory_capacity));
+        (uint16_t)u32_minus(row.memory_load_permille,
+                            permille_of(request->memory, row.memory_capacity));
     for (size_t i = 0; i < PLACEMENT_CUSTOM_MAX; i++) {
         row.custom_free[i] = sum(row.custom_free[i], request->custom[i]);
     }

@@ -407,11 +407,6 @@ enum raft_role raft_role(const struct raft *raft)
     return raft->role;
 }
 
-uint64_t raft_id(const struct raft *raft)
-{
-    return raft->config.id;
-}
-
 uint64_t raft_term(const struct raft *raft)
 {
     return raft->term;

@@ -242,7 +242,6 @@ uint64_t raft_deadline_ms(const struct raft *raft);
 void raft_check(const struct raft *raft);
 
 enum raft_role raft_role(const struct raft *raft);
-uint64_t raft_id(const struct raft *raft);
 uint64_t raft_term(const struct raft *raft);
 uint64_t raft_leader(const struct raft *raft); /* 0: unknown */
 uint64_t raft_commit_index(const struct raft *raft);

@@ -3,6 +3,7 @@
 #include "recovery/recover.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 #include "consensus/membership.h"
 
 #include <string.h>
@@ -105,12 +106,7 @@ bool recover_has_quorum(const struct recover *recover)
 
 static bool is_replica(const struct sandbox *sandbox, uint64_t id)
 {
-    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
-        if (sandbox->replicas[i] == id) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(id, sandbox->replicas, sandbox->replica_count);
 }
 
 /* Returns whether a member may have got the state of a sandbox that moves. */

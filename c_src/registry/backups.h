@@ -10,6 +10,8 @@
 #ifndef QUORATE_REGISTRY_BACKUPS_H
 #define QUORATE_REGISTRY_BACKUPS_H
 
+#include "base/numbers.h"
+
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -91,12 +93,7 @@ static inline bool backups_is_copy(const struct backups *backups)
 static inline bool backups_has_ancestor(const struct backups *backups,
                                         uint64_t cluster)
 {
-    for (uint8_t i = 0; i < backups->ancestor_count; i++) {
-        if (backups->ancestors[i] == cluster) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(cluster, backups->ancestors, backups->ancestor_count);
 }
 
 #endif

@@ -93,17 +93,6 @@ struct copy *registry_copy_in_the_way(const struct registry *registry,
     return oldest;
 }
 
-static struct bytes copy_behind(uint8_t **next, struct bytes bytes)
-{
-    struct bytes copy = bytes_of(*next, bytes.size);
-
-    if (bytes.size > 0) {
-        memcpy(*next, bytes.data, bytes.size);
-        *next += bytes.size;
-    }
-    return copy;
-}
-
 static bool has_room(const struct registry *registry, const struct copy *values)
 {
     if (values->kind != COPY_OF_DUPLICATE) {
@@ -183,8 +172,8 @@ int registry_add_copy(struct registry *registry, const struct copy *values,
     }
     *copy = *values;
     next = (uint8_t *)(copy + 1);
-    copy->id = copy_behind(&next, values->id);
-    copy->about = copy_behind(&next, values->about);
+    copy->id = bytes_copy_to(&next, values->id);
+    copy->about = bytes_copy_to(&next, values->about);
     copy->outcome = bytes_of(NULL, 0);
     copy->next = NULL;
     registry_copy_key(copy->number, copy->key);

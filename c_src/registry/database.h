@@ -5,6 +5,8 @@
 #ifndef QUORATE_REGISTRY_DATABASE_H
 #define QUORATE_REGISTRY_DATABASE_H
 
+#include "base/numbers.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -40,12 +42,7 @@ struct database {
 
 static inline bool database_is_among(const uint64_t *replicas, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (replicas[i] == DATABASE_REPLICA) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(DATABASE_REPLICA, replicas, count);
 }
 
 #endif

@@ -82,17 +82,6 @@ struct merge_sandbox *merge_source_sandbox(const struct merge_source *source,
     return map_get(&source->by_id, id);
 }
 
-static struct bytes copy_behind(uint8_t **next, struct bytes bytes)
-{
-    struct bytes copy = bytes_of(*next, bytes.size);
-
-    if (bytes.size > 0) {
-        memcpy(*next, bytes.data, bytes.size);
-        *next += bytes.size;
-    }
-    return copy;
-}
-
 static uint64_t size_of(const struct merge_sandbox *sandbox)
 {
     return sandbox->spec.size + sandbox->options.size;
@@ -119,10 +108,10 @@ int merge_sources_receive(struct merge_sources *sources,
     }
     *sandbox = *values;
     next = (uint8_t *)(sandbox + 1);
-    sandbox->copy.id = copy_behind(&next, copy->id);
-    sandbox->copy.about = copy_behind(&next, copy->about);
-    sandbox->spec = copy_behind(&next, values->spec);
-    sandbox->options = copy_behind(&next, values->options);
+    sandbox->copy.id = bytes_copy_to(&next, copy->id);
+    sandbox->copy.about = bytes_copy_to(&next, copy->about);
+    sandbox->spec = bytes_copy_to(&next, values->spec);
+    sandbox->options = bytes_copy_to(&next, values->options);
     rv = map_put(&source->by_id, sandbox->copy.id, sandbox);
     if (rv != 0) {
         mem_free(sandbox);

@@ -4,6 +4,7 @@
 
 #include "base/ensure.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "etf/reader.h"
 #include "registry/alarms.h"
 #include "registry/conflict_copies.h"
@@ -204,13 +205,8 @@ bool registry_replicas_are_valid(const uint64_t *replicas, size_t count)
         return false;
     }
     for (size_t i = 0; i < count; i++) {
-        if (replicas[i] == 0) {
+        if (replicas[i] == 0 || u64_is_among(replicas[i], replicas, i)) {
             return false;
-        }
-        for (size_t j = 0; j < i; j++) {
-            if (replicas[i] == replicas[j]) {
-                return false;
-            }
         }
     }
     return true;

@@ -243,32 +243,22 @@ int registry_replace_replica(struct registry *registry, struct sandbox *sandbox,
                                 registry_replica_set_of(sandbox), from, to);
 }
 
-static bool is_among(uint64_t member, const uint64_t *members, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (members[i] == member) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool replica_set_has(const struct replica_set *replica_set, uint64_t member)
 {
-    return is_among(member, replica_set->replicas, replica_set->count);
+    return u64_is_among(member, replica_set->replicas, replica_set->count);
 }
 
 bool replica_set_names(const struct replica_set *replica_set, uint64_t member)
 {
     return replica_set_has(replica_set, member) ||
            (replica_set->next != NULL &&
-            is_among(member, replica_set->next->replicas,
-                     replica_set->next->count));
+            u64_is_among(member, replica_set->next->replicas,
+                         replica_set->next->count));
 }
 
 bool replica_group_has(const struct replica_group *set, uint64_t member)
 {
-    return is_among(member, set->members, set->count);
+    return u64_is_among(member, set->members, set->count);
 }
 
 uint32_t registry_states_at(const struct registry *registry, uint64_t member)

@@ -16,19 +16,6 @@
 #include "registry/relocations.h"
 #include "registry/troubles.h"
 
-/* Copies `bytes` to `*next`, moves `*next` behind them, and returns the
- * copy. */
-static struct bytes copy_behind(uint8_t **next, struct bytes bytes)
-{
-    struct bytes copy = bytes_of(*next, bytes.size);
-
-    if (bytes.size > 0) {
-        memcpy(*next, bytes.data, bytes.size);
-        *next += bytes.size;
-    }
-    return copy;
-}
-
 /* Frees owned bytes, although struct bytes has a pointer to const. */
 static void drop_bytes(struct bytes *bytes)
 {
@@ -68,7 +55,7 @@ int registry_add_worker(struct registry *registry, struct bytes name,
         return ERR_NOMEM;
     }
     next = (uint8_t *)(worker + 1);
-    worker->name = copy_behind(&next, name);
+    worker->name = bytes_copy_to(&next, name);
     list_init(&worker->sandboxes);
     list_init(&worker->names);
     list_init(&worker->troubles);
@@ -187,10 +174,10 @@ static int new_sandbox(struct registry *registry, const struct sandbox *values,
     /* The replicas come first, where they are aligned. */
     sandbox->replicas = (const uint64_t *)(sandbox + 1);
     next = (uint8_t *)(sandbox + 1);
-    (void)copy_behind(&next, replicas);
-    sandbox->id = copy_behind(&next, values->id);
-    sandbox->spec = copy_behind(&next, values->spec);
-    sandbox->options = copy_behind(&next, values->options);
+    (void)bytes_copy_to(&next, replicas);
+    sandbox->id = bytes_copy_to(&next, values->id);
+    sandbox->spec = bytes_copy_to(&next, values->spec);
+    sandbox->options = bytes_copy_to(&next, values->options);
     sandbox->created_epoch = values->created_epoch;
     sandbox->epoch = values->epoch;
     sandbox->need = values->need;
@@ -438,9 +425,9 @@ static int new_name(struct registry *registry,
         return ERR_NOMEM;
     }
     next = (uint8_t *)(name + 1);
-    name->name = copy_behind(&next, values->name);
-    name->pid = copy_behind(&next, values->pid);
-    name->meta = copy_behind(&next, values->meta);
+    name->name = bytes_copy_to(&next, values->name);
+    name->pid = bytes_copy_to(&next, values->pid);
+    name->meta = bytes_copy_to(&next, values->meta);
     name->epoch = values->epoch;
     list_init(&name->worker_link);
     rv = map_put(&registry->names, name->name, name);

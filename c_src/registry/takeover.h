@@ -8,6 +8,8 @@
 #ifndef QUORATE_REGISTRY_TAKEOVER_H
 #define QUORATE_REGISTRY_TAKEOVER_H
 
+#include "base/numbers.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -31,12 +33,7 @@ struct takeover {
 static inline bool takeover_has_left(const struct takeover *takeover,
                                      uint64_t member)
 {
-    for (size_t i = 0; i < TAKEOVER_LEAVERS_MAX; i++) {
-        if (takeover->leavers[i] == member) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(member, takeover->leavers, TAKEOVER_LEAVERS_MAX);
 }
 
 static inline void takeover_close(struct takeover *takeover)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "security/revocations.h"
 
+#include "base/ascii.h"
 #include "base/crc32c.h"
 #include "base/err.h"
 #include "base/mem.h"
@@ -21,29 +22,16 @@ struct serial serial_of(struct bytes number)
     return serial;
 }
 
-static bool is_blank(uint8_t character)
-{
-    return character == ' ' || character == '\t' || character == '\r' ||
-           character == '\n';
-}
-
-static uint8_t lower(uint8_t character)
-{
-    return character >= 'A' && character <= 'Z'
-               ? (uint8_t)(character - 'A' + 'a')
-               : character;
-}
-
 static struct bytes without(struct bytes text, const char *prefix)
 {
     size_t size = 0;
 
-    while (text.size > 0 && is_blank(text.data[0])) {
+    while (text.size > 0 && ascii_is_space(text.data[0])) {
         text = bytes_of(text.data + 1, text.size - 1);
     }
     for (; prefix[size] != '\0'; size++) {
         if (size == text.size ||
-            lower(text.data[size]) != (uint8_t)prefix[size]) {
+            ascii_lower(text.data[size]) != (uint8_t)prefix[size]) {
             return text;
         }
     }
@@ -57,10 +45,10 @@ bool serial_parse(struct bytes text, struct serial *ret_serial)
 
     text = without(without(text, "serial="), "0x");
     for (size_t i = text.size; i > 0; i--) {
-        uint8_t character = lower(text.data[i - 1]);
+        uint8_t character = ascii_lower(text.data[i - 1]);
         const char *digit = memchr(digits, character, sizeof(digits) - 1);
 
-        if (character == ':' || is_blank(character)) {
+        if (character == ':' || ascii_is_space(character)) {
             continue;
         }
         if (digit == NULL || (count >= SERIAL_TEXT_SIZE - 1 && *digit != '0')) {

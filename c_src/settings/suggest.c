@@ -8,11 +8,6 @@
 
 enum { ROW_SIZE = SUGGEST_WORD_SIZE_MAX + 1 };
 
-static size_t least(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 /* `-` and `_` are equal, since users mix them in names. */
 static uint8_t folded(uint8_t character)
 {
@@ -32,11 +27,11 @@ static void fill_row(struct bytes a, struct bytes b, size_t i,
         bool same = folded(a.data[i - 1]) == folded(b.data[j - 1]);
         size_t edits = above[j - 1] + (same ? 0 : 1);
 
-        edits = least(edits, above[j] + 1);
-        edits = least(edits, row[j - 1] + 1);
+        edits = size_min(edits, above[j] + 1);
+        edits = size_min(edits, row[j - 1] + 1);
         if (i > 1 && j > 1 && a.data[i - 1] == b.data[j - 2] &&
             a.data[i - 2] == b.data[j - 1]) {
-            edits = least(edits, above2[j - 2] + 1);
+            edits = size_min(edits, above2[j - 2] + 1);
         }
         row[j] = edits;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "settings/text.h"
 
+#include "base/ascii.h"
 #include "base/err.h"
 #include "etf/utf8.h"
 #include "settings/value.h"
@@ -127,19 +128,12 @@ struct bytes text_unquoted(struct bytes text)
 
 /* --- Words ---------------------------------------------------------------- */
 
-static uint8_t small(uint8_t character)
-{
-    return character >= 'A' && character <= 'Z'
-               ? (uint8_t)(character - 'A' + 'a')
-               : character;
-}
-
 bool text_is(struct bytes text, const char *word)
 {
     size_t i = 0;
 
     while (i < text.size && word[i] != '\0' &&
-           small(text.data[i]) == small((uint8_t)word[i])) {
+           ascii_lower(text.data[i]) == ascii_lower((uint8_t)word[i])) {
         i++;
     }
     return i == text.size && word[i] == '\0';
@@ -164,7 +158,7 @@ bool text_names(struct bytes text, const char *name)
     size_t i = 0;
 
     while (i < text.size && name[i] != '\0' &&
-           (small(text.data[i]) == (uint8_t)name[i] ||
+           (ascii_lower(text.data[i]) == (uint8_t)name[i] ||
             (text.data[i] == '-' && name[i] == '_'))) {
         i++;
     }

@@ -2,6 +2,7 @@
 #include "trace/collection.h"
 
 #include "base/err.h"
+#include "base/numbers.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "trace/span.h"
@@ -196,11 +197,6 @@ int collection_add_list(struct span_collection *collection, struct bytes raw)
     return rv == 0 ? 0 : ERR_MALFORMED;
 }
 
-static int compare(uint64_t a, uint64_t b)
-{
-    return (a > b) - (a < b);
-}
-
 static bool is_same(const struct row *a, const struct row *b)
 {
     return a->id == b->id && trace_id_equal(a->trace, b->trace);
@@ -211,12 +207,12 @@ static int by_identity(const void *one, const void *other)
 {
     const struct row *a = (const struct row *)one;
     const struct row *b = (const struct row *)other;
-    int order = compare(a->id, b->id);
+    int order = u64_compare(a->id, b->id);
 
-    order = order != 0 ? order : compare(a->trace.low, b->trace.low);
-    order = order != 0 ? order : compare(a->trace.high, b->trace.high);
-    order = order != 0 ? order : compare(a->is_copy, b->is_copy);
-    return order != 0 ? order : compare(a->at, b->at);
+    order = order != 0 ? order : u64_compare(a->trace.low, b->trace.low);
+    order = order != 0 ? order : u64_compare(a->trace.high, b->trace.high);
+    order = order != 0 ? order : u64_compare(a->is_copy, b->is_copy);
+    return order != 0 ? order : u64_compare(a->at, b->at);
 }
 
 static int by_time(const void *one, const void *other)
@@ -227,7 +223,7 @@ static int by_time(const void *one, const void *other)
     if (a->time_us != b->time_us) {
         return a->time_us < b->time_us ? -1 : 1;
     }
-    return compare(a->at, b->at);
+    return u64_compare(a->at, b->at);
 }
 
 static const struct row *sort(struct span_collection *collection,

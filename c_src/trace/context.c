@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "trace/context.h"
 
+#include "base/ascii.h"
 #include "base/map.h"
 #include "base/rng.h"
 #include "etf/reader.h"
@@ -59,21 +60,16 @@ bool span_id_read(struct bytes text, uint64_t *ret_id)
     return true;
 }
 
-static bool is_blank(uint8_t byte)
-{
-    return byte == ' ' || byte == '\t' || byte == '\r' || byte == '\n';
-}
-
 bool traceparent_read(struct bytes text, struct trace_context *ret_context)
 {
     struct trace_context context;
     uint64_t version;
     uint64_t flags;
 
-    while (text.size > 0 && is_blank(text.data[0])) {
+    while (text.size > 0 && ascii_is_space(text.data[0])) {
         text = bytes_of(text.data + 1, text.size - 1);
     }
-    while (text.size > 0 && is_blank(text.data[text.size - 1])) {
+    while (text.size > 0 && ascii_is_space(text.data[text.size - 1])) {
         text.size--;
     }
     if (text.size < TRACEPARENT_SIZE || text.data[TRACE_AT - 1] != '-' ||

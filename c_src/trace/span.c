@@ -57,11 +57,6 @@ struct span span_child(const struct span *parent, const char *name, uint64_t id)
                          .is_copy = parent->is_copy};
 }
 
-const char *span_kind_name(enum span_kind kind)
-{
-    return kinds[kind];
-}
-
 /* --- Encoding ------------------------------------------------------------- */
 
 static void put_text(struct buf *term, const char *key, struct bytes text)

@@ -70,8 +70,6 @@ void span_add_link(struct span *span, const char *relation,
 struct span span_child(const struct span *parent, const char *name,
                        uint64_t id);
 
-const char *span_kind_name(enum span_kind kind);
-
 void span_put_term(struct buf *term, const struct span *span);
 
 /* Checks that a validated raw term may be passed on as metadata. ERR_LIMIT,

@@ -3,6 +3,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "verify/proof_parts.h"
 
 #include <stdio.h>
@@ -16,21 +17,16 @@ struct sorted {
     size_t claim_count;
 };
 
-static int compare_numbers(uint64_t a, uint64_t b)
-{
-    return a < b ? -1 : a > b;
-}
-
 static int compare_spans(const void *a, const void *b)
 {
     const struct proof_span *x = *(const struct proof_span *const *)a;
     const struct proof_span *y = *(const struct proof_span *const *)b;
-    int result = compare_numbers(x->epoch, y->epoch);
+    int result = u64_compare(x->epoch, y->epoch);
 
     if (result == 0) {
         result = x->run == y->run
-                     ? compare_numbers(x->begin_number, y->begin_number)
-                     : compare_numbers(x->begin, y->begin);
+                     ? u64_compare(x->begin_number, y->begin_number)
+                     : u64_compare(x->begin, y->begin);
     }
     return result;
 }
@@ -40,7 +36,7 @@ static int compare_claims(const void *a, const void *b)
     const struct proof_claim *x = *(const struct proof_claim *const *)a;
     const struct proof_claim *y = *(const struct proof_claim *const *)b;
 
-    return compare_numbers(x->epoch, y->epoch);
+    return u64_compare(x->epoch, y->epoch);
 }
 
 static void close_sorted(struct sorted *sorted)

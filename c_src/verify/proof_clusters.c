@@ -2,16 +2,10 @@
  * Which cluster a record belongs to, and clusters that merge into others. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "verify/proof_parts.h"
 
 /* --- Numbers -------------------------------------------------------------- */
-
-static void put_key(uint8_t key[8], uint64_t number)
-{
-    for (int i = 0; i < 8; i++) {
-        key[i] = (uint8_t)(number >> (8 * i));
-    }
-}
 
 /* Returns the cluster whose log began this one's. */
 static struct proof_cluster *first_of(struct proof_cluster *cluster)
@@ -26,7 +20,7 @@ static struct proof_cluster *find(const struct proof *proof, uint64_t number)
 {
     uint8_t key[8];
 
-    put_key(key, number);
+    big_endian_put(key, number, 8);
     return map_get(&proof->clusters, bytes_of(key, sizeof(key)));
 }
 
@@ -42,7 +36,7 @@ static struct proof_cluster *get(struct proof *proof, uint64_t number)
     if (cluster == NULL) {
         return NULL;
     }
-    put_key(cluster->key, number);
+    big_endian_put(cluster->key, number, 8);
     list_init(&cluster->admissions);
     if (map_put(&proof->clusters, bytes_of(cluster->key, sizeof(cluster->key)),
                 cluster) != 0) {

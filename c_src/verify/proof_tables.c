@@ -3,6 +3,7 @@
 #include "base/ensure.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "verify/proof_parts.h"
 
 enum {
@@ -106,18 +107,11 @@ struct proof_subject *proof_subject(struct proof *proof, struct bytes id)
     return put(&proof->subjects, whole, subject);
 }
 
-static void put_number(uint8_t *to, uint64_t number)
-{
-    for (int i = 0; i < 8; i++) {
-        to[i] = (uint8_t)(number >> (8 * i));
-    }
-}
-
 static void claim_key(uint8_t key[16], const struct proof_subject *subject,
                       uint64_t epoch)
 {
-    put_number(key, epoch);
-    put_number(key + 8, subject->number);
+    big_endian_put(key, epoch, 8);
+    big_endian_put(key + 8, subject->number, 8);
 }
 
 struct proof_claim *proof_find_claim(const struct proof *proof,
@@ -160,9 +154,9 @@ static void put_lease_key(uint8_t key[PROOF_LEASE_KEY_SIZE],
                           const struct proof_cluster *cluster,
                           const struct proof_name *worker, uint64_t number)
 {
-    put_number(key, number);
-    put_number(key + 8, (uintptr_t)worker);
-    put_number(key + 16, (uintptr_t)cluster);
+    big_endian_put(key, number, 8);
+    big_endian_put(key + 8, (uintptr_t)worker, 8);
+    big_endian_put(key + 16, (uintptr_t)cluster, 8);
 }
 
 const struct proof_lease *proof_find_lease(const struct proof *proof,
@@ -229,7 +223,7 @@ struct proof_floor *proof_floor(struct proof *proof,
     struct proof_floor *floor;
     uint8_t key[sizeof(floor->key)];
 
-    put_number(key, subject->number);
+    big_endian_put(key, subject->number, 8);
     memcpy(key + 8, proof->run->key, JOURNAL_RUN_SIZE);
     floor = map_get(&proof->floors, bytes_of(key, sizeof(key)));
     if (floor != NULL) {

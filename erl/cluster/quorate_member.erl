@@ -264,6 +264,7 @@ open(#state{member = #{daemon_path := Program, data_dir := DataDir} = Member} = 
     try
         true = port_command(Port, ["cookie ", atom_to_binary(Cookie), "\n",
                                    [cookies_line(Cookies) || Alternate =/= []],
+                                   ["no epmd\n" || net_kernel:epmd_module() =/= erl_epmd],
                                    peers_line(), "worker starting\n"])
     catch
         error:badarg -> true % It is gone already; its exit status follows.

@@ -345,7 +345,7 @@ attempt_empty(Last, #{own := Own, theirs := #{version := Version}} = Plan) ->
         ok = ask_own(suspend, [Attempt], Plan),
         is_empty(look_or_throw(Own), Plan) orelse throw(not_empty),
         ok = copy_revocations(Plan),
-        ok = quorate_merge_transfer:copy_policies(Plan),
+        ok = quorate_merge_transfer:copy_tables(Plan),
         ok = quorate_merge_transfer:copy_config(Plan),
         ok = stop_workers(Plan),
         ok = depart(Attempt, Plan),
@@ -401,7 +401,7 @@ copy_revocations(#{own := Own, target := Target}) ->
     end.
 
 stop(Attempt, Copied, Plan) ->
-    ok = quorate_merge_transfer:copy_policies(Plan),
+    ok = quorate_merge_transfer:copy_tables(Plan),
     ok = quorate_merge_transfer:copy_config(Plan),
     ok = stop_workers(Plan),
     case quorate_merge_transfer:copy_rest(Copied, Attempt, Plan) of

@@ -9,7 +9,7 @@
 -module(quorate_merge_transfer).
 
 -export([list_sandboxes/1, copy_ahead/3, lasting/2, copy_rest/3, count/1, copy_conflicts/1]).
--export([copy_config/1, copy_policies/1, copy_share/2]).
+-export([copy_config/1, copy_tables/1, copy_share/2]).
 
 -export_type([copied/0]).
 
@@ -85,13 +85,12 @@ copy_config(#{own := Own, target := Target}) ->
         {error, Reason} -> throw(Reason)
     end.
 
-%% @doc Adds the enforced isolation policies to those of the target, before it gets the sandboxes.
-%% A target that can't take them all refuses the merge.
--spec copy_policies(quorate_merge:plan()) -> ok.
-copy_policies(#{own := Own, target := Target}) ->
-    case quorate_call:at(Own, backup_manager, policies, [], ?CALL_MS) of
-        {ok, <<>>} -> ok;
-        {ok, Table} -> send_policies(Table, Target);
+%% @doc Adds the other tables of the cluster, such as the enforced policies, to those of the target,
+%% before it gets the sandboxes. A target that can't take them whole refuses the merge.
+-spec copy_tables(quorate_merge:plan()) -> ok.
+copy_tables(#{own := Own, target := Target}) ->
+    case quorate_call:at(Own, backup_manager, tables, [], ?CALL_MS) of
+        Tables when is_list(Tables) -> lists:foreach(fun(T) -> send_table(T, Target) end, Tables);
         {error, {undef, _}} -> ok; % a member of an earlier release
         {error, Reason} -> throw(Reason)
     end.
@@ -219,16 +218,18 @@ send_config(Items, Target) ->
                            [lists:join(", ", lists:usort(Lost))])
     end.
 
-%% Internals: enforced policies
+%% Internals: other tables
 
-send_policies(Table, Target) ->
-    Request = {backup_manager, import_policies, [#{bytes => Table}]},
+send_table({_, _, <<>>}, _) ->
+    ok;
+send_table({Name, Import, Bytes}, Target) ->
+    Request = {backup_manager, Import, [#{name => Name, bytes => Bytes}]},
     try
         ok = quorate_merge_call:settled(Target, Request, ?CALL_MS, ?CALL_MS)
     catch
         throw:Reason when Reason =:= too_many_policies; Reason =:= not_isolated;
                           Reason =:= unsupported; element(1, Reason) =:= undef ->
-            throw({policies_refused, Reason})
+            throw(case Import of import_policies -> {policies_refused, Reason}; _ -> Reason end)
     end.
 
 %% Internals: calls

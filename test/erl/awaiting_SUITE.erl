@@ -93,7 +93,7 @@ the_application_waits_for_the_members_name(Config) ->
     Test = self(),
     _ = spawn_link(fun() -> Test ! {started, ct_nodes:run_application(Node, [])} end),
     says(Config, Node, "event=ready"),
-    receive {started, _} -> ct:fail(started_too_early) after 500 -> ok end,
+    receive {started, _} -> ct:fail(started_too_early) after 11000 -> ok end,
     ?assertEqual(undefined, quorate_ct:call(Node, erlang, whereis, [quorate_agent])),
     ok = gen_tcp:close(Epmd),
     receive {started, _} -> kept(Node, create(Node, box)) end.

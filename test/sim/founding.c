@@ -17,6 +17,7 @@
 #include "base/rng.h"
 #include "cluster/bootstrap_rule.h"
 #include "command/command.h"
+#include "command/modes.h"
 
 #include <stddef.h>
 
@@ -198,7 +199,7 @@ static void found(struct world *w, struct cluster *cluster, uint32_t side)
             (void)apply(cluster, &command);
         }
     }
-    if (command_may_create(&cluster->machine)) {
+    if (mode_may_create(&cluster->machine)) {
         if (w->founded != NULL && w->founded != cluster) {
             w->fault = "two clusters may create the same sandbox";
         }

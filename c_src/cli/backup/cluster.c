@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/backup/cluster.h"
 
-#include "api/serials.h"
 #include "base/err.h"
-#include "cli/backup/policies.h"
+#include "cli/backup/tables.h"
 #include "cli/fields.h"
 #include "command/command.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
-#include "security/revocations.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -286,123 +284,6 @@ static void put_labels(struct bytes worker, struct buf *manifest,
     }
 }
 
-static int save_revocations(struct member_session *session,
-                            struct buf *manifest)
-{
-    struct session_answer answer;
-    struct buf entries;
-    int rv;
-
-    (void)session_begin(session, "security", "revoked", 0);
-    rv = session_call(session, &answer);
-    if (rv != 0) {
-        return rv;
-    }
-    buf_init(&entries, REVOCATIONS_SIZE_MAX);
-    rv = serials_read(answer.term, &entries) == 0
-             ? buf_error(&entries)
-             : session_unexpected(session, &answer);
-    if (rv == 0 && entries.size > 0) {
-        manifest_put_item(manifest, MANIFEST_REVOCATIONS, buf_bytes(&entries));
-    }
-    buf_close(&entries);
-    return rv;
-}
-
-int cluster_restore_revocations(struct member_session *session,
-                                const struct manifest *manifest)
-{
-    struct bytes entries;
-    size_t position = 0;
-
-    if (!manifest_next(manifest, MANIFEST_REVOCATIONS, &position, &entries)) {
-        return 0;
-    }
-    serials_put(session_begin(session, "security", "revoke", 1), entries);
-    return session_call_ok(session);
-}
-
-static int save_config(struct member_session *session, struct buf *manifest)
-{
-    struct session_answer answer;
-    struct etf_reader reader;
-    struct bytes table;
-    int rv;
-
-    (void)session_begin(session, "config_sync", "export", 0);
-    rv = session_call(session, &answer);
-    if (rv != 0) {
-        return rv;
-    }
-    reader = etf_reader_of(answer.term);
-    if (etf_read_binary(&reader, &table) != 0) {
-        return session_unexpected(session, &answer);
-    }
-    if (table.size > 0) {
-        manifest_put_item(manifest, MANIFEST_CONFIG, table);
-    }
-    return 0;
-}
-
-int cluster_restore_config(struct member_session *session,
-                           const struct manifest *manifest)
-{
-    struct session_answer answer;
-    struct bytes table;
-    size_t position = 0;
-    int rv;
-
-    if (!manifest_next(manifest, MANIFEST_CONFIG, &position, &table)) {
-        return 0;
-    }
-    etf_put_binary(session_begin(session, "config_sync", "restore", 1), table);
-    rv = session_call(session, &answer);
-    return rv == 0 && answer.error.size > 0
-               ? session_unexpected(session, &answer)
-               : rv;
-}
-
-/* After the states, so that it knows every deployment that wrote one of them.
- */
-static int save_releases(struct member_session *session, struct buf *manifest)
-{
-    struct session_answer answer;
-    struct etf_reader reader;
-    struct bytes table;
-    int rv;
-
-    (void)session_begin(session, "backup_manager", "releases", 0);
-    rv = session_call(session, &answer);
-    if (rv != 0) {
-        return rv;
-    }
-    reader = etf_reader_of(answer.term);
-    if (etf_read_tuple_of(&reader, 2) != 0 || !etf_take_atom(&reader, "ok") ||
-        etf_read_binary(&reader, &table) != 0) {
-        return session_unexpected(session, &answer);
-    }
-    if (table.size > 0) {
-        manifest_put_item(manifest, MANIFEST_RELEASES, table);
-    }
-    return 0;
-}
-
-int cluster_restore_releases(struct member_session *session,
-                             const struct manifest *manifest, uint64_t run)
-{
-    struct bytes table;
-    size_t position = 0;
-    struct buf *call;
-
-    if (!manifest_next(manifest, MANIFEST_RELEASES, &position, &table)) {
-        return 0;
-    }
-    call = session_begin_backup(session, "import_releases", 1, 2);
-    session_put_number(call, "run", run);
-    session_put_binary(call, "bytes", table);
-    return session_call_ok(session);
-}
-
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view, struct buf *manifest)
 {
@@ -432,10 +313,7 @@ int cluster_save(struct member_session *session,
     }
     rv = buf_error(&item);
     buf_close(&item);
-    rv = rv != 0 ? rv : save_config(session, manifest);
-    rv = rv != 0 ? rv : policies_save(session, manifest);
-    rv = rv != 0 ? rv : save_releases(session, manifest);
-    return rv != 0 ? rv : save_revocations(session, manifest);
+    return rv != 0 ? rv : backup_tables_save(session, manifest);
 }
 
 int cluster_restore_labels(struct member_session *session,

@@ -57,29 +57,16 @@ struct cluster_text {
 };
 struct cluster_text cluster_text(uint64_t id);
 
-/* Appends the members, the labels of the workers, the revoked certificates,
- * the enforced policies, and the cluster's configuration and releases to a
+/* Appends the members, the labels of the workers and the cluster's tables to a
  * manifest. */
 int cluster_save(struct member_session *session,
                  const struct cluster_view *view,
                  struct buf *manifest) MUST_USE;
-
-int cluster_restore_revocations(struct member_session *session,
-                                const struct manifest *manifest) MUST_USE;
-
-/* Replaces the releases and deployments, during the restore `run`. */
-int cluster_restore_releases(struct member_session *session,
-                             const struct manifest *manifest,
-                             uint64_t run) MUST_USE;
 
 /* Gives the workers their labels, and counts those that the cluster doesn't
  * know. */
 int cluster_restore_labels(struct member_session *session,
                            const struct manifest *manifest,
                            uint64_t *ret_skipped) MUST_USE;
-
-/* Replaces the cluster's configuration, if the backup has one. */
-int cluster_restore_config(struct member_session *session,
-                           const struct manifest *manifest) MUST_USE;
 
 #endif

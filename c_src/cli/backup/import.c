@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "cli/backup/cluster.h"
 #include "cli/backup/export.h"
-#include "cli/backup/policies.h"
+#include "cli/backup/tables.h"
 #include "cli/backup/transfer.h"
 #include "etf/writer.h"
 #include "io/sys.h"
@@ -290,11 +290,14 @@ int import_cluster(struct import *import, struct member_session *session,
 {
     struct comparison comparison = {.import = import, .session = session};
     struct cluster_view view;
-    int rv = cluster_restore_revocations(session, &import->reader.manifest);
+    const struct manifest *manifest = &import->reader.manifest;
+    int rv = backup_tables_restore(session, manifest, TABLE_BEFORE_RESTORE,
+                                   import->run);
 
     rv = rv != 0 ? rv : begin_restore(import, session, epoch, ancestors);
     rv = rv != 0 ? rv
-                 : policies_restore(session, &import->reader.manifest, NULL);
+                 : backup_tables_restore(session, manifest,
+                                         TABLE_BEFORE_SANDBOXES, import->run);
     rv = rv != 0 ? rv : cluster_view_ask(session, &view);
     rv = rv != 0 ? rv : import_select(import);
     if (rv != 0) {
@@ -304,12 +307,10 @@ int import_cluster(struct import *import, struct member_session *session,
     rv = backup_list_records(session, compare, &comparison);
     rv = rv != 0 ? rv : transfer_entries(import, session);
     rv = rv != 0 ? rv
-                 : cluster_restore_labels(session, &import->reader.manifest,
+                 : cluster_restore_labels(session, manifest,
                                           &import->labels_skipped);
     rv = rv != 0 ? rv
-                 : cluster_restore_config(session, &import->reader.manifest);
-    rv = rv != 0 ? rv
-                 : cluster_restore_releases(session, &import->reader.manifest,
-                                            import->run);
+                 : backup_tables_restore(session, manifest,
+                                         TABLE_AFTER_SANDBOXES, import->run);
     return rv != 0 ? rv : end_restore(import, session);
 }

@@ -185,11 +185,10 @@ static int write_config(struct loading *loading)
     struct buf *file = begin_file(loading);
     struct config_item item;
     struct cursor items;
-    struct bytes table;
-    size_t position = 0;
+    struct bytes table = manifest_table(&loading->states.import.reader.manifest,
+                                        "configuration");
 
-    if (!manifest_next(&loading->states.import.reader.manifest, MANIFEST_CONFIG,
-                       &position, &table)) {
+    if (table.size == 0) {
         return 0;
     }
     if (!config_is_table(table)) {

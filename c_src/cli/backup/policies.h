@@ -8,17 +8,11 @@
 #include "cli/job.h"
 #include "registry/enforced.h"
 
-/* Appends them to a manifest, after the sandboxes, so that it has the policy of
- * each. */
-int policies_save(struct member_session *session,
-                  struct buf *manifest) MUST_USE;
-
 /* Reads them. The caller closes the table, also after an error. */
 int policies_read(const struct manifest *manifest,
                   struct enforced *ret_all) MUST_USE;
 
-/* Adds the records to the cluster: those that a job selects, or with NULL all.
- * It must precede the sandboxes. */
+/* Adds the records that a job selects to the cluster, before its sandboxes. */
 int policies_restore(struct member_session *session,
                      const struct manifest *manifest,
                      const struct backup_job *selecting) MUST_USE;

@@ -11,7 +11,6 @@ int backup_states_open(struct backup_states *states, struct backup_job *job)
     const struct options_local *local = &job->options->local;
     struct backup_summary summary;
     struct bytes table;
-    size_t position = 0;
     int rv = backup_job_open(job, local->words[0], false);
 
     memset(states, 0, sizeof(*states));
@@ -19,8 +18,10 @@ int backup_states_open(struct backup_states *states, struct backup_job *job)
     rv = rv != 0 ? rv
                  : repository_choose(&job->repository, local->backup, &summary);
     rv = rv != 0 ? rv : import_open(&states->import, job, &summary);
-    if (rv == 0 && manifest_next(&states->import.reader.manifest,
-                                 MANIFEST_RELEASES, &position, &table)) {
+    table = rv != 0 ? bytes_of(NULL, 0)
+                    : manifest_table(&states->import.reader.manifest,
+                                     "deployments");
+    if (table.size > 0) {
         rv = releases_decode(table, &states->releases);
     }
     return rv == ERR_MALFORMED ? ERR_CORRUPT : rv;

@@ -145,7 +145,7 @@ static void start_read(struct node *node, struct alarm *alarm)
     list_append(&node->backups->alarm_reads, &read->link);
     request.user = (uint64_t)(uintptr_t)&read->task;
     registry_postpone_alarm(registry, alarm, request.deadline_ms + AGAIN_MS);
-    if (!backups_find_state(node, read->id, &request) ||
+    if (!states_find(node, read->id, &request) ||
         states_start(node, &request) != 0) {
         registry_postpone_alarm(registry, alarm, node->now_ms + AGAIN_MS);
         forget(node, read);
@@ -163,7 +163,7 @@ void backups_turn(struct node *node)
         if (alarm == NULL || alarm->attempt.key > node->now_ms ||
             node->backups->alarms_reserved >= RESERVED_MAX ||
             machine->version < COMMAND_VERSION_5 ||
-            machine->backups.phase != BACKUPS_RUNNING ||
+            mode_is_stopped_or_restoring(machine) ||
             !consensus_is_leader(node) || !consensus_is_caught_up(node)) {
             return;
         }

@@ -90,24 +90,6 @@ static void forget(struct node *node, struct request *request)
 
 /* --- Which state ---------------------------------------------------------- */
 
-bool backups_find_state(const struct node *node, struct bytes key,
-                        struct state_request *operation)
-{
-    struct replica_set replica_set;
-
-    if (!registry_find_replica_set(&node->machine.registry, key,
-                                   &replica_set)) {
-        return false;
-    }
-    operation->id = key;
-    operation->created_epoch = replica_set.created_epoch;
-    operation->replica_set = replica_set.number;
-    operation->replica_count = replica_set.count;
-    memcpy(operation->replicas, replica_set.replicas,
-           replica_set.count * sizeof(replica_set.replicas[0]));
-    return true;
-}
-
 /* Finds the state that a request names, and the copy that has it, if any. A
  * sandbox that came with a merge has its state in a copy until it starts. */
 static bool find_source(const struct node *node, const struct api_request *api,
@@ -129,7 +111,7 @@ static bool find_source(const struct node *node, const struct api_request *api,
         copy = registry_copy_with_state(registry, sandbox);
     }
     *ret_copy = copy == NULL ? 0 : copy->number;
-    return backups_find_state(
+    return states_find(
         node, copy == NULL ? api->id : registry_key_of_copy(copy), read);
 }
 
@@ -242,7 +224,7 @@ static void read_value(struct node *node, struct request *request,
                        struct state_request *read)
 {
     if (request->api.backup.seals && find(node, request)->source == 0) {
-        if (node->machine.backups.phase != BACKUPS_STOPPED ||
+        if (!mode_is_stopped(&node->machine) ||
             registry_sandbox(&node->machine.registry, read->id)->worker !=
                 NULL) {
             request_fail(node, request, ERR_IN_USE);
@@ -339,7 +321,7 @@ static void put_record(const struct registry *registry,
     etf_put_binary_head(result, 0);
     start = result->size;
     backup_record_encode(result, &record);
-    backups_end_block(result, start);
+    block_end(result, start);
 }
 
 /* Answers `unchanged`, or {ok, Epoch, Seq, Record, Bytes}. The version is 0, 0

@@ -180,11 +180,11 @@ static void write_state(struct node *node, struct request *request)
         return;
     }
     registry_copy_key(record.created_epoch, copy_key);
-    if (!backups_find_state(node,
-                            record.kind == BACKUP_COPY
-                                ? bytes_of(copy_key, sizeof(copy_key))
-                                : record.id,
-                            &write) ||
+    if (!states_find(node,
+                     record.kind == BACKUP_COPY
+                         ? bytes_of(copy_key, sizeof(copy_key))
+                         : record.id,
+                     &write) ||
         write.created_epoch != record.created_epoch) {
         request_fail(node, request, ERR_NOT_FOUND);
         return;

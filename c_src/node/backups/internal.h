@@ -3,6 +3,7 @@
 #ifndef QUORATE_NODE_BACKUPS_INTERNAL_H
 #define QUORATE_NODE_BACKUPS_INTERNAL_H
 
+#include "base/fields.h"
 #include "node/backups/backups.h"
 #include "node/calls/requests.h"
 #include "node/states/states.h"
@@ -23,18 +24,11 @@ struct backups_part {
 extern const struct handler backups_listing_handlers[];
 extern const struct handler backups_export_handlers[];
 extern const struct handler backups_import_handlers[];
+extern const struct handler backups_table_handlers[];
 
 /* Answers `ok`, or the error of the command. */
 void backups_applied(struct node *node, struct request *request,
                      const struct command_result *result);
-
-/* Sets id, creation epoch and replicas of an operation on the state under this
- * key. False: there is no such state. */
-bool backups_find_state(const struct node *node, struct bytes key,
-                        struct state_request *operation);
-
-/* Writes the size of what follows `start` into the four bytes before it. */
-void backups_end_block(struct buf *result, size_t start);
 
 /* alarms.c */
 void alarm_reads_close(struct node *node);

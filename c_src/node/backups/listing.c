@@ -16,13 +16,6 @@ static size_t begin_page(struct buf *result)
     return result->size;
 }
 
-void backups_end_block(struct buf *result, size_t start)
-{
-    if (buf_error(result) == 0) {
-        buf_patch_u32(result, start - 4, (uint32_t)(result->size - start));
-    }
-}
-
 static void put_record(struct buf *result, const struct backup_record *record)
 {
     size_t start;
@@ -30,7 +23,7 @@ static void put_record(struct buf *result, const struct backup_record *record)
     buf_put_u32(result, 0);
     start = result->size;
     backup_record_encode(result, record);
-    backups_end_block(result, start);
+    block_end(result, start);
 }
 
 /* In the order of their ids, without those that are being stopped. */
@@ -54,7 +47,7 @@ static void put_sandboxes(struct node *node, const struct api_request *api,
             count++;
         }
     }
-    backups_end_block(result, start);
+    block_end(result, start);
 }
 
 /* In the order of their numbers. The state of a sandbox that came with a merge
@@ -74,7 +67,7 @@ static void put_copies(struct node *node, const struct api_request *api,
             put_record(result, &record);
         }
     }
-    backups_end_block(result, start);
+    block_end(result, start);
 }
 
 const struct handler backups_listing_handlers[] = {

@@ -84,7 +84,7 @@ static bool has_first_members(const struct node *node)
     }
     return count >= node->machine.awaited_members &&
            count >= node->settings->cluster_size &&
-           node->machine.outgoing.phase == MERGE_NONE;
+           !mode_is_merging(&node->machine);
 }
 
 void request_await_members(struct node *node, struct request *request)
@@ -182,8 +182,7 @@ static void start_as_leader(struct node *node, struct request *request)
         request_read(node, request);
     } else if (node_awaits_members(node) && !is_about_members(request)) {
         request_await_members(node, request);
-    } else if (consensus_has_quorum(node) &&
-               node->machine.outgoing.phase == MERGE_NONE) {
+    } else if (consensus_has_quorum(node) && !mode_is_merging(&node->machine)) {
         handler_of(node, &request->api)->lead(node, request);
     } else {
         park(node, request);
@@ -194,7 +193,7 @@ static void start_as_leader(struct node *node, struct request *request)
  * it which index to apply first. */
 static void start_read(struct node *node, struct request *request)
 {
-    if (node->machine.outgoing.phase != MERGE_WAITING &&
+    if (!mode_has_departed(&node->machine) &&
         (consensus_is_leader(node) || leader_link(node) != NULL)) {
         request_read(node, request);
     } else {
@@ -212,15 +211,11 @@ void request_retry_read(struct node *node, struct request *request)
     }
 }
 
-/* A new leader may be about to raise the cluster version, as in a cluster that
- * has just started. */
-static bool may_raise_version(const struct node *node)
+/* A cluster that has just started is about to raise its version. */
+static bool may_raise_version(const struct node *node, uint32_t version)
 {
-    enum { RAISE_MS = 1000 };
-
     return (node_awaits_members(node) && has_first_members(node)) ||
-           (consensus_is_leader(node) &&
-            node->now_ms < consensus_leader_since_ms(node) + RAISE_MS);
+           parts_expect_version(node, version);
 }
 
 static void caught_up(struct node *node, struct consensus_read *read, int rv)
@@ -231,7 +226,8 @@ static void caught_up(struct node *node, struct consensus_read *read, int rv)
 
     if (rv == ERR_TIMEOUT) {
         request_fail(node, request, ERR_NO_QUORUM);
-    } else if (rv != 0 || (is_too_new && may_raise_version(node))) {
+    } else if (rv != 0 ||
+               (is_too_new && may_raise_version(node, request->api.since))) {
         park(node, request);
     } else if (is_too_new) {
         request_fail(node, request, ERR_UNSUPPORTED);
@@ -369,9 +365,7 @@ static void start_parked(struct node *node)
     }
     may_wait = may_have_leader_soon(node);
     list_init(&again);
-    while ((first = list_take_first(&node->calls->waiting_leader)) != NULL) {
-        list_append(&again, first);
-    }
+    list_append_all(&again, &node->calls->waiting_leader);
     while ((first = list_take_first(&again)) != NULL) {
         struct request *request = LIST_ENTRY(first, struct request, queue);
 

@@ -122,9 +122,7 @@ void config_answer_watchers(struct node *node)
     struct list *first;
 
     list_init(&woken);
-    while ((first = list_take_first(watchers)) != NULL) {
-        list_append(&woken, first);
-    }
+    list_append_all(&woken, watchers);
     while ((first = list_take_first(&woken)) != NULL) {
         watch(node, LIST_ENTRY(first, struct request, queue));
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * /api/sandboxes and /api/sandbox. A search examines a slice of the table, and
  * says where the next slice begins; the client merges the slices. */
+#include "base/ascii.h"
 #include "base/smallest.h"
 #include "node/dashboard/internal.h"
 #include "registry/alarms.h"
@@ -20,11 +21,6 @@ static const char *const statuses[] = {
 
 enum { STATUSES = sizeof(statuses) / sizeof(statuses[0]) };
 
-static uint8_t lower(uint8_t byte)
-{
-    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
-}
-
 static const char *name_of(bool value)
 {
     return value ? "true" : "false";
@@ -37,7 +33,7 @@ static void put_key(struct buf *body, struct bytes id)
     for (size_t i = 0; i < id.size; i++) {
         uint8_t byte = id.data[i];
 
-        if ((lower(byte) >= 'a' && lower(byte) <= 'z') ||
+        if ((ascii_lower(byte) >= 'a' && ascii_lower(byte) <= 'z') ||
             (byte >= '0' && byte <= '9') || byte == '-' || byte == '_' ||
             byte == '.') {
             buf_put_u8(body, byte);
@@ -112,8 +108,8 @@ static bool contains(struct bytes id, struct bytes text)
     for (size_t at = 0; at + text.size <= id.size; at++) {
         size_t same = 0;
 
-        while (same < text.size &&
-               lower(id.data[at + same]) == lower(text.data[same])) {
+        while (same < text.size && ascii_lower(id.data[at + same]) ==
+                                       ascii_lower(text.data[same])) {
             same++;
         }
         if (same == text.size) {

@@ -17,6 +17,7 @@ struct links {
     struct tls *tls;            /* NULL: links are not encrypted */
     struct cookies *cookies;    /* secrets.c */
     struct revocations revoked; /* trust.c */
+    struct revocations loaded;  /* its own certificates since the start */
     /* Why the last reload has failed; "": it has not. */
     char cookies_error[RELOAD_ERROR_SIZE];
     char tls_error[RELOAD_ERROR_SIZE];

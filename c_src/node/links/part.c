@@ -5,6 +5,7 @@
 #include "io/tls.h"
 #include "node/links/internal.h"
 #include "node/links/secrets.h"
+#include "node/links/trust.h"
 
 #include <stdio.h>
 
@@ -44,6 +45,7 @@ static void close_links(struct node *node)
     tls_free(node->links->tls);
     secrets_close(node);
     revocations_close(&node->links->revoked);
+    revocations_close(&node->links->loaded);
     inbox_close(&node->links->inbox);
 }
 
@@ -58,6 +60,7 @@ int links_open_tls(struct node *node, struct buf *error)
 
     if (rv == 0 && node->links->tls != NULL) {
         tls_set_revocations(node->links->tls, &node->links->revoked);
+        trust_note_loaded(node);
     }
     return rv;
 }
@@ -71,6 +74,7 @@ void links_reload_tls(struct node *node)
     }
     buf_init(&error, SETTINGS_ERROR_SIZE_MAX);
     if (tls_reload(node->links->tls, &error) == 0) {
+        trust_note_loaded(node);
         log_line(LOG_INFO, "tls_reloaded", "cert_file=%s",
                  node->settings->tls_cert_file);
     } else {

@@ -89,6 +89,30 @@ const struct revocations *trust_revoked(const struct node *node)
     return &node->links->revoked;
 }
 
+void trust_note_loaded(struct node *node)
+{
+    const struct tls_identity *own = tls_own_identity(node->links->tls);
+    struct revocations *loaded = &node->links->loaded;
+    uint64_t time_s = sys_wall_s() + REVOCATION_KEPT_S;
+    struct buf entry;
+
+    if (own == NULL || revocations_have(loaded, &own->number)) {
+        return;
+    }
+    buf_init(&entry, REVOCATION_SIZE);
+    revocation_put(&entry, &(struct revocation){own->number, own->not_after_s});
+    while (revocations_add(loaded, buf_bytes(&entry), time_s) != 0 &&
+           loaded->count > 0) {
+        revocations_close(loaded); /* full: a new list begins */
+    }
+    buf_close(&entry);
+}
+
+const struct revocations *trust_loaded(const struct node *node)
+{
+    return &node->links->loaded;
+}
+
 bool trust_is_own_revoked(const struct node *node)
 {
     const struct tls *tls = node->links->tls;

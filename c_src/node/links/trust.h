@@ -34,6 +34,10 @@ int trust_add(struct node *node, const struct revocations *logged) MUST_USE;
 
 const struct revocations *trust_revoked(const struct node *node);
 
+/* The certificates that this member has loaded since its start. */
+void trust_note_loaded(struct node *node);
+const struct revocations *trust_loaded(const struct node *node);
+
 /* Links that began before a renewal have an earlier certificate, so their peers
  * don't cut them. A member whose loaded certificate is revoked does that. */
 bool trust_is_own_revoked(const struct node *node);

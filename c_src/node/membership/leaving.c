@@ -142,7 +142,7 @@ void membership_announce_stop(struct node *node, bool is_graceful)
     enum settings_on_stop how = node->settings->on_stop;
     uint8_t flags = node->self->flags | MEMBER_STOPPING;
 
-    if (voters_are_chosen(node) && node->machine.outgoing.phase == MERGE_NONE) {
+    if (voters_are_chosen(node) && !mode_is_merging(&node->machine)) {
         if (how == SETTINGS_STOP_LEAVE) {
             flags |= MEMBER_LEAVING;
         } else if (how == SETTINGS_STOP_AUTO && is_graceful) {

@@ -92,5 +92,6 @@ const struct part membership_part = {
     .event = on_event,
     .state_restored = versions_follow,
     .may_be_member = hello_is_candidate,
+    .expects_version = versions_expect,
     .continues = membership_continues,
     .is_bound = identity_bind};

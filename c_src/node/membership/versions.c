@@ -8,6 +8,7 @@
 enum {
     MESSAGE_SIZE_MAX = 64,
     ASK_MS = 200,     /* interval of VERSION_PREPARE */
+    REPORT_MS = 1000, /* for the members to connect to a new leader */
     SILENT_MS = 2000, /* after this silence a peer has version 1 */
 };
 
@@ -248,6 +249,15 @@ static uint32_t find_target(const struct node *node,
         target = known < target ? known : target;
     }
     return target;
+}
+
+bool versions_expect(const struct node *node, uint32_t version)
+{
+    uint32_t target = find_target(node, consensus_membership(node));
+
+    return target >= version ||
+           (target == 0 && consensus_is_leader(node) &&
+            node->now_ms < consensus_leader_since_ms(node) + REPORT_MS);
 }
 
 static bool are_ready(struct node *node, const struct membership *now,

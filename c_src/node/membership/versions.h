@@ -68,6 +68,9 @@ void versions_follow(struct node *node);
 
 void versions_tick(struct node *node);
 
+/* Returns whether all members support a version, or may be about to say so. */
+bool versions_expect(const struct node *node, uint32_t version);
+
 /* Sends this member's versions to all members. */
 void versions_tell_all(struct node *node);
 

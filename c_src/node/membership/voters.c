@@ -394,8 +394,7 @@ void voters_changed(struct node *node, bool is_done)
 static bool may_decide(const struct node *node)
 {
     return voters_are_chosen(node) && consensus_is_leader(node) &&
-           node->machine.outgoing.phase == MERGE_NONE &&
-           consensus_is_caught_up(node) &&
+           !mode_is_merging(&node->machine) && consensus_is_caught_up(node) &&
            consensus_is_membership_committed(node) &&
            node->machine.version >= COMMAND_VERSION_3;
 }

@@ -67,7 +67,7 @@ static bool is_bootstrapping(const struct node *node)
 {
     uint32_t joined = node->members.count - membership_is_waiting(node);
 
-    return node->machine.awaited_members > 0 ||
+    return mode_awaits_members(&node->machine) ||
            (node_awaits_members(node) && joined > 0 &&
             joined < node->settings->cluster_size);
 }
@@ -203,10 +203,10 @@ static void propose_bootstrap(struct node *node)
     if (!node_awaits_members(node) || !consensus_is_leader(node) ||
         !consensus_is_caught_up(node) ||
         node->machine.version < COMMAND_VERSION_3 ||
-        node->machine.outgoing.phase != MERGE_NONE) {
+        mode_is_merging(&node->machine)) {
         return;
     }
-    if (node->machine.awaited_members == 0) {
+    if (!mode_awaits_members(&node->machine)) {
         command = &await;
     } else if (bootstrap_rule_is_met(&rule)) {
         command = &found;

@@ -3,6 +3,7 @@
  * of a merge; and the clusters that stay separate. */
 #include "api/merge.h"
 #include "api/results.h"
+#include "base/fields.h"
 #include "cluster/descriptor.h"
 #include "etf/writer.h"
 #include "node/membership/lineage.h"
@@ -154,7 +155,7 @@ static void put_info(struct node *node, const struct api_request *api,
     etf_put_u64(result, node->members.count);
     etf_put_atom(result, "awaits");
     etf_put_u64(result, node_awaits_members(node)
-                            ? (node->machine.awaited_members > 0
+                            ? (mode_awaits_members(&node->machine)
                                    ? node->machine.awaited_members
                                    : node->settings->cluster_size)
                             : 0);
@@ -235,12 +236,7 @@ void cluster_info_tick(struct node *node)
 
 static bool is_known_apart(const struct merging *merging, uint64_t cluster)
 {
-    for (size_t i = 0; i < merging->apart_count; i++) {
-        if (merging->apart[i] == cluster) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(cluster, merging->apart, merging->apart_count);
 }
 
 static void apart(struct node *node, const struct api_request *api,
@@ -248,18 +244,17 @@ static void apart(struct node *node, const struct api_request *api,
 {
     struct merging *merging = node->merging;
     struct buf packed;
-    struct cursor cursor;
-    uint64_t cluster;
-    uint64_t attempt;
+    struct fields fields;
 
     buf_init(&packed, MERGE_ENTRIES_SIZE_MAX);
     merge_pack_merged(api->merged, &packed);
-    cursor = cursor_of(buf_bytes(&packed));
+    fields = fields_of(buf_bytes(&packed));
     merging->apart_ms = node->now_ms;
     merging->apart_count = 0;
-    while (merging->apart_count < MERGE_OPEN_MAX &&
-           cursor_u64(&cursor, &cluster) == 0 &&
-           cursor_u64(&cursor, &attempt) == 0) {
+    while (merging->apart_count < MERGE_OPEN_MAX && fields_more(&fields)) {
+        uint64_t cluster = take_u64(&fields);
+
+        take_u64(&fields); /* the attempt */
         /* The node may know several members of one cluster. */
         if (!is_known_apart(merging, cluster)) {
             merging->apart[merging->apart_count++] = cluster;

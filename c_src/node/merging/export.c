@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "etf/writer.h"
 #include "node/merging/internal.h"
+#include "registry/tables.h"
 
 /* --- Stopped sandboxes ---------------------------------------------------- */
 
@@ -118,28 +119,13 @@ static void start_taking(struct node *node, struct request *request,
     }
 }
 
-static void fill_replica_set(const struct sandbox *sandbox,
-                             struct state_request *operation)
-{
-    operation->id = sandbox->id;
-    operation->created_epoch = sandbox->created_epoch;
-    operation->replica_set = sandbox->replica_set;
-    operation->replica_count = sandbox->replica_count;
-    memcpy(operation->replicas, sandbox->replicas,
-           sandbox->replica_count * sizeof(operation->replicas[0]));
-}
-
 /* It was written once, under its number. */
 static void fill_seal_of_copy(const struct copy *copy,
                               struct state_request *seal)
 {
-    seal->id = registry_key_of_copy(copy);
-    seal->created_epoch = copy->number;
-    seal->replica_set = copy->replica_set;
+    states_address(seal, registry_key_of_copy(copy),
+                   registry_replica_set_of_copy(copy));
     seal->epoch = copy->number + 1;
-    seal->replica_count = copy->replica_count;
-    memcpy(seal->replicas, copy->replicas,
-           copy->replica_count * sizeof(seal->replicas[0]));
 }
 
 static void take(struct node *node, struct request *request)
@@ -149,14 +135,14 @@ static void take(struct node *node, struct request *request)
     struct state_request seal = {0};
     const struct copy *copy;
 
-    if (node->machine.outgoing.phase == MERGE_NONE || sandbox == NULL ||
+    if (!mode_is_merging(&node->machine) || sandbox == NULL ||
         sandbox->worker != NULL) {
         request_fail(node, request, sandbox == NULL ? ERR_NOT_FOUND : ERR_BUSY);
         return;
     }
     copy = registry_copy_with_state(&node->machine.registry, sandbox);
     if (copy == NULL) {
-        fill_replica_set(sandbox, &seal);
+        states_address(&seal, sandbox->id, registry_replica_set_of(sandbox));
         seal.epoch = command_epoch(&node->machine, node->machine.applied_index);
     } else {
         fill_seal_of_copy(copy, &seal);
@@ -203,7 +189,7 @@ static void peek(struct node *node, struct request *request)
                      sandbox == NULL ? ERR_NOT_FOUND : ERR_IN_USE);
         return;
     }
-    fill_replica_set(sandbox, &read);
+    states_address(&read, sandbox->id, registry_replica_set_of(sandbox));
     rv = states_start(node, &read);
     if (rv != 0) {
         request_fail(node, request, rv);
@@ -242,7 +228,7 @@ static void take_copy(struct node *node, struct request *request)
         request_fail(node, request, ERR_NOT_FOUND);
         return;
     }
-    if (node->machine.outgoing.phase == MERGE_NONE) {
+    if (!mode_is_merging(&node->machine)) {
         request_fail(node, request, ERR_BUSY);
         return;
     }

@@ -83,7 +83,7 @@ static void on_event(struct node *node, const struct command_event *event)
     } else if (event->type == EVENT_MERGE_PHASE) {
         log_line(LOG_INFO, "cluster_goes_over", "into=%016llx phase=%s",
                  cluster,
-                 node->machine.outgoing.phase == MERGE_NONE       ? "remains"
+                 !mode_is_merging(&node->machine)                 ? "remains"
                  : node->machine.outgoing.phase == MERGE_STOPPING ? "stops"
                                                                   : "waits");
     }

@@ -96,7 +96,7 @@ static bool is_empty_and_waiting(const struct node *node)
 {
     const struct membership *now = consensus_membership(node);
 
-    return node->machine.outgoing.phase == MERGE_WAITING &&
+    return mode_has_departed(&node->machine) &&
            node->machine.registry.sandboxes.count == 0 &&
            node->machine.sources.count == 0 &&
            now->voter_count + now->learner_count == 1;
@@ -159,8 +159,7 @@ void source_tick(struct node *node)
 static bool may_join(const struct node *node)
 {
     return !rejoin_is_early(node) &&
-           (node->machine.outgoing.phase == MERGE_WAITING ||
-            !consensus_has_quorum(node) ||
+           (mode_has_departed(&node->machine) || !consensus_has_quorum(node) ||
             (membership_roles(consensus_membership(node), node->self->id) &
              ROLES_VOTING) == 0);
 }

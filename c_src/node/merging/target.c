@@ -101,12 +101,9 @@ static void received(struct node *node, struct request *request,
         return;
     }
     registry_copy_key(sandbox->copy.number, key);
-    write.id = bytes_of(key, sizeof(key));
-    write.created_epoch = sandbox->copy.number;
+    states_address(&write, bytes_of(key, sizeof(key)),
+                   registry_replica_set_of_copy(&sandbox->copy));
     write.epoch = sandbox->copy.number;
-    write.replica_count = sandbox->copy.replica_count;
-    memcpy(write.replicas, sandbox->copy.replicas,
-           sandbox->copy.replica_count * sizeof(write.replicas[0]));
     rv = states_start(node, &write);
     if (rv != 0) {
         request_fail(node, request, rv);

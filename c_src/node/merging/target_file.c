@@ -35,7 +35,7 @@ void target_file_put(const struct node *node, struct buf *result)
 
     path_of(node, path);
     buf_init(&text, DESCRIPTOR_SIZE_MAX);
-    if (node->machine.outgoing.phase == MERGE_WAITING &&
+    if (mode_has_departed(&node->machine) &&
         sys_read_file(path, DESCRIPTOR_SIZE_MAX, &text) == 0 &&
         descriptor_parse(buf_bytes(&text), &target) == 0) {
         for (uint32_t i = 0; i < target.directory.count; i++) {

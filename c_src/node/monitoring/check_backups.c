@@ -21,7 +21,7 @@ static void add_overdue(const struct node *node, struct findings *findings,
         return; /* most copies need no backups */
     }
     if (age_max_ms != 0 && since_ms != 0 && now_ms > since_ms + age_max_ms &&
-        backups->phase == BACKUPS_RUNNING) {
+        !mode_is_stopped_or_restoring(&node->machine)) {
         findings_add(findings, CLUSTER, "none for %llu h %llu min",
                      minutes / 60, minutes % 60);
     }
@@ -57,7 +57,7 @@ void check_drill_failed(const struct node *node, struct findings *findings)
 
 void check_cluster_stopped(const struct node *node, struct findings *findings)
 {
-    if (node->machine.backups.phase == BACKUPS_STOPPED) {
+    if (mode_is_stopped(&node->machine)) {
         findings_add(findings, CLUSTER, "%s", "");
     }
 }
@@ -65,7 +65,7 @@ void check_cluster_stopped(const struct node *node, struct findings *findings)
 void check_restore_incomplete(const struct node *node,
                               struct findings *findings)
 {
-    if (node->machine.backups.phase == BACKUPS_RESTORING) {
+    if (mode_is_restoring(&node->machine)) {
         findings_add(findings, CLUSTER, "backup %s; sandboxes so far: %zu",
                      node->machine.backups.restored_name,
                      node->machine.registry.sandboxes.count);

@@ -44,7 +44,7 @@ void check_release_missing(const struct node *node, struct findings *findings)
             releases_open(registry, bytes_of_string(app->name));
         size_t before = findings->count;
 
-        if (!command_may_place(&node->machine) ||
+        if (!mode_may_place(&node->machine) ||
             (registry->unplaced_count == 0 && !is_offered(registry, app))) {
             continue;
         }

@@ -11,7 +11,6 @@
 
 enum {
     PARTITIONS_SUBSCRIBERS_MAX = 256,
-    PARTITIONS_LOOK_MS = 250,    /* interval of looks at the workers */
     PARTITIONS_START_MS = 5000,  /* other members may still be starting */
     PARTITIONS_WORKER_MS = 1750, /* silence of a worker */
     PARTITIONS_REPORT_MAX = 4 * 1024 * 1024, /* bytes */

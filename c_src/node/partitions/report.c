@@ -7,25 +7,21 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "etf/reader.h"
 #include "etf/writer.h"
 #include "node/partitions/internal.h"
-
-static uint64_t since(uint64_t now_ms, uint64_t then_ms)
-{
-    return now_ms > then_ms ? now_ms - then_ms : 0;
-}
 
 /* --- Workers -------------------------------------------------------------- */
 
 static bool is_agent_heard(const struct node *node, const struct agent *agent)
 {
-    uint64_t silence_ms = since(node->now_ms, agent->sign_ms);
+    uint64_t silence_ms = u64_minus(node->now_ms, agent->sign_ms);
 
     return agent->link != NULL &&
            (silence_ms < PARTITIONS_WORKER_MS ||
             (silence_ms < REACH_STOPPED_MS && agent->acked_ms != 0 &&
-             since(node->now_ms, agent->acked_ms) < REACH_ANSWERED_MS));
+             u64_minus(node->now_ms, agent->acked_ms) < REACH_ANSWERED_MS));
 }
 
 /* Returns whether a worker with a lease is reached. A worker of another member
@@ -253,7 +249,7 @@ static bool find_deadline(struct node *node, uint64_t *ret_ms)
             continue;
         }
         end_ms = local->renewed_ms + node->settings->ttl_owner_ms;
-        left_ms = since(end_ms, node->now_ms);
+        left_ms = u64_minus(end_ms, node->now_ms);
         if (!has_one || left_ms < *ret_ms) {
             *ret_ms = left_ms;
         }
@@ -330,7 +326,7 @@ void report_put(struct node *node, struct buf *result)
     struct partition_report report = {
         .verdict = partition_verdict_name(
             (enum partition_verdict)partitions->picture.verdict),
-        .since_ms = since(node->now_ms, partitions->since_ms),
+        .since_ms = u64_minus(node->now_ms, partitions->since_ms),
         .has_quorum = partitions->picture.has_quorum != 0,
         .member_count = reach->count,
         .one_way = reach->matrix.one_way};

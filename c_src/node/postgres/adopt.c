@@ -193,7 +193,7 @@ void adopt_continue(struct node *node)
     struct adoption *adoption = &node->postgres->adoption;
     struct command command;
 
-    if (!node->machine.database.is_adopting || adoption->pending > 0 ||
+    if (!mode_is_adopting(&node->machine) || adoption->pending > 0 ||
         adoption->listing.is_asking || !postgres_leads(node) ||
         !postgres_is_available(node)) {
         return;

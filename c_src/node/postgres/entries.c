@@ -175,7 +175,7 @@ void entries_event(struct node *node, const struct command_event *event)
     struct replica_set replica_set;
 
     if (sandbox != NULL) {
-        if (changes_entry(event) && !node->machine.database.is_adopting &&
+        if (changes_entry(event) && !mode_is_adopting(&node->machine) &&
             is_in_database(sandbox->replicas, sandbox->replica_count,
                            sandbox->next)) {
             (void)entries_mark(node, sandbox->id);
@@ -202,7 +202,7 @@ void entries_event(struct node *node, const struct command_event *event)
 static bool may_write(const struct node *node)
 {
     return postgres_is_available(node) && consensus_applying(node) == 0 &&
-           !node->machine.database.is_adopting;
+           !mode_is_adopting(&node->machine);
 }
 
 /* False: no memory. */
@@ -334,7 +334,7 @@ void entries_listed(struct node *node, const struct pg_job *job)
 
     entries->scan.is_asking = false;
     entries->is_scan_spoilt = false;
-    if (job->rv != 0 || is_spoilt || node->machine.database.is_adopting ||
+    if (job->rv != 0 || is_spoilt || mode_is_adopting(&node->machine) ||
         job->binding.generation != node->machine.database.generation) {
         return;
     }

@@ -28,8 +28,7 @@ static bool is_new(const struct node *node)
            machine->database.key == 0 &&
            machine->registry.sandboxes.count == 0 &&
            machine->registry.copy_count == 0 &&
-           machine->sources.sandbox_count == 0 &&
-           machine->backups.phase != BACKUPS_RESTORING;
+           machine->sources.sandbox_count == 0 && !mode_is_restoring(machine);
 }
 
 bool postgres_may_be_held(const struct node *node)
@@ -86,7 +85,7 @@ static const char *find_obstacle(const struct node *node)
     if (node->machine.version < COMMAND_VERSION_5) {
         return "the cluster version is below 5";
     }
-    if (node->machine.outgoing.phase != MERGE_NONE || node->is_leaving) {
+    if (mode_is_merging(&node->machine) || node->is_leaving) {
         return "this member is merging or stopping";
     }
     if (!node_has_no_other_cluster(node)) {
@@ -208,7 +207,7 @@ bool postgres_is_ready(const void *source, struct buf *why)
                         "`quorate store status`");
     } else if (postgres_was_adopted(node)) {
         buf_printf(why, "another cluster has adopted its states in PostgreSQL");
-    } else if (node->machine.database.is_adopting) {
+    } else if (mode_is_adopting(&node->machine)) {
         buf_printf(why, "it is adopting the states in PostgreSQL");
     } else {
         return true;

@@ -221,7 +221,6 @@ const char *adopt_find_row(const struct node *node, struct bytes name,
 struct command adopt_beginning(struct node *node, const struct pg_cluster *row);
 void adopt_continue(struct node *node);
 void adopt_done(struct node *node, struct pg_job *job); /* takes the job */
-/* Checks a term from the database, which members pass on to other nodes. */
 
 /* others.c */
 int others_receive(struct node *node, struct link *link, struct bytes message,

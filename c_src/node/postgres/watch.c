@@ -88,7 +88,7 @@ bool watch_lacks_merge(const struct node *node)
 {
     const struct pg_cluster *row = watch_own_row(node);
 
-    return node->machine.outgoing.phase != MERGE_NONE && row != NULL &&
+    return mode_is_merging(&node->machine) && row != NULL &&
            row->merges_into != node->machine.outgoing.cluster;
 }
 
@@ -198,7 +198,7 @@ static void bind(struct node *node)
 
 static bool has_states(const struct node *node)
 {
-    return postgres_count(node) > 0 || node->machine.database.is_adopting;
+    return postgres_count(node) > 0 || mode_is_adopting(&node->machine);
 }
 
 static void suspect(struct node *node, const char *why)
@@ -421,11 +421,11 @@ static void plan_beat(struct node *node, struct pg_probe *probe)
     subject->states = postgres_count(node);
     subject->elsewhere =
         registry->sandboxes.count + registry->copy_count - subject->states;
-    if (node->machine.database.is_adopting && own != NULL) {
+    if (mode_is_adopting(&node->machine) && own != NULL) {
         subject->states = own->states;
         subject->elsewhere = own->elsewhere;
     }
-    if (node->machine.outgoing.phase != MERGE_NONE) {
+    if (mode_is_merging(&node->machine)) {
         subject->merges_into = node->machine.outgoing.cluster;
     }
     if (node->now_ms >= watch->horizon_ms) {

@@ -445,49 +445,6 @@ static void forget(struct node *node, struct request *request)
     }
 }
 
-/* --- Backups -------------------------------------------------------------- */
-
-static void export(struct node *node, const struct api_request *api,
-                   struct buf *result)
-{
-    size_t begin;
-
-    (void)api;
-    results_put_ok_tuple(result, 2);
-    etf_put_binary_head(result, 0);
-    begin = result->size;
-    releases_encode(result, node->machine.registry.releases);
-    if (buf_error(result) == 0) {
-        buf_patch_u32(result, begin - 4, (uint32_t)(result->size - begin));
-    }
-}
-
-static void imported(struct node *node, struct request *request,
-                     const struct command_result *result)
-{
-    if (result->rv != 0) {
-        request_fail(node, request, result->rv);
-        return;
-    }
-    results_put_ok(result_begin(node));
-    request_finish(node, request);
-}
-
-static void import(struct node *node, struct request *request)
-{
-    const struct command command = {
-        .type = COMMAND_DEPLOY_IMPORT,
-        .deployment = {.run = request->api.backup.run,
-                       .table = request->api.backup.bytes}};
-
-    if (command_validate(&command) != 0) {
-        results_put_badarg_atom(result_begin(node), "options");
-        request_finish(node, request);
-    } else {
-        request_propose(node, request, &command, imported);
-    }
-}
-
 #define STEP(name, function)                                     \
     {                                                            \
         .type = API_DEPLOY_##name, .repeat = HANDLER_BY_COMMAND, \
@@ -517,9 +474,5 @@ const struct handler releases_handlers[] = {
     STEP(FINISH, finish),
     STEP(DISCARD, step),
     STEP(FORGET, forget),
-    {.type = API_BACKUP_RELEASES, .answer = export},
-    {.type = API_BACKUP_IMPORT_RELEASES,
-     .repeat = HANDLER_AGAIN,
-     .lead = import},
     {0},
 };

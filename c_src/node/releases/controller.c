@@ -427,7 +427,7 @@ void releases_turn(struct node *node)
         return;
     }
     part->due_ms = node->now_ms + TURN_MS;
-    if (!command_may_place(&node->machine) || node->machine.held_epoch != 0) {
+    if (!mode_may_place(&node->machine) || mode_holds_leases(&node->machine)) {
         rollouts_reset(node); /* nothing runs, and no deadline counts */
         return;
     }

@@ -30,14 +30,6 @@ static void put_records(struct node *node, const struct api_request *api,
     etf_put_nil(result);
 }
 
-static void put_table(struct node *node, const struct api_request *api,
-                      struct buf *result)
-{
-    (void)api;
-    results_put_ok_tuple(result, 2);
-    etf_put_binary(result, buf_bytes(&node->machine.enforced.table));
-}
-
 static void remove_record(struct node *node, struct request *request)
 {
     const struct command command = {.type = COMMAND_REMOVE_POLICY,
@@ -75,7 +67,6 @@ static void import_table(struct node *node, struct request *request)
 
 const struct handler policies_handlers[] = {
     {.type = API_ENFORCED_POLICIES, .answer = put_records},
-    {.type = API_BACKUP_POLICIES, .answer = put_table},
     {.type = API_REMOVE_POLICY,
      .repeat = HANDLER_BY_COMMAND,
      .command = COMMAND_REMOVE_POLICY,

@@ -247,7 +247,7 @@ static bool refuses_creation(struct node *node, struct request *request)
         request_fail(node, request, ERR_NO_QUORUM); /* its cluster may exist */
         return true;
     }
-    if (node->machine.backups.phase == BACKUPS_RUNNING &&
+    if (!mode_is_stopped_or_restoring(&node->machine) &&
         !node_awaits_restore(node) &&
         (sandbox == NULL || !backup_is_importing(sandbox))) {
         return false;

@@ -91,7 +91,7 @@ void controller_turn(struct node *node)
     }
     resume(node);
     expire_leases(node);
-    if (command_may_place(&node->machine)) {
+    if (mode_may_place(&node->machine)) {
         wakeups_turn(node);
         scheduler_tick(node);
         probation_turn(node);

@@ -302,7 +302,8 @@ static bool is_partitioned(const struct node *node)
 static bool is_calm(const struct node *node)
 {
     return node->now_ms >= node->scheduling->rebalancer.calm_ms &&
-           !node->scheduling->is_placing && node->machine.held_epoch == 0 &&
+           !node->scheduling->is_placing &&
+           !mode_holds_leases(&node->machine) &&
            node->machine.version >= COMMAND_VERSION_3 &&
            plans_paused_s(node) == 0 &&
            list_is_empty(&node->scheduling->plans) &&

@@ -4,6 +4,7 @@
 #include "api/results.h"
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "node/calls/requests.h"
 #include "node/scheduling/internal.h"
 #include "placement/explain.h"
@@ -22,11 +23,6 @@ void scheduler_reserve(struct node *node, struct worker *worker,
     }
 }
 
-static uint32_t less(uint32_t from, uint32_t amount)
-{
-    return from > amount ? from - amount : 0;
-}
-
 void scheduler_unreserve(struct node *node, struct bytes name,
                          struct resources need)
 {
@@ -34,9 +30,9 @@ void scheduler_unreserve(struct node *node, struct bytes name,
     struct worker *worker = registry_worker(&node->machine.registry, name);
 
     if (local != NULL) {
-        local->reserved.cpu = less(local->reserved.cpu, need.cpu);
-        local->reserved.memory = less(local->reserved.memory, need.memory);
-        local->reserved_count = less(local->reserved_count, 1);
+        local->reserved.cpu = u32_minus(local->reserved.cpu, need.cpu);
+        local->reserved.memory = u32_minus(local->reserved.memory, need.memory);
+        local->reserved_count = u32_minus(local->reserved_count, 1);
     }
     if (worker != NULL) {
         registry_worker_changed(&node->machine.registry, worker);

@@ -11,25 +11,6 @@
 #include "node/links/trust.h"
 #include "node/security/internal.h"
 
-void certificates_note_loaded(struct node *node)
-{
-    const struct tls *tls = links_tls(node);
-    const struct tls_identity *own = tls == NULL ? NULL : tls_own_identity(tls);
-    struct revocations *loaded = &node->security->loaded;
-    struct buf entry;
-
-    if (own == NULL || revocations_have(loaded, &own->number)) {
-        return;
-    }
-    buf_init(&entry, REVOCATION_SIZE);
-    revocation_put(&entry, &(struct revocation){own->number, own->not_after_s});
-    if (revocations_add(loaded, buf_bytes(&entry),
-                        sys_wall_s() + REVOCATION_KEPT_S) != 0) {
-        revocations_close(loaded); /* full; the next tick begins a new list */
-    }
-    buf_close(&entry);
-}
-
 /* --- This member's answer ------------------------------------------------- */
 
 static bool is_wanted(struct bytes wanted, struct bytes text)
@@ -75,7 +56,7 @@ static void put_entry(struct buf *term, struct bytes peer,
 void certificates_put(const struct node *node, struct bytes wanted,
                       struct buf *term)
 {
-    struct cursor own = cursor_of(revocations_bytes(&node->security->loaded));
+    struct cursor own = cursor_of(revocations_bytes(trust_loaded(node)));
     const struct link *link = NULL;
     struct revocation loaded;
 

@@ -15,9 +15,8 @@ struct security_part {
     /* The last revocation that this member has proposed. */
     uint64_t proposed_index;
     uint64_t proposed_term;
-    uint64_t disconnect_ms;    /* when to cut the stale links; 0: never */
-    uint64_t leave_ms;         /* when to cut all links; 0: never */
-    struct revocations loaded; /* this member's certificates since its start */
+    uint64_t disconnect_ms; /* when to cut the stale links; 0: never */
+    uint64_t leave_ms;      /* when to cut all links; 0: never */
     bool had_updates; /* agents.c: there was something to tell at the last tick
                        */
 };
@@ -89,7 +88,6 @@ extern const struct handler security_check_handlers[];
 void proofs_put(const struct node *node, struct bytes name, struct buf *term);
 extern const struct handler proofs_handlers[];
 
-void certificates_note_loaded(struct node *node);
 /* Appends the links to the nodes or serial numbers in a raw list. */
 void certificates_put(const struct node *node, struct bytes wanted,
                       struct buf *term);

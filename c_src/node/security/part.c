@@ -7,15 +7,8 @@ static void open_security(struct node *node)
     list_init(&node->security->inquiries);
 }
 
-static void close_security(struct node *node)
-{
-    inquiries_close(node);
-    revocations_close(&node->security->loaded);
-}
-
 static void tick(struct node *node)
 {
-    certificates_note_loaded(node);
     revoke_enforce(node);
     security_tell_agents(node);
     inquiries_tick(node);
@@ -30,6 +23,6 @@ const struct part security_part = {
                               revoke_handlers, security_agent_handlers),
     .messages = inquiry_messages,
     .open = open_security,
-    .close = close_security,
+    .close = inquiries_close,
     .tick = tick,
     .event = security_event};

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "etf/reader.h"
 
 enum { REMEMBERED_MS = 60 * 1000 };
@@ -139,12 +140,7 @@ bool missing_code_is_known(const struct missing_code *missing)
 bool missing_code_refused(const struct missing_code_leases *refused,
                           uint64_t lease)
 {
-    for (uint32_t i = 0; i < refused->count; i++) {
-        if (refused->leases[i] == lease) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(lease, refused->leases, refused->count);
 }
 
 bool missing_code_refuse(struct missing_code_leases *refused, uint64_t lease)

@@ -13,7 +13,7 @@
 #include "base/map.h"
 #include "base/rng.h"
 #include "cluster/members.h"
-#include "command/command.h"
+#include "command/modes.h"
 #include "io/loop.h"
 #include "io/sys.h"
 #include "node/shared/result.h"
@@ -151,7 +151,7 @@ struct node {
  * first members. */
 static inline bool node_awaits_members(const struct node *node)
 {
-    return node->machine.awaited_members > 0 ||
+    return mode_awaits_members(&node->machine) ||
            (node->settings->cluster_size > 1 && command_is_new(&node->machine));
 }
 
@@ -160,7 +160,7 @@ static inline bool node_awaits_members(const struct node *node)
 static inline bool node_awaits_restore(const struct node *node)
 {
     return node->settings->await_restore &&
-           node->machine.backups.phase == BACKUPS_RUNNING &&
+           !mode_is_stopped_or_restoring(&node->machine) &&
            node->machine.backups.restored_ms == 0 &&
            node->machine.backups.last[BACKUPS_CREATE].time_ms == 0 &&
            node->machine.registry.sandboxes.count == 0;

@@ -192,6 +192,16 @@ enum majority parts_majority(const struct node *node)
     return majority;
 }
 
+bool parts_expect_version(const struct node *node, uint32_t version)
+{
+    for (size_t i = 0; node->parts[i] != NULL; i++) {
+        if (node->parts[i]->expects_version != NULL) {
+            return node->parts[i]->expects_version(node, version);
+        }
+    }
+    return false;
+}
+
 bool parts_continue(const struct node *node, uint64_t cluster)
 {
     for (size_t i = 0; node->parts[i] != NULL; i++) {

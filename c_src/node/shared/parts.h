@@ -109,6 +109,8 @@ struct part {
     bool (*keeps_link)(const struct node *node, struct bytes name,
                        uint32_t creation);
     enum majority (*majority)(const struct node *node);
+    /* Returns whether the cluster is about to get this version. */
+    bool (*expects_version)(const struct node *node, uint32_t version);
     /* Returns whether one of the voters hears this member. */
     bool (*is_heard)(const struct node *node, uint64_t id);
     /* Returns whether this member serves nodes bound to that cluster. */
@@ -154,6 +156,7 @@ bool parts_may_be_member(const struct node *node, const struct link *link);
 bool parts_keep_link(const struct node *node, struct bytes name,
                      uint32_t creation);
 enum majority parts_majority(const struct node *node);
+bool parts_expect_version(const struct node *node, uint32_t version);
 bool parts_are_hearing(const struct node *node, uint64_t id);
 bool parts_continue(const struct node *node, uint64_t cluster);
 bool parts_without_quorum(struct node *node, struct request *request);

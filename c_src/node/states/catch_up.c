@@ -11,6 +11,7 @@
 #include "base/err.h"
 #include "base/fields.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
 #include "registry/conflict_copies.h"
@@ -46,12 +47,7 @@ struct check {
 static bool may_be_stale(const struct node *node, const uint64_t *replicas,
                          size_t count)
 {
-    for (size_t i = 0; count > 2 && i < count; i++) {
-        if (replicas[i] == node->self->id) {
-            return true;
-        }
-    }
-    return false;
+    return u64_is_among(node->self->id, replicas, count) && count > 2;
 }
 
 static uint64_t count_stored(const struct node *node)

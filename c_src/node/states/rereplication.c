@@ -14,6 +14,7 @@
  * log has already, such as those of sandboxes that get a chain. */
 #include "base/err.h"
 #include "base/mem.h"
+#include "base/numbers.h"
 #include "node/membership/membership.h"
 #include "node/states/internal.h"
 #include "placement/replica_set.h"
@@ -250,16 +251,6 @@ static bool may_lead(const struct node *node)
 
 /* --- Which states --------------------------------------------------------- */
 
-static bool is_among(uint64_t member, const uint64_t *members, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (members[i] == member) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Chooses the next replica set among the members that are connected, and the
  * replicas that it has. Returns how many replicas there could be. */
 static size_t choose_among(const struct node *node, struct bytes key,
@@ -279,7 +270,8 @@ static size_t choose_among(const struct node *node, struct bytes key,
         const struct member *member = members_by_id(&node->members, members[i]);
 
         if (((member != NULL && member->is_up) ||
-             is_among(members[i], replica_set->replicas, replica_set->count)) &&
+             u64_is_among(members[i], replica_set->replicas,
+                          replica_set->count)) &&
             (takes_leavers || !member_leaves(member))) {
             members[state.member_count++] = members[i];
         }
@@ -324,8 +316,8 @@ static bool choose(const struct node *node, struct bytes key,
         least = 1;
     }
     for (size_t i = 0; i < command->replica_count; i++) {
-        is_same &= is_among(command->replicas[i], replica_set->replicas,
-                            replica_set->count);
+        is_same &= u64_is_among(command->replicas[i], replica_set->replicas,
+                                replica_set->count);
     }
     if (replica_set->next == NULL && !is_forced &&
         ((is_same && command->replica_count == replica_set->count) ||

@@ -374,6 +374,30 @@ void states_turn(struct node *node)
     transfer_turn(node);
 }
 
+void states_address(struct state_request *request, struct bytes key,
+                    struct replica_set set)
+{
+    request->id = key;
+    request->created_epoch = set.created_epoch;
+    request->replica_set = set.number;
+    request->replica_count = set.count;
+    for (size_t i = 0; i < set.count; i++) {
+        request->replicas[i] = set.replicas[i];
+    }
+}
+
+bool states_find(const struct node *node, struct bytes key,
+                 struct state_request *request)
+{
+    struct replica_set set;
+
+    if (!registry_find_replica_set(&node->machine.registry, key, &set)) {
+        return false;
+    }
+    states_address(request, key, set);
+    return true;
+}
+
 bool states_find_replica_set(void *arg, struct state_request *request)
 {
     const struct registry *registry =
@@ -388,10 +412,7 @@ bool states_find_replica_set(void *arg, struct state_request *request)
         replica_set.created_epoch != request->created_epoch) {
         return false;
     }
-    request->replica_set = replica_set.number;
-    request->replica_count = replica_set.count;
-    memcpy(request->replicas, replica_set.replicas,
-           replica_set.count * sizeof(replica_set.replicas[0]));
+    states_address(request, request->id, replica_set);
     return true;
 }
 
@@ -430,8 +451,6 @@ void states_write(struct node *node, struct request *request,
         return;
     }
     write->type = STATE_WRITE;
-    write->id = api->id;
-    write->created_epoch = sandbox->created_epoch;
     write->is_plain = !api->is_chain;
     write->epoch = api->epoch;
     write->seq = api->has_seq ? api->seq : 0;
@@ -440,7 +459,7 @@ void states_write(struct node *node, struct request *request,
     write->crc = request->crc;
     write->deadline_ms = request->deadline.key;
     write->user = request->number;
-    ensure(states_find_replica_set(node, write));
+    states_address(write, api->id, registry_replica_set_of(sandbox));
     request_phase(node, request, PHASE_REPLICAS);
     rv = states_start(node, write);
     if (rv != 0) {
@@ -468,9 +487,7 @@ void states_applied(struct node *node)
         return;
     }
     list_init(&again);
-    while ((first = list_take_first(&node->states->waiting_applied)) != NULL) {
-        list_append(&again, first);
-    }
+    list_append_all(&again, &node->states->waiting_applied);
     while ((first = list_take_first(&again)) != NULL) {
         struct request *request = LIST_ENTRY(first, struct request, queue);
         const struct handler *handler = handler_of(node, &request->api);

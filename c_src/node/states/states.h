@@ -25,7 +25,7 @@
 #include "consensus/membership.h"
 #include "metrics/heaviest.h"
 #include "node/calls/requests.h"
-#include "registry/registry.h"
+#include "registry/replica_sets.h"
 #include "state/chain.h"
 #include "state/coordinator.h"
 
@@ -57,6 +57,15 @@ struct states_file {
     bool is_refusing;    /* all recent values found no capacity */
 };
 struct states_file states_file(const struct node *node);
+
+/* Sets the id, the creation epoch and the replicas of an operation. */
+void states_address(struct state_request *request, struct bytes key,
+                    struct replica_set set);
+
+/* states_address() with the replica set in the registry. False: there is no
+ * state with this key. */
+bool states_find(const struct node *node, struct bytes key,
+                 struct state_request *request);
 
 /* Starts a read or a write of a request (`user` is its number), whose handler
  * has `stored`; errors as of state_start(). */

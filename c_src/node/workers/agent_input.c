@@ -131,8 +131,7 @@ static void receive_keepalive(struct node *node, struct link *link,
         node->counters.unknown_messages++;
     } else if (agent_is_incarnation(agent, incarnation)) {
         if (clock >= agent->clock) {
-            /* The clock identifies an attach until it is granted. */
-            agent->clock = agent->lease != 0 ? clock : agent->clock;
+            agent->clock = clock;
             note_extension(node, agent, extension_ms);
         }
         agent->heard_ms = node->now_ms;

@@ -238,7 +238,7 @@ static void send_attached(struct node *node, const struct agent *agent)
     etf_put_atom(body, "lease");
     etf_put_u64(body, agent->lease);
     etf_put_atom(body, "clock");
-    etf_put_u64(body, agent->clock);
+    etf_put_u64(body, agent->attach_clock);
     etf_put_atom(body, "ttl_owner");
     etf_put_u64(body, node->settings->ttl_owner_ms);
     etf_put_atom(body, "keepalive_interval");
@@ -345,12 +345,13 @@ void agents_event(struct node *node, const struct command_event *event)
         if (worker->member != node->self->id) {
             /* The lease was granted at another member, which sends the orders
              * now; unless a later attach at this member is still to come. */
-            if (agent->lease != 0 || agent->clock <= worker->renewed_clock) {
+            if (agent->lease != 0 ||
+                agent->attach_clock <= worker->renewed_clock) {
                 agent_remove(node, agent);
             }
             return;
         }
-        if (worker->renewed_clock == agent->clock) {
+        if (worker->renewed_clock == agent->attach_clock) {
             agent->lease = worker->lease;
             agent_renewed(agent, worker->renewed_clock);
             log_line(LOG_INFO, "worker_attached", "worker=%.*s lease=%llu",
@@ -392,7 +393,7 @@ void agents_command_refused(struct node *node, const struct command *command,
         /* An outdated command of an agent that has its lease from another
          * member. */
         if (command->agent.member == node->self->id && agent->lease == 0 &&
-            agent->clock == command->agent.clock) {
+            agent->attach_clock == command->agent.clock) {
             agent_remove(node, agent);
         }
         return;

@@ -11,7 +11,6 @@
 #include "placement/load.h"
 
 enum {
-    AGENT_RUNNING_MAX = 1000000,         /* sandboxes in one attach message */
     AGENT_HEAVIEST_SIZE_MAX = 32 * 1024, /* bytes */
     SERVER_EXAMPLES_MAX = 3,
     SERVER_EXAMPLE_SIZE = 224,
@@ -48,6 +47,7 @@ struct agent {
     struct bytes pid;        /* raw term; owned */
     struct link *link;       /* NULL: not connected */
     uint64_t lease;          /* 0: not granted yet */
+    uint64_t attach_clock;   /* in its attach message, which it identifies */
     uint64_t clock;          /* latest reading of its clock, ms */
     uint64_t heard_ms;       /* arrival of that reading */
     uint64_t asked_clock;    /* reading in the last proposed renewal */

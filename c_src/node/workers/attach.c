@@ -281,7 +281,7 @@ static void submit(struct node *node, const struct agent *agent, uint64_t over)
         .lease = over,
         .agent.incarnation =
             bytes_of(agent->incarnation, sizeof(agent->incarnation)),
-        .agent.clock = agent->clock,
+        .agent.clock = agent->attach_clock,
         .agent.member = node->self->id,
         .agent.term_ms = node->settings->ttl_leader_ms,
         .agent.capacity = agent->capacity,
@@ -375,6 +375,7 @@ static void attach(struct node *node, struct link *link,
     begin_run(agent, message->incarnation);
     agent->link = link;
     agent->lease = 0;
+    agent->attach_clock = message->clock;
     agent->clock = message->clock;
     agent->asks_extension = false;
     agent->heard_ms = node->now_ms;
@@ -429,16 +430,16 @@ void attach_receive(struct node *node, struct link *link, struct bytes body)
         return;
     }
     provisional_attached(node, link);
-    if (node->machine.backups.phase == BACKUPS_STOPPED &&
+    if (mode_is_stopped(&node->machine) &&
         (worker == NULL || worker->lease == 0)) {
         refuse(node, link, message.pid, "stopped");
         return;
     }
-    if (node->machine.held_epoch != 0) {
+    if (mode_holds_leases(&node->machine)) {
         refuse(node, link, message.pid, "recovering");
         return;
     }
-    if (node_awaits_members(node) && node->machine.awaited_members == 0) {
+    if (node_awaits_members(node) && !mode_awaits_members(&node->machine)) {
         refuse(node, link, message.pid, "busy"); /* AWAIT comes first */
         return;
     }

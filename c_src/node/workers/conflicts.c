@@ -26,13 +26,8 @@ static void fill(struct state_request *state, const struct request *request,
                  const struct copy *copy, uint8_t key[REGISTRY_COPY_KEY_SIZE])
 {
     registry_copy_key(copy->number, key);
-    state->id = bytes_of(key, REGISTRY_COPY_KEY_SIZE);
-    state->created_epoch = copy->number;
-    state->replica_set = copy->replica_set;
-    state->replica_count = copy->replica_count;
-    for (uint32_t i = 0; i < copy->replica_count; i++) {
-        state->replicas[i] = copy->replicas[i];
-    }
+    states_address(state, bytes_of(key, REGISTRY_COPY_KEY_SIZE),
+                   registry_replica_set_of_copy(copy));
     state->deadline_ms = request->deadline.key;
     state->user = request->number;
 }
@@ -291,7 +286,7 @@ void conflicts_tick(struct node *node)
     uint64_t now_s;
 
     /* A restore counts its copies, and their time starts again at its end. */
-    if (oldest == NULL || node->machine.backups.phase == BACKUPS_RESTORING) {
+    if (oldest == NULL || mode_is_restoring(&node->machine)) {
         return;
     }
     since_s = oldest->time_s > since_s ? oldest->time_s : since_s;

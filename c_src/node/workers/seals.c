@@ -11,6 +11,7 @@
 #include "base/mem.h"
 #include "node/postgres/postgres.h"
 #include "node/workers/internal.h"
+#include "registry/tables.h"
 
 enum {
     TIMEOUT_MS = 5000,
@@ -191,20 +192,14 @@ static int start(struct node *node, struct seal *seal,
         (const struct sandbox_local *)sandbox->user_data;
     uint64_t timeout_ms = (uint64_t)TIMEOUT_MS << local->seal_timeouts;
     struct state_request request = {.type = STATE_SEAL,
-                                    .id = sandbox->id,
-                                    .created_epoch = sandbox->created_epoch,
                                     .epoch = sandbox->epoch,
                                     .may_keep = may_keep(node, sandbox),
-                                    .replica_set = sandbox->replica_set,
-                                    .replica_count = sandbox->replica_count,
                                     .deadline_ms = node->now_ms + timeout_ms,
                                     .user = (uint64_t)(uintptr_t)&seal->states};
     struct trace_context context;
     int rv;
 
-    for (uint32_t i = 0; i < sandbox->replica_count; i++) {
-        request.replicas[i] = sandbox->replicas[i];
-    }
+    states_address(&request, sandbox->id, registry_replica_set_of(sandbox));
     list_remove(&seal->link);
     list_append(&node->workers->seals, &seal->link);
     seal->began_ms = node->now_ms;

@@ -168,6 +168,9 @@ static const struct {
     {"backup_manager", "note_repository", 1, API_BACKUP_NOTE_REPOSITORY,
      API_LEADER},
     {"backup_manager", "policies", 0, API_BACKUP_POLICIES, API_LOCAL},
+    {"backup_manager", "tables", 0, API_BACKUP_TABLES, API_LOCAL},
+    {"backup_manager", "table", 1, API_BACKUP_TABLE, API_READ},
+    {"backup_manager", "import_table", 1, API_BACKUP_IMPORT_TABLE, API_LEADER},
     {"backup_manager", "import_policies", 1, API_BACKUP_IMPORT_POLICIES,
      API_LEADER},
     {"quorate", "history", 0, API_HISTORY, API_LOCAL},
@@ -315,6 +318,7 @@ static void clients_only_read_and_run_sandboxes(void **state)
                                          "set_log_level",
                                          "remove_enforced_policy",
                                          "import_policies",
+                                         "import_table",
                                          "credentials",
                                          "revoke",
                                          "disconnect_stale",
@@ -364,6 +368,8 @@ static void clients_only_read_and_run_sandboxes(void **state)
         bool is_denied = bytes_is(function->module, "backup_manager") &&
                          function->type != API_BACKUP_STATUS &&
                          function->type != API_BACKUP_POLICIES &&
+                         function->type != API_BACKUP_TABLE &&
+                         function->type != API_BACKUP_TABLES &&
                          function->type != API_BACKUP_RELEASES;
 
         is_denied = is_denied || (function->type >= API_CONFIG_SET &&

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0
  * The database in the log: its binding, adoption, and a recovery. */
 #include "command/backup_record.h"
+#include "command/modes.h"
 #include "stepping.h"
 
 enum { KEY = 3, OWNER = 5, FORMER = 7, BIRTH = 500, FLOOR = 1000000 };
@@ -86,7 +87,7 @@ static void adoption_keeps_births_and_raises_epochs(void **state)
 
     assert_int_equal(adopt(f, sandbox_record(BIRTH)), ERR_IN_USE);
     assert_ok(begin(f));
-    assert_false(command_may_place(&f->machine));
+    assert_false(mode_may_place(&f->machine));
     assert_int_equal(adopt(f, sandbox_record(2 * FLOOR)), ERR_BADARG);
     for (int i = 0; i < 2; i++) {
         assert_ok(adopt(f, sandbox_record(BIRTH)));
@@ -94,7 +95,7 @@ static void adoption_keeps_births_and_raises_epochs(void **state)
     }
     assert_int_equal(begin(f), ERR_EXISTS);
     assert_ok(act(f, DATABASE_ADOPTED, f->machine.database.generation));
-    assert_true(command_may_place(&f->machine));
+    assert_true(mode_may_place(&f->machine));
     assert_int_equal(f->machine.database.former_owner, FORMER);
     assert_int_equal(f->machine.registry.copy_count, 1);
     sandbox = registry_sandbox(&f->machine.registry, text("a"));

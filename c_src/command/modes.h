@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0
+ * The modes in which a cluster doesn't run normally, and what they allow. The
+ * parts of a member ask here; the rules that refuse commands are in
+ * command_merges.c and command_backups.c. */
+#ifndef QUORATE_COMMAND_MODES_H
+#define QUORATE_COMMAND_MODES_H
+
+#include "command/command.h"
+
+/* A new cluster waits for its first members. */
+static inline bool mode_awaits_members(const struct command_machine *machine)
+{
+    return machine->awaited_members > 0;
+}
+
+/* It merges into another cluster: it stops its sandboxes, or has departed. */
+static inline bool mode_is_merging(const struct command_machine *machine)
+{
+    return machine->outgoing.phase != MERGE_NONE;
+}
+
+/* Only the answer of the merge's target releases it. */
+static inline bool mode_has_departed(const struct command_machine *machine)
+{
+    return machine->outgoing.phase == MERGE_WAITING;
+}
+
+/* It is stopped for a final backup. */
+static inline bool mode_is_stopped(const struct command_machine *machine)
+{
+    return machine->backups.phase == BACKUPS_STOPPED;
+}
+
+/* It restores a backup, or adopts a database. */
+static inline bool mode_is_restoring(const struct command_machine *machine)
+{
+    return machine->backups.phase == BACKUPS_RESTORING;
+}
+
+static inline bool
+mode_is_stopped_or_restoring(const struct command_machine *machine)
+{
+    return machine->backups.phase != BACKUPS_RUNNING;
+}
+
+/* After a recovery it grants no lease until the earlier leases have expired. */
+static inline bool mode_holds_leases(const struct command_machine *machine)
+{
+    return machine->held_epoch != 0;
+}
+
+static inline bool mode_is_adopting(const struct command_machine *machine)
+{
+    return machine->database.is_adopting;
+}
+
+/* Returns whether sandboxes may get owners: the cluster is not stopped for a
+ * merge or a final backup, and is not being restored. */
+static inline bool mode_may_place(const struct command_machine *machine)
+{
+    return !mode_is_merging(machine) && !mode_is_stopped_or_restoring(machine);
+}
+
+/* Returns whether the cluster may create sandboxes and names. */
+static inline bool mode_may_create(const struct command_machine *machine)
+{
+    return !mode_is_merging(machine) && !mode_awaits_members(machine);
+}
+
+#endif
