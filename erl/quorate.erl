@@ -62,7 +62,7 @@
 -export([transfer_leadership/1, transfer_leadership/2]).
 -export([child_spec/1, start_link/1]).
 
--export_type([enforced_policy/0]).
+-export_type([enforced_policy/0, target/0, work/0, execute_options/0, execute_failure/0]).
 -export_type([id/0, any_id/0, epoch/0, version/0, context/0, sandbox/0, status/0, read_options/0,
               resources/0, labels/0, placement/0, options/0, changes/0, spec/0, reason/0,
               result/1, name/0, sandbox_name/0, entry/0, conflict/0, heavy/0, history/0,
@@ -214,6 +214,11 @@
 -type heavy() :: #{id := id(), worker := node() | undefined, value := pos_integer()}.
 -type history() :: #{names := [binary()], points := [{AgeMs :: non_neg_integer(), [number()]}]}.
 -type log_levels() :: #{level := atom(), parts := #{Part :: atom() => Level :: atom()}}.
+-type target() :: any_id() | {via, module(), term()}.
+-type work() :: {module(), atom(), [term()]} | fun(() -> term()).
+-type execute_options() :: #{timeout => pos_integer(), required => pos_integer(), node => node()}.
+-type execute_failure() :: {exception, error | exit | throw, term()} | {not_connected, node()}
+                         | {refused, term()} | {too_few_members, non_neg_integer()}.
 -type reason() :: no_quorum | no_member | not_distributed | timeout | not_found
                 | {already_exists, sandbox() | pid()} | {stale_epoch, epoch()}
                 | {stale_version, version()} | {start_failed, term()}
@@ -349,7 +354,7 @@ via(Id, Timeout) when is_integer(Timeout), Timeout > 0 ->
     {via, ?MODULE, {quorate_sandbox, id(Id), Timeout}}.
 
 %% @equiv call(Target, Request, 5000)
--spec call(quorate_owner_call:target(), term()) -> result(term()).
+-spec call(target(), term()) -> result(term()).
 call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 
 %% @doc Calls the process of a sandbox, like `gen_server:call/3', and returns `{ok, Reply}'.
@@ -365,7 +370,7 @@ call(Target, Request) -> call(Target, Request, ?TIMEOUT_MS).
 %% errors: `not_found', `{start_failed, Reason}', `no_capacity', `unreachable'.
 %%
 %% The last argument is a timeout, or the options `timeout' and `traceparent'.
--spec call(quorate_owner_call:target(), term(), time_limit() | opts(#{timeout => time_limit()})) ->
+-spec call(target(), term(), time_limit() | opts(#{timeout => time_limit()})) ->
           result(term()).
 call(Target, Request, Options) when is_map(Options); tuple_size(hd(Options)) =:= 2 ->
     with_options(Options, fun(Map) ->
@@ -748,13 +753,13 @@ token() -> read(quorum_manager, token, []).
 %% `{error, {too_few_members, Up}}' if the member reaches fewer than K members, itself
 %% included.
 -spec token(#{required => pos_integer(), timeout => time_limit()}) ->
-          result(non_neg_integer()) | {error, quorate_execute:failure()}.
+          result(non_neg_integer()) | {error, execute_failure()}.
 token(Options) -> traced(Options, fun quorate_client:token/1).
 
 %% @equiv execute_with_quorum(Work, #{})
--spec execute_with_quorum(quorate_execute:work()) ->
+-spec execute_with_quorum(work()) ->
           {ok, term(), Token :: non_neg_integer()}
-        | {error, reason() | quorate_execute:failure()}.
+        | {error, reason() | execute_failure()}.
 execute_with_quorum(Work) -> execute_with_quorum(Work, #{}).
 
 %% @doc Runs `{M, F, Args}' or a fun, but only if a majority of the members responds first. The
@@ -764,9 +769,9 @@ execute_with_quorum(Work) -> execute_with_quorum(Work, #{}).
 %% Options: `node', where it runs (default: this node); `required', as in {@link token/1};
 %% `timeout'. Errors: `{exception, error | exit | throw, Reason}' if the function fails. After
 %% `timeout' the function may have run, or may still be running.
--spec execute_with_quorum(quorate_execute:work(), quorate_execute:options()) ->
+-spec execute_with_quorum(work(), execute_options()) ->
           {ok, term(), Token :: non_neg_integer()}
-        | {error, reason() | quorate_execute:failure()}.
+        | {error, reason() | execute_failure()}.
 execute_with_quorum(Work, Options) ->
     traced(Options, fun(Map) -> quorate_execute:execute(Work, Map) end).
 

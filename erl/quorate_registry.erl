@@ -12,7 +12,7 @@
 %% bytes together, which leaves some 220 for the key. A value has at most 16 KiB.
 %%
 %% A key is a name of {@link quorate:register/3}, `{quorate_registry, Registry, Key}' with
-%% the key encoded as in {@link quorate_term_key}, and has the same properties.
+%% the key encoded as a binary, and has the same properties.
 %%
 %% Without a majority the answer is `{error, no_quorum}', never an empty list.
 -module(quorate_registry).
@@ -24,13 +24,14 @@
          select/2, count_select/2]).
 -export([register_name/2, whereis_name/1, unregister_name/1, send/2]).
 
--export_type([registry/0, key/0, options/0, reason/0]).
+-export_type([registry/0, key/0, bad_key/0, options/0, reason/0]).
 
 -type registry() :: atom().
 -type key() :: term().
+-type bad_key() :: {too_long, Bytes :: pos_integer(), Max :: integer()} | has_fun.
 -type options() :: [{atom(), term()}] | map().
 -type reason() :: quorate:reason()
-                | {badarg, registry | {key, quorate_term_key:reason()} | not_a_worker | not_alive}.
+                | {badarg, registry | {key, bad_key()} | not_a_worker | not_alive}.
 
 %% @doc Returns a child specification for a supervisor; see {@link start_link/1}.
 -spec child_spec(options()) -> supervisor:child_spec().

@@ -6,7 +6,7 @@
 -module(quorate_sup).
 -behaviour(supervisor).
 
--export([start_link/1, start_empty/0, start_member/1, start_local/2]).
+-export([start_link/1, start_empty/0, start_member/1, start_local/2, local_place/1]).
 -export([init/1]).
 
 %% How long the start waits for a lease. Voters of a new cluster may start in any order, so a
@@ -24,6 +24,7 @@
 %% since it may only run tests or a migration, or get its name later.
 -spec start_link(quorate_app_settings:settings()) -> {ok, pid()} | {error, term()}.
 start_link(Settings) ->
+    ok = quorate_mode:put_obstacle(none),
     case quorate_mode:choose(setting(member, Settings, embedded), quorate_mode:facts()) of
         member ->
             start_member(Settings);
@@ -31,6 +32,7 @@ start_link(Settings) ->
             case start_unnamed(Settings, child(start_local, [Settings, no_name])) of
                 {error, [_ | _] = Text} ->
                     logger:warning("~ts; until then Quorate is idle on this node", [Text]),
+                    ok = quorate_mode:put_obstacle(Text),
                     start_unnamed(Settings, none);
                 Started ->
                     Started
@@ -67,6 +69,16 @@ start_local(Settings, Why) ->
             Started;
         {error, Text} ->
             {error, Text}
+    end.
+
+%% @doc Returns the directory that local mode would use with these settings.
+-spec local_place(quorate_app_settings:settings()) ->
+          {ok, quorate_local_store:place()} | {error, string()}.
+local_place(Settings) ->
+    case quorate_mode:choose(setting(member, Settings, embedded), quorate_mode:facts()) of
+        {local, _} -> local_dir(Settings);
+        _ -> {error, "quorate: this node doesn't use local mode, since it has a name or the "
+                     "setting member; in a cluster, delete servers with delete/1"}
     end.
 
 %% @doc Starts an empty supervisor, for `autostart => false'.
@@ -115,6 +127,8 @@ init(#{own := Own, others := Others, capacity := Capacity, journal := Journal,
           ++ [#{id => quorate_name_cache, start => {quorate_name_cache, start_link, []}}
               || Lookups =:= memory]
           ++ [#{id => quorate_connection, start => {quorate_connection, start_link, []}},
+              #{id => quorate_telemetry_handlers,
+                start => {quorate_telemetry_handlers, start_link, []}},
               #{id => quorate_trace_buffer, start => {quorate_trace_buffer, start_link, []},
                 shutdown => 1000},
               #{id => quorate_violations, start => {quorate_violations, start_link, []},

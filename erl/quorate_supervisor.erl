@@ -9,7 +9,7 @@
 %%
 %% The id of a child is unique in the supervisor, in the whole cluster: any term without
 %% funs. Its sandbox has the id `<<"NAME/ID">>', with the id encoded as in
-%% {@link quorate_term_key}, at most 255 bytes in all ({@link sandbox_id/2}).
+%% {@link quorate_registry}, at most 255 bytes in all ({@link sandbox_id/2}).
 %%
 %% The start function gets the context of the sandbox as its last argument, unless the
 %% supervisor has `context => false'.
@@ -34,7 +34,7 @@
 %% {@link quorate:create_sandbox/3}.
 -type child() :: {child_id(), pid() | restarting | undefined, worker, dynamic}.
 -type reason() :: quorate:reason()
-                | {badarg, supervisor | no_id | {id, quorate_term_key:reason()}}.
+                | {badarg, supervisor | no_id | {id, quorate_registry:bad_key()}}.
 
 -define(LOOKUP_MS, 5000).
 -define(SANDBOX_OPTIONS,

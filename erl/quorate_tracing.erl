@@ -18,7 +18,13 @@
 
 -export_type([span/0, traces/0]).
 
--type span() :: quorate_trace:span().
+-type span() :: #{name := binary(), kind := internal | server | client | event,
+                  trace_id := binary(), span_id := binary(), parent_id := binary() | undefined,
+                  node := node(), timestamp := non_neg_integer(), duration := non_neg_integer(),
+                  attributes := #{atom() => binary() | non_neg_integer()},
+                  error => binary(), sandbox => binary(), copy => true,
+                  links => [#{trace_id := binary(), span_id := binary(), relation := atom()}],
+                  operation_id => binary(), type => atom() | binary(), metadata => term()}.
 %% A map with `name', `kind', `trace_id', `span_id', `parent_id', `node', `timestamp', `duration'
 %% and `attributes', and where they apply `sandbox', `error' and `links'. Times are microseconds;
 %% `timestamp' is Unix time on `node'. An event has `kind => event', `operation_id', `type' and

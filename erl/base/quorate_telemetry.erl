@@ -8,7 +8,7 @@
 %% separate process, since the agent must not wait for handlers.
 -module(quorate_telemetry).
 
--export([find/0, now/0]).
+-export([find/0, now/0, execute/3, result/1]).
 -export([called/3, started/4, crashed/4, taken_over/3, ended/4, violation/4]).
 
 -export_type([since/0, library/0]).
@@ -90,6 +90,17 @@ violation(Id, Kind, Object, Count) ->
     execute([quorate, sandbox, violation], #{count => Count},
             #{id => case Id of <<>> -> undefined; _ -> Id end, kind => Kind, object => Object}).
 
+-spec execute([atom(), ...], map(), map()) -> ok.
+execute(Event, Measurements, Metadata) ->
+    execute(known(), Event, Measurements, Metadata).
+
+%% @doc Returns one of few values for an answer, so that they can be used as labels.
+-spec result(term()) -> atom().
+result({error, Reason}) when is_atom(Reason) -> Reason;
+result({error, Reason}) when is_atom(element(1, Reason)) -> element(1, Reason);
+result({error, _}) -> error;
+result(_) -> ok.
+
 %% Internals
 
 known() ->
@@ -108,9 +119,6 @@ library(Module, true) ->
         _ -> {Module, telemetry_sup}
     end.
 
-execute(Event, Measurements, Metadata) ->
-    execute(known(), Event, Measurements, Metadata).
-
 execute({Module, Needed}, Event, Measurements, Metadata) ->
     case Needed =:= none orelse is_pid(whereis(Needed)) of
         true -> Module:execute(Event, Measurements, Metadata);
@@ -122,11 +130,8 @@ execute(off, _, _, _) ->
 written(replicate_state, [Id, Epoch | _], Duration, {ok, #{version := Version}}) ->
     execute([quorate, state, written], #{duration => Duration},
             #{id => Id, epoch => Epoch, version => Version});
+written(write_chain, [Id, Epoch, _, _, #{seq := Seq}], Duration, {ok, _, _, _}) ->
+    execute([quorate, state, written], #{duration => Duration},
+            #{id => Id, epoch => Epoch, version => {Epoch, Seq}});
 written(_, _, _, _) ->
     ok.
-
-%% Returns one of few values, so that they can be used as labels.
-result({error, Reason}) when is_atom(Reason) -> Reason;
-result({error, Reason}) when is_atom(element(1, Reason)) -> element(1, Reason);
-result({error, _}) -> error;
-result(_) -> ok.

@@ -19,7 +19,7 @@
 
 -export_type([reason/0]).
 
--type reason() :: {too_long, Bytes :: pos_integer(), Max :: integer()} | has_fun.
+-type reason() :: quorate_registry:bad_key().
 
 -define(VERSION, 131).
 -define(COMPRESSED, 80).

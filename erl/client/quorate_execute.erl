@@ -12,11 +12,9 @@
 
 -export_type([work/0, options/0, failure/0]).
 
--type work() :: {module(), atom(), [term()]} | fun(() -> term()).
--type options() :: #{timeout => pos_integer(), required => pos_integer(), node => node()}.
--type failure() :: {exception, error | exit | throw, term()}
-                 | {not_connected, node()} | {refused, term()}
-                 | {too_few_members, non_neg_integer()}.
+-type work() :: quorate:work().
+-type options() :: quorate:execute_options().
+-type failure() :: quorate:execute_failure().
 
 -define(TIMEOUT_MS, 5000).
 

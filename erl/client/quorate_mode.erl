@@ -5,13 +5,14 @@
 -module(quorate_mode).
 
 -export([facts/0, is_release/0, choose/2, can_call/0, address/1]).
--export([expect_name/1, await_member/1]).
+-export([expect_name/1, await_member/1, put_obstacle/1, obstacle/0]).
 
 -export_type([facts/0]).
 
 -type facts() :: #{has_name := boolean(), is_linux := boolean(), is_development := boolean()}.
 
 -define(STARTER, quorate_starter).
+-define(OBSTACLE, quorate_mode_obstacle).
 -define(IS_RELEASE, quorate_is_release).
 
 %% @doc `is_development': Mix or rebar3 runs this node. A release may contain Mix, too.
@@ -70,6 +71,13 @@ await_member(Timeout) ->
         false ->
             ok
     end.
+
+%% @doc Notes why local mode didn't start, for the message of `not_distributed'.
+-spec put_obstacle(string() | none) -> ok.
+put_obstacle(Text) -> persistent_term:put(?OBSTACLE, Text).
+
+-spec obstacle() -> string() | none.
+obstacle() -> persistent_term:get(?OBSTACLE, none).
 
 %% Internals
 

@@ -29,7 +29,7 @@ temporary() ->
     filename:join([user_dir(), "temporary", os:getpid() ++ "-" ++ run()]).
 
 %% @doc Returns the directory of local mode for the setting `data_dir'. By default a node without
-%% a name has one for each working directory, that is for each project.
+%% a name has one for each project: for its working directory, or for its umbrella.
 -spec local(default | temporary | file:filename_all()) ->
           {durable | temporary, file:filename_all()}.
 local(temporary) ->
@@ -98,11 +98,30 @@ is_in_use(Dir) ->
 
 user_dir() -> filename:basedir(user_data, "quorate").
 
+%% An application of an umbrella keeps a directory of its own while that has data.
 local_name(nonode@nohost) ->
     {ok, Cwd} = file:get_cwd(),
-    filename:basename(Cwd) ++ "-" ++ integer_to_list(erlang:phash2(Cwd, 1 bsl 32), 36);
+    Own = project_name(Cwd),
+    case filelib:wildcard("{*.sandbox,config}", filename:join([user_dir(), "local", Own])) of
+        [] -> project_name(project_root(Cwd));
+        _ -> Own
+    end;
 local_name(Node) ->
     atom_to_list(Node).
+
+project_name(Dir) ->
+    filename:basename(Dir) ++ "-" ++ integer_to_list(erlang:phash2(Dir, 1 bsl 32), 36).
+
+%% The applications of an umbrella share its build directory.
+project_root(Cwd) ->
+    Project = 'Elixir.Mix.Project',
+    Root = filename:dirname(filename:dirname(Cwd)),
+    case is_pid(whereis('Elixir.Mix.ProjectStack'))
+        andalso filelib:is_regular(filename:join(Root, "mix.exs"))
+        andalso proplists:get_value(build_path, apply(Project, config, [])) of
+        <<"../../", _/binary>> -> Root;
+        _ -> Cwd
+    end.
 
 %% Mix is loaded where it runs tests, and in no release.
 is_mix_test() ->

@@ -14,7 +14,7 @@
 %% fsync. A temporary directory gets no fsync. c_src/cli/backup/load.c writes this format too.
 -module(quorate_local_store).
 
--export([open/1, close/1, dir/1, next_epoch/1, last_epoch/1]).
+-export([open/1, close/1, reset/1, dir/1, next_epoch/1, last_epoch/1]).
 -export([put_sandbox/3, delete_sandbox/2, put_state/4, state/2, delete_state/2]).
 -export([config/1, put_config/2]).
 
@@ -49,6 +49,17 @@ open({Kind, Dir}) ->
 
 -spec close(store()) -> ok.
 close(#store{lock = Lock}) -> quorate_local_lock:release(Lock).
+
+%% @doc Deletes the sandboxes, the states and the configuration, also if they are damaged. Epochs
+%% keep growing, since external systems may have stored some.
+-spec reset(place()) -> {ok, Sandboxes :: non_neg_integer()} | {error, Text :: string()}.
+reset({Kind, Dir}) ->
+    case filelib:is_dir(Dir) andalso quorate_local_lock:acquire(Dir) of
+        false -> {ok, 0};
+        {ok, Lock} -> try delete_all(Dir) after quorate_local_lock:release(Lock) end;
+        {error, locked} -> {error, text("a running node uses ~ts; stop it first", [Dir])};
+        {error, Reason} -> locked({error, Reason}, Kind, Dir)
+    end.
 
 -spec dir(store()) -> file:filename_all().
 dir(#store{dir = Dir}) -> Dir.
@@ -96,6 +107,18 @@ put_config(Config, Store) -> write("config", Config, Store).
 
 name(Number, Extension) -> integer_to_list(Number) ++ Extension.
 
+delete_all(Dir) ->
+    Find = fun(Pattern) -> filelib:wildcard(Pattern, unicode:characters_to_list(Dir)) end,
+    Sandboxes = Find("[0-9]*.sandbox"),
+    Damaged = ["epoch" || read(filename:join(Dir, "epoch")) =:= {error, corrupt}],
+    case [{Path, Reason} || Name <- Sandboxes ++ Find("[0-9]*.state") ++ Find("config") ++ Damaged,
+                            Path <- [filename:join(Dir, Name)],
+                            {error, Reason} <- [file:delete(Path)]] of
+        [] -> {ok, length(Sandboxes)};
+        [{Path, Reason} | _] ->
+            {error, text("can't delete ~ts: ~ts", [Path, file:format_error(Reason)])}
+    end.
+
 locked({ok, Lock}, Kind, Dir) ->
     try
         {ok, Names} = file:list_dir(Dir),
@@ -123,8 +146,8 @@ locked({ok, Lock}, Kind, Dir) ->
                          "it to start without its contents", [Path, Reason])}
     end;
 locked({error, locked}, _, Dir) ->
-    {error, text("another running node uses ~ts for local mode; stop that node, or set "
-                 "another data_dir", [Dir])};
+    {error, text("another running node uses ~ts for local mode; stop that node, run this code "
+                 "in its shell, or set another data_dir", [Dir])};
 locked({error, Reason}, _, Dir) ->
     {error, text("local mode can't use the directory ~ts (~ts); set another data_dir",
                  [Dir, file:format_error(Reason)])}.

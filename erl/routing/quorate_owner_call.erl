@@ -18,7 +18,7 @@
 -define(PAUSE_MIN_MS, 10).
 -define(PAUSE_MAX_MS, 200).
 
--type target() :: quorate:any_id() | {via, module(), term()}.
+-type target() :: quorate:target().
 
 %% @doc See {@link quorate:call/3}.
 -spec call(target(), term(), pos_integer()) -> {ok, term()} | {error, quorate:reason()}.

@@ -36,7 +36,7 @@
                        copy := pos_integer(), how := take | resolve,
                        recovered := {undefined | {ok, term()},
                                      undefined | quorate:version()},
-                       chain => quorate_chain_store:store()}.
+                       chain => term()}.
 
 %% Decides which side wins, or returns a merged state. `Registered' is the owner by the log, with
 %% its last acknowledged state.
@@ -70,7 +70,7 @@ decide(latest, Epoch, Owner) when Epoch >= Owner -> duplicate;
 decide(latest, _, _) -> registered;
 decide(_, _, _) -> callback.
 
-%% @doc Keeps the last state of a duplicate as a conflict copy, and carries out the policy.
+%% @private Keeps the last state of a duplicate as a conflict copy, and carries out the policy.
 %% Runs in a process of its own, which outlives the sandbox.
 -spec surrender(duplicate(), GroupLeader :: pid()) -> ok.
 surrender(Duplicate, GroupLeader) ->
@@ -87,7 +87,7 @@ surrender(Duplicate, GroupLeader) ->
         {'DOWN', Monitor, process, _, _} -> ok
     end.
 
-%% @doc Returns the state that the sandbox starts with, once it is acknowledged. The state
+%% @private Returns the state that the sandbox starts with, once it is acknowledged. The state
 %% that it replaces is kept as a conflict copy.
 -spec begin_with(beginning(), undefined | {ok, term()}) ->
           {ok, quorate_start_state:start()} | {error, term()}.

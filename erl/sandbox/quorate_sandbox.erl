@@ -179,8 +179,9 @@ handle_cast(Request, #state{held = {_, _}} = State)
   when element(1, Request) =:= stop; element(1, Request) =:= surrender ->
     handle_cast(Request, release(State));
 handle_cast({start, #{traceparent := Traceparent} = Order}, #state{id = Id} = State) ->
-    quorate_trace:serve(quorate_trace_context:parse(Traceparent), start_function, Id,
-                        fun() -> handle_cast({start, maps:remove(traceparent, Order)}, State) end);
+    Parent = quorate_trace_context:parse(Traceparent),
+    Start = fun() -> handle_cast({start, maps:remove(traceparent, Order)}, State) end,
+    quorate_trace_sdk:without(fun() -> quorate_trace:serve(Parent, start_function, Id, Start) end);
 handle_cast({start, #{state_lost := true}}, State) ->
     {stop, {shutdown, {failed, state_lost}}, State};
 handle_cast({start, Order}, State) ->

@@ -113,7 +113,7 @@ write(#server{data = #data{state = unloaded}} = Server) ->
 write(#server{code = Code, data = #data{state = {loaded, State}}} = Server) ->
     case quorate_server_version:save(State, Code) of
         {ok, Saved} -> write(Saved, Server);
-        {error, Reason} -> {refused, Reason}
+        {error, Reason} -> quorate_server_telemetry:write(0, fun() -> {refused, Reason} end)
     end.
 
 write(State, #server{data = Data}) ->

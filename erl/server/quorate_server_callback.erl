@@ -22,6 +22,7 @@
 become(Id, Module, Key, Scope) ->
     _ = [put('$callers', Pids) || [_ | _] = Pids <- [quorate_server_table:scope_users(Scope)]],
     _ = put('$process_label', {Module, Key}),
+    ok = quorate_server_telemetry:identify({Module, Key}),
     logger:set_process_metadata(#{sandbox => Id}).
 
 %% @doc Runs a function, and logs its exception under the name `What'.
@@ -34,7 +35,7 @@ run(What, #{trace := Trace} = Context, Fun) ->
 run(What, Context, Fun) ->
     Own = enter(Context),
     try
-        {ok, Fun()}
+        {ok, quorate_server_telemetry:callback(What, Context, Fun)}
     catch
         Class:Reason:Stack ->
             Exception = {exception, Class, Reason, lists:takewhile(fun is_users/1, Stack)},
@@ -71,7 +72,9 @@ start_task(Fun) ->
                                       logger => logger:get_process_metadata()}),
     Label = get('$process_label'),
     Server = self(),
+    Identity = quorate_server_telemetry:identity(),
     spawn_link(fun() ->
+                       ok = quorate_server_telemetry:identify(Identity),
                        _ = put('$process_label', {async, Label}),
                        ok = quorate_server_table:adopt_scope(Scope),
                        Server ! {?MODULE, self(), task_result(run(async, Context, Fun))}
@@ -125,7 +128,7 @@ callers(Callers) -> Callers.
 
 is_users({Module, _, _, _}) ->
     not lists:member(Module, [?MODULE, quorate_server_process, quorate_server_loader,
-                              quorate_server_value]);
+                              quorate_server_value, quorate_server_telemetry]);
 is_users(_) ->
     true.
 

@@ -41,7 +41,7 @@ call(Server, Request, Options) ->
 -spec cast(term(), term(), term()) -> ok | {error, quorate_server:reason()}.
 cast(Server, Request, Options) ->
     case prepare(Server, {cast, Request}, Options, [timeout]) of
-        {ok, Call} -> without_reply(traced(<<"cast">>, Call, fun attempt/1));
+        {ok, Call} -> without_reply(observed(<<"cast">>, Call, fun attempt/1));
         {error, Reason} -> {error, Reason}
     end.
 
@@ -72,8 +72,8 @@ without_reply({error, Reason}) -> {error, Reason}.
 
 request(Server, Body, Options, Allowed) ->
     case prepare(Server, Body, Options, Allowed) of
-        {ok, Call} when Body =:= delete -> traced(<<"delete">>, Call, fun request/1);
-        {ok, Call} -> traced(<<"call">>, Call, fun request/1);
+        {ok, Call} when Body =:= delete -> observed(<<"delete">>, Call, fun request/1);
+        {ok, Call} -> observed(<<"call">>, Call, fun request/1);
         {error, Reason} -> {error, Reason}
     end.
 
@@ -81,6 +81,12 @@ request(#call{address = #{id := Id}, meta = Meta, until = Until} = Call) ->
     case quorate_server_nested:is_server() of
         true -> quorate_server_nested:call(Id, Until, fun() -> attempt(Call) end);
         false -> attempt(Call, maps:get(timeout, Meta, ?TIMEOUT_MS))
+    end.
+
+observed(Name, #call{address = Address, body = Body} = Call, Run) ->
+    case quorate_telemetry_handlers:any() of
+        true -> quorate_server_telemetry:call(Address, Body, fun() -> traced(Name, Call, Run) end);
+        false -> traced(Name, Call, Run)
     end.
 
 traced(Name, #call{traceparent = none, address = #{id := Id}, meta = Meta} = Call, Run) ->

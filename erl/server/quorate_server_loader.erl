@@ -93,6 +93,7 @@ adopt({Module, Code, Options, State, Store}, #server{id = Id, data = Data} = Ser
     {#{start := {_, _, [Arguments]}}, _} = quorate_server_options:sandbox(Renamed, Options),
     ok = warn_of_unused(Module),
     _ = put('$process_label', {Module, map_get(key, Arguments)}),
+    ok = quorate_server_telemetry:identify({Module, map_get(key, Arguments)}),
     Server#server{module = Module, code = Code, options = Options, arguments = Arguments,
                   data = Data#data{state = {loaded, State},
                                    store = quorate_server_value:configure(Options, Store)}}.

@@ -321,7 +321,7 @@ fire(Name, Timer, {ok, Before}) ->
             quorate_server_timers:expire(Timer, Before);
         {{Name, Timer}, false} ->
             Payload = quorate_server_loader:update(element(2, Timer), Before),
-            case run(handle_timer, [Name, Payload], #{}, Before) of
+            case run(handle_timer, [Name, Payload], #{timer => Name}, Before) of
                 {{ok, Result}, Server} ->
                     carry_out(Result, #{}, quorate_server_timers:handled(Name, Timer, Server));
                 {outdated, Server} ->
@@ -390,7 +390,8 @@ run_effect({{after_save, Fun}, Meta}, Server) ->
 run_effect({{publish, _}, _}, Server) ->
     Server; % with the commit
 run_effect({{async, Name, Fun}, Meta}, Server) ->
-    quorate_server_tasks:start(Name, Fun, Meta, Server);
+    Run = fun() -> quorate_server_telemetry:task(task, #{name => Name}, Fun) end,
+    quorate_server_tasks:start(Name, Run, Meta, Server);
 run_effect({{cancel_task, Name}, _}, Server) ->
     quorate_server_tasks:cancel(Name, Server);
 run_effect({sleep, _}, #server{id = Id} = Server) ->

@@ -117,7 +117,10 @@ write(State, Requests, How, #store{value = Before} = Store) ->
     #store{value = Value} = Next = with_state(State, Store),
     case with_requests(quorate_server_requests:stored(Requests), Value) of
         Before when How =:= if_changed, not Next#store.has_new_timers -> {ok, Next};
-        Changed -> checked(erlang:external_size(Changed), Next#store{value = Changed})
+        Changed ->
+            Size = erlang:external_size(Changed),
+            Write = fun() -> checked(Size, Next#store{value = Changed}) end,
+            quorate_server_telemetry:write(Size, Write)
     end.
 
 %% Internals

@@ -15,19 +15,20 @@
 -export_type([context/0, span/0]).
 
 -type context() :: quorate_trace_context:context().
--type span() :: #{name := binary(), kind := internal | server | client | event,
-                  trace_id := binary(), span_id := binary(), parent_id := binary() | undefined,
-                  node := node(), timestamp := non_neg_integer(), duration := non_neg_integer(),
-                  attributes := #{atom() => binary() | non_neg_integer()},
-                  error => binary(), sandbox => binary(), copy => true,
-                  links => [#{trace_id := binary(), span_id := binary(), relation := atom()}],
-                  operation_id => binary(), type => atom() | binary(), metadata => term()}.
+-type span() :: quorate_tracing:span().
 
 -record(config, {is_on :: boolean(),
                  one_in :: non_neg_integer(),
                  slow :: pos_integer(), % in the unit of os:perf_counter/0
                  counts :: counters:counters_ref(),
                  otel :: quorate_trace_context:otel()}).
+
+%% A sampled span that has begun.
+-record(open, {parent_id :: binary() | undefined,
+               own :: context(),
+               span :: map(),
+               began :: integer(),
+               in_sdk = none :: quorate_trace_sdk:span() | none}).
 
 %% A member's defaults. Replacing a persistent term makes the runtime scan all processes.
 -define(DEFAULTS, #{on => true, sample_one_in => 0, slow_ms => 1000}).
@@ -109,7 +110,7 @@ request(Name, Target, Fun) ->
             case context(quorate_trace_context:current(Otel), Began, Config) of
                 {_, _, true} = Parent when Config#config.is_on ->
                     Span = #{name => Name, kind => client, sandbox => Target},
-                    count(Counts, within(Parent, Span, fun(Own) -> as(Own, Fun) end));
+                    count(Counts, within(Parent, Span, fun(Own, _) -> as(Own, Fun) end));
                 Context ->
                     Result = count(Counts, Fun(Context)),
                     _ = (os:perf_counter() - Began >= Slow orelse failure(Result) =/= none)
@@ -133,7 +134,8 @@ member_call({Module, Function, Args} = Request, Fun) ->
         false ->
             Fun(Request);
         {_, _, true} = Parent ->
-            within(Parent, #{name => atom_to_binary(Function), kind => client}, Send);
+            within(Parent, #{name => atom_to_binary(Function), kind => client},
+                   fun(Own, _) -> Send(Own) end);
         none ->
             keep_unanswered(none, Function, Began, Fun(Request));
         Context ->
@@ -144,9 +146,13 @@ member_call({Module, Function, Args} = Request, Fun) ->
 -spec serve(context() | none, atom(), Id :: term(), fun(() -> Result)) -> Result.
 serve({_, _, true} = Parent, What, Id, Fun) ->
     case is_on() of
-        true -> within(Parent, #{name => atom_to_binary(What), kind => server, sandbox => Id},
-                       fun(Own) -> adopt(Own, Fun) end);
-        false -> adopt(Parent, Fun)
+        true ->
+            Span = #{name => atom_to_binary(What), kind => server, sandbox => Id},
+            within(Parent, Span, fun(Own, InSdk) ->
+                adopt(Own, fun() -> ok = quorate_trace_sdk:make_current(InSdk), Fun() end)
+            end);
+        false ->
+            adopt(Parent, Fun)
     end;
 serve(Context, _, _, Fun) ->
     adopt(Context, Fun).
@@ -181,16 +187,14 @@ shared(What, Id, Fun) ->
     case lists:uniq(lists:reverse(sharing(erase(?SHARED)))) of
         [] ->
             Fun();
-        [{Trace, _, _} = First | Others] ->
-            Began = os:perf_counter(),
-            Own = new_span_id(),
-            Result = quorate_trace_context:with({Trace, Own, true}, Fun),
+        [First | Others] ->
             Span = #{name => atom_to_binary(What), kind => internal, sandbox => Id},
-            Linked = Span#{links => [#{trace_id => Trace, span_id => Own, relation => batch}]},
-            ok = record(First, Own, Span, Began, element(1, Result)),
-            _ = [record(Other, new_span_id(), Linked, Began, element(1, Result))
-                 || Other <- Others],
-            Result
+            #open{own = {Trace, OwnId, _} = Own, in_sdk = InSdk} = Open = open(First, Span, []),
+            Linked = Span#{links => [#{trace_id => Trace, span_id => OwnId, relation => batch}]},
+            Links = [InSdk || InSdk =/= none],
+            close_after([Open | [open(Other, Linked, Links) || Other <- Others]],
+                        fun() -> quorate_trace_context:with(Own, Fun) end,
+                        fun({Outcome, _}) -> Outcome end)
     end.
 
 %% Internals: settings
@@ -250,12 +254,37 @@ as(Context, Fun) -> quorate_trace_context:with(Context, fun() -> Fun(Context) en
 sharing(undefined) -> [];
 sharing(Contexts) -> Contexts.
 
-within({Trace, _, true} = Parent, Span, Fun) ->
+within(Parent, Span, Fun) ->
+    #open{own = Own, in_sdk = InSdk} = Open = open(Parent, Span, []),
+    close_after([Open], fun() -> Fun(Own, InSdk) end, fun(Result) -> Result end).
+
+%% Members don't export a span with the attribute `exporter'. Below a root that the SDK has dropped
+%% nothing is sampled, since the SDK would export it without a parent.
+open({Trace, ParentId, _} = Parent, Span, Links) ->
     Began = os:perf_counter(),
-    Own = new_span_id(),
-    Result = Fun({Trace, Own, true}),
-    ok = record(Parent, Own, Span, Began, Result),
-    Result.
+    case quorate_trace_sdk:start(Parent, with_sandbox(Span), Links, otel()) of
+        {ok, Own, InSdk} ->
+            #open{parent_id = ParentId, own = Own, began = Began, in_sdk = InSdk,
+                  span = Span#{attributes => #{exporter => <<"application">>}}};
+        Without ->
+            #open{parent_id = ParentId, began = Began, span = Span,
+                  own = {Trace, new_span_id(), {Without, ParentId} =/= {dropped, undefined}}}
+    end.
+
+close_after(Spans, Fun, Outcome) ->
+    try Fun() of
+        Result ->
+            lists:foreach(fun(Open) -> close(Open, Outcome(Result)) end, Spans),
+            Result
+    catch
+        Class:Reason:Stack ->
+            _ = [quorate_trace_sdk:finish(InSdk, exception) || #open{in_sdk = InSdk} <- Spans],
+            erlang:raise(Class, Reason, Stack)
+    end.
+
+close(#open{parent_id = ParentId, own = {Trace, Own, _}, span = Span} = Open, Result) ->
+    ok = quorate_trace_sdk:finish(Open#open.in_sdk, failure(Result)),
+    record({Trace, ParentId, true}, Own, Span, Open#open.began, Result).
 
 keep_unanswered(Context, Function, Began, {error, Reason} = Result)
   when Reason =:= timeout; Reason =:= no_member ->
@@ -290,7 +319,7 @@ record(Parent, Own, Span, Began, Result) ->
 
 span({Trace, Parent, _}, Own, Span) ->
     Span#{trace_id => Trace, span_id => Own, parent_id => Parent, node => node(),
-          attributes => #{}}.
+          attributes => maps:get(attributes, Span, #{})}.
 
 %% A target may be a name, or no id at all.
 with_sandbox(#{sandbox := Target} = Span) ->

@@ -9,6 +9,7 @@
 
 -export([find_otel/0, current/1, parse/1, format/1, new_trace_id/0, new_span_id/0]).
 -export([of_operation/1, with/2, adopt/3, log_keys/0, tracestate/2, with_tracestate/3]).
+-export([to_otel/2, of_hex/1]).
 
 -export_type([context/0, otel/0]).
 
@@ -125,6 +126,28 @@ adopt({Trace, Span, _} = Context, Otel, Fun) ->
 -spec log_keys() -> [atom()].
 log_keys() -> [trace_id, span_id, otel_trace_id, otel_span_id, otel_trace_flags].
 
+%% @doc Returns a context of OpenTelemetry in which a new span becomes a child of this one.
+-spec to_otel(context(), otel()) -> term().
+to_otel({_, undefined, _}, {Tracer, _, Ctx, _}) ->
+    Tracer:set_current_span(Ctx:get_current(), undefined);
+to_otel(Context, {Tracer, _, Ctx, _} = Otel) ->
+    case Tracer:current_span_ctx() =/= undefined andalso of_otel(Otel) of
+        Context -> Ctx:get_current();
+        _ -> remote(Context, tracestate(Context, Otel), Otel)
+    end.
+
+%% @doc Reads `otel_span:hex_span_ctx/1'. Without its SDK, OpenTelemetry makes ids of zeros.
+-spec of_hex(term()) -> context() | none.
+of_hex(#{otel_trace_id := Trace, otel_span_id := Span, otel_trace_flags := Flags}) ->
+    case {iolist_to_binary(Trace), iolist_to_binary(Span)} of
+        {<<"00000000000000000000000000000000">>, _} -> of_label();
+        {<<_:32/binary>> = TraceId, <<_:16/binary>> = SpanId} ->
+            {TraceId, SpanId, iolist_to_binary(Flags) =:= <<"01">>};
+        _ -> of_label()
+    end;
+of_hex(_) ->
+    of_label().
+
 %% Internals
 
 exists({Module, Function, Arity}) ->
@@ -156,17 +179,6 @@ of_otel({Tracer, SpanModule, _, _}) ->
         undefined -> of_label();
         Span -> of_hex(SpanModule:hex_span_ctx(Span))
     end.
-
-%% Without its SDK, OpenTelemetry makes spans whose ids are zeros.
-of_hex(#{otel_trace_id := Trace, otel_span_id := Span, otel_trace_flags := Flags}) ->
-    case {iolist_to_binary(Trace), iolist_to_binary(Span)} of
-        {<<"00000000000000000000000000000000">>, _} -> of_label();
-        {<<_:32/binary>> = TraceId, <<_:16/binary>> = SpanId} ->
-            {TraceId, SpanId, iolist_to_binary(Flags) =:= <<"01">>};
-        _ -> of_label()
-    end;
-of_hex(_) ->
-    of_label().
 
 %% A span that the user starts within must become the context, so only OpenTelemetry gets it.
 in_otel(Context, none, Fun) ->

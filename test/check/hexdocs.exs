@@ -22,7 +22,20 @@ defmodule HexDocs do
   end
 
   def findings(site) do
-    Enum.flat_map(site.pages ++ site.api, &findings(site, &1)) ++ structure(site)
+    Enum.flat_map(site.pages ++ site.api, &findings(site, &1)) ++
+      structure(site) ++ Enum.flat_map(site.modules, &specs(site, &1))
+  end
+
+  # ExDoc links the types of specs, and the @link of Erlang's docs.
+  def specs(site, {module, {visibility, source}}) do
+    shown = String.replace(source, ~r/(%% @private|@doc false|%% Internals.*).*?(\n\n|\z)/s, "")
+
+    for [spec] <-
+          Regex.scan(~r/^ *[-@](?:spec|type|callback) .*(?:\n {6,}.*)*|@link[\s%]+\w+/m, shown),
+        visibility == :public,
+        [_, name] <- Regex.scan(~r/\b(quorate_\w+)(?:[:.]\w+\(|$)/, spec),
+        match?({:private, _}, site.modules[":" <> name]),
+        do: "#{module}: a spec, type or link names the private module #{name}"
   end
 
   def findings(site, {path, text}) do
@@ -31,7 +44,7 @@ defmodule HexDocs do
 
     found =
       fences(text) ++
-        references(site, path, prose) ++
+        references(site, prose) ++
         for([_, mark, target] <- links, target =~ ~r/^(?!https?:|mailto:|code$)/) do
           if mark == "!", do: image(site, path, target), else: link(site, path, target)
         end
@@ -96,7 +109,7 @@ defmodule HexDocs do
       end
   end
 
-  defp references(site, _path, prose) do
+  defp references(site, prose) do
     for [code, name] <-
           Regex.scan(~r/`(?:[ct]:)?(Quorate(?:\.[A-Z]\w*)+|:\w+(?=\.))[^`]*`/, prose),
         match?({:private, _}, site.modules[name]),
@@ -172,6 +185,7 @@ planted = [
   {"an image", in_page.("![a](../operations/images/dashboard.png)")},
   {"private module", in_page.("`Quorate.Options`")},
   {"private module", in_page.("`:quorate_call.at/5`")},
+  {"private module", HexDocs.specs(site, {":a", {:public, "-type a() :: quorate_call:b()."}})},
   {"two pages", changed.([:pages], &(&1 ++ [{"docs/internals/servers.md", ""}]))},
   {"in no group", changed.([:modules], &Map.put(&1, "Quorate.New", {:public, ""}))},
   {"first group", changed.([:docs, :groups_for_modules], &Enum.reverse/1)},

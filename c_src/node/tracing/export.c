@@ -86,6 +86,17 @@ int tracing_start(struct node *node, struct buf *error)
     return rv;
 }
 
+/* A worker has given the span to its application's OpenTelemetry SDK. */
+static bool has_other_exporter(const struct span *span)
+{
+    for (size_t i = 0; i < span->attribute_count; i++) {
+        if (bytes_is(span->attributes[i].key, "exporter")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* --- Requests ------------------------------------------------------------- */
 
 static void fill(struct node *node, struct exporter *exporter)
@@ -106,7 +117,7 @@ static void fill(struct node *node, struct exporter *exporter)
         }
         if (span_read_term(span_slot_term(slot), rng_next(&node->rng), &span) !=
                 0 ||
-            otlp_add(batch, &span) != 0) {
+            (!has_other_exporter(&span) && otlp_add(batch, &span) != 0)) {
             exporter->lost++;
         }
     }

@@ -25,19 +25,31 @@ defmodule Quorate.Error do
       iex> error = Quorate.Error.exception(reason: :timeout, server: {Shop.Cart, 42})
       iex> error.outcome
       :unknown
+      iex> error.plug_status
+      503
+
+  Plug and Phoenix answer with `:plug_status`: 404 for `:not_found`, 500 for a mistake in the
+  application, such as an exception or a deadlock, and 503 where a later attempt can succeed.
   """
-  defexception [:reason, :outcome, :server]
+  defexception [:reason, :outcome, :server, plug_status: 500]
 
   @type t :: %__MODULE__{
           reason: Quorate.Server.reason(),
           outcome: :no_effect | :unknown | :took_effect,
-          server: Quorate.Server.server()
+          server: Quorate.Server.server(),
+          plug_status: 404 | 500 | 503
         }
 
   @impl true
   def exception(fields) do
     reason = Keyword.fetch!(fields, :reason)
-    %__MODULE__{reason: reason, outcome: :quorate_server.outcome(reason), server: fields[:server]}
+
+    %__MODULE__{
+      reason: reason,
+      outcome: :quorate_server.outcome(reason),
+      server: fields[:server],
+      plug_status: status(reason)
+    }
   end
 
   @impl true
@@ -65,6 +77,16 @@ defmodule Quorate.Error do
   def bad_argument(:at), do: "expected a version, a DateTime, :previous or :latest"
   def bad_argument(:options), do: "options are a keyword list"
   def bad_argument(what), do: "invalid value for #{inspect(what)}"
+
+  @permanent ~w(exception deadlock older_state unsafe_reply expired reply_lost badarg forbidden)a
+
+  defp status(:not_found), do: 404
+  defp status({:not_saved, {:limit, _}}), do: 500
+  defp status({:not_saved, {:exception, _, _, _}}), do: 500
+  # A callback has called another server.
+  defp status({:exception, :error, %{__struct__: __MODULE__, plug_status: 503}, _}), do: 503
+  defp status(reason) when reason in @permanent when elem(reason, 0) in @permanent, do: 500
+  defp status(_reason), do: 503
 
   defp outcome(:no_effect), do: "without effect"
   defp outcome(:unknown), do: "and may have taken effect"
@@ -125,8 +147,12 @@ defmodule Quorate.Error do
   defp explain(:no_member),
     do: "this node reaches no member; is the application :quorate started?"
 
-  defp explain(:not_distributed),
-    do: "Quorate is idle on this node; give the node a name, or set `member: :local`"
+  defp explain(:not_distributed) do
+    case :quorate_mode.obstacle() do
+      :none -> "Quorate is idle on this node; give the node a name, or set `member: :local`"
+      text -> String.replace_prefix(to_string(text), "quorate: ", "")
+    end
+  end
 
   defp explain(reason), do: inspect(reason)
 end

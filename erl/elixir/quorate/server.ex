@@ -39,6 +39,9 @@ defmodule Quorate.Server do
   They are the functions of this module with a key in place of `{module, key}`, and can be
   overridden. A key is a string or an integer; `42` and `"42"` are the same key.
 
+  A module that calls an imported `cast/3`, such as that of `Ecto.Changeset`, gets no `cast/3` of
+  its own. It still has `cast/2`, and can call `Quorate.Server.cast/3`.
+
   ## Options
 
     * `:name`: the first part of the sandbox ids, by default the name of the module. Set it to
@@ -193,6 +196,7 @@ defmodule Quorate.Server do
 
       defoverridable call: 2, call: 3, call!: 2, call!: 3, cast: 2, cast: 3
       defoverridable delete: 1, delete: 2, keys: 0, keys: 1
+      Quorate.ServerImports.watch(__MODULE__)
     end
   end
 
